@@ -15,7 +15,10 @@ const values = Object.fromEntries(keys.map((key) => [key, typed(key, config.requ
 const own = `${pulumi.getProject()}:`;
 const misplaced = all
   .filter((key) => own !== "phoebe:" && key.startsWith(own) && isKey(key.slice(own.length)))
-  .map((key) => `${key} is not read here: the cluster's keys begin with phoebe:, whatever the project is called`);
+  .map(
+    (key) =>
+      `${key} is not read here: the cluster's keys begin with phoebe:, whatever the project is called`,
+  );
 
 // What its reader can fix is told without a stack trace.
 const told = (error: unknown) => {
@@ -25,14 +28,20 @@ const stack = await readStack(root, `Pulumi.${pulumi.getStack()}.yaml`, values)
   .then((read) => openStack(root, read))
   .catch(told);
 const newMachines = stack.machines ? await makeMachines(root, stack.machines).catch(told) : [];
-const running = { ...(await findRunning(root, stack, pulumi.runtime.isDryRun()).catch(told)), newMachines };
-for (const warning of [...misplaced, ...stack.warnings, ...running.warnings]) pulumi.log.warn(warning);
+const running = {
+  ...(await findRunning(root, stack, pulumi.runtime.isDryRun()).catch(told)),
+  newMachines,
+};
+for (const warning of [...misplaced, ...stack.warnings, ...running.warnings])
+  pulumi.log.warn(warning);
 // Pulumi's debug messages and the text of a stack trace for each of its promises cost a fifth of a preview.
 Error.prepareStackTrace = (error, frames) =>
   frames[0]?.getFunctionName() === "debuggablePromise" ? "" : [error, ...frames].join("\n    at ");
 Object.assign(pulumi.log, { debug: () => Promise.resolve() });
 // It was called as the cluster is, whose name may be corrected.
-const cluster = new TalosCluster("cluster", stack, running, { aliases: [{ name: stack.clusterName }] });
+const cluster = new TalosCluster("cluster", stack, running, {
+  aliases: [{ name: stack.clusterName }],
+});
 
 /** For kubectl. It names the endpoint. */
 export const kubeconfig = cluster.kubeconfig;

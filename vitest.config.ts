@@ -17,11 +17,21 @@ export default defineConfig({
       {
         // Two labs at a time, each at its own addresses: they mostly wait.
         extends: true,
-        test: { name: "lab", include: ["tests/lab/*.test.ts"], testTimeout: 1_500_000, hookTimeout: 120_000 },
+        test: {
+          name: "lab",
+          include: ["tests/lab/*.test.ts"],
+          testTimeout: 1_500_000,
+          hookTimeout: 120_000,
+        },
       },
       {
         extends: true,
-        test: { name: "bench", include: ["tests/bench/*.test.ts"], testTimeout: 3_600_000, fileParallelism: false },
+        test: {
+          name: "bench",
+          include: ["tests/bench/*.test.ts"],
+          testTimeout: 3_600_000,
+          fileParallelism: false,
+        },
       },
     ],
     // CI's machine may be busy with something else: there, and only there, a test may fail once.

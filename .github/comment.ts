@@ -18,7 +18,9 @@ const sections = [
 
 /** What the preview says in words that `pulumi up` will do to the nodes. */
 export function planIn(preview = ""): string[] {
-  const [lines = ""] = /^( *)What pulumi up will do to the nodes:\n(?:\1(?!Resources:)\S.*(?:\n|$))+/m.exec(preview) ?? [];
+  const [lines = ""] =
+    /^( *)What pulumi up will do to the nodes:\n(?:\1(?!Resources:)\S.*(?:\n|$))+/m.exec(preview) ??
+    [];
   return lines.trimEnd() === ""
     ? []
     : lines
@@ -36,15 +38,26 @@ export function commentOf(results: Readonly<Record<string, string>>, runUrl: str
   const parts = there.map(({ file, title, language }) => {
     const whole = (results[file] as string).trimEnd();
     const limit = Math.floor(most / there.length);
-    const text = whole.length > limit ? `${whole.slice(0, limit)}\n… cut here: the whole is in the run` : whole;
+    const text =
+      whole.length > limit
+        ? `${whole.slice(0, limit)}\n… cut here: the whole is in the run`
+        : whole;
     // Longer than any in the text, so that the text cannot end it.
-    const fence = "`".repeat(Math.max(3, ...[...text.matchAll(/`+/g)].map(([run]) => run.length + 1)));
+    const fence = "`".repeat(
+      Math.max(3, ...[...text.matchAll(/`+/g)].map(([run]) => run.length + 1)),
+    );
     return `<details open><summary>${title}</summary>\n\n${fence}${language}\n${text}\n${fence}\n</details>\n`;
   });
   const [title, ...plan] = planIn(results["preview.txt"]);
   const planned = plan.length > 0 ? [`**${title}**\n\n\`\`\`\n${plan.join("\n")}\n\`\`\`\n`] : [];
   const rehearsed = rehearsalIn(results["rehearsal.txt"]);
-  return [marker, ...(rehearsed ? [`${rehearsed}\n`] : []), ...planned, ...parts, `[The run](${runUrl})`].join("\n");
+  return [
+    marker,
+    ...(rehearsed ? [`${rehearsed}\n`] : []),
+    ...planned,
+    ...parts,
+    `[The run](${runUrl})`,
+  ].join("\n");
 }
 
 export interface PullRequest {
@@ -56,7 +69,10 @@ export interface PullRequest {
 }
 
 /** Changes the comment that is there, or makes it. */
-export async function keepComment({ api, repository, number, token }: PullRequest, body: string): Promise<void> {
+export async function keepComment(
+  { api, repository, number, token }: PullRequest,
+  body: string,
+): Promise<void> {
   const ask = async (method: string, path: string, content?: object): Promise<unknown> => {
     const response = await fetch(`${api}/repos/${repository}/issues/${path}`, {
       method,
@@ -73,7 +89,9 @@ export async function keepComment({ api, repository, number, token }: PullReques
       user?: { type?: string };
     }[];
     // Somebody else's comment may quote ours.
-    const ours = comments.find((comment) => comment.body.startsWith(marker) && comment.user?.type === "Bot");
+    const ours = comments.find(
+      (comment) => comment.body.startsWith(marker) && comment.user?.type === "Bot",
+    );
     if (ours) return void (await ask("PATCH", `comments/${ours.id}`, { body }));
     if (comments.length < 100) return void (await ask("POST", `${number}/comments`, { body }));
   }
@@ -89,7 +107,10 @@ if (import.meta.main) {
     PULL_REQUEST: number,
     RUN_URL = "",
   } = process.env;
-  const body = commentOf(Object.fromEntries(there.map((file) => [file, readFileSync(join(folder, file), "utf8")])), RUN_URL);
+  const body = commentOf(
+    Object.fromEntries(there.map((file) => [file, readFileSync(join(folder, file), "utf8")])),
+    RUN_URL,
+  );
   console.log(body);
   if (token && number) await keepComment({ api, repository, number, token }, body);
 }

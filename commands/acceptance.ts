@@ -7,7 +7,16 @@
  *   4. Say what came of it, how to go on, and how the machines are given back
  */
 import { randomUUID } from "node:crypto";
-import { appendFileSync, copyFileSync, cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import {
+  appendFileSync,
+  copyFileSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  writeFileSync,
+} from "node:fs";
 import { Command } from "commander";
 import { parse, parseAllDocuments, stringify } from "yaml";
 import { talosCredentials } from "../config/certificates.ts";
@@ -35,11 +44,27 @@ const repeated = (value: string, before: readonly string[] = []) => [...before, 
 
 await new Command("npm run acceptance --")
   .showHelpAfterError()
-  .description("Takes machines that wait in Talos's maintenance mode through a cluster's life. THEIR DISKS ARE WIPED.")
-  .argument("<addresses...>", "of three machines or more, three become control plane nodes; of fewer, one does")
-  .option("--disk <device>", "the disk for Talos, where a machine has several; can be repeated", repeated)
-  .option("--set <key=value>", "a key of the stack file, such as nodeTimeout=3600; can be repeated", repeated)
-  .option("--to-schematic <file>", "the schematic that the nodes change to, instead of one with util-linux-tools")
+  .description(
+    "Takes machines that wait in Talos's maintenance mode through a cluster's life. THEIR DISKS ARE WIPED.",
+  )
+  .argument(
+    "<addresses...>",
+    "of three machines or more, three become control plane nodes; of fewer, one does",
+  )
+  .option(
+    "--disk <device>",
+    "the disk for Talos, where a machine has several; can be repeated",
+    repeated,
+  )
+  .option(
+    "--set <key=value>",
+    "a key of the stack file, such as nodeTimeout=3600; can be repeated",
+    repeated,
+  )
+  .option(
+    "--to-schematic <file>",
+    "the schematic that the nodes change to, instead of one with util-linux-tools",
+  )
   .option("--to-talos <version>", "the Talos version that the nodes change to")
   .option("--skip <step>", "leaves a step out; can be repeated", repeated)
   .option("--continue", "goes on with the last run, after the last step that passed")
@@ -70,7 +95,11 @@ interface Step {
   readonly runs?: readonly Machine[];
 }
 
-function stepsFor(machines: readonly Machine[], folder: string, { toSchematic, toTalos, skip }: Options): Step[] {
+function stepsFor(
+  machines: readonly Machine[],
+  folder: string,
+  { toSchematic, toTalos, skip }: Options,
+): Step[] {
   const last = machines.at(-1) as Machine;
   const others = machines.slice(0, -1);
   const alone = others.length === 0 && "there is only one machine";
@@ -81,8 +110,15 @@ function stepsFor(machines: readonly Machine[], folder: string, { toSchematic, t
       also: async () => {
         const output = ["stack", "output", "kubeconfig", "--show-secrets", "--stack=acceptance"];
         writeFileSync(`${folder}/kubeconfig`, await runProgram(pulumi, output));
-        const data = { apiVersion: "v1", kind: "ConfigMap", metadata: { name: "acceptance" }, data: { written: folder } };
-        await runProgram("kubectl", ["apply", "--filename=/dev/stdin"], { inputs: [JSON.stringify(data)] });
+        const data = {
+          apiVersion: "v1",
+          kind: "ConfigMap",
+          metadata: { name: "acceptance" },
+          data: { written: folder },
+        };
+        await runProgram("kubectl", ["apply", "--filename=/dev/stdin"], {
+          inputs: [JSON.stringify(data)],
+        });
       },
     },
     {
@@ -126,7 +162,11 @@ function stepsFor(machines: readonly Machine[], folder: string, { toSchematic, t
       also: async (log) => {
         // A run that was interrupted may have removed it.
         if (await kubectl("get", "node", last.hostname, "--ignore-not-found", "--output=name"))
-          await logged(log, process.execPath, ["commands/remove-node.ts", last.hostname, "--reset"]);
+          await logged(log, process.execPath, [
+            "commands/remove-node.ts",
+            last.hostname,
+            "--reset",
+          ]);
         await disksOf(last.address);
       },
     },
@@ -146,18 +186,22 @@ interface Progress {
 async function acceptance(addresses: readonly string[], options: Options): Promise<number> {
   process.chdir(root);
   process.umask(0o077); // the folder holds the cluster's secrets
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => stop.abort(new Failure(`Ended by ${signal}.`)));
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
+    process.on(signal, () => stop.abort(new Failure(`Ended by ${signal}.`)));
   const settings = readSettings(options.set);
   setPatience(Number(settings.nodeTimeout) || 1800);
 
   // 1.
-  const folder = options.continue ? lastFolder() : `.acceptance/${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}`;
+  const folder = options.continue
+    ? lastFolder()
+    : `.acceptance/${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}`;
   const progress: Progress = options.continue
     ? JSON.parse(readFileSync(`${folder}/progress.json`, "utf8"))
     : { machines: await findMachines(addresses, options.disk), passed: {}, boots: {} };
   const { machines, passed } = progress;
   const its = machines.map(({ address }) => address).join(" ");
-  if (its !== addresses.join(" ")) throw new UserError(`The last run was with ${its}, and no other can be continued.`);
+  if (its !== addresses.join(" "))
+    throw new UserError(`The last run was with ${its}, and no other can be continued.`);
 
   // 2. What is wrong in any step is said before a machine is touched.
   let values = await makeStack(folder, machines, settings);
@@ -165,7 +209,10 @@ async function acceptance(addresses: readonly string[], options: Options): Promi
   const steps = stepsFor(machines, folder, options);
   const names = steps.slice(1).map(({ name }) => name);
   const unknown = options.skip?.find((name) => !names.includes(name));
-  if (unknown) throw new UserError(`--skip ${unknown}: the steps that can be left out are ${names.join(", ")}.`);
+  if (unknown)
+    throw new UserError(
+      `--skip ${unknown}: the steps that can be left out are ${names.join(", ")}.`,
+    );
   const plan: { step: Step; values: Record<string, unknown> }[] = [];
   for (const step of steps.filter(({ skipped }) => !skipped)) {
     values = { ...values, ...step.declares };
@@ -191,8 +238,18 @@ async function acceptance(addresses: readonly string[], options: Options): Promi
     const [start, log] = [Date.now(), `${folder}/${step.name}.log`];
     try {
       writeStackFile(folder, values);
-      if (step.settings) writeFileSync(`${folder}/patches/global/acceptance.yaml`, patchFor(step.settings, values.talosContract));
-      const up = ["up", "--stack=acceptance", `--config-file=${folder}/Pulumi.acceptance.yaml`, "--yes", "--skip-preview"];
+      if (step.settings)
+        writeFileSync(
+          `${folder}/patches/global/acceptance.yaml`,
+          patchFor(step.settings, values.talosContract),
+        );
+      const up = [
+        "up",
+        "--stack=acceptance",
+        `--config-file=${folder}/Pulumi.acceptance.yaml`,
+        "--yes",
+        "--skip-preview",
+      ];
       up.push("--non-interactive", "--color=never", "--suppress-outputs");
       const took = await logged(log, pulumi, up);
       await waitFor(step.name, async () => step.also?.(log));
@@ -200,26 +257,45 @@ async function acceptance(addresses: readonly string[], options: Options): Promi
       console.log(`  pulumi up took ${took}, and again ${again}, without a change`);
       // Pulumi has waited until all was well, so little time is left for what is not.
       const options = { timeout: 300 };
-      const opened = await openStack(root, await readStack(root, "Pulumi.acceptance.yaml", values), { charts: false });
-      progress.boots = await waitFor("what was declared", () => look(opened, step, progress.boots, folder), options);
+      const opened = await openStack(
+        root,
+        await readStack(root, "Pulumi.acceptance.yaml", values),
+        { charts: false },
+      );
+      progress.boots = await waitFor(
+        "what was declared",
+        () => look(opened, step, progress.boots, folder),
+        options,
+      );
       passed[step.name] = since(start);
       keep();
     } catch (error) {
       if (!(error instanceof UserError)) throw error;
       failed = step.name;
-      console.log(`  ${how()} after ${since(start)}, see ${log}\n${error.message.replace(/^/gm, "  ")}`);
+      console.log(
+        `  ${how()} after ${since(start)}, see ${log}\n${error.message.replace(/^/gm, "  ")}`,
+      );
     }
   }
 
   // 4.
   console.log();
   for (const { name, skipped } of steps) {
-    const outcome = passed[name] ? `passed in ${passed[name]}` : skipped ? `skipped: ${skipped}` : name === failed ? how() : "not run";
+    const outcome = passed[name]
+      ? `passed in ${passed[name]}`
+      : skipped
+        ? `skipped: ${skipped}`
+        : name === failed
+          ? how()
+          : "not run";
     console.log(`${name.padEnd(12)} ${outcome}`);
   }
   const words = process.argv.slice(2).filter((word) => word !== "--continue");
   const again = words.map((word) => (/[^\w.:/=-]/.test(word) ? `'${word}'` : word));
-  if (failed) console.log(`\n# To go on with ${failed}:\nnpm run acceptance -- ${again.join(" ")} --continue`);
+  if (failed)
+    console.log(
+      `\n# To go on with ${failed}:\nnpm run acceptance -- ${again.join(" ")} --continue`,
+    );
   const running = passed["remove-node"] ? machines.slice(0, -1) : machines;
   const workersFirst = running.map(({ address }) => address).reverse();
   console.log(`
@@ -244,18 +320,30 @@ function patchFor({ swappiness, environment }: Settings, talosContract: unknown)
     { kind: "SysctlConfig", params: sysctls },
     ...(environment ? [{ kind: "EnvironmentConfig", variables: environment }] : []),
   ];
-  return documents.map((document) => stringify({ apiVersion: "v1alpha1", ...document })).join("---\n");
+  return documents
+    .map((document) => stringify({ apiVersion: "v1alpha1", ...document }))
+    .join("---\n");
 }
 
 function readSettings(settings: readonly string[] = []): Record<string, unknown> {
   const { talosVersion, talosContract, kubernetesVersion } = readStackFile(root, "Pulumi.lab.yaml");
   const given = settings.map((setting) => {
     const [, key = "", value = ""] = /^(?:phoebe:)?(\w+)=(.*)$/s.exec(setting) ?? [];
-    if (!key) throw new UserError(`--set ${setting}: write <key>=<value>, for example --set nodeTimeout=3600.`);
-    if (["nodes", "secrets"].includes(key)) throw new UserError(`--set ${key}: a run makes its own.`);
+    if (!key)
+      throw new UserError(
+        `--set ${setting}: write <key>=<value>, for example --set nodeTimeout=3600.`,
+      );
+    if (["nodes", "secrets"].includes(key))
+      throw new UserError(`--set ${key}: a run makes its own.`);
     return [key, typed(key, value)];
   });
-  return { talosVersion, talosContract, kubernetesVersion, nodeTimeout: 1800, ...Object.fromEntries(given) };
+  return {
+    talosVersion,
+    talosContract,
+    kubernetesVersion,
+    nodeTimeout: 1800,
+    ...Object.fromEntries(given),
+  };
 }
 
 function lastFolder(): string {
@@ -266,7 +354,10 @@ function lastFolder(): string {
 }
 
 /** Waits for the machines, and gives each a name, a role and a disk. */
-async function findMachines(addresses: readonly string[], named: readonly string[] = []): Promise<Machine[]> {
+async function findMachines(
+  addresses: readonly string[],
+  named: readonly string[] = [],
+): Promise<Machine[]> {
   const controlPlane = addresses.length < 3 ? 1 : 3;
   const find = async (address: string, index: number): Promise<Machine> => {
     const disks = await disksOf(address);
@@ -274,27 +365,50 @@ async function findMachines(addresses: readonly string[], named: readonly string
       named.length > 0 ? named.includes(device) : !readonly && !cdrom && transport !== "usb",
     );
     if (!disk || more.length > 0) {
-      const all = disks.map(({ dev_path: device, pretty_size: size }) => `${device} (${size})`).join(", ");
-      throw new UserError(`${address}: say which disk is wiped for Talos, by --disk <device>. The machine has ${all}.`);
+      const all = disks
+        .map(({ dev_path: device, pretty_size: size }) => `${device} (${size})`)
+        .join(", ");
+      throw new UserError(
+        `${address}: say which disk is wiped for Talos, by --disk <device>. The machine has ${all}.`,
+      );
     }
     const name = index < controlPlane ? `c${index + 1}` : `w${index - controlPlane + 1}`;
-    return { hostname: name, role: index < controlPlane ? "controlplane" : "worker", address, installDisk: disk.dev_path };
+    return {
+      hostname: name,
+      role: index < controlPlane ? "controlplane" : "worker",
+      address,
+      installDisk: disk.dev_path,
+    };
   };
   const errors = new Errors();
-  const machines = await Promise.all(addresses.map((address, index) => errors.wait(find(address, index))));
+  const machines = await Promise.all(
+    addresses.map((address, index) => errors.wait(find(address, index))),
+  );
   errors.throwIfAny();
   return machines as Machine[];
 }
 
-type Disk = { dev_path: string; pretty_size: string; readonly: boolean; cdrom: boolean; transport?: string };
+type Disk = {
+  dev_path: string;
+  pretty_size: string;
+  readonly: boolean;
+  cdrom: boolean;
+  transport?: string;
+};
 
 /** Waits until a machine is in maintenance mode, in which it answers everybody. A node does not. */
 function disksOf(address: string): Promise<Disk[]> {
   return waitFor(`the machine at ${address}`, async () => {
-    const asked = runProgram("talosctl", ["get", "disks", "--insecure", "--nodes", address, "--output=yaml"], { signal: stopped });
+    const asked = runProgram(
+      "talosctl",
+      ["get", "disks", "--insecure", "--nodes", address, "--output=yaml"],
+      { signal: stopped },
+    );
     const answer = await asked.catch((error: Error) => {
       if (!/certificate|tls:/i.test(error.message)) throw error;
-      throw new Failure(`${address} is a node of a cluster, and does not wait in maintenance mode.`);
+      throw new Failure(
+        `${address} is a node of a cluster, and does not wait in maintenance mode.`,
+      );
     });
     return parseAllDocuments(answer).map((document) => (document.toJS() as { spec: Disk }).spec);
   });
@@ -307,12 +421,16 @@ async function makeStack(
   settings: Record<string, unknown>,
 ): Promise<Record<string, unknown>> {
   const endpoint = `https://${machines[0]?.address}:6443`;
-  for (const part of ["patches/global", "state"]) mkdirSync(`${folder}/${part}`, { recursive: true });
+  for (const part of ["patches/global", "state"])
+    mkdirSync(`${folder}/${part}`, { recursive: true });
   if (settings.patches) cpSync(String(settings.patches), `${folder}/patches`, { recursive: true });
   cpSync("apps", `${folder}/apps`, { recursive: true });
   for (const file of readdirSync(`${folder}/apps`, { recursive: true, encoding: "utf8" })) {
     // Helm's own limit is five minutes, in which a slow machine has not pulled the images.
-    if (file.endsWith("/release.yaml") && !/^timeout:/m.test(readFileSync(`${folder}/apps/${file}`, "utf8")))
+    if (
+      file.endsWith("/release.yaml") &&
+      !/^timeout:/m.test(readFileSync(`${folder}/apps/${file}`, "utf8"))
+    )
       appendFileSync(`${folder}/apps/${file}`, `timeout: ${settings.nodeTimeout}\n`);
   }
   writeFileSync(`${folder}/schematic.yaml`, "customization: {}\n");
@@ -331,16 +449,43 @@ async function makeStack(
   });
   const secrets = `${folder}/talsecret.yaml`;
   if (!existsSync(`${folder}/Pulumi.acceptance.yaml`)) {
-    await runProgram("talosctl", ["gen", "secrets", "--talos-version", String(settings.talosContract), "--output-file", secrets]);
+    await runProgram("talosctl", [
+      "gen",
+      "secrets",
+      "--talos-version",
+      String(settings.talosContract),
+      "--output-file",
+      secrets,
+    ]);
     const talosconfig = ["--output-types=talosconfig", `--output=${folder}/talosconfig`];
-    await runProgram("talosctl", ["gen", "config", "acceptance", endpoint, "--with-secrets", secrets, ...talosconfig]);
+    await runProgram("talosctl", [
+      "gen",
+      "config",
+      "acceptance",
+      endpoint,
+      "--with-secrets",
+      secrets,
+      ...talosconfig,
+    ]);
     writeFileSync(`${folder}/passphrase`, randomUUID());
     // Pulumi writes the salt of its encryption into the stack file beside the project's.
     copyFileSync("Pulumi.yaml", `${folder}/Pulumi.yaml`);
-    await runProgram(pulumi, ["stack", "init", "--stack=acceptance", "--no-select", "--non-interactive", `--cwd=${folder}`]);
+    await runProgram(pulumi, [
+      "stack",
+      "init",
+      "--stack=acceptance",
+      "--no-select",
+      "--non-interactive",
+      `--cwd=${folder}`,
+    ]);
   }
   return {
-    ...{ clusterName: "acceptance", endpoint, allowSchedulingOnControlPlanes: true, backupDir: `${folder}/backups` },
+    ...{
+      clusterName: "acceptance",
+      endpoint,
+      allowSchedulingOnControlPlanes: true,
+      backupDir: `${folder}/backups`,
+    },
     ...{ schematic: `${folder}/schematic.yaml`, apps: `${folder}/apps` },
     ...settings,
     ...{ nodes: machines, secrets, patches: `${folder}/patches` },
@@ -349,7 +494,9 @@ async function makeStack(
 
 function writeStackFile(folder: string, values: Record<string, unknown>): void {
   const file = `${folder}/Pulumi.acceptance.yaml`;
-  const config = Object.fromEntries(Object.entries(values).map(([key, value]) => [`phoebe:${key}`, value]));
+  const config = Object.fromEntries(
+    Object.entries(values).map(([key, value]) => [`phoebe:${key}`, value]),
+  );
   writeFileSync(file, stringify({ ...parse(readFileSync(file, "utf8")), config }));
 }
 
@@ -369,30 +516,60 @@ async function look(
   const expect = (what: string, found: unknown, declared: unknown) => {
     if (found !== declared) problems.push(`${what} is ${found}, and not ${declared}`);
   };
-  const { items } = JSON.parse(await kubectl("get", "nodes", "--output=json")) as { items: KubernetesNode[] };
-  expect("the list of nodes in Kubernetes", inOrder(items.map(({ metadata }) => metadata.name)), names);
+  const { items } = JSON.parse(await kubectl("get", "nodes", "--output=json")) as {
+    items: KubernetesNode[];
+  };
+  expect(
+    "the list of nodes in Kubernetes",
+    inOrder(items.map(({ metadata }) => metadata.name)),
+    names,
+  );
   for (const { metadata, spec, status } of items) {
-    expect(`Ready of ${metadata.name}`, status.conditions?.find(({ type }) => type === "Ready")?.status, "True");
+    expect(
+      `Ready of ${metadata.name}`,
+      status.conditions?.find(({ type }) => type === "Ready")?.status,
+      "True",
+    );
     expect(`unschedulable of ${metadata.name}`, spec.unschedulable, undefined);
     expect(`the kubelet of ${metadata.name}`, status.nodeInfo.kubeletVersion, kubernetesVersion);
   }
-  const data = await kubectl("get", "configmap", "acceptance", "--ignore-not-found", "--output=jsonpath={.data.written}");
+  const data = await kubectl(
+    "get",
+    "configmap",
+    "acceptance",
+    "--ignore-not-found",
+    "--output=jsonpath={.data.written}",
+  );
   expect("what was written to Kubernetes at first", data, folder);
-  const members = readTable(await talosctl(controlPlane[0]?.address ?? "", "etcd", "members")).map(({ HOSTNAME: name = "" }) => name);
-  expect("the list of etcd's members", inOrder(members), inOrder(controlPlane.map(({ hostname }) => hostname)));
+  const members = readTable(await talosctl(controlPlane[0]?.address ?? "", "etcd", "members")).map(
+    ({ HOSTNAME: name = "" }) => name,
+  );
+  expect(
+    "the list of etcd's members",
+    inOrder(members),
+    inOrder(controlPlane.map(({ hostname }) => hostname)),
+  );
 
   const boots: Record<string, string> = {};
   const talos = new Talos(await talosCredentials(bundle));
   for (const node of runs) {
     const { hostname } = node;
-    const differing = await differences(talos, node, { talosVersion, schematicId: schematic, machineConfig: secretConfigs.get(hostname) });
+    const differing = await differences(talos, node, {
+      talosVersion,
+      schematicId: schematic,
+      machineConfig: secretConfigs.get(hostname),
+    });
     problems.push(...differing.map(({ text }) => `${hostname}: ${text}`));
     boots[hostname] = await talos.bootId(node.address);
-    if (before[hostname]) expect(`whether ${hostname} has rebooted`, boots[hostname] !== before[hostname], reboots);
+    if (before[hostname])
+      expect(`whether ${hostname} has rebooted`, boots[hostname] !== before[hostname], reboots);
   }
   if (problems.length > 0) throw new NotYet(problems.join("; "));
-  const rebooted = Object.keys(before).length === 0 ? "" : `, ${reboots ? "every" : "no"} node rebooted`;
-  console.log(`  Kubernetes ${kubernetesVersion}: ${names} Ready, ${members.length} in etcd, data intact`);
+  const rebooted =
+    Object.keys(before).length === 0 ? "" : `, ${reboots ? "every" : "no"} node rebooted`;
+  console.log(
+    `  Kubernetes ${kubernetesVersion}: ${names} Ready, ${members.length} in etcd, data intact`,
+  );
   console.log(`  Talos ${talosVersion}, schematic ${schematic.slice(0, 12)}…${rebooted}`);
   return boots;
 }
@@ -400,7 +577,8 @@ async function look(
 async function expectSwappiness(machines: readonly Machine[], expected: string): Promise<void> {
   for (const { hostname, address } of machines) {
     const found = (await talosctl(address, "read", "/proc/sys/vm/swappiness")).trim();
-    if (found !== expected) throw new NotYet(`vm.swappiness on ${hostname} is ${found}, and not ${expected}`);
+    if (found !== expected)
+      throw new NotYet(`vm.swappiness on ${hostname} is ${found}, and not ${expected}`);
   }
 }
 
@@ -409,7 +587,9 @@ function kubectl(...args: string[]): Promise<string> {
 }
 
 function talosctl(address: string, ...args: string[]): Promise<string> {
-  return runProgram("talosctl", [...args, "--nodes", address, "--endpoints", address], { signal: stopped });
+  return runProgram("talosctl", [...args, "--nodes", address, "--endpoints", address], {
+    signal: stopped,
+  });
 }
 
 /** Runs a program with its output in the log, and says every minute how far it is. Returns what it took. */

@@ -13,9 +13,15 @@ const accepted = versions.map(acceptedBy);
 const sections = versions.slice(1).map((module, index) => {
   const [before = [], after = []] = accepted.slice(index);
   const gone = before.filter((name) => !after.includes(name));
-  return [module.replace(/.*-/, ""), Object.fromEntries(gone.map((name) => [name, successor(name, after)]))];
+  return [
+    module.replace(/.*-/, ""),
+    Object.fromEntries(gone.map((name) => [name, successor(name, after)])),
+  ];
 });
-writeFileSync(join(root, "config/removed.json"), `${JSON.stringify({ ...removed, ...Object.fromEntries(sections) }, null, 2)}\n`);
+writeFileSync(
+  join(root, "config/removed.json"),
+  `${JSON.stringify({ ...removed, ...Object.fromEntries(sections) }, null, 2)}\n`,
+);
 
 /** Feature gates, flags and kinds, as config/removed.ts names them. */
 function acceptedBy(module: string): string[] {
@@ -26,22 +32,38 @@ function acceptedBy(module: string): string[] {
       stdio: ["ignore", "pipe", "inherit"],
     });
   // With these flags Go finds what it compiled for the lab.
-  const settings = go("run", "-trimpath", "-buildvcs=false", join(root, "commands/generate-removed.go")).trim().split("\n");
+  const settings = go(
+    "run",
+    "-trimpath",
+    "-buildvcs=false",
+    join(root, "commands/generate-removed.go"),
+  )
+    .trim()
+    .split("\n");
   const source = go("list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes").trim();
   // The answer of an API server that has everything switched on. Kubernetes publishes it with its source.
-  const discovery = JSON.parse(readFileSync(join(source, "api/discovery/aggregated_v2.json"), "utf8")) as Discovery;
+  const discovery = JSON.parse(
+    readFileSync(join(source, "api/discovery/aggregated_v2.json"), "utf8"),
+  ) as Discovery;
   const kinds = discovery.items.flatMap(({ metadata, versions }) =>
-    versions.flatMap(({ version, resources }) => resources.map(({ responseKind }) => `${metadata.name}/${version} ${responseKind.kind}`)),
+    versions.flatMap(({ version, resources }) =>
+      resources.map(({ responseKind }) => `${metadata.name}/${version} ${responseKind.kind}`),
+    ),
   );
   return [...settings.sort(), ...new Set(kinds)];
 }
 
 interface Discovery {
-  items: { metadata: { name: string }; versions: { version: string; resources: { responseKind: { kind: string } }[] }[] }[];
+  items: {
+    metadata: { name: string };
+    versions: { version: string; resources: { responseKind: { kind: string } }[] }[];
+  }[];
 }
 
 /** The version of an API that has taken the place of one that is gone. */
 function successor(name: string, after: readonly string[]): string | null {
   const withoutVersion = (one: string) => one.replace(/\/\w+ /, " ");
-  return after.find((other) => withoutVersion(other) === withoutVersion(name))?.split(" ")[0] ?? null;
+  return (
+    after.find((other) => withoutVersion(other) === withoutVersion(name))?.split(" ")[0] ?? null
+  );
 }

@@ -30,26 +30,47 @@ interface Options {
 
 await new Command("npm run import --")
   .showHelpAfterError()
-  .description("Makes a stack from the machine configs of a running cluster, and compares both. It changes nothing on the nodes.")
-  .argument("<nodes or files...>", "the address of a control plane node, which knows the others; or machine configs, or folders of them")
+  .description(
+    "Makes a stack from the machine configs of a running cluster, and compares both. It changes nothing on the nodes.",
+  )
+  .argument(
+    "<nodes or files...>",
+    "the address of a control plane node, which knows the others; or machine configs, or folders of them",
+  )
   .option("--stack <name>", "the stack's name; the cluster's, if none is given")
   .option("--talosconfig <file>", "by which the nodes let you in; talosctl's own, if none is given")
-  .option("--address <hostname=ip>", "a node's address, where a file does not say it", (one, all: Map<string, string> = new Map()) =>
-    all.set(...(one.split("=", 2) as [string, string])),
+  .option(
+    "--address <hostname=ip>",
+    "a node's address, where a file does not say it",
+    (one, all: Map<string, string> = new Map()) =>
+      all.set(...(one.split("=", 2) as [string, string])),
   )
-  .option("--encrypted <file>", "a file of SOPS, such as talenv.sops.yaml, whose values are secret wherever they stand")
+  .option(
+    "--encrypted <file>",
+    "a file of SOPS, such as talenv.sops.yaml, whose values are secret wherever they stand",
+  )
   .action((targets: string[], options: Options) =>
     command(async () => {
       const paths = targets.map((target) => resolve(process.env.INIT_CWD ?? "", target));
       const areFiles = paths.some((path) => existsSync(path));
       const found = areFiles ? readFiles(paths) : await askNodes(targets, options.talosconfig);
-      const name = options.stack ?? clusterNameIn(/^ *clusterName: "?([^\s"]+)/m.exec(found[0]?.text ?? "")?.[1] ?? "");
-      if (!hostnamePattern.test(name)) throw new UserError("What is the stack to be called? Add --stack <name>");
-      const secrets = options.encrypted ? await valuesIn(resolve(process.env.INIT_CWD ?? "", options.encrypted)) : [];
-      const imported = await importStack(name, found, { addresses: options.address, secrets, findSchematic });
+      const name =
+        options.stack ??
+        clusterNameIn(/^ *clusterName: "?([^\s"]+)/m.exec(found[0]?.text ?? "")?.[1] ?? "");
+      if (!hostnamePattern.test(name))
+        throw new UserError("What is the stack to be called? Add --stack <name>");
+      const secrets = options.encrypted
+        ? await valuesIn(resolve(process.env.INIT_CWD ?? "", options.encrypted))
+        : [];
+      const imported = await importStack(name, found, {
+        addresses: options.address,
+        secrets,
+        findSchematic,
+      });
       const isNew = !existsSync(join(root, `Pulumi.${name}.yaml`));
       // Files do not say who has the network, and what is not declared is left alone.
-      const release = isNew && !areFiles && !imported.hasOwnNetwork ? await findCilium(imported) : undefined;
+      const release =
+        isNew && !areFiles && !imported.hasOwnNetwork ? await findCilium(imported) : undefined;
       writeStack(root, name, imported, release);
       const unsure =
         "has the Talos version and the schematic of the installer that the files name, and arm64 nowhere. Correct them to what runs";
@@ -63,8 +84,12 @@ await new Command("npm run import --")
 function readFiles(paths: readonly string[]): FoundConfig[] {
   const missing = paths.find((path) => !existsSync(path));
   if (missing) throw new UserError(`There is no ${missing}.`);
-  const files = paths.flatMap((path) => (statSync(path).isDirectory() ? globSync(join(path, "*.{yaml,yml}")).sort() : [path]));
-  const found = files.map((source) => ({ source, text: readFileSync(source, "utf8") })).filter(({ text }) => /^ *machine:$/m.test(text));
+  const files = paths.flatMap((path) =>
+    statSync(path).isDirectory() ? globSync(join(path, "*.{yaml,yml}")).sort() : [path],
+  );
+  const found = files
+    .map((source) => ({ source, text: readFileSync(source, "utf8") }))
+    .filter(({ text }) => /^ *machine:$/m.test(text));
   if (found.length === 0) throw new UserError(`No machine config is in ${paths.join(", ")}.`);
   return found;
 }
@@ -75,8 +100,13 @@ async function askNodes(
   file = process.env.TALOSCONFIG ?? join(homedir(), ".talos/config"),
 ): Promise<FoundConfig[]> {
   const path = resolve(process.env.INIT_CWD ?? "", file);
-  if (!existsSync(path)) throw new UserError(`There is neither a file ${given[0]} nor a talosconfig ${path}. Add --talosconfig <file>`);
-  const { context = "", contexts = {} } = parseYaml(file, readFileSync(path, "utf8"), { secret: true }) as {
+  if (!existsSync(path))
+    throw new UserError(
+      `There is neither a file ${given[0]} nor a talosconfig ${path}. Add --talosconfig <file>`,
+    );
+  const { context = "", contexts = {} } = parseYaml(file, readFileSync(path, "utf8"), {
+    secret: true,
+  }) as {
     context?: string;
     contexts?: Record<string, Credentials>;
   };
@@ -86,45 +116,69 @@ async function askNodes(
   const refused = (address: string) => (error: Error) => {
     if (!(error instanceof UserError)) throw error;
     const who = `${address} gives no machine config to the context ${context} in ${path}`;
-    throw new UserError(`${who}: ${error.message}. Every node of the cluster has to be on, since its config is a part of the stack.`);
+    throw new UserError(
+      `${who}: ${error.message}. Every node of the cluster has to be on, since its config is a part of the stack.`,
+    );
   };
   const { active } = await talos.configs(first).catch(refused(first));
   const shared = sharedAddresses(active);
   const members = await talos.get<{ addresses?: string[] }>(first, "members");
   const others = members.flatMap(({ spec: { addresses = [] } }) => {
-    const own = addresses.filter((address) => /^\d+(\.\d+){3}$/.test(address) && !shared.includes(address));
+    const own = addresses.filter(
+      (address) => /^\d+(\.\d+){3}$/.test(address) && !shared.includes(address),
+    );
     return own.some((address) => given.includes(address)) ? [] : own.slice(0, 1);
   });
   const ask = async (address: string) => {
-    const [{ active }, { version, schematic }, [hostname], [platform], printed, extensions] = await Promise.all([
-      talos.configs(address),
-      talos.running(address),
-      talos.get<{ hostname: string }>(address, "hostname"),
-      talos.get<{ platform?: string }>(address, "platformmetadata"),
-      talos.call(address, ["version"]),
-      talos.get<{ metadata: { name: string; extraInfo?: string } }>(address, "extensions"),
-    ]);
-    const text = extensions.find(({ spec }) => spec.metadata.name === "schematic")?.spec.metadata.extraInfo;
-    const arch: Node["arch"] = /OS\/Arch: +linux\/arm64/.test(printed.split(/^Server:$/m)[1] ?? "") ? "arm64" : "amd64";
+    const [{ active }, { version, schematic }, [hostname], [platform], printed, extensions] =
+      await Promise.all([
+        talos.configs(address),
+        talos.running(address),
+        talos.get<{ hostname: string }>(address, "hostname"),
+        talos.get<{ platform?: string }>(address, "platformmetadata"),
+        talos.call(address, ["version"]),
+        talos.get<{ metadata: { name: string; extraInfo?: string } }>(address, "extensions"),
+      ]);
+    const text = extensions.find(({ spec }) => spec.metadata.name === "schematic")?.spec.metadata
+      .extraInfo;
+    const arch: Node["arch"] = /OS\/Arch: +linux\/arm64/.test(printed.split(/^Server:$/m)[1] ?? "")
+      ? "arm64"
+      : "amd64";
     return {
-      ...{ source: address, address, text: active, hostname: hostname?.spec.hostname, arch, talosVersion: version },
+      ...{
+        source: address,
+        address,
+        text: active,
+        hostname: hostname?.spec.hostname,
+        arch,
+        talosVersion: version,
+      },
       platform: platform?.spec.platform,
       ...(schematic ? { schematic: { id: schematic, text } } : {}),
     };
   };
-  const answers = await inParallel([...given, ...others], 4, (address) => ask(address).catch(refused(address)));
+  const answers = await inParallel([...given, ...others], 4, (address) =>
+    ask(address).catch(refused(address)),
+  );
   // A node that was given by an address which it shares is in there by its own, too.
   const found = [...new Map(answers.map((one) => [one.hostname ?? one.address, one])).values()];
   // Whichever node was asked first, the stack file has them in the same order.
-  return found.sort((a, b) => String(a.hostname).localeCompare(String(b.hostname), "en", { numeric: true }));
+  return found.sort((a, b) =>
+    String(a.hostname).localeCompare(String(b.hostname), "en", { numeric: true }),
+  );
 }
 
 /** Addresses that move from one node to another. */
 function sharedAddresses(config: string): (string | undefined)[] {
-  return [...config.matchAll(/^(?: +vip:\n +ip|kind: Layer2VIPConfig\nname): (\S+)$/gm)].map(([, address]) => address);
+  return [...config.matchAll(/^(?: +vip:\n +ip|kind: Layer2VIPConfig\nname): (\S+)$/gm)].map(
+    ([, address]) => address,
+  );
 }
 
-async function findSchematic(factory: string, id: string): Promise<{ url: string; text: string } | undefined> {
+async function findSchematic(
+  factory: string,
+  id: string,
+): Promise<{ url: string; text: string } | undefined> {
   // Image names do not say whether one of your own speaks TLS.
   for (const url of [`https://${factory}`, `http://${factory}`]) {
     const answer = await get(`${url}/schematics/${id}`, {}, 10).catch(() => undefined);
@@ -135,8 +189,14 @@ async function findSchematic(factory: string, id: string): Promise<{ url: string
 
 async function valuesIn(file: string): Promise<string[]> {
   const leaves = (value: unknown): string[] =>
-    isMapping(value) || Array.isArray(value) ? Object.values(value).flatMap(leaves) : value ? [String(value)] : [];
-  return parseDocuments(file, await runProgram("sops", ["--decrypt", file]), { secret: true }).flatMap(({ content }) => leaves(content));
+    isMapping(value) || Array.isArray(value)
+      ? Object.values(value).flatMap(leaves)
+      : value
+        ? [String(value)]
+        : [];
+  return parseDocuments(file, await runProgram("sops", ["--decrypt", file]), {
+    secret: true,
+  }).flatMap(({ content }) => leaves(content));
 }
 
 /** The Helm release of Cilium, if there is one that Flux does not have. */
@@ -156,7 +216,12 @@ async function findCilium({ bundle, stack }: Imported): Promise<string | undefin
   return found && !isFlux ? `${found.namespace}/${found.labels.name}` : undefined;
 }
 
-function report(name: string, { stack, values, differences, toDo }: Imported, isNew: boolean, release: string | undefined): void {
+function report(
+  name: string,
+  { stack, values, differences, toDo }: Imported,
+  isNew: boolean,
+  release: string | undefined,
+): void {
   const folder = `stacks/${name}`;
   const apps = release
     ? `${folder}/apps: declares Cilium as the release ${release}, and leaves it as it runs`
@@ -164,13 +229,20 @@ function report(name: string, { stack, values, differences, toDo }: Imported, is
   console.log(`Pulumi.${name}.yaml and ${folder}/ are written.`);
   for (const { path, repair } of toDo) console.log(`  ${path}: ${repair}`);
   for (const reference of values.keys())
-    console.log(`  ${reference}: a secret of a patch. Its value is in ${folder}/${valuesFile}, which only this computer has`);
+    console.log(
+      `  ${reference}: a secret of a patch. Its value is in ${folder}/${valuesFile}, which only this computer has`,
+    );
   if (isNew) console.log(`  ${apps}`);
   for (const [hostname, places] of differences)
-    console.log(`  ${hostname}: differs in ${places.map((place) => place.trim().replaceAll("\n", ".")).join(", ")}`);
+    console.log(
+      `  ${hostname}: differs in ${places.map((place) => place.trim().replaceAll("\n", ".")).join(", ")}`,
+    );
   const count = (stack.nodes as Node[]).length;
   const places = new Set([...differences.values()].flat()).size;
-  const meaning = places === 0 ? "pulumi up would change nothing on them" : "pulumi up would change these places";
-  console.log(`\n${count} ${count === 1 ? "node" : "nodes"}, ${places} ${places === 1 ? "difference" : "differences"}: ${meaning}`);
+  const meaning =
+    places === 0 ? "pulumi up would change nothing on them" : "pulumi up would change these places";
+  console.log(
+    `\n${count} ${count === 1 ? "node" : "nodes"}, ${places} ${places === 1 ? "difference" : "differences"}: ${meaning}`,
+  );
   console.log(`Next: npm run validate -- Pulumi.${name}.yaml`);
 }

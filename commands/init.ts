@@ -50,7 +50,10 @@ await new Command("npm run init --")
   .description(
     "Looks at machines in Talos's maintenance mode and writes a stack for them. What it cannot know it asks, or an option says it.",
   )
-  .argument("<addresses...>", "the machines, or a network to look for them in, such as 192.168.1.0/24")
+  .argument(
+    "<addresses...>",
+    "the machines, or a network to look for them in, such as 192.168.1.0/24",
+  )
   .option("--name <name>", "of the stack and the cluster")
   .option("--control-plane <addresses>", "the machines that run the control plane")
   .option("--hostnames <names>", "of the machines, in the order of their addresses")
@@ -67,7 +70,8 @@ await new Command("npm run init --")
       if (options.secrets) readSecretsFile(root, options.secrets);
       const versions = newestVersions();
       const machines: Machine[] = [];
-      for (const address of await find(targets)) machines.push(await look(address, versions.talosContract));
+      for (const address of await find(targets))
+        machines.push(await look(address, versions.talosContract));
       for (const [index, machine] of machines.entries()) show(index + 1, machine);
       await write({ ...(await decide(machines, options)), versions, secrets: options.secrets });
       return 0;
@@ -77,20 +81,32 @@ await new Command("npm run init --")
 
 /** Nothing that exists is overwritten. */
 function assertFree(name: string): string {
-  if (!hostnamePattern.test(name)) throw new UserError(`${name}: expected lower-case letters, digits and dashes.`);
-  const taken = [`Pulumi.${name}.yaml`, `stacks/${name}`].find((path) => existsSync(join(root, path)));
-  if (taken) throw new UserError(`${taken} is there already, and is not overwritten: choose another name.`);
+  if (!hostnamePattern.test(name))
+    throw new UserError(`${name}: expected lower-case letters, digits and dashes.`);
+  const taken = [`Pulumi.${name}.yaml`, `stacks/${name}`].find((path) =>
+    existsSync(join(root, path)),
+  );
+  if (taken)
+    throw new UserError(`${taken} is there already, and is not overwritten: choose another name.`);
   return name;
 }
 
 /** New clusters are made with the newest versions that the project's stacks run. */
 function newestVersions(): NewStack["versions"] {
-  const stacks = [...stackFiles(root).values()].map((file) => readStackFile(root, file) as Omit<NewStack["versions"], "talosContract">);
+  const stacks = [...stackFiles(root).values()].map(
+    (file) => readStackFile(root, file) as Omit<NewStack["versions"], "talosContract">,
+  );
   if (stacks.length === 0)
-    throw new UserError("Versions are taken from the project's stack files, and there is none: bring Pulumi.lab.yaml back.");
+    throw new UserError(
+      "Versions are taken from the project's stack files, and there is none: bring Pulumi.lab.yaml back.",
+    );
   const newest = (versions: string[]) => versions.reduce((a, b) => (isOlder(a, b) ? b : a));
   const talosVersion = newest(stacks.map((stack) => stack.talosVersion));
-  const kubernetesVersion = newest(stacks.filter((stack) => stack.talosVersion === talosVersion).map((stack) => stack.kubernetesVersion));
+  const kubernetesVersion = newest(
+    stacks
+      .filter((stack) => stack.talosVersion === talosVersion)
+      .map((stack) => stack.kubernetesVersion),
+  );
   return { talosVersion, talosContract: talosVersion.split(".", 2).join("."), kubernetesVersion };
 }
 
@@ -100,10 +116,13 @@ async function find(targets: readonly string[]): Promise<string[]> {
   const queue = addresses.values();
   const found = new Set<string>();
   const lane = async () => {
-    for (const address of queue) if ((await answers(`https://${address}:50000`, 1000)) && (await isWaiting(address))) found.add(address);
+    for (const address of queue)
+      if ((await answers(`https://${address}:50000`, 1000)) && (await isWaiting(address)))
+        found.add(address);
   };
   await Promise.all(Array.from({ length: 128 }, lane));
-  const missing = found.size === 0 ? targets : targets.filter((target) => isIPv4(target) && !found.has(target));
+  const missing =
+    found.size === 0 ? targets : targets.filter((target) => isIPv4(target) && !found.has(target));
   if (missing.length === 0) return addresses.filter((address) => found.has(address));
   throw new UserError(
     `No machine in maintenance mode answers at ${missing.join(", ")}. Boot it from Talos's ISO image; its screen shows its address. ` +
@@ -115,12 +134,18 @@ function addressesIn(target: string): string[] {
   const [address = "", length = "32"] = target.split(/\/(.*)/s);
   const count = 2 ** (32 - Number(length));
   if (!isIPv4(address) || !/^\d+$/.test(length) || count < 1)
-    throw new UserError(`${target} is neither an IPv4 address nor a network such as 192.168.1.0/24.`);
+    throw new UserError(
+      `${target} is neither an IPv4 address nor a network such as 192.168.1.0/24.`,
+    );
   if (count > 4096)
-    throw new UserError(`${target} has ${count} addresses, too many to try. Name the machines, or a network of /20 at most.`);
+    throw new UserError(
+      `${target} has ${count} addresses, too many to try. Name the machines, or a network of /20 at most.`,
+    );
   const number = address.split(".").reduce((sum, octet) => sum * 256 + Number(octet), 0);
   const first = number - (number % count);
-  return Array.from({ length: count }, (_, i) => [24, 16, 8, 0].map((shift) => Math.floor((first + i) / 2 ** shift) % 256).join("."));
+  return Array.from({ length: count }, (_, i) =>
+    [24, 16, 8, 0].map((shift) => Math.floor((first + i) / 2 ** shift) % 256).join("."),
+  );
 }
 
 /** Whether a machine waits for its first configuration. */
@@ -130,7 +155,9 @@ async function isWaiting(address: string): Promise<boolean> {
     return status?.spec.stage === "maintenance";
   } catch (error) {
     if (!(error instanceof ProgramError)) throw error;
-    console.log(`${address} is left alone: ${/certificate|tls:/i.test(error.message) ? "it is a node of a cluster" : error.message}`);
+    console.log(
+      `${address} is left alone: ${/certificate|tls:/i.test(error.message) ? "it is a node of a cluster" : error.message}`,
+    );
     return false;
   }
 }
@@ -138,16 +165,36 @@ async function isWaiting(address: string): Promise<boolean> {
 /** Asks a machine what it is made of. A board without SMBIOS does not know its processor and memory. */
 async function look(address: string, talosContract: string): Promise<Machine> {
   const get = async <T>(type: string) =>
-    (await talos.getInMaintenance<T>(address, type)).map(({ metadata, spec }) => ({ ...spec, id: metadata.id }));
-  type Device = Record<"class_id" | "subclass_id" | "vendor_id" | "product_id", string> & { product?: string; driver?: string };
-  const [[version], [system], processors, memory, disks, volumes, links, addresses, devices, layers, server] = await Promise.all([
+    (await talos.getInMaintenance<T>(address, type)).map(({ metadata, spec }) => ({
+      ...spec,
+      id: metadata.id,
+    }));
+  type Device = Record<"class_id" | "subclass_id" | "vendor_id" | "product_id", string> & {
+    product?: string;
+    driver?: string;
+  };
+  const [
+    [version],
+    [system],
+    processors,
+    memory,
+    disks,
+    volumes,
+    links,
+    addresses,
+    devices,
+    layers,
+    server,
+  ] = await Promise.all([
     get<{ version: string }>("version"),
     get<{ manufacturer?: string; productName?: string }>("systeminformation"),
     get<{ manufacturer?: string; productName?: string; coreCount?: number }>("processors"),
     get<{ sizeMiB?: number }>("memorymodules"),
     get<Omit<Disk, "volumes">>("disks"),
     get<Volume>("discoveredvolumes"),
-    get<{ permanentAddr?: string; hardwareAddr: string; driver?: string; product?: string }>("links"),
+    get<{ permanentAddr?: string; hardwareAddr: string; driver?: string; product?: string }>(
+      "links",
+    ),
     get<{ address: string; linkName: string }>("addresses"),
     get<Device>("pcidevices"),
     get<{ metadata: { name: string; extraInfo?: string } }>("extensions"),
@@ -161,10 +208,15 @@ async function look(address: string, talosContract: string): Promise<Machine> {
     );
   const own = addresses.find((one) => one.address.startsWith(`${address}/`));
   const card = links.find(({ id }) => id === own?.linkName);
-  if (!own || !card) throw new UserError(`${address} is not the machine's own address. Name the one that its screen shows.`);
+  if (!own || !card)
+    throw new UserError(
+      `${address} is not the machine's own address. Name the one that its screen shows.`,
+    );
   const gigabytes = Math.round(memory.reduce((sum, { sizeMiB = 0 }) => sum + sizeMiB, 0) / 1024);
   const cores = processors.reduce((sum, { coreCount = 0 }) => sum + coreCount, 0);
-  const arch = /OS\/Arch: +linux\/arm64/.test(server.split(/^Server:$/m)[1] ?? "") ? "arm64" : "amd64";
+  const arch = /OS\/Arch: +linux\/arm64/.test(server.split(/^Server:$/m)[1] ?? "")
+    ? "arm64"
+    : "amd64";
   const title = [
     system?.manufacturer,
     system?.productName,
@@ -181,32 +233,50 @@ async function look(address: string, talosContract: string): Promise<Machine> {
     title: title.filter(Boolean).join(", ") || arch,
     disks: disks
       .filter(({ transport }) => transport) // others are made of these, or of memory
-      .map((disk) => ({ ...disk, volumes: volumes.filter(({ id, parent }) => id === disk.id || parent === disk.id) })),
+      .map((disk) => ({
+        ...disk,
+        volumes: volumes.filter(({ id, parent }) => id === disk.id || parent === disk.id),
+      })),
     mac: card.permanentAddr || card.hardwareAddr,
     network: own.address,
     image: (parse(image ?? "") ?? {}) as Machine["image"],
     extensions: extensionsFor([
-      ...processors.map(({ manufacturer, productName = "" }) => ({ id: `cpu ${manufacturer}`, name: productName })),
-      ...devices.map(({ class_id, subclass_id, vendor_id, product_id, driver = "", product = "" }) => ({
-        id: `pci ${hex(class_id, subclass_id)} ${hex(vendor_id)}:${hex(product_id)} ${driver}`,
-        name: product || `${hex(vendor_id)}:${hex(product_id)}`,
+      ...processors.map(({ manufacturer, productName = "" }) => ({
+        id: `cpu ${manufacturer}`,
+        name: productName,
       })),
+      ...devices.map(
+        ({ class_id, subclass_id, vendor_id, product_id, driver = "", product = "" }) => ({
+          id: `pci ${hex(class_id, subclass_id)} ${hex(vendor_id)}:${hex(product_id)} ${driver}`,
+          name: product || `${hex(vendor_id)}:${hex(product_id)}`,
+        }),
+      ),
       ...links.map(({ id, driver, product = id }) => ({ id: `link ${driver}`, name: product })),
     ]),
   };
 }
 
-function show(number: number, { address, talosVersion, title, disks, mac, extensions }: Machine): void {
+function show(
+  number: number,
+  { address, talosVersion, title, disks, mac, extensions }: Machine,
+): void {
   console.log(`\n${number}. ${address}  ${title}`);
   const [best] = installDisks(disks);
   for (const disk of disks) {
     const data = dataOn(disk).join(", ");
-    const notes = [hasTalos(disk) ? `has Talos ${talosVersion}` : disk === best && "for Talos", data && `has data: ${data}`]
+    const notes = [
+      hasTalos(disk) ? `has Talos ${talosVersion}` : disk === best && "for Talos",
+      data && `has data: ${data}`,
+    ]
       .filter(Boolean)
       .join("; ");
-    console.log(`   ${disk.dev_path}  ${describeDisk(disk)}, ${disk.serial ?? disk.wwid ?? "no serial number"}${notes && `  (${notes})`}`);
+    console.log(
+      `   ${disk.dev_path}  ${describeDisk(disk)}, ${disk.serial ?? disk.wwid ?? "no serial number"}${notes && `  (${notes})`}`,
+    );
   }
-  const kept = disks.flatMap(({ volumes }) => volumes).find(({ partition_label: label }) => label === "EPHEMERAL");
+  const kept = disks
+    .flatMap(({ volumes }) => volumes)
+    .find(({ partition_label: label }) => label === "EPHEMERAL");
   if (kept)
     console.log(
       `   It still has the data of a cluster. If nobody needs it:\n   talosctl -n ${address} wipe disk ${kept.id} --insecure --drop-partition`,
@@ -216,9 +286,14 @@ function show(number: number, { address, talosVersion, title, disks, mac, extens
 }
 
 /** Asks for what no option says. Without a terminal proposals count, and what has none needs an option. */
-async function decide(machines: readonly Machine[], options: Options): Promise<Pick<NewStack, "name" | "nodes" | "vip">> {
+async function decide(
+  machines: readonly Machine[],
+  options: Options,
+): Promise<Pick<NewStack, "name" | "nodes" | "vip">> {
   const errors = new Errors();
-  const terminal = process.stdin.isTTY ? createInterface({ input: process.stdin, output: process.stdout }) : undefined;
+  const terminal = process.stdin.isTTY
+    ? createInterface({ input: process.stdin, output: process.stdout })
+    : undefined;
   const leave = () => process.exit(130); // by Ctrl-C or Ctrl-D
   terminal?.once("close", leave);
   /** `read` throws a UserError for what is no answer. */
@@ -231,7 +306,9 @@ async function decide(machines: readonly Machine[], options: Options): Promise<P
   ) => {
     while (terminal && said === undefined) {
       errors.throwIfAny();
-      const answer = (await terminal.question(`\n${question}${proposed ? ` [${proposed}]` : ""} `)).trim() || proposed;
+      const answer =
+        (await terminal.question(`\n${question}${proposed ? ` [${proposed}]` : ""} `)).trim() ||
+        proposed;
       try {
         if (answer) return read(answer);
       } catch (error) {
@@ -248,15 +325,30 @@ async function decide(machines: readonly Machine[], options: Options): Promise<P
   const words = (answer: string) => answer.split(/[\s,]+/);
 
   try {
-    const name = await ask("--name", options.name, "What is the cluster's name?", "home", assertFree);
+    const name = await ask(
+      "--name",
+      options.name,
+      "What is the cluster's name?",
+      "home",
+      assertFree,
+    );
 
     const which = "Which machines run the control plane? With three, it survives the loss of one.";
     const numbers = controlPlaneOf(machines).map((machine) => machines.indexOf(machine) + 1);
-    const controlPlane = await ask("--control-plane", options.controlPlane, which, numbers.join(" "), (answer) => {
-      const chosen = machines.filter(({ address }, index) => words(answer).some((word) => word === address || word === String(index + 1)));
-      if (chosen.length !== words(answer).length) throw new UserError(`${answer}: expected numbers or addresses of the machines.`);
-      return chosen;
-    });
+    const controlPlane = await ask(
+      "--control-plane",
+      options.controlPlane,
+      which,
+      numbers.join(" "),
+      (answer) => {
+        const chosen = machines.filter(({ address }, index) =>
+          words(answer).some((word) => word === address || word === String(index + 1)),
+        );
+        if (chosen.length !== words(answer).length)
+          throw new UserError(`${answer}: expected numbers or addresses of the machines.`);
+        return chosen;
+      },
+    );
 
     const proposed = machines.map((_, index) => `${name}-${index + 1}`).join(" ");
     const hostnames = await ask(
@@ -265,15 +357,23 @@ async function decide(machines: readonly Machine[], options: Options): Promise<P
       "What are the hostnames? They cannot be changed later.",
       proposed,
       (answer) => {
-        if (new Set(words(answer)).size !== machines.length || !words(answer).every((word) => hostnamePattern.test(word)))
-          throw new UserError(`${answer}: expected ${machines.length} different names of lower-case letters, digits and dashes.`);
+        if (
+          new Set(words(answer)).size !== machines.length ||
+          !words(answer).every((word) => hostnamePattern.test(word))
+        )
+          throw new UserError(
+            `${answer}: expected ${machines.length} different names of lower-case letters, digits and dashes.`,
+          );
         return words(answer);
       },
     );
 
-    const saidDisks = new Map(options.disk?.map((said) => said.split(/=(.*)/s, 2) as [string, string]));
+    const saidDisks = new Map(
+      options.disk?.map((said) => said.split(/=(.*)/s, 2) as [string, string]),
+    );
     for (const address of saidDisks.keys())
-      if (!machines.some((machine) => machine.address === address)) throw new UserError(`--disk ${address}: no such machine was found.`);
+      if (!machines.some((machine) => machine.address === address))
+        throw new UserError(`--disk ${address}: no such machine was found.`);
     const chosen = new Map<Machine, Disk | undefined>();
     for (const machine of machines) {
       const { address, disks } = machine;
@@ -282,21 +382,35 @@ async function decide(machines: readonly Machine[], options: Options): Promise<P
       const isClear = best && others.length === 0 && !data;
       const question = `${data && `${best?.dev_path} of ${address} has data, which Talos erases: ${data}. `}On which disk of ${address} is Talos installed?`;
       const said = saidDisks.get(address) ?? (isClear ? best.id : undefined);
-      const disk = await ask(`--disk ${address}=<serial number>`, said, question, data ? undefined : best?.id, (answer) => {
-        const found = disks.find(({ id, dev_path, serial, wwid }) => [id, dev_path, serial, wwid].includes(answer));
-        if (!found) throw new UserError(`${address} has no disk ${answer}, but ${disks.map(({ id }) => id).join(", ")}.`);
-        return found;
-      });
+      const disk = await ask(
+        `--disk ${address}=<serial number>`,
+        said,
+        question,
+        data ? undefined : best?.id,
+        (answer) => {
+          const found = disks.find(({ id, dev_path, serial, wwid }) =>
+            [id, dev_path, serial, wwid].includes(answer),
+          );
+          if (!found)
+            throw new UserError(
+              `${address} has no disk ${answer}, but ${disks.map(({ id }) => id).join(", ")}.`,
+            );
+          return found;
+        },
+      );
       chosen.set(machine, disk);
     }
 
-    const address = "Which free address do the control plane nodes share, as the cluster's endpoint? DHCP must not give it to others.";
+    const address =
+      "Which free address do the control plane nodes share, as the cluster's endpoint? DHCP must not give it to others.";
     const readVip = (answer: string) => {
       const [network = "0.0.0.0", length = "0"] = controlPlane?.[0]?.network.split("/") ?? [];
       const local = new BlockList();
       local.addSubnet(network, Number(length));
-      if (!isIPv4(answer) || !local.check(answer)) throw new UserError(`${answer} is no address in the network of ${network}/${length}.`);
-      if (machines.some((machine) => machine.address === answer)) throw new UserError(`${answer} is the address of a machine.`);
+      if (!isIPv4(answer) || !local.check(answer))
+        throw new UserError(`${answer} is no address in the network of ${network}/${length}.`);
+      if (machines.some((machine) => machine.address === answer))
+        throw new UserError(`${answer} is the address of a machine.`);
       return answer;
     };
     const isShared = options.vip !== undefined || (controlPlane?.length ?? 0) > 1;
@@ -319,20 +433,38 @@ async function decide(machines: readonly Machine[], options: Options): Promise<P
 async function write(stack: NewStack): Promise<void> {
   const { name, versions, secrets } = stack;
   const { stackFile, files } = filesOf(stack);
-  const plainSecrets = secrets ? [] : [["talsecret.yaml", stringify(await generateSecrets(versions.talosContract))] as const];
+  const plainSecrets = secrets
+    ? []
+    : [["talsecret.yaml", stringify(await generateSecrets(versions.talosContract))] as const];
   const unfinished = join(root, `stacks/.${name}`);
   rmSync(unfinished, { recursive: true, force: true }); // of a run that was killed
-  for (const [path, text] of [[".gitignore", "/talsecret.yaml\n"] as const, ...files, ...copiesOfApps(root), ...plainSecrets]) {
+  for (const [path, text] of [
+    [".gitignore", "/talsecret.yaml\n"] as const,
+    ...files,
+    ...copiesOfApps(root),
+    ...plainSecrets,
+  ]) {
     mkdirSync(dirname(join(unfinished, path)), { recursive: true });
-    writeFileSync(join(unfinished, path), text, { mode: path === "talsecret.yaml" ? 0o600 : 0o666 });
+    writeFileSync(join(unfinished, path), text, {
+      mode: path === "talsecret.yaml" ? 0o600 : 0o666,
+    });
   }
   renameSync(unfinished, join(root, `stacks/${name}`));
   writeWhole(join(root, `Pulumi.${name}.yaml`), stackFile);
 
-  const { warnings } = await readStack(root, `Pulumi.${name}.yaml`, readStackFile(root, `Pulumi.${name}.yaml`));
+  const { warnings } = await readStack(
+    root,
+    `Pulumi.${name}.yaml`,
+    readStackFile(root, `Pulumi.${name}.yaml`),
+  );
   for (const warning of warnings) console.log(`Warning: ${warning}`);
-  console.log(`\nPulumi.${name}.yaml is the stack file; what else belongs to it is in stacks/${name}/.`);
-  if (!secrets) console.log(`Keep a copy of stacks/${name}/talsecret.yaml in a safe place: git ignores it.`);
+  console.log(
+    `\nPulumi.${name}.yaml is the stack file; what else belongs to it is in stacks/${name}/.`,
+  );
+  if (!secrets)
+    console.log(`Keep a copy of stacks/${name}/talsecret.yaml in a safe place: git ignores it.`);
   // The lab says by this variable that it is one.
-  console.log(`Next: ${process.env.PHOEBE_LAB ? `npm run lab -- --stack ${name}` : `pulumi stack init ${name} && pulumi up`}`);
+  console.log(
+    `Next: ${process.env.PHOEBE_LAB ? `npm run lab -- --stack ${name}` : `pulumi stack init ${name} && pulumi up`}`,
+  );
 }

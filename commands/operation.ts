@@ -26,11 +26,18 @@ await new Command("npm run operation --")
   .action((verb: string, hostname: string | undefined, { stack: named }: { stack?: string }) =>
     command(async () => {
       if (!ofCluster[verb] && !ofNode[verb])
-        throw new UserError(`There is no ${verb}, but ${[...Object.keys(ofCluster), ...Object.keys(ofNode)].join(", ")}.`);
+        throw new UserError(
+          `There is no ${verb}, but ${[...Object.keys(ofCluster), ...Object.keys(ofNode)].join(", ")}.`,
+        );
       const stack = await openSelectedStack(named);
       const node = stack.nodes.find((one) => one.hostname === hostname);
-      if (ofNode[verb] && !node) throw new UserError(`${verb} is for one node: ${stack.nodes.map((one) => one.hostname).join(", ")}.`);
-      const input = ofNode[verb] ? ofNode[verb](stack, node as DeclaredNode) : ofCluster[verb]?.(stack);
+      if (ofNode[verb] && !node)
+        throw new UserError(
+          `${verb} is for one node: ${stack.nodes.map((one) => one.hostname).join(", ")}.`,
+        );
+      const input = ofNode[verb]
+        ? ofNode[verb](stack, node as DeclaredNode)
+        : ofCluster[verb]?.(stack);
       return runScript(verb, input as ScriptInput, stack);
     }),
   )

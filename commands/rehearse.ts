@@ -46,32 +46,55 @@ await new Command("npm run rehearse --")
   .option("--from <commit>", "what runs now: a commit, branch or tag", "HEAD")
   .option("--snapshot <file>", "the cluster's data; if none is named, a snapshot is taken now")
   .option("--no-data", "begins with an empty cluster, which needs nobody's credentials")
-  .option("--set <key=value>", "configuration that both have, as of npm run lab", (value, all: string[] = []) => [...all, value])
-  .action((named: string | undefined, options: Options) => command(() => rehearse(named ?? selectedStack(), options)))
+  .option(
+    "--set <key=value>",
+    "configuration that both have, as of npm run lab",
+    (value, all: string[] = []) => [...all, value],
+  )
+  .action((named: string | undefined, options: Options) =>
+    command(() => rehearse(named ?? selectedStack(), options)),
+  )
   .parseAsync();
 
-async function rehearse(stack: string, { from, data, snapshot, set = [] }: Options): Promise<number> {
+async function rehearse(
+  stack: string,
+  { from, data, snapshot, set = [] }: Options,
+): Promise<number> {
   if (await isRunning(join(root, ".lab")))
-    throw new UserError("A lab runs on this computer, where a rehearsal has its own: npm run lab:stop");
+    throw new UserError(
+      "A lab runs on this computer, where a rehearsal has its own: npm run lab:stop",
+    );
   const start = Date.now();
   const seconds = () => Math.round((Date.now() - start) / 1000);
   const folder = join(root, ".lab/rehearsal");
   const checkout = join(root, ".lab/rehearsal-from");
   // A simulated machine is there in seconds, or never, and so are its pods.
-  const options = ["--stack", stack, ...["nodeTimeout=180", "drainTimeout=60", ...set].flatMap((one) => ["--set", one])];
+  const options = [
+    "--stack",
+    stack,
+    ...["nodeTimeout=180", "drainTimeout=60", ...set].flatMap((one) => ["--set", one]),
+  ];
   const lab = (project: string, ...args: string[]) =>
-    run("node", ["lab/commands.ts", ...args, "--dir", join(project, ".lab/rehearsal"), ...options], { cwd: project });
+    run(
+      "node",
+      ["lab/commands.ts", ...args, "--dir", join(project, ".lab/rehearsal"), ...options],
+      { cwd: project },
+    );
   let taken: string | undefined;
   const cleanUp = async () => {
     await lab(root, "reset");
-    for (const left of [folder, checkout, ...(taken ? [resolve(root, taken)] : [])]) rmSync(left, { recursive: true, force: true });
+    for (const left of [folder, checkout, ...(taken ? [resolve(root, taken)] : [])])
+      rmSync(left, { recursive: true, force: true });
     execFileSync("git", ["worktree", "prune"], { cwd: root });
   };
   let plan: string[] = [];
   const known: string[] = [];
   try {
     await cleanUp(); // after one that was killed
-    const differs = [await run("git", ["diff", "--name-only", from]), await run("git", ["ls-files", "--others", "--exclude-standard"])];
+    const differs = [
+      await run("git", ["diff", "--name-only", from]),
+      await run("git", ["ls-files", "--others", "--exclude-standard"]),
+    ];
     if (!differs.join("").trim())
       throw new UserError(
         `Nothing here differs from ${from}. If the change is committed already, name the commit that runs now: --from <commit>`,
@@ -80,30 +103,54 @@ async function rehearse(stack: string, { from, data, snapshot, set = [] }: Optio
     const { PATH = "" } = environment(folder, stack); // its talosctl is there now
     await run("node", ["commands/validate.ts", stack], { env: { PATH } });
     if (data && !snapshot) {
-      const take = () => run("node", ["commands/operation.ts", "snapshot-etcd", "--stack", stack], { env: { PATH } });
-      taken = (await step("taking a snapshot of the cluster", "took a snapshot of the cluster", take)).trim().split("\n").at(-1);
+      const take = () =>
+        run("node", ["commands/operation.ts", "snapshot-etcd", "--stack", stack], {
+          env: { PATH },
+        });
+      taken = (
+        await step("taking a snapshot of the cluster", "took a snapshot of the cluster", take)
+      )
+        .trim()
+        .split("\n")
+        .at(-1);
     }
-    const kept = snapshot ? resolve(process.env.INIT_CWD ?? "", snapshot) : taken && resolve(root, taken);
+    const kept = snapshot
+      ? resolve(process.env.INIT_CWD ?? "", snapshot)
+      : taken && resolve(root, taken);
 
     // 1. By its own code, so that another phoebe is rehearsed as well.
     await prepare(checkout, from, folder);
     const restored = kept ? ["--snapshot", kept] : [];
-    const begun = await step(`bringing up ${stack} as of ${from}`, `brought up ${stack} as of ${from}`, () => lab(checkout, ...restored));
+    const begun = await step(
+      `bringing up ${stack} as of ${from}`,
+      `brought up ${stack} as of ${from}`,
+      () => lab(checkout, ...restored),
+    );
     const [came] = /^\d+ objects of .* came back/m.exec(begun) ?? [];
     if (came) known.push(`${came} from the snapshot.`);
     const before = await machinesOf(folder);
 
     // 2.
-    const versions = [checkout, root].map((project) => String(readStackFile(project, `Pulumi.${stack}.yaml`).kubernetesVersion));
+    const versions = [checkout, root].map((project) =>
+      String(readStackFile(project, `Pulumi.${stack}.yaml`).kubernetesVersion),
+    );
     const [older = "", declared = ""] = versions;
     known.push(...(await findings(folder, stack, older, declared)));
 
     // 3.
     await lab(root, "start");
-    plan = planIn(await run("pulumi", ["preview", "--non-interactive", "--color=never"], { env: environment(folder, stack) }));
+    plan = planIn(
+      await run("pulumi", ["preview", "--non-interactive", "--color=never"], {
+        env: environment(folder, stack),
+      }),
+    );
     const changed = await step("making the change", "made the change", () => lab(root));
-    const unhealed = new Set([...changed.matchAll(/going on, although (.*)/g)].map(([, what]) => what));
-    known.push(...[...unhealed].map((what) => `${what}: the real pulumi up waits for that, or stops`));
+    const unhealed = new Set(
+      [...changed.matchAll(/going on, although (.*)/g)].map(([, what]) => what),
+    );
+    known.push(
+      ...[...unhealed].map((what) => `${what}: the real pulumi up waits for that, or stops`),
+    );
     const result = resultOf(before, await machinesOf(folder), older, declared, changed);
     console.log(`${reportOf(plan, known)}\nRehearsed: ${result}. It took ${seconds()} s.`);
     return 0;
@@ -111,7 +158,9 @@ async function rehearse(stack: string, { from, data, snapshot, set = [] }: Optio
     if (!(error instanceof UserError)) throw error;
     const lines = interrupted ? ["it was interrupted"] : error.message.split("\n");
     const reason = lines.pop()?.trim();
-    console.log(`${reportOf(plan, [...known, ...lines])}\nThe rehearsal failed after ${seconds()} s: ${reason}`.trim());
+    console.log(
+      `${reportOf(plan, [...known, ...lines])}\nThe rehearsal failed after ${seconds()} s: ${reason}`.trim(),
+    );
     return 1;
   } finally {
     interrupted = false;
@@ -120,31 +169,41 @@ async function rehearse(stack: string, { from, data, snapshot, set = [] }: Optio
 }
 
 function reportOf(plan: readonly string[], more: readonly string[]): string {
-  const cut = plan.length > 13 ? [...plan.slice(0, 12), `… and ${plan.length - 12} more lines`] : plan;
+  const cut =
+    plan.length > 13 ? [...plan.slice(0, 12), `… and ${plan.length - 12} more lines`] : plan;
   return [...cut, ...more].map((line) => `${line}\n`).join("");
 }
 
 /** Checks a commit out, with the packages, programs and ignored files that are here. */
 async function prepare(checkout: string, commit: string, folder: string): Promise<void> {
   const others = [":!:*node_modules/*", ":!:.*", ":!:backups"];
-  const ignored = execFileSync("git", ["ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--", ...others], {
-    ...{ cwd: root, encoding: "utf8", stdio: ["ignore", "pipe", "ignore"], maxBuffer: 2 ** 28 },
-  });
+  const ignored = execFileSync(
+    "git",
+    ["ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--", ...others],
+    {
+      ...{ cwd: root, encoding: "utf8", stdio: ["ignore", "pipe", "ignore"], maxBuffer: 2 ** 28 },
+    },
+  );
   await run("git", ["worktree", "add", "--detach", checkout, commit]);
   const lock = (project: string) => readFileSync(join(project, "package-lock.json"), "utf8");
-  if (lock(checkout) === lock(root)) symlinkSync(join(root, "node_modules"), join(checkout, "node_modules"));
+  if (lock(checkout) === lock(root))
+    symlinkSync(join(root, "node_modules"), join(checkout, "node_modules"));
   else await run("npm", ["ci", "--no-audit", "--no-fund"], { cwd: checkout });
-  if (!existsSync(join(checkout, "lab/control.ts"))) throw new UserError(`${commit} is of a phoebe whose lab cannot be rehearsed with.`);
+  if (!existsSync(join(checkout, "lab/control.ts")))
+    throw new UserError(`${commit} is of a phoebe whose lab cannot be rehearsed with.`);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   mkdirSync(join(checkout, ".lab"));
-  for (const part of ["tools", "rehearsal"]) symlinkSync(join(root, ".lab", part), join(checkout, ".lab", part));
+  for (const part of ["tools", "rehearsal"])
+    symlinkSync(join(root, ".lab", part), join(checkout, ".lab", part));
   // Downloaded before, so that the network is not needed again.
-  if (existsSync(join(root, ".charts"))) cpSync(join(root, ".charts"), join(checkout, ".charts"), { recursive: true });
+  if (existsSync(join(root, ".charts")))
+    cpSync(join(root, ".charts"), join(checkout, ".charts"), { recursive: true });
   // Another repository ends with a slash.
   for (const file of ignored.split("\0").filter((one) => one && !one.endsWith("/"))) {
     const folder = dirname(file);
     // That of a new release is a part of the change.
-    const isNew = (one: string) => existsSync(join(root, one, "release.yaml")) && !existsSync(join(checkout, one));
+    const isNew = (one: string) =>
+      existsSync(join(root, one, "release.yaml")) && !existsSync(join(checkout, one));
     if (isNew(folder) || isNew(dirname(folder))) continue;
     mkdirSync(join(checkout, folder), { recursive: true });
     if (!existsSync(join(checkout, file))) symlinkSync(join(root, file), join(checkout, file));
@@ -152,60 +211,94 @@ async function prepare(checkout: string, commit: string, folder: string): Promis
 }
 
 /** What the declared Kubernetes would refuse, and what lets no pod go. */
-async function findings(folder: string, stack: string, running: string, declared: string): Promise<string[]> {
-  const { server, ...credentials } = readKubeconfig(readFileSync(join(folder, `kubeconfig.${stack}`), "utf8"));
+async function findings(
+  folder: string,
+  stack: string,
+  running: string,
+  declared: string,
+): Promise<string[]> {
+  const { server, ...credentials } = readKubeconfig(
+    readFileSync(join(folder, `kubeconfig.${stack}`), "utf8"),
+  );
   const kubernetes = new Kubernetes(new URL(server).hostname, credentials);
   const removed = removedKinds(running, declared);
-  const refused = (await kubernetes.inventory()).flatMap(({ kind, metadata: { name, namespace, managedFields = [] } }) =>
-    managedFields.flatMap(({ manager, apiVersion }) => {
-      const gone = removed.get(`${apiVersion} ${kind}`);
-      const remedy = gone?.successor ? `use ${gone.successor}` : "nothing has taken its place";
-      return gone
-        ? [
-            `${kind} ${namespace ? `${namespace}/` : ""}${name}: ${manager} writes it as ${apiVersion}, which Kubernetes ${gone.minor} removed: ${remedy}`,
-          ]
-        : [];
-    }),
+  const refused = (await kubernetes.inventory()).flatMap(
+    ({ kind, metadata: { name, namespace, managedFields = [] } }) =>
+      managedFields.flatMap(({ manager, apiVersion }) => {
+        const gone = removed.get(`${apiVersion} ${kind}`);
+        const remedy = gone?.successor ? `use ${gone.successor}` : "nothing has taken its place";
+        return gone
+          ? [
+              `${kind} ${namespace ? `${namespace}/` : ""}${name}: ${manager} writes it as ${apiVersion}, which Kubernetes ${gone.minor} removed: ${remedy}`,
+            ]
+          : [];
+      }),
   );
   interface Budget {
     metadata: { name: string; namespace: string };
     status: { disruptionsAllowed: number; expectedPods: number };
   }
-  const { items } = await kubernetes.get<{ items: Budget[] }>("/apis/policy/v1/poddisruptionbudgets");
+  const { items } = await kubernetes.get<{ items: Budget[] }>(
+    "/apis/policy/v1/poddisruptionbudgets",
+  );
   // Where no other node can take pods, none is drained.
-  const takesPods = ({ spec }: KubernetesNode) => !(spec.taints ?? []).some(({ effect }) => effect !== "PreferNoSchedule");
+  const takesPods = ({ spec }: KubernetesNode) =>
+    !(spec.taints ?? []).some(({ effect }) => effect !== "PreferNoSchedule");
   const isDrained = (await kubernetes.nodes()).filter(takesPods).length > 1;
-  const blocking = items.filter(({ status }) => isDrained && status.expectedPods > 0 && status.disruptionsAllowed === 0);
+  const blocking = items.filter(
+    ({ status }) => isDrained && status.expectedPods > 0 && status.disruptionsAllowed === 0,
+  );
   return [
     ...new Set(refused),
     ...blocking.map(
-      ({ metadata }) => `PodDisruptionBudget ${metadata.namespace}/${metadata.name} lets no pod go: a drain would wait for it`,
+      ({ metadata }) =>
+        `PodDisruptionBudget ${metadata.namespace}/${metadata.name} lets no pod go: a drain would wait for it`,
     ),
   ];
 }
 
 /** "4 nodes went from Talos v1.14.1 to v1.14.7, nothing else changed" */
-function resultOf(before: readonly Machine[], after: readonly Machine[], running: string, declared: string, output: string): string {
+function resultOf(
+  before: readonly Machine[],
+  after: readonly Machine[],
+  running: string,
+  declared: string,
+  output: string,
+): string {
   const counts = new Map<string, number>();
   for (const machine of after) {
     const was = before.find(({ name }) => name === machine.name);
-    const upgraded = was?.talosVersion !== machine.talosVersion && `went from Talos ${was?.talosVersion} to ${machine.talosVersion}`;
-    const what = !was?.configured ? "joined" : upgraded || (machine.boots > was.boots && "rebooted");
+    const upgraded =
+      was?.talosVersion !== machine.talosVersion &&
+      `went from Talos ${was?.talosVersion} to ${machine.talosVersion}`;
+    const what = !was?.configured
+      ? "joined"
+      : upgraded || (machine.boots > was.boots && "rebooted");
     if (what) counts.set(what, (counts.get(what) ?? 0) + 1);
   }
-  const reconfigured = [...output.matchAll(/(\S+) \(\S+\) was changed[^:]*: (.*)\.$/gm)].filter(([, , places = ""]) =>
-    places.split(", ").some((place) => !/\bimage$/.test(place)),
+  const reconfigured = [...output.matchAll(/(\S+) \(\S+\) was changed[^:]*: (.*)\.$/gm)].filter(
+    ([, , places = ""]) => places.split(", ").some((place) => !/\bimage$/.test(place)),
   );
   const { size } = new Set(reconfigured.map(([, hostname]) => hostname));
   if (size > 0) counts.set(size === 1 ? "was reconfigured" : "were reconfigured", size);
-  const nodes = [...counts].map(([what, count]) => `${count} node${count === 1 ? "" : "s"} ${what}`);
-  const others = [...output.matchAll(/^ \S+ +(?:kubernetes|talos):(?!config)\S+ (\S+) (?:created|updated|deleted|replaced)\b/gm)].map(
-    ([, name]) => name,
+  const nodes = [...counts].map(
+    ([what, count]) => `${count} node${count === 1 ? "" : "s"} ${what}`,
   );
+  const others = [
+    ...output.matchAll(
+      /^ \S+ +(?:kubernetes|talos):(?!config)\S+ (\S+) (?:created|updated|deleted|replaced)\b/gm,
+    ),
+  ].map(([, name]) => name);
   const names = [...new Set(others)];
-  const changes = [...nodes, ...(running === declared ? [] : [`Kubernetes went from ${running} to ${declared}`])];
+  const changes = [
+    ...nodes,
+    ...(running === declared ? [] : [`Kubernetes went from ${running} to ${declared}`]),
+  ];
   const more = names.length > 4 ? ` and ${names.length - 4} more` : "";
-  const rest = names.length > 0 ? `${names.slice(0, 4).join(", ")}${more} changed` : `nothing ${changes.length > 0 ? "else " : ""}changed`;
+  const rest =
+    names.length > 0
+      ? `${names.slice(0, 4).join(", ")}${more} changed`
+      : `nothing ${changes.length > 0 ? "else " : ""}changed`;
   return [...changes, rest].join(", ");
 }
 
@@ -218,20 +311,33 @@ function run(
   if (interrupted) throw new UserError("interrupted");
   // The lab ends with this process, however that is.
   // Nothing heals the storage there: it is asked once, and what it lacks is said.
-  const all = { ...process.env, LAB_OWNER: String(process.pid), INIT_CWD: cwd, STORAGE_TIMEOUT: "0", ...env };
+  const all = {
+    ...process.env,
+    LAB_OWNER: String(process.pid),
+    INIT_CWD: cwd,
+    STORAGE_TIMEOUT: "0",
+    ...env,
+  };
   const child = spawn(program, args, { cwd, env: all, stdio: ["ignore", "pipe", "pipe"] });
   running = child;
   let said = "";
-  for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", (text: string) => (said += text));
+  for (const stream of [child.stdout, child.stderr])
+    stream.setEncoding("utf8").on("data", (text: string) => (said += text));
   return new Promise((done, fail) => {
     child.once("error", fail);
     child.once("close", (code) => {
       if (code === 0) return done(said);
       const diagnostics = said.indexOf("\nDiagnostics:");
-      const reason = said.slice(diagnostics < 0 ? 0 : diagnostics + 13).split("\nResources:")[0] ?? "";
-      const frame = /^\s*(waiting for |warning: |pulumi:pulumi:Stack |command:local:Command |error: (update failed|exit status ))/;
+      const reason =
+        said.slice(diagnostics < 0 ? 0 : diagnostics + 13).split("\nResources:")[0] ?? "";
+      const frame =
+        /^\s*(waiting for |warning: |pulumi:pulumi:Stack |command:local:Command |error: (update failed|exit status ))/;
       const lines = reason.split("\n").filter((line) => line.trim() && !frame.test(line));
-      fail(new UserError(lines.slice(-12).join("\n").trim() || `${program} ${args[0]} ended with ${code}`));
+      fail(
+        new UserError(
+          lines.slice(-12).join("\n").trim() || `${program} ${args[0]} ended with ${code}`,
+        ),
+      );
     });
   });
 }

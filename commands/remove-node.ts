@@ -6,17 +6,29 @@ import { command, openSelectedStack, runScript } from "./stack.ts";
 
 await new Command("npm run remove-node --")
   .showHelpAfterError()
-  .description("Takes a node out of the cluster for good, after its entry was taken out of the stack file.")
+  .description(
+    "Takes a node out of the cluster for good, after its entry was taken out of the stack file.",
+  )
   .argument("<hostname>")
   .option("--reset", "drains it, and wipes its configuration and data")
   .option("--lost", "its machine is gone for good: cleans up after it")
   .option("--address <ip>", "where it is, if neither etcd nor Kubernetes knows it")
   .option("--stack <stack>", "the stack; the selected one, if none is named")
   .action(
-    (hostname: string, { reset, lost, address, stack: named }: { reset?: boolean; lost?: boolean; address?: string; stack?: string }) =>
+    (
+      hostname: string,
+      {
+        reset,
+        lost,
+        address,
+        stack: named,
+      }: { reset?: boolean; lost?: boolean; address?: string; stack?: string },
+    ) =>
       command(async () => {
         if (Boolean(reset) === Boolean(lost)) {
-          throw new UserError("Say --reset to wipe the machine, or --lost if it is gone for good and will never come back with its disk.");
+          throw new UserError(
+            "Say --reset to wipe the machine, or --lost if it is gone for good and will never come back with its disk.",
+          );
         }
         const stack = await openSelectedStack(named);
         if (stack.nodes.some((node) => node.hostname === hostname)) {
@@ -24,7 +36,11 @@ await new Command("npm run remove-node --")
             `${hostname} is declared. Take its entry out of the stack file first, and run pulumi up: it keeps running until you remove it.`,
           );
         }
-        return runScript("remove-node", removeNodeInput(stack, { hostname, how: reset ? "reset" : "lost", address }), stack);
+        return runScript(
+          "remove-node",
+          removeNodeInput(stack, { hostname, how: reset ? "reset" : "lost", address }),
+          stack,
+        );
       }),
   )
   .parseAsync();

@@ -5,7 +5,13 @@ import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { Command } from "commander";
 import { UserError } from "../config/errors.ts";
-import { type DeclaredNode, readStack, readStackFile, type Stack, stackFiles } from "../config/load.ts";
+import {
+  type DeclaredNode,
+  readStack,
+  readStackFile,
+  type Stack,
+  stackFiles,
+} from "../config/load.ts";
 import { officialFactory } from "../config/schema.ts";
 import { command, root } from "./stack.ts";
 
@@ -19,19 +25,28 @@ await new Command("npm run render --")
   .action((stacks: string[], { out, diff }: { out?: string; diff?: string }) =>
     command(async () => {
       const configs = await render(stacks);
-      if (diff) process.stdout.write(difference(diff, stacks, configs) || `No machine config differs from ${diff}.\n`);
+      if (diff)
+        process.stdout.write(
+          difference(diff, stacks, configs) || `No machine config differs from ${diff}.\n`,
+        );
       else if (out) write(resolve(process.env.INIT_CWD ?? "", out), configs);
-      else for (const [path, { text, iso, pxe }] of configs) process.stdout.write(`# ${path}\n# Boots from ${iso}\n# or ${pxe}\n${text}\n`);
+      else
+        for (const [path, { text, iso, pxe }] of configs)
+          process.stdout.write(`# ${path}\n# Boots from ${iso}\n# or ${pxe}\n${text}\n`);
       return 0;
     }),
   )
   .parseAsync();
 
 /** From what a machine boots that is yet to become this node: from a drive, or over the network. */
-function bootImages({ imageFactoryUrl, talosVersion, secureBoot }: Stack, { schematic, arch }: DeclaredNode) {
+function bootImages(
+  { imageFactoryUrl, talosVersion, secureBoot }: Stack,
+  { schematic, arch }: DeclaredNode,
+) {
   const image = `${schematic.id}/${talosVersion}/metal-${arch}${secureBoot ? "-secureboot" : ""}`;
   // The official factory has a host of its own for PXE.
-  const pxe = imageFactoryUrl === officialFactory ? "https://pxe.factory.talos.dev" : imageFactoryUrl;
+  const pxe =
+    imageFactoryUrl === officialFactory ? "https://pxe.factory.talos.dev" : imageFactoryUrl;
   return { iso: `${imageFactoryUrl}/image/${image}.iso`, pxe: `${pxe}/pxe/${image}` };
 }
 
@@ -46,7 +61,10 @@ async function render(named: readonly string[]): Promise<Map<string, Rendered>> 
     const file = `Pulumi.${stack}.yaml`;
     const read = await readStack(root, file, readStackFile(root, file));
     for (const node of read.nodes)
-      configs.set(`${stack}/${node.hostname}.yaml`, { text: read.configs.get(node.hostname) ?? "", ...bootImages(read, node) });
+      configs.set(`${stack}/${node.hostname}.yaml`, {
+        text: read.configs.get(node.hostname) ?? "",
+        ...bootImages(read, node),
+      });
   }
   return configs;
 }
@@ -59,7 +77,11 @@ function write(folder: string, configs: ReadonlyMap<string, Rendered>): void {
 }
 
 /** The commit renders with its own code, so that a change of the program shows as well. */
-function difference(commit: string, stacks: readonly string[], configs: ReadonlyMap<string, Rendered>): string {
+function difference(
+  commit: string,
+  stacks: readonly string[],
+  configs: ReadonlyMap<string, Rendered>,
+): string {
   const folder = mkdtempSync(join(tmpdir(), "render-"));
   const checkout = join(folder, "checkout");
   try {
@@ -67,11 +89,26 @@ function difference(commit: string, stacks: readonly string[], configs: Readonly
     symlinkSync(join(root, "node_modules"), join(checkout, "node_modules"));
     const there = stacks.filter((stack) => stackFiles(checkout).has(stack));
     if (stacks.length === 0 || there.length > 0)
-      run("npm", ["run", "--silent", "render", "--", "--out", join(folder, "before"), ...there], checkout);
+      run(
+        "npm",
+        ["run", "--silent", "render", "--", "--out", join(folder, "before"), ...there],
+        checkout,
+      );
     write(join(folder, "after"), configs);
     mkdirSync(join(folder, "before"), { recursive: true });
-    const flags = ["--no-index", "--no-color", "--no-ext-diff", "--src-prefix=", "--dst-prefix=", "--unified=5"];
-    return spawnSync("git", ["diff", ...flags, "before", "after"], { cwd: folder, encoding: "utf8", maxBuffer: 2 ** 26 }).stdout;
+    const flags = [
+      "--no-index",
+      "--no-color",
+      "--no-ext-diff",
+      "--src-prefix=",
+      "--dst-prefix=",
+      "--unified=5",
+    ];
+    return spawnSync("git", ["diff", ...flags, "before", "after"], {
+      cwd: folder,
+      encoding: "utf8",
+      maxBuffer: 2 ** 26,
+    }).stdout;
   } finally {
     rmSync(folder, { recursive: true, force: true });
     run("git", ["worktree", "prune"], root);
@@ -80,8 +117,15 @@ function difference(commit: string, stacks: readonly string[], configs: Readonly
 
 function run(program: string, args: readonly string[], cwd: string): void {
   try {
-    execFileSync(program, args, { cwd, encoding: "utf8", stdio: ["ignore", "pipe", "pipe"], env: { ...process.env, INIT_CWD: cwd } });
+    execFileSync(program, args, {
+      cwd,
+      encoding: "utf8",
+      stdio: ["ignore", "pipe", "pipe"],
+      env: { ...process.env, INIT_CWD: cwd },
+    });
   } catch (error) {
-    throw new UserError(`${program} ${args[0]} ${args[1]}: ${(error as { stderr?: string }).stderr?.trim() || (error as Error).message}`);
+    throw new UserError(
+      `${program} ${args[0]} ${args[1]}: ${(error as { stderr?: string }).stderr?.trim() || (error as Error).message}`,
+    );
   }
 }

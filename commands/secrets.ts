@@ -12,7 +12,9 @@ import { newestTalos } from "../config/versions.ts";
 import { parseYaml } from "../config/yaml.ts";
 import { command, openSelectedStack, root } from "./stack.ts";
 
-const program = new Command("npm run secrets --").showHelpAfterError().description("Looks after the secrets of a cluster. Shows no value.");
+const program = new Command("npm run secrets --")
+  .showHelpAfterError()
+  .description("Looks after the secrets of a cluster. Shows no value.");
 
 program
   .command("check")
@@ -21,52 +23,92 @@ program
   .action((named: string | undefined) =>
     command(async () => {
       const { clusterName } = await openSelectedStack(named);
-      console.log(`The secrets of ${clusterName} are whole, and each has its place in the machine configs.`);
+      console.log(
+        `The secrets of ${clusterName} are whole, and each has its place in the machine configs.`,
+      );
       return 0;
     }),
   );
 
 program
   .command("init")
-  .description("puts new secrets, or those of a file, into a new item in 1Password, and writes the file with references to them")
+  .description(
+    "puts new secrets, or those of a file, into a new item in 1Password, and writes the file with references to them",
+  )
   .argument("<file>", "the file that phoebe:secrets names, for example stacks/home/talsecret.yaml")
   .requiredOption("--vault <vault>", "the vault")
   .requiredOption("--item <item>", "the name of the new item")
-  .option("--from <file>", "the secrets of a cluster that runs, as talosctl gen secrets or talhelper wrote them")
+  .option(
+    "--from <file>",
+    "the secrets of a cluster that runs, as talosctl gen secrets or talhelper wrote them",
+  )
   .option("--talos <version>", "the Talos version that a new cluster is made with", newestTalos)
-  .action((file: string, { vault, item, from, talos }: { vault: string; item: string; from?: string; talos: string }) =>
-    command(async () => {
-      const path = resolve(process.env.INIT_CWD ?? root, file);
-      if (existsSync(path)) throw new UserError(`${file} is there already, and is not overwritten.`);
-      if (/[/?]/.test(vault + item)) throw new UserError("A reference cannot name a vault or an item with / or ? in its name: use its ID.");
-      const bundle = from ? readBundle(resolve(process.env.INIT_CWD ?? root, from)) : await generateSecrets(talos);
-      await createItem(vault, item, bundle);
-      const references = new Document({});
-      for (const [key] of bundleValues(bundle)) references.setIn(key.split("."), `op://${vault}/${item}/${key}`);
-      references.commentBefore =
-        " The cluster's secrets, as talosctl gen secrets writes them. Each value is kept in 1Password under its reference.";
-      mkdirSync(dirname(path), { recursive: true });
-      writeFileSync(path, String(references), { flag: "wx" });
-      console.log(`op://${vault}/${item} holds the secrets, and ${file} refers to them: commit it.`);
-      return 0;
-    }),
+  .action(
+    (
+      file: string,
+      { vault, item, from, talos }: { vault: string; item: string; from?: string; talos: string },
+    ) =>
+      command(async () => {
+        const path = resolve(process.env.INIT_CWD ?? root, file);
+        if (existsSync(path))
+          throw new UserError(`${file} is there already, and is not overwritten.`);
+        if (/[/?]/.test(vault + item))
+          throw new UserError(
+            "A reference cannot name a vault or an item with / or ? in its name: use its ID.",
+          );
+        const bundle = from
+          ? readBundle(resolve(process.env.INIT_CWD ?? root, from))
+          : await generateSecrets(talos);
+        await createItem(vault, item, bundle);
+        const references = new Document({});
+        for (const [key] of bundleValues(bundle))
+          references.setIn(key.split("."), `op://${vault}/${item}/${key}`);
+        references.commentBefore =
+          " The cluster's secrets, as talosctl gen secrets writes them. Each value is kept in 1Password under its reference.";
+        mkdirSync(dirname(path), { recursive: true });
+        writeFileSync(path, String(references), { flag: "wx" });
+        console.log(
+          `op://${vault}/${item} holds the secrets, and ${file} refers to them: commit it.`,
+        );
+        return 0;
+      }),
   );
 
 function readBundle(file: string): Bundle {
-  return parseWith(bundleSchema, parseYaml(file, readFileSync(file, "utf8"), { secret: true }), file, { secret: true });
+  return parseWith(
+    bundleSchema,
+    parseYaml(file, readFileSync(file, "utf8"), { secret: true }),
+    file,
+    { secret: true },
+  );
 }
 
 async function createItem(vault: string, item: string, bundle: Bundle): Promise<void> {
   const client = await connect();
-  const found = (await asking(() => client.vaults.list())).filter(({ id, title }) => id === vault || title === vault);
+  const found = (await asking(() => client.vaults.list())).filter(
+    ({ id, title }) => id === vault || title === vault,
+  );
   const [{ id: vaultId } = { id: "" }] = found;
   if (found.length !== 1)
-    throw new UserError(found.length === 0 ? `This account sees no vault ${vault}.` : `Several vaults are called ${vault}: use the ID.`);
+    throw new UserError(
+      found.length === 0
+        ? `This account sees no vault ${vault}.`
+        : `Several vaults are called ${vault}: use the ID.`,
+    );
   if ((await asking(() => client.items.list(vaultId))).some(({ title }) => title === item)) {
-    throw new UserError(`op://${vault}/${item} is there already, and is not overwritten: a cluster may run with it.`);
+    throw new UserError(
+      `op://${vault}/${item} is there already, and is not overwritten: a cluster may run with it.`,
+    );
   }
-  const fields = bundleValues(bundle).map(([key, value]) => ({ id: key, title: key, value, fieldType: "Concealed" as ItemFieldType }));
-  await asking(() => client.items.create({ vaultId, title: item, category: "SecureNote" as ItemCategory, fields }));
+  const fields = bundleValues(bundle).map(([key, value]) => ({
+    id: key,
+    title: key,
+    value,
+    fieldType: "Concealed" as ItemFieldType,
+  }));
+  await asking(() =>
+    client.items.create({ vaultId, title: item, category: "SecureNote" as ItemCategory, fields }),
+  );
 }
 
 await program.parseAsync();

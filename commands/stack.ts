@@ -10,7 +10,9 @@ import type { ScriptInput } from "../operations/run.ts";
 export const root = resolve(import.meta.dirname, "..");
 
 // npm puts a pulumi of its own first on PATH, which would download itself now.
-const folders = (process.env.PATH ?? "").split(":").filter((folder) => !folder.endsWith("node_modules/.bin"));
+const folders = (process.env.PATH ?? "")
+  .split(":")
+  .filter((folder) => !folder.endsWith("node_modules/.bin"));
 /** The Pulumi that its owner uses. */
 export const pulumi = folders.map((folder) => join(folder, "pulumi")).find(existsSync) ?? "pulumi";
 
@@ -29,20 +31,40 @@ export async function openSelectedStack(named: string | undefined): Promise<Open
 export function selectedStack(): string {
   try {
     const args = ["stack", "--show-name", "--non-interactive"];
-    return execFileSync(pulumi, args, { cwd: root, encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] }).trim();
+    return execFileSync(pulumi, args, {
+      cwd: root,
+      encoding: "utf8",
+      stdio: ["ignore", "pipe", "pipe"],
+    }).trim();
   } catch (error) {
     const { code, stderr } = error as { code?: string; stderr?: string };
-    throw new UserError(code === "ENOENT" ? "Pulumi is not installed: name the stack" : `No stack is selected: ${stderr?.trim()}`);
+    throw new UserError(
+      code === "ENOENT"
+        ? "Pulumi is not installed: name the stack"
+        : `No stack is selected: ${stderr?.trim()}`,
+    );
   }
 }
 
 /** Runs a script of operations/ as `pulumi up` does. Returns its exit code. */
-export async function runScript(verb: string, input: ScriptInput, { bundle }: OpenedStack): Promise<number> {
-  const environment = { ...process.env, TALOS_CREDENTIALS: JSON.stringify(await talosCredentials(bundle)) };
-  const child = spawn(process.execPath, [`operations/${verb}.ts`], { cwd: root, env: environment, stdio: ["pipe", "inherit", "inherit"] });
+export async function runScript(
+  verb: string,
+  input: ScriptInput,
+  { bundle }: OpenedStack,
+): Promise<number> {
+  const environment = {
+    ...process.env,
+    TALOS_CREDENTIALS: JSON.stringify(await talosCredentials(bundle)),
+  };
+  const child = spawn(process.execPath, [`operations/${verb}.ts`], {
+    cwd: root,
+    env: environment,
+    stdio: ["pipe", "inherit", "inherit"],
+  });
   child.stdin.end(JSON.stringify(input));
   // Ctrl-C reaches it by itself, and it says what that means.
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => signal !== "SIGINT" && child.kill(signal));
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
+    process.on(signal, () => signal !== "SIGINT" && child.kill(signal));
   return new Promise((done) => {
     child.once("close", (code) => done(code ?? 1));
   });
@@ -51,7 +73,9 @@ export async function runScript(verb: string, input: ScriptInput, { bundle }: Op
 /** Runs a command. What its user can fix is printed without a stack trace. */
 export async function command(run: () => Promise<number | undefined>): Promise<void> {
   // Who reads it may have seen enough, such as head.
-  process.stdout.on("error", ({ code }: NodeJS.ErrnoException) => process.exit(code === "EPIPE" ? 0 : 1));
+  process.stdout.on("error", ({ code }: NodeJS.ErrnoException) =>
+    process.exit(code === "EPIPE" ? 0 : 1),
+  );
   try {
     process.exitCode = await run();
   } catch (error) {

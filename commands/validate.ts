@@ -6,12 +6,16 @@ import { readStack, readStackFile, stackFiles } from "../config/load.ts";
 import { command, root } from "./stack.ts";
 
 await new Command("npm run validate --")
-  .description("Checks stack files with the patches, schematics, secrets files and apps that they name. Asks nobody; changes nothing.")
+  .description(
+    "Checks stack files with the patches, schematics, secrets files and apps that they name. Asks nobody; changes nothing.",
+  )
   .argument("[stacks...]", "stacks, or their files; all of the project, if none is named")
   .action((named: string[]) =>
     command(async () => {
       const files = named.map((name) =>
-        name.endsWith(".yaml") ? relative(root, resolve(process.env.INIT_CWD ?? "", name)) : `Pulumi.${name}.yaml`,
+        name.endsWith(".yaml")
+          ? relative(root, resolve(process.env.INIT_CWD ?? "", name))
+          : `Pulumi.${name}.yaml`,
       );
       let failed = false;
       for (const file of files.length > 0 ? files : stackFiles(root).values()) {

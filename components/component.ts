@@ -8,7 +8,11 @@ export abstract class Component extends pulumi.ComponentResource {
   /** Options of every resource in it. */
   protected readonly child: pulumi.CustomResourceOptions;
 
-  constructor(type: string, name: string, { dependsOn, provider, ...options }: pulumi.ComponentResourceOptions = {}) {
+  constructor(
+    type: string,
+    name: string,
+    { dependsOn, provider, ...options }: pulumi.ComponentResourceOptions = {},
+  ) {
     super(`phoebe:${type}`, name, {}, options);
     this.child = { parent: this, dependsOn, provider };
   }

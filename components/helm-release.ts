@@ -8,7 +8,11 @@ import { Component } from "./component.ts";
 export class HelmRelease extends Component {
   constructor(
     declared: Declared,
-    { clusterName, isRunning, beforeCreate }: { clusterName: string; isRunning: boolean; beforeCreate: pulumi.ResourceHook[] },
+    {
+      clusterName,
+      isRunning,
+      beforeCreate,
+    }: { clusterName: string; isRunning: boolean; beforeCreate: pulumi.ResourceHook[] },
     options?: pulumi.ComponentResourceOptions,
   ) {
     super("HelmRelease", keyOf(declared), options);
@@ -16,7 +20,14 @@ export class HelmRelease extends Component {
     new Release(
       keyOf(declared),
       // Helm takes 0 for its own 300 seconds, and an import has it.
-      { name, namespace, chart: chartPath(clusterName, declared), version, values, timeout: timeout ?? 0 },
+      {
+        name,
+        namespace,
+        chart: chartPath(clusterName, declared),
+        version,
+        values,
+        timeout: timeout ?? 0,
+      },
       {
         ...this.child,
         retainOnDelete: true,

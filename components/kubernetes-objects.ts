@@ -15,9 +15,16 @@ export interface KubernetesObjectsArgs {
  * Pulumi never deletes one.
  */
 export class KubernetesObjects extends Component {
-  constructor(name: string, { objects, wait = false, once }: KubernetesObjectsArgs, options?: pulumi.ComponentResourceOptions) {
+  constructor(
+    name: string,
+    { objects, wait = false, once }: KubernetesObjectsArgs,
+    options?: pulumi.ComponentResourceOptions,
+  ) {
     super("KubernetesObjects", name, options);
-    const make = (object: KubernetesObject, dependsOn: pulumi.CustomResourceOptions["dependsOn"]) => {
+    const make = (
+      object: KubernetesObject,
+      dependsOn: pulumi.CustomResourceOptions["dependsOn"],
+    ) => {
       const annotations = {
         // Fields that somebody else set are taken over; otherwise the update fails with a conflict.
         ...(once ? {} : { "pulumi.com/patchForce": "true" }),
@@ -32,12 +39,16 @@ export class KubernetesObjects extends Component {
           retainOnDelete: true,
           hooks: { beforeCreate: once?.beforeCreate ?? [] },
           import: once?.running.get(identityOf(object)),
-          ignoreChanges: once ? Object.keys(object).filter((key) => key !== "apiVersion" && key !== "kind") : [],
+          ignoreChanges: once
+            ? Object.keys(object).filter((key) => key !== "apiVersion" && key !== "kind")
+            : [],
         },
       );
     };
     // Definitions come before what they define.
-    const definitions = objects.filter(isDefinition).map((object) => make(object, this.child.dependsOn));
+    const definitions = objects
+      .filter(isDefinition)
+      .map((object) => make(object, this.child.dependsOn));
     const after = definitions.length > 0 ? definitions : this.child.dependsOn;
     for (const object of objects.filter((each) => !isDefinition(each))) make(object, after);
     this.registerOutputs();
@@ -51,7 +62,10 @@ class ApiObject extends pulumi.CustomResource {
   constructor(object: KubernetesObject, options: pulumi.CustomResourceOptions) {
     const group = object.apiVersion.includes("/") ? object.apiVersion : `core/${object.apiVersion}`;
     const secret = object.kind === "Secret" ? ["data", "stringData"] : [];
-    const inputs = Object.entries(object).map(([key, value]) => [key, secret.includes(key) ? pulumi.secret(value) : value]);
+    const inputs = Object.entries(object).map(([key, value]) => [
+      key,
+      secret.includes(key) ? pulumi.secret(value) : value,
+    ]);
     super(`kubernetes:${group}:${object.kind}`, identityOf(object), Object.fromEntries(inputs), {
       ...options,
       additionalSecretOutputs: secret,

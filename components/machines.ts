@@ -9,12 +9,20 @@ import * as pulumi from "@pulumi/pulumi";
 export async function makeMachines(root: string, file: string): Promise<string[]> {
   const resources: pulumi.Resource[] = [];
   const isNew = new Set<string>();
-  const hook = new pulumi.ResourceHook("machines", ({ name }) => void isNew.add(name), { onDryRun: true });
+  const hook = new pulumi.ResourceHook("machines", ({ name }) => void isNew.add(name), {
+    onDryRun: true,
+  });
   let isOwners = true;
   pulumi.runtime.registerStackTransformation(({ resource, type, props, opts }) => {
     if (!isOwners || type.startsWith("pulumi:")) return undefined;
     resources.push(resource);
-    return { props, opts: { ...opts, hooks: { ...opts.hooks, beforeCreate: [...(opts.hooks?.beforeCreate ?? []), hook] } } };
+    return {
+      props,
+      opts: {
+        ...opts,
+        hooks: { ...opts.hooks, beforeCreate: [...(opts.hooks?.beforeCreate ?? []), hook] },
+      },
+    };
   });
   await import(pathToFileURL(resolve(root, file)).href);
   isOwners = false;

@@ -7,7 +7,11 @@ import { Component } from "./component.ts";
 export class Schematic extends Component {
   constructor(declared: Declared, options?: pulumi.ComponentResourceOptions) {
     super("Schematic", `schematic-${declared.id.slice(0, 12)}`, options);
-    const { id } = new talos.imagefactory.Schematic(`schematic-${declared.id.slice(0, 12)}`, { schematic: declared.text }, this.child);
+    const { id } = new talos.imagefactory.Schematic(
+      `schematic-${declared.id.slice(0, 12)}`,
+      { schematic: declared.text },
+      this.child,
+    );
     id.apply((answered) => {
       // In a preview the factory is not asked.
       if (!answered || answered === declared.id) return;

@@ -27,7 +27,8 @@ export class Script extends Command {
     options?: pulumi.CustomResourceOptions,
   ) {
     const text = JSON.stringify(input);
-    if (pulumi.runtime.isDryRun()) hook ??= new pulumi.ResourceHook("plan", plan, { onDryRun: true });
+    if (pulumi.runtime.isDryRun())
+      hook ??= new pulumi.ResourceHook("plan", plan, { onDryRun: true });
     const hooks = hook ? [hook] : [];
     // The script ends when its parent does, so there must be no shell between it and the plugin.
     const command = `exec node operations/${verb}.ts`;
@@ -37,7 +38,10 @@ export class Script extends Command {
         create: isDone ? "true" : command,
         update: command,
         stdin: secret ? pulumi.secret(text) : text,
-        environment: { TALOS_CREDENTIALS: credentials, NODE_COMPILE_CACHE: "node_modules/.cache/node" },
+        environment: {
+          TALOS_CREDENTIALS: credentials,
+          NODE_COMPILE_CACHE: "node_modules/.cache/node",
+        },
       },
       {
         ...options,
@@ -46,7 +50,9 @@ export class Script extends Command {
         hooks: { beforeCreate: hooks, beforeUpdate: hooks },
       },
     );
-    this.planned = this.urn.apply((urn) => (before.has(urn) ? { verb, before: before.get(urn), after: input } : undefined));
+    this.planned = this.urn.apply((urn) =>
+      before.has(urn) ? { verb, before: before.get(urn), after: input } : undefined,
+    );
   }
 }
 
@@ -55,6 +61,8 @@ const before = new Map<string, ScriptInput | undefined>();
 let hook: pulumi.ResourceHook | undefined;
 
 async function plan({ urn, oldInputs }: pulumi.ResourceHookArgs): Promise<void> {
-  const told = await new Promise<string | undefined>((resolve) => pulumi.output(oldInputs?.stdin).apply(resolve));
+  const told = await new Promise<string | undefined>((resolve) =>
+    pulumi.output(oldInputs?.stdin).apply(resolve),
+  );
   before.set(urn, told && JSON.parse(told));
 }

@@ -41,6 +41,9 @@ export class TalosNode extends pulumi.ComponentResource {
   configure(dependsOn: pulumi.Resource[]): Script {
     const input = reconfigureInput(this.#stack, this.#node, this.#unfinished);
     const args = { verb: "reconfigure", input, secret: true, credentials: this.#credentials };
-    return new Script(`configuration-${this.#node.hostname}`, args, { ...this.#options, dependsOn });
+    return new Script(`configuration-${this.#node.hostname}`, args, {
+      ...this.#options,
+      dependsOn,
+    });
   }
 }

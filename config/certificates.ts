@@ -1,5 +1,13 @@
 import "reflect-metadata"; // the x509 library needs it to be there first
-import { createPrivateKey, createPublicKey, generateKeyPairSync, hkdfSync, type KeyObject, randomBytes, webcrypto } from "node:crypto";
+import {
+  createPrivateKey,
+  createPublicKey,
+  generateKeyPairSync,
+  hkdfSync,
+  type KeyObject,
+  randomBytes,
+  webcrypto,
+} from "node:crypto";
 import * as x509 from "@peculiar/x509";
 import type { Credentials } from "./credentials.ts";
 import { type Bundle, privateKey } from "./secrets.ts";
@@ -16,7 +24,10 @@ export function talosCredentials({ certs: { os } }: Bundle): Promise<Credentials
 }
 
 /** The same for people. It is renewed every 180 days and valid for a year. */
-export function peoplesCredentials({ certs: { os } }: Bundle, now = Date.now()): Promise<Credentials> {
+export function peoplesCredentials(
+  { certs: { os } }: Bundle,
+  now = Date.now(),
+): Promise<Credentials> {
   const born = Math.min(new x509.X509Certificate(pem(os.crt)).notBefore.getTime(), now);
   const period = Math.floor((now - born) / (180 * day));
   const start = born + period * 180 * day;
@@ -26,14 +37,30 @@ export function peoplesCredentials({ certs: { os } }: Bundle, now = Date.now()):
 /** An administrator's certificate for the Kubernetes API that is valid for less than an hour. */
 export function kubernetesCredentials({ certs: { k8s } }: Bundle): Promise<Credentials> {
   const { privateKey: key } = generateKeyPairSync("ec", { namedCurve: "P-256" });
-  return issue(k8s, "O=system:masters, CN=phoebe", key, randomBytes(15), Date.now() - day, Date.now() + 3_000_000);
+  return issue(
+    k8s,
+    "O=system:masters, CN=phoebe",
+    key,
+    randomBytes(15),
+    Date.now() - day,
+    Date.now() + 3_000_000,
+  );
 }
 
-function derived(ca: Bundle["certs"]["os"], purpose: string, from: number, to: number): Promise<Credentials> {
+function derived(
+  ca: Bundle["certs"]["os"],
+  purpose: string,
+  from: number,
+  to: number,
+): Promise<Credentials> {
   const secret = privateKey(ca.key).export({ format: "der", type: "pkcs8" });
-  const derive = (what: string, length: number) => Buffer.from(hkdfSync("sha256", secret, "", `os:admin ${what} ${purpose}`, length));
+  const derive = (what: string, length: number) =>
+    Buffer.from(hkdfSync("sha256", secret, "", `os:admin ${what} ${purpose}`, length));
   // An Ed25519 key in PKCS #8 is these bytes and the seed.
-  const pkcs8 = Buffer.concat([Buffer.from("302e020100300506032b657004220420", "hex"), derive("key", 32)]);
+  const pkcs8 = Buffer.concat([
+    Buffer.from("302e020100300506032b657004220420", "hex"),
+    derive("key", 32),
+  ]);
   const key = createPrivateKey({ key: pkcs8, format: "der", type: "pkcs8" });
   return issue(ca, "O=os:admin", key, derive("serial", 15), from - day, to); // a node's clock may be behind
 }
@@ -81,7 +108,9 @@ async function issue(
 function algorithmOf({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject) {
   if (asymmetricKeyType === "ed25519") return { name: "Ed25519" };
   if (asymmetricKeyType === "rsa") return { name: "RSASSA-PKCS1-v1_5", hash: "SHA-256" };
-  const namedCurve = { prime256v1: "P-256", secp384r1: "P-384", secp521r1: "P-521" }[asymmetricKeyDetails?.namedCurve ?? ""];
+  const namedCurve = { prime256v1: "P-256", secp384r1: "P-384", secp521r1: "P-521" }[
+    asymmetricKeyDetails?.namedCurve ?? ""
+  ];
   return { name: "ECDSA", namedCurve: namedCurve ?? "P-256", hash: "SHA-256" };
 }
 

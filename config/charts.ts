@@ -10,11 +10,14 @@ import type { Cluster } from "./schema.ts";
  * Charts are kept below .charts/, so that a preview needs no network. The path has no version in it:
  * a release that keeps its old values still finds its chart.
  */
-export const chartPath = (clusterName: string, { namespace, name }: Pick<Release, "namespace" | "name">) =>
-  `${chartFolder(clusterName)}/${namespace}-${name}.tgz`;
+export const chartPath = (
+  clusterName: string,
+  { namespace, name }: Pick<Release, "namespace" | "name">,
+) => `${chartFolder(clusterName)}/${namespace}-${name}.tgz`;
 
 /** A lab has a folder of its own, since another run may read the charts of the real cluster. */
-export const chartFolder = (clusterName: string) => `./${join(process.env.PHOEBE_LAB ?? "", ".charts", clusterName)}`;
+export const chartFolder = (clusterName: string) =>
+  `./${join(process.env.PHOEBE_LAB ?? "", ".charts", clusterName)}`;
 
 /** Has the chart of each release on this machine. */
 export async function fetchCharts(
@@ -36,15 +39,21 @@ export async function archiveOf(root: string, source: string, release: Release):
   const { chart, version, digest } = release;
   const isFolder = !source.includes("://");
   const name = `${chart}-${version}.tgz`;
-  const kept = isFolder ? join(root, source, name) : join(root, ".charts", hash(source).slice(0, 16), name);
+  const kept = isFolder
+    ? join(root, source, name)
+    : join(root, ".charts", hash(source).slice(0, 16), name);
   if (isFolder && !existsSync(kept))
-    throw new ConfigError("configuration", [{ path: "chartMirror", value: source, repair: `has no ${name}` }]);
+    throw new ConfigError("configuration", [
+      { path: "chartMirror", value: source, repair: `has no ${name}` },
+    ]);
   if (!existsSync(kept)) writeWhole(kept, await download(source, release));
   const archive = readFileSync(kept);
   // A lab has small charts in the place of the declared ones.
   if (digest && source !== ".lab/charts" && digest !== `sha256:${hash(archive)}`) {
     const repair = `${chart} ${version} has sha256:${hash(archive)}. Find out why it differs before you correct either`;
-    throw new ConfigError(`${keyOf(release)}/release.yaml`, [{ path: "digest", value: digest, repair }]);
+    throw new ConfigError(`${keyOf(release)}/release.yaml`, [
+      { path: "digest", value: digest, repair },
+    ]);
   }
   return archive;
 }
@@ -62,8 +71,12 @@ export function writeWhole(path: string, content: string | Buffer): void {
 async function download(source: string, release: Release): Promise<Buffer> {
   try {
     const { chart, version } = release;
-    const address = source.startsWith("oci://") ? `${source}/${chart}` : await findInIndex(source, release);
-    return address.startsWith("oci://") ? await fromRegistry(address, version) : Buffer.from(await (await get(address)).arrayBuffer());
+    const address = source.startsWith("oci://")
+      ? `${source}/${chart}`
+      : await findInIndex(source, release);
+    return address.startsWith("oci://")
+      ? await fromRegistry(address, version)
+      : Buffer.from(await (await get(address)).arrayBuffer());
   } catch (error) {
     throw new UserError(
       `The chart of ${keyOf(release)} cannot be fetched from ${source}: ${(error as Error).message}. Its release.yaml names repository and version.`,
@@ -74,11 +87,15 @@ async function download(source: string, release: Release): Promise<Buffer> {
 /** The chart's address by the index.yaml of a repository. */
 async function findInIndex(repository: string, { chart, version }: Release): Promise<string> {
   // Helm takes a version for a text, also where it looks like a number.
-  const index = parse(await (await get(`${repository}/index.yaml`)).text(), { schema: "failsafe" }) as {
+  const index = parse(await (await get(`${repository}/index.yaml`)).text(), {
+    schema: "failsafe",
+  }) as {
     entries?: Record<string, { version: string; urls?: string[] }[]>;
   } | null;
   const versions = index?.entries?.[chart] ?? [];
-  const url = versions.find((entry) => entry.version.replace(/^v/, "") === version.replace(/^v/, ""))?.urls?.[0];
+  const url = versions.find(
+    (entry) => entry.version.replace(/^v/, "") === version.replace(/^v/, ""),
+  )?.urls?.[0];
   if (!url)
     throw new Error(
       `it has no ${chart} ${version}, but ${
@@ -99,29 +116,48 @@ async function fromRegistry(address: string, version: string): Promise<Buffer> {
   const base = `${/^(127\.|localhost)/.test(host) ? "http" : "https"}://${host}/v2${path}`;
   const manifestUrl = `${base}/manifests/${tag}`;
   const headers: Record<string, string> = { accept: "application/vnd.oci.image.manifest.v1+json" };
-  const challenge = (await fetch(manifestUrl, { headers, signal: AbortSignal.timeout(60_000) })).headers.get("www-authenticate") ?? "";
+  const challenge =
+    (await fetch(manifestUrl, { headers, signal: AbortSignal.timeout(60_000) })).headers.get(
+      "www-authenticate",
+    ) ?? "";
   const {
     realm,
     service = "",
     scope = "",
-  } = Object.fromEntries([...challenge.matchAll(/(\w+)="([^"]*)"/g)].map(([, key, value]) => [key, value]));
+  } = Object.fromEntries(
+    [...challenge.matchAll(/(\w+)="([^"]*)"/g)].map(([, key, value]) => [key, value]),
+  );
   if (realm) {
-    const granted = (await (await get(`${realm}?${new URLSearchParams({ service, scope })}`)).json()) as {
+    const granted = (await (
+      await get(`${realm}?${new URLSearchParams({ service, scope })}`)
+    ).json()) as {
       token?: string;
       access_token?: string;
     };
     headers.authorization = `Bearer ${granted.token ?? granted.access_token}`;
   }
-  const { layers = [] } = (await (await get(manifestUrl, headers)).json()) as { layers?: { mediaType: string; digest: string }[] };
-  const layer = layers.find(({ mediaType }) => mediaType === "application/vnd.cncf.helm.chart.content.v1.tar+gzip");
+  const { layers = [] } = (await (await get(manifestUrl, headers)).json()) as {
+    layers?: { mediaType: string; digest: string }[];
+  };
+  const layer = layers.find(
+    ({ mediaType }) => mediaType === "application/vnd.cncf.helm.chart.content.v1.tar+gzip",
+  );
   if (!layer) throw new Error("it is not a Helm chart");
   return Buffer.from(await (await get(`${base}/blobs/${layer.digest}`, headers)).arrayBuffer());
 }
 
-export async function get(url: string, headers: Record<string, string> = {}, seconds = 60): Promise<Response> {
-  const response = await fetch(url, { headers, signal: AbortSignal.timeout(seconds * 1000) }).catch((error: Error) => {
-    throw new Error(`${url}: ${error.cause instanceof Error ? error.cause.message : error.message}`);
-  });
+export async function get(
+  url: string,
+  headers: Record<string, string> = {},
+  seconds = 60,
+): Promise<Response> {
+  const response = await fetch(url, { headers, signal: AbortSignal.timeout(seconds * 1000) }).catch(
+    (error: Error) => {
+      throw new Error(
+        `${url}: ${error.cause instanceof Error ? error.cause.message : error.message}`,
+      );
+    },
+  );
   if (!response.ok) throw new Error(`${url}: ${response.status} ${response.statusText}`);
   return response;
 }

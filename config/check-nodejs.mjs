@@ -4,9 +4,18 @@ import module from "node:module";
 import { join } from "node:path";
 
 if (!process.features.typescript) {
-  const packaged = join(import.meta.dirname, "../node_modules", `node-linux-${process.arch}`, "bin");
-  const remedy = existsSync(packaged) ? `npm ci has installed one: export PATH="${packaged}:$PATH"` : "https://nodejs.org";
-  process.stderr.write(`phoebe needs Node.js 22.18 or newer, and this is ${process.versions.node} (${process.execPath}). ${remedy}\n`);
+  const packaged = join(
+    import.meta.dirname,
+    "../node_modules",
+    `node-linux-${process.arch}`,
+    "bin",
+  );
+  const remedy = existsSync(packaged)
+    ? `npm ci has installed one: export PATH="${packaged}:$PATH"`
+    : "https://nodejs.org";
+  process.stderr.write(
+    `phoebe needs Node.js 22.18 or newer, and this is ${process.versions.node} (${process.execPath}). ${remedy}\n`,
+  );
   process.exit(1);
 }
 // Compiled code is kept between runs, which halves the time that Node.js takes to start.

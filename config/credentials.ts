@@ -11,14 +11,28 @@ export interface Credentials {
 }
 
 /** A kubeconfig for one cluster at one address. */
-export function kubeconfigFor(clusterName: string, server: string, { ca, crt, key }: Credentials): string {
+export function kubeconfigFor(
+  clusterName: string,
+  server: string,
+  { ca, crt, key }: Credentials,
+): string {
   return JSON.stringify(
     {
       apiVersion: "v1",
       kind: "Config",
       clusters: [{ name: clusterName, cluster: { server, "certificate-authority-data": ca } }],
-      users: [{ name: `admin@${clusterName}`, user: { "client-certificate-data": crt, "client-key-data": key } }],
-      contexts: [{ name: `admin@${clusterName}`, context: { cluster: clusterName, user: `admin@${clusterName}` } }],
+      users: [
+        {
+          name: `admin@${clusterName}`,
+          user: { "client-certificate-data": crt, "client-key-data": key },
+        },
+      ],
+      contexts: [
+        {
+          name: `admin@${clusterName}`,
+          context: { cluster: clusterName, user: `admin@${clusterName}` },
+        },
+      ],
       "current-context": `admin@${clusterName}`,
     },
     undefined,
@@ -45,5 +59,9 @@ export function talosconfigFor(
   nodes: readonly string[],
   credentials: Credentials,
 ): string {
-  return JSON.stringify({ context: clusterName, contexts: { [clusterName]: { endpoints, nodes, ...credentials } } }, undefined, 2);
+  return JSON.stringify(
+    { context: clusterName, contexts: { [clusterName]: { endpoints, nodes, ...credentials } } },
+    undefined,
+    2,
+  );
 }

@@ -70,11 +70,21 @@ export function parseWith<S extends z.ZodType>(
 }
 
 /** A schema's objections, in words for a person. */
-function problemsOf(error: z.ZodError, input: unknown, schema: z.ZodType, secret = false): Problem[] {
+function problemsOf(
+  error: z.ZodError,
+  input: unknown,
+  schema: z.ZodType,
+  secret = false,
+): Problem[] {
   return error.issues.flatMap((issue) => {
     // Of several allowed forms, the one that was meant says more than "none of them".
-    const meant = issue.code === "invalid_union" ? issue.errors.find((branch) => branch.some(({ path }) => path.length > 0)) : undefined;
-    const issues = meant?.map((inner) => ({ ...inner, path: [...issue.path, ...inner.path] })) ?? [issue];
+    const meant =
+      issue.code === "invalid_union"
+        ? issue.errors.find((branch) => branch.some(({ path }) => path.length > 0))
+        : undefined;
+    const issues = meant?.map((inner) => ({ ...inner, path: [...issue.path, ...inner.path] })) ?? [
+      issue,
+    ];
     return issues.flatMap((found) => {
       const path = pathOf(found.path) || "the file";
       if (found.code === "unrecognized_keys") {
@@ -84,8 +94,13 @@ function problemsOf(error: z.ZodError, input: unknown, schema: z.ZodType, secret
           repair: `is not a known key${didYouMean(key, known, `; known are ${known.join(", ")}`)}`,
         }));
       }
-      const value = found.path.reduce<unknown>((at, step) => (at as Record<PropertyKey, unknown> | null | undefined)?.[step], input);
-      const expected = found.message.replace(/^Invalid (input|option): /, "").replace(/, received undefined$/, "");
+      const value = found.path.reduce<unknown>(
+        (at, step) => (at as Record<PropertyKey, unknown> | null | undefined)?.[step],
+        input,
+      );
+      const expected = found.message
+        .replace(/^Invalid (input|option): /, "")
+        .replace(/, received undefined$/, "");
       if (value === undefined) return { path, repair: `is missing: ${expected}` };
       return secret ? { path, repair: expected } : { path, value, repair: expected };
     });
@@ -102,14 +117,22 @@ export function pathOf(path: readonly PropertyKey[]): string {
 
 /** The keys that a schema knows at a path. */
 function keysAt(schema: z.ZodType, path: readonly PropertyKey[]): string[] {
-  type Schema = { shape?: Record<string, Schema>; element?: Schema; options?: Schema[]; unwrap?: () => Schema };
+  type Schema = {
+    shape?: Record<string, Schema>;
+    element?: Schema;
+    options?: Schema[];
+    unwrap?: () => Schema;
+  };
   const formsOf = (one: Schema | undefined): Schema[] => {
     if (!one) return [];
     if (one.options && !one.shape) return one.options.flatMap(formsOf);
     return one.shape || one.element || !one.unwrap ? [one] : formsOf(one.unwrap());
   };
   const at = path.reduce<Schema[]>(
-    (forms, step) => forms.flatMap((form) => formsOf(typeof step === "number" ? form.element : form.shape?.[String(step)])),
+    (forms, step) =>
+      forms.flatMap((form) =>
+        formsOf(typeof step === "number" ? form.element : form.shape?.[String(step)]),
+      ),
     formsOf(schema as unknown as Schema),
   );
   return at.flatMap(({ shape = {} }) => Object.keys(shape));
@@ -123,5 +146,7 @@ export function didYouMean(word: string, known: readonly string[], otherwise = "
 
 function closest(word: string, known: readonly string[]): string | undefined {
   const best = known.length > 0 ? nearest(word.toLowerCase(), known) : undefined;
-  return best && distance(word.toLowerCase(), best.toLowerCase()) <= Math.max(2, word.length / 3) ? best : undefined;
+  return best && distance(word.toLowerCase(), best.toLowerCase()) <= Math.max(2, word.length / 3)
+    ? best
+    : undefined;
 }

@@ -8,7 +8,15 @@ import { checkObjects, checkSettings, versionWarnings } from "./removed.ts";
 import { fillConfig, renderConfigs } from "./render.ts";
 import { type Cluster, clusterWarnings, type Node, parseCluster, typed } from "./schema.ts";
 import { extensionWarnings, installerImage, readSchematics, type Schematic } from "./schematic.ts";
-import { assertOwnSecrets, type Bundle, isElsewhere, openSecrets, plainSecretsIn, readSecretsFile, referencesIn } from "./secrets.ts";
+import {
+  assertOwnSecrets,
+  type Bundle,
+  isElsewhere,
+  openSecrets,
+  plainSecretsIn,
+  readSecretsFile,
+  referencesIn,
+} from "./secrets.ts";
 import { checkTalosApps } from "./talos-apps.ts";
 import { minorOf } from "./versions.ts";
 import { isMapping, parseYaml } from "./yaml.ts";
@@ -36,11 +44,20 @@ export interface OpenedStack extends Stack {
 }
 
 /** Reads a stack. Throws with everything that is wrong in its files. */
-export async function readStack(root: string, stackFile: string, values: Record<string, unknown>): Promise<Stack> {
+export async function readStack(
+  root: string,
+  stackFile: string,
+  values: Record<string, unknown>,
+): Promise<Stack> {
   const cluster = parseCluster(values);
   const errors = new Errors();
   const schematics = errors.read(() => readSchematics(root, cluster));
-  const images = new Map([...(schematics ?? [])].map(([hostname, schematic]) => [hostname, installerImage(cluster, schematic)]));
+  const images = new Map(
+    [...(schematics ?? [])].map(([hostname, schematic]) => [
+      hostname,
+      installerImage(cluster, schematic),
+    ]),
+  );
   const patches = errors.read(() => readPatches(root, cluster, images));
   const apps = errors.read(() => readApps(root, cluster.apps));
   const withoutSecrets = isElsewhere(root, cluster.secrets);
@@ -52,7 +69,8 @@ export async function readStack(root: string, stackFile: string, values: Record<
   if (configs && apps) errors.read(() => checkTalosApps(configs, patches, apps.releases));
   if (apps) errors.read(() => checkObjects(cluster.kubernetesVersion, apps.places));
   errors.throwIfAny();
-  if (!schematics || !patches || !apps || !configs) throw new Error("what could not be read was not reported");
+  if (!schematics || !patches || !apps || !configs)
+    throw new Error("what could not be read was not reported");
   const nodes = cluster.nodes.map((node) => ({
     ...node,
     schematic: schematics.get(node.hostname) as Schematic,
@@ -65,15 +83,27 @@ export async function readStack(root: string, stackFile: string, values: Record<
     ...inPatches(patches, plainSecretsIn),
     ...kernelArgumentWarnings(cluster, configs),
     ...versionWarnings(cluster.kubernetesVersion),
-    ...(withoutSecrets ? [{ path: cluster.secrets, repair: "is not on this computer. Only pulumi up and preview need it" }] : []),
+    ...(withoutSecrets
+      ? [
+          {
+            path: cluster.secrets,
+            repair: "is not on this computer. Only pulumi up and preview need it",
+          },
+        ]
+      : []),
   ];
   const warnings = problems.map(({ path, repair }) => `${path}: ${repair}`);
   return { ...cluster, ...apps, nodes, configs, warnings };
 }
 
 /** Newer contracts refuse these arguments by themselves. */
-function kernelArgumentWarnings({ talosContract }: Cluster, configs: ReadonlyMap<string, string>): Problem[] {
-  const losing = [...configs].filter(([, config]) => /^ {8}extraKernelArgs:/m.test(config)).map(([hostname]) => hostname);
+function kernelArgumentWarnings(
+  { talosContract }: Cluster,
+  configs: ReadonlyMap<string, string>,
+): Problem[] {
+  const losing = [...configs]
+    .filter(([, config]) => /^ {8}extraKernelArgs:/m.test(config))
+    .map(([hostname]) => hostname);
   if (losing.length === 0 || minorOf(talosContract) >= minorOf("v1.12")) return [];
   const repair =
     "is lost when Talos is upgraded. Before that, move it to customization.extraKernelArgs in the schematic, and set machine.install.grubUseUKICmdline to true";
@@ -81,7 +111,11 @@ function kernelArgumentWarnings({ talosContract }: Cluster, configs: ReadonlyMap
 }
 
 /** Opens the secrets, by one call to 1Password, and fetches the charts. */
-export async function openStack(root: string, stack: Stack, { charts = true }: { charts?: boolean } = {}): Promise<OpenedStack> {
+export async function openStack(
+  root: string,
+  stack: Stack,
+  { charts = true }: { charts?: boolean } = {},
+): Promise<OpenedStack> {
   const patches = new Map(stack.nodes.map((node) => [node.hostname, node.patches]));
   const schematics = new Map(stack.nodes.map(({ schematic }) => [schematic.id, schematic]));
   const [{ bundle, values }, extensions] = await Promise.all([
@@ -90,7 +124,11 @@ export async function openStack(root: string, stack: Stack, { charts = true }: {
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
   ]);
   const filled = stack.nodes.map(
-    async (node) => [node.hostname, await fillConfig(node, stack.configs.get(node.hostname) ?? "", bundle, values)] as const,
+    async (node) =>
+      [
+        node.hostname,
+        await fillConfig(node, stack.configs.get(node.hostname) ?? "", bundle, values),
+      ] as const,
   );
   return {
     ...stack,
@@ -102,7 +140,10 @@ export async function openStack(root: string, stack: Stack, { charts = true }: {
 }
 
 /** What is found in patches, each of which many nodes may have. */
-function inPatches<T>(patches: ReadonlyMap<string, readonly Patch[]>, find: (file: string, text: string) => T[]): T[] {
+function inPatches<T>(
+  patches: ReadonlyMap<string, readonly Patch[]>,
+  find: (file: string, text: string) => T[],
+): T[] {
   const files = new Map([...patches.values()].flat().map(({ file, text }) => [file, text]));
   return [...files].flatMap(([file, text]) => find(file, text));
 }
@@ -116,7 +157,9 @@ export function stackFiles(root: string): Map<string, string> {
 /** The configuration in a stack file, as Pulumi hands it to the program. */
 export function readStackFile(root: string, file: string): Record<string, unknown> {
   if (!existsSync(join(root, file)))
-    throw new UserError(`There is no ${file}. The stacks here are ${[...stackFiles(root).keys()].join(", ")}.`);
+    throw new UserError(
+      `There is no ${file}. The stacks here are ${[...stackFiles(root).keys()].join(", ")}.`,
+    );
   const content = parseYaml(file, readFileSync(join(root, file), "utf8"));
   const known = ["config", "secretsprovider", "encryptedkey", "encryptionsalt", "environment"];
   if (!isMapping(content) || !isMapping(content.config))
@@ -135,6 +178,9 @@ export function readStackFile(root: string, file: string): Record<string, unknow
   if (problems.length > 0) throw new ConfigError(file, problems);
   const own = Object.entries(content.config).filter(([key]) => key.startsWith("phoebe:"));
   return Object.fromEntries(
-    own.map(([key, value]) => [key.slice("phoebe:".length), typeof value === "string" ? typed(key.slice("phoebe:".length), value) : value]),
+    own.map(([key, value]) => [
+      key.slice("phoebe:".length),
+      typeof value === "string" ? typed(key.slice("phoebe:".length), value) : value,
+    ]),
   );
 }

@@ -24,20 +24,25 @@ export function changesBetween(before: string, after: string): Change[] {
 }
 
 /** The documents of a machine config by kind and name, without empty values. The main one has neither. */
-export const documentsIn = (config: string) => new Map([...contentsIn(config)].map(([name, content]) => [name, withoutEmpty(content)]));
+export const documentsIn = (config: string) =>
+  new Map([...contentsIn(config)].map(([name, content]) => [name, withoutEmpty(content)]));
 
 /** The same as they stand there. */
 export function contentsIn(config: string): Map<string, unknown> {
-  const documents = (parseAllDocuments(config, { logLevel: "silent" }) as Document[]).map((document) => {
-    visit(document, {
-      Scalar(_, node) {
-        // Go writes texts without quotes that JavaScript takes for a number, such as the serial 2239E6723512.
-        if (typeof node.value === "number" && Math.abs(node.value) > Number.MAX_SAFE_INTEGER) node.value = node.source;
-      },
-    });
-    return document.toJS() as unknown;
-  });
-  const nameOf = ({ kind, name }: Record<string, unknown>) => [kind, name].filter((part) => typeof part === "string").join(" ");
+  const documents = (parseAllDocuments(config, { logLevel: "silent" }) as Document[]).map(
+    (document) => {
+      visit(document, {
+        Scalar(_, node) {
+          // Go writes texts without quotes that JavaScript takes for a number, such as the serial 2239E6723512.
+          if (typeof node.value === "number" && Math.abs(node.value) > Number.MAX_SAFE_INTEGER)
+            node.value = node.source;
+        },
+      });
+      return document.toJS() as unknown;
+    },
+  );
+  const nameOf = ({ kind, name }: Record<string, unknown>) =>
+    [kind, name].filter((part) => typeof part === "string").join(" ");
   return new Map(documents.filter(isMapping).map((content) => [nameOf(content), content]));
 }
 
@@ -50,7 +55,11 @@ function withoutEmpty(value: unknown): unknown {
 }
 
 function differences(before: unknown, after: unknown, path: readonly string[]): Change[] {
-  if ((isMapping(before) || before === undefined) && (isMapping(after) || after === undefined) && before !== after) {
+  if (
+    (isMapping(before) || before === undefined) &&
+    (isMapping(after) || after === undefined) &&
+    before !== after
+  ) {
     const keys = new Set([...Object.keys(before ?? {}), ...Object.keys(after ?? {})]);
     return [...keys].flatMap((key) => differences(before?.[key], after?.[key], [...path, key]));
   }
@@ -75,10 +84,14 @@ interface Later {
  * what waits for one. An older node refuses to apply what is not in its own list.
  */
 export function needingReboot(changes: readonly Change[], talosVersion: string): Change[] {
-  const later = (table.later.places as readonly Later[]).filter(({ until }) => !until || minorOf(talosVersion) <= minorOf(until));
+  const later = (table.later.places as readonly Later[]).filter(
+    ({ until }) => !until || minorOf(talosVersion) <= minorOf(until),
+  );
   return changes.filter((change) => {
     const { path } = change;
-    const rule = later.find(({ at }) => covers(at, path) || (path.length === 1 && at.startsWith(`${path[0]}.`)));
+    const rule = later.find(
+      ({ at }) => covers(at, path) || (path.length === 1 && at.startsWith(`${path[0]}.`)),
+    );
     if (rule) return takesEffectLater(rule, change);
     const isDocument = /^[A-Z]/.test(path[0] ?? "");
     const appliesAll = isDocument || minorOf(talosVersion) >= minorOf("v1.14");
@@ -87,7 +100,8 @@ export function needingReboot(changes: readonly Change[], talosVersion: string):
 }
 
 /** Whether only an installation of Talos reads it, so that it has no effect on a node that runs. */
-export const isForInstallation = ({ path }: Change) => /^(machine\.install|UnattendedInstallConfig)\b/.test(path.join("."));
+export const isForInstallation = ({ path }: Change) =>
+  /^(machine\.install|UnattendedInstallConfig)\b/.test(path.join("."));
 
 /** Whether no program is started again for changes, and no network is touched. */
 export function restartsNothing(changes: readonly Change[]): boolean {
@@ -95,7 +109,9 @@ export function restartsNothing(changes: readonly Change[]): boolean {
 }
 
 function covers(place: string, path: readonly string[]): boolean {
-  return place.split(".").every((key, i) => (key === "*" ? path[i] !== undefined : key === path[i]));
+  return place
+    .split(".")
+    .every((key, i) => (key === "*" ? path[i] !== undefined : key === path[i]));
 }
 
 function takesEffectLater({ at, unless }: Later, { path, before, after }: Change): boolean {

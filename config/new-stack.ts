@@ -48,7 +48,8 @@ export interface Machine {
 }
 
 /** Talos is on the disk that has this partition. */
-export const hasTalos = ({ volumes }: Disk) => volumes.some((volume) => volume.partition_label === "META");
+export const hasTalos = ({ volumes }: Disk) =>
+  volumes.some((volume) => volume.partition_label === "META");
 
 /** What would be lost if Talos were installed on a disk. */
 export function dataOn(disk: Disk): string[] {
@@ -67,15 +68,25 @@ export function installDisks(disks: readonly Disk[]): Disk[] {
   // Where Talos finds itself on a disk it stays there, and is installed on no other.
   const installed = disks.filter(hasTalos);
   const isMedium = ({ volumes }: Disk) => volumes.some(({ label }) => label?.startsWith("TALOS_"));
-  const drawbacks = (disk: Disk) => [dataOn(disk).length > 0, isSlow(disk), disk.size < 100e9].map(Number).join("");
+  const drawbacks = (disk: Disk) =>
+    [dataOn(disk).length > 0, isSlow(disk), disk.size < 100e9].map(Number).join("");
   return (installed.length > 0 ? installed : disks)
-    .filter((disk) => disk.transport && disk.transport !== "usb" && !disk.readonly && !disk.cdrom && !isMedium(disk) && disk.size >= 10e9)
+    .filter(
+      (disk) =>
+        disk.transport &&
+        disk.transport !== "usb" &&
+        !disk.readonly &&
+        !disk.cdrom &&
+        !isMedium(disk) &&
+        disk.size >= 10e9,
+    )
     .sort((a, b) => Number(drawbacks(a)) - Number(drawbacks(b)) || a.size - b.size);
 }
 
 /** Names one disk, in whatever order Talos finds them. */
 export function selectorOf(disk: Disk, disks: readonly Disk[]): string {
-  const isOwn = (key: "serial" | "wwid" | "bus_path") => disk[key] && !disks.some((other) => other !== disk && other[key] === disk[key]);
+  const isOwn = (key: "serial" | "wwid" | "bus_path") =>
+    disk[key] && !disks.some((other) => other !== disk && other[key] === disk[key]);
   const own = (["serial", "wwid", "bus_path"] as const).find(isOwn);
   return own ? `disk.${own} == ${JSON.stringify(disk[own])}` : disk.dev_path;
 }
@@ -86,16 +97,27 @@ export function controlPlaneOf<T extends Pick<Machine, "disks">>(machines: reado
     installDisks(disks)
       .slice(0, 1)
       .some((disk) => !isSlow(disk));
-  const best = machines.toSorted((a, b) => Number(suits(b)) - Number(suits(a))).slice(0, machines.length < 3 ? 1 : 3);
+  const best = machines
+    .toSorted((a, b) => Number(suits(b)) - Number(suits(a)))
+    .slice(0, machines.length < 3 ? 1 : 3);
   return machines.filter((machine) => best.includes(machine));
 }
 
 export interface NewStack {
   readonly name: string;
-  readonly nodes: readonly { readonly hostname: string; readonly role: Role; readonly machine: Machine; readonly disk: Disk }[];
+  readonly nodes: readonly {
+    readonly hostname: string;
+    readonly role: Role;
+    readonly machine: Machine;
+    readonly disk: Disk;
+  }[];
   /** The address that several control plane nodes share. */
   readonly vip: string | undefined;
-  readonly versions: { readonly talosVersion: string; readonly talosContract: string; readonly kubernetesVersion: string };
+  readonly versions: {
+    readonly talosVersion: string;
+    readonly talosContract: string;
+    readonly kubernetesVersion: string;
+  };
   /** As in the stack file; undefined for talsecret.yaml in the stack's folder. */
   readonly secrets: string | undefined;
 }
@@ -106,32 +128,51 @@ export function filesOf(stack: NewStack): { stackFile: string; files: Map<string
   const folder = `stacks/${name}`;
   const schematics = nodes.map(({ machine }) => schematicFor(machine));
   const alike = new Set(schematics).size === 1;
-  const schematicFile = (hostname: string) => (alike ? "schematic.yaml" : `schematics/${hostname}.yaml`);
+  const schematicFile = (hostname: string) =>
+    alike ? "schematic.yaml" : `schematics/${hostname}.yaml`;
   const endpoint = vip ?? nodes.find(({ role }) => role === "controlplane")?.machine.address;
   const values = {
     clusterName: name,
     endpoint: `https://${endpoint}:${apiServerPort}`,
     ...versions,
     nodes: nodes.map(({ hostname, role, machine: { address, arch, disks }, disk }) => ({
-      ...{ hostname, role, address, ...(arch === "arm64" ? { arch } : {}), installDisk: selectorOf(disk, disks) },
+      ...{
+        hostname,
+        role,
+        address,
+        ...(arch === "arm64" ? { arch } : {}),
+        installDisk: selectorOf(disk, disks),
+      },
       ...(alike ? {} : { schematic: `${folder}/${schematicFile(hostname)}` }),
     })),
-    ...(nodes.every(({ role }) => role === "controlplane") ? { allowSchedulingOnControlPlanes: true } : {}),
+    ...(nodes.every(({ role }) => role === "controlplane")
+      ? { allowSchedulingOnControlPlanes: true }
+      : {}),
     secrets: secrets ?? `${folder}/talsecret.yaml`,
     patches: `${folder}/patches`,
     apps: `${folder}/apps`,
     ...(alike ? { schematic: `${folder}/schematic.yaml` } : {}),
   };
   parseCluster(values);
-  const document = new Document({ config: Object.fromEntries(Object.entries(values).map(([key, value]) => [`phoebe:${key}`, value])) });
+  const document = new Document({
+    config: Object.fromEntries(
+      Object.entries(values).map(([key, value]) => [`phoebe:${key}`, value]),
+    ),
+  });
   for (const [index, { machine, disk }] of nodes.entries()) {
-    const at = (...path: string[]) => document.getIn(["config", "phoebe:nodes", index, ...path], true) as object;
+    const at = (...path: string[]) =>
+      document.getIn(["config", "phoebe:nodes", index, ...path], true) as object;
     Object.assign(at(), { commentBefore: ` ${machine.title}` });
     Object.assign(at("installDisk"), { comment: ` ${describeDisk(disk)}` });
   }
   return {
     stackFile: `# yaml-language-server: $schema=./phoebe.schema.json\n${document.toString({ lineWidth: 0 })}`,
-    files: new Map([...nodes.map(({ hostname }, i) => [schematicFile(hostname), schematics[i]] as [string, string]), ...patchesFor(stack)]),
+    files: new Map([
+      ...nodes.map(
+        ({ hostname }, i) => [schematicFile(hostname), schematics[i]] as [string, string],
+      ),
+      ...patchesFor(stack),
+    ]),
   };
 }
 
@@ -149,7 +190,9 @@ function schematicFor({ image, extensions }: Machine): string {
   const path = ["customization", "systemExtensions", "officialExtensions"];
   if (names.length > 0) document.setIn(path, document.createNode(names));
   for (const [index, name] of names.entries()) {
-    const why = extensions.find((extension) => extension.name === name)?.why ?? "in the image that the machine booted";
+    const why =
+      extensions.find((extension) => extension.name === name)?.why ??
+      "in the image that the machine booted";
     Object.assign(document.getIn([...path, index], true) as object, { comment: ` ${why}` });
   }
   return document.toString({ lineWidth: 0 });
@@ -172,20 +215,33 @@ function patchesFor({ nodes, vip }: NewStack): [path: string, text: string][] {
     }),
     ...nodes
       .filter(({ machine }) => machine.extensions.some(({ name }) => name.includes("nvidia")))
-      .map(({ hostname }) => patch(`nodes/${hostname}/gpu`, "What NVIDIA's driver needs: docs.siderolabs.com, NVIDIA GPU.", ...nvidia)),
+      .map(({ hostname }) =>
+        patch(
+          `nodes/${hostname}/gpu`,
+          "What NVIDIA's driver needs: docs.siderolabs.com, NVIDIA GPU.",
+          ...nvidia,
+        ),
+      ),
     ...(vip
       ? [
-          patch("controller/vip", "The cluster's endpoint: one of the control plane nodes holds it.", {
-            kind: "Layer2VIPConfig",
-            name: vip,
-            link: "lan",
-          }),
+          patch(
+            "controller/vip",
+            "The cluster's endpoint: one of the control plane nodes holds it.",
+            {
+              kind: "Layer2VIPConfig",
+              name: vip,
+              link: "lan",
+            },
+          ),
         ]
       : []),
   ];
 }
 
 const nvidia = [
-  ...["nvidia", "nvidia_uvm", "nvidia_drm", "nvidia_modeset"].map((name) => ({ kind: "KernelModuleConfig", name })),
+  ...["nvidia", "nvidia_uvm", "nvidia_drm", "nvidia_modeset"].map((name) => ({
+    kind: "KernelModuleConfig",
+    name,
+  })),
   { kind: "SysctlConfig", params: { "net.core.bpf_jit_harden": "1" } },
 ];

@@ -14,7 +14,9 @@ export async function connect(environment: NodeJS.ProcessEnv = process.env): Pro
   }
   const { default: sdk } = await import("@1password/sdk");
   const auth = token ?? new sdk.DesktopAuth(account as string);
-  return asking(() => sdk.createClient({ auth, integrationName: "phoebe", integrationVersion: "1.0.0" }));
+  return asking(() =>
+    sdk.createClient({ auth, integrationName: "phoebe", integrationVersion: "1.0.0" }),
+  );
 }
 
 /** Reads the values of references by one call: a personal plan has few reads a day. */
@@ -39,12 +41,15 @@ const reasons: Partial<Record<ResolveReferenceError["type"], string>> = {
   tooManyItems: "several items have this name: write the item's ID",
   noMatchingSections: "there is no such section in the item",
   fieldNotFound: "there is no such field in the item",
-  tooManyMatchingFields: "several fields have this name: name the section too, or write the field's ID",
+  tooManyMatchingFields:
+    "several fields have this name: name the section too, or write the field's ID",
 };
 
 /** The SDK's own messages are left out: they may quote what was read. */
 function reasonOf(error: ResolveReferenceError | undefined): string {
-  return (error && reasons[error.type]) ?? `1Password cannot read it${error ? ` (${error.type})` : ""}`;
+  return (
+    (error && reasons[error.type]) ?? `1Password cannot read it${error ? ` (${error.type})` : ""}`
+  );
 }
 
 /** A failed call as one sentence, without the token. */
@@ -54,6 +59,8 @@ export async function asking<T>(call: () => Promise<T>): Promise<T> {
   } catch (error) {
     const [said = ""] = String((error as Error).message ?? error).split("\n", 1);
     const token = process.env.OP_SERVICE_ACCOUNT_TOKEN;
-    throw new UserError(`1Password could not be asked: ${token ? said.replaceAll(token, "…") : said}`);
+    throw new UserError(
+      `1Password could not be asked: ${token ? said.replaceAll(token, "…") : said}`,
+    );
   }
 }

@@ -21,17 +21,24 @@ const layersOf = ({ role, hostname }: Pick<Node, "role" | "hostname">) => [
 ];
 
 /** Reads the patches of all nodes, by hostname, in the order in which they are merged. */
-export function readPatches(root: string, cluster: Cluster, installerImages: ReadonlyMap<string, string>): Map<string, Patch[]> {
+export function readPatches(
+  root: string,
+  cluster: Cluster,
+  installerImages: ReadonlyMap<string, string>,
+): Map<string, Patch[]> {
   const { patches: folder, nodes } = cluster;
   if (!existsSync(join(root, folder))) {
-    throw new ConfigError("configuration", [{ path: "patches", value: folder, repair: "there is no such folder" }]);
+    throw new ConfigError("configuration", [
+      { path: "patches", value: folder, repair: "there is no such folder" },
+    ]);
   }
   const files = readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
     .filter((file) => /\.(ya?ml|json)$/.test(file))
     .sort();
   const layers = [...new Set(nodes.flatMap(layersOf)), "worker"];
   const problems = files.flatMap((file): Problem[] => {
-    if (file.endsWith(".json")) return [{ path: join(folder, file), repair: "a patch is a YAML file" }];
+    if (file.endsWith(".json"))
+      return [{ path: join(folder, file), repair: "a patch is a YAML file" }];
     // A node's entry may be commented out until its machine returns.
     if (layers.includes(layerOf(file)) || /^nodes\/[^/]+$/.test(layerOf(file))) return [];
     const hint = didYouMean(layerOf(file), layers, `; there are ${layers.join(", ")}`);
@@ -48,7 +55,9 @@ export function readPatches(root: string, cluster: Cluster, installerImages: Rea
         file: `the patch that ${node.hostname}'s entry makes`,
         text: basePatch(cluster, node, installerImages.get(node.hostname) ?? ""),
       };
-      const layered = layersOf(node).flatMap((layer) => read.filter(({ file }) => dirname(file) === join(folder, layer)));
+      const layered = layersOf(node).flatMap((layer) =>
+        read.filter(({ file }) => dirname(file) === join(folder, layer)),
+      );
       return [node.hostname, [own, ...layered]];
     }),
   );
@@ -57,7 +66,9 @@ export function readPatches(root: string, cluster: Cluster, installerImages: Rea
 /** A file's patch, or none where everything is commented out: talosctl refuses that. */
 function readPatch(root: string, file: string): Patch[] {
   const text = withoutSopsMetadata(readFileSync(join(root, file), "utf8"));
-  const saysNothing = parseDocuments(file, text).every(({ content }) => Object.keys(content ?? {}).length === 0);
+  const saysNothing = parseDocuments(file, text).every(
+    ({ content }) => Object.keys(content ?? {}).length === 0,
+  );
   return saysNothing ? [] : [{ file, text }];
 }
 
@@ -67,8 +78,13 @@ const layerOf = (file: string) => file.slice(0, Math.max(0, file.lastIndexOf("/"
 export function patchWarnings(root: string, { patches, nodes }: Cluster): Problem[] {
   const folder = join(patches, "nodes");
   const hostnames = nodes.map(({ hostname }) => hostname);
-  const unused = existsSync(join(root, folder)) ? readdirSync(join(root, folder)).filter((name) => !hostnames.includes(name)) : [];
-  return unused.map((name) => ({ path: join(folder, name), repair: `no node is called ${name}${didYouMean(name, hostnames)}` }));
+  const unused = existsSync(join(root, folder))
+    ? readdirSync(join(root, folder)).filter((name) => !hostnames.includes(name))
+    : [];
+  return unused.map((name) => ({
+    path: join(folder, name),
+    repair: `no node is called ${name}${didYouMean(name, hostnames)}`,
+  }));
 }
 
 /**
@@ -77,29 +93,52 @@ export function patchWarnings(root: string, { patches, nodes }: Cluster): Proble
  */
 export function basePatch(cluster: Cluster, node: Node, image: string): string {
   const documents =
-    minorOf(cluster.talosContract) < minorOf("v1.14") ? olderDocuments(cluster, node, image) : documents114(cluster, node, image);
+    minorOf(cluster.talosContract) < minorOf("v1.14")
+      ? olderDocuments(cluster, node, image)
+      : documents114(cluster, node, image);
   return documents.map((document) => stringify(document)).join("---\n");
 }
 
-const isDevice = (disk: Node["installDisk"]) => typeof disk === "string" && disk.startsWith("/dev/");
-const isLink = (disk: Node["installDisk"]) => typeof disk === "string" && disk.startsWith("/dev/disk/");
+const isDevice = (disk: Node["installDisk"]) =>
+  typeof disk === "string" && disk.startsWith("/dev/");
+const isLink = (disk: Node["installDisk"]) =>
+  typeof disk === "string" && disk.startsWith("/dev/disk/");
 
 /** From contract v1.14 on each setting has a document of its own, beside which the older key is an error. */
-function documents114({ allowSchedulingOnControlPlanes }: Cluster, { role, hostname, installDisk }: Node, image: string): object[] {
-  const document = (kind: string, content: object) => ({ apiVersion: "v1alpha1", kind, ...content });
+function documents114(
+  { allowSchedulingOnControlPlanes }: Cluster,
+  { role, hostname, installDisk }: Node,
+  image: string,
+): object[] {
+  const document = (kind: string, content: object) => ({
+    apiVersion: "v1alpha1",
+    kind,
+    ...content,
+  });
   const device = JSON.stringify(installDisk);
-  const match = !isDevice(installDisk) ? installDisk : isLink(installDisk) ? `${device} in disk.symlinks` : `disk.dev_path == ${device}`;
+  const match = !isDevice(installDisk)
+    ? installDisk
+    : isLink(installDisk)
+      ? `${device} in disk.symlinks`
+      : `disk.dev_path == ${device}`;
   const controlPlane = [
     document("KubeFlannelCNIConfig", { $patch: "delete" }),
     document("KubeProxyConfig", { enabled: false }),
     document("KubeCoreDNSConfig", { enabled: false }),
     ...(allowSchedulingOnControlPlanes
-      ? [document("KubeNodeConfig", { taints: { "node-role.kubernetes.io/control-plane": { $patch: "delete" } } })]
+      ? [
+          document("KubeNodeConfig", {
+            taints: { "node-role.kubernetes.io/control-plane": { $patch: "delete" } },
+          }),
+        ]
       : []),
   ];
   return [
     document("HostnameConfig", { auto: "off", hostname }),
-    document("UnattendedInstallConfig", { installer: { image }, provisioning: { diskSelector: { match } } }),
+    document("UnattendedInstallConfig", {
+      installer: { image },
+      provisioning: { diskSelector: { match } },
+    }),
     ...(role === "controlplane" ? controlPlane : []),
   ];
 }
@@ -110,14 +149,20 @@ function olderDocuments(
   image: string,
 ): object[] {
   // talosctl names a disk by itself.
-  const disk = typeof installDisk === "string" ? { disk: installDisk } : { disk: { $patch: "delete" }, diskSelector: installDisk };
+  const disk =
+    typeof installDisk === "string"
+      ? { disk: installDisk }
+      : { disk: { $patch: "delete" }, diskSelector: installDisk };
   const scheduling = allowSchedulingOnControlPlanes ? { allowSchedulingOnControlPlanes } : {};
   const controlPlane = { proxy: { disabled: true }, coreDNS: { disabled: true }, ...scheduling };
   // From 1.12 on Talos writes the hostname into a document of its own, beside which the older key is an error.
   const older = minorOf(talosContract) < minorOf("v1.12");
   const machineConfig = {
     machine: { install: { image, ...disk }, ...(older ? { network: { hostname } } : {}) },
-    cluster: { network: { cni: { name: "none" } }, ...(role === "controlplane" ? controlPlane : {}) },
+    cluster: {
+      network: { cni: { name: "none" } },
+      ...(role === "controlplane" ? controlPlane : {}),
+    },
   };
   const hostnameConfig = { apiVersion: "v1alpha1", kind: "HostnameConfig", auto: "off", hostname };
   return [machineConfig, ...(older ? [] : [hostnameConfig])];

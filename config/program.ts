@@ -28,13 +28,21 @@ const installation: Record<string, string> = {
 };
 
 /** Runs a program to its end and returns what it printed on standard output. */
-export function runProgram(program: string, args: readonly string[], options: ProgramOptions = {}): Promise<string> {
+export function runProgram(
+  program: string,
+  args: readonly string[],
+  options: ProgramOptions = {},
+): Promise<string> {
   const { inputs = [], timeout = 60, signal, onLine } = options;
   const [stdin = "ignore", ...files] = inputs.map(namelessFile);
   // Unlike the option `timeout` of spawn, this timer keeps no process alive when the program could not be started.
   const limit = AbortSignal.timeout(timeout * 1000);
   const ends = signal ? AbortSignal.any([signal, limit]) : limit;
-  const child = spawn(program, args, { stdio: [stdin, "pipe", "pipe", ...files], killSignal: "SIGKILL", signal: ends });
+  const child = spawn(program, args, {
+    stdio: [stdin, "pipe", "pipe", ...files],
+    killSignal: "SIGKILL",
+    signal: ends,
+  });
   for (const file of [stdin, ...files]) if (typeof file === "number") closeSync(file);
   const printed = { stdout: "", stderr: "" };
   for (const stream of ["stdout", "stderr"] as const) {
@@ -50,13 +58,17 @@ export function runProgram(program: string, args: readonly string[], options: Pr
   return new Promise((resolve, reject) => {
     child.once("error", (error: NodeJS.ErrnoException) => {
       if (signal?.aborted) reject(signal.reason);
-      else if (limit.aborted) reject(new ProgramError(`${program} ${args[0]} did not end within ${timeout} s`));
-      else if (error.code === "ENOENT") reject(new UserError(`${program} is not installed: ${installation[program]}`));
+      else if (limit.aborted)
+        reject(new ProgramError(`${program} ${args[0]} did not end within ${timeout} s`));
+      else if (error.code === "ENOENT")
+        reject(new UserError(`${program} is not installed: ${installation[program]}`));
       else reject(error);
     });
     child.once("close", (code) => {
       if (code === 0) return resolve(printed.stdout);
-      const said = printed.stderr.split("\n").filter((line) => line.trim() !== "" && !/^(WARNING|Warning|Flag --)/.test(line));
+      const said = printed.stderr
+        .split("\n")
+        .filter((line) => line.trim() !== "" && !/^(WARNING|Warning|Flag --)/.test(line));
       const why = said
         .join(" ")
         .trim()
@@ -81,7 +93,11 @@ function namelessFile(text: string): number {
 }
 
 /** Does something to many items, to a few of them at a time. The results are in the order of the items. */
-export async function inParallel<T, R>(items: readonly T[], lanes: number, run: (item: T) => Promise<R>): Promise<R[]> {
+export async function inParallel<T, R>(
+  items: readonly T[],
+  lanes: number,
+  run: (item: T) => Promise<R>,
+): Promise<R[]> {
   const results: R[] = [];
   const queue = items.entries();
   const lane = async () => {

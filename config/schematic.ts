@@ -11,13 +11,21 @@ import { parseYaml } from "./yaml.ts";
 /** What Image Factory builds images from: docs.siderolabs.com, Image Factory. */
 const schematicSchema = z.strictObject({
   overlay: z
-    .strictObject({ image: z.string().min(1), name: z.string().min(1), options: z.record(z.string(), z.unknown()).nullish() })
+    .strictObject({
+      image: z.string().min(1),
+      name: z.string().min(1),
+      options: z.record(z.string(), z.unknown()).nullish(),
+    })
     .nullish(),
   customization: z
     .strictObject({
-      extraKernelArgs: z.array(z.string({ error: "expected a text; quote what looks like a number" }).min(1)).nullish(),
+      extraKernelArgs: z
+        .array(z.string({ error: "expected a text; quote what looks like a number" }).min(1))
+        .nullish(),
       meta: z.array(z.strictObject({ key: z.int().min(0).max(255), value: z.string() })).nullish(),
-      systemExtensions: z.strictObject({ officialExtensions: z.array(z.string()).nullish() }).nullish(),
+      systemExtensions: z
+        .strictObject({ officialExtensions: z.array(z.string()).nullish() })
+        .nullish(),
       bootloader: z.enum(["auto", "dual-boot", "grub", "sd-boot"]).nullish(),
       secureboot: z
         .strictObject({
@@ -40,7 +48,10 @@ export interface Schematic {
 }
 
 /** Reads the schematic of each node, by hostname. */
-export function readSchematics(root: string, { nodes, schematic }: Cluster): Map<string, Schematic> {
+export function readSchematics(
+  root: string,
+  { nodes, schematic }: Cluster,
+): Map<string, Schematic> {
   const errors = new Errors();
   const read = new Map<string, Schematic | undefined>();
   for (const file of nodes.map((node) => node.schematic ?? schematic)) {
@@ -49,22 +60,31 @@ export function readSchematics(root: string, { nodes, schematic }: Cluster): Map
       file,
       errors.read(() => {
         if (!existsSync(join(root, file)))
-          throw new ConfigError("configuration", [{ path: "schematic", value: file, repair: "there is no such file" }]);
+          throw new ConfigError("configuration", [
+            { path: "schematic", value: file, repair: "there is no such file" },
+          ]);
         return parseSchematic(file, readFileSync(join(root, file), "utf8"));
       }),
     );
   }
   errors.throwIfAny();
-  return new Map(nodes.map((node) => [node.hostname, read.get(node.schematic ?? schematic) as Schematic]));
+  return new Map(
+    nodes.map((node) => [node.hostname, read.get(node.schematic ?? schematic) as Schematic]),
+  );
 }
 
 /** Reads a schematic, and computes its ID as Image Factory does. */
 export function parseSchematic(file: string, text: string): Schematic {
   const { overlay, customization } = parseWith(schematicSchema, parseYaml(file, text) ?? {}, file);
-  const { extraKernelArgs, meta, systemExtensions, bootloader, secureboot, diskImage } = customization ?? {};
+  const { extraKernelArgs, meta, systemExtensions, bootloader, secureboot, diskImage } =
+    customization ?? {};
   // The factory's order; it leaves out what is empty or its default.
   const canonical = withoutEmpty({
-    overlay: overlay && { image: overlay.image, name: overlay.name, options: sorted(overlay.options) },
+    overlay: overlay && {
+      image: overlay.image,
+      name: overlay.name,
+      options: sorted(overlay.options),
+    },
     customization: {
       extraKernelArgs,
       meta: meta?.map(({ key, value }) => ({ key, value })),
@@ -92,23 +112,35 @@ export async function extensionWarnings(
   { imageFactoryUrl, talosVersion }: Pick<Cluster, "imageFactoryUrl" | "talosVersion">,
   schematics: Iterable<Schematic>,
 ): Promise<string[]> {
-  const used = [...schematics].flatMap(({ file, extensions }) => extensions.map((name) => ({ file, name })));
+  const used = [...schematics].flatMap(({ file, extensions }) =>
+    extensions.map((name) => ({ file, name })),
+  );
   if (used.length === 0) return [];
   // A released version's list does not change.
   const list = `${new URL(imageFactoryUrl).host.replace(":", "-")}-${talosVersion}.json`;
   const cache = join(root, process.env.PHOEBE_LAB ?? "", ".factory", list);
   try {
     if (!existsSync(cache)) {
-      const answer = await get(`${imageFactoryUrl}/version/${talosVersion}/extensions/official`, {}, 10);
-      writeWhole(cache, JSON.stringify(((await answer.json()) as { name: string }[]).map(({ name }) => name)));
+      const answer = await get(
+        `${imageFactoryUrl}/version/${talosVersion}/extensions/official`,
+        {},
+        10,
+      );
+      writeWhole(
+        cache,
+        JSON.stringify(((await answer.json()) as { name: string }[]).map(({ name }) => name)),
+      );
     }
     const known = JSON.parse(readFileSync(cache, "utf8")) as string[];
     const unknown = used.filter(({ name }) => !known.includes(name));
     return unknown.map(
-      ({ file, name }) => `${file}: Image Factory lists no extension ${name} for Talos ${talosVersion}${didYouMean(name, known)}`,
+      ({ file, name }) =>
+        `${file}: Image Factory lists no extension ${name} for Talos ${talosVersion}${didYouMean(name, known)}`,
     );
   } catch (error) {
-    return [`Whether Image Factory has the system extensions was not checked: ${(error as Error).message}`];
+    return [
+      `Whether Image Factory has the system extensions was not checked: ${(error as Error).message}`,
+    ];
   }
 }
 
@@ -119,19 +151,31 @@ function asGoWrites(value: object): string {
     Scalar(_, node) {
       // A text that would be read back as a number, or as a word such as yes.
       const { value } = node;
-      if (typeof value === "string" && /^[\w.:+~<-]+$/.test(value) && parse(value, { version: "1.1" }) !== value)
+      if (
+        typeof value === "string" &&
+        /^[\w.:+~<-]+$/.test(value) &&
+        parse(value, { version: "1.1" }) !== value
+      )
         node.type = "QUOTE_DOUBLE";
     },
   });
   // It indents the lines of a text in a list by whole steps.
-  return document.toString({ indent: 4, lineWidth: 0, singleQuote: true }).replace(/^ {14}/gm, " ".repeat(12));
+  return document
+    .toString({ indent: 4, lineWidth: 0, singleQuote: true })
+    .replace(/^ {14}/gm, " ".repeat(12));
 }
 
 function withoutEmpty(value: object): Record<string, unknown> {
   return Object.fromEntries(
     Object.entries(value).flatMap(([key, member]) => {
-      const kept = typeof member === "object" && member !== null && !Array.isArray(member) ? withoutEmpty(member) : member;
-      const isEmpty = kept === undefined || kept === null || (typeof kept === "object" && Object.keys(kept).length === 0);
+      const kept =
+        typeof member === "object" && member !== null && !Array.isArray(member)
+          ? withoutEmpty(member)
+          : member;
+      const isEmpty =
+        kept === undefined ||
+        kept === null ||
+        (typeof kept === "object" && Object.keys(kept).length === 0);
       return isEmpty ? [] : [[key, kept]];
     }),
   );
@@ -151,6 +195,9 @@ function sorted(value: unknown): unknown {
 type Factory = Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "secureBoot">;
 
 /** What a node pulls to install Talos and to upgrade it. */
-export function installerImage({ imageFactoryUrl, talosVersion, secureBoot }: Factory, { id }: Pick<Schematic, "id">): string {
+export function installerImage(
+  { imageFactoryUrl, talosVersion, secureBoot }: Factory,
+  { id }: Pick<Schematic, "id">,
+): string {
   return `${new URL(imageFactoryUrl).host}/metal-installer${secureBoot ? "-secureboot" : ""}/${id}:${talosVersion}`;
 }

@@ -17,13 +17,23 @@ const pair = z.strictObject({ crt: value, key: value }, { error: "expected crt a
 export const bundleSchema = z.strictObject({
   cluster: z.strictObject({ id: value, secret: value }),
   secrets: z
-    .strictObject({ bootstraptoken: value, secretboxencryptionsecret: value.optional(), aescbcencryptionsecret: value.optional() })
+    .strictObject({
+      bootstraptoken: value,
+      secretboxencryptionsecret: value.optional(),
+      aescbcencryptionsecret: value.optional(),
+    })
     .refine((keys) => keys.secretboxencryptionsecret ?? keys.aescbcencryptionsecret, {
       path: ["secretboxencryptionsecret"],
       error: "expected the key by which Kubernetes encrypts its Secrets",
     }),
   trustdinfo: z.strictObject({ token: value }),
-  certs: z.strictObject({ etcd: pair, k8s: pair, k8saggregator: pair, k8sserviceaccount: z.strictObject({ key: value }), os: pair }),
+  certs: z.strictObject({
+    etcd: pair,
+    k8s: pair,
+    k8saggregator: pair,
+    k8sserviceaccount: z.strictObject({ key: value }),
+    os: pair,
+  }),
 });
 
 export type Bundle = z.output<typeof bundleSchema>;
@@ -32,7 +42,9 @@ export type Bundle = z.output<typeof bundleSchema>;
 export function bundleValues(bundle: Bundle): [key: string, value: string][] {
   const walk = (node: unknown, path: string): [string, string][] => {
     if (typeof node === "string") return [[path, node]];
-    return Object.entries(node as object).flatMap(([key, member]) => walk(member, path ? `${path}.${key}` : key));
+    return Object.entries(node as object).flatMap(([key, member]) =>
+      walk(member, path ? `${path}.${key}` : key),
+    );
   };
   return walk(bundle, "");
 }
@@ -41,21 +53,28 @@ export function bundleValues(bundle: Bundle): [key: string, value: string][] {
 const isPublic = (key: string) => key === "cluster.id" || key.endsWith(".crt");
 
 /** What SOPS makes of a text. */
-const isEncrypted = (text: unknown): text is string => typeof text === "string" && text.startsWith("ENC[AES256_GCM,");
+const isEncrypted = (text: unknown): text is string =>
+  typeof text === "string" && text.startsWith("ENC[AES256_GCM,");
 
 /** Whether a text stands for a secret: op://… for one in 1Password, ENC[…] for one that SOPS encrypted in that place. */
-export const isReference = (text: unknown): text is string => isEncrypted(text) || (typeof text === "string" && text.startsWith("op://"));
+export const isReference = (text: unknown): text is string =>
+  isEncrypted(text) || (typeof text === "string" && text.startsWith("op://"));
 
 /** A YAML text without what SOPS writes at the end of each document. Lines keep their numbers. */
 export function withoutSopsMetadata(text: string): string {
-  return text.replace(/^sops:\n(?:[ \t].*\n?|\n)*/gm, (block) => (block.includes(" mac: ENC[") ? block.replace(/.+/g, "") : block));
+  return text.replace(/^sops:\n(?:[ \t].*\n?|\n)*/gm, (block) =>
+    block.includes(" mac: ENC[") ? block.replace(/.+/g, "") : block,
+  );
 }
 
 /** With a space in it, `phoebe:secrets` is a command. */
 const isCommand = (setting: string) => setting.includes(" ");
 
 /** The secrets file as it was written; undefined where a command prints it. */
-export function readSecretsFile(root: string, setting: string): { file: string; text: string } | undefined {
+export function readSecretsFile(
+  root: string,
+  setting: string,
+): { file: string; text: string } | undefined {
   if (isCommand(setting)) return undefined;
   const path = resolve(root, setting);
   if (!existsSync(path)) {
@@ -66,7 +85,9 @@ export function readSecretsFile(root: string, setting: string): { file: string; 
   const content = parseYaml(setting, text, { secret: true });
   if (isReference(content)) return { file: setting, text };
   const bundle = parseWith(bundleSchema, content, setting, { secret: true });
-  const plain = bundleValues(bundle).filter(([key, written]) => !isPublic(key) && !isReference(written));
+  const plain = bundleValues(bundle).filter(
+    ([key, written]) => !isPublic(key) && !isReference(written),
+  );
   if (plain.length > 0 && !isIgnoredByGit(root, path)) {
     const repair =
       `holds secrets in plain text, and git does not ignore it. Add it to .gitignore, or keep the values in 1Password (npm run secrets -- init). ` +
@@ -96,11 +117,16 @@ function isIgnoredByGit(root: string, path: string): boolean {
  */
 export function assertOwnSecrets(root: string, stackFile: string, setting: string): void {
   const own = fingerprint(root, setting);
-  for (const other of readdirSync(root).filter((name) => /^Pulumi\..+\.yaml$/.test(name) && name !== stackFile)) {
-    const { config } = (parseYaml(other, readFileSync(join(root, other), "utf8")) ?? {}) as { config?: Record<string, unknown> };
+  for (const other of readdirSync(root).filter(
+    (name) => /^Pulumi\..+\.yaml$/.test(name) && name !== stackFile,
+  )) {
+    const { config } = (parseYaml(other, readFileSync(join(root, other), "utf8")) ?? {}) as {
+      config?: Record<string, unknown>;
+    };
     if (!isMapping(config)) continue;
     const its = config["phoebe:secrets"] ?? "talsecret.yaml";
-    if (typeof its !== "string" || !fingerprint(root, its).some((mark) => own.includes(mark))) continue;
+    if (typeof its !== "string" || !fingerprint(root, its).some((mark) => own.includes(mark)))
+      continue;
     const repair =
       `${other} has the same secrets, and two clusters with the same secrets join each other. ` +
       "Make new ones for the new cluster (talosctl gen secrets -o <file>) and name that file here";
@@ -139,12 +165,19 @@ export function referencesIn(file: string, text: string): Reference[] {
     const { value: written, line, isKey } = scalar;
     if (!written.includes("op://") && !isEncrypted(written)) return undefined;
     const where = `${file}:${line}: ${scalar.path}`;
-    const addsSecret = !/^(apiVersion|kind|metadata\b.*)$/.test(scalar.path) && written.endsWith(",type:str]");
+    const addsSecret =
+      !/^(apiVersion|kind|metadata\b.*)$/.test(scalar.path) && written.endsWith(",type:str]");
     if (isEncrypted(written) && !addsSecret)
-      problems.push({ path: where, repair: "is encrypted, and is no secret. Encrypt the secrets alone: docs/security.md#sops" });
+      problems.push({
+        path: where,
+        repair: "is encrypted, and is no secret. Encrypt the secrets alone: docs/security.md#sops",
+      });
     else if (isEncrypted(written)) found.push({ reference: written, file, where });
     else if (isKey || !isReference(written))
-      problems.push({ path: where, repair: "op:// stands inside a longer text; a reference has to be the whole value" });
+      problems.push({
+        path: where,
+        repair: "op:// stands inside a longer text; a reference has to be the whole value",
+      });
     else if (!/^op:\/\/[^/?]+(\/[^/?]+){2,3}(\?.*)?$/.test(written))
       problems.push({ path: where, repair: "expected op://<vault>/<item>/<field>" });
     else found.push({ reference: written, file, where });
@@ -155,7 +188,8 @@ export function referencesIn(file: string, text: string): Reference[] {
 }
 
 /** Words in the names of secrets. */
-export const secretName = /pass(word|phrase)|secret|token|credential|(api|auth|private|shared|access|setup)_?key/i;
+export const secretName =
+  /pass(word|phrase)|secret|token|credential|(api|auth|private|shared|access|setup)_?key/i;
 
 /** A key, a Secret, or a password in an address. */
 const secretText = /PRIVATE KEY-----|^kind: Secret$|[?&]\w*token=|:\/\/[^\s/:@]+:[^\s/@]+@/im;
@@ -165,10 +199,16 @@ export function plainSecretsIn(file: string, text: string): Problem[] {
   const found: Problem[] = [];
   replaceScalars(text, ({ value: written, line, path, isKey }) => {
     // Some lists have texts such as TOKEN=abc.
-    const [, name = path.split(".").at(-1) ?? "", content = written] = /^(\w+)=(.*)$/.exec(written) ?? [];
-    const isNamedSo = (secretName.test(name) || name === "auth") && !/^(|\/.*|true|false|\d{1,5}[smh]?|.*\s.*)$/s.test(content);
-    const decoded = written.startsWith("LS0t") ? Buffer.from(written, "base64").toString("utf8") : written;
-    const repair = "looks secret, and previews, stack outputs and the state show it. Write a reference in its place: docs/security.md";
+    const [, name = path.split(".").at(-1) ?? "", content = written] =
+      /^(\w+)=(.*)$/.exec(written) ?? [];
+    const isNamedSo =
+      (secretName.test(name) || name === "auth") &&
+      !/^(|\/.*|true|false|\d{1,5}[smh]?|.*\s.*)$/s.test(content);
+    const decoded = written.startsWith("LS0t")
+      ? Buffer.from(written, "base64").toString("utf8")
+      : written;
+    const repair =
+      "looks secret, and previews, stack outputs and the state show it. Write a reference in its place: docs/security.md";
     if (!isKey && (isNamedSo || secretText.test(decoded)) && !isReference(written))
       found.push({ path: `${file}:${line}: ${path}`, repair });
     return undefined;
@@ -182,8 +222,14 @@ export async function openSecrets(
   setting: string,
   others: readonly Reference[],
 ): Promise<{ bundle: Bundle; values: Values }> {
-  const { file, text } = readSecretsFile(root, setting) ?? { file: setting, text: printedBy(root, setting) };
-  const folders = [dirname(setting), ...others.flatMap((one) => /^(.+)\/patches\//.exec(one.file)?.[1] ?? [])];
+  const { file, text } = readSecretsFile(root, setting) ?? {
+    file: setting,
+    text: printedBy(root, setting),
+  };
+  const folders = [
+    dirname(setting),
+    ...others.flatMap((one) => /^(.+)\/patches\//.exec(one.file)?.[1] ?? []),
+  ];
   const local = folders.map((folder) => join(root, folder, valuesFile)).find(existsSync);
   const values = await valuesOf(root, [...referencesIn(file, text), ...others], local);
   const content = parseYaml(
@@ -191,7 +237,9 @@ export async function openSecrets(
     replaceScalars(text, ({ value: written }) => values.get(written)),
     { secret: true },
   );
-  const whole = isReference(parseYaml(file, text, { secret: true })) ? parseYaml(file, String(content), { secret: true }) : content;
+  const whole = isReference(parseYaml(file, text, { secret: true }))
+    ? parseYaml(file, String(content), { secret: true })
+    : content;
   const bundle = parseWith(bundleSchema, whole, file, { secret: true });
   const problems = bundleProblems(bundle);
   if (problems.length > 0) throw new ConfigError(file, problems);
@@ -200,11 +248,19 @@ export async function openSecrets(
 
 function printedBy(root: string, command: string): string {
   try {
-    return execFileSync("sh", ["-c", command], { cwd: root, encoding: "utf8", stdio: ["inherit", "pipe", "pipe"] });
+    return execFileSync("sh", ["-c", command], {
+      cwd: root,
+      encoding: "utf8",
+      stdio: ["inherit", "pipe", "pipe"],
+    });
   } catch (error) {
     const { stderr, status } = error as { stderr?: string; status?: number | null };
     throw new ConfigError("configuration", [
-      { path: "secrets", value: command, repair: `ended with ${status}: ${stderr?.trim().split("\n").at(-1) || "it does not say why"}` },
+      {
+        path: "secrets",
+        value: command,
+        repair: `ended with ${status}: ${stderr?.trim().split("\n").at(-1) || "it does not say why"}`,
+      },
     ]);
   }
 }
@@ -216,14 +272,23 @@ async function valuesOf(root: string, all: readonly Reference[], localFile = "")
   // The lab has a file of values in the place of 1Password and SOPS.
   const { PHOEBE_LAB: inLab } = process.env;
   const file = inLab ? join(root, inLab, "values.json") : localFile;
-  const local = new Map(Object.entries(existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Record<string, string>) : {}));
+  const local = new Map(
+    Object.entries(
+      existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Record<string, string>) : {},
+    ),
+  );
   const references = all.filter(({ reference }) => !local.has(reference));
   if (references.length === 0) return local;
   const wanted = [...new Set(references.map(({ reference }) => reference))];
   const kept = wanted.filter((reference) => !isEncrypted(reference));
   const answers: Answers = inLab
-    ? new Map(wanted.map((one) => [one, { problem: "has no value in the lab: start the lab again" }]))
-    : new Map([...(await decrypt(root, references)), ...(kept.length > 0 ? await (await import("./onepassword.ts")).read(kept) : [])]);
+    ? new Map(
+        wanted.map((one) => [one, { problem: "has no value in the lab: start the lab again" }]),
+      )
+    : new Map([
+        ...(await decrypt(root, references)),
+        ...(kept.length > 0 ? await (await import("./onepassword.ts")).read(kept) : []),
+      ]);
   const problems = references.flatMap(({ reference, where }) => {
     const answer = answers.get(reference) ?? { problem: "was given no answer" };
     return "problem" in answer ? [{ path: where, value: reference, repair: answer.problem }] : [];
@@ -231,18 +296,23 @@ async function valuesOf(root: string, all: readonly Reference[], localFile = "")
   if (problems.length > 0) throw new ConfigError("secrets", problems);
   return new Map([
     ...local,
-    ...[...answers].flatMap(([reference, answer]) => ("value" in answer ? [[reference, answer.value] as const] : [])),
+    ...[...answers].flatMap(([reference, answer]) =>
+      "value" in answer ? [[reference, answer.value] as const] : [],
+    ),
   ]);
 }
 
 /** Has SOPS open each file in which it encrypted something. */
 async function decrypt(root: string, references: readonly Reference[]): Promise<Answers> {
-  const files = new Set(references.filter(({ reference }) => isEncrypted(reference)).map(({ file }) => file));
+  const files = new Set(
+    references.filter(({ reference }) => isEncrypted(reference)).map(({ file }) => file),
+  );
   const answers = new Map<string, { value: string }>();
   const compare = (written: unknown, opened: unknown): void => {
     if (isEncrypted(written)) answers.set(written, { value: String(opened) });
     else if (typeof written === "object" && written !== null)
-      for (const [key, member] of Object.entries(written)) compare(member, (opened as Record<string, unknown>)[key]);
+      for (const [key, member] of Object.entries(written))
+        compare(member, (opened as Record<string, unknown>)[key]);
   };
   for (const file of files) {
     const path = resolve(root, file);
@@ -266,16 +336,20 @@ function bundleProblems({ certs }: Bundle): Problem[] {
     let certificate: X509Certificate;
     try {
       certificate = new X509Certificate(Buffer.from(crt, "base64"));
-      if (!certificate.checkPrivateKey(privateKey(key))) return [{ path, repair: "the key does not belong to the certificate" }];
+      if (!certificate.checkPrivateKey(privateKey(key)))
+        return [{ path, repair: "the key does not belong to the certificate" }];
     } catch {
       return [{ path, repair: "is not a certificate and its private key (PEM in base64)" }];
     }
-    if (certificate.validToDate < new Date()) return [{ path, repair: `expired on ${certificate.validToDate.toISOString().slice(0, 10)}` }];
+    if (certificate.validToDate < new Date())
+      return [{ path, repair: `expired on ${certificate.validToDate.toISOString().slice(0, 10)}` }];
     return [];
   });
 }
 
 /** Talos labels its keys "ED25519 PRIVATE KEY", which Node.js does not know. */
 export function privateKey(base64: string) {
-  return createPrivateKey(Buffer.from(base64, "base64").toString("utf8").replaceAll("ED25519 PRIVATE KEY", "PRIVATE KEY"));
+  return createPrivateKey(
+    Buffer.from(base64, "base64").toString("utf8").replaceAll("ED25519 PRIVATE KEY", "PRIVATE KEY"),
+  );
 }

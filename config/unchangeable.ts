@@ -19,7 +19,10 @@ interface Setting {
 
 const volumes = ["STATE", "EPHEMERAL"].map(
   (label): Setting => ({
-    at: [`machine.systemDiskEncryption.${label.toLowerCase()}.provider`, `VolumeConfig ${label}.encryption.provider`],
+    at: [
+      `machine.systemDiskEncryption.${label.toLowerCase()}.provider`,
+      `VolumeConfig ${label}.encryption.provider`,
+    ],
     why: `the partition ${label} is encrypted, or not, when it is made, and Talos would not start with another. Remove the node, and add it again`,
     orNone: true,
   }),
@@ -31,7 +34,10 @@ export const keepsRole =
 
 const settings: readonly Setting[] = [
   { at: ["machine.type"], why: keepsRole },
-  { at: ["machine.network.hostname", "HostnameConfig.hostname"], why: "a node keeps its name: Kubernetes and etcd know it by that" },
+  {
+    at: ["machine.network.hostname", "HostnameConfig.hostname"],
+    why: "a node keeps its name: Kubernetes and etcd know it by that",
+  },
   {
     at: ["cluster.network.podSubnets", "KubeNetworkConfig.podSubnets"],
     why: "pods keep their subnet: each node has a part of it, and with another one no pod could be made",
@@ -44,14 +50,16 @@ const settings: readonly Setting[] = [
     at: ["cluster.network.dnsDomain", "KubeNetworkConfig.dnsDomain"],
     why: "Services keep their domain: what runs would no longer find them",
   },
-  ...["node-cidr-mask-size", "node-cidr-mask-size-ipv4", "node-cidr-mask-size-ipv6"].map((flag): Setting => {
-    const of = `extraArgs.${flag}`;
-    return {
-      at: [`cluster.controllerManager.${of}`, `KubeControllerManagerConfig.${of}`],
-      why: "nodes keep the size of their subnets",
-      orNone: true,
-    };
-  }),
+  ...["node-cidr-mask-size", "node-cidr-mask-size-ipv4", "node-cidr-mask-size-ipv6"].map(
+    (flag): Setting => {
+      const of = `extraArgs.${flag}`;
+      return {
+        at: [`cluster.controllerManager.${of}`, `KubeControllerManagerConfig.${of}`],
+        why: "nodes keep the size of their subnets",
+        orNone: true,
+      };
+    },
+  ),
   {
     at: ["cluster.apiServer.extraArgs.etcd-prefix", "KubeAPIServerConfig.extraArgs.etcd-prefix"],
     why: "Kubernetes keeps its place in etcd: at another one it would find itself empty",
@@ -88,7 +96,9 @@ export function valueAt(documents: Documents, places: readonly string[]): unknow
   for (const place of places) {
     const [first = "", ...rest] = place.split(".");
     const isDocument = /^[A-Z]/.test(first);
-    const value = isDocument ? valueIn(documents.get(first), ...rest) : valueIn(documents.get(""), first, ...rest);
+    const value = isDocument
+      ? valueIn(documents.get(first), ...rest)
+      : valueIn(documents.get(""), first, ...rest);
     if (value !== undefined) return value;
   }
   return undefined;
@@ -104,24 +114,39 @@ const textOf = (value: unknown) => (value === undefined ? "none" : [value].flat(
 export function unchangeable(
   before: string,
   after: string,
-  { fileWith = () => undefined, isOwn = false }: { fileWith?: (value: string) => string | undefined; isOwn?: boolean } = {},
+  {
+    fileWith = () => undefined,
+    isOwn = false,
+  }: { fileWith?: (value: string) => string | undefined; isOwn?: boolean } = {},
 ): string[] {
   const [old, wanted] = [documentsIn(before), documentsIn(after)];
   const problems = settings.flatMap(({ at, why, secret, orNone }) => {
     if (secret && isOwn) return [];
     const [is, declared] = [valueAt(old, at), valueAt(wanted, at)];
-    if (isDeepStrictEqual(is, declared) || (!orNone && (is === undefined || declared === undefined))) return [];
+    if (
+      isDeepStrictEqual(is, declared) ||
+      (!orNone && (is === undefined || declared === undefined))
+    )
+      return [];
     if (secret) return [why];
     const file = fileWith(textOf([declared].flat()[0]));
-    return [`${why}. It is ${textOf(is)}, and ${textOf(declared)} is declared${file ? ` in ${file}` : ""}`];
+    return [
+      `${why}. It is ${textOf(is)}, and ${textOf(declared)} is declared${file ? ` in ${file}` : ""}`,
+    ];
   });
   return [...problems, ...lostKey(old, after), ...lostIssuer(old, wanted)];
 }
 
 /** The key by which Kubernetes encrypts its Secrets. Beside a new one the old one does its service. */
 function lostKey(before: Documents, after: string): string[] {
-  const places = ["cluster.secretboxEncryptionSecret", "cluster.aescbcEncryptionSecret", "KubeEtcdEncryptionConfig.config"];
-  const [key] = places.flatMap((place) => textsIn(valueAt(before, [place]))).filter((text) => /^[\w+/]{43}=$/.test(text));
+  const places = [
+    "cluster.secretboxEncryptionSecret",
+    "cluster.aescbcEncryptionSecret",
+    "KubeEtcdEncryptionConfig.config",
+  ];
+  const [key] = places
+    .flatMap((place) => textsIn(valueAt(before, [place])))
+    .filter((text) => /^[\w+/]{43}=$/.test(text));
   if (!key || after.includes(key) || !/secretbox|aescbc/.test(after)) return [];
   return [
     "Kubernetes has encrypted its Secrets by the old key, and could read none of them. To change it: docs/runbook.md#another-encryption-key",
@@ -129,20 +154,31 @@ function lostKey(before: Documents, after: string): string[] {
 }
 
 /** Whether a machine config is of contract v1.14 or newer, in which each setting has a document of its own. */
-export const hasNewForm = (machineConfig: string) => documentsIn(machineConfig).has("KubeClusterConfig");
+export const hasNewForm = (machineConfig: string) =>
+  documentsIn(machineConfig).has("KubeClusterConfig");
 
 export const roleIn = (machineConfig: string): Role =>
   valueAt(documentsIn(machineConfig), ["machine.type"]) === "worker" ? "worker" : "controlplane";
 
 export const endpointIn = (machineConfig: string) =>
-  valueAt(documentsIn(machineConfig), ["cluster.controlPlane.endpoint", "KubeClusterConfig.endpoint"]) as string | undefined;
+  valueAt(documentsIn(machineConfig), [
+    "cluster.controlPlane.endpoint",
+    "KubeClusterConfig.endpoint",
+  ]) as string | undefined;
 
 /** Every token says who issued it, and that is the endpoint unless something else is said. */
 function lostIssuer(before: Documents, after: Documents): string[] {
   const issuersIn = (documents: Documents) => {
     const said = valueAt(documents, ["cluster.apiServer.extraArgs.service-account-issuer"]);
-    const own = said ?? valueAt(documents, ["KubeServiceAccountConfig.issuer.issuerURL", "cluster.controlPlane.endpoint"]);
-    return [own, valueAt(documents, ["KubeServiceAccountConfig.accepted.issuers"])].flat().filter((issuer) => typeof issuer === "string");
+    const own =
+      said ??
+      valueAt(documents, [
+        "KubeServiceAccountConfig.issuer.issuerURL",
+        "cluster.controlPlane.endpoint",
+      ]);
+    return [own, valueAt(documents, ["KubeServiceAccountConfig.accepted.issuers"])]
+      .flat()
+      .filter((issuer) => typeof issuer === "string");
   };
   if (valueAt(after, ["machine.type"]) === "worker") return []; // it runs no API server
   const [old] = issuersIn(before);

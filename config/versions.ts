@@ -18,7 +18,9 @@ export function isOlder(a: string, b: string): boolean {
   };
   const [left, right] = [parts(a), parts(b)];
   const index = left.findIndex((number, i) => number !== right[i]);
-  return index < 0 ? a.localeCompare(b, "en", { numeric: true }) < 0 : (left[index] ?? 0) < (right[index] ?? 0);
+  return index < 0
+    ? a.localeCompare(b, "en", { numeric: true }) < 0
+    : (left[index] ?? 0) < (right[index] ?? 0);
 }
 
 /** The newest minor version of Talos that is known here. With a newer one there is a warning, and nothing is refused. */
@@ -28,7 +30,8 @@ export const newestTalos = "v1.14";
 export function pairProblem(talosVersion: string, kubernetesVersion: string): string | undefined {
   const newest = minorOf(talosVersion) + 23;
   const minor = minorOf(kubernetesVersion);
-  if ((minor <= newest && minor > newest - 6) || minorOf(talosVersion) > minorOf(newestTalos)) return undefined;
+  if ((minor <= newest && minor > newest - 6) || minorOf(talosVersion) > minorOf(newestTalos))
+    return undefined;
   return `Talos ${short(talosVersion)} supports Kubernetes 1.${newest - 1005} to 1.${newest - 1000}`;
 }
 

@@ -31,7 +31,8 @@ const kubernetesTags: (ScalarTag | "null" | "bool")[] = [
       const value = Number(digits.replace(/^0(?=[0-7]+$)/, "0o"));
       if (!Number.isFinite(value)) return text;
       // Pulumi hands numbers on as floating-point ones.
-      if (/^\d+$/.test(digits) && !Number.isSafeInteger(value)) onError("a number of so many digits would be rounded; put it in quotes");
+      if (/^\d+$/.test(digits) && !Number.isSafeInteger(value))
+        onError("a number of so many digits would be rounded; put it in quotes");
       return sign === "-" ? 0 - value : value;
     },
   },
@@ -59,16 +60,25 @@ interface Reading {
 /** The value of one YAML document. */
 export function parseYaml(file: string, text: string, reading: Reading = {}): unknown {
   const [document, second] = parseDocuments(file, text, reading);
-  if (second) throw new ConfigError(file, [{ path: `line ${second.line}`, repair: "a second document begins here; this file holds one" }]);
+  if (second)
+    throw new ConfigError(file, [
+      { path: `line ${second.line}`, repair: "a second document begins here; this file holds one" },
+    ]);
   return document?.content ?? undefined;
 }
 
 /** The documents of a text, each with the line on which it begins. */
-export function parseDocuments(file: string, text: string, { secret, kubernetes }: Reading = {}): { line: number; content: unknown }[] {
+export function parseDocuments(
+  file: string,
+  text: string,
+  { secret, kubernetes }: Reading = {},
+): { line: number; content: unknown }[] {
   const lines = new LineCounter();
   const parsed = parseAllDocuments(text, {
     ...{ lineCounter: lines, prettyErrors: false, logLevel: "silent" },
-    ...(kubernetes ? { schema: "failsafe", customTags: kubernetesTags, resolveKnownTags: false } : { merge: true }),
+    ...(kubernetes
+      ? { schema: "failsafe", customTags: kubernetesTags, resolveKnownTags: false }
+      : { merge: true }),
   });
   const documents = Array.isArray(parsed) ? (parsed as Document.Parsed[]) : [];
   const problems = documents.flatMap(({ errors }) =>
@@ -83,7 +93,9 @@ export function parseDocuments(file: string, text: string, { secret, kubernetes 
     try {
       return { line, content: document.toJS({ maxAliasCount: 10_000 }) as unknown };
     } catch {
-      throw new ConfigError(file, [{ path: `line ${line}`, repair: "has an alias that names nothing, or far too much" }]);
+      throw new ConfigError(file, [
+        { path: `line ${line}`, repair: "has an alias that names nothing, or far too much" },
+      ]);
     }
   });
 }
@@ -102,7 +114,10 @@ export interface Scalar {
 }
 
 /** Replaces texts of YAML documents where they stand. Everything else stays as it was written. */
-export function replaceScalars(text: string, replace: (scalar: Scalar) => string | undefined): string {
+export function replaceScalars(
+  text: string,
+  replace: (scalar: Scalar) => string | undefined,
+): string {
   const lines = new LineCounter();
   const edits: { start: number; end: number; replacement: string }[] = [];
   for (const document of parseAllDocuments(text, { lineCounter: lines, logLevel: "silent" })) {
@@ -122,11 +137,20 @@ export function replaceScalars(text: string, replace: (scalar: Scalar) => string
         };
         const replacement = replace(scalar);
         // Any JSON string is a YAML string on one line. A block's range takes the line break along.
-        if (replacement !== undefined) edits.push({ start, end, replacement: JSON.stringify(replacement) + (isBlock ? "\n" : "") });
+        if (replacement !== undefined)
+          edits.push({
+            start,
+            end,
+            replacement: JSON.stringify(replacement) + (isBlock ? "\n" : ""),
+          });
       },
     });
   }
-  return edits.reduceRight((edited, { start, end, replacement }) => edited.slice(0, start) + replacement + edited.slice(end), text);
+  return edits.reduceRight(
+    (edited, { start, end, replacement }) =>
+      edited.slice(0, start) + replacement + edited.slice(end),
+    text,
+  );
 }
 
 function pathTo(position: number | string | null, ancestors: readonly unknown[]): string {
@@ -141,7 +165,11 @@ function pathTo(position: number | string | null, ancestors: readonly unknown[])
 
 /** All texts in a value, however deep. */
 export const textsIn = (value: unknown): string[] =>
-  typeof value === "string" ? [value] : typeof value === "object" && value !== null ? Object.values(value).flatMap(textsIn) : [];
+  typeof value === "string"
+    ? [value]
+    : typeof value === "object" && value !== null
+      ? Object.values(value).flatMap(textsIn)
+      : [];
 
 export const valueAt = (value: unknown, ...path: string[]): unknown =>
   path.reduce((inner, key) => (isMapping(inner) ? inner[key] : undefined), value);

@@ -4,7 +4,8 @@ import { join } from "node:path";
 import { execa } from "execa";
 
 const root = join(import.meta.dirname, "..");
-const run = (command: string) => execa("bash", ["-c", command], { cwd: root, all: true, env: { COLUMNS: "80" } });
+const run = (command: string) =>
+  execa("bash", ["-c", command], { cwd: root, all: true, env: { COLUMNS: "80" } });
 
 const stackFile = join(root, "Pulumi.lab.yaml");
 const written = readFileSync(stackFile);
@@ -16,7 +17,8 @@ const preview = await run(
 await run("npm run --silent lab -- reset");
 writeFileSync(stackFile, written);
 
-const [plan = ""] = /^ {4}What pulumi up will do to the nodes:\n(?: {4}\S.*\n)+/m.exec(preview.all) ?? [];
+const [plan = ""] =
+  /^ {4}What pulumi up will do to the nodes:\n(?: {4}\S.*\n)+/m.exec(preview.all) ?? [];
 const shown = [
   "$ npm run lab",
   ...(up.slice(up.indexOf("The stack lab is up.")).split("\n\nTo use")[0]?.split("\n") ?? []),
@@ -33,7 +35,10 @@ const lines = shown.map((line, index) => {
   const fill = line.startsWith("$") ? "#7ee787" : "#e6edf3";
   return `<text x="16" y="${30 + index * 19}" fill="${fill}" xml:space="preserve">${escaped(line)}</text>`;
 });
-const [width, height] = [Math.max(...shown.map((line) => line.length)) * 8.2 + 40, shown.length * 19 + 32];
+const [width, height] = [
+  Math.max(...shown.map((line) => line.length)) * 8.2 + 40,
+  shown.length * 19 + 32,
+];
 writeFileSync(
   join(root, "docs/lab.svg"),
   `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" font-family="ui-monospace, Menlo, Consolas, monospace" font-size="13.5">

@@ -10,9 +10,35 @@ import { command } from "../commands/stack.ts";
 import { writeWhole } from "../config/charts.ts";
 import { UserError } from "../config/errors.ts";
 import { isRunning, machinesOf, order, startMachines } from "./control.ts";
-import { environment, foreign, initStack, outputs, preparePrograms, up, writeCommand } from "./pulumi.ts";
-import { buyMachines, deriveStack, type Lab, makeSecrets, packCharts, writeSecret } from "./stack.ts";
-import { buildMachines, cache, ensure, kubernetes, kubernetesVersions, lock, machines, root, say, step } from "./tools.ts";
+import {
+  environment,
+  foreign,
+  initStack,
+  outputs,
+  preparePrograms,
+  up,
+  writeCommand,
+} from "./pulumi.ts";
+import {
+  buyMachines,
+  deriveStack,
+  type Lab,
+  makeSecrets,
+  packCharts,
+  writeSecret,
+} from "./stack.ts";
+import {
+  buildMachines,
+  cache,
+  ensure,
+  kubernetes,
+  kubernetesVersions,
+  lock,
+  machines,
+  root,
+  say,
+  step,
+} from "./tools.ts";
 
 interface Options {
   readonly stack?: string;
@@ -34,11 +60,24 @@ const program = new Command("npm run lab --")
   .description(
     "Brings a cluster of simulated machines up on this computer, with the same program\nthat runs on hardware. It changes nothing outside this folder and 127.0.0.0/8.",
   )
-  .option("--stack <stack>", "whose Pulumi.<stack>.yaml is brought up, its addresses moved to 127.0.0.0/8 (default: lab)")
-  .option("--dir <folder>", "the lab's folder: another one, below .lab, is another lab (default: .lab)")
-  .option("--set <key=value>", "configuration of the stack in this lab, until it is stopped", collect)
+  .option(
+    "--stack <stack>",
+    "whose Pulumi.<stack>.yaml is brought up, its addresses moved to 127.0.0.0/8 (default: lab)",
+  )
+  .option(
+    "--dir <folder>",
+    "the lab's folder: another one, below .lab, is another lab (default: .lab)",
+  )
+  .option(
+    "--set <key=value>",
+    "configuration of the stack in this lab, until it is stopped",
+    collect,
+  )
   .option("--hardware <hostname=name>", "what a new machine is made of: nuc, ryzen or rpi", collect)
-  .option("--snapshot <file>", "a snapshot of etcd that the lab's cluster begins with, such as one in backups/")
+  .option(
+    "--snapshot <file>",
+    "a snapshot of etcd that the lab's cluster begins with, such as one in backups/",
+  )
   .addHelpText(
     "after",
     "\nFor example:\n  npm run lab -- --stack phoebe --set kubernetesVersion=v1.36.3\n  npm run lab -- fault lab-k-work-01 off",
@@ -48,11 +87,13 @@ const options = () => program.opts<Options>();
 const folder = () => {
   const named = resolve(process.env.INIT_CWD ?? "", options().dir ?? join(root, ".lab"));
   // A reset deletes what is there.
-  if (relative(join(root, ".lab"), named).startsWith("..")) throw new UserError(`--dir ${named}: a lab's folder is .lab, or one in it.`);
+  if (relative(join(root, ".lab"), named).startsWith(".."))
+    throw new UserError(`--dir ${named}: a lab's folder is .lab, or one in it.`);
   return named;
 };
 const isDefault = () => folder() === join(root, ".lab");
-const evalLine = () => `eval "$(npm run --silent lab -- env${isDefault() ? "" : ` --dir ${folder()}`})"`;
+const evalLine = () =>
+  `eval "$(npm run --silent lab -- env${isDefault() ? "" : ` --dir ${folder()}`})"`;
 const resetLine = () => `npm run lab -- reset${isDefault() ? "" : ` --dir ${folder()}`}`;
 const pairs = (texts: readonly string[] = [], what: string) =>
   Object.fromEntries(
@@ -72,12 +113,15 @@ program
       const code = await up(folder(), stack);
       release();
       if (code !== 0) {
-        say(`\npulumi up of the stack ${stack} failed. To look into it, in this shell:\n  ${evalLine()}`);
+        say(
+          `\npulumi up of the stack ${stack} failed. To look into it, in this shell:\n  ${evalLine()}`,
+        );
         say(`To begin with empty machines:\n  ${resetLine()}`);
         return code;
       }
       for (const [name, value] of Object.entries(await outputs(folder(), stack)))
-        if (/^(kube|talos)config$/.test(name)) writeSecret(join(folder(), `${name}.${stack}`), value);
+        if (/^(kube|talos)config$/.test(name))
+          writeSecret(join(folder(), `${name}.${stack}`), value);
       await awaitEndpoint(endpoint);
       console.log(`\nThe stack ${stack} is up.\n${restored}`);
       const { status } = spawnSync("node", ["commands/status.ts"], {
@@ -90,7 +134,9 @@ program
         shell && shell !== stack
           ? `This shell still uses the stack ${shell}. To use this one in it:`
           : "To use pulumi, kubectl and talosctl with this lab, in this shell:";
-      console.log(`\n${use}\n  ${evalLine()}\nTo stop the lab:\n  npm run lab:stop${isDefault() ? "" : ` -- --dir ${folder()}`}`);
+      console.log(
+        `\n${use}\n  ${evalLine()}\nTo stop the lab:\n  npm run lab:stop${isDefault() ? "" : ` -- --dir ${folder()}`}`,
+      );
       return status ?? 1;
     }),
   );
@@ -103,13 +149,19 @@ program
       const { release, restored, endpoint } = await start();
       release();
       const found = await machinesOf(folder());
-      const waiting = found.filter(({ configured, stage }) => !configured && stage !== "off").map(({ address }) => address);
-      console.log(`\n${restored}To use pulumi, kubectl and talosctl with this lab, in this shell:\n  ${evalLine()}`);
+      const waiting = found
+        .filter(({ configured, stage }) => !configured && stage !== "off")
+        .map(({ address }) => address);
+      console.log(
+        `\n${restored}To use pulumi, kubectl and talosctl with this lab, in this shell:\n  ${evalLine()}`,
+      );
       if (waiting.length === 0) return 0;
       const host = endpoint.split(":")[0] ?? "";
       const vip = waiting.length > 2 && !waiting.includes(host) ? ["--vip", host] : [];
       console.log("Then, to write a stack of your own for its new machines, and to bring it up:");
-      console.log(`  npm run init -- ${[...waiting, ...vip].join(" ")}\n  npm run lab -- --stack <stack>`);
+      console.log(
+        `  npm run init -- ${[...waiting, ...vip].join(" ")}\n  npm run lab -- --stack <stack>`,
+      );
       return 0;
     }),
   );
@@ -121,14 +173,17 @@ program
 
 program
   .command("reset")
-  .description("stops the lab and forgets its machines, their snapshots and the state; what was built is kept")
+  .description(
+    "stops the lab and forgets its machines, their snapshots and the state; what was built is kept",
+  )
   .action(() =>
     command(async () => {
       await stop();
       const kept = ["bin", "tools", "tests", "charts", "rehearsal-from"];
       if (existsSync(folder()))
         for (const name of readdirSync(folder()))
-          if (!kept.includes(name) && !existsSync(join(folder(), name, "lab.json"))) rmSync(join(folder(), name), { recursive: true });
+          if (!kept.includes(name) && !existsSync(join(folder(), name, "lab.json")))
+            rmSync(join(folder(), name), { recursive: true });
       say("forgot the machines, their snapshots and the state. Close the shells that used them");
       return 0;
     }),
@@ -136,7 +191,9 @@ program
 
 program
   .command("build [kubernetes]")
-  .description("downloads or builds all that the lab needs, or one version of Kubernetes, and does nothing else")
+  .description(
+    "downloads or builds all that the lab needs, or one version of Kubernetes, and does nothing else",
+  )
   .option("--all", "every version of Kubernetes that can be built here, too")
   .action((version: string | undefined, { all }: { all?: boolean }) =>
     command(async () => {
@@ -144,7 +201,11 @@ program
       else {
         const lab = remembered();
         const { cluster } = deriveStack(folder(), lab);
-        await Promise.all([buildMachines(), preparePrograms(folder(), cluster.kubernetesVersion), packCharts(lab.stack, cluster)]);
+        await Promise.all([
+          buildMachines(),
+          preparePrograms(folder(), cluster.kubernetesVersion),
+          packCharts(lab.stack, cluster),
+        ]);
         if (all) await ensure(kubernetesVersions().map(kubernetes));
       }
       return 0;
@@ -161,7 +222,8 @@ program
         throw new UserError("No lab was started here: begin with `npm run lab`.");
       const own = environment(folder(), stack);
       for (const name of foreign(own)) console.log(`unset ${name}`);
-      for (const [name, value] of Object.entries(own)) console.log(`export ${name}='${value.replaceAll("'", `'\\''`)}'`);
+      for (const [name, value] of Object.entries(own))
+        console.log(`export ${name}='${value.replaceAll("'", `'\\''`)}'`);
       return 0;
     }),
   );
@@ -180,7 +242,8 @@ program
           "Write fault <hostname> <kind>, for example: npm run lab -- fault lab-k-work-01 off. fault --list shows all kinds.",
         );
       await order(folder(), "POST", `/machines/${hostname}/${kind}`);
-      const [, meaning = ""] = new RegExp(`^  ${kind.split("@")[0]}\\S* +(.*)$`, "m").exec(kinds) ?? [];
+      const [, meaning = ""] =
+        new RegExp(`^  ${kind.split("@")[0]}\\S* +(.*)$`, "m").exec(kinds) ?? [];
       say(`${hostname}: ${meaning}`);
       return 0;
     }),
@@ -203,13 +266,17 @@ function remembered(): Lab {
   const { stack = "lab", set } = options();
   const before = read();
   const isSame = before?.stack === stack;
-  if (before && !isSame && before.machines.some(({ off }) => !off)) say(`switching off the stack ${before.stack}`);
+  if (before && !isSame && before.machines.some(({ off }) => !off))
+    say(`switching off the stack ${before.stack}`);
   return {
     machines: [],
     factory: "127.0.0.1:0",
     ...before,
     ...{ stack, tools: cache, build: [process.execPath, join(root, "lab/commands.ts"), "build"] },
-    set: { ...(isSame ? before.set : {}), ...pairs(set, "--set <key>=<value>, for example --set kubernetesVersion=v1.36.3") },
+    set: {
+      ...(isSame ? before.set : {}),
+      ...pairs(set, "--set <key>=<value>, for example --set kubernetesVersion=v1.36.3"),
+    },
   };
 }
 
@@ -230,23 +297,34 @@ async function freePort(): Promise<number> {
  * Builds what is missing and starts the lab, or has a running one follow what is declared now. Who calls it ends the lock, and prints
  * what came back from a snapshot.
  */
-async function start(): Promise<{ release: () => void; restored: string; stack: string; endpoint: string }> {
-  const snapshot = options().snapshot && resolve(process.env.INIT_CWD ?? "", options().snapshot ?? "");
+async function start(): Promise<{
+  release: () => void;
+  restored: string;
+  stack: string;
+  endpoint: string;
+}> {
+  const snapshot =
+    options().snapshot && resolve(process.env.INIT_CWD ?? "", options().snapshot ?? "");
   if (snapshot && !existsSync(snapshot)) throw new UserError(`There is no ${snapshot}.`);
   const release = await lock(folder(), "waiting for another lab command in this folder");
   // One of the lab's own cluster takes that back to how it was, with the same keys.
   const isOwn = snapshot?.startsWith(join(folder(), "backups/"));
   if (isOwn) {
     await end();
-    for (const part of ["machines", "state"]) rmSync(join(folder(), part), { recursive: true, force: true });
+    for (const part of ["machines", "state"])
+      rmSync(join(folder(), part), { recursive: true, force: true });
   }
   const lab = remembered();
   if (snapshot && !isOwn && existsSync(join(folder(), `talsecret.${lab.stack}.yaml`)))
-    throw new UserError(`This lab has had the stack ${lab.stack} before, and only a new one begins with this snapshot:\n  ${resetLine()}`);
+    throw new UserError(
+      `This lab has had the stack ${lab.stack} before, and only a new one begins with this snapshot:\n  ${resetLine()}`,
+    );
   if (lab.factory.endsWith(":0")) Object.assign(lab, { factory: `127.0.0.1:${await freePort()}` });
   const { cluster, text: derived } = deriveStack(folder(), lab);
   const hardware = pairs(options().hardware, "--hardware <hostname>=<name>");
-  const unknown = Object.keys(hardware).find((name) => !cluster.nodes.some(({ hostname }) => hostname === name));
+  const unknown = Object.keys(hardware).find(
+    (name) => !cluster.nodes.some(({ hostname }) => hostname === name),
+  );
   if (unknown) throw new UserError(`--hardware ${unknown}: no node has this hostname.`);
   buyMachines(lab, cluster, hardware);
   mkdirSync(folder(), { recursive: true, mode: 0o700 });
@@ -256,12 +334,21 @@ async function start(): Promise<{ release: () => void; restored: string; stack: 
   const { stack } = lab;
   const started = { release, stack, endpoint: new URL(cluster.endpoint).host };
   writeSecret(join(folder(), `Pulumi.${stack}.yaml`), derived);
-  writeCommand(folder(), stack, [`Pulumi.${stack}.yaml`, "lab/charts", cluster.patches, ...[cluster.apps].flat()], evalLine());
+  writeCommand(
+    folder(),
+    stack,
+    [`Pulumi.${stack}.yaml`, "lab/charts", cluster.patches, ...[cluster.apps].flat()],
+    evalLine(),
+  );
   writeWhole(join(folder(), "lab.json"), `${JSON.stringify(lab, undefined, 2)}\n`);
   if (await isRunning(folder())) await order(folder(), "POST", "/refresh");
   else {
     const count = cluster.nodes.length;
-    await step("starting the lab", `started the lab with ${count} machine${count === 1 ? "" : "s"}`, () => startMachines(folder()));
+    await step(
+      "starting the lab",
+      `started the lab with ${count} machine${count === 1 ? "" : "s"}`,
+      () => startMachines(folder()),
+    );
   }
   await initStack(folder(), stack, randomBytes(32).toString("base64url"));
   if (!snapshot) return { ...started, restored: "" };
@@ -269,7 +356,10 @@ async function start(): Promise<{ release: () => void; restored: string; stack: 
   const { status, stdout } = spawnSync("node", ["lab/restore.ts", snapshot], {
     ...{ cwd: root, env, encoding: "utf8", stdio: ["ignore", "pipe", "inherit"] },
   });
-  if (status !== 0) throw new UserError(`The snapshot was not restored. To begin with empty machines:\n  ${resetLine()}`);
+  if (status !== 0)
+    throw new UserError(
+      `The snapshot was not restored. To begin with empty machines:\n  ${resetLine()}`,
+    );
   return { ...started, restored: stdout };
 }
 
@@ -277,7 +367,10 @@ async function start(): Promise<{ release: () => void; restored: string; stack: 
 async function end(): Promise<boolean> {
   const runs = await isRunning(folder());
   // The answer is the end of the connection, with the process.
-  if (runs) await step("stopping the lab", "stopped the lab", () => order(folder(), "POST", "/stop").catch(() => ""));
+  if (runs)
+    await step("stopping the lab", "stopped the lab", () =>
+      order(folder(), "POST", "/stop").catch(() => ""),
+    );
   return runs;
 }
 
@@ -285,7 +378,11 @@ async function stop(): Promise<number> {
   const release = await lock(folder(), "waiting for another lab command in this folder");
   if (!(await end())) say("no lab is running here");
   const lab = read();
-  if (lab) writeWhole(join(folder(), "lab.json"), `${JSON.stringify({ ...lab, set: {} }, undefined, 2)}\n`);
+  if (lab)
+    writeWhole(
+      join(folder(), "lab.json"),
+      `${JSON.stringify({ ...lab, set: {} }, undefined, 2)}\n`,
+    );
   release();
   return 0;
 }

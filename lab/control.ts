@@ -23,16 +23,24 @@ const socketOf = (folder: string) => join(folder, "control.sock");
 
 /** Starts the machines' process, which goes on without this one, and waits until it takes orders. */
 export async function startMachines(folder: string): Promise<void> {
-  for (const name of ["machines", "factory", "logs"]) mkdirSync(join(folder, name), { recursive: true, mode: 0o700 });
+  for (const name of ["machines", "factory", "logs"])
+    mkdirSync(join(folder, name), { recursive: true, mode: 0o700 });
   const log = join(folder, "logs/machines.log");
   if (existsSync(log)) renameSync(log, `${log}.1`);
   const env = { ...process.env, ...environment(folder, "") };
-  const child = spawn(machines, [folder], { cwd: "/", detached: true, env, stdio: ["ignore", "pipe", openSync(log, "a", 0o600)] });
+  const child = spawn(machines, [folder], {
+    cwd: "/",
+    detached: true,
+    env,
+    stdio: ["ignore", "pipe", openSync(log, "a", 0o600)],
+  });
   // It closes this stream once it is ready, or says why not.
   const problem = child.stdout ? await text(child.stdout) : "";
   child.unref();
   if (problem || !(await isRunning(folder)))
-    throw new UserError(`The lab could not be started: ${problem || "it ended without a word"} (${log})`);
+    throw new UserError(
+      `The lab could not be started: ${problem || "it ended without a word"} (${log})`,
+    );
 }
 
 export function isRunning(folder: string): Promise<boolean> {
@@ -56,4 +64,5 @@ export function order(folder: string, method: "GET" | "POST", path: string): Pro
   });
 }
 
-export const machinesOf = async (folder: string) => JSON.parse(await order(folder, "GET", "/machines")) as Machine[];
+export const machinesOf = async (folder: string) =>
+  JSON.parse(await order(folder, "GET", "/machines")) as Machine[];

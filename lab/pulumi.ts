@@ -1,19 +1,43 @@
 /** Pulumi as a lab runs it: with a state of the lab's own. */
 import { type ChildProcess, spawn } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { text } from "node:stream/consumers";
 import { parse } from "yaml";
 import { UserError } from "../config/errors.ts";
 import { writeSecret } from "./stack.ts";
-import { cache, ensure, etcd, helm, isOnline, kubernetes, machines, programOf, pulumi, root, talosctl } from "./tools.ts";
+import {
+  cache,
+  ensure,
+  etcd,
+  helm,
+  isOnline,
+  kubernetes,
+  machines,
+  programOf,
+  pulumi,
+  root,
+  talosctl,
+} from "./tools.ts";
 
 /** Pulumi's plugins are those of all labs. */
 const home = join(cache, "home");
 
 /** Has a shell address the lab: what an owner's shell has, with Pulumi, its state and the clients' configuration moved here. */
 export function environment(folder: string, stack: string): Record<string, string> {
-  const path = [join(folder, "commands"), join(root, "node_modules/.bin"), ...(process.env.PATH ?? "").split(":")];
+  const path = [
+    join(folder, "commands"),
+    join(root, "node_modules/.bin"),
+    ...(process.env.PATH ?? "").split(":"),
+  ];
   return {
     PATH: [...new Set(path)].join(":"),
     PULUMI_HOME: home,
@@ -37,7 +61,13 @@ export const foreign = (own: Record<string, string>) =>
 /** Has all programs at hand that a stack with this version of Kubernetes needs, and those that a person calls in the lab's folder of commands. */
 export async function preparePrograms(folder: string, kubernetesVersion: string): Promise<void> {
   const hasOwnPlugins = await preparePlugins();
-  await ensure([pulumi(), talosctl(), etcd(), kubernetes(kubernetesVersion), ...(hasOwnPlugins ? [helm()] : [])]);
+  await ensure([
+    pulumi(),
+    talosctl(),
+    etcd(),
+    kubernetes(kubernetesVersion),
+    ...(hasOwnPlugins ? [helm()] : []),
+  ]);
   const commands = join(folder, "commands");
   mkdirSync(commands, { recursive: true, mode: 0o700 });
   for (const [name, target] of [
@@ -62,7 +92,9 @@ export async function preparePrograms(folder: string, kubernetesVersion: string)
 /** Pulumi downloads its plugins by itself. Without internet it gets the lab's own, and the answer is true. */
 async function preparePlugins(): Promise<boolean> {
   const plugins = ["@pulumiverse/talos", "@pulumi/kubernetes", "@pulumi/command"].map((name) => {
-    const description = JSON.parse(readFileSync(join(root, "node_modules", name, "package.json"), "utf8")) as {
+    const description = JSON.parse(
+      readFileSync(join(root, "node_modules", name, "package.json"), "utf8"),
+    ) as {
       pulumi: { name: string; version: string };
     };
     const { name: plugin, version } = description.pulumi;
@@ -70,8 +102,12 @@ async function preparePlugins(): Promise<boolean> {
   });
   const missing = plugins.filter(({ folder }) => !existsSync(folder));
   if (missing.length > 0 && !(await isOnline()))
-    for (const { name, folder } of missing) writeLauncher(join(folder, `pulumi-resource-${name}`), name);
-  return plugins.some(({ name, folder }) => name === "kubernetes" && isLauncher(join(folder, "pulumi-resource-kubernetes")));
+    for (const { name, folder } of missing)
+      writeLauncher(join(folder, `pulumi-resource-${name}`), name);
+  return plugins.some(
+    ({ name, folder }) =>
+      name === "kubernetes" && isLauncher(join(folder, "pulumi-resource-kubernetes")),
+  );
 }
 
 /** An official plugin is a large program. */
@@ -87,7 +123,12 @@ function writeLauncher(path: string, plugin: string): void {
  * Writes the lab's `pulumi`. It has the lab follow what its owner has edited since, before Pulumi reads that, and `pulumi config` changes the owner's
  * stack file and not the lab's.
  */
-export function writeCommand(folder: string, stack: string, sources: readonly string[], evalLine: string): void {
+export function writeCommand(
+  folder: string,
+  stack: string,
+  sources: readonly string[],
+  evalLine: string,
+): void {
   const own = join(folder, `Pulumi.${stack}.yaml`);
   const files = sources.map((file) => `"${join(root, file)}"`).join(" ");
   const follow = `node "${root}/lab/commands.ts" follow --dir "${folder}" --stack ${stack}`;
@@ -113,7 +154,9 @@ export async function initStack(folder: string, stack: string, passphrase: strin
   mkdirSync(join(folder, "state"), { recursive: true, mode: 0o700 });
   // Pulumi writes the salt of the passphrase beside the project file: here into the lab's stack file, never into the owner's.
   writeFileSync(join(folder, "Pulumi.yaml"), `name: ${name}\nruntime: nodejs\n`);
-  const own = Object.entries(environment(folder, stack)).filter(([key]) => !key.startsWith("PULUMI_OPTION_"));
+  const own = Object.entries(environment(folder, stack)).filter(
+    ([key]) => !key.startsWith("PULUMI_OPTION_"),
+  );
   await output(
     start(folder, stack, ["stack", "select", stack, "--create", "--non-interactive"], "pipe", {
       cwd: folder,
@@ -142,7 +185,16 @@ export function up(folder: string, stack: string): Promise<number> {
 
 /** The outputs of a stack, secret ones in plain text: never to be printed. */
 export async function outputs(folder: string, stack: string): Promise<Record<string, string>> {
-  return JSON.parse(await output(start(folder, stack, ["stack", "output", "--json", "--show-secrets", "--non-interactive"], "pipe")));
+  return JSON.parse(
+    await output(
+      start(
+        folder,
+        stack,
+        ["stack", "output", "--json", "--show-secrets", "--non-interactive"],
+        "pipe",
+      ),
+    ),
+  );
 }
 
 /** Starts the program itself, and not a shim, so that signals reach it. It is interrupted when this process ends, by whatever. */
@@ -154,7 +206,11 @@ function start(
   { cwd = root, env = environment(folder, stack) } = {},
 ): ChildProcess {
   const others = Object.entries(process.env).filter(([name]) => !name.startsWith("PULUMI_"));
-  return spawn(machines, ["run", programOf(pulumi()), ...args], { cwd, env: { ...Object.fromEntries(others), ...env }, stdio });
+  return spawn(machines, ["run", programOf(pulumi()), ...args], {
+    cwd,
+    env: { ...Object.fromEntries(others), ...env },
+    stdio,
+  });
 }
 
 async function output(child: ChildProcess): Promise<string> {
@@ -162,6 +218,9 @@ async function output(child: ChildProcess): Promise<string> {
   if (!stdout || !stderr) throw new Error("unreachable");
   const ended = new Promise((done) => child.once("close", done));
   const [said, problems, code] = await Promise.all([text(stdout), text(stderr), ended]);
-  if (code !== 0) throw new UserError(`pulumi ${child.spawnargs.slice(3, 5).join(" ")} ended with ${code}: ${problems.trim()}`);
+  if (code !== 0)
+    throw new UserError(
+      `pulumi ${child.spawnargs.slice(3, 5).join(" ")} ended with ${code}: ${problems.trim()}`,
+    );
   return said;
 }

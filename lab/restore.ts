@@ -27,8 +27,13 @@ await command(async () => {
   // 1.
   await Promise.all(
     controlPlane.map(async (node) => {
-      await fetch(`${stack.imageFactoryUrl}/schematics`, { method: "POST", body: node.schematic.text });
-      await waitFor(`${nameOf(node)} to boot`, () => talos.maintenance(node.address, ["get", "machinestatus"]));
+      await fetch(`${stack.imageFactoryUrl}/schematics`, {
+        method: "POST",
+        body: node.schematic.text,
+      });
+      await waitFor(`${nameOf(node)} to boot`, () =>
+        talos.maintenance(node.address, ["get", "machinestatus"]),
+      );
       await applyConfig(talos, node, stack.secretConfigs.get(node.hostname) ?? "", "first");
     }),
   );
@@ -40,10 +45,14 @@ await command(async () => {
   // A snapshot is whole pages and a checksum. A copy of the database has none.
   const unchecked = statSync(snapshot).size % 4096 === 0 ? ["--recover-skip-hash-check"] : [];
   await waitFor("etcd to begin with the snapshot", () =>
-    talos.call(first.address, ["bootstrap", `--recover-from=${snapshot}`, ...unchecked], { timeout: 600 }).catch((error: Error) => {
-      if (/FailedPrecondition|connection refused/.test(error.message)) throw error;
-      throw new Failure(`etcd cannot begin with ${snapshot}: ${error.message}`);
-    }),
+    talos
+      .call(first.address, ["bootstrap", `--recover-from=${snapshot}`, ...unchecked], {
+        timeout: 600,
+      })
+      .catch((error: Error) => {
+        if (/FailedPrecondition|connection refused/.test(error.message)) throw error;
+        throw new Failure(`etcd cannot begin with ${snapshot}: ${error.message}`);
+      }),
   );
 
   // 2. An API server that cannot is never ready, and says why before.
@@ -59,13 +68,20 @@ await command(async () => {
   });
 
   // 3. Webhooks that admit objects are off in every lab.
-  const remove = (path: string) => waitFor(path, () => kubernetes.request(path, { method: "DELETE" }));
+  const remove = (path: string) =>
+    waitFor(path, () => kubernetes.request(path, { method: "DELETE" }));
   const listed = async <T>(path: string) => (await kubernetes.get<{ items: T[] }>(path)).items;
   const services = "/apis/apiregistration.k8s.io/v1/apiservices";
-  for (const { metadata, spec } of await listed<{ metadata: { name: string }; spec: { service?: object } }>(services))
+  for (const { metadata, spec } of await listed<{
+    metadata: { name: string };
+    spec: { service?: object };
+  }>(services))
     if (spec.service) await remove(`${services}/${metadata.name}`);
   const definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-  for (const { metadata, spec } of await listed<{ metadata: { name: string }; spec: { conversion?: { strategy: string } } }>(definitions))
+  for (const { metadata, spec } of await listed<{
+    metadata: { name: string };
+    spec: { conversion?: { strategy: string } };
+  }>(definitions))
     if (spec.conversion?.strategy === "Webhook")
       await kubernetes.request(`${definitions}/${metadata.name}`, {
         method: "PATCH",
@@ -74,20 +90,32 @@ await command(async () => {
   // Pods may need labels that were set by hand, and a worker cannot add taints to a Node that is there.
   const nodes = await kubernetes.nodes();
   await remove("/api/v1/nodes");
-  for (const { metadata, spec } of nodes.filter(({ metadata: { name } }) => stack.nodes.some(({ hostname }) => hostname === name)))
+  for (const { metadata, spec } of nodes.filter(({ metadata: { name } }) =>
+    stack.nodes.some(({ hostname }) => hostname === name),
+  ))
     await kubernetes.request(`/api/v1/nodes/${metadata.name}?fieldManager=lab&force=true`, {
       method: "PATCH",
       patchType: "apply-patch+yaml",
       body: {
-        ...{ apiVersion: "v1", kind: "Node", metadata: { name: metadata.name, labels: metadata.labels } },
-        spec: { taints: (spec.taints ?? []).filter(({ key }) => !key.startsWith("node.kubernetes.io/")) },
+        ...{
+          apiVersion: "v1",
+          kind: "Node",
+          metadata: { name: metadata.name, labels: metadata.labels },
+        },
+        spec: {
+          taints: (spec.taints ?? []).filter(({ key }) => !key.startsWith("node.kubernetes.io/")),
+        },
       },
     });
   for (const { metadata } of await listed<{ metadata: { name: string } }>("/api/v1/namespaces"))
     await remove(`/api/v1/namespaces/${metadata.name}/pods?gracePeriodSeconds=0`);
 
   // The lab's machines have come meanwhile.
-  const objects = (await kubernetes.inventory()).filter(({ path }) => !/^\/api\/v1\/(nodes|pods)$/.test(path));
-  console.log(`${objects.length} objects of ${new Set(objects.map(({ path }) => path)).size} kinds came back from ${snapshot}.`);
+  const objects = (await kubernetes.inventory()).filter(
+    ({ path }) => !/^\/api\/v1\/(nodes|pods)$/.test(path),
+  );
+  console.log(
+    `${objects.length} objects of ${new Set(objects.map(({ path }) => path)).size} kinds came back from ${snapshot}.`,
+  );
   return 0;
 });

@@ -21,16 +21,22 @@ if (problem) {
 function isInstalled() {
   const installed = join(root, "node_modules/.package-lock.json");
   if (!existsSync(installed)) return false;
-  const [wanted, found] = [join(root, "package-lock.json"), installed].map((file) => JSON.parse(readFileSync(file, "utf8")).packages);
+  const [wanted, found] = [join(root, "package-lock.json"), installed].map(
+    (file) => JSON.parse(readFileSync(file, "utf8")).packages,
+  );
   return Object.entries(wanted).every(
     ([path, { version, link, optional, devOptional }]) =>
-      !path.startsWith("node_modules/") || (found[path] ? link || found[path].version === version : optional || devOptional),
+      !path.startsWith("node_modules/") ||
+      (found[path] ? link || found[path].version === version : optional || devOptional),
   );
 }
 
 if (!isInstalled()) {
   process.stderr.write("installing npm packages\n");
-  const { status } = spawnSync("npm", ["ci", "--no-audit", "--no-fund", "--loglevel=error"], { cwd: root, stdio: ["ignore", 2, 2] });
+  const { status } = spawnSync("npm", ["ci", "--no-audit", "--no-fund", "--loglevel=error"], {
+    cwd: root,
+    stdio: ["ignore", 2, 2],
+  });
   if (status !== 0) process.exit(1);
 }
 
@@ -43,7 +49,11 @@ const env = {
   NODE_USE_ENV_PROXY: "1",
   NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
 };
-const child = spawn(join(bin, "node"), [join(root, script), ...args], { cwd: root, env, stdio: "inherit" });
+const child = spawn(join(bin, "node"), [join(root, script), ...args], {
+  cwd: root,
+  env,
+  stdio: "inherit",
+});
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
   process.on(signal, () => {
     // Ctrl-C on a terminal reaches all of its programs by itself.

@@ -1,7 +1,16 @@
 /** A stack as the lab has it: what is declared stays, what has an address moves to this computer, and secrets are the lab's own. */
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { cpSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  globSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { join, relative } from "node:path";
 import { parse, stringify } from "yaml";
 import { readApps } from "../config/apps.ts";
@@ -9,7 +18,13 @@ import { archiveOf, writeWhole } from "../config/charts.ts";
 import { ConfigError, type Problem } from "../config/errors.ts";
 import { readStackFile } from "../config/load.ts";
 import { type Cluster, parseCluster } from "../config/schema.ts";
-import { type Bundle, isReference, openSecrets, referencesIn, withoutSopsMetadata } from "../config/secrets.ts";
+import {
+  type Bundle,
+  isReference,
+  openSecrets,
+  referencesIn,
+  withoutSopsMetadata,
+} from "../config/secrets.ts";
 import { isMapping, replaceScalars } from "../config/yaml.ts";
 import { programOf, root, talosctl } from "./tools.ts";
 
@@ -45,7 +60,10 @@ export const charts = ".lab/charts";
 const loopback = (address: string) => address.replace(/^\d+(?=\.\d+\.\d+\.\d+$)/, "127");
 
 /** Reads a stack file, and moves it into the lab in a folder. */
-export function deriveStack(folder: string, { stack, set, factory }: Lab): { cluster: Cluster; text: string } {
+export function deriveStack(
+  folder: string,
+  { stack, set, factory }: Lab,
+): { cluster: Cluster; text: string } {
   const file = `Pulumi.${stack}.yaml`;
   const declared = readStackFile(root, file);
   const own = {
@@ -55,11 +73,16 @@ export function deriveStack(folder: string, { stack, set, factory }: Lab): { clu
     backupDir: relative(root, join(folder, "backups")),
     machines: undefined, // the owner's program would make real ones
   };
-  const given = Object.fromEntries(Object.entries(set).map(([key, value]) => [key, parse(value) ?? ""]));
+  const given = Object.fromEntries(
+    Object.entries(set).map(([key, value]) => [key, parse(value) ?? ""]),
+  );
   const values: Record<string, unknown> = { ...declared, ...own, ...given };
   const problems: Problem[] = Object.entries(values)
     .filter(([, value]) => isMapping(value) && "secure" in value)
-    .map(([key]) => ({ path: key, repair: "is encrypted, and the lab cannot read it: give it another value by --set" }));
+    .map(([key]) => ({
+      path: key,
+      repair: "is encrypted, and the lab cannot read it: give it another value by --set",
+    }));
   const { hostname = "", port } = URL.parse(String(values.endpoint)) ?? {};
   if (hostname && loopback(hostname) === hostname && !hostname.startsWith("127.")) {
     const repair = `is a name, which the lab cannot move to this computer: --set endpoint=https://<address>:${port}`;
@@ -67,31 +90,64 @@ export function deriveStack(folder: string, { stack, set, factory }: Lab): { clu
   }
   for (const key of ["imageFactoryUrl", "chartMirror"])
     if (/:\/\/(?!127\.)/.test(String(values[key])))
-      problems.push({ path: key, value: values[key], repair: "is not on this computer, and the lab reaches nothing else" });
+      problems.push({
+        path: key,
+        value: values[key],
+        repair: "is not on this computer, and the lab reaches nothing else",
+      });
   if (problems.length > 0) throw new ConfigError(file, problems);
   values.endpoint = String(values.endpoint).replace(hostname, loopback(hostname));
   if (Array.isArray(values.nodes)) {
-    values.nodes = values.nodes.map((node) => (typeof node?.address === "string" ? { ...node, address: loopback(node.address) } : node));
+    values.nodes = values.nodes.map((node) =>
+      typeof node?.address === "string" ? { ...node, address: loopback(node.address) } : node,
+    );
   }
   const cluster = parseCluster(values);
   // The salt stays, by which Pulumi reads its secrets again.
   const before = join(folder, file);
   const { encryptionsalt } = existsSync(before) ? parse(readFileSync(before, "utf8")) : {};
   const keys = Object.entries(values).map(([key, value]) => [`phoebe:${key}`, value]);
-  return { cluster, text: stringify({ ...(encryptionsalt ? { encryptionsalt } : {}), config: Object.fromEntries(keys) }) };
+  return {
+    cluster,
+    text: stringify({
+      ...(encryptionsalt ? { encryptionsalt } : {}),
+      config: Object.fromEntries(keys),
+    }),
+  };
 }
 
 /** Has a machine for each declared node. As on hardware, one that is declared no longer runs on, and another hostname makes no other machine. */
-export function buyMachines(lab: Lab, { nodes, talosVersion }: Cluster, hardware: Readonly<Record<string, string>>): void {
+export function buyMachines(
+  lab: Lab,
+  { nodes, talosVersion }: Cluster,
+  hardware: Readonly<Record<string, string>>,
+): void {
   for (const { hostname, address, arch, installDisk } of nodes) {
     // `npm run init` names a disk by an expression, and older stacks by a mapping.
-    const [, key = "", value = ""] = /^disk\.(serial|wwid|bus_path) == ["'](.*)["']$/.exec(String(installDisk)) ?? [];
-    const disk = typeof installDisk === "object" ? (installDisk as Record<string, string>) : key ? { [key]: value } : undefined;
-    const known = lab.machines.find((machine) => machine.address === address) ?? lab.machines.find(({ name }) => name === hostname);
+    const [, key = "", value = ""] =
+      /^disk\.(serial|wwid|bus_path) == ["'](.*)["']$/.exec(String(installDisk)) ?? [];
+    const disk =
+      typeof installDisk === "object"
+        ? (installDisk as Record<string, string>)
+        : key
+          ? { [key]: value }
+          : undefined;
+    const known =
+      lab.machines.find((machine) => machine.address === address) ??
+      lab.machines.find(({ name }) => name === hostname);
     if (known) Object.assign(known, { address, stack: lab.stack, disk });
     else
       lab.machines.push({
-        ...{ name: hostname, address, arch, talos: talosVersion, hardware: hardware[hostname], disk, stack: lab.stack, off: false },
+        ...{
+          name: hostname,
+          address,
+          arch,
+          talos: talosVersion,
+          hardware: hardware[hostname],
+          disk,
+          stack: lab.stack,
+          off: false,
+        },
       });
   }
   for (const machine of lab.machines) machine.off = machine.stack !== lab.stack;
@@ -126,24 +182,37 @@ export async function packCharts(stack: string, { apps, chartMirror }: Cluster):
  * Makes the secrets of the stack's cluster, once, and a value for each reference in its files. A snapshot of the owner's cluster is read by the keys with
  * which that encrypts its Secrets.
  */
-export async function makeSecrets(folder: string, stack: string, cluster: Cluster, hasSnapshot: boolean): Promise<void> {
+export async function makeSecrets(
+  folder: string,
+  stack: string,
+  cluster: Cluster,
+  hasSnapshot: boolean,
+): Promise<void> {
   const { secrets, talosContract, patches, apps } = cluster;
   const file = join(folder, "values.json");
-  const values: Record<string, string> = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : {};
+  const values: Record<string, string> = existsSync(file)
+    ? JSON.parse(readFileSync(file, "utf8"))
+    : {};
   const files = [patches, apps]
     .flat()
     .flatMap((place) => globSync(join(place, "**/*.{yaml,yml}"), { cwd: root }))
     .map((path) => ({ path, text: withoutSopsMetadata(readFileSync(join(root, path), "utf8")) }));
   const bundle = join(root, secrets);
   if (!existsSync(bundle)) {
-    const made = execFileSync(programOf(talosctl()), ["gen", "secrets", "--talos-version", talosContract, "--output-file", "-"], {
-      encoding: "utf8",
-    });
+    const made = execFileSync(
+      programOf(talosctl()),
+      ["gen", "secrets", "--talos-version", talosContract, "--output-file", "-"],
+      {
+        encoding: "utf8",
+      },
+    );
     const own = parse(made) as Bundle;
     if (hasSnapshot) {
       const { secrets: setting = "talsecret.yaml" } = readStackFile(root, `Pulumi.${stack}.yaml`);
       // A key that is being exchanged is in a patch.
-      const keys = files.flatMap(({ path, text }) => (/^kind: KubeEtcdEncryptionConfig$/m.test(text) ? referencesIn(path, text) : []));
+      const keys = files.flatMap(({ path, text }) =>
+        /^kind: KubeEtcdEncryptionConfig$/m.test(text) ? referencesIn(path, text) : [],
+      );
       const opened = await openSecrets(root, String(setting), keys);
       const { secretboxencryptionsecret, aescbcencryptionsecret } = opened.bundle.secrets;
       Object.assign(own.secrets, { secretboxencryptionsecret, aescbcencryptionsecret });

@@ -4,7 +4,16 @@
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
-import { createWriteStream, existsSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, statSync } from "node:fs";
+import {
+  createWriteStream,
+  existsSync,
+  globSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+} from "node:fs";
 import { createServer } from "node:net";
 import { basename, join, resolve } from "node:path";
 import { Readable } from "node:stream";
@@ -30,13 +39,15 @@ interface Tool {
 }
 
 const arch = process.arch === "x64" ? "amd64" : process.arch;
-const folderOf = ({ name, version }: Pick<Tool, "name" | "version">) => join(cache, `${name}-${version}`);
+const folderOf = ({ name, version }: Pick<Tool, "name" | "version">) =>
+  join(cache, `${name}-${version}`);
 export const programOf = (tool: Tool, program: string = tool.name) => join(folderOf(tool), program);
 
 /** The version of a Go package's module, in the one place that states it. */
 function pinned(module: string, path: string): string {
   const file = join(root, "lab/tools", module, "go.mod");
-  const [, version = ""] = new RegExp(`${path} (v\\S+)`).exec(existsSync(file) ? readFileSync(file, "utf8") : "") ?? [];
+  const [, version = ""] =
+    new RegExp(`${path} (v\\S+)`).exec(existsSync(file) ? readFileSync(file, "utf8") : "") ?? [];
   return version;
 }
 
@@ -47,9 +58,17 @@ function onGitHub(repository: string, version: string, file: string, checksums: 
 
 export function pulumi(): Tool {
   const version = pinned("pulumi", "github.com/pulumi/pulumi/pkg/v3");
-  const files = [`pulumi-${version}-linux-${arch.replace("amd64", "x64")}.tar.gz`, `pulumi-${version.slice(1)}-checksums.txt`] as const;
+  const files = [
+    `pulumi-${version}-linux-${arch.replace("amd64", "x64")}.tar.gz`,
+    `pulumi-${version.slice(1)}-checksums.txt`,
+  ] as const;
   return {
-    ...{ name: "pulumi", module: "pulumi", version, packages: { pulumi: "github.com/pulumi/pulumi/pkg/v3/cmd/pulumi" } },
+    ...{
+      name: "pulumi",
+      module: "pulumi",
+      version,
+      packages: { pulumi: "github.com/pulumi/pulumi/pkg/v3/cmd/pulumi" },
+    },
     ldflags: `-X github.com/pulumi/pulumi/sdk/v3/go/common/version.Version=${version}`,
     releases: onGitHub("pulumi/pulumi", version, ...files),
   };
@@ -58,12 +77,23 @@ export function pulumi(): Tool {
 export function talosctl(): Tool {
   const version = pinned("talosctl", "github.com/siderolabs/talos");
   const releases = onGitHub("siderolabs/talos", version, `talosctl-linux-${arch}`, "sha256sum.txt");
-  return { name: "talosctl", module: "talosctl", version, packages: { talosctl: "github.com/siderolabs/talos/cmd/talosctl" }, releases };
+  return {
+    name: "talosctl",
+    module: "talosctl",
+    version,
+    packages: { talosctl: "github.com/siderolabs/talos/cmd/talosctl" },
+    releases,
+  };
 }
 
 export function etcd(): Tool {
   const version = pinned("etcd", "go.etcd.io/etcd/server/v3");
-  const releases = onGitHub("etcd-io/etcd", version, `etcd-${version}-linux-${arch}.tar.gz`, "SHA256SUMS");
+  const releases = onGitHub(
+    "etcd-io/etcd",
+    version,
+    `etcd-${version}-linux-${arch}.tar.gz`,
+    "SHA256SUMS",
+  );
   const packages = { etcd: "go.etcd.io/etcd/server/v3", etcdutl: "go.etcd.io/etcd/etcdutl/v3" };
   return { name: "etcd", module: "etcd", version, packages, releases };
 }
@@ -75,10 +105,20 @@ export function kubernetes(version: string): Tool {
   const programs = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"];
   const stamp = (name: string, value = "") => `-X k8s.io/component-base/version.${name}=${value}`;
   return {
-    ...{ name: "kubernetes", version, module: pinned(module, "k8s.io/kubernetes") === version ? module : undefined },
-    packages: Object.fromEntries(programs.map((program) => [program, `k8s.io/kubernetes/cmd/${program}`])),
+    ...{
+      name: "kubernetes",
+      version,
+      module: pinned(module, "k8s.io/kubernetes") === version ? module : undefined,
+    },
+    packages: Object.fromEntries(
+      programs.map((program) => [program, `k8s.io/kubernetes/cmd/${program}`]),
+    ),
     // Kubernetes's own build writes them, too: without, clients cannot read the version that a server reports.
-    ldflags: [stamp("gitVersion", version), stamp("gitMajor", major), stamp("gitMinor", minor)].join(" "),
+    ldflags: [
+      stamp("gitVersion", version),
+      stamp("gitMajor", major),
+      stamp("gitMinor", minor),
+    ].join(" "),
     releases: programs.map((program) => {
       const url = `https://dl.k8s.io/${version}/bin/linux/${arch}/${program}`;
       return { url, checksums: `${url}.sha256` };
@@ -112,13 +152,17 @@ export async function ensure(tools: readonly Tool[]): Promise<void> {
     const published = missing().filter(({ releases }) => releases.length > 0);
     if (published.length > 0 && (await isOnline())) {
       const names = published.map(({ name }) => name).join(", ");
-      await step(`downloading ${names}`, `downloaded ${names}`, () => Promise.all(published.map(download)));
+      await step(`downloading ${names}`, `downloaded ${names}`, () =>
+        Promise.all(published.map(download)),
+      );
     }
     const impossible = missing().find(({ module }) => !module);
     if (impossible) {
       const { name, version } = impossible;
       const known = kubernetesVersions().join(" and ");
-      throw new UserError(`${name} ${version} could not be downloaded, and cannot be built: lab/tools has modules for ${known}.`);
+      throw new UserError(
+        `${name} ${version} could not be downloaded, and cannot be built: lab/tools has modules for ${known}.`,
+      );
     }
     await Promise.all(missing().map(build));
   } finally {
@@ -126,7 +170,8 @@ export async function ensure(tools: readonly Tool[]): Promise<void> {
   }
 }
 
-const isInWorkspace = ({ module }: Tool) => readFileSync(join(root, "lab/go.work"), "utf8").includes(`./tools/${module}\n`);
+const isInWorkspace = ({ module }: Tool) =>
+  readFileSync(join(root, "lab/go.work"), "utf8").includes(`./tools/${module}\n`);
 
 /** Everything for Go that all builds have in common: with other flags it would compile the same libraries again. */
 export const goEnvironment = {
@@ -156,8 +201,18 @@ async function build(tool: Tool): Promise<void> {
   const { name, version, module, packages, ldflags = "" } = tool;
   const what = name === "helm" ? "what installs Helm releases" : `${name} ${version}`;
   const make = async (folder: string) => {
-    const args = ["build", "-ldflags", `-s -w ${ldflags}`, "-o", `${folder}/`, ...Object.values(packages)];
-    const options = { cwd: join(root, "lab/tools", module ?? ""), env: isInWorkspace(tool) ? {} : { GOWORK: "off" } };
+    const args = [
+      "build",
+      "-ldflags",
+      `-s -w ${ldflags}`,
+      "-o",
+      `${folder}/`,
+      ...Object.values(packages),
+    ];
+    const options = {
+      cwd: join(root, "lab/tools", module ?? ""),
+      env: isInWorkspace(tool) ? {} : { GOWORK: "off" },
+    };
     await step(`building ${what}`, `built ${what}`, () => go(args, options));
     for (const [program, path] of Object.entries(packages)) {
       const built = path === "." ? name : basename(path.replace(/\/v\d+$/, ""));
@@ -176,20 +231,34 @@ export async function buildMachines(): Promise<void> {
   if (!sources.some((file) => statSync(file).mtimeMs > since)) return;
   mkdirSync(join(machines, ".."), { recursive: true });
   const unfinished = `${machines}.${process.pid}`;
-  const run = () => go(["build", "-ldflags", "-s -w", "-o", unfinished, "."], { cwd: join(root, "lab/machines") });
+  const run = () =>
+    go(["build", "-ldflags", "-s -w", "-o", unfinished, "."], { cwd: join(root, "lab/machines") });
   await inTurn(() => step("building the simulated machines", "built the simulated machines", run));
   renameSync(unfinished, machines);
 }
 
-async function go(args: readonly string[], { cwd, env = {} }: { cwd: string; env?: NodeJS.ProcessEnv }): Promise<void> {
-  const child = spawn("go", args, { cwd, env: { ...process.env, ...goEnvironment, ...env }, stdio: ["ignore", "pipe", "pipe"] });
+async function go(
+  args: readonly string[],
+  { cwd, env = {} }: { cwd: string; env?: NodeJS.ProcessEnv },
+): Promise<void> {
+  const child = spawn("go", args, {
+    cwd,
+    env: { ...process.env, ...goEnvironment, ...env },
+    stdio: ["ignore", "pipe", "pipe"],
+  });
   let said = "";
-  for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", (text: string) => (said += text));
+  for (const stream of [child.stdout, child.stderr])
+    stream.setEncoding("utf8").on("data", (text: string) => (said += text));
   const code = await new Promise((done, fail) => {
-    child.once("error", ({ message }) => fail(new UserError(`Go cannot be run (${message}): install it from https://go.dev/dl`)));
+    child.once("error", ({ message }) =>
+      fail(new UserError(`Go cannot be run (${message}): install it from https://go.dev/dl`)),
+    );
     child.once("close", done);
   });
-  if (code !== 0) throw new UserError(`go ${args.at(-1)} in ${cwd} failed:\n${said.trim().split("\n").slice(-15).join("\n")}`);
+  if (code !== 0)
+    throw new UserError(
+      `go ${args.at(-1)} in ${cwd} failed:\n${said.trim().split("\n").slice(-15).join("\n")}`,
+    );
 }
 
 /** Has a tool's folder made under another name first: whatever ends this process, it is whole or not there. */
@@ -202,13 +271,16 @@ async function replace(tool: Tool, make: (folder: string) => Promise<void>): Pro
 }
 
 /** For tests: where all publishers are found, https://dl.k8s.io/x as /dl.k8s.io/x. */
-const at = (url: string) => (process.env.LAB_PUBLISHERS ? url.replace("https:/", process.env.LAB_PUBLISHERS) : url);
+const at = (url: string) =>
+  process.env.LAB_PUBLISHERS ? url.replace("https:/", process.env.LAB_PUBLISHERS) : url;
 
 let online: Promise<boolean> | undefined;
 
 /** Whether programs can be downloaded. */
 export function isOnline(): Promise<boolean> {
-  online ??= fetch(at("https://dl.k8s.io/release/stable.txt"), { signal: AbortSignal.timeout(5_000) }).then(
+  online ??= fetch(at("https://dl.k8s.io/release/stable.txt"), {
+    signal: AbortSignal.timeout(5_000),
+  }).then(
     ({ ok }) => ok,
     () => false,
   );
@@ -220,7 +292,12 @@ async function download(tool: Tool): Promise<void> {
   try {
     await replace(tool, async (folder) => {
       for (const release of tool.releases) {
-        const file = join(folder, release.url.endsWith(".tar.gz") ? "archive" : basename(release.url).replace(/-linux-.*/, ""));
+        const file = join(
+          folder,
+          release.url.endsWith(".tar.gz")
+            ? "archive"
+            : basename(release.url).replace(/-linux-.*/, ""),
+        );
         await fetchFile(release, file);
         if (!release.url.endsWith(".tar.gz")) continue;
         await run("tar", ["-xzf", file, "--strip-components=1", "-C", folder]);
@@ -234,7 +311,10 @@ async function download(tool: Tool): Promise<void> {
 }
 
 /** Writes a published file. One whose checksum is not the published one ends the command. */
-async function fetchFile({ url, checksums }: Tool["releases"][number], target: string): Promise<void> {
+async function fetchFile(
+  { url, checksums }: Tool["releases"][number],
+  target: string,
+): Promise<void> {
   const get = async (address: string) => {
     const answer = await fetch(at(address));
     if (!answer.ok || !answer.body) throw new Error(`${address} answers ${answer.status}`);
@@ -242,7 +322,10 @@ async function fetchFile({ url, checksums }: Tool["releases"][number], target: s
   };
   const list = await (await get(checksums)).text();
   // That of a single file stands alone, those in a list have the files' names behind them.
-  const [, listed] = new RegExp(`^([0-9a-f]{64})(\\s+${basename(url).replaceAll(".", "\\.")})?\\s*$`, "m").exec(list) ?? [];
+  const [, listed] =
+    new RegExp(`^([0-9a-f]{64})(\\s+${basename(url).replaceAll(".", "\\.")})?\\s*$`, "m").exec(
+      list,
+    ) ?? [];
   if (!listed) throw new Error(`${checksums} does not list it`);
   const hash = createHash("sha256");
   const content = Readable.fromWeb((await get(url)).body as Parameters<typeof Readable.fromWeb>[0]);
@@ -250,14 +333,21 @@ async function fetchFile({ url, checksums }: Tool["releases"][number], target: s
   await pipeline(content, createWriteStream(target, { mode: 0o755 }));
   const found = hash.digest("hex");
   if (found === listed) return;
-  const repair = "Nothing of it was kept. Try again, or from another network: something on the way may change downloads";
-  throw new UserError(`Wrong checksum: ${url} has ${found}, and ${checksums} says ${listed}. ${repair}.`);
+  const repair =
+    "Nothing of it was kept. Try again, or from another network: something on the way may change downloads";
+  throw new UserError(
+    `Wrong checksum: ${url} has ${found}, and ${checksums} says ${listed}. ${repair}.`,
+  );
 }
 
 function run(program: string, args: readonly string[]): Promise<void> {
   return new Promise((done, fail) => {
     const child = spawn(program, args, { stdio: ["ignore", "ignore", "inherit"] });
-    child.once("error", fail).once("close", (code) => (code === 0 ? done() : fail(new Error(`${program} ended with ${code}`))));
+    child
+      .once("error", fail)
+      .once("close", (code) =>
+        code === 0 ? done() : fail(new Error(`${program} ended with ${code}`)),
+      );
   });
 }
 
@@ -268,7 +358,9 @@ export async function lock(name: string, waiting: string): Promise<() => void> {
   for (let tries = 0; ; tries++) {
     const server = createServer().unref();
     const isTaken = await new Promise<boolean>((done, fail) => {
-      server.once("error", (error: NodeJS.ErrnoException) => (error.code === "EADDRINUSE" ? done(true) : fail(error)));
+      server.once("error", (error: NodeJS.ErrnoException) =>
+        error.code === "EADDRINUSE" ? done(true) : fail(error),
+      );
       server.listen(address, () => done(false));
     });
     if (!isTaken) return () => server.close();
@@ -289,14 +381,17 @@ export async function step<T>(what: string, done: string, run: () => Promise<T>)
   const start = Date.now();
   doing.set(what, start);
   const show = () => {
-    const line = [...doing].map(([name, since]) => `${name} ${Math.round((Date.now() - since) / 1000)}s`).join(", ");
+    const line = [...doing]
+      .map(([name, since]) => `${name} ${Math.round((Date.now() - since) / 1000)}s`)
+      .join(", ");
     process.stderr.write(`\r\x1b[K${line.slice(0, (process.stderr.columns || 80) - 1)}`);
   };
   const timer = process.stderr.isTTY ? setInterval(show, 1000) : setTimeout(() => say(what), 2000);
   try {
     const result = await run();
     const seconds = Math.round((Date.now() - start) / 1000);
-    if (seconds > 1) say(`${done} in ${seconds < 60 ? "" : `${Math.floor(seconds / 60)}m`}${seconds % 60}s`);
+    if (seconds > 1)
+      say(`${done} in ${seconds < 60 ? "" : `${Math.floor(seconds / 60)}m`}${seconds % 60}s`);
     return result;
   } finally {
     clearInterval(timer);

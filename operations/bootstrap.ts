@@ -6,7 +6,14 @@
  *   3. Start etcd on the first control plane node
  *   4. Wait for that node's API server
  */
-import { etcdState, findMember, membersBy, newestSnapshot, strangersFailure, undeclaredMembers } from "./etcd.ts";
+import {
+  etcdState,
+  findMember,
+  membersBy,
+  newestSnapshot,
+  strangersFailure,
+  undeclaredMembers,
+} from "./etcd.ts";
 import { apiServerOf } from "./kubernetes.ts";
 import { run, type ScriptInput } from "./run.ts";
 import type { NodeInput, Talos } from "./talos.ts";
@@ -32,7 +39,10 @@ run<BootstrapInput>(async ({ clusterName, controlPlane, backupDir }, talos) => {
     const { member: found, inMaintenance, unknown } = await findMember(talos, controlPlane);
     if (found) return found;
     for (const { address } of inMaintenance) await talos.installed(address); // a Failure where its installation was interrupted
-    const problems = [...unknown, ...inMaintenance.map((node) => `${nameOf(node)}: it is in maintenance mode`)];
+    const problems = [
+      ...unknown,
+      ...inMaintenance.map((node) => `${nameOf(node)}: it is in maintenance mode`),
+    ];
     if (problems.length > 0) throw new NotYet(problems.join("; "));
     return undefined;
   };
@@ -40,7 +50,9 @@ run<BootstrapInput>(async ({ clusterName, controlPlane, backupDir }, talos) => {
 
   // A new stack whose nodes have joined somebody else's cluster.
   if (member && !existedBefore) {
-    const strangers = await waitFor("etcd's members", async () => undeclaredMembers(await membersBy(talos, member.address), controlPlane));
+    const strangers = await waitFor("etcd's members", async () =>
+      undeclaredMembers(await membersBy(talos, member.address), controlPlane),
+    );
     if (strangers.length > 0) throw strangersFailure(strangers);
   }
 
@@ -66,7 +78,9 @@ run<BootstrapInput>(async ({ clusterName, controlPlane, backupDir }, talos) => {
     say(`starting etcd on ${nameOf(first)}`);
     const refused = /FailedPrecondition|connection refused/;
     const start = () =>
-      talos.call(first.address, ["bootstrap"]).catch((error: Error) => refused.test(error.message) && Promise.reject(error));
+      talos
+        .call(first.address, ["bootstrap"])
+        .catch((error: Error) => refused.test(error.message) && Promise.reject(error));
     await waitFor(`${nameOf(first)} to start etcd`, start);
     await waitFor(`etcd on ${nameOf(first)}`, async () => {
       if ((await etcdState(talos, first)) === "waiting") throw new NotYet("it has no data yet");
@@ -78,17 +92,28 @@ run<BootstrapInput>(async ({ clusterName, controlPlane, backupDir }, talos) => {
   await waitFor(`the API server of ${nameOf(node)}`, () => apiServerOf(talos, node.address), {
     remedy: `See talosctl -n ${node.address} service, and its logs of etcd and kubelet.`,
   });
-  return member ? `Cluster ${clusterName} exists.` : `Cluster ${clusterName} was started on ${nameOf(first)}.`;
+  return member
+    ? `Cluster ${clusterName} exists.`
+    : `Cluster ${clusterName} was started on ${nameOf(first)}.`;
 });
 
 /** Control plane nodes that Talos has discovered and that are not declared. */
-async function undeclaredControlPlane(talos: Talos, controlPlane: readonly NodeInput[]): Promise<string[]> {
+async function undeclaredControlPlane(
+  talos: Talos,
+  controlPlane: readonly NodeInput[],
+): Promise<string[]> {
   const found = await Promise.all(
-    controlPlane.map((node) => talos.get<{ hostname?: string; machineType?: string; addresses?: string[] }>(node.address, "members")),
+    controlPlane.map((node) =>
+      talos.get<{ hostname?: string; machineType?: string; addresses?: string[] }>(
+        node.address,
+        "members",
+      ),
+    ),
   );
   const others = found.flat().filter(({ spec }) => {
     const isDeclared = controlPlane.some(
-      ({ hostname, address }) => hostname === spec.hostname?.toLowerCase() || spec.addresses?.includes(address),
+      ({ hostname, address }) =>
+        hostname === spec.hostname?.toLowerCase() || spec.addresses?.includes(address),
     );
     return spec.machineType === "controlplane" && !isDeclared;
   });

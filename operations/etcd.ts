@@ -18,19 +18,29 @@ export interface Member {
 export async function membersBy(talos: Talos, address: string): Promise<Member[]> {
   return readTable(await talos.call(address, ["etcd", "members"])).map((row) => {
     const { ID: id, HOSTNAME: hostname = "", "PEER URLS": peers = "", LEARNER: learner } = row;
-    if (!id || !learner) throw new NotYet("talosctl prints etcd's members in a form that is not known here");
-    return { id, hostname, address: new URL(peers.split(",")[0] ?? "").hostname, learner: learner === "true" };
+    if (!id || !learner)
+      throw new NotYet("talosctl prints etcd's members in a form that is not known here");
+    return {
+      id,
+      hostname,
+      address: new URL(peers.split(",")[0] ?? "").hostname,
+      learner: learner === "true",
+    };
   });
 }
 
-export const memberName = ({ hostname, address }: Member) => `${hostname || "a member without a name"} (${address})`;
+export const memberName = ({ hostname, address }: Member) =>
+  `${hostname || "a member without a name"} (${address})`;
 
 /** Whether a member is a node's. Only one that never started, and has no name, is known by its address. */
 export const isMemberOf = (node: NodeInput, { hostname, address }: Member) =>
   hostname ? hostname.toLowerCase() === node.hostname : address === node.address;
 
 /** Members that are not among the declared nodes. */
-export function undeclaredMembers(members: readonly Member[], nodes: readonly NodeInput[]): Member[] {
+export function undeclaredMembers(
+  members: readonly Member[],
+  nodes: readonly NodeInput[],
+): Member[] {
   return members.filter((member) => !nodes.some((node) => isMemberOf(node, member)));
 }
 
@@ -52,10 +62,14 @@ export async function etcdState(talos: Talos, node: NodeInput): Promise<"member"
     const notInstalled = await talos.whyNotInstalled(address);
     if (notInstalled) throw new NotYet(notInstalled);
     if (roleIn((await talos.configs(address)).active) !== "worker") throw error;
-    throw new Failure(`${nameOf(node)} runs as a worker, and controlplane is declared: ${keepsRole}.`);
+    throw new Failure(
+      `${nameOf(node)} runs as a worker, and controlplane is declared: ${keepsRole}.`,
+    );
   });
   const state = /^STATE\s+(\S+)/m.exec(service)?.[1];
-  const listed = (await talos.call(address, ["list", "/var/lib/etcd"])).split("\n").map((line) => line.trim().split(/\s+/).at(-1));
+  const listed = (await talos.call(address, ["list", "/var/lib/etcd"]))
+    .split("\n")
+    .map((line) => line.trim().split(/\s+/).at(-1));
   if (!listed.includes(".")) throw new NotYet("its etcd folder cannot be listed");
   if (listed.some((name) => name && name !== "." && name !== "NAME")) return "member";
   if (state === "Preparing") return "waiting";
@@ -73,12 +87,15 @@ export interface Answers {
 
 /** Asks control plane nodes whether they have etcd's data, that is, whether their cluster exists. */
 export async function findMember(talos: Talos, nodes: readonly NodeInput[]): Promise<Answers> {
-  const state = async (node: NodeInput) => ((await talos.identify(node)) === "maintenance" ? "maintenance" : etcdState(talos, node));
+  const state = async (node: NodeInput) =>
+    (await talos.identify(node)) === "maintenance" ? "maintenance" : etcdState(talos, node);
   const answers = await Promise.allSettled(nodes.map(state));
-  const having = (answer: string) => nodes.filter((_, i) => answers[i]?.status === "fulfilled" && answers[i].value === answer);
+  const having = (answer: string) =>
+    nodes.filter((_, i) => answers[i]?.status === "fulfilled" && answers[i].value === answer);
   const unknown = answers.flatMap((answer, i) => {
     if (answer.status === "fulfilled") return [];
-    if (!(answer.reason instanceof NotYet || answer.reason instanceof ProgramError)) throw answer.reason;
+    if (!(answer.reason instanceof NotYet || answer.reason instanceof ProgramError))
+      throw answer.reason;
     return [`${nameOf(nodes[i] as NodeInput)}: ${answer.reason.message}`];
   });
   return { member: having("member")[0], inMaintenance: having("maintenance"), unknown };
@@ -106,7 +123,11 @@ export async function hasJoined(talos: Talos, node: NodeInput): Promise<boolean>
 }
 
 /** What is wrong with members, one sentence for each. */
-export async function memberProblems(talos: Talos, members: readonly Member[], through: string): Promise<string[]> {
+export async function memberProblems(
+  talos: Talos,
+  members: readonly Member[],
+  through: string,
+): Promise<string[]> {
   const leaders = new Set<string>();
   const answers = await askEach(
     members.map(({ address }) => address),
@@ -125,14 +146,21 @@ export async function memberProblems(talos: Talos, members: readonly Member[], t
     return undefined;
   });
   if (leaders.size > 1) return ["etcd's members do not agree on who leads"];
-  return members.flatMap((member, index) => (problems[index] ? [`${memberName(member)} ${problems[index]}`] : []));
+  return members.flatMap((member, index) =>
+    problems[index] ? [`${memberName(member)} ${problems[index]}`] : [],
+  );
 }
 
 /**
  * Waits until etcd keeps its quorum without this node: every other member is well, and none is about to reboot.
  * The node has to be well itself, too, unless it leaves for good.
  */
-export async function waitUntilSpared(talos: Talos, node: NodeInput, allowQuorumLoss: boolean, forGood: boolean): Promise<void> {
+export async function waitUntilSpared(
+  talos: Talos,
+  node: NodeInput,
+  allowQuorumLoss: boolean,
+  forGood: boolean,
+): Promise<void> {
   if (node.role === "worker") return;
   await waitFor(
     "etcd to be able to do without this node",
@@ -145,13 +173,18 @@ export async function waitUntilSpared(talos: Talos, node: NodeInput, allowQuorum
       // One that was told to reboot answers for some seconds more.
       const stages = askEach(
         others.map(({ address }) => address),
-        (addresses) => talos.get<{ stage: string }>(addresses, "machinestatus", { through: node.address }),
+        (addresses) =>
+          talos.get<{ stage: string }>(addresses, "machinestatus", { through: node.address }),
         (machine) => machine.node,
       );
-      const [problems, answers] = await Promise.all([memberProblems(talos, forGood ? others : members, node.address), stages]);
+      const [problems, answers] = await Promise.all([
+        memberProblems(talos, forGood ? others : members, node.address),
+        stages,
+      ]);
       for (const [index, answer] of answers.entries()) {
         const stage = answer.status === "fulfilled" ? answer.value?.spec.stage : "silent";
-        if (stage !== "running" && stage !== "booting") problems.push(`${memberName(others[index] as Member)} is ${stage}`);
+        if (stage !== "running" && stage !== "booting")
+          problems.push(`${memberName(others[index] as Member)} is ${stage}`);
       }
       if (problems.length > 0) throw new NotYet(problems.join("; "));
       if (members.length !== 2 || allowQuorumLoss) return;

@@ -9,7 +9,16 @@
 import { renderForOlderTalos } from "../config/render.ts";
 import { minorOf } from "../config/versions.ts";
 import { answers } from "./endpoint.ts";
-import { etcdState, findMember, isMemberOf, type Member, memberProblems, membersBy, strangersFailure, undeclaredMembers } from "./etcd.ts";
+import {
+  etcdState,
+  findMember,
+  isMemberOf,
+  type Member,
+  memberProblems,
+  membersBy,
+  strangersFailure,
+  undeclaredMembers,
+} from "./etcd.ts";
 import { apiServer } from "./kubernetes.ts";
 import type { ReconfigureInput } from "./reconfigure.ts";
 import { applyConfig } from "./restart-node.ts";
@@ -21,7 +30,9 @@ import { Failure, NotYet, nameOf, say, waitFor } from "./wait.ts";
 export async function configureNew(input: ReconfigureInput, talos: Talos): Promise<boolean> {
   const { node, controlPlane, machineConfig, talosVersion } = input;
   // 1.
-  const installed = await waitFor(`what is on the disk of ${nameOf(node)}`, () => talos.installed(node.address));
+  const installed = await waitFor(`what is on the disk of ${nameOf(node)}`, () =>
+    talos.installed(node.address),
+  );
 
   // 2. A new machine need not wait for others that are being installed: where a cluster runs, somebody listens.
   const others = (controlPlane ?? []).filter(({ hostname }) => hostname !== node.hostname);
@@ -29,10 +40,13 @@ export async function configureNew(input: ReconfigureInput, talos: Talos): Promi
   const member = await waitFor("the other control plane nodes", async () => {
     if (!installed && !listening.includes(true)) return undefined;
     const found = await findMember(talos, others);
-    if (installed && !found.member && found.unknown.length > 0) throw new NotYet(found.unknown.join("; "));
+    if (installed && !found.member && found.unknown.length > 0)
+      throw new NotYet(found.unknown.join("; "));
     return found.member;
   });
-  const members = member ? await waitFor("etcd's members", () => membersBy(talos, member.address)) : [];
+  const members = member
+    ? await waitFor("etcd's members", () => membersBy(talos, member.address))
+    : [];
   const isOwn = (one: Member) => isMemberOf(node, one);
   if (member) {
     const strangers = undeclaredMembers(members, controlPlane ?? []);
@@ -68,7 +82,10 @@ export async function configureNew(input: ReconfigureInput, talos: Talos): Promi
     );
   }
   // An older one would join etcd with a version that etcd refuses, and leave a member behind that blocks all others.
-  const isOlder = minorOf(installed.version) < minorOf(talosVersion) && minorOf(installed.version) >= minorOf("v1.12") && !installed.data;
+  const isOlder =
+    minorOf(installed.version) < minorOf(talosVersion) &&
+    minorOf(installed.version) >= minorOf("v1.12") &&
+    !installed.data;
   if (minorOf(installed.version) !== minorOf(talosVersion) && (member || !isOlder)) {
     throw new Failure(
       `${nameOf(node)} has Talos ${installed.version} on its disk, which cannot ${member ? "join" : "become part of"} a cluster with ${talosVersion}. Delete it: ` +
@@ -78,12 +95,20 @@ export async function configureNew(input: ReconfigureInput, talos: Talos): Promi
   }
 
   // 4. An older one does not understand today's configurations, and gets its own after the upgrade.
-  await applyConfig(talos, node, isOlder ? await renderForOlderTalos(node, machineConfig) : machineConfig, "first");
+  await applyConfig(
+    talos,
+    node,
+    isOlder ? await renderForOlderTalos(node, machineConfig) : machineConfig,
+    "first",
+  );
   await waitFor(`${nameOf(node)} to start`, async () => {
-    if ((await talos.identify(node)) === "maintenance") throw new NotYet("it is still in maintenance mode");
+    if ((await talos.identify(node)) === "maintenance")
+      throw new NotYet("it is still in maintenance mode");
     const services = readTable(await talos.call(node.address, ["service"]));
-    if (services.find(({ SERVICE: name }) => name === "cri")?.HEALTH !== "OK") throw new NotYet("its containers cannot run yet");
-    if (member && (await etcdState(talos, node)) === "waiting") throw new NotYet("it has not joined etcd yet");
+    if (services.find(({ SERVICE: name }) => name === "cri")?.HEALTH !== "OK")
+      throw new NotYet("its containers cannot run yet");
+    if (member && (await etcdState(talos, node)) === "waiting")
+      throw new NotYet("it has not joined etcd yet");
   });
   await upgradeTalos(input, talos);
   return false;

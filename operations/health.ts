@@ -1,4 +1,11 @@
-import { anyApiServer, apiServerOf, isReady, type Kubernetes, type KubernetesNode, whyNotReady } from "./kubernetes.ts";
+import {
+  anyApiServer,
+  apiServerOf,
+  isReady,
+  type Kubernetes,
+  type KubernetesNode,
+  whyNotReady,
+} from "./kubernetes.ts";
 import { type NodeInput, type Resource, readTable, type Talos } from "./talos.ts";
 import { NotYet } from "./wait.ts";
 
@@ -21,7 +28,9 @@ export async function assertHealthy(
   const [machine] = await talos.get<Machine>(node.address, "machinestatus");
   const { stage, status } = machine?.spec ?? {};
   // Whether its Node is Ready is judged below: before the cluster has a network it cannot be.
-  const unmet = (status?.unmetConditions ?? []).filter(({ name }) => name !== "nodeReady").map(({ name, reason }) => `${name}: ${reason}`);
+  const unmet = (status?.unmetConditions ?? [])
+    .filter(({ name }) => name !== "nodeReady")
+    .map(({ name, reason }) => `${name}: ${reason}`);
   if (stage !== "running") unmet.unshift(`it is ${stage}`);
   if (unmet.length > 0) throw new NotYet(unmet.join("; "));
   const [boot, services, staticPods] = await Promise.all([
@@ -34,18 +43,23 @@ export async function assertHealthy(
   // 2. Its services run, and say that they are healthy.
   const table = readTable(services);
   for (const name of isControlPlane ? ["kubelet", "etcd"] : ["kubelet"]) {
-    const { STATE: state = "not there", HEALTH: health } = table.find(({ SERVICE: service }) => service === name) ?? {};
-    if (state !== "Running" || health !== "OK") throw new NotYet(`its ${name} is ${state}, health ${health}`);
+    const { STATE: state = "not there", HEALTH: health } =
+      table.find(({ SERVICE: service }) => service === name) ?? {};
+    if (state !== "Running" || health !== "OK")
+      throw new NotYet(`its ${name} is ${state}, health ${health}`);
   }
 
   // 3. Its API server is ready, and its static pods are those that Talos last wrote.
-  const kubernetes = isControlPlane ? await apiServerOf(talos, node.address) : await anyApiServer(talos, node);
+  const kubernetes = isControlPlane
+    ? await apiServerOf(talos, node.address)
+    : await anyApiServer(talos, node);
   const own = await kubernetes.nodeOf(node);
   if (!own) throw new NotYet("it has no Kubernetes Node yet");
   if (isControlPlane) await assertStaticPods(kubernetes, own, staticPods);
 
   // 4. Its Kubernetes Node is Ready, and says so of this boot.
-  if (own.status.nodeInfo.bootID !== boot) throw new NotYet("its Node has not reported since the boot");
+  if (own.status.nodeInfo.bootID !== boot)
+    throw new NotYet("its Node has not reported since the boot");
   const why = whyNotReady(own);
   if (why && (await hasNetwork(kubernetes))) throw new NotYet(why);
   return { kubernetes, own };
@@ -65,7 +79,9 @@ async function assertStaticPods(
   const running = await kubernetes.pods(`fieldSelector=spec.nodeName%3D${name}`);
   for (const { spec } of declared) {
     const pod = running.find(({ metadata }) => metadata.name === `${spec.metadata.name}-${name}`);
-    const versions = Object.entries(spec.metadata.annotations ?? {}).filter(([key]) => /^talos\.dev\/.*-version$/.test(key));
+    const versions = Object.entries(spec.metadata.annotations ?? {}).filter(([key]) =>
+      /^talos\.dev\/.*-version$/.test(key),
+    );
     if (!pod || versions.some(([key, version]) => pod.metadata.annotations?.[key] !== version)) {
       throw new NotYet(`${spec.metadata.name} does not run with its new configuration yet`);
     }
@@ -79,5 +95,7 @@ export async function hasNetwork(kubernetes: Kubernetes): Promise<boolean> {
     spec: { template: { spec: { volumes?: { hostPath?: { path: string } }[] } } };
   }
   const { items } = await kubernetes.get<{ items: DaemonSet[] }>("/apis/apps/v1/daemonsets");
-  return items.some(({ spec }) => spec.template.spec.volumes?.some(({ hostPath }) => hostPath?.path.startsWith("/etc/cni")));
+  return items.some(({ spec }) =>
+    spec.template.spec.volumes?.some(({ hostPath }) => hostPath?.path.startsWith("/etc/cni")),
+  );
 }

@@ -15,22 +15,35 @@ const duration = 120;
 
 interface Lease {
   readonly metadata: { readonly name: string; readonly resourceVersion?: string };
-  readonly spec: { readonly holderIdentity?: string; readonly leaseDurationSeconds: number; readonly renewTime: string };
+  readonly spec: {
+    readonly holderIdentity?: string;
+    readonly leaseDurationSeconds: number;
+    readonly renewTime: string;
+  };
 }
 
 /**
  * Does something to a node while nobody else changes one. It is given a function that throws if its turn was lost, and none where
  * Kubernetes is down.
  */
-export async function inTurn<T>(talos: Talos, node: NodeInput, run: (assertTurn?: () => Promise<void>) => Promise<T>): Promise<T> {
+export async function inTurn<T>(
+  talos: Talos,
+  node: NodeInput,
+  run: (assertTurn?: () => Promise<void>) => Promise<T>,
+): Promise<T> {
   let kubernetes: Kubernetes;
   const holder = `${node.hostname}, by ${userInfo().username}@${hostname()}, process ${process.pid}`;
   const wanted = (resourceVersion?: string, holderIdentity = holder): Lease => ({
     metadata: { name: "phoebe", resourceVersion },
-    spec: { holderIdentity, leaseDurationSeconds: duration, renewTime: new Date().toISOString().replace("Z", "000Z") },
+    spec: {
+      holderIdentity,
+      leaseDurationSeconds: duration,
+      renewTime: new Date().toISOString().replace("Z", "000Z"),
+    },
   });
   // The API server refuses a change of another version than the one that was read.
-  const put = (lease: Lease, atTheEnd = false) => kubernetes.request<Lease>(path, { method: "PUT", body: lease, atTheEnd });
+  const put = (lease: Lease, atTheEnd = false) =>
+    kubernetes.request<Lease>(path, { method: "PUT", body: lease, atTheEnd });
 
   // Clocks may differ, so it counts for how long a Lease has been seen to stay the same.
   let seen = { version: "", since: 0 };
@@ -41,7 +54,9 @@ export async function inTurn<T>(talos: Talos, node: NodeInput, run: (assertTurn?
     if (seen.version !== version) seen = { version, since: performance.now() };
     const { holderIdentity: other = "" } = found.spec;
     if (other && !isDead(other) && performance.now() - seen.since < duration * 1000)
-      throw new NotYet(`another run is at ${other}. If that run is dead, it goes on in ${duration} s`);
+      throw new NotYet(
+        `another run is at ${other}. If that run is dead, it goes on in ${duration} s`,
+      );
     return put(wanted(version));
   };
 
@@ -57,7 +72,9 @@ export async function inTurn<T>(talos: Talos, node: NodeInput, run: (assertTurn?
   const renew = async (holderIdentity?: string, atTheEnd = false) => {
     const { spec, metadata } = await kubernetes.request<Lease>(path, { atTheEnd });
     if (spec.holderIdentity !== holder)
-      throw new Failure(`${nameOf(node)} is left as it is: another run took its turn. Run pulumi up again when that one has ended.`);
+      throw new Failure(
+        `${nameOf(node)} is left as it is: another run took its turn. Run pulumi up again when that one has ended.`,
+      );
     await put(wanted(metadata.resourceVersion, holderIdentity), atTheEnd);
   };
   const keep = async () => {

@@ -5,7 +5,16 @@
 import { randomUUID } from "node:crypto";
 import { UserError } from "../config/errors.ts";
 import { hasJoined } from "./etcd.ts";
-import { anyApiServer, findNode, isReady, type Kubernetes, type KubernetesNode, type Pod, patchNode, whyNotReady } from "./kubernetes.ts";
+import {
+  anyApiServer,
+  findNode,
+  isReady,
+  type Kubernetes,
+  type KubernetesNode,
+  type Pod,
+  patchNode,
+  whyNotReady,
+} from "./kubernetes.ts";
 import type { NodeInput, Talos } from "./talos.ts";
 import { Failure, NotYet, nameOf, say, stopped, waitFor } from "./wait.ts";
 
@@ -14,7 +23,8 @@ const cordonMark = "phoebe.dev/cordoned";
 const unfinishedMark = "phoebe.dev/unfinished";
 export const inventoryMark = "phoebe.dev/before-restart";
 
-export const cordon = (kubernetes: Kubernetes, own: KubernetesNode) => patchNode(kubernetes, own, { [cordonMark]: "true" }, true);
+export const cordon = (kubernetes: Kubernetes, own: KubernetesNode) =>
+  patchNode(kubernetes, own, { [cordonMark]: "true" }, true);
 
 /** Lets pods onto a node again, if it was a script that kept them off, and forgets what it had. */
 export async function takePodsAgain(talos: Talos, node: NodeInput): Promise<void> {
@@ -28,7 +38,8 @@ export async function takePodsAgain(talos: Talos, node: NodeInput): Promise<void
 
 export async function uncordon(kubernetes: Kubernetes, own: KubernetesNode): Promise<void> {
   const { [cordonMark]: cordoned, [inventoryMark]: inventory } = own.metadata.annotations ?? {};
-  if (cordoned) await patchNode(kubernetes, own, { [cordonMark]: null, [inventoryMark]: null }, null);
+  if (cordoned)
+    await patchNode(kubernetes, own, { [cordonMark]: null, [inventoryMark]: null }, null);
   else if (inventory) await patchNode(kubernetes, own, { [inventoryMark]: null });
 }
 
@@ -48,25 +59,33 @@ export async function takeCordonsBack(talos: Talos, node: NodeInput): Promise<vo
 }
 
 /** Whether a run that ended early left a Node cordoned. */
-export const wasLeftCordoned = ({ metadata }: KubernetesNode) => metadata.annotations?.[cordonMark] !== undefined;
+export const wasLeftCordoned = ({ metadata }: KubernetesNode) =>
+  metadata.annotations?.[cordonMark] !== undefined;
 
 /**
  * Marks a node that is about to be changed, and returns the mark that it had.
  * If this run ends early and its owner takes the change back, Pulumi sees no change.
  * Then only the mark tells the next run that there is something to do.
  */
-export const beginChange = (talos: Talos, node: NodeInput) => markUnfinished(talos, node, randomUUID());
+export const beginChange = (talos: Talos, node: NodeInput) =>
+  markUnfinished(talos, node, randomUUID());
 
 /** Removes the mark, unless it is part of a script's input: Pulumi remembers that one. */
-export const endChange = (talos: Talos, node: NodeInput, mark: string | undefined) => markUnfinished(talos, node, mark ?? null);
+export const endChange = (talos: Talos, node: NodeInput, mark: string | undefined) =>
+  markUnfinished(talos, node, mark ?? null);
 
-async function markUnfinished(talos: Talos, node: NodeInput, mark: string | null): Promise<string | undefined> {
+async function markUnfinished(
+  talos: Talos,
+  node: NodeInput,
+  mark: string | null,
+): Promise<string | undefined> {
   if (!(await hasJoined(talos, node))) return undefined;
   try {
     const kubernetes = await anyApiServer(talos, node);
     const own = await kubernetes.nodeOf(node);
     const before = own?.metadata.annotations?.[unfinishedMark];
-    if (own && before !== (mark ?? undefined)) await patchNode(kubernetes, own, { [unfinishedMark]: mark });
+    if (own && before !== (mark ?? undefined))
+      await patchNode(kubernetes, own, { [unfinishedMark]: mark });
     return before;
   } catch (error) {
     // Where Kubernetes is down, the change may be what mends it.
@@ -78,7 +97,9 @@ async function markUnfinished(talos: Talos, node: NodeInput, mark: string | null
 /** The marks of the nodes at which a run has ended early. */
 export const unfinishedIn = (nodes: readonly KubernetesNode[]) =>
   new Map(
-    nodes.flatMap(({ metadata: { name, annotations } }) => (annotations?.[unfinishedMark] ? [[name, annotations[unfinishedMark]]] : [])),
+    nodes.flatMap(({ metadata: { name, annotations } }) =>
+      annotations?.[unfinishedMark] ? [[name, annotations[unfinishedMark]]] : [],
+    ),
   );
 
 /**
@@ -88,9 +109,14 @@ export const unfinishedIn = (nodes: readonly KubernetesNode[]) =>
 export async function isUnproven(talos: Talos, node: NodeInput): Promise<boolean> {
   if (!(await hasJoined(talos, node))) return false;
   const ask = async () => {
-    const [status] = await talos.get<{ annotations?: Record<string, string> }>(node.address, "nodestatus");
+    const [status] = await talos.get<{ annotations?: Record<string, string> }>(
+      node.address,
+      "nodestatus",
+    );
     if (!status) throw new NotYet("it does not see it yet");
-    return [cordonMark, inventoryMark].some((mark) => status.spec.annotations?.[mark] !== undefined);
+    return [cordonMark, inventoryMark].some(
+      (mark) => status.spec.annotations?.[mark] !== undefined,
+    );
   };
   return waitFor(`the Kubernetes Node of ${nameOf(node)}`, ask, { times: 0.1 }).catch((error) => {
     if (!(error instanceof Failure) || stopped.aborted) throw error;
@@ -110,7 +136,12 @@ interface Inventory {
   readonly daemonSets: Readonly<Record<string, string>>;
 }
 
-async function inventoryOf(talos: Talos, node: NodeInput, own: KubernetesNode, pods: readonly Pod[]): Promise<Inventory> {
+async function inventoryOf(
+  talos: Talos,
+  node: NodeInput,
+  own: KubernetesNode,
+  pods: readonly Pod[],
+): Promise<Inventory> {
   interface Disk {
     dev_path: string;
     model?: string;
@@ -121,7 +152,15 @@ async function inventoryOf(talos: Talos, node: NodeInput, own: KubernetesNode, p
     cdrom?: boolean;
   }
   const disks = (await talos.get<Disk>(node.address, "disks")).flatMap(({ spec }) => {
-    const { dev_path: device, model = "", serial = "", wwid, bus_path: bus = "", readonly, cdrom } = spec;
+    const {
+      dev_path: device,
+      model = "",
+      serial = "",
+      wwid,
+      bus_path: bus = "",
+      readonly,
+      cdrom,
+    } = spec;
     // Volumes that come over the network are disks to Linux, too.
     return (wwid || serial) && !readonly && !cdrom && !/virtual|session/.test(bus)
       ? [[wwid || serial, `${device} (${model} ${serial})`]]
@@ -131,7 +170,9 @@ async function inventoryOf(talos: Talos, node: NodeInput, own: KubernetesNode, p
   return {
     boot: own.status.nodeInfo.bootID,
     disks: Object.fromEntries(disks),
-    resources: Object.entries(own.status.allocatable ?? {}).flatMap(([name, amount]) => (amount === "0" ? [] : [name])),
+    resources: Object.entries(own.status.allocatable ?? {}).flatMap(([name, amount]) =>
+      amount === "0" ? [] : [name],
+    ),
     daemonSets: Object.fromEntries(ready),
   };
 }
@@ -162,17 +203,29 @@ export function hasLeft({ metadata, status }: KubernetesNode): boolean {
 }
 
 /** What a node had before it left, and has not now. */
-export async function missingFrom(talos: Talos, node: NodeInput, kubernetes: Kubernetes, own: KubernetesNode): Promise<string[]> {
+export async function missingFrom(
+  talos: Talos,
+  node: NodeInput,
+  kubernetes: Kubernetes,
+  own: KubernetesNode,
+): Promise<string[]> {
   const noted = own.metadata.annotations?.[inventoryMark];
   if (!noted || !hasLeft(own)) return [];
   const before = JSON.parse(noted) as Inventory;
   const pods = await podsOfDaemonSets(kubernetes, own);
   const now = await inventoryOf(talos, node, own, pods);
-  const isBack = (pod: Pod) => isReady(pod) && containerOf(pod) !== before.daemonSets[daemonSetOf(pod) ?? ""];
+  const isBack = (pod: Pod) =>
+    isReady(pod) && containerOf(pod) !== before.daemonSets[daemonSetOf(pod) ?? ""];
   return [
-    ...Object.entries(before.disks).flatMap(([id, disk]) => (now.disks[id] ? [] : [`the disk ${disk}`])),
-    ...before.resources.filter((name) => !now.resources.includes(name)).map((name) => `the resource ${name}`),
+    ...Object.entries(before.disks).flatMap(([id, disk]) =>
+      now.disks[id] ? [] : [`the disk ${disk}`],
+    ),
+    ...before.resources
+      .filter((name) => !now.resources.includes(name))
+      .map((name) => `the resource ${name}`),
     // A DaemonSet may have been deleted or changed meanwhile: then there is no pod to wait for.
-    ...pods.filter((pod) => before.daemonSets[daemonSetOf(pod) ?? ""] && !isBack(pod)).map((pod) => `a ready pod of ${daemonSetOf(pod)}`),
+    ...pods
+      .filter((pod) => before.daemonSets[daemonSetOf(pod) ?? ""] && !isBack(pod))
+      .map((pod) => `a ready pod of ${daemonSetOf(pod)}`),
   ];
 }

@@ -1,4 +1,11 @@
-import { type Change, changesBetween, documentsIn, isForInstallation, needingReboot, placesOf } from "../config/machine-config.ts";
+import {
+  type Change,
+  changesBetween,
+  documentsIn,
+  isForInstallation,
+  needingReboot,
+  placesOf,
+} from "../config/machine-config.ts";
 import { endpointIn, hasNewForm, unchangeable } from "../config/unchangeable.ts";
 import { valueAt } from "../config/yaml.ts";
 import { answers, silentEndpoint } from "./endpoint.ts";
@@ -39,13 +46,23 @@ interface Known {
 export function planOf(
   scripts: readonly (PlannedScript | undefined)[],
   all: WaitForNodesInput,
-  { nodes = new Set(), missingStorage = "", newMachines = [], configs = new Map() }: Partial<Known> = {},
+  {
+    nodes = new Set(),
+    missingStorage = "",
+    newMachines = [],
+    configs = new Map(),
+  }: Partial<Known> = {},
 ): string[] {
   const members = all.nodes.filter(({ role }) => role === "controlplane").length;
   const lines: Line[] = scripts
     .filter((script) => script !== undefined)
     .flatMap(({ verb, before, after }) => {
-      if (verb === "upgrade-talos") return upgrade(before as UpgradeTalosInput | undefined, after as UpgradeTalosInput, members);
+      if (verb === "upgrade-talos")
+        return upgrade(
+          before as UpgradeTalosInput | undefined,
+          after as UpgradeTalosInput,
+          members,
+        );
       if (verb === "reconfigure") {
         const [old, wanted] = [before, after] as [ReconfigureInput | undefined, ReconfigureInput];
         return [
@@ -53,7 +70,11 @@ export function planOf(
           ...reconfiguration(old, wanted, members, { nodes, configs }),
         ];
       }
-      if (verb === "upgrade-kubernetes") return kubernetes(before as UpgradeKubernetesInput | undefined, after as UpgradeKubernetesInput);
+      if (verb === "upgrade-kubernetes")
+        return kubernetes(
+          before as UpgradeKubernetesInput | undefined,
+          after as UpgradeKubernetesInput,
+        );
       if (verb === "wait-for-nodes") return forgotten(before as WaitForNodesInput | undefined, all);
       return [];
     });
@@ -65,19 +86,32 @@ export function planOf(
   // Such a config differs in nearly every key, of which none is a reason to reboot.
   const isRewritten = scripts.some((script) => {
     const [before, after] = [script?.before, script?.after] as (ReconfigureInput | undefined)[];
-    return script?.verb === "reconfigure" && before && after && hasNewForm(before.machineConfig) !== hasNewForm(after.machineConfig);
+    return (
+      script?.verb === "reconfigure" &&
+      before &&
+      after &&
+      hasNewForm(before.machineConfig) !== hasNewForm(after.machineConfig)
+    );
   });
   if (isRewritten)
     lines.push({
-      subject: "talosContract has changed. It says with which Talos the cluster was made, and stays: see docs/runbook.md#upgrades",
+      subject:
+        "talosContract has changed. It says with which Talos the cluster was made, and stays: see docs/runbook.md#upgrades",
       does: "",
     });
   const reboots = lines.some(({ does }) => does.endsWith(": reboots"));
   if (missingStorage && reboots && all.nodes.length > 1)
-    lines.push({ subject: `A node reboots only when the storage is whole. Now ${missingStorage}`, does: "" });
+    lines.push({
+      subject: `A node reboots only when the storage is whole. Now ${missingStorage}`,
+      does: "",
+    });
   const first = [
-    ...(newMachines.length > 0 ? [{ subject: `Made first: ${newMachines.join(", ")}`, does: "" }] : []),
-    ...(lines.some(({ changesVersions }) => changesVersions) ? [{ subject: "etcd snapshot", does: "" }] : []),
+    ...(newMachines.length > 0
+      ? [{ subject: `Made first: ${newMachines.join(", ")}`, does: "" }]
+      : []),
+    ...(lines.some(({ changesVersions }) => changesVersions)
+      ? [{ subject: "etcd snapshot", does: "" }]
+      : []),
   ];
   return inColumns([...first, ...lines]);
 }
@@ -93,42 +127,68 @@ export async function refusalsOf(
   fileWith: (hostname: string, value: string) => string | undefined,
 ): Promise<string[]> {
   const refused = new Map<string, string[]>();
-  const refuse = (hostname: string, problem: string) => refused.set(problem, [...(refused.get(problem) ?? []), hostname]);
+  const refuse = (hostname: string, problem: string) =>
+    refused.set(problem, [...(refused.get(problem) ?? []), hostname]);
   for (const { verb, before, after } of scripts.filter((script) => script !== undefined)) {
     if (verb === "wait-for-nodes") {
       for (const { hostname, address } of (before as WaitForNodesInput | undefined)?.nodes ?? []) {
-        const renamed = all.nodes.find((node) => node.address === address && node.hostname !== hostname);
+        const renamed = all.nodes.find(
+          (node) => node.address === address && node.hostname !== hostname,
+        );
         // Where the old name is declared elsewhere, the two machines have got other addresses.
         if (renamed && !all.nodes.some((node) => node.hostname === hostname))
-          refuse(renamed.hostname, `the machine at ${address} is the node ${hostname}, and a node keeps its name`);
+          refuse(
+            renamed.hostname,
+            `the machine at ${address} is the node ${hostname}, and a node keeps its name`,
+          );
       }
     }
     const [old, declared] = [before, after] as [ReconfigureInput | undefined, ReconfigureInput];
     if (verb !== "reconfigure" || !old || old.generation !== declared.generation) continue;
     const { hostname } = declared.node;
     const options = { fileWith: (value: string) => fileWith(hostname, value), isOwn: isReachable };
-    for (const problem of unchangeable(old.machineConfig, declared.machineConfig, options)) refuse(hostname, problem);
+    for (const problem of unchangeable(old.machineConfig, declared.machineConfig, options))
+      refuse(hostname, problem);
     const endpoint = endpointIn(declared.machineConfig);
     const isMoved = endpoint !== undefined && endpoint !== endpointIn(old.machineConfig);
-    if (isMoved && isReachable && !(await answers(endpoint))) refuse(hostname, silentEndpoint(endpoint));
+    if (isMoved && isReachable && !(await answers(endpoint)))
+      refuse(hostname, silentEndpoint(endpoint));
   }
   return [...refused].map(([problem, hostnames]) => `${hostnames.join(", ")}: ${problem}`);
 }
 
-function upgrade(before: UpgradeTalosInput | undefined, after: UpgradeTalosInput, members: number): Line[] {
+function upgrade(
+  before: UpgradeTalosInput | undefined,
+  after: UpgradeTalosInput,
+  members: number,
+): Line[] {
   if (!before) return []; // its first configuration installs it
   const changes = [
-    ...(before.talosVersion === after.talosVersion ? [] : [`Talos ${before.talosVersion.slice(1)} → ${after.talosVersion.slice(1)}`]),
+    ...(before.talosVersion === after.talosVersion
+      ? []
+      : [`Talos ${before.talosVersion.slice(1)} → ${after.talosVersion.slice(1)}`]),
     ...(before.schematicId === after.schematicId ? [] : ["another schematic"]),
   ];
   if (changes.length === 0) return [];
-  return [{ subject: after.node.hostname, does: `${changes.join(", ")}: reboots`, note: quorum(after, members), changesVersions: true }];
+  return [
+    {
+      subject: after.node.hostname,
+      does: `${changes.join(", ")}: reboots`,
+      note: quorum(after, members),
+      changesVersions: true,
+    },
+  ];
 }
 
-function kubernetes(before: UpgradeKubernetesInput | undefined, after: UpgradeKubernetesInput): Line[] {
+function kubernetes(
+  before: UpgradeKubernetesInput | undefined,
+  after: UpgradeKubernetesInput,
+): Line[] {
   if (!before || before.kubernetesVersion === after.kubernetesVersion) return [];
   const versions = `${before.kubernetesVersion.slice(1)} → ${after.kubernetesVersion.slice(1)}`;
-  return [{ subject: `Kubernetes ${versions}: API servers one by one`, does: "", changesVersions: true }];
+  return [
+    { subject: `Kubernetes ${versions}: API servers one by one`, does: "", changesVersions: true },
+  ];
 }
 
 function reconfiguration(
@@ -138,21 +198,31 @@ function reconfiguration(
   { nodes: running, configs }: Pick<Known, "nodes" | "configs">,
 ): Line[] {
   const { hostname: subject } = after.node;
-  if (!before && running.has(subject)) return [{ subject, does: "runs already, and did not say how: npm run status compares it" }];
+  if (!before && running.has(subject))
+    return [{ subject, does: "runs already, and did not say how: npm run status compares it" }];
   if (!before) return [{ subject, does: "new: installs Talos, unless it runs already" }];
-  if (before.generation !== after.generation) return [{ subject, does: "set up again, if its disk is empty" }];
-  const changes = changesBetween(before.machineConfig, after.machineConfig).filter((change) => !isDoneBefore(change));
+  if (before.generation !== after.generation)
+    return [{ subject, does: "set up again, if its disk is empty" }];
+  const changes = changesBetween(before.machineConfig, after.machineConfig).filter(
+    (change) => !isDoneBefore(change),
+  );
   const named = (some: readonly Change[]) => {
-    const value = some.length === 1 ? shortValue(configs.get(subject) ?? "", some[0] as Change) : "";
+    const value =
+      some.length === 1 ? shortValue(configs.get(subject) ?? "", some[0] as Change) : "";
     return placesOf(some)
       .map((place) => (/kubelet.*\.image$/i.test(place) ? "the kubelet's version" : place + value))
       .join(", ");
   };
   const later = changes.filter(isForInstallation);
-  const lines: Line[] = later.length > 0 ? [{ subject, does: `${named(later)}: no effect before Talos is installed anew` }] : [];
+  const lines: Line[] =
+    later.length > 0
+      ? [{ subject, does: `${named(later)}: no effect before Talos is installed anew` }]
+      : [];
   const now = changes.filter((change) => !later.includes(change));
-  const isLeft = now.length === 0 && after.unfinished !== undefined && before.unfinished !== after.unfinished;
-  if (isLeft) return [...lines, { subject, does: "a run ended early here: brought to what is declared" }];
+  const isLeft =
+    now.length === 0 && after.unfinished !== undefined && before.unfinished !== after.unfinished;
+  if (isLeft)
+    return [...lines, { subject, does: "a run ended early here: brought to what is declared" }];
   if (now.length === 0) return lines;
   return needingReboot(now, after.talosVersion).length > 0
     ? [...lines, { subject, does: `${named(now)}: reboots`, note: quorum(after, members) }]
@@ -163,7 +233,8 @@ function reconfiguration(
 function shortValue(config: string, { path }: Change): string {
   const [kind = "", ...keys] = /^[A-Z]/.test(path[0] ?? "") ? path : ["", ...path];
   const value = valueAt(documentsIn(config).get(kind), ...keys);
-  const isShort = ["string", "number", "boolean"].includes(typeof value) && String(value).length <= 40;
+  const isShort =
+    ["string", "number", "boolean"].includes(typeof value) && String(value).length <= 40;
   return isShort && (path.length === 2 || path.length === 3) ? ` = ${value}` : "";
 }
 
@@ -176,9 +247,15 @@ function isDoneBefore({ path }: Change): boolean {
 }
 
 function forgotten(before: WaitForNodesInput | undefined, after: WaitForNodesInput): Line[] {
-  const nodes = before?.nodes.filter(({ hostname }) => !after.nodes.some((node) => node.hostname === hostname)) ?? [];
+  const nodes =
+    before?.nodes.filter(
+      ({ hostname }) => !after.nodes.some((node) => node.hostname === hostname),
+    ) ?? [];
   const apps = before?.apps?.filter((app) => !after.apps.includes(app)) ?? [];
-  return [...nodes.map(({ hostname }) => hostname), ...apps].map((subject) => ({ subject, does: "no longer managed; it keeps running" }));
+  return [...nodes.map(({ hostname }) => hostname), ...apps].map((subject) => ({
+    subject,
+    does: "no longer managed; it keeps running",
+  }));
 }
 
 function quorum({ node }: UpgradeTalosInput, members: number): string {

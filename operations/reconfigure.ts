@@ -6,13 +6,27 @@
  *   4. When the cluster can spare the node, it gets the configuration, and is looked at: restart-node.ts
  *   5. If it is not healthy with that, it gets the old one back, and no further node is touched
  */
-import { changesBetween, isForInstallation, needingReboot, placesOf, restartsNothing } from "../config/machine-config.ts";
+import {
+  changesBetween,
+  isForInstallation,
+  needingReboot,
+  placesOf,
+  restartsNothing,
+} from "../config/machine-config.ts";
 import { endpointIn, unchangeable } from "../config/unchangeable.ts";
 import { answers, silentEndpoint } from "./endpoint.ts";
 import { hasJoined } from "./etcd.ts";
 import { configureNew } from "./first-configuration.ts";
 import { beginChange, endChange, isUnproven } from "./marks.ts";
-import { applyConfig, changeLive, differences, otherTalos, prove, rebootWith, whenSpared } from "./restart-node.ts";
+import {
+  applyConfig,
+  changeLive,
+  differences,
+  otherTalos,
+  prove,
+  rebootWith,
+  whenSpared,
+} from "./restart-node.ts";
 import { run } from "./run.ts";
 import { type UpgradeTalosInput, unreachable, upgradeTalos } from "./upgrade-talos.ts";
 import { Failure, NotYet, nameOf, say, stopped, waitFor } from "./wait.ts";
@@ -29,7 +43,9 @@ export interface ReconfigureInput extends UpgradeTalosInput {
 run<ReconfigureInput>(async (input, talos) => {
   const { node, machineConfig, talosVersion, schematicId } = input;
   // 1.
-  const found = await waitFor(nameOf(node), () => talos.identify(node), { remedy: unreachable(node) });
+  const found = await waitFor(nameOf(node), () => talos.identify(node), {
+    remedy: unreachable(node),
+  });
   if (found === "maintenance") {
     const hasInstalled = await configureNew(input, talos);
     if (hasInstalled) return `${nameOf(node)} got its first configuration.`;
@@ -56,7 +72,8 @@ run<ReconfigureInput>(async (input, talos) => {
   const changes = changesBetween(active, machineConfig);
   if (changes.length === 0) {
     // One that was staged for the next boot, and is declared no longer, must not come into force then.
-    if (changesBetween(kept, machineConfig).length > 0) await applyConfig(talos, node, machineConfig, "no-reboot");
+    if (changesBetween(kept, machineConfig).length > 0)
+      await applyConfig(talos, node, machineConfig, "no-reboot");
     await prove(talos, input, input);
     await endChange(talos, node, input.unfinished);
     return `${nameOf(node)} has its declared configuration.`;
@@ -64,9 +81,12 @@ run<ReconfigureInput>(async (input, talos) => {
   if (isIn) {
     const problems = unchangeable(active, machineConfig);
     const endpoint = endpointIn(machineConfig);
-    if (endpoint && endpoint !== endpointIn(active) && !(await answers(endpoint))) problems.push(silentEndpoint(endpoint));
+    if (endpoint && endpoint !== endpointIn(active) && !(await answers(endpoint)))
+      problems.push(silentEndpoint(endpoint));
     if (problems.length > 0)
-      throw new Failure(`${nameOf(node)} is left as it is:\n${problems.map((problem) => `- ${problem}.`).join("\n")}`);
+      throw new Failure(
+        `${nameOf(node)} is left as it is:\n${problems.map((problem) => `- ${problem}.`).join("\n")}`,
+      );
   }
   if (other) throw otherTalos(node, other);
   const places = placesOf(changes).join(", ");
@@ -80,7 +100,9 @@ run<ReconfigureInput>(async (input, talos) => {
 
   // 4.
   const takeEffect = async (config: string) => {
-    const boot = forReboot ? await rebootWith(talos, input, config) : await changeLive(talos, node, config, restartsNothing(changes));
+    const boot = forReboot
+      ? await rebootWith(talos, input, config)
+      : await changeLive(talos, node, config, restartsNothing(changes));
     await prove(talos, input, { machineConfig: config }, boot);
   };
   const change = async () => {

@@ -29,11 +29,16 @@ run<RemoveNodeInput>(async (input, talos) => {
   const { hostname, how } = input;
 
   // 1.
-  const { through, kubernetes } = await waitFor("a control plane node", () => controlPlaneNode(talos, input.controlPlane));
+  const { through, kubernetes } = await waitFor("a control plane node", () =>
+    controlPlaneNode(talos, input.controlPlane),
+  );
   const members = await membersBy(talos, through.address);
   const member = members.find((one) => one.hostname.toLowerCase() === hostname);
   const own = (await kubernetes.nodes()).find(({ metadata }) => metadata.name === hostname);
-  const address = input.address ?? own?.status.addresses?.find(({ type }) => type === "InternalIP")?.address ?? member?.address;
+  const address =
+    input.address ??
+    own?.status.addresses?.find(({ type }) => type === "InternalIP")?.address ??
+    member?.address;
   if (!address)
     throw new Failure(
       `Neither etcd nor Kubernetes knows a node ${hostname}. To reset a machine all the same, say where it is: --address <ip>.`,
@@ -45,7 +50,13 @@ run<RemoveNodeInput>(async (input, talos) => {
 
   if (how === "lost") {
     // 3.
-    await assertLost(talos, node, { kubernetes, own, member, through, seconds: input.nodeTimeout / 10 });
+    await assertLost(talos, node, {
+      kubernetes,
+      own,
+      member,
+      through,
+      seconds: input.nodeTimeout / 10,
+    });
   } else {
     // 4. Killed after the reset, the next run finds the machine in maintenance mode and goes on with step 5.
     const is = await waitFor(nameOf(node), () => talos.identify(node), {
@@ -65,12 +76,16 @@ run<RemoveNodeInput>(async (input, talos) => {
     say(`removing the etcd member ${memberName(left)}`);
     await talos.call(through.address, ["etcd", "remove-member", left.id]);
   }
-  if (own) await kubernetes.kubectl(["delete", "node", hostname, "--ignore-not-found", "--wait=false"]);
+  if (own)
+    await kubernetes.kubectl(["delete", "node", hostname, "--ignore-not-found", "--wait=false"]);
   return `${nameOf(node)} is no longer in the cluster${how === "reset" ? ", and its machine waits in maintenance mode" : ""}.`;
 });
 
 /** The first control plane node that has a ready API server and etcd's members. */
-async function controlPlaneNode(talos: Talos, nodes: readonly NodeInput[]): Promise<{ through: NodeInput; kubernetes: Kubernetes }> {
+async function controlPlaneNode(
+  talos: Talos,
+  nodes: readonly NodeInput[],
+): Promise<{ through: NodeInput; kubernetes: Kubernetes }> {
   const problems: string[] = [];
   for (const node of nodes) {
     try {
@@ -84,7 +99,12 @@ async function controlPlaneNode(talos: Talos, nodes: readonly NodeInput[]): Prom
   throw new NotYet(problems.join("; ") || "none is declared");
 }
 
-async function assertQuorumWithout(talos: Talos, members: readonly Member[], member: Member, { address }: NodeInput): Promise<void> {
+async function assertQuorumWithout(
+  talos: Talos,
+  members: readonly Member[],
+  member: Member,
+  { address }: NodeInput,
+): Promise<void> {
   const others = members.filter(({ id, learner }) => id !== member.id && !learner);
   if (others.length === 0)
     throw new Failure(
@@ -102,21 +122,34 @@ async function assertQuorumWithout(talos: Talos, members: readonly Member[], mem
 async function assertLost(
   talos: Talos,
   node: NodeInput,
-  known: { kubernetes: Kubernetes; own?: KubernetesNode; member?: Member; through: NodeInput; seconds: number },
+  known: {
+    kubernetes: Kubernetes;
+    own?: KubernetesNode;
+    member?: Member;
+    through: NodeInput;
+    seconds: number;
+  },
 ): Promise<void> {
   const { kubernetes, own, member, through, seconds } = known;
   const isAlive = async (): Promise<string | undefined> => {
     for (const by of [node.address, through.address]) {
       // Another machine may have got its address.
-      const answers = await talos.get<{ hostname?: string }>(node.address, "hostname", { through: by, timeout: 5 }).then(
-        ([found]) => found?.spec.hostname?.toLowerCase() === node.hostname,
-        async (error: Error) => /certificate|tls:/i.test(error.message) && !(await talos.isWaiting(node.address)),
-      );
+      const answers = await talos
+        .get<{ hostname?: string }>(node.address, "hostname", { through: by, timeout: 5 })
+        .then(
+          ([found]) => found?.spec.hostname?.toLowerCase() === node.hostname,
+          async (error: Error) =>
+            /certificate|tls:/i.test(error.message) && !(await talos.isWaiting(node.address)),
+        );
       if (answers) return `it answers at ${node.address}`;
     }
-    if (member && (await memberProblems(talos, [member], through.address)).length === 0) return "its etcd member answers";
-    const now = own && (await kubernetes.nodes()).find(({ metadata }) => metadata.name === own.metadata.name);
-    return now && !whyNotReady(now) ? "Kubernetes has it as Ready: its kubelet reported not long ago" : undefined;
+    if (member && (await memberProblems(talos, [member], through.address)).length === 0)
+      return "its etcd member answers";
+    const now =
+      own && (await kubernetes.nodes()).find(({ metadata }) => metadata.name === own.metadata.name);
+    return now && !whyNotReady(now)
+      ? "Kubernetes has it as Ready: its kubelet reported not long ago"
+      : undefined;
   };
   const start = performance.now();
   await waitFor(

@@ -17,7 +17,15 @@ import { hasJoined, waitUntilSpared } from "./etcd.ts";
 import { assertHealthy } from "./health.ts";
 import { anyApiServer, findNode, type KubernetesNode, whyNotReady } from "./kubernetes.ts";
 import { inTurn } from "./lease.ts";
-import { cordon, inventoryMark, missingFrom, noteInventory, takeCordonsBack, takePodsAgain, uncordon } from "./marks.ts";
+import {
+  cordon,
+  inventoryMark,
+  missingFrom,
+  noteInventory,
+  takeCordonsBack,
+  takePodsAgain,
+  uncordon,
+} from "./marks.ts";
 import type { ScriptInput } from "./run.ts";
 import { assertNothingBlocks, type Storage, storageThatMisses, waitUntilWhole } from "./storage.ts";
 import type { NodeInput, Talos } from "./talos.ts";
@@ -46,7 +54,11 @@ export async function whenSpared(
   talos: Talos,
   { node, drainTimeout, allowQuorumLoss }: NodeToChange,
   change: () => Promise<void>,
-  { live = false, forGood = false, mends = false }: { live?: boolean; forGood?: boolean; mends?: boolean } = {},
+  {
+    live = false,
+    forGood = false,
+    mends = false,
+  }: { live?: boolean; forGood?: boolean; mends?: boolean } = {},
 ): Promise<void> {
   if (!(await hasJoined(talos, node))) return change();
   // Asked once: before a worker's turn, since it may need none, and for the others after etcd.
@@ -54,7 +66,9 @@ export async function whenSpared(
   const storage = () => {
     found ??= live
       ? Promise.resolve([])
-      : waitFor("a Kubernetes API that says what storage there is", async () => storageThatMisses(await anyApiServer(talos, node), node));
+      : waitFor("a Kubernetes API that says what storage there is", async () =>
+          storageThatMisses(await anyApiServer(talos, node), node),
+        );
     return found;
   };
   const leave = async (assertTurn?: () => Promise<void>) => {
@@ -89,7 +103,11 @@ export async function whenSpared(
 }
 
 /** Step 5: installs another Talos and starts it through the firmware, as after a power cut. Returns the boot before. */
-export async function install(talos: Talos, { node, allowQuorumLoss, reboot }: NodeToChange, image: string): Promise<string> {
+export async function install(
+  talos: Talos,
+  { node, allowQuorumLoss, reboot }: NodeToChange,
+  image: string,
+): Promise<string> {
   const boot = await waitFor(nameOf(node), () => talos.bootId(node.address));
   say(`installing ${image.replace(/^.*:/, "Talos ")}, then rebooting`);
   const flags = ["--image", image, "--drain=false", "--wait=false"];
@@ -106,13 +124,19 @@ export async function install(talos: Talos, { node, allowQuorumLoss, reboot }: N
     });
     if (isLeaving) return;
     await takePodsAgain(talos, node);
-    throw new Failure(`${nameOf(node)} did not install ${image}: ${error.message}. It runs on as before, and no further node was touched.`);
+    throw new Failure(
+      `${nameOf(node)} did not install ${image}: ${error.message}. It runs on as before, and no further node was touched.`,
+    );
   });
   return boot;
 }
 
 /** Step 5: stages a configuration and reboots. Returns the boot before. */
-export async function rebootWith(talos: Talos, { node }: NodeToChange, machineConfig: string): Promise<string> {
+export async function rebootWith(
+  talos: Talos,
+  { node }: NodeToChange,
+  machineConfig: string,
+): Promise<string> {
   const boot = await waitFor(nameOf(node), () => talos.bootId(node.address));
   await applyConfig(talos, node, machineConfig, "staged");
   await talos.call(node.address, ["reboot", "--wait=false"]);
@@ -120,7 +144,12 @@ export async function rebootWith(talos: Talos, { node }: NodeToChange, machineCo
 }
 
 /** Step 5, without a reboot. Talos takes a moment to begin: until then the node is healthy as before. */
-export async function changeLive(talos: Talos, node: NodeInput, machineConfig: string, restartsNothing: boolean): Promise<undefined> {
+export async function changeLive(
+  talos: Talos,
+  node: NodeInput,
+  machineConfig: string,
+  restartsNothing: boolean,
+): Promise<undefined> {
   const written = async () => {
     const types = node.role === "controlplane" ? ["kubeletspecs", "staticpods"] : ["kubeletspecs"];
     const all = await Promise.all(types.map((type) => talos.get(node.address, type)));
@@ -147,7 +176,9 @@ export async function reset(talos: Talos, node: NodeInput): Promise<void> {
   const volumes = await talos.get<{ location?: string }>(node.address, "volumestatus");
   const partitions = volumes.filter(({ spec }) => spec.location).map(({ metadata }) => metadata.id);
   // ETCD, CRI, KUBELET and LOG may have partitions of their own from Talos 1.14 on.
-  const wiped = ["STATE", "EPHEMERAL", "ETCD", "CRI", "KUBELET", "LOG"].filter((label) => partitions.includes(label));
+  const wiped = ["STATE", "EPHEMERAL", "ETCD", "CRI", "KUBELET", "LOG"].filter((label) =>
+    partitions.includes(label),
+  );
   const labels = wiped.flatMap((label) => ["--system-labels-to-wipe", label]);
   await talos.call(node.address, ["reset", "--graceful", "--reboot", "--wait=false", ...labels]);
   await waitFor(
@@ -168,13 +199,18 @@ export async function applyConfig(
   const file = ["apply-config", "--file", "/dev/stdin"];
   const call = { input: machineConfig, timeout: 60 };
   const applied =
-    mode === "first" ? talos.maintenance(node.address, file, call) : talos.call(node.address, [...file, `--mode=${mode}`], call);
+    mode === "first"
+      ? talos.maintenance(node.address, file, call)
+      : talos.call(node.address, [...file, `--mode=${mode}`], call);
   await applied.catch(async (error) => {
     if (!(error instanceof ProgramError)) throw error;
     if (mode === "staged") await takePodsAgain(talos, node);
     // What Talos says may quote the config.
-    const [, said = "the node does not answer"] = /desc = ([^"`']{0,200})/.exec(error.message) ?? [];
-    throw new Failure(`${nameOf(node)} does not take its configuration: ${said.trim()}. No further node was touched.`);
+    const [, said = "the node does not answer"] =
+      /desc = ([^"`']{0,200})/.exec(error.message) ?? [];
+    throw new Failure(
+      `${nameOf(node)} does not take its configuration: ${said.trim()}. No further node was touched.`,
+    );
   });
 }
 
@@ -182,7 +218,12 @@ export async function applyConfig(
  * Steps 6 and 7, which every change of a node ends with, also one that found nothing to do: a run that was killed may
  * have left the node ill. With `before`, the boot before, the node has to have rebooted.
  */
-export async function prove(talos: Talos, { node, reboot }: NodeToChange, declared: Declared, before?: string): Promise<void> {
+export async function prove(
+  talos: Talos,
+  { node, reboot }: NodeToChange,
+  declared: Declared,
+  before?: string,
+): Promise<void> {
   const lookAt = `See the machine's console, or talosctl -n ${node.address} dmesg. Then run pulumi up again.`;
   const installs = declared.machineConfig === undefined;
   // 6. Servers take minutes for their firmware.
@@ -197,12 +238,15 @@ export async function prove(talos: Talos, { node, reboot }: NodeToChange, declar
       await talos.identify(node); // a Failure where another machine got its address
     };
     const hint =
-      installs && reboot !== "kexec" ? `If it only starts without its firmware, write reboot: kexec in its entry. ${lookAt}` : lookAt;
+      installs && reboot !== "kexec"
+        ? `If it only starts without its firmware, write reboot: kexec in its entry. ${lookAt}`
+        : lookAt;
     await waitFor(
       `${nameOf(node)} to come back`,
       () =>
         comesBack().catch((error: Error) => {
-          if (performance.now() - start > 300_000 && !(error instanceof Failure)) error.message += ". Does its screen show a question?";
+          if (performance.now() - start > 300_000 && !(error instanceof Failure))
+            error.message += ". Does its screen show a question?";
           throw error;
         }),
       { times: installs ? 3 : 1, remedy: hint },
@@ -213,7 +257,8 @@ export async function prove(talos: Talos, { node, reboot }: NodeToChange, declar
     async () => {
       const [difference, ...more] = await differences(talos, node, declared);
       if (!difference) return;
-      if (difference.in === "configuration") throw new NotYet([difference, ...more].map(({ text }) => text).join("; "));
+      if (difference.in === "configuration")
+        throw new NotYet([difference, ...more].map(({ text }) => text).join("; "));
       if (!before) throw otherTalos(node, difference);
       await takePodsAgain(talos, node);
       throw new Failure(
@@ -244,7 +289,9 @@ export async function prove(talos: Talos, { node, reboot }: NodeToChange, declar
 
 /** Somebody changed it by hand, or a run that would have was never finished. */
 export const otherTalos = (node: NodeInput, { text }: Difference) =>
-  new Failure(`${nameOf(node)} is left as it is: ${text}. First run npm run operation -- upgrade-talos ${node.hostname}.`);
+  new Failure(
+    `${nameOf(node)} is left as it is: ${text}. First run npm run operation -- upgrade-talos ${node.hostname}.`,
+  );
 
 /** Where a node is not what is declared. */
 export interface Difference {
@@ -253,7 +300,11 @@ export interface Difference {
 }
 
 /** How a node differs from what is declared. It names no values, since any may be a secret. */
-export async function differences(talos: Talos, { address }: NodeInput, declared: Declared): Promise<Difference[]> {
+export async function differences(
+  talos: Talos,
+  { address }: NodeInput,
+  declared: Declared,
+): Promise<Difference[]> {
   const { talosVersion, schematicId, machineConfig } = declared;
   const [running, configs] = await Promise.all([
     talosVersion === undefined ? undefined : talos.running(address),
@@ -261,13 +312,20 @@ export async function differences(talos: Talos, { address }: NodeInput, declared
   ]);
   const found: Difference[] = [];
   if (running && running.version !== talosVersion)
-    found.push({ in: "Talos", text: `Talos ${running.version} runs, and ${talosVersion} is declared` });
+    found.push({
+      in: "Talos",
+      text: `Talos ${running.version} runs, and ${talosVersion} is declared`,
+    });
   if (running && running.schematic !== schematicId) {
     const [runs, wanted] = [running.schematic, schematicId].map((id) => `${id?.slice(0, 12)}…`);
     found.push({ in: "schematic", text: `it runs the schematic ${runs}, and not ${wanted}` });
   }
   const changes = configs ? changesBetween(configs.active, machineConfig ?? "") : [];
-  if (changes.length > 0) found.push({ in: "configuration", text: `its configuration differs in ${placesOf(changes).join(", ")}` });
+  if (changes.length > 0)
+    found.push({
+      in: "configuration",
+      text: `its configuration differs in ${placesOf(changes).join(", ")}`,
+    });
   return found;
 }
 
@@ -279,11 +337,20 @@ const cameBackEmpty = (node: NodeInput) =>
   );
 
 /** Cordons a node and evicts its pods, within their disruption budgets. If that fails, pods may come again. */
-async function drain(talos: Talos, node: NodeInput, storage: readonly Storage[], timeout: number, forGood: boolean): Promise<void> {
-  const { kubernetes, nodes } = await waitFor("a Kubernetes API to drain the node through", async () => {
-    const server = await anyApiServer(talos, node);
-    return { kubernetes: server, nodes: await server.nodes() };
-  });
+async function drain(
+  talos: Talos,
+  node: NodeInput,
+  storage: readonly Storage[],
+  timeout: number,
+  forGood: boolean,
+): Promise<void> {
+  const { kubernetes, nodes } = await waitFor(
+    "a Kubernetes API to drain the node through",
+    async () => {
+      const server = await anyApiServer(talos, node);
+      return { kubernetes: server, nodes: await server.nodes() };
+    },
+  );
   const own = findNode(nodes, node);
   if (!own) return say(`${nameOf(node)} has no Kubernetes Node, so there is nothing to drain`);
   const why = whyNotReady(own);
@@ -293,7 +360,10 @@ async function drain(talos: Talos, node: NodeInput, storage: readonly Storage[],
     (spec.taints ?? []).filter(({ effect }) => effect !== "PreferNoSchedule").map(({ key }) => key);
   const others = nodes.filter(
     (other) =>
-      other !== own && !other.spec.unschedulable && !whyNotReady(other) && blocking(other).every((key) => blocking(own).includes(key)),
+      other !== own &&
+      !other.spec.unschedulable &&
+      !whyNotReady(other) &&
+      blocking(other).every((key) => blocking(own).includes(key)),
   );
   if (others.length === 0 && !forGood) return say("not drained: no other node can take its pods");
   await assertNothingBlocks(kubernetes, storage, node, own, forGood);
@@ -304,27 +374,43 @@ async function drain(talos: Talos, node: NodeInput, storage: readonly Storage[],
   flags.push(`--skip-wait-for-delete-timeout=${Math.ceil(timeout / 2)}`);
   const evict = async () => {
     const server = await anyApiServer(talos, node);
-    await server.kubectl(["drain", own.metadata.name, ...flags], { timeout: timeout + 30 }).catch((error: Error) => {
-      // The API server that was asked may be lost meanwhile, and another one goes on.
-      if (/connection to the server|unable to connect|connection refused|\bEOF\b/i.test(error.message)) throw error;
-      throw error instanceof ProgramError ? new Failure(error.message) : error;
-    });
+    await server
+      .kubectl(["drain", own.metadata.name, ...flags], { timeout: timeout + 30 })
+      .catch((error: Error) => {
+        // The API server that was asked may be lost meanwhile, and another one goes on.
+        if (
+          /connection to the server|unable to connect|connection refused|\bEOF\b/i.test(
+            error.message,
+          )
+        )
+          throw error;
+        throw error instanceof ProgramError ? new Failure(error.message) : error;
+      });
   };
   try {
     await waitFor(`${nameOf(node)} to be drained`, evict);
     // An attached volume looks like a disk of the node. Those of a DaemonSet stay attached.
     const detached = async () => {
       const { status } = (await (await anyApiServer(talos, node)).nodeOf(node)) ?? own;
-      if (status.volumesAttached?.length) throw new NotYet(`${status.volumesAttached.length} are attached`);
+      if (status.volumesAttached?.length)
+        throw new NotYet(`${status.volumesAttached.length} are attached`);
     };
-    await waitFor(`the volumes of ${own.metadata.name} to be detached`, detached, { timeout: 60 }).catch((error) => {
+    await waitFor(`the volumes of ${own.metadata.name} to be detached`, detached, {
+      timeout: 60,
+    }).catch((error) => {
       if (!(error instanceof Failure) || stopped.aborted) throw error;
     });
   } catch (error) {
     if (!(error instanceof Failure) || stopped.aborted) throw error;
     await takePodsAgain(talos, node);
-    const reasons = [...new Set(error.message.match(/Cannot evict[^.]*\.|cannot delete [^:]*: [^\s,]+/g) ?? [error.message])].join(" ");
-    const named = [...error.message.matchAll(/pods\/"([^"]+)" -n "([^"]+)"/g)].map(([, pod, namespace]) => `${namespace}/${pod}`);
+    const reasons = [
+      ...new Set(
+        error.message.match(/Cannot evict[^.]*\.|cannot delete [^:]*: [^\s,]+/g) ?? [error.message],
+      ),
+    ].join(" ");
+    const named = [...error.message.matchAll(/pods\/"([^"]+)" -n "([^"]+)"/g)].map(
+      ([, pod, namespace]) => `${namespace}/${pod}`,
+    );
     throw new Failure(
       `${nameOf(node)} is left as it is, since its pods cannot leave: ${[[...new Set(named)].join(", "), reasons].filter(Boolean).join(": ")} ` +
         "See docs/runbook.md#a-node-that-cannot-be-drained.",

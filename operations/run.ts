@@ -15,7 +15,9 @@ export interface ScriptInput {
 }
 
 /** Runs a script with the JSON on standard input. Pulumi keeps the sentence that it returns. */
-export async function run<I extends ScriptInput>(script: (input: I, talos: Talos) => Promise<string>): Promise<never> {
+export async function run<I extends ScriptInput>(
+  script: (input: I, talos: Talos) => Promise<string>,
+): Promise<never> {
   // Whoever read our lines may be gone; that is found out below.
   for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
@@ -30,7 +32,9 @@ export async function run<I extends ScriptInput>(script: (input: I, talos: Talos
   try {
     const input = JSON.parse(await text(process.stdin)) as I;
     setPatience(Number(NODE_TIMEOUT ?? input.nodeTimeout));
-    process.stdout.write(`${await script(input, new Talos(JSON.parse(credentials) as Credentials))}\n`);
+    process.stdout.write(
+      `${await script(input, new Talos(JSON.parse(credentials) as Credentials))}\n`,
+    );
   } catch (error) {
     const reason = stopped.aborted ? stopped.reason : error;
     if (!(reason instanceof UserError)) throw reason;
@@ -55,7 +59,8 @@ function endWithPulumi(): void {
 
 function parentOf(pid: number): string | undefined {
   try {
-    if (process.platform !== "linux") return execFileSync("ps", ["-o", "ppid=", "-p", String(pid)], { encoding: "utf8" }).trim();
+    if (process.platform !== "linux")
+      return execFileSync("ps", ["-o", "ppid=", "-p", String(pid)], { encoding: "utf8" }).trim();
     // "<pid> (<name>) <state> <parent> …"
     return readFileSync(`/proc/${pid}/stat`, "utf8").split(") ").at(-1)?.split(" ")[1];
   } catch {

@@ -32,7 +32,12 @@ if (process.argv[1]?.endsWith("snapshot-etcd.ts"))
  * Comes right before a version changes. etcd may have no member that is not declared, and there has to be a snapshot of
  * this hour: one that an earlier node of the same rollout took will do.
  */
-export async function backUp(talos: Talos, input: BackupInput, node: NodeInput, label: string): Promise<void> {
+export async function backUp(
+  talos: Talos,
+  input: BackupInput,
+  node: NodeInput,
+  label: string,
+): Promise<void> {
   await waitFor("a snapshot of etcd", async () => {
     const known = await controlPlaneKnownTo(talos, node);
     if (input.controlPlane) {
@@ -46,7 +51,12 @@ export async function backUp(talos: Talos, input: BackupInput, node: NodeInput, 
 }
 
 /** When a backup is needed most, a member may be off, or have an alarm: any other one will do. */
-async function takeSnapshot(talos: Talos, input: BackupInput, addresses: readonly string[], label: string): Promise<string> {
+async function takeSnapshot(
+  talos: Talos,
+  input: BackupInput,
+  addresses: readonly string[],
+  label: string,
+): Promise<string> {
   const problems: string[] = [];
   for (const address of addresses) {
     try {
@@ -59,7 +69,12 @@ async function takeSnapshot(talos: Talos, input: BackupInput, addresses: readonl
 }
 
 /** A snapshot holds every Secret, so only its owner may read it. talosctl checks its integrity. */
-async function snapshotOf(talos: Talos, { backupDir, clusterName }: BackupInput, address: string, label: string): Promise<string> {
+async function snapshotOf(
+  talos: Talos,
+  { backupDir, clusterName }: BackupInput,
+  address: string,
+  label: string,
+): Promise<string> {
   mkdirSync(backupDir, { recursive: true, mode: 0o700 });
   const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
   const path = join(backupDir, `${clusterName}-${time}-${label}.db`);

@@ -3,7 +3,13 @@
  * one may have the last of what the one before still lacks.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { findNode, type Kubernetes, type KubernetesNode, type Pod, whyNotReady } from "./kubernetes.ts";
+import {
+  findNode,
+  type Kubernetes,
+  type KubernetesNode,
+  type Pod,
+  whyNotReady,
+} from "./kubernetes.ts";
 import type { NodeInput } from "./talos.ts";
 import { Failure, NotYet, nameOf, say, stopped, waitFor } from "./wait.ts";
 
@@ -17,7 +23,11 @@ interface Missing {
 }
 
 interface StorageObject {
-  readonly metadata: { readonly name: string; readonly namespace: string; readonly annotations?: Record<string, string> };
+  readonly metadata: {
+    readonly name: string;
+    readonly namespace: string;
+    readonly annotations?: Record<string, string>;
+  };
 }
 
 /** Lists objects of a storage's API, by their plural. */
@@ -33,7 +43,12 @@ export interface Storage {
   readonly budgets: string;
   readonly missing: (list: List) => Promise<Missing[]>;
   /** What would keep a node from ever being drained, and what permits it. */
-  readonly blocks?: (list: List, node: string, pods: readonly Pod[], forGood: boolean) => Promise<string[]>;
+  readonly blocks?: (
+    list: List,
+    node: string,
+    pods: readonly Pod[],
+    forGood: boolean,
+  ) => Promise<string[]>;
 }
 
 /** A further one is another entry. What is not installed is not asked. */
@@ -51,24 +66,33 @@ const kinds: readonly Storage[] = [
       if (lost.length > 0) say(`Longhorn has no healthy copy of ${few(lost)}`);
       const degraded = volumes.filter(({ status }) => status?.robustness === "degraded");
       const engines = degraded.length > 0 ? await list<LonghornEngine>("engines") : [];
-      const copying = engines.filter(({ status }) => Object.values(status?.replicaModeMap ?? {}).includes("WO"));
+      const copying = engines.filter(({ status }) =>
+        Object.values(status?.replicaModeMap ?? {}).includes("WO"),
+      );
       const obstacle = ({ status }: LonghornVolume) =>
         status?.conditions?.find(({ type, status: is }) => type === "Scheduled" && is === "False");
       // Longhorn copies some volumes at a time, and the others after them.
       const healing = degraded.filter((volume) => copying.length > 0 && !obstacle(volume));
       const left = healing.map(({ metadata, status }) => {
         const engine = copying.find(({ spec }) => spec.volumeName === metadata.name);
-        const [rebuild] = Object.values(engine?.status?.rebuildStatus ?? {}).filter(({ isRebuilding }) => isRebuilding);
+        const [rebuild] = Object.values(engine?.status?.rebuildStatus ?? {}).filter(
+          ({ isRebuilding }) => isRebuilding,
+        );
         return (Number(status?.actualSize ?? 0) * (100 - (rebuild?.progress ?? 0))) / 100;
       });
       const gigabytes = Math.ceil(left.reduce((sum, bytes) => sum + bytes, 0) / 2 ** 30);
-      const lack = healing.length === 1 ? "1 volume lacks a copy" : `${healing.length} volumes lack a copy`;
+      const lack =
+        healing.length === 1 ? "1 volume lacks a copy" : `${healing.length} volumes lack a copy`;
       const stuck = degraded.filter((volume) => !healing.includes(volume));
       return [
         ...(healing.length > 0 ? [{ text: `${lack}, ${gigabytes} GiB left`, heals: true }] : []),
         ...stuck.map((volume) => {
           const why = obstacle(volume)?.message;
-          return { text: `${volumeName(volume)} lacks a copy, and gets none${why ? `: ${why}` : ""}`, heals: false, object: volume };
+          return {
+            text: `${volumeName(volume)} lacks a copy, and gets none${why ? `: ${why}` : ""}`,
+            heals: false,
+            object: volume,
+          };
         }),
       ];
     },
@@ -79,11 +103,14 @@ const kinds: readonly Storage[] = [
         list<{ value: string }>("settings"),
       ]);
       const blocking = "block-if-contains-last-replica";
-      const policy = settings.find(({ metadata }) => metadata.name === "node-drain-policy")?.value ?? blocking;
+      const policy =
+        settings.find(({ metadata }) => metadata.name === "node-drain-policy")?.value ?? blocking;
       // The other policies permit it, or copy the data to another node first.
       if (policy !== blocking && (!forGood || policy.startsWith("block-for-eviction"))) return [];
       const isOnlyHere = ({ metadata }: StorageObject) => {
-        const healthy = replicas.filter(({ spec }) => spec.volumeName === metadata.name && spec.healthyAt && !spec.failedAt);
+        const healthy = replicas.filter(
+          ({ spec }) => spec.volumeName === metadata.name && spec.healthyAt && !spec.failedAt,
+        );
         return healthy.length > 0 && healthy.every(({ spec }) => spec.nodeID === node);
       };
       const only = volumes.filter(isOnlyHere).map(volumeName);
@@ -100,15 +127,29 @@ const kinds: readonly Storage[] = [
     plural: "cephclusters",
     budgets: "rook",
     async missing(list) {
-      const clusters = (await list<CephCluster>("cephclusters")).filter(({ spec }) => !spec.external?.enable);
+      const clusters = (await list<CephCluster>("cephclusters")).filter(
+        ({ spec }) => !spec.external?.enable,
+      );
       return clusters.flatMap((object): Missing[] => {
         const { lastChecked, details = {} } = object.status?.ceph ?? {};
         // Rook asks Ceph once a minute.
         if (!lastChecked || Date.now() - Date.parse(lastChecked) > 300_000)
-          return [{ text: `Rook has not heard from it since ${lastChecked ?? "it was made"}`, heals: false, object }];
-        const found = Object.entries(details).filter(([code]) => /^(PG_DEGRADED|PG_AVAILABILITY|MON_DOWN|error)$/.test(code));
+          return [
+            {
+              text: `Rook has not heard from it since ${lastChecked ?? "it was made"}`,
+              heals: false,
+              object,
+            },
+          ];
+        const found = Object.entries(details).filter(([code]) =>
+          /^(PG_DEGRADED|PG_AVAILABILITY|MON_DOWN|error)$/.test(code),
+        );
         // While Ceph recovers its numbers change, and with them the text. Rook replaces a lost monitor.
-        return found.map(([code, { message }]) => ({ text: message, heals: code === "MON_DOWN", object }));
+        return found.map(([code, { message }]) => ({
+          text: message,
+          heals: code === "MON_DOWN",
+          object,
+        }));
       });
     },
   },
@@ -122,7 +163,8 @@ const kinds: readonly Storage[] = [
       return (await list<PostgresCluster>("clusters")).flatMap((object) => {
         const { metadata, spec, status } = object;
         const ready = status?.readyInstances ?? 0;
-        if (ready >= spec.instances || metadata.annotations?.["cnpg.io/hibernation"] === "on") return [];
+        if (ready >= spec.instances || metadata.annotations?.["cnpg.io/hibernation"] === "on")
+          return [];
         const text = `${metadata.namespace}/${metadata.name}: ${ready} of ${spec.instances} instances ready`;
         // Fenced instances are never ready.
         return [{ text, heals: !metadata.annotations?.["cnpg.io/fencedInstances"], object }];
@@ -130,7 +172,11 @@ const kinds: readonly Storage[] = [
     },
     async blocks(list, _, pods) {
       const isHere = ({ metadata }: StorageObject) =>
-        pods.some((pod) => pod.metadata.namespace === metadata.namespace && pod.metadata.labels?.["cnpg.io/cluster"] === metadata.name);
+        pods.some(
+          (pod) =>
+            pod.metadata.namespace === metadata.namespace &&
+            pod.metadata.labels?.["cnpg.io/cluster"] === metadata.name,
+        );
       const single = (await list<PostgresCluster>("clusters")).filter(
         (cluster) =>
           cluster.spec.instances === 1 &&
@@ -140,7 +186,9 @@ const kinds: readonly Storage[] = [
       );
       const names = single.map(({ metadata }) => `${metadata.namespace}/${metadata.name}`);
       return names.length > 0
-        ? [`${few(names)} has one instance, on this node. Set instances: 2, or enablePDB: false to let it stop meanwhile`]
+        ? [
+            `${few(names)} has one instance, on this node. Set instances: 2, or enablePDB: false to let it stop meanwhile`,
+          ]
         : [];
     },
   },
@@ -150,7 +198,11 @@ interface LonghornVolume extends StorageObject {
   readonly status?: {
     readonly robustness?: string;
     readonly actualSize?: number;
-    readonly conditions?: readonly { readonly type: string; readonly status: string; readonly message?: string }[];
+    readonly conditions?: readonly {
+      readonly type: string;
+      readonly status: string;
+      readonly message?: string;
+    }[];
     readonly kubernetesStatus?: { readonly namespace?: string; readonly pvcName?: string };
   };
 }
@@ -160,17 +212,30 @@ interface LonghornEngine {
   readonly status?: {
     /** "WO" is a copy that is being written. */
     readonly replicaModeMap?: Record<string, string>;
-    readonly rebuildStatus?: Record<string, { readonly isRebuilding?: boolean; readonly progress?: number }>;
+    readonly rebuildStatus?: Record<
+      string,
+      { readonly isRebuilding?: boolean; readonly progress?: number }
+    >;
   };
 }
 
 interface LonghornReplica {
-  readonly spec: { readonly volumeName: string; readonly nodeID?: string; readonly healthyAt?: string; readonly failedAt?: string };
+  readonly spec: {
+    readonly volumeName: string;
+    readonly nodeID?: string;
+    readonly healthyAt?: string;
+    readonly failedAt?: string;
+  };
 }
 
 interface CephCluster {
   readonly spec: { readonly external?: { readonly enable?: boolean } };
-  readonly status?: { readonly ceph?: { readonly lastChecked?: string; readonly details?: Record<string, { readonly message: string }> } };
+  readonly status?: {
+    readonly ceph?: {
+      readonly lastChecked?: string;
+      readonly details?: Record<string, { readonly message: string }>;
+    };
+  };
 }
 
 interface PostgresCluster {
@@ -189,7 +254,9 @@ function volumeName({ metadata, status }: LonghornVolume): string {
 }
 
 const few = (texts: readonly string[], separator = ", ") =>
-  texts.length > 5 ? `${texts.slice(0, 4).join(separator)} and ${texts.length - 4} more` : texts.join(separator);
+  texts.length > 5
+    ? `${texts.slice(0, 4).join(separator)} and ${texts.length - 4} more`
+    : texts.join(separator);
 
 /** On an object of a storage: that nodes may leave whatever it lacks. */
 const ignoreLabel = "phoebe.dev/ignore";
@@ -208,7 +275,10 @@ async function findStorage(kubernetes: Kubernetes): Promise<readonly Storage[]> 
 }
 
 /** The storage that misses a node. A single node, or one that is not Ready, is not missed. */
-export async function storageThatMisses(kubernetes: Kubernetes, node: NodeInput): Promise<readonly Storage[]> {
+export async function storageThatMisses(
+  kubernetes: Kubernetes,
+  node: NodeInput,
+): Promise<readonly Storage[]> {
   const storage = await findStorage(kubernetes);
   if (storage.length === 0) return [];
   const nodes = await kubernetes.nodes();
@@ -217,9 +287,14 @@ export async function storageThatMisses(kubernetes: Kubernetes, node: NodeInput)
 }
 
 /** What the storage lacks now. An error is no answer, and counts as something that is missing. */
-async function findMissing(kubernetes: Kubernetes, storage: readonly Storage[]): Promise<(Missing & { storage?: Storage })[]> {
+async function findMissing(
+  kubernetes: Kubernetes,
+  storage: readonly Storage[],
+): Promise<(Missing & { storage?: Storage })[]> {
   const found = storage.map(async (kind) => {
-    const missing = await kind.missing(listOf(kubernetes, kind, `!${ignoreLabel}`)).catch(asMissing);
+    const missing = await kind
+      .missing(listOf(kubernetes, kind, `!${ignoreLabel}`))
+      .catch(asMissing);
     return missing.map((one) => ({ ...one, text: `${kind.name}: ${one.text}`, storage: kind }));
   });
   return (await Promise.all(found)).flat();
@@ -232,7 +307,10 @@ function asMissing(error: unknown): Missing[] {
 
 /** For a preview: what the storage lacks now, or nothing. */
 export async function describeMissing(kubernetes: Kubernetes): Promise<string> {
-  const missing = await findStorage(kubernetes).then((storage) => findMissing(kubernetes, storage), asMissing);
+  const missing = await findStorage(kubernetes).then(
+    (storage) => findMissing(kubernetes, storage),
+    asMissing,
+  );
   return few(
     missing.map(({ text }) => text),
     "; ",
@@ -242,12 +320,17 @@ export async function describeMissing(kubernetes: Kubernetes): Promise<string> {
 /** Seconds. STORAGE_TIMEOUT=0 asks once, says what is missing, and goes on. */
 function timeLimit(): number {
   const { STORAGE_TIMEOUT: seconds = "3600" } = process.env;
-  if (!/^\d+$/.test(seconds)) throw new Failure(`STORAGE_TIMEOUT is a number of seconds, and not "${seconds}".`);
+  if (!/^\d+$/.test(seconds))
+    throw new Failure(`STORAGE_TIMEOUT is a number of seconds, and not "${seconds}".`);
   return Number(seconds);
 }
 
 /** Waits until the storage lacks nothing, and says every minute what it lacks. */
-export async function waitUntilWhole(node: NodeInput, storage: readonly Storage[], connect: () => Promise<Kubernetes>): Promise<void> {
+export async function waitUntilWhole(
+  node: NodeInput,
+  storage: readonly Storage[],
+  connect: () => Promise<Kubernetes>,
+): Promise<void> {
   const limit = timeLimit();
   const pause = Math.min(60, limit / 60);
   const start = performance.now();
@@ -256,15 +339,24 @@ export async function waitUntilWhole(node: NodeInput, storage: readonly Storage[
   let wasWhole = false;
   for (;;) {
     stopped.throwIfAborted();
-    const missing = await connect().then((kubernetes) => findMissing(kubernetes, storage), asMissing);
+    const missing = await connect().then(
+      (kubernetes) => findMissing(kubernetes, storage),
+      asMissing,
+    );
     // A status may be a minute old, and be that of before the last node left.
     if (missing.length === 0 && (wasWhole || limit === 0)) return;
     wasWhole = missing.length === 0;
     const seconds = (performance.now() - start) / 1000;
-    unchanged = new Map(missing.filter(({ heals }) => !heals).map(({ text }) => [text, unchanged.get(text) ?? seconds]));
+    unchanged = new Map(
+      missing
+        .filter(({ heals }) => !heals)
+        .map(({ text }) => [text, unchanged.get(text) ?? seconds]),
+    );
     const since = (text: string) => Math.round(seconds - (unchanged.get(text) ?? seconds));
     const said = few(
-      missing.map(({ text }) => (since(text) > 0 ? `${text} (the same for ${since(text)} s)` : text)),
+      missing.map(({ text }) =>
+        since(text) > 0 ? `${text} (the same for ${since(text)} s)` : text,
+      ),
       "; ",
     );
     if (limit === 0) return say(`going on, although the storage is not whole: ${said}`);
@@ -276,7 +368,11 @@ export async function waitUntilWhole(node: NodeInput, storage: readonly Storage[
           `${commands && `If it is meant to be so: ${commands}. `}See docs/runbook.md#storage-that-is-not-whole.`,
       );
     }
-    say(wasWhole ? "the storage is whole; asking once more" : `waiting for the storage to be whole: ${said}`);
+    say(
+      wasWhole
+        ? "the storage is whole; asking once more"
+        : `waiting for the storage to be whole: ${said}`,
+    );
     await delay(pause * 1000, undefined, { signal: stopped }).catch(() => {}); // the next round throws the reason
   }
 }
@@ -284,10 +380,20 @@ export async function waitUntilWhole(node: NodeInput, storage: readonly Storage[
 /** The commands by which an owner has objects ignored. */
 function ignoring(missing: readonly (Missing & { storage?: Storage })[]): string {
   const objects = missing.flatMap(({ object, storage }) =>
-    object && storage ? [{ namespace: object.metadata.namespace, name: `${storage.plural}.${storage.group}/${object.metadata.name}` }] : [],
+    object && storage
+      ? [
+          {
+            namespace: object.metadata.namespace,
+            name: `${storage.plural}.${storage.group}/${object.metadata.name}`,
+          },
+        ]
+      : [],
   );
   return [...Map.groupBy(objects, ({ namespace }) => namespace)]
-    .map(([namespace, inIt]) => `kubectl label -n ${namespace} ${[...new Set(inIt.map(({ name }) => name))].join(" ")} ${ignoreLabel}=true`)
+    .map(
+      ([namespace, inIt]) =>
+        `kubectl label -n ${namespace} ${[...new Set(inIt.map(({ name }) => name))].join(" ")} ${ignoreLabel}=true`,
+    )
     .join(" && ");
 }
 
@@ -302,7 +408,8 @@ export async function assertNothingBlocks(
   if (storage.length === 0) return;
   const blocks = await waitFor(`what keeps pods on ${nameOf(node)}`, async () => {
     const pods = await kubernetes.pods(`fieldSelector=spec.nodeName%3D${name}`);
-    for (const budget of await closedBudgets(kubernetes, pods)) say(`the disruption budget ${budget} lets no pod leave ${name} now`);
+    for (const budget of await closedBudgets(kubernetes, pods))
+      say(`the disruption budget ${budget} lets no pod leave ${name} now`);
     const found = storage.map(async (kind) => {
       const texts = (await kind.blocks?.(listOf(kubernetes, kind), name, pods, forGood)) ?? [];
       return texts.map((text) => `${kind.name}: ${text}`);
@@ -311,24 +418,45 @@ export async function assertNothingBlocks(
   });
   if (blocks.length === 0) return;
   // No haste makes up for the last copy of something.
-  if (forGood || timeLimit() > 0) throw new Failure(`${nameOf(node)} is left as it is, since it cannot be drained. ${blocks.join(". ")}.`);
+  if (forGood || timeLimit() > 0)
+    throw new Failure(
+      `${nameOf(node)} is left as it is, since it cannot be drained. ${blocks.join(". ")}.`,
+    );
   say(`going on, although this keeps pods on it: ${blocks.join(". ")}`);
 }
 
 /** Disruption budgets of these pods that let none leave, although all are healthy. */
 async function closedBudgets(kubernetes: Kubernetes, pods: readonly Pod[]): Promise<string[]> {
   interface Budget extends StorageObject {
-    readonly spec: { readonly selector?: { readonly matchLabels?: Record<string, string>; readonly matchExpressions?: unknown[] } };
-    readonly status?: { readonly disruptionsAllowed: number; readonly currentHealthy: number; readonly expectedPods: number };
+    readonly spec: {
+      readonly selector?: {
+        readonly matchLabels?: Record<string, string>;
+        readonly matchExpressions?: unknown[];
+      };
+    };
+    readonly status?: {
+      readonly disruptionsAllowed: number;
+      readonly currentHealthy: number;
+      readonly expectedPods: number;
+    };
   }
-  const { items } = await kubernetes.get<{ items: Budget[] }>("/apis/policy/v1/poddisruptionbudgets");
+  const { items } = await kubernetes.get<{ items: Budget[] }>(
+    "/apis/policy/v1/poddisruptionbudgets",
+  );
   const isClosed = ({ metadata, spec: { selector }, status }: Budget) => {
-    if (!selector || selector.matchExpressions || status?.disruptionsAllowed !== 0 || status.currentHealthy < status.expectedPods)
+    if (
+      !selector ||
+      selector.matchExpressions ||
+      status?.disruptionsAllowed !== 0 ||
+      status.currentHealthy < status.expectedPods
+    )
       return false;
     if (kinds.some(({ budgets }) => JSON.stringify(selector).includes(budgets))) return false;
     const labels = Object.entries(selector.matchLabels ?? {});
     return pods.some(
-      (pod) => pod.metadata.namespace === metadata.namespace && labels.every(([key, value]) => pod.metadata.labels?.[key] === value),
+      (pod) =>
+        pod.metadata.namespace === metadata.namespace &&
+        labels.every(([key, value]) => pod.metadata.labels?.[key] === value),
     );
   };
   return items.filter(isClosed).map(({ metadata }) => `${metadata.namespace}/${metadata.name}`);

@@ -49,7 +49,11 @@ export const helmRepositories = (clusterName: string) => ({
   repositoryCache: "./",
 });
 
-export async function findRunning(root: string, stack: OpenedStack, isPreview: boolean): Promise<Running> {
+export async function findRunning(
+  root: string,
+  stack: OpenedStack,
+  isPreview: boolean,
+): Promise<Running> {
   const addresses = controlPlaneOf(stack).map(({ address }) => address);
   const credentials = await kubernetesCredentials(stack.bundle);
   // The first that is ready, in their order: another one each time would be a change of the provider.
@@ -58,7 +62,9 @@ export async function findRunning(root: string, stack: OpenedStack, isPreview: b
     await kubernetes.get("/readyz", 2_000);
     return { address, kubernetes };
   });
-  const [answer] = (await Promise.allSettled(asked)).flatMap((each) => (each.status === "fulfilled" ? [each.value] : []));
+  const [answer] = (await Promise.allSettled(asked)).flatMap((each) =>
+    each.status === "fulfilled" ? [each.value] : [],
+  );
   if (!answer) {
     let again: Promise<Running> | undefined;
     const askAgain = () => {
@@ -66,7 +72,13 @@ export async function findRunning(root: string, stack: OpenedStack, isPreview: b
       return again;
     };
     const isNew = !isPreview && (await areNew(stack));
-    const nothing = { releases: new Set<string>(), objects: new Map(), warnings: [], nodes: new Set<string>(), unfinished: new Map() };
+    const nothing = {
+      releases: new Set<string>(),
+      objects: new Map(),
+      warnings: [],
+      nodes: new Set<string>(),
+      unfinished: new Map(),
+    };
     return { address: addresses[0] ?? "", ...nothing, isNew, askAgain };
   }
   const { address, kubernetes } = answer;
@@ -75,7 +87,9 @@ export async function findRunning(root: string, stack: OpenedStack, isPreview: b
     kubernetes.get<{ gitVersion: string }>("/version"),
     kubernetes.nodes(),
     isPreview ? describeMissing(kubernetes) : "",
-    Promise.all(stack.releases.map((release) => recordOf(kubernetes, release, isPreview, warnings))),
+    Promise.all(
+      stack.releases.map((release) => recordOf(kubernetes, release, isPreview, warnings)),
+    ),
   ]);
   // Talos would be upgraded before Kubernetes refuses.
   const problem = kubernetesPathProblem(gitVersion, stack.kubernetesVersion);
@@ -93,8 +107,12 @@ export async function findRunning(root: string, stack: OpenedStack, isPreview: b
   });
   writeChartIndex(root, stack.clusterName, running);
   const once = stack.releases.filter(({ lifecycle }) => lifecycle === "bootstrap").map(keyOf);
-  const objects = stack.manifests.filter(({ release }) => release && once.includes(release)).flatMap((folder) => folder.objects);
-  const ids = await Promise.all(objects.map(async (object) => [identityOf(object), await idOf(kubernetes, object)] as const));
+  const objects = stack.manifests
+    .filter(({ release }) => release && once.includes(release))
+    .flatMap((folder) => folder.objects);
+  const ids = await Promise.all(
+    objects.map(async (object) => [identityOf(object), await idOf(kubernetes, object)] as const),
+  );
   return {
     address,
     releases: new Set(running.map(({ release }) => keyOf(release))),
@@ -120,14 +138,21 @@ export function compareWithNodes(
   return inParallel(planned, 8, async (script) => {
     if (!script || script.before) return script;
     const after = script.after as ReconfigureInput & UpgradeKubernetesInput;
-    if (script.verb === "upgrade-kubernetes" && kubernetesVersion) return { ...script, before: { ...after, kubernetesVersion } };
-    if (!["upgrade-talos", "reconfigure"].includes(script.verb) || !nodes.has(after.node.hostname)) return script;
+    if (script.verb === "upgrade-kubernetes" && kubernetesVersion)
+      return { ...script, before: { ...after, kubernetesVersion } };
+    if (!["upgrade-talos", "reconfigure"].includes(script.verb) || !nodes.has(after.node.hostname))
+      return script;
     talos ??= talosCredentials(bundle).then((credentials) => new Talos(credentials));
     const { address } = after.node;
     const asked = talos.then((one) => Promise.all([one.running(address), one.configs(address)]));
     const [runs, configs] = await asked.catch(() => []);
     if (!runs || !configs) return script;
-    const before = { ...after, talosVersion: runs.version, schematicId: runs.schematic, machineConfig: configs.active };
+    const before = {
+      ...after,
+      talosVersion: runs.version,
+      schematicId: runs.schematic,
+      machineConfig: configs.active,
+    };
     return { ...script, before, isTakenOver: true };
   });
 }
@@ -142,9 +167,13 @@ async function areNew({ nodes }: OpenedStack): Promise<boolean> {
 export function secretValues(running: unknown, declared: unknown, path = ""): string[] {
   if (isDeepStrictEqual(running, declared)) return [];
   if (typeof running !== "object" || running === null)
-    return running && running !== true && secretName.test(path) && !/name(space)?$/i.test(path) ? [path] : [];
+    return running && running !== true && secretName.test(path) && !/name(space)?$/i.test(path)
+      ? [path]
+      : [];
   const known = (declared ?? {}) as Record<string, unknown>;
-  return Object.entries(running).flatMap(([key, value]) => secretValues(value, known[key], path ? `${path}.${key}` : key));
+  return Object.entries(running).flatMap(([key, value]) =>
+    secretValues(value, known[key], path ? `${path}.${key}` : key),
+  );
 }
 
 interface HelmRecord {
@@ -169,28 +198,42 @@ async function recordOf(
   }
   const secrets = `/api/v1/namespaces/${namespace}/secrets`;
   const labels = encodeURIComponent(`owner=helm,name=${name}`);
-  const { items } = await kubernetes.get<{ items: { metadata: Metadata; data: { release: string } }[] }>(
-    `${secrets}?labelSelector=${labels}`,
-  );
-  for (const { metadata } of items.filter((item) => item.metadata.labels.status.startsWith("pending-"))) {
+  const { items } = await kubernetes.get<{
+    items: { metadata: Metadata; data: { release: string } }[];
+  }>(`${secrets}?labelSelector=${labels}`);
+  for (const { metadata } of items.filter((item) =>
+    item.metadata.labels.status.startsWith("pending-"),
+  )) {
     const manager = metadata.managedFields?.[0]?.manager ?? "somebody";
     if (!manager.startsWith("pulumi"))
       warnings.push(
         `${namespace}/${name}: ${manager} has begun ${metadata.labels.status.slice("pending-".length)} of this release, and not ended it`,
       );
-    else if (!isPreview) await kubernetes.request(`${secrets}/${metadata.name}`, { method: "DELETE" });
+    else if (!isPreview)
+      await kubernetes.request(`${secrets}/${metadata.name}`, { method: "DELETE" });
   }
   const deployed = items.filter(({ metadata }) => metadata.labels.status === "deployed");
-  const newest = deployed.sort((a, b) => Number(b.metadata.labels.version) - Number(a.metadata.labels.version))[0];
+  const newest = deployed.sort(
+    (a, b) => Number(b.metadata.labels.version) - Number(a.metadata.labels.version),
+  )[0];
   // Base64 of a gzipped JSON, and that in base64 once more.
-  return newest && (JSON.parse(gunzipSync(Buffer.from(atob(newest.data.release), "base64")).toString("utf8")) as HelmRecord);
+  return (
+    newest &&
+    (JSON.parse(
+      gunzipSync(Buffer.from(atob(newest.data.release), "base64")).toString("utf8"),
+    ) as HelmRecord)
+  );
 }
 
 /**
  * Helm does not record where a chart came from. For an import the provider looks in Helm's list of
  * repositories, so this lists the folder of the declared charts.
  */
-function writeChartIndex(root: string, clusterName: string, running: readonly { release: Release; record: HelmRecord }[]): void {
+function writeChartIndex(
+  root: string,
+  clusterName: string,
+  running: readonly { release: Release; record: HelmRecord }[],
+): void {
   if (running.length === 0) return;
   const folder = chartFolder(clusterName);
   const entries = new Map<string, object[]>();
@@ -200,17 +243,30 @@ function writeChartIndex(root: string, clusterName: string, running: readonly { 
     entries.set(name, [...(entries.get(name) ?? []), { apiVersion: "v2", name: file, version }]);
   }
   const { repositoryConfigPath } = helmRepositories(clusterName);
-  writeWhole(join(root, repositoryConfigPath), stringify({ apiVersion: "v1", repositories: [{ name: folder, url: folder }] }));
-  writeWhole(join(root, `${folder}-index.yaml`), stringify({ apiVersion: "v1", entries: Object.fromEntries(entries) }));
+  writeWhole(
+    join(root, repositoryConfigPath),
+    stringify({ apiVersion: "v1", repositories: [{ name: folder, url: folder }] }),
+  );
+  writeWhole(
+    join(root, `${folder}-index.yaml`),
+    stringify({ apiVersion: "v1", entries: Object.fromEntries(entries) }),
+  );
 }
 
 /** The ID that the provider gives an object; undefined where the cluster has none. */
-async function idOf(kubernetes: Kubernetes, { apiVersion, kind, metadata }: KubernetesObject): Promise<string | undefined> {
+async function idOf(
+  kubernetes: Kubernetes,
+  { apiVersion, kind, metadata }: KubernetesObject,
+): Promise<string | undefined> {
   const group = apiVersion.includes("/") ? `/apis/${apiVersion}` : `/api/${apiVersion}`;
-  const { resources = [] } = (await kubernetes.find<{ resources: { name: string; kind: string; namespaced: boolean }[] }>(group)) ?? {};
+  const { resources = [] } =
+    (await kubernetes.find<{ resources: { name: string; kind: string; namespaced: boolean }[] }>(
+      group,
+    )) ?? {};
   const resource = resources.find(({ name, kind: its }) => its === kind && !name.includes("/"));
   if (!resource) return undefined;
   const folder = resource.namespaced ? `namespaces/${metadata.namespace}/` : "";
-  if (!(await kubernetes.find(`${group}/${folder}${resource.name}/${metadata.name}`))) return undefined;
+  if (!(await kubernetes.find(`${group}/${folder}${resource.name}/${metadata.name}`)))
+    return undefined;
   return resource.namespaced ? `${metadata.namespace}/${metadata.name}` : metadata.name;
 }

@@ -31,18 +31,41 @@ export class Talos {
   readonly #config: string;
 
   constructor(credentials: Credentials) {
-    this.#config = JSON.stringify({ context: "phoebe", contexts: { phoebe: { endpoints: [], ...credentials } } });
+    this.#config = JSON.stringify({
+      context: "phoebe",
+      contexts: { phoebe: { endpoints: [], ...credentials } },
+    });
   }
 
   /** Runs talosctl against one or several configured nodes. */
-  call(addresses: string | readonly string[], args: readonly string[], { input = "", through, ...options }: Call = {}): Promise<string> {
+  call(
+    addresses: string | readonly string[],
+    args: readonly string[],
+    { input = "", through, ...options }: Call = {},
+  ): Promise<string> {
     const nodes = [addresses].flat();
-    const target = ["--nodes", nodes.join(","), "--endpoints", through ?? nodes[0] ?? "", "--talosconfig", "/dev/fd/3"];
-    return runProgram("talosctl", [...args, ...target], { timeout: 20, ...options, signal: stopped, inputs: [input, this.#config] });
+    const target = [
+      "--nodes",
+      nodes.join(","),
+      "--endpoints",
+      through ?? nodes[0] ?? "",
+      "--talosconfig",
+      "/dev/fd/3",
+    ];
+    return runProgram("talosctl", [...args, ...target], {
+      timeout: 20,
+      ...options,
+      signal: stopped,
+      inputs: [input, this.#config],
+    });
   }
 
   /** Runs talosctl against a machine in maintenance mode, which knows no clients yet. */
-  maintenance(address: string, args: readonly string[], { input = "", ...options }: Call = {}): Promise<string> {
+  maintenance(
+    address: string,
+    args: readonly string[],
+    { input = "", ...options }: Call = {},
+  ): Promise<string> {
     return runProgram("talosctl", [...args, "--nodes", address, "--insecure"], {
       timeout: 20,
       ...options,
@@ -51,7 +74,11 @@ export class Talos {
     });
   }
 
-  async get<T>(addresses: string | readonly string[], type: string, call?: Call): Promise<Resource<T>[]> {
+  async get<T>(
+    addresses: string | readonly string[],
+    type: string,
+    call?: Call,
+  ): Promise<Resource<T>[]> {
     return resources(await this.call(addresses, ["get", type, "-o", "json"], call));
   }
 
@@ -63,7 +90,9 @@ export class Talos {
   /** Whether a machine says within three seconds that it waits for its first configuration. */
   async isWaiting(address: string): Promise<boolean> {
     const asked = this.maintenance(address, ["get", "machinestatus", "-o", "json"], { timeout: 3 });
-    return asked.then((answer) => resources<{ stage?: string }>(answer)[0]?.spec.stage === "maintenance").catch(() => false);
+    return asked
+      .then((answer) => resources<{ stage?: string }>(answer)[0]?.spec.stage === "maintenance")
+      .catch(() => false);
   }
 
   /** Who is at a node's address: a machine in maintenance mode, or the node itself. Anybody else is a Failure. */
@@ -78,10 +107,14 @@ export class Talos {
       );
     } catch (error) {
       if (!(error instanceof ProgramError) || !/certificate|tls:/i.test(error.message)) throw error;
-      if (/expired|not yet valid/i.test(error.message)) throw new NotYet("its clock and this machine's differ too much for a certificate");
+      if (/expired|not yet valid/i.test(error.message))
+        throw new NotYet("its clock and this machine's differ too much for a certificate");
     }
     try {
-      const [status] = await this.getInMaintenance<{ stage?: string }>(node.address, "machinestatus");
+      const [status] = await this.getInMaintenance<{ stage?: string }>(
+        node.address,
+        "machinestatus",
+      );
       if (status?.spec.stage === "maintenance") return "maintenance";
       throw new NotYet(`it is ${status?.spec.stage}`);
     } catch (error) {
@@ -98,8 +131,12 @@ export class Talos {
    * another configuration meanwhile. Older ones do not say it.
    */
   async whyNotInstalled(address: string): Promise<string | undefined> {
-    const [installation] = await this.get<{ phase?: string; error?: string }>(address, "unattendedinstallstatuses").catch(() => []);
-    if (!installation || /^(installed|waiting-for-reboot)$/.test(installation.spec.phase ?? "")) return undefined;
+    const [installation] = await this.get<{ phase?: string; error?: string }>(
+      address,
+      "unattendedinstallstatuses",
+    ).catch(() => []);
+    if (!installation || /^(installed|waiting-for-reboot)$/.test(installation.spec.phase ?? ""))
+      return undefined;
     const { error } = installation.spec;
     return error
       ? `it cannot install Talos: ${error}. Correct what is declared, and run pulumi up again`
@@ -112,7 +149,12 @@ export class Talos {
 
   /** The config that a node runs with, and the one that it has kept for its next boot. */
   async configs(address: string): Promise<{ active: string; kept: string }> {
-    const configs = new Map((await this.get<string>(address, "machineconfig")).map(({ metadata, spec }) => [metadata.id, spec]));
+    const configs = new Map(
+      (await this.get<string>(address, "machineconfig")).map(({ metadata, spec }) => [
+        metadata.id,
+        spec,
+      ]),
+    );
     const active = configs.get("v1alpha1");
     if (!active) throw new NotYet("it has no machine config yet");
     return { active, kept: configs.get("persistent") ?? active };
@@ -133,13 +175,21 @@ export class Talos {
    * The Talos on the disk of a machine in maintenance mode. Without a META partition there is none. `data` is the
    * partition with what a node keeps: containers, volumes, etcd's data.
    */
-  async installed(address: string): Promise<undefined | { version: string; schematic: string; disk: string; data?: string }> {
+  async installed(
+    address: string,
+  ): Promise<undefined | { version: string; schematic: string; disk: string; data?: string }> {
     const get = <T>(...what: string[]) => this.getInMaintenance<T>(address, ...what);
     const [meta] = await get<{ phase?: string }>("volumestatus", "META");
     if (meta?.spec.phase === "missing") return undefined;
     if (meta?.spec.phase !== "ready") throw new NotYet(`its META partition is ${meta?.spec.phase}`);
-    const volumes = await get<{ partitionLabel?: string; partition_label?: string; name?: string; parent?: string }>("discoveredvolumes");
-    const labelled = (label: RegExp) => volumes.filter(({ spec }) => label.test(spec.partitionLabel ?? spec.partition_label ?? ""));
+    const volumes = await get<{
+      partitionLabel?: string;
+      partition_label?: string;
+      name?: string;
+      parent?: string;
+    }>("discoveredvolumes");
+    const labelled = (label: RegExp) =>
+      volumes.filter(({ spec }) => label.test(spec.partitionLabel ?? spec.partition_label ?? ""));
     const boot = labelled(/^(BOOT|EFI)$/).find(({ spec }) => !spec.name);
     if (boot) {
       throw new Failure(
@@ -158,10 +208,14 @@ export class Talos {
   }
 }
 
-function schematicIn(extensions: readonly Resource<{ metadata: { name: string; version: string } }>[]): string {
+function schematicIn(
+  extensions: readonly Resource<{ metadata: { name: string; version: string } }>[],
+): string {
   // Sidero Labs' own installer, ghcr.io/siderolabs/installer, names no schematic, and installs the same.
   if (extensions.length === 0) return plainSchematic;
-  return extensions.find(({ spec }) => spec.metadata.name === "schematic")?.spec.metadata.version ?? "";
+  return (
+    extensions.find(({ spec }) => spec.metadata.name === "schematic")?.spec.metadata.version ?? ""
+  );
 }
 
 /** `talosctl get -o json` prints one document after the other. */
@@ -183,15 +237,23 @@ export async function askEach<T>(
 ): Promise<PromiseSettledResult<T | undefined>[]> {
   const found = addresses.length > 1 ? await ask(addresses).catch(() => []) : [];
   return Promise.allSettled(
-    addresses.map(async (address) => found.find((answer) => nodeOf(answer) === address) ?? (await ask([address]))[0]),
+    addresses.map(
+      async (address) =>
+        found.find((answer) => nodeOf(answer) === address) ?? (await ask([address]))[0],
+    ),
   );
 }
 
 /** Reads a table with a heading. Cells are found by their column, for they may be empty or hold spaces. */
 export function readTable(printed: string): Record<string, string>[] {
   const [heading = "", ...lines] = printed.split("\n").filter((line) => line.trim() !== "");
-  const columns = [...heading.matchAll(/\S+(?: \S+)*/g)].map((match) => ({ name: match[0], start: match.index }));
+  const columns = [...heading.matchAll(/\S+(?: \S+)*/g)].map((match) => ({
+    name: match[0],
+    start: match.index,
+  }));
   return lines.map((line) =>
-    Object.fromEntries(columns.map(({ name, start }, i) => [name, line.slice(start, columns[i + 1]?.start).trim()])),
+    Object.fromEntries(
+      columns.map(({ name, start }, i) => [name, line.slice(start, columns[i + 1]?.start).trim()]),
+    ),
   );
 }

@@ -29,7 +29,9 @@ run<UpgradeKubernetesInput>(async (input, talos) => {
   // 1.
   const states = controlPlane.map(async (node) => {
     const is = await waitFor(nameOf(node), async () =>
-      (await talos.identify(node)) === "maintenance" || (await talos.whyNotInstalled(node.address)) ? "waiting" : etcdState(talos, node),
+      (await talos.identify(node)) === "maintenance" || (await talos.whyNotInstalled(node.address))
+        ? "waiting"
+        : etcdState(talos, node),
     );
     return is === "member" ? [node] : [];
   });
@@ -45,38 +47,61 @@ run<UpgradeKubernetesInput>(async (input, talos) => {
     if (found.length === 0) throw new NotYet("their pods are being made again");
     return found;
   });
-  if (before.every((program) => versionOf(program) === kubernetesVersion)) return `The control plane runs Kubernetes ${kubernetesVersion}.`;
+  if (before.every((program) => versionOf(program) === kubernetesVersion))
+    return `The control plane runs Kubernetes ${kubernetesVersion}.`;
 
   // 2.
-  const problem = before.map((program) => kubernetesPathProblem(versionOf(program), kubernetesVersion)).find(Boolean);
+  const problem = before
+    .map((program) => kubernetesPathProblem(versionOf(program), kubernetesVersion))
+    .find(Boolean);
   if (problem) throw new Failure(`Kubernetes is left as it is. ${problem}.`);
   await backUp(talos, input, first, `before-kubernetes-${kubernetesVersion}`);
 
   // 3. Through a node's own address: the cluster's endpoint may depend on what runs in it.
-  const oldest = before.map(versionOf).sort((a, b) => a.localeCompare(b, "en", { numeric: true }))[0];
+  const oldest = before
+    .map(versionOf)
+    .sort((a, b) => a.localeCompare(b, "en", { numeric: true }))[0];
   const flags = [
-    ...[`--from=${oldest}`, `--to=${kubernetesVersion}`, `--endpoint=${apiServer(first.address)}`, "--upgrade-kubelet=false"],
+    ...[
+      `--from=${oldest}`,
+      `--to=${kubernetesVersion}`,
+      `--endpoint=${apiServer(first.address)}`,
+      "--upgrade-kubelet=false",
+    ],
     ...["--with-docs=false", "--with-examples=false"],
     // A registry of the owner's own stays.
-    ...new Set(before.map(({ name, image }) => `--${name.replace("kube-", "")}-image=${image.replace(/:[^/]*$/, "")}`)),
+    ...new Set(
+      before.map(
+        ({ name, image }) => `--${name.replace("kube-", "")}-image=${image.replace(/:[^/]*$/, "")}`,
+      ),
+    ),
   ];
   // Between its steps it prints manifests, in which there may be a Secret.
-  const onLine = (line: string) => /^( ?[<>] |[a-z])/.test(line) && !/secret|token/i.test(line) && say(line.trim());
+  const onLine = (line: string) =>
+    /^( ?[<>] |[a-z])/.test(line) && !/secret|token/i.test(line) && say(line.trim());
   await inTurn(talos, first, async () => {
     await waitFor("etcd to be well", async () => {
-      const problems = await memberProblems(talos, await membersBy(talos, first.address), first.address);
+      const problems = await memberProblems(
+        talos,
+        await membersBy(talos, first.address),
+        first.address,
+      );
       if (problems.length > 0) throw new NotYet(problems.join("; "));
     });
-    await talos.call(first.address, ["upgrade-k8s", ...flags], { timeout: 4 * 3600, onLine }).catch((error: Error) => {
-      throw new Failure(
-        `Kubernetes ${kubernetesVersion} does not run everywhere yet: ${error.message.slice(0, 300)} Running pulumi up again carries on.`,
-      );
-    });
+    await talos
+      .call(first.address, ["upgrade-k8s", ...flags], { timeout: 4 * 3600, onLine })
+      .catch((error: Error) => {
+        throw new Failure(
+          `Kubernetes ${kubernetesVersion} does not run everywhere yet: ${error.message.slice(0, 300)} Running pulumi up again carries on.`,
+        );
+      });
   });
 
   // 4.
   await waitFor(`the control plane to run Kubernetes ${kubernetesVersion}`, async () => {
-    const old = (await programsIn(kubernetes, hasProxy)).find((program) => versionOf(program) !== kubernetesVersion);
+    const old = (await programsIn(kubernetes, hasProxy)).find(
+      (program) => versionOf(program) !== kubernetesVersion,
+    );
     if (old) throw new NotYet(`${old.where} runs ${versionOf(old)}`);
     for (const node of members) await apiServerOf(talos, node.address);
   });
@@ -86,7 +111,13 @@ run<UpgradeKubernetesInput>(async (input, talos) => {
     const answers = await Promise.allSettled(nodes.map((node) => apiServerOf(talos, node.address)));
     const ready = answers.find((answer) => answer.status === "fulfilled");
     if (ready) return ready.value;
-    throw new NotYet(answers.map((answer) => (answer.status === "rejected" ? String((answer.reason as Error).message) : "")).join("; "));
+    throw new NotYet(
+      answers
+        .map((answer) =>
+          answer.status === "rejected" ? String((answer.reason as Error).message) : "",
+        )
+        .join("; "),
+    );
   }
 });
 
@@ -103,11 +134,21 @@ async function programsIn(kubernetes: Kubernetes, hasProxy: boolean): Promise<Pr
   }
   const [pods, proxy] = await Promise.all([
     controlPlanePods(kubernetes),
-    hasProxy && kubernetes.find<DaemonSet>("/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"),
+    hasProxy &&
+      kubernetes.find<DaemonSet>("/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"),
   ]);
-  const found = pods.map(({ metadata, spec }) => ({ name: metadata.labels?.["k8s-app"] ?? "", where: metadata.name, spec }));
-  if (proxy) found.push({ name: "kube-proxy", where: "kube-proxy", spec: proxy.spec.template.spec });
-  return found.map(({ name, where, spec }) => ({ name, where, image: spec.containers.find((one) => one.name === name)?.image ?? "" }));
+  const found = pods.map(({ metadata, spec }) => ({
+    name: metadata.labels?.["k8s-app"] ?? "",
+    where: metadata.name,
+    spec,
+  }));
+  if (proxy)
+    found.push({ name: "kube-proxy", where: "kube-proxy", spec: proxy.spec.template.spec });
+  return found.map(({ name, where, spec }) => ({
+    name,
+    where,
+    image: spec.containers.find((one) => one.name === name)?.image ?? "",
+  }));
 }
 
 const versionOf = ({ image }: Program) => /:(v\d+\.\d+\.\d+)/.exec(image)?.[1] ?? "another image";

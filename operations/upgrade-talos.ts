@@ -27,8 +27,11 @@ export async function upgradeTalos(input: UpgradeTalosInput, talos: Talos): Prom
   const declared = { talosVersion, schematicId };
 
   // 1.
-  const found = await waitFor(nameOf(node), () => talos.identify(node), { remedy: unreachable(node) });
-  if (found === "maintenance" || (await talos.whyNotInstalled(node.address))) return `${nameOf(node)} waits for its first configuration.`;
+  const found = await waitFor(nameOf(node), () => talos.identify(node), {
+    remedy: unreachable(node),
+  });
+  if (found === "maintenance" || (await talos.whyNotInstalled(node.address)))
+    return `${nameOf(node)} waits for its first configuration.`;
 
   // 2.
   const before = await waitFor(`what ${nameOf(node)} runs`, () => runningNow(talos, node));
@@ -44,16 +47,23 @@ export async function upgradeTalos(input: UpgradeTalosInput, talos: Talos): Prom
     bootProblem(talos, node, image),
     hasJoined(talos, node),
   ]);
-  const problems = [talosPathProblem(before.version, talosVersion), otherPair, otherBoot].filter(Boolean);
-  if (problems.length > 0) throw new Failure(`${nameOf(node)} is left as it is: ${problems.join(". ")}.`);
+  const problems = [talosPathProblem(before.version, talosVersion), otherPair, otherBoot].filter(
+    Boolean,
+  );
+  if (problems.length > 0)
+    throw new Failure(`${nameOf(node)} is left as it is: ${problems.join(". ")}.`);
   if (isIn) await backUp(talos, input, node, `before-talos-${talosVersion}`);
 
   // 4.
   say(`pulling ${image}`);
-  await talos.call(node.address, ["image", "pull", "--namespace", "system", image], { timeout: 3600 }).catch((error: Error) => {
-    const why = error.message.split(`${image}: `).at(-1); // each layer names the image again
-    throw new Failure(`${nameOf(node)} is left as it is, since it cannot pull ${image}: ${why}. Does it reach the registry?`);
-  });
+  await talos
+    .call(node.address, ["image", "pull", "--namespace", "system", image], { timeout: 3600 })
+    .catch((error: Error) => {
+      const why = error.message.split(`${image}: `).at(-1); // each layer names the image again
+      throw new Failure(
+        `${nameOf(node)} is left as it is, since it cannot pull ${image}: ${why}. Does it reach the registry?`,
+      );
+    });
 
   // 5.
   const mark = await beginChange(talos, node);
@@ -67,30 +77,51 @@ export async function upgradeTalos(input: UpgradeTalosInput, talos: Talos): Prom
 // reconfigure.ts imports this file, too.
 if (process.argv[1]?.endsWith("upgrade-talos.ts")) run(upgradeTalos);
 
-async function runningNow(talos: Talos, { address }: NodeInput): Promise<{ version: string; schematic: string }> {
+async function runningNow(
+  talos: Talos,
+  { address }: NodeInput,
+): Promise<{ version: string; schematic: string }> {
   const [machine] = await talos.get<{ stage: string }>(address, "machinestatus");
-  if (machine && !["running", "booting"].includes(machine.spec.stage)) throw new NotYet(`it is ${machine.spec.stage}`);
+  if (machine && !["running", "booting"].includes(machine.spec.stage))
+    throw new NotYet(`it is ${machine.spec.stage}`);
   const running = await talos.running(address);
   // From 1.14 on a machine that installs Talos says that it is booting.
   if (minorOf(running.version) >= minorOf("v1.14")) {
     const [installation] = await talos.get<{ phase: string }>(address, "unattendedinstallstatuses");
-    if (installation && installation.spec.phase !== "installed") throw new NotYet(`its installation is ${installation.spec.phase}`);
+    if (installation && installation.spec.phase !== "installed")
+      throw new NotYet(`its installation is ${installation.spec.phase}`);
   }
   return running;
 }
 
 /** Talos goes first: until Kubernetes follows, the old one runs on the new Talos. */
-async function kubernetesProblem(talos: Talos, { address }: NodeInput, from: string, to: string): Promise<string | undefined> {
+async function kubernetesProblem(
+  talos: Talos,
+  { address }: NodeInput,
+  from: string,
+  to: string,
+): Promise<string | undefined> {
   if (minorOf(from) === minorOf(to)) return undefined;
-  const [kubelet] = await waitFor("its kubelet", () => talos.get<{ image?: string }>(address, "kubeletspecs"));
+  const [kubelet] = await waitFor("its kubelet", () =>
+    talos.get<{ image?: string }>(address, "kubeletspecs"),
+  );
   const version = /:(v\d+\.\d+\.\d+)/.exec(kubelet?.spec.image ?? "")?.[1];
-  return version && pairProblem(to, version)?.concat(`, and ${version} runs: upgrade Kubernetes first`);
+  return (
+    version && pairProblem(to, version)?.concat(`, and ${version} runs: upgrade Kubernetes first`)
+  );
 }
 
 /** Whether a machine boots with SecureBoot is decided when it is installed. */
-async function bootProblem(talos: Talos, node: NodeInput, image: string): Promise<string | undefined> {
+async function bootProblem(
+  talos: Talos,
+  node: NodeInput,
+  image: string,
+): Promise<string | undefined> {
   const [state] = await waitFor(nameOf(node), () =>
-    talos.get<{ secureBoot?: boolean; pcrSigningKeyFingerprint?: string }>(node.address, "securitystate"),
+    talos.get<{ secureBoot?: boolean; pcrSigningKeyFingerprint?: string }>(
+      node.address,
+      "securitystate",
+    ),
   );
   const runs = Boolean(state?.spec.secureBoot || state?.spec.pcrSigningKeyFingerprint);
   if (runs === image.includes("-secureboot/")) return undefined;

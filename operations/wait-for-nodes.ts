@@ -33,7 +33,9 @@ run<WaitForNodesInput>(async ({ nodes, mayLackNetwork }, talos) => {
         const why = found ? canBeReady && whyNotReady(found) : "it has not joined the cluster yet";
         if (why) return [`${nameOf(node)}: ${why}`];
         const votes = members.some((member) => !member.learner && isMemberOf(node, member));
-        return node.role === "worker" || votes ? [] : [`${nameOf(node)}: it has no vote in etcd yet`];
+        return node.role === "worker" || votes
+          ? []
+          : [`${nameOf(node)}: it has no vote in etcd yet`];
       });
       // The first installation of one that has not joined may have been interrupted.
       const missing = nodes.filter((node) => !findNode(known, node));
@@ -47,11 +49,17 @@ run<WaitForNodesInput>(async ({ nodes, mayLackNetwork }, talos) => {
       }
       if (problems.length > 0) throw new NotYet(problems.join("; "));
       // One that was drained and came back with an empty disk is still cordoned.
-      for (const node of known.filter((one) => nodes.some((declared) => findNode([one], declared)))) await uncordon(kubernetes, node);
+      for (const node of known.filter((one) => nodes.some((declared) => findNode([one], declared))))
+        await uncordon(kubernetes, node);
       return canBeReady;
     },
-    { remedy: "See talosctl service on those nodes, and the pods of the network plugin: kubectl -n kube-system get pods -o wide." },
+    {
+      remedy:
+        "See talosctl service on those nodes, and the pods of the network plugin: kubectl -n kube-system get pods -o wide.",
+    },
   );
   const all = nodes.length === 1 ? "The node is" : `All ${nodes.length} nodes are`;
-  return isReady ? `${all} Ready.` : `${all} there, and will be Ready once you install a network: this stack has none.`;
+  return isReady
+    ? `${all} Ready.`
+    : `${all} there, and will be Ready once you install a network: this stack has none.`;
 });

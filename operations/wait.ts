@@ -54,7 +54,8 @@ export async function waitFor<T>(
       say(`waiting for ${what}: ${why}`);
       told.set(why, seconds);
     }
-    if (seconds >= timeout) throw new Failure(`Waited ${seconds} s for ${what}: ${why}. ${remedy}`.trim());
+    if (seconds >= timeout)
+      throw new Failure(`Waited ${seconds} s for ${what}: ${why}. ${remedy}`.trim());
     // No node is asked more than twice a second.
     await delay(Math.min(500 + seconds * 20, 2000), undefined, { signal: stopped }).catch(() => {}); // the next round throws the reason
   }
@@ -64,10 +65,14 @@ export async function waitFor<T>(
 function plainly(message: string): string {
   return message
     .replace(/rpc error: code = \w+ desc = /g, "")
-    .replace(/connection error: desc = "transport: .*?((connection|no route|network|i\/o)[^":]*)"/g, "$1")
+    .replace(
+      /connection error: desc = "transport: .*?((connection|no route|network|i\/o)[^":]*)"/g,
+      "$1",
+    )
     .replace(/\s+/g, " ")
     .slice(0, 400);
 }
 
 /** "c1 (10.60.0.10)" */
-export const nameOf = ({ hostname, address }: { hostname: string; address: string }) => `${hostname} (${address})`;
+export const nameOf = ({ hostname, address }: { hostname: string; address: string }) =>
+  `${hostname} (${address})`;

@@ -17,34 +17,54 @@ const PROSE = new Set(["description", "deprecationMessage"]);
 const NAME_LISTS = new Set(["required", "requiredInputs"]);
 
 /** Maps in which ours may hold less. */
-const SUBSETS = new Set(["resources", "functions", "types", "variables", "properties", "inputProperties"]);
+const SUBSETS = new Set([
+  "resources",
+  "functions",
+  "types",
+  "variables",
+  "properties",
+  "inputProperties",
+]);
 
 /** What of a package's own fields decides how its plugin is found and its code is generated. */
 const PACKAGE = ["name", "version", "pluginDownloadURL", "meta"];
 
-const isFields = (value: Json | undefined): value is Fields => typeof value === "object" && value !== null && !Array.isArray(value);
+const isFields = (value: Json | undefined): value is Fields =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
 
-const show = (value: Json | undefined): string => (value === undefined ? "nothing" : JSON.stringify(value));
+const show = (value: Json | undefined): string =>
+  value === undefined ? "nothing" : JSON.stringify(value);
 
 /** A reference is written with and without the slash after the hash; both are the same. */
 const normalized = (key: string, value: Json | undefined): Json | undefined =>
   key === "$ref" && typeof value === "string" ? value.replace(/^#types/, "#/types") : value;
 
 /** What is said for Node.js alone; the other languages are not generated. */
-const nodejs = (language: Json | undefined): Json => (isFields(language) ? (language.nodejs ?? null) : null);
+const nodejs = (language: Json | undefined): Json =>
+  isFields(language) ? (language.nodejs ?? null) : null;
 
 /** Names that ours lists as required, next to those the official one lists among what ours has at all. */
-function compareNames(ours: Fields, theirs: Fields, key: string, present: Set<string>, at: string): string[] {
+function compareNames(
+  ours: Fields,
+  theirs: Fields,
+  key: string,
+  present: Set<string>,
+  at: string,
+): string[] {
   const names = (value: Json | undefined) => (Array.isArray(value) ? value.map(String).sort() : []);
   const mine = names(ours[key]);
   const wanted = names(theirs[key]).filter((name) => present.has(name));
-  return String(mine) === String(wanted) ? [] : [`${at}.${key}: ours ${show(mine)}, official ${show(wanted)}`];
+  return String(mine) === String(wanted)
+    ? []
+    : [`${at}.${key}: ours ${show(mine)}, official ${show(wanted)}`];
 }
 
 /** Every difference between two values of the schema, each as one line. */
 export function differences(ours: Json, theirs: Json | undefined, at: string): string[] {
   if (!isFields(ours) || !isFields(theirs)) {
-    return JSON.stringify(ours) === JSON.stringify(theirs) ? [] : [`${at}: ours ${show(ours)}, official ${show(theirs)}`];
+    return JSON.stringify(ours) === JSON.stringify(theirs)
+      ? []
+      : [`${at}: ours ${show(ours)}, official ${show(theirs)}`];
   }
   const found: string[] = [];
   const mapOfNames = SUBSETS.has(at.slice(at.lastIndexOf(".") + 1));
@@ -70,7 +90,9 @@ export function differences(ours: Json, theirs: Json | undefined, at: string): s
 
 /** All differences between two whole schemas. */
 export function compareSchemas(ours: Fields, theirs: Fields): string[] {
-  const packages = PACKAGE.flatMap((key) => differences(ours[key] ?? null, theirs[key] ?? null, key));
+  const packages = PACKAGE.flatMap((key) =>
+    differences(ours[key] ?? null, theirs[key] ?? null, key),
+  );
   const contents = ["config", "provider", "types", "resources", "functions"].flatMap((key) =>
     differences(ours[key] ?? {}, theirs[key] ?? {}, key),
   );

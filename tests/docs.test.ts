@@ -16,14 +16,20 @@ const anchors = (page: string) =>
 it("names pages and sections that exist", () => {
   const links = [
     ...code.flatMap((file) =>
-      [...read(file).matchAll(/(docs\/[\w-]+\.md)(?:#([\w-]+))?/g)].map(([, page, anchor]) => [file, page, anchor]),
-    ),
-    ...pages.flatMap((file) =>
-      [...read(file).matchAll(/\]\((?!https?:)([^)#]*)(?:#([\w-]+))?\)/g)].map(([, page, anchor]) => [
+      [...read(file).matchAll(/(docs\/[\w-]+\.md)(?:#([\w-]+))?/g)].map(([, page, anchor]) => [
         file,
-        page ? new URL(page, `file:///${file}`).pathname.slice(1) : file,
+        page,
         anchor,
       ]),
+    ),
+    ...pages.flatMap((file) =>
+      [...read(file).matchAll(/\]\((?!https?:)([^)#]*)(?:#([\w-]+))?\)/g)].map(
+        ([, page, anchor]) => [
+          file,
+          page ? new URL(page, `file:///${file}`).pathname.slice(1) : file,
+          anchor,
+        ],
+      ),
     ),
   ];
   expect(links.length).toBeGreaterThan(20);
@@ -35,7 +41,9 @@ it("names pages and sections that exist", () => {
 });
 
 it("names commands that exist", () => {
-  const named = pages.flatMap((file) => [...read(file).matchAll(/npm run (?:--silent )?([\w:-]+)/g)].map(([, name = ""]) => name));
+  const named = pages.flatMap((file) =>
+    [...read(file).matchAll(/npm run (?:--silent )?([\w:-]+)/g)].map(([, name = ""]) => name),
+  );
   expect(named.filter((name) => !(name in manifest.scripts))).toEqual([]);
 });
 

@@ -22,7 +22,9 @@ const workflows = globSync(".github/workflows/*.yaml").map((file) => ({
   file,
   ...(parse(readFileSync(file, "utf8")) as { jobs: Record<string, Job> }),
 }));
-const jobs = workflows.flatMap(({ file, jobs }) => Object.entries(jobs).map(([name, job]) => ({ name: `${file}: ${name}`, ...job })));
+const jobs = workflows.flatMap(({ file, jobs }) =>
+  Object.entries(jobs).map(([name, job]) => ({ name: `${file}: ${name}`, ...job })),
+);
 const steps = jobs.flatMap((job) => job.steps);
 
 test("every action is pinned by its commit", () => {
@@ -40,7 +42,8 @@ describe("a job that holds credentials", () => {
 
   test("is there, and has to be approved", () => {
     expect(trusted.length).toBeGreaterThan(0);
-    for (const { environment, permissions } of trusted) expect([environment, permissions]).toEqual(["preview", { contents: "read" }]);
+    for (const { environment, permissions } of trusted)
+      expect([environment, permissions]).toEqual(["preview", { contents: "read" }]);
   });
 
   test("takes nothing that an unapproved job of the same pull request could have left: no cache, no artifact", () => {
@@ -52,7 +55,8 @@ describe("a job that holds credentials", () => {
           "setup-node restores a cache where it is told to, and by itself where package.json names a package manager",
         ).toSatisfy(
           (given: typeof inputs) =>
-            !uses.startsWith("actions/setup-node") || (given.cache === undefined && given["package-manager-cache"] === false),
+            !uses.startsWith("actions/setup-node") ||
+            (given.cache === undefined && given["package-manager-cache"] === false),
         );
       }
     }
@@ -75,22 +79,32 @@ describe("a job that holds credentials", () => {
 test("the comment begins with what happens to the nodes", () => {
   const preview =
     "    ~ stdin: x\nWhat pulumi up will do to the nodes:\netcd snapshot\nc1   Talos 1 → 2: reboots\nResources:\n    ~ 1 to update\n";
-  expect(commentOf({ "preview.txt": preview }, "https://run").split("\n\n").slice(0, 2).join("\n")).toBe(
+  expect(
+    commentOf({ "preview.txt": preview }, "https://run").split("\n\n").slice(0, 2).join("\n"),
+  ).toBe(
     "<!-- phoebe: preview -->\n**What pulumi up will do to the nodes:**\n```\netcd snapshot\nc1   Talos 1 → 2: reboots\n```",
   );
 });
 
 test("the comment says first how the rehearsal went", () => {
-  const comment = (text: string) => commentOf({ "rehearsal.txt": text, "validation.txt": "well" }, "https://run").split("\n")[1];
-  expect(comment("etcd snapshot\n\nRehearsed: 4 nodes rebooted. It took 61 s.\n")).toBe("Rehearsed: 4 nodes rebooted. It took 61 s.");
+  const comment = (text: string) =>
+    commentOf({ "rehearsal.txt": text, "validation.txt": "well" }, "https://run").split("\n")[1];
+  expect(comment("etcd snapshot\n\nRehearsed: 4 nodes rebooted. It took 61 s.\n")).toBe(
+    "Rehearsed: 4 nodes rebooted. It took 61 s.",
+  );
   expect(comment("The rehearsal failed after 57 s: c1 does not answer.\n  A detail\n")).toMatch(
     /^The rehearsal failed .*: c1 does not answer/,
   );
 });
 
 test("the comment shows what there is, cannot be ended by it, and is never longer than GitHub takes", () => {
-  const body = commentOf({ "rendered.diff": "-a\n+b\n", "preview.txt": "```\n# not a heading" }, "https://run");
+  const body = commentOf(
+    { "rendered.diff": "-a\n+b\n", "preview.txt": "```\n# not a heading" },
+    "https://run",
+  );
   expect(body).toContain("Machine configs</summary>\n\n```diff\n-a\n+b\n```\n");
   expect(body).toContain("````diff\n```\n# not a heading\n````\n");
-  expect(commentOf({ "preview.txt": "+a line of a diff\n".repeat(10_000) }, "https://run").length).toBeLessThan(65_536);
+  expect(
+    commentOf({ "preview.txt": "+a line of a diff\n".repeat(10_000) }, "https://run").length,
+  ).toBeLessThan(65_536);
 });

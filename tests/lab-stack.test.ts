@@ -21,18 +21,36 @@ function folder(parent = join(root, ".lab/tests")): string {
 test("addresses move to this computer, and all else stays", () => {
   const here = folder();
   writeFileSync(join(here, "Pulumi.homelab.yaml"), "encryptionsalt: v1:salt\nconfig: {}\n");
-  const { cluster, text } = deriveStack(here, lab("homelab", { kubernetesVersion: "v1.36.3", workerLanes: "2" }));
-  expect(cluster).toMatchObject({ endpoint: "https://127.168.1.100:6443", kubernetesVersion: "v1.36.3", workerLanes: 2 });
-  expect(cluster.nodes.map(({ address }) => address)).toEqual(["127.168.1.101", "127.168.1.102", "127.168.1.103"]);
+  const { cluster, text } = deriveStack(
+    here,
+    lab("homelab", { kubernetesVersion: "v1.36.3", workerLanes: "2" }),
+  );
+  expect(cluster).toMatchObject({
+    endpoint: "https://127.168.1.100:6443",
+    kubernetesVersion: "v1.36.3",
+    workerLanes: 2,
+  });
+  expect(cluster.nodes.map(({ address }) => address)).toEqual([
+    "127.168.1.101",
+    "127.168.1.102",
+    "127.168.1.103",
+  ]);
   const derived = parse(text);
   expect(derived.encryptionsalt).toBe("v1:salt");
-  expect(derived.config).toMatchObject({ "phoebe:imageFactoryUrl": "http://127.0.0.1:20000", "phoebe:patches": "stacks/homelab/patches" });
+  expect(derived.config).toMatchObject({
+    "phoebe:imageFactoryUrl": "http://127.0.0.1:20000",
+    "phoebe:patches": "stacks/homelab/patches",
+  });
 });
 
 test("what would leave this computer, or is a secret, is refused with what to do", () => {
   const refused = (set: Record<string, string>) => () => deriveStack(folder(), lab("lab", set));
-  expect(refused({ endpoint: "https://k8s.example:6443" })).toThrow(/endpoint: .*--set endpoint=https:\/\/<address>:6443/);
-  expect(refused({ chartMirror: "https://charts.example" })).toThrow(/chartMirror: .*the lab reaches nothing else/);
+  expect(refused({ endpoint: "https://k8s.example:6443" })).toThrow(
+    /endpoint: .*--set endpoint=https:\/\/<address>:6443/,
+  );
+  expect(refused({ chartMirror: "https://charts.example" })).toThrow(
+    /chartMirror: .*the lab reaches nothing else/,
+  );
   expect(refused({ drainTimeout: "{ secure: v1:abc }" })).toThrow(/drainTimeout: is encrypted/);
   expect(refused({ nodez: "1" })).toThrow(/nodez: is not a known key; did you mean nodes/);
 });
@@ -40,8 +58,14 @@ test("what would leave this computer, or is a secret, is refused with what to do
 test("a reset deletes nothing outside of the project's .lab", async () => {
   const here = folder(tmpdir());
   writeFileSync(join(here, "kept"), "");
-  const reset = await execa("node", ["lab/commands.ts", "reset", "--dir", here], { cwd: root, reject: false });
-  expect([reset.exitCode, reset.stderr]).toEqual([1, expect.stringContaining("a lab's folder is .lab, or one in it")]);
+  const reset = await execa("node", ["lab/commands.ts", "reset", "--dir", here], {
+    cwd: root,
+    reject: false,
+  });
+  expect([reset.exitCode, reset.stderr]).toEqual([
+    1,
+    expect.stringContaining("a lab's folder is .lab, or one in it"),
+  ]);
   expect(existsSync(join(here, "kept"))).toBe(true);
 });
 
@@ -50,7 +74,12 @@ test("a machine is what is at an address, whatever its node is called", () => {
   const { cluster } = deriveStack(folder(), remembered);
   buyMachines(remembered, cluster, { "lab-k-work-01": "nuc" });
   expect(remembered.machines).toHaveLength(4);
-  expect(remembered.machines[3]).toMatchObject({ name: "lab-k-work-01", address: "127.90.0.21", hardware: "nuc", off: false });
+  expect(remembered.machines[3]).toMatchObject({
+    name: "lab-k-work-01",
+    address: "127.90.0.21",
+    hardware: "nuc",
+    off: false,
+  });
 
   const [first, ...others] = cluster.nodes;
   if (!first) throw new Error("unreachable");

@@ -16,8 +16,10 @@ export const values = {
   ],
 };
 
-const references = (keys: string[]) => keys.map((key) => `    ${key}: op://vault/item/${key}`).join("\n");
-const pair = (name: string) => `  ${name}:\n${references(["crt", "key"]).replaceAll("item/", `item/${name}.`)}`;
+const references = (keys: string[]) =>
+  keys.map((key) => `    ${key}: op://vault/item/${key}`).join("\n");
+const pair = (name: string) =>
+  `  ${name}:\n${references(["crt", "key"]).replaceAll("item/", `item/${name}.`)}`;
 
 export const secretsFile = `cluster:
     id: op://vault/item/id

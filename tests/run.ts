@@ -14,7 +14,10 @@ interface Stage {
 
 const machines = join(root, "lab/machines");
 const stages: Record<string, Stage> = {
-  tools: { what: "the real programs are there", run: ["node", "lab/commands.ts", "build", "--all"] },
+  tools: {
+    what: "the real programs are there",
+    run: ["node", "lab/commands.ts", "build", "--all"],
+  },
   types: { what: "types", run: ["tsc", "-p", "."] },
   style: { what: "style of TypeScript", run: ["biome", "check"] },
   vet: { what: "Go's own checks", run: ["go", "vet", "./..."], cwd: machines },
@@ -25,7 +28,10 @@ const stages: Record<string, Stage> = {
     cwd: machines,
   },
   sdk: { what: "the generated SDK is up to date", run: ["node", "sdks/generate.ts", "--check"] },
-  schema: { what: "the SDK's schema is a part of the official one", run: ["node", "sdks/compare-schemas.ts"] },
+  schema: {
+    what: "the SDK's schema is a part of the official one",
+    run: ["node", "sdks/compare-schemas.ts"],
+  },
   unit: { what: "the unit tests", run: ["vitest", "run", "--project", "unit"] },
   go: { what: "the simulated machines", run: ["go", "test", "./..."], cwd: machines },
   lab: { what: "the whole, in labs", run: ["vitest", "run", "--project", "lab"] },
@@ -45,7 +51,12 @@ function run({ run: [program = "", ...args], cwd = root }: Stage): Promise<boole
   const child = spawn(program, args, {
     cwd,
     // What the labs run collects garbage as always.
-    env: { ...process.env, ...(program === "go" ? goEnvironment : {}), PATH: path, LAB_TOOLS: cache },
+    env: {
+      ...process.env,
+      ...(program === "go" ? goEnvironment : {}),
+      PATH: path,
+      LAB_TOOLS: cache,
+    },
     stdio: ["ignore", "inherit", "inherit"],
   });
   const told = (["SIGINT", "SIGTERM", "SIGHUP"] as const).map((signal) => {
@@ -68,10 +79,17 @@ function run({ run: [program = "", ...args], cwd = root }: Stage): Promise<boole
 const results: [name: string, result: "passed" | "FAILED" | "NOT RUN", what: string][] = [];
 const needTools = ["tools", "unit", "go", "lab", "bench"];
 const chosen = asked.length > 0 ? asked : Object.keys(stages).filter((one) => one !== "bench");
-for (const name of new Set([...(chosen.some((one) => needTools.includes(one)) ? ["tools"] : []), ...chosen])) {
+for (const name of new Set([
+  ...(chosen.some((one) => needTools.includes(one)) ? ["tools"] : []),
+  ...chosen,
+])) {
   const stage = stages[name] as Stage;
   if (name === "schema" && !process.env.TALOS_SCHEMA) {
-    results.push([name, "NOT RUN", `${stage.what}: set TALOS_SCHEMA to the official schema's file`]);
+    results.push([
+      name,
+      "NOT RUN",
+      `${stage.what}: set TALOS_SCHEMA to the official schema's file`,
+    ]);
     continue;
   }
   console.log(`\n── ${name}: ${stage.what}`);
@@ -79,11 +97,19 @@ for (const name of new Set([...(chosen.some((one) => needTools.includes(one)) ? 
   const passed = await run(stage);
   if (ending) process.kill(process.pid, ending); // and no further stage begins
   const seconds = Math.round((Date.now() - start) / 1000);
-  results.push([name, passed ? "passed" : "FAILED", `${stage.what}, ${Math.floor(seconds / 60)}m${seconds % 60}s`]);
+  results.push([
+    name,
+    passed ? "passed" : "FAILED",
+    `${stage.what}, ${Math.floor(seconds / 60)}m${seconds % 60}s`,
+  ]);
   if (name === "tools" && !passed) break; // nothing that follows could say anything
 }
 
 const count = (result: string) => results.filter(([, found]) => found === result).length;
-console.log(`\n${results.map(([name, result, what]) => `${name.padEnd(8)}${result.padEnd(9)}${what}`).join("\n")}`);
-console.log(`\nstages: ${count("passed")} passed, ${count("FAILED")} failed, ${count("NOT RUN")} skipped`);
+console.log(
+  `\n${results.map(([name, result, what]) => `${name.padEnd(8)}${result.padEnd(9)}${what}`).join("\n")}`,
+);
+console.log(
+  `\nstages: ${count("passed")} passed, ${count("FAILED")} failed, ${count("NOT RUN")} skipped`,
+);
 process.exitCode = count("FAILED") === 0 ? 0 : 1;

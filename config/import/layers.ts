@@ -29,7 +29,8 @@ interface Said {
 type Layer = Map<string, Said>;
 
 const parentOf = (place: string) => place.slice(0, Math.max(0, place.lastIndexOf("\n")));
-const isInside = (place: string, other: string) => place === other || place.startsWith(`${other}\n`);
+const isInside = (place: string, other: string) =>
+  place === other || place.startsWith(`${other}\n`);
 const removal = { $patch: "delete" };
 
 export class Layers {
@@ -45,7 +46,8 @@ export class Layers {
   constructor(nodes: readonly ComparedNode[], bareWorker: Documents | undefined) {
     this.#nodes = nodes;
     this.#bareWorker = bareWorker;
-    for (const id of nodes.flatMap(({ wanted }) => [...wanted.keys()])) if (!nodes.some(({ made }) => made.has(id))) this.#whole.add(id);
+    for (const id of nodes.flatMap(({ wanted }) => [...wanted.keys()]))
+      if (!nodes.some(({ made }) => made.has(id))) this.#whole.add(id);
   }
 
   /** The patches of each layer, by its folder. */
@@ -62,8 +64,12 @@ export class Layers {
     this.#layers = new Map();
     for (const [folder, members] of folders) {
       const layer: Layer = new Map();
-      const [states, aims] = [state, wanted].map((all) => members.map((node) => all.get(node) as Settings)) as [Settings[], Settings[]];
-      for (const place of new Set([...aims, ...states].flatMap((settings) => [...settings.keys()]))) {
+      const [states, aims] = [state, wanted].map((all) =>
+        members.map((node) => all.get(node) as Settings),
+      ) as [Settings[], Settings[]];
+      for (const place of new Set(
+        [...aims, ...states].flatMap((settings) => [...settings.keys()]),
+      )) {
         const values = members.map(({ role }, index) => ({ role, value: aims[index]?.get(place) }));
         const isShared = !folder.startsWith("nodes/");
         if (isShared && !this.#belongs(folder, members, place, values[0]?.value)) continue;
@@ -72,22 +78,40 @@ export class Layers {
         if (!common || before.every((one) => equal(one, common.value))) continue;
         if (common.value === undefined) {
           // An empty section that is filled needs no removal, and only what all have can be removed for all.
-          if (before.includes(undefined) || aims.some((aim) => [...aim.keys()].some((other) => isInside(other, place)))) continue;
+          if (
+            before.includes(undefined) ||
+            aims.some((aim) => [...aim.keys()].some((other) => isInside(other, place)))
+          )
+            continue;
           layer.set(highestUnused(place, aims), { before: before[0], value: undefined });
-        } else layer.set(place, { before: before.every((one) => equal(one, before[0])) ? before[0] : undefined, value: common.value });
+        } else
+          layer.set(place, {
+            before: before.every((one) => equal(one, before[0])) ? before[0] : undefined,
+            value: common.value,
+          });
         for (const settings of states) settings.set(place, common.value);
       }
       if (layer.size > 0) this.#layers.set(folder, layer);
     }
-    return new Map([...this.#layers].map(([folder, layer]) => [folder, this.#write(folder, layer)]));
+    return new Map(
+      [...this.#layers].map(([folder, layer]) => [folder, this.#write(folder, layer)]),
+    );
   }
 
   /** The places in which the rendered configs are not yet as they run, by hostname. */
   differences(rendered: ReadonlyMap<string, Documents>): Map<string, string[]> {
     const found = this.#nodes.map(({ hostname, wanted }): [string, string[]] => {
-      const [is, aim] = [this.#settingsIn(rendered.get(hostname) ?? new Map()), this.#settingsIn(wanted)];
-      const places = [...new Set([...is.keys(), ...aim.keys()])].filter((place) => !equal(is.get(place), aim.get(place)));
-      return [hostname, places.filter((place) => is.get(place) !== undefined || aim.get(place) !== undefined)];
+      const [is, aim] = [
+        this.#settingsIn(rendered.get(hostname) ?? new Map()),
+        this.#settingsIn(wanted),
+      ];
+      const places = [...new Set([...is.keys(), ...aim.keys()])].filter(
+        (place) => !equal(is.get(place), aim.get(place)),
+      );
+      return [
+        hostname,
+        places.filter((place) => is.get(place) !== undefined || aim.get(place) !== undefined),
+      ];
     });
     return new Map(found.filter(([, places]) => places.length > 0));
   }
@@ -112,7 +136,10 @@ export class Layers {
       const failures = (this.#failures.get(key) ?? 0) + 1;
       this.#failures.set(key, failures);
       // What no way of writing reaches is lost by a patch for what is around it.
-      if ((failures > 2 || key === "") && parentOf(place).split("\n").length > (place.startsWith("\n") ? 2 : 0))
+      if (
+        (failures > 2 || key === "") &&
+        parentOf(place).split("\n").length > (place.startsWith("\n") ? 2 : 0)
+      )
         this.#whole.add(parentOf(place));
     }
   }
@@ -120,7 +147,11 @@ export class Layers {
   /** Has these documents written as a whole: a part of one may not be valid alone. Returns whether that is new. */
   writeWhole(message: string): boolean {
     const places = [...this.#layers.values()].flatMap((layer) => [...layer.keys()]);
-    const ids = new Set(places.map((place) => place.split("\n", 1)[0] as string).filter((id) => id && !this.#whole.has(id)));
+    const ids = new Set(
+      places
+        .map((place) => place.split("\n", 1)[0] as string)
+        .filter((id) => id && !this.#whole.has(id)),
+    );
     const refused = [...ids].filter((id) => message.includes(id.split(" ", 1)[0] as string));
     for (const id of refused) this.#whole.add(id);
     return refused.length > 0;
@@ -140,13 +171,22 @@ export class Layers {
   }
 
   /** Whether a setting may be written for several nodes, where too few of them are there to show it. */
-  #belongs(folder: string, members: readonly ComparedNode[], place: string, value: unknown): boolean {
+  #belongs(
+    folder: string,
+    members: readonly ComparedNode[],
+    place: string,
+    value: unknown,
+  ): boolean {
     // A node that is added later has a name of its own.
     if (/^HostnameConfig|^\nmachine\nnetwork\nhostname/.test(place)) return false;
     if (members.length === 1 && isOfMachine(place, value)) return false;
     if (folder !== "global" || !this.#bareWorker) return true;
     const [id = "", section, key = ""] = place.split("\n");
-    if (id === "") return section !== "cluster" || key in ((this.#bareWorker.get("") as { cluster: object }).cluster ?? {});
+    if (id === "")
+      return (
+        section !== "cluster" ||
+        key in ((this.#bareWorker.get("") as { cluster: object }).cluster ?? {})
+      );
     return this.#bareWorker.has(id) || (this.#whole.has(id) && !ofControlPlane.test(id));
   }
 
@@ -154,10 +194,14 @@ export class Layers {
     const [first, then] = [new Map<string, unknown>(), new Map<string, unknown>()];
     for (const [place, { before, value }] of layer) {
       const failures = this.#failures.get(`${folder}\n${place}`) ?? 0;
-      const isLonger = Array.isArray(before) && Array.isArray(value) && equal(before, value.slice(0, before.length));
+      const isLonger =
+        Array.isArray(before) &&
+        Array.isArray(value) &&
+        equal(before, value.slice(0, before.length));
       // Talos adds to most lists.
       const written = isLonger && failures === 0 ? value.slice(before.length) : (value ?? removal);
-      if (value !== undefined && before !== undefined && failures > (isLonger ? 1 : 0)) put(first, place, removal);
+      if (value !== undefined && before !== undefined && failures > (isLonger ? 1 : 0))
+        put(first, place, removal);
       put(then, place, written);
     }
     return [...first.values(), ...then.values()] as object[];
@@ -170,28 +214,39 @@ const ofControlPlane = /^(Layer2VIP|HCloudVIP|Etcd|Kube(?!let|Node|Span|Prism|Ne
 /** What is about one machine: its network cards, disks and labels. */
 function isOfMachine(place: string, value: unknown): boolean {
   return (
-    /^\nmachine\n(node(Labels|Annotations|Taints)|disks|systemDiskEncryption|install|network\ninterfaces)/.test(place) ||
-    /^(Link|Bond|VLAN|Bridge|Dummy|DHCP|Wireguard|Ethernet|UnattendedInstall|\w*Volume|Swap)|\n(labels|annotations|taints)\n/.test(place) ||
+    /^\nmachine\n(node(Labels|Annotations|Taints)|disks|systemDiskEncryption|install|network\ninterfaces)/.test(
+      place,
+    ) ||
+    /^(Link|Bond|VLAN|Bridge|Dummy|DHCP|Wireguard|Ethernet|UnattendedInstall|\w*Volume|Swap)|\n(labels|annotations|taints)\n/.test(
+      place,
+    ) ||
     /\b(mac\(|link\.)/.test(JSON.stringify(value ?? ""))
   );
 }
 
 /** What all of them have, or nearly all of each role: the others then say otherwise. */
-function commonValue(values: readonly { role: string; value: unknown }[]): { value: unknown } | undefined {
+function commonValue(
+  values: readonly { role: string; value: unknown }[],
+): { value: unknown } | undefined {
   const [first, ...others] = [...Map.groupBy(values, ({ role }) => role).values()].map((alike) =>
     alike.find(({ value }) => {
       const count = alike.filter((other) => equal(other.value, value)).length;
-      return count === alike.length || (value !== undefined && count > Math.max(2, alike.length / 2));
+      return (
+        count === alike.length || (value !== undefined && count > Math.max(2, alike.length / 2))
+      );
     }),
   );
-  return first && others.every((other) => other && equal(other.value, first.value)) ? first : undefined;
+  return first && others.every((other) => other && equal(other.value, first.value))
+    ? first
+    : undefined;
 }
 
 /** The highest place around one that no config uses. */
 function highestUnused(place: string, aims: readonly Settings[]): string {
   const parent = parentOf(place);
   const isTop = place.startsWith("\n") ? parent.split("\n").length < 3 : !place.includes("\n");
-  if (isTop || aims.some((aim) => [...aim.keys()].some((other) => isInside(other, parent)))) return place;
+  if (isTop || aims.some((aim) => [...aim.keys()].some((other) => isInside(other, parent))))
+    return place;
   return highestUnused(parent, aims);
 }
 

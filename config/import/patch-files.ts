@@ -18,7 +18,8 @@ const topicOf = (place: string) => topics.find(([places]) => places.test(place))
 /** Returns patches whose file is below the folder of patches. */
 export function patchFiles(folder: string, documents: readonly object[]): Patch[] {
   // Talos does not keep them in their order, and a second import is to be a short diff.
-  const idOf = (document: object) => ("kind" in document ? [document.kind, "name" in document ? document.name : ""].join(" ") : "");
+  const idOf = (document: object) =>
+    "kind" in document ? [document.kind, "name" in document ? document.name : ""].join(" ") : "";
   const ordered = documents.toSorted((one, other) => idOf(one).localeCompare(idOf(other), "en"));
   const parts = ordered.flatMap((document) =>
     "kind" in document ? [[topicOf(String(document.kind)), document] as const] : split(document),
@@ -46,7 +47,8 @@ function textOf(content: object): string {
   const document = new Document(content, { aliasDuplicateObjects: false });
   visit(document, {
     Pair(_, { key, value }) {
-      if (isScalar(key) && key.value === "permissions" && isScalar(value)) Object.assign(value, { format: "OCT" });
+      if (isScalar(key) && key.value === "permissions" && isScalar(value))
+        Object.assign(value, { format: "OCT" });
     },
   });
   return document.toString({ lineWidth: 0 });

@@ -31,28 +31,48 @@ export interface ReadConfig extends FoundConfig {
 }
 
 /** Reads machine configs, and the secrets of their cluster. */
-export async function readConfigs(found: readonly FoundConfig[]): Promise<{ nodes: ReadConfig[]; bundle: Bundle }> {
+export async function readConfigs(
+  found: readonly FoundConfig[],
+): Promise<{ nodes: ReadConfig[]; bundle: Bundle }> {
   // Talos writes them in its own way: durations, sizes and modes are then alike.
   const texts = await inParallel(found, 2, (one) =>
-    runProgram("talosctl", ["machineconfig", "patch", "/dev/stdin", "--patch", "machine: {}"], { inputs: [configIn(one)] }).catch(
-      ({ message }: Error) => {
-        throw new UserError(`${one.source} is no machine config that talosctl reads: ${message}`);
-      },
-    ),
+    runProgram("talosctl", ["machineconfig", "patch", "/dev/stdin", "--patch", "machine: {}"], {
+      inputs: [configIn(one)],
+    }).catch(({ message }: Error) => {
+      throw new UserError(`${one.source} is no machine config that talosctl reads: ${message}`);
+    }),
   );
   const controlPlane = texts.find((text) => /^ +type: controlplane$/m.test(text));
-  if (!controlPlane) throw new UserError("The cluster's secrets are in the machine config of a control plane node, and none was given.");
+  if (!controlPlane)
+    throw new UserError(
+      "The cluster's secrets are in the machine config of a control plane node, and none was given.",
+    );
   const args = ["gen", "secrets", "--from-controlplane-config", "/dev/stdin", "--output-file", "-"];
-  const secrets = parseYaml("the secrets", await runProgram("talosctl", args, { inputs: [controlPlane] }), { secret: true });
-  const bundle = parseWith(bundleSchema, secrets, "the secrets in the control plane's machine config", { secret: true });
+  const secrets = parseYaml(
+    "the secrets",
+    await runProgram("talosctl", args, { inputs: [controlPlane] }),
+    { secret: true },
+  );
+  const bundle = parseWith(
+    bundleSchema,
+    secrets,
+    "the secrets in the control plane's machine config",
+    { secret: true },
+  );
   const names = placesBySecret(bundle);
   const nodes = found.map((one, index): ReadConfig => {
-    const documents = contentsIn(replaceScalars(texts[index] ?? "", ({ value }) => names.get(value)));
+    const documents = contentsIn(
+      replaceScalars(texts[index] ?? "", ({ value }) => names.get(value)),
+    );
     const main = documents.get("");
     if (valueAt(main, "machine", "token") !== "<trustdinfo.token>")
-      throw new UserError(`${one.source} is another cluster's: its secrets are not those of the control plane.`);
+      throw new UserError(
+        `${one.source} is another cluster's: its secrets are not those of the control plane.`,
+      );
     const hostname: unknown =
-      one.hostname ?? valueAt(documents.get("HostnameConfig"), "hostname") ?? valueAt(main, "machine", "network", "hostname");
+      one.hostname ??
+      valueAt(documents.get("HostnameConfig"), "hostname") ??
+      valueAt(main, "machine", "network", "hostname");
     // Several nodes have such a file of talosctl gen config.
     if (!hostname && /^(controlplane|worker)$/.test(fileName(one.source)))
       throw new UserError(
@@ -71,7 +91,9 @@ export async function readConfigs(found: readonly FoundConfig[]): Promise<{ node
 /** `talosctl get machineconfig -o yaml` prints resources with a config inside. */
 function configIn({ source, text }: FoundConfig): string {
   if (!/^spec: /m.test(text)) return text;
-  const specs = parseDocuments(source, text, { secret: true }).map(({ content }) => valueAt(content, "spec"));
+  const specs = parseDocuments(source, text, { secret: true }).map(({ content }) =>
+    valueAt(content, "spec"),
+  );
   return String(specs.find((spec) => typeof spec === "string") ?? text);
 }
 

@@ -2,7 +2,8 @@
 import { isMapping, textsIn } from "../yaml.ts";
 import type { Documents } from "./layers.ts";
 
-const secretKey = /(pass(word|wd|phrase)|token|secret|credentials?|(api|access|setup)_?key|auth(key|orization)?|(private|preshared)key)$/i;
+const secretKey =
+  /(pass(word|wd|phrase)|token|secret|credentials?|(api|access|setup)_?key|auth(key|orization)?|(private|preshared)key)$/i;
 const secretText =
   /PRIVATE KEY-|:\/\/[^/\s:@]+:[^/\s@]+@|^\s*kind: Secret\b|"auth"\s*:|^[^#\n]*(pass(word|wd|phrase)|token|secret|\w_key|apikey|authkey|credential)\w*["']?\s*[:=]\s*\S/im;
 /** Files of services hold a password in any form: `MONITOR ups@host 1 monitor <password> secondary`. */
@@ -20,11 +21,16 @@ export function hideSecrets(
   made: ReadonlyMap<string, Documents>,
   known: readonly string[],
 ): { wanted: Map<string, Documents>; values: Map<string, string> } {
-  const own = new Set([...made.values()].flatMap((documents) => [...documents.values()].flatMap(textsIn)));
+  const own = new Set(
+    [...made.values()].flatMap((documents) => [...documents.values()].flatMap(textsIn)),
+  );
   const references = new Map<string, string>();
   const hide = (value: unknown, place: string): unknown => {
     if (Array.isArray(value)) return value.map((one, index) => hide(one, `${place}\n${index}`));
-    if (isMapping(value)) return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, hide(one, `${place}\n${key}`)]));
+    if (isMapping(value))
+      return Object.fromEntries(
+        Object.entries(value).map(([key, one]) => [key, hide(one, `${place}\n${key}`)]),
+      );
     if (typeof value !== "string" || isNoSecret.test(value) || own.has(value)) return value;
     const isSecret =
       secretKey.test(place) ||
@@ -39,7 +45,11 @@ export function hideSecrets(
     return references.get(value);
   };
   const wanted = [...configs].map(
-    ([hostname, documents]) => [hostname, new Map([...documents].map(([id, content]) => [id, hide(content, id)]))] as const,
+    ([hostname, documents]) =>
+      [hostname, new Map([...documents].map(([id, content]) => [id, hide(content, id)]))] as const,
   );
-  return { wanted: new Map(wanted), values: new Map([...references].map(([value, reference]) => [reference, value])) };
+  return {
+    wanted: new Map(wanted),
+    values: new Map([...references].map(([value, reference]) => [reference, value])),
+  };
 }

@@ -12,10 +12,22 @@ serve({
     if (unknown.length > 0) throw new Error(`the lab's plugin does not take ${unknown.join(", ")}`);
     const id = randomId(name);
     if (preview || hasUnknown(inputs)) return { id };
-    const { create, update, stdin = "", environment = {}, addPreviousOutputInEnv = true, logging = "stdoutAndStderr" } = inputs;
+    const {
+      create,
+      update,
+      stdin = "",
+      environment = {},
+      addPreviousOutputInEnv = true,
+      logging = "stdoutAndStderr",
+    } = inputs;
     const line = (before && update) || create;
-    const previous = before && addPreviousOutputInEnv ? { PULUMI_COMMAND_STDOUT: before.stdout } : {};
-    const child = spawn("/bin/sh", ["-c", line], { env: { ...process.env, ...environment, ...previous }, signal, killSignal: "SIGKILL" });
+    const previous =
+      before && addPreviousOutputInEnv ? { PULUMI_COMMAND_STDOUT: before.stdout } : {};
+    const child = spawn("/bin/sh", ["-c", line], {
+      env: { ...process.env, ...environment, ...previous },
+      signal,
+      killSignal: "SIGKILL",
+    });
     child.stdin.on("error", () => {}).end(stdin); // it need not read all of it
     const printed = { stdout: "", stderr: "" };
     let isTooLong = false;
@@ -33,10 +45,23 @@ serve({
     }
     const how = await new Promise<string | undefined>((done) => {
       child.once("error", ({ message }) => done(message));
-      child.once("close", (code, killed) => done(code === 0 ? undefined : killed ? `signal: ${killed}` : `exit status ${code}`));
+      child.once("close", (code, killed) =>
+        done(code === 0 ? undefined : killed ? `signal: ${killed}` : `exit status ${code}`),
+      );
     });
-    if (isTooLong) throw new Error("a line of more than 64 KiB was printed, at which the official plugin hangs");
-    if (how) throw new Error(`${how}: running ${JSON.stringify(line)}:\n${printed.stdout}${printed.stderr}`);
-    return { id, outputs: { ...inputs, stdout: printed.stdout.replace(/\n$/, ""), stderr: printed.stderr.replace(/\n$/, "") } };
+    if (isTooLong)
+      throw new Error("a line of more than 64 KiB was printed, at which the official plugin hangs");
+    if (how)
+      throw new Error(
+        `${how}: running ${JSON.stringify(line)}:\n${printed.stdout}${printed.stderr}`,
+      );
+    return {
+      id,
+      outputs: {
+        ...inputs,
+        stdout: printed.stdout.replace(/\n$/, ""),
+        stderr: printed.stderr.replace(/\n$/, ""),
+      },
+    };
   },
 });

@@ -12,7 +12,15 @@ import { kubeconfigFor, readKubeconfig } from "../../config/credentials.ts";
 import { runProgram } from "../../config/program.ts";
 import { Kubernetes, Refused } from "../../operations/kubernetes.ts";
 import { helmProgram } from "../tools.ts";
-import { type Change, hasUnknown, NotReady, randomId, serve, signal, type Values } from "./plugin.ts";
+import {
+  type Change,
+  hasUnknown,
+  NotReady,
+  randomId,
+  serve,
+  signal,
+  type Values,
+} from "./plugin.ts";
 
 const release = "kubernetes:helm.sh/v3:Release";
 
@@ -33,10 +41,13 @@ serve({
       server = new Kubernetes(new URL(address).hostname, credentials);
       await server.get("/apis");
     } catch (error) {
-      unreachable = new Error(`configured Kubernetes cluster is unreachable: ${(error as Error).message}`);
+      unreachable = new Error(
+        `configured Kubernetes cluster is unreachable: ${(error as Error).message}`,
+      );
     }
   },
-  check: (type, inputs) => (type === release ? { ...withoutCompat(inputs), version: versionIn(inputs.chart) } : inputs),
+  check: (type, inputs) =>
+    type === release ? { ...withoutCompat(inputs), version: versionIn(inputs.chart) } : inputs,
   // A preview without a cluster expects no trouble.
   async apply(change) {
     const { type, inputs, preview } = change;
@@ -62,7 +73,12 @@ interface Kind {
 const kinds = new Map<string, readonly Kind[]>();
 
 /** Where the API has an object. A kind that is not known is looked up again. */
-async function pathOf(apiVersion: string, kind: string, namespace: string, name: string): Promise<string> {
+async function pathOf(
+  apiVersion: string,
+  kind: string,
+  namespace: string,
+  name: string,
+): Promise<string> {
   const folder = apiVersion.includes("/") ? `/apis/${apiVersion}` : `/api/${apiVersion}`;
   const find = () => kinds.get(folder)?.find((one) => one.kind === kind && !one.name.includes("/"));
   if (!find()) kinds.set(folder, (await server.get<{ resources: Kind[] }>(folder)).resources);
@@ -74,12 +90,19 @@ async function pathOf(apiVersion: string, kind: string, namespace: string, name:
 const isMissing = (error: unknown) => error instanceof Refused && error.status === 404;
 
 /** One server-side apply. Each create is a field manager of its own, so that what an earlier one set is foreign. */
-async function applyObject({ inputs, before, preview }: Change): Promise<{ id?: string; outputs?: Values }> {
+async function applyObject({
+  inputs,
+  before,
+  preview,
+}: Change): Promise<{ id?: string; outputs?: Values }> {
   const { apiVersion, kind, metadata, stringData, ...others } = inputs;
   const manager = before?.__fieldManager ?? randomId("pulumi-kubernetes-");
   const force = metadata.annotations?.["pulumi.com/patchForce"] === "true" || (preview && !before);
   // Kubernetes keeps no stringData, so that the same text would conflict with itself.
-  const encoded = Object.entries(stringData ?? {}).map(([key, text]) => [key, Buffer.from(String(text)).toString("base64")]);
+  const encoded = Object.entries(stringData ?? {}).map(([key, text]) => [
+    key,
+    Buffer.from(String(text)).toString("base64"),
+  ]);
   const data = stringData ? { data: { ...others.data, ...Object.fromEntries(encoded) } } : {};
   const options = {
     method: "PATCH",
@@ -89,12 +112,16 @@ async function applyObject({ inputs, before, preview }: Change): Promise<{ id?: 
   } as const;
   const apply = async () => {
     const path = await pathOf(apiVersion, kind, metadata.namespace, metadata.name);
-    return server.request<Values>(`${path}?fieldManager=${manager}&force=${force}${preview ? "&dryRun=All" : ""}`, options);
+    return server.request<Values>(
+      `${path}?fieldManager=${manager}&force=${force}${preview ? "&dryRun=All" : ""}`,
+      options,
+    );
   };
   if (preview) {
     // What is missing can be there by then, and an official preview passes where a field is immutable.
     await apply().catch((error) => {
-      if (!isMissing(error) && error.status !== 403 && !/field is immutable/.test(error.message)) throw error;
+      if (!isMissing(error) && error.status !== 403 && !/field is immutable/.test(error.message))
+        throw error;
     });
     return {};
   }
@@ -114,25 +141,44 @@ async function applyObject({ inputs, before, preview }: Change): Promise<{ id?: 
   for (const start = Date.now(); ; await delay(500, undefined, { signal })) {
     const now: Values | undefined = await server.get<Values>(path).catch(() => undefined); // an API server that restarts is no reason to give up
     if (now && isReady(now)) return { id, outputs };
-    if (Date.now() - start > 600_000) throw new NotReady(id, outputs, `${kind} ${id} did not become ready: ${JSON.stringify(now?.status)}`);
+    if (Date.now() - start > 600_000)
+      throw new NotReady(
+        id,
+        outputs,
+        `${kind} ${id} did not become ready: ${JSON.stringify(now?.status)}`,
+      );
   }
 }
 
 function isReady({ kind, metadata, spec, status = {} }: Values): boolean {
-  const is = (type: string) => status.conditions?.some((one: Values) => one.type === type && one.status === "True") ?? false;
+  const is = (type: string) =>
+    status.conditions?.some((one: Values) => one.type === type && one.status === "True") ?? false;
   const isSeen = status.observedGeneration === metadata.generation;
   if (kind === "Pod") return is("Ready");
   if (kind === "Job") return is("Complete");
   if (kind === "PersistentVolumeClaim") return status.phase === "Bound";
-  if (kind === "Service") return spec.type !== "LoadBalancer" || status.loadBalancer?.ingress?.length > 0;
+  if (kind === "Service")
+    return spec.type !== "LoadBalancer" || status.loadBalancer?.ingress?.length > 0;
   if (kind === "DaemonSet")
-    return isSeen && [status.updatedNumberScheduled, status.numberReady].every((count = 0) => count === status.desiredNumberScheduled);
+    return (
+      isSeen &&
+      [status.updatedNumberScheduled, status.numberReady].every(
+        (count = 0) => count === status.desiredNumberScheduled,
+      )
+    );
   if (kind === "Deployment" || kind === "StatefulSet")
-    return isSeen && [status.updatedReplicas, status.readyReplicas].every((count = 0) => count === spec.replicas);
+    return (
+      isSeen &&
+      [status.updatedReplicas, status.readyReplicas].every((count = 0) => count === spec.replicas)
+    );
   return true;
 }
 
-async function readObject(type: string, namespace: string, name: string): Promise<Values | undefined> {
+async function readObject(
+  type: string,
+  namespace: string,
+  name: string,
+): Promise<Values | undefined> {
   const [, version = "", kind = ""] = type.split(":");
   const found = await pathOf(version.replace("core/", ""), kind, namespace, name)
     .then((path) => server.get<Values>(path))
@@ -152,7 +198,8 @@ function withoutCompat({ compat, ...inputs }: Values): Values {
 
 /** The version of a chart, as its archive has it. */
 function versionIn(chart: string): string {
-  const tar = (...args: string[]) => execFileSync("tar", [...args.slice(0, 1), chart, ...args.slice(1)], { encoding: "utf8" });
+  const tar = (...args: string[]) =>
+    execFileSync("tar", [...args.slice(0, 1), chart, ...args.slice(1)], { encoding: "utf8" });
   const file = tar("-tzf")
     .split("\n")
     .find((path) => /^[^/]+\/Chart\.yaml$/.test(path));
@@ -164,13 +211,20 @@ async function applyRelease({ inputs, before }: Change): Promise<{ id: string }>
   const id = `${inputs.namespace}/${inputs.name}`;
   const ended = new AbortController();
   process.once("exit", () => ended.abort());
-  const options = { inputs: [JSON.stringify({ ...inputs, update: before !== undefined }), kubeconfig], timeout: 86_400 };
+  const options = {
+    inputs: [JSON.stringify({ ...inputs, update: before !== undefined }), kubeconfig],
+    timeout: 86_400,
+  };
   try {
-    await runProgram(helmProgram(), ["release"], { ...options, signal: AbortSignal.any([signal, ended.signal]) });
+    await runProgram(helmProgram(), ["release"], {
+      ...options,
+      signal: AbortSignal.any([signal, ended.signal]),
+    });
     return { id };
   } catch (error) {
     const message = `Helm release "${id}" failed: ${(error as Error).message}`;
-    if (await recordOf(inputs.namespace, inputs.name).catch(() => undefined)) throw new NotReady(id, inputs, message);
+    if (await recordOf(inputs.namespace, inputs.name).catch(() => undefined))
+      throw new NotReady(id, inputs, message);
     throw new Error(message);
   }
 }
@@ -178,9 +232,14 @@ async function applyRelease({ inputs, before }: Change): Promise<{ id: string }>
 /** Helm's newest record of a release. */
 async function recordOf(namespace: string, name: string): Promise<Values | undefined> {
   const labels = encodeURIComponent(`owner=helm,name=${name}`);
-  const { items } = await server.get<{ items: Values[] }>(`/api/v1/namespaces/${namespace}/secrets?labelSelector=${labels}`);
+  const { items } = await server.get<{ items: Values[] }>(
+    `/api/v1/namespaces/${namespace}/secrets?labelSelector=${labels}`,
+  );
   const newest = items.sort((a, b) => b.metadata.labels.version - a.metadata.labels.version)[0];
-  return newest && JSON.parse(gunzipSync(Buffer.from(atob(newest.data.release), "base64")).toString("utf8"));
+  return (
+    newest &&
+    JSON.parse(gunzipSync(Buffer.from(atob(newest.data.release), "base64")).toString("utf8"))
+  );
 }
 
 async function readRelease(namespace: string, name: string): Promise<Values | undefined> {
@@ -188,7 +247,14 @@ async function readRelease(namespace: string, name: string): Promise<Values | un
   if (!record) return undefined;
   const { name: chart, version } = record.chart.metadata;
   // The timeout stays 0, as in an import by the official plugin.
-  return { name, namespace, chart: originOf(chart, version), version, values: record.config ?? {}, timeout: 0 };
+  return {
+    name,
+    namespace,
+    chart: originOf(chart, version),
+    version,
+    values: record.config ?? {},
+    timeout: 0,
+  };
 }
 
 /**
@@ -199,7 +265,8 @@ function originOf(chart: string, version: string): string {
   const { repositoryConfigPath = "", repositoryCache = "" } = helmSettings;
   const read = (path: string) => (existsSync(path) ? parse(readFileSync(path, "utf8")) : {});
   for (const { name } of read(repositoryConfigPath).repositories ?? []) {
-    const entries: Values[] = read(join(repositoryCache, `${name}-index.yaml`)).entries?.[chart] ?? [];
+    const entries: Values[] =
+      read(join(repositoryCache, `${name}-index.yaml`)).entries?.[chart] ?? [];
     const found = entries.find((entry) => entry.version === version);
     if (found) return `${name}/${found.name}`;
   }

@@ -27,14 +27,23 @@ listen(LanguageRuntimeService, {
     const said = new language.RunResponse();
     const code = await run(request).catch((error: Error) => error.message);
     if (code === reported) return said.setBail(true);
-    return code === 0 ? said : said.setError(typeof code === "number" ? `Program exited with non-zero exit code: ${code}` : String(code));
+    return code === 0
+      ? said
+      : said.setError(
+          typeof code === "number"
+            ? `Program exited with non-zero exit code: ${code}`
+            : String(code),
+        );
   },
 });
 
 function run(request: InstanceType<typeof language.RunRequest>): Promise<number | string> {
   const project = request.getInfo();
   const folder = project?.getProgramDirectory() ?? "";
-  const options = (project?.getOptions()?.toJavaScript() ?? {}) as { typescript?: boolean; nodeargs?: string };
+  const options = (project?.getOptions()?.toJavaScript() ?? {}) as {
+    typescript?: boolean;
+    nodeargs?: string;
+  };
   const config = Object.fromEntries(
     request
       .getConfigMap()
@@ -65,7 +74,11 @@ function run(request: InstanceType<typeof language.RunRequest>): Promise<number 
     PULUMI_CONFIG_SECRET_KEYS: JSON.stringify(request.getConfigsecretkeysList()),
     ...(options.typescript === false ? {} : { PULUMI_NODEJS_TYPESCRIPT: "true" }),
   };
-  const child = spawn(process.execPath, args, { cwd: folder, env, stdio: ["ignore", "inherit", "inherit"] });
+  const child = spawn(process.execPath, args, {
+    cwd: folder,
+    env,
+    stdio: ["ignore", "inherit", "inherit"],
+  });
   program = child;
   return new Promise((done, fail) => {
     child.once("error", fail);

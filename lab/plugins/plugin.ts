@@ -54,14 +54,19 @@ export class NotReady extends Error {
   }
 }
 
-const asStruct = (values: Values) => struct.Struct.fromJavaScript(JSON.parse(JSON.stringify(values)));
+const asStruct = (values: Values) =>
+  struct.Struct.fromJavaScript(JSON.parse(JSON.stringify(values)));
 const valuesOf = (message?: { toJavaScript(): object }): Values => message?.toJavaScript() ?? {};
 
 /** Whether a preview does not know all of the values yet. */
-export const hasUnknown = (values: Values) => JSON.stringify(values).includes("04da6b54-80e4-46f7-96ec-b56ff0331ba9");
+export const hasUnknown = (values: Values) =>
+  JSON.stringify(values).includes("04da6b54-80e4-46f7-96ec-b56ff0331ba9");
 
 /** An output that no secret input explains. */
-export const secret = (value: string) => ({ "4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270", value });
+export const secret = (value: string) => ({
+  "4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270",
+  value,
+});
 
 export const randomId = (prefix: string) => `${prefix}${randomBytes(4).toString("hex")}`;
 
@@ -73,7 +78,14 @@ export const { signal } = cancelled;
 export function serve(plugin: Plugin): void {
   const typeOf = (urn: string) => urn.split("::")[2]?.split("$").at(-1) ?? "";
   const apply = (urn: string, preview: boolean, inputs: Values, before?: Values) =>
-    plugin.apply({ urn, type: typeOf(urn), name: urn.split("::").at(-1) ?? "", inputs, before, preview });
+    plugin.apply({
+      urn,
+      type: typeOf(urn),
+      name: urn.split("::").at(-1) ?? "",
+      inputs,
+      before,
+      preview,
+    });
   listen(ResourceProviderService, {
     getPluginInfo: () => new info.PluginInfo().setVersion(plugin.version),
     async configure(request: InstanceType<typeof provider.ConfigureRequest>) {
@@ -82,23 +94,38 @@ export function serve(plugin: Plugin): void {
     },
     check(request: InstanceType<typeof provider.CheckRequest>) {
       const inputs = valuesOf(request.getNews());
-      return new provider.CheckResponse().setInputs(asStruct(plugin.check?.(typeOf(request.getUrn()), inputs) ?? inputs));
+      return new provider.CheckResponse().setInputs(
+        asStruct(plugin.check?.(typeOf(request.getUrn()), inputs) ?? inputs),
+      );
     },
     diff(request: InstanceType<typeof provider.DiffRequest>) {
       const outdated = plugin.outdated?.(typeOf(request.getUrn()), valuesOf(request.getOlds()));
       const { DIFF_NONE, DIFF_SOME, DIFF_UNKNOWN } = provider.DiffResponse.DiffChanges;
-      if (outdated) return new provider.DiffResponse().setChanges(DIFF_SOME).setDiffsList([outdated]);
-      const isSame = isDeepStrictEqual(valuesOf(request.getOldInputs()), valuesOf(request.getNews()));
+      if (outdated)
+        return new provider.DiffResponse().setChanges(DIFF_SOME).setDiffsList([outdated]);
+      const isSame = isDeepStrictEqual(
+        valuesOf(request.getOldInputs()),
+        valuesOf(request.getNews()),
+      );
       return new provider.DiffResponse().setChanges(isSame ? DIFF_NONE : DIFF_UNKNOWN);
     },
     async create(request: InstanceType<typeof provider.CreateRequest>) {
       const inputs = valuesOf(request.getProperties());
-      const { id = "", outputs = inputs } = await apply(request.getUrn(), request.getPreview(), inputs);
+      const { id = "", outputs = inputs } = await apply(
+        request.getUrn(),
+        request.getPreview(),
+        inputs,
+      );
       return new provider.CreateResponse().setId(id).setProperties(asStruct(outputs));
     },
     async update(request: InstanceType<typeof provider.UpdateRequest>) {
       const inputs = valuesOf(request.getNews());
-      const { outputs = inputs } = await apply(request.getUrn(), request.getPreview(), inputs, valuesOf(request.getOlds()));
+      const { outputs = inputs } = await apply(
+        request.getUrn(),
+        request.getPreview(),
+        inputs,
+        valuesOf(request.getOlds()),
+      );
       return new provider.UpdateResponse().setProperties(asStruct(outputs));
     },
     async read(request: InstanceType<typeof provider.ReadRequest>) {
@@ -124,16 +151,29 @@ export function serve(plugin: Plugin): void {
 
 /** Serves some calls of a service. The engine reads the port from the first line of standard output. */
 // biome-ignore lint/suspicious/noExplicitAny: each call has types of its own
-export function listen(service: grpc.ServiceDefinition, calls: Record<string, (request: any) => unknown>): void {
-  const server = new grpc.Server({ "grpc.max_receive_message_length": -1, "grpc.max_send_message_length": -1 });
-  const handlers = Object.entries(calls).map(([name, answer]): [string, grpc.handleUnaryCall<unknown, unknown>] => [
-    name,
-    ({ request }, callback) =>
-      (async () => answer(request))().then(
-        (reply) => callback(null, reply),
-        (error: Error) => callback({ code: grpc.status.UNKNOWN, details: error.message, metadata: detailsOf(error) }),
-      ),
-  ]);
+export function listen(
+  service: grpc.ServiceDefinition,
+  calls: Record<string, (request: any) => unknown>,
+): void {
+  const server = new grpc.Server({
+    "grpc.max_receive_message_length": -1,
+    "grpc.max_send_message_length": -1,
+  });
+  const handlers = Object.entries(calls).map(
+    ([name, answer]): [string, grpc.handleUnaryCall<unknown, unknown>] => [
+      name,
+      ({ request }, callback) =>
+        (async () => answer(request))().then(
+          (reply) => callback(null, reply),
+          (error: Error) =>
+            callback({
+              code: grpc.status.UNKNOWN,
+              details: error.message,
+              metadata: detailsOf(error),
+            }),
+        ),
+    ],
+  );
   server.addService(service, Object.fromEntries(handlers));
   server.bindAsync("127.0.0.1:0", grpc.ServerCredentials.createInsecure(), (error, port) => {
     if (error) throw error;
@@ -152,7 +192,10 @@ function detailsOf(error: Error): grpc.Metadata {
     .setReasonsList([error.message]);
   const detail = new any.Any();
   detail.pack(failed.serializeBinary(), "pulumirpc.ErrorResourceInitFailed");
-  const whole = new status.Status().setCode(grpc.status.UNKNOWN).setMessage(error.message).setDetailsList([detail]);
+  const whole = new status.Status()
+    .setCode(grpc.status.UNKNOWN)
+    .setMessage(error.message)
+    .setDetailsList([detail]);
   metadata.set("grpc-status-details-bin", Buffer.from(whole.serializeBinary()));
   return metadata;
 }
@@ -162,6 +205,10 @@ let log: EngineClient | undefined;
 /** Shows a line beside a resource while that is changed. */
 export function show(urn: string, line: string): void {
   log ??= new EngineClient(process.argv[2] ?? "", grpc.credentials.createInsecure());
-  const request = new engine.LogRequest().setSeverity(engine.LogSeverity.INFO).setMessage(line).setUrn(urn).setEphemeral(true);
+  const request = new engine.LogRequest()
+    .setSeverity(engine.LogSeverity.INFO)
+    .setMessage(line)
+    .setUrn(urn)
+    .setEphemeral(true);
   log.log(request, () => {}); // the engine may be gone
 }

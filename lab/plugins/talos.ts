@@ -5,7 +5,10 @@ import { parse } from "yaml";
 import { Talos } from "../../operations/talos.ts";
 import { secret, serve, signal, type Values } from "./plugin.ts";
 
-const [schematic, kubeconfig] = ["talos:imageFactory/schematic:Schematic", "talos:cluster/kubeconfig:Kubeconfig"];
+const [schematic, kubeconfig] = [
+  "talos:imageFactory/schematic:Schematic",
+  "talos:cluster/kubeconfig:Kubeconfig",
+];
 let imageFactory = "";
 
 serve({
@@ -13,13 +16,19 @@ serve({
   async configure(settings) {
     imageFactory = settings["talos:config:imageFactoryUrl"] ?? "";
   },
-  outdated: (type, outputs) => (type === kubeconfig && expires(outputs) ? "kubernetesClientConfiguration" : undefined),
+  outdated: (type, outputs) =>
+    type === kubeconfig && expires(outputs) ? "kubernetesClientConfiguration" : undefined,
   async apply({ type, inputs, before, preview }) {
-    if (type === kubeconfig && before && !expires(before)) return { outputs: { ...before, ...inputs } };
+    if (type === kubeconfig && before && !expires(before))
+      return { outputs: { ...before, ...inputs } };
     if (preview) return {};
     if (type === kubeconfig) return fetchKubeconfig(inputs);
     if (type !== schematic) throw new Error(`the lab's plugin has no ${type}`);
-    const answer = await fetch(`${imageFactory}/schematics`, { method: "POST", body: inputs.schematic, signal });
+    const answer = await fetch(`${imageFactory}/schematics`, {
+      method: "POST",
+      body: inputs.schematic,
+      signal,
+    });
     const text = await answer.text();
     if (!answer.ok) throw new Error(`${imageFactory}: ${answer.status} ${text}`);
     return { id: JSON.parse(text).id };
@@ -27,7 +36,11 @@ serve({
 });
 
 /** Asks a node until it has one, for ten minutes. */
-async function fetchKubeconfig({ node, clientConfiguration, ...others }: Values): Promise<{ id: string; outputs: Values }> {
+async function fetchKubeconfig({
+  node,
+  clientConfiguration,
+  ...others
+}: Values): Promise<{ id: string; outputs: Values }> {
   const { caCertificate: ca, clientCertificate: crt, clientKey: key } = clientConfiguration;
   const talos = new Talos({ ca, crt, key });
   for (const start = Date.now(); ; await delay(500, undefined, { signal })) {
@@ -41,7 +54,13 @@ async function fetchKubeconfig({ node, clientConfiguration, ...others }: Values)
         clientCertificate: user["client-certificate-data"],
         clientKey: secret(user["client-key-data"]),
       };
-      const outputs = { node, clientConfiguration, ...others, kubeconfigRaw: secret(text), kubernetesClientConfiguration: client };
+      const outputs = {
+        node,
+        clientConfiguration,
+        ...others,
+        kubeconfigRaw: secret(text),
+        kubernetesClientConfiguration: client,
+      };
       return { id: clusters[0]?.name, outputs };
     } catch (error) {
       if (Date.now() - start > 600_000) throw error;
@@ -51,6 +70,7 @@ async function fetchKubeconfig({ node, clientConfiguration, ...others }: Values)
 
 /** Whether the client's certificate ends within 30 days. */
 function expires({ kubernetesClientConfiguration: client }: Values): boolean {
-  const certificate = client && new X509Certificate(Buffer.from(client.clientCertificate, "base64"));
+  const certificate =
+    client && new X509Certificate(Buffer.from(client.clientCertificate, "base64"));
   return !certificate || certificate.validToDate.getTime() - Date.now() < 720 * 3_600_000;
 }

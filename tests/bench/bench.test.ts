@@ -19,8 +19,10 @@ async function seconds(action: () => Promise<unknown>): Promise<number> {
   return (performance.now() - start) / 1000;
 }
 
-const median = (times: readonly number[]) => [...times].sort((a, b) => a - b)[Math.floor(times.length / 2)] as number;
-const print = (what: string, figure: string) => process.stdout.write(`${what.padEnd(60)}${figure}\n`);
+const median = (times: readonly number[]) =>
+  [...times].sort((a, b) => a - b)[Math.floor(times.length / 2)] as number;
+const print = (what: string, figure: string) =>
+  process.stdout.write(`${what.padEnd(60)}${figure}\n`);
 
 /** A program that has each of the stack's plugins do one thing: no preview can be faster. */
 const small = `import { readFileSync } from "node:fs";
@@ -42,11 +44,23 @@ test("a preview of phoebe", async () => {
   await lab.writeCredentials();
   const folder = join(lab.folder, "small");
   mkdirSync(folder);
-  writeFileSync(join(folder, "Pulumi.yaml"), "name: small\nruntime: { name: nodejs, options: { typescript: false } }\n");
-  writeFileSync(join(folder, "package.json"), '{ "name": "small", "type": "module", "main": "index.ts" }\n');
+  writeFileSync(
+    join(folder, "Pulumi.yaml"),
+    "name: small\nruntime: { name: nodejs, options: { typescript: false } }\n",
+  );
+  writeFileSync(
+    join(folder, "package.json"),
+    '{ "name": "small", "type": "module", "main": "index.ts" }\n',
+  );
   writeFileSync(join(folder, "index.ts"), small);
-  const { imageFactoryUrl: FACTORY = "" } = readStackFile(root, ".lab/tests/bench-phoebe/Pulumi.phoebe.yaml") as Record<string, string>;
-  const inFolder = { cwd: folder, env: { PULUMI_OPTION_STACK: "", PULUMI_OPTION_CONFIG_FILE: "", FACTORY } };
+  const { imageFactoryUrl: FACTORY = "" } = readStackFile(
+    root,
+    ".lab/tests/bench-phoebe/Pulumi.phoebe.yaml",
+  ) as Record<string, string>;
+  const inFolder = {
+    cwd: folder,
+    env: { PULUMI_OPTION_STACK: "", PULUMI_OPTION_CONFIG_FILE: "", FACTORY },
+  };
   // The lab's own `pulumi` looks at the stack file first, which is no part of a preview.
   const program = programOf(pulumiTool());
   const pulumi = async (args: string[], options = {}) => {
@@ -60,9 +74,15 @@ test("a preview of phoebe", async () => {
     times.small.push(await seconds(() => pulumi(["preview"], inFolder)));
     times.phoebe.push(await seconds(() => pulumi(["preview"])));
   }
-  print("pulumi preview, a small program with the same plugins", `${median(times.small).toFixed(2)} s`);
+  print(
+    "pulumi preview, a small program with the same plugins",
+    `${median(times.small).toFixed(2)} s`,
+  );
   print("pulumi preview, phoebe unchanged", `${median(times.phoebe).toFixed(2)} s`);
-  print("  against the small program", `${(median(times.phoebe) / median(times.small)).toFixed(2)} times`);
+  print(
+    "  against the small program",
+    `${(median(times.phoebe) / median(times.small)).toFixed(2)} times`,
+  );
 });
 
 test("one more node in a preview", async () => {
@@ -76,7 +96,8 @@ test("one more node in a preview", async () => {
     const lab = await Lab.start(`bench-${count}`, set);
     await lab.up();
     const times: number[] = [];
-    for (let round = 0; round < 5; round++) times.push(await seconds(() => lab.run("pulumi", "preview", "--non-interactive")));
+    for (let round = 0; round < 5; round++)
+      times.push(await seconds(() => lab.run("pulumi", "preview", "--non-interactive")));
     print(`pulumi preview, unchanged, ${count} nodes`, `${median(times).toFixed(2)} s`);
     medians.push(median(times));
     await lab.stop();
@@ -86,7 +107,11 @@ test("one more node in a preview", async () => {
 });
 
 test("from bare machines to Flux, and a Talos upgrade", async () => {
-  const set = { endpoint: "https://10.162.0.8:6443", nodes: nodes("bench", "10.162.0", 3, 1), apps: "apps" };
+  const set = {
+    endpoint: "https://10.162.0.8:6443",
+    nodes: nodes("bench", "10.162.0", 3, 1),
+    apps: "apps",
+  };
   const lab = await Lab.start("bench", set, { files: virtualIp("10.162.0.8") });
   const stack = await seconds(() => lab.up());
 
@@ -128,7 +153,12 @@ async function plainScript(lab: Lab): Promise<number> {
   const stack = await readStack(root, stackFile, readStackFile(root, stackFile));
   const { bundle } = await openSecrets(root, stack.secrets, []);
   for (const node of stack.nodes) {
-    const config = await fillConfig(node, stack.configs.get(node.hostname) ?? "", bundle, new Map());
+    const config = await fillConfig(
+      node,
+      stack.configs.get(node.hostname) ?? "",
+      bundle,
+      new Map(),
+    );
     writeFileSync(join(lab.folder, `${node.hostname}.yaml`), config, { mode: 0o600 });
   }
   const first = inLab("10.162.0.11");
@@ -156,12 +186,28 @@ async function plainScript(lab: Lab): Promise<number> {
   };
   return seconds(async () => {
     const apply = (address: string, hostname: string) =>
-      lab.run("talosctl", "apply-config", "--insecure", "--nodes", address, "--file", join(lab.folder, `${hostname}.yaml`));
+      lab.run(
+        "talosctl",
+        "apply-config",
+        "--insecure",
+        "--nodes",
+        address,
+        "--file",
+        join(lab.folder, `${hostname}.yaml`),
+      );
     await Promise.all(stack.nodes.map(({ address, hostname }) => apply(address, hostname)));
     await until("talosctl", "bootstrap", "--nodes", first, "--endpoints", first);
     await until("kubectl", "get", "--raw", "/readyz", "--server", server);
     await install("kube-system", "cilium");
-    for (const { hostname } of stack.nodes) await until("kubectl", "wait", `node/${hostname}`, "--for=condition=Ready", "--server", server);
+    for (const { hostname } of stack.nodes)
+      await until(
+        "kubectl",
+        "wait",
+        `node/${hostname}`,
+        "--for=condition=Ready",
+        "--server",
+        server,
+      );
     await install("kube-system", "coredns");
     await install("flux-system", "flux2");
   });

@@ -1,6 +1,9 @@
 /** The order of a rollout, and what no deletion may touch, as the engine is told of them. */
 import * as pulumi from "@pulumi/pulumi";
-import type { RegisterResourceRequest, RegisterResourceResponse } from "@pulumi/pulumi/proto/resource_pb.js";
+import type {
+  RegisterResourceRequest,
+  RegisterResourceResponse,
+} from "@pulumi/pulumi/proto/resource_pb.js";
 import * as settings from "@pulumi/pulumi/runtime/settings.js";
 import { beforeAll, describe, expect, test } from "vitest";
 import { TalosCluster } from "../../components/talos-cluster.ts";
@@ -29,7 +32,12 @@ const signature = "4dabf18193072939515e22adb298388d";
 
 const registrations = new Map<string, Registration>();
 const nodes = ["c1", "c2", "c3", "w1", "w2", "w3"].map((hostname, index) => ({
-  ...{ hostname, role: hostname.startsWith("c") ? "controlplane" : "worker", address: `10.0.0.${index + 1}`, installDisk: "/dev/sda" },
+  ...{
+    hostname,
+    role: hostname.startsWith("c") ? "controlplane" : "worker",
+    address: `10.0.0.${index + 1}`,
+    installDisk: "/dev/sda",
+  },
 }));
 const planted = "a-secret-of-the-machine-config";
 let bundle: Bundle;
@@ -41,7 +49,12 @@ beforeAll(async () => {
     id: schematic.id,
     state: { ...inputs, kubernetesClientConfiguration: {} },
   });
-  await pulumi.runtime.setMocks({ newResource, call: ({ token }) => expect.unreachable(token) }, "phoebe", "test", false);
+  await pulumi.runtime.setMocks(
+    { newResource, call: ({ token }) => expect.unreachable(token) },
+    "phoebe",
+    "test",
+    false,
+  );
   listen();
   bundle = await generateSecrets("v1.6");
   const cluster = parseCluster({ ...values, nodes, workerLanes: 2 });
@@ -63,7 +76,12 @@ beforeAll(async () => {
       { ...release, namespace: "web", name: "site", cni: false, after: ["kube-system/cilium"] },
     ],
     manifests: [
-      { release: "web/site", objects: [{ apiVersion: "v1", kind: "Secret", metadata: { name: "s" }, stringData: { a: planted } }] },
+      {
+        release: "web/site",
+        objects: [
+          { apiVersion: "v1", kind: "Secret", metadata: { name: "s" }, stringData: { a: planted } },
+        ],
+      },
     ],
     places: new Map(),
     references: [],
@@ -78,7 +96,13 @@ beforeAll(async () => {
 /** Runs the program until the engine knows all resources. */
 async function register(): Promise<void> {
   registrations.clear();
-  const running = { releases: new Set<string>(), objects: new Map(), nodes: new Set<string>(), unfinished: new Map(), warnings: [] };
+  const running = {
+    releases: new Set<string>(),
+    objects: new Map(),
+    nodes: new Set<string>(),
+    unfinished: new Map(),
+    warnings: [],
+  };
   new TalosCluster("home", stack, { address: "10.0.0.1", ...running });
   let seen = -1;
   while (seen !== registrations.size) {
@@ -90,24 +114,50 @@ async function register(): Promise<void> {
 /** Listens between the program and Pulumi's mocks, which say nothing of dependencies. */
 function listen(): void {
   type Callback = (error: unknown, response: RegisterResourceResponse) => void;
-  const monitor = settings.getMonitor() as unknown as { registerResource(request: RegisterResourceRequest, callback: Callback): void };
+  const monitor = settings.getMonitor() as unknown as {
+    registerResource(request: RegisterResourceRequest, callback: Callback): void;
+  };
   const register = monitor.registerResource.bind(monitor);
   monitor.registerResource = (request, callback) =>
     register(request, (error, response) => {
-      const { type, name, parent, custom, provider, dependenciesList, protect = false, retainondelete = false } = request.toObject();
+      const {
+        type,
+        name,
+        parent,
+        custom,
+        provider,
+        dependenciesList,
+        protect = false,
+        retainondelete = false,
+      } = request.toObject();
       const urn = response.getUrn();
       // A resource waits for its provider as well, which is named with its ID.
       const dependencies = [...dependenciesList, provider.replace(/::[^:]*$/, "")];
       const object = request.getObject()?.toJavaScript() ?? {};
       const inputs = JSON.stringify(object, (_, value) => (value?.[signature] ? "secret" : value));
-      const registration = { urn, type, parent, custom, dependencies, protect, retainOnDelete: retainondelete, inputs };
-      const kind = type.startsWith("pulumi:providers:") ? " (provider)" : custom ? "" : " (component)";
+      const registration = {
+        urn,
+        type,
+        parent,
+        custom,
+        dependencies,
+        protect,
+        retainOnDelete: retainondelete,
+        inputs,
+      };
+      const kind = type.startsWith("pulumi:providers:")
+        ? " (provider)"
+        : custom
+          ? ""
+          : " (component)";
       registrations.set(name + kind, { ...registration, all: JSON.stringify(object) });
       callback(error, response);
     });
 }
 
-const get = (name: string) => registrations.get(name) ?? expect.unreachable(`${name} is not among ${[...registrations.keys()].join(", ")}`);
+const get = (name: string) =>
+  registrations.get(name) ??
+  expect.unreachable(`${name} is not among ${[...registrations.keys()].join(", ")}`);
 
 /** Whether one resource waits for another, directly or through others. */
 function waitsFor(later: string, earlier: string): boolean {
@@ -139,7 +189,8 @@ describe("the order", () => {
     expect(waitsFor("configuration-w2", "configuration-c3")).toBe(true);
     expect(waitsFor("configuration-w2", "configuration-w1")).toBe(false);
     expect(waitsFor("configuration-w3", "configuration-w1")).toBe(true);
-    for (const name of ["nodes-ready", "web/site"]) expect(waitsFor(name, "configuration-w3"), name).toBe(true);
+    for (const name of ["nodes-ready", "web/site"])
+      expect(waitsFor(name, "configuration-w3"), name).toBe(true);
     expect(waitsFor("nodes-ready", "kube-system/cilium")).toBe(true);
   });
 });
@@ -154,7 +205,9 @@ test("no deletion touches the cluster, and its bootstrap is protected", () => {
 });
 
 test("secrets are marked wherever they go", () => {
-  const holders = [...registrations].filter(([, { all }]) => all.includes(planted)).map(([name]) => name);
+  const holders = [...registrations]
+    .filter(([, { all }]) => all.includes(planted))
+    .map(([name]) => name);
   expect(holders).toEqual(expect.arrayContaining(["configuration-c1", "Secret/s"]));
   for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(planted);
 });
@@ -162,16 +215,22 @@ test("secrets are marked wherever they go", () => {
 test("a script is let in by a client certificate, and gets no key of the cluster", () => {
   const scripts = [...registrations].filter(([, { type }]) => type === "command:local:Command");
   expect(scripts.length).toBeGreaterThan(10);
-  const secrets = bundleValues(bundle).filter(([key]) => key !== "cluster.id" && !key.endsWith(".crt"));
+  const secrets = bundleValues(bundle).filter(
+    ([key]) => key !== "cluster.id" && !key.endsWith(".crt"),
+  );
   for (const [name, { all }] of scripts) {
     expect(all, name).toContain("TALOS_CREDENTIALS");
-    for (const [key, secret] of secrets) expect(all.includes(secret), `${key} in ${name}`).toBe(false);
+    for (const [key, secret] of secrets)
+      expect(all.includes(secret), `${key} in ${name}`).toBe(false);
   }
 });
 
 test("a stack without apps is done when its nodes are", async () => {
   stack = { ...stack, namespaces: [], releases: [], manifests: [] };
   await register();
-  expect([...registrations.values()].filter(({ type }) => type.startsWith("kubernetes:"))).toEqual([]);
-  for (const name of ["bootstrap", "configuration-c3", "configuration-w3"]) expect(waitsFor("nodes-ready", name), name).toBe(true);
+  expect([...registrations.values()].filter(({ type }) => type.startsWith("kubernetes:"))).toEqual(
+    [],
+  );
+  for (const name of ["bootstrap", "configuration-c3", "configuration-w3"])
+    expect(waitsFor("nodes-ready", name), name).toBe(true);
 });

@@ -1,6 +1,10 @@
 import { X509Certificate } from "node:crypto";
 import { expect, test } from "vitest";
-import { kubernetesCredentials, peoplesCredentials, talosCredentials } from "../../config/certificates.ts";
+import {
+  kubernetesCredentials,
+  peoplesCredentials,
+  talosCredentials,
+} from "../../config/certificates.ts";
 import type { Credentials } from "../../config/credentials.ts";
 import { generateSecrets } from "../../config/render.ts";
 

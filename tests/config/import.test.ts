@@ -23,7 +23,8 @@ interface Cluster extends Known {
   lines: number;
 }
 
-const found = (text: string | undefined) => (text === undefined ? undefined : { url: "https://factory.talos.dev", text });
+const found = (text: string | undefined) =>
+  text === undefined ? undefined : { url: "https://factory.talos.dev", text };
 
 /** Where the secrets stand that render.sh threw away. */
 const places: [RegExp, (bundle: Bundle, key: "crt" | "key") => string | undefined][] = [
@@ -45,13 +46,20 @@ async function talhelper(name: string, lines = 0): Promise<Cluster> {
   const bundle = await generateSecrets("v1.6");
   const withSecrets = (text: string) =>
     replaceScalars(text, ({ value, path }) =>
-      value === "thrown-away" ? places.find(([place]) => place.test(path))?.[1](bundle, path.endsWith("crt") ? "crt" : "key") : undefined,
+      value === "thrown-away"
+        ? places.find(([place]) => place.test(path))?.[1](
+            bundle,
+            path.endsWith("crt") ? "crt" : "key",
+          )
+        : undefined,
     );
   const files = readdirSync(join(folder, "clusterconfig"));
   const talconfig = parse(readFileSync(join(folder, "talconfig.yaml"), "utf8")) as {
     nodes: { hostname: string; ipAddress: string; schematic?: object }[];
   } & Record<"controlPlane" | "worker", { schematic?: object } | undefined>;
-  const schematics = [...talconfig.nodes, talconfig.controlPlane, talconfig.worker].map((part) => stringify(part?.schematic ?? {}));
+  const schematics = [...talconfig.nodes, talconfig.controlPlane, talconfig.worker].map((part) =>
+    stringify(part?.schematic ?? {}),
+  );
   const own = globSync(join(folder, "schematic.yaml")).map((file) => readFileSync(file, "utf8"));
   return {
     configs: files.map((file) => ({
@@ -59,29 +67,43 @@ async function talhelper(name: string, lines = 0): Promise<Cluster> {
       text: withSecrets(readFileSync(join(folder, "clusterconfig", file), "utf8")),
     })),
     addresses: new Map(
-      talconfig.nodes.map((node) => [(node.hostname.split(".")[0] as string).toLowerCase(), node.ipAddress.split(",")[0] as string]),
+      talconfig.nodes.map((node) => [
+        (node.hostname.split(".")[0] as string).toLowerCase(),
+        node.ipAddress.split(",")[0] as string,
+      ]),
     ),
-    findSchematic: async (_, id) => found([...schematics, ...own].find((text) => parseSchematic("", text).id === id)),
+    findSchematic: async (_, id) =>
+      found([...schematics, ...own].find((text) => parseSchematic("", text).id === id)),
     lines,
   };
 }
 
 /** The machine configs of one of the project's own stacks. */
 async function ownStack(name: string): Promise<Cluster> {
-  const stack = await readStack(repository, `Pulumi.${name}.yaml`, readStackFile(repository, `Pulumi.${name}.yaml`));
+  const stack = await readStack(
+    repository,
+    `Pulumi.${name}.yaml`,
+    readStackFile(repository, `Pulumi.${name}.yaml`),
+  );
   const bundle = await generateSecrets(stack.talosContract);
   const fill = async ({ hostname, role }: (typeof stack.nodes)[number]) => ({
     source: `${hostname}.yaml`,
-    text: await fillConfig({ hostname, role }, stack.configs.get(hostname) ?? "", bundle, new Map()),
+    text: await fillConfig(
+      { hostname, role },
+      stack.configs.get(hostname) ?? "",
+      bundle,
+      new Map(),
+    ),
   });
   return {
     configs: await Promise.all(stack.nodes.map(fill)),
     addresses: new Map(stack.nodes.map(({ hostname, address }) => [hostname, address])),
-    findSchematic: async (_, id) => found(stack.nodes.find(({ schematic }) => schematic.id === id)?.schematic.text),
+    findSchematic: async (_, id) =>
+      found(stack.nodes.find(({ schematic }) => schematic.id === id)?.schematic.text),
     lines: linesIn(
-      globSync(join(repository, name === "phoebe" ? "patches" : `stacks/${name}/patches`, "**/*.yaml")).map((file) =>
-        readFileSync(file, "utf8"),
-      ),
+      globSync(
+        join(repository, name === "phoebe" ? "patches" : `stacks/${name}/patches`, "**/*.yaml"),
+      ).map((file) => readFileSync(file, "utf8")),
     ),
   };
 }
@@ -95,14 +117,19 @@ async function imported(cluster: Cluster, root = newProject()) {
 
 function newProject(): string {
   const root = project({ "apps/kube-system/cilium/values.yaml": "" });
-  cpSync(join(repository, "apps/kube-system/cilium/release.yaml"), join(root, "apps/kube-system/cilium/release.yaml"));
+  cpSync(
+    join(repository, "apps/kube-system/cilium/release.yaml"),
+    join(root, "apps/kube-system/cilium/release.yaml"),
+  );
   git(root, "init", "--quiet");
   return root;
 }
 
-const git = (root: string, ...args: string[]) => execFileSync("git", args, { cwd: root, encoding: "utf8" });
+const git = (root: string, ...args: string[]) =>
+  execFileSync("git", args, { cwd: root, encoding: "utf8" });
 const linesIn = (texts: Iterable<string>) =>
-  [...texts].flatMap((text) => text.split("\n")).filter((line) => /^\s*[^\s#-]|^\s*- /.test(line)).length;
+  [...texts].flatMap((text) => text.split("\n")).filter((line) => /^\s*[^\s#-]|^\s*- /.test(line))
+    .length;
 
 test.each([
   ["template", talhelper, 118],
@@ -113,27 +140,44 @@ test.each([
   ["overrides", talhelper, 64],
   ["homelab", ownStack, 0],
   ["phoebe", ownStack, 0],
-])("the stack of %s gives each node the config that it has, in no more lines than its owner wrote", async (name, read, lines) => {
-  const cluster = await read(name, lines);
-  const { root, files, values, differences, toDo, hasOwnNetwork } = await imported(cluster);
-  expect([...differences]).toEqual([]);
-  expect(toDo.filter(({ path }) => !path.startsWith("the installer of"))).toEqual([]);
-  const stack = await readStack(root, "Pulumi.home.yaml", readStackFile(root, "Pulumi.home.yaml"));
-  expect(stack.releases.map(keyOf)).toEqual(hasOwnNetwork ? [] : ["kube-system/cilium"]);
-  const { nodes, bundle } = await readConfigs(cluster.configs);
-  for (const [index, { hostname, role }] of nodes.entries()) {
-    const config = await fillConfig({ hostname, role }, stack.configs.get(hostname) ?? "", bundle, values);
-    const changes = changesBetween(cluster.configs[index]?.text ?? "", config).map(({ path }) => path.join("."));
-    expect(changes.filter((path) => path !== "machine.install.image")).toEqual([]);
-  }
-  const patches = [...files].filter(([path]) => path.startsWith("patches/")).map(([, text]) => text);
-  expect(linesIn(patches)).toBeLessThanOrEqual(cluster.lines);
-});
+])(
+  "the stack of %s gives each node the config that it has, in no more lines than its owner wrote",
+  async (name, read, lines) => {
+    const cluster = await read(name, lines);
+    const { root, files, values, differences, toDo, hasOwnNetwork } = await imported(cluster);
+    expect([...differences]).toEqual([]);
+    expect(toDo.filter(({ path }) => !path.startsWith("the installer of"))).toEqual([]);
+    const stack = await readStack(
+      root,
+      "Pulumi.home.yaml",
+      readStackFile(root, "Pulumi.home.yaml"),
+    );
+    expect(stack.releases.map(keyOf)).toEqual(hasOwnNetwork ? [] : ["kube-system/cilium"]);
+    const { nodes, bundle } = await readConfigs(cluster.configs);
+    for (const [index, { hostname, role }] of nodes.entries()) {
+      const config = await fillConfig(
+        { hostname, role },
+        stack.configs.get(hostname) ?? "",
+        bundle,
+        values,
+      );
+      const changes = changesBetween(cluster.configs[index]?.text ?? "", config).map(({ path }) =>
+        path.join("."),
+      );
+      expect(changes.filter((path) => path !== "machine.install.image")).toEqual([]);
+    }
+    const patches = [...files]
+      .filter(([path]) => path.startsWith("patches/"))
+      .map(([, text]) => text);
+    expect(linesIn(patches)).toBeLessThanOrEqual(cluster.lines);
+  },
+);
 
 describe("a secret", () => {
   test("never reaches git in clear", async () => {
     const cluster = await talhelper("bonds");
-    const auth = "machine: { registries: { config: { registry.example: { auth: { username: me, password: hunter2 } } } } }\n";
+    const auth =
+      "machine: { registries: { config: { registry.example: { auth: { username: me, password: hunter2 } } } } }\n";
     const configs = await Promise.all(
       cluster.configs.map(async ({ source, text }) => ({
         source,
@@ -143,7 +187,11 @@ describe("a secret", () => {
         ),
       })),
     );
-    const { root, values, bundle } = await imported({ ...cluster, configs, secrets: ["known-elsewhere"] });
+    const { root, values, bundle } = await imported({
+      ...cluster,
+      configs,
+      secrets: ["known-elsewhere"],
+    });
     git(root, "add", "--all");
     const tracked = git(root, "ls-files").split("\n").filter(Boolean);
     const texts = tracked.map((file) => readFileSync(join(root, file), "utf8")).join("\n");
@@ -155,10 +203,16 @@ describe("a secret", () => {
       `join with ${bundle.trustdinfo.token} now`,
       "known-elsewhere",
     ]);
-    for (const secret of [...values.values(), bundle.certs.os.key, bundle.trustdinfo.token]) expect(texts).not.toContain(secret);
-    for (const file of ["talsecret.yaml", "patch-secrets.json"]) expect(statSync(join(root, "stacks/home", file)).mode & 0o777).toBe(0o600);
+    for (const secret of [...values.values(), bundle.certs.os.key, bundle.trustdinfo.token])
+      expect(texts).not.toContain(secret);
+    for (const file of ["talsecret.yaml", "patch-secrets.json"])
+      expect(statSync(join(root, "stacks/home", file)).mode & 0o777).toBe(0o600);
     // On this computer they are known without 1Password.
-    const stack = await readStack(root, "Pulumi.home.yaml", readStackFile(root, "Pulumi.home.yaml"));
+    const stack = await readStack(
+      root,
+      "Pulumi.home.yaml",
+      readStackFile(root, "Pulumi.home.yaml"),
+    );
     const { secretConfigs } = await openStack(root, stack, { charts: false });
     for (const config of secretConfigs.values()) expect(config).toContain("hunter2");
   });
@@ -174,16 +228,24 @@ test("what pulumi up would change, or git would show, is named", async () => {
   const cluster = await talhelper("overrides");
   const configs = cluster.configs.map((config, index) => ({
     ...config,
-    text: config.text.replace("kubelet:v1.35.4", index === 3 ? "kubelet:v1.35.3" : "kubelet:v1.35.4"),
+    text: config.text.replace(
+      "kubelet:v1.35.4",
+      index === 3 ? "kubelet:v1.35.3" : "kubelet:v1.35.4",
+    ),
     talosVersion: index === 3 ? "v1.12.3" : "v1.12.4",
   }));
-  const { toDo, differences, stack } = await importStack("home", configs, { ...cluster, secrets: ["10.27.0.10", "1"] });
+  const { toDo, differences, stack } = await importStack("home", configs, {
+    ...cluster,
+    secrets: ["10.27.0.10", "1"],
+  });
   expect([...differences]).toEqual([]);
   expect(stack.kubernetesVersion).toBe("v1.35.4");
   expect(toDo.map(({ path, repair }) => `${path}: ${repair}`)).toEqual([
     "weathercock: runs Talos v1.12.3, and a stack has one version: pulumi up installs v1.12.4",
     expect.stringMatching(/^Pulumi.home.yaml: has a value in clear that was encrypted/),
-    expect.stringMatching(/^stacks\/home\/patches\/nodes\/weathercock\/kubernetes.yaml: keeps kubelet at the version that runs/),
+    expect.stringMatching(
+      /^stacks\/home\/patches\/nodes\/weathercock\/kubernetes.yaml: keeps kubelet at the version that runs/,
+    ),
   ]);
 });
 
@@ -201,7 +263,9 @@ describe("run again", () => {
       file,
       `${readFileSync(file, "utf8").replace("  phoebe:nodes", "  # in the cellar\n  phoebe:nodes")}  phoebe:workerLanes: 2\nencryptionsalt: v1:abc\n`,
     );
-    await expect(imported(cluster, root)).rejects.toThrow("git does not have them as they are: git add Pulumi.home.yaml stacks/home");
+    await expect(imported(cluster, root)).rejects.toThrow(
+      "git does not have them as they are: git add Pulumi.home.yaml stacks/home",
+    );
     git(root, "add", "--all");
     await imported(cluster, root);
     expect(git(root, "diff")).toBe("");
@@ -209,9 +273,13 @@ describe("run again", () => {
 
   test("with another cluster it refuses the stack", async () => {
     const { root } = await imported(await talhelper("flannel"));
-    await expect(imported(await talhelper("overrides"), root)).rejects.toThrow("Pulumi.home.yaml is the stack of shed");
+    await expect(imported(await talhelper("overrides"), root)).rejects.toThrow(
+      "Pulumi.home.yaml is the stack of shed",
+    );
     git(root, "add", "--all");
-    await expect(imported(await talhelper("flannel"), root), "of the same name").rejects.toThrow("has the secrets of another cluster");
+    await expect(imported(await talhelper("flannel"), root), "of the same name").rejects.toThrow(
+      "has the secrets of another cluster",
+    );
   });
 });
 
@@ -222,7 +290,9 @@ test("a node that is added later has a name of its own", async () => {
     text: text.replace(/^(kind: HostnameConfig)\n(?:\w+: .*\n?)*/m, "$1\nauto: stable\n"),
   }));
   const { files } = await imported({ ...cluster, configs });
-  const naming = [...files].filter(([, text]) => text.includes("HostnameConfig")).map(([path]) => path);
+  const naming = [...files]
+    .filter(([, text]) => text.includes("HostnameConfig"))
+    .map(([path]) => path);
   expect(naming).not.toEqual([]);
   expect(naming.filter((path) => !path.startsWith("patches/nodes/"))).toEqual([]);
 });
@@ -236,7 +306,10 @@ test("a config is also read as talosctl get prints it", async () => {
 
 test("nodes whose configs say no address are named", async () => {
   const cluster = await talhelper("groups");
-  await expect(importStack("home", cluster.configs, { ...cluster, addresses: new Map([["gull", "10.22.0.2"]]) })).rejects.toThrow(
-    "Add --address heron=<ip> --address lighthouse=<ip>",
-  );
+  await expect(
+    importStack("home", cluster.configs, {
+      ...cluster,
+      addresses: new Map([["gull", "10.22.0.2"]]),
+    }),
+  ).rejects.toThrow("Add --address heron=<ip> --address lighthouse=<ip>");
 });

@@ -3,6 +3,8 @@ import { expect, test } from "vitest";
 
 test("a program that is not installed is named at once, and holds nothing up", async () => {
   const script = `import { runProgram } from "./config/program.ts"; await runProgram("no-such-program", []).catch(({ message }) => console.log(message));`;
-  const { stdout } = await execa(process.execPath, ["--input-type=module", "--eval", script], { timeout: 30_000 });
+  const { stdout } = await execa(process.execPath, ["--input-type=module", "--eval", script], {
+    timeout: 30_000,
+  });
   expect(stdout).toContain("no-such-program is not installed");
 });

@@ -3,13 +3,18 @@ import { stringify } from "yaml";
 import { unchangeable } from "../../config/unchangeable.ts";
 
 const endpoint = "https://10.0.0.8:6443";
-const yaml = (...documents: object[]) => documents.map((document) => stringify(document)).join("---\n");
+const yaml = (...documents: object[]) =>
+  documents.map((document) => stringify(document)).join("---\n");
 /** The same cluster in the form of a contract up to v1.13, and in that of v1.14. */
 const older = ({ pods = "10.244.0.0/16", at = endpoint, extraArgs = {}, key = "a" } = {}) =>
   yaml({
     machine: { type: "controlplane" },
     cluster: {
-      ...{ controlPlane: { endpoint: at }, network: { podSubnets: [pods] }, apiServer: { extraArgs } },
+      ...{
+        controlPlane: { endpoint: at },
+        network: { podSubnets: [pods] },
+        apiServer: { extraArgs },
+      },
       secretboxEncryptionSecret: `${key.repeat(43)}=`,
     },
   });
@@ -19,7 +24,12 @@ const newer = ({ pods = "10.244.0.0/16", at = endpoint, accepted = {}, keys = ["
     { kind: "KubeClusterConfig", endpoint: at },
     { kind: "KubeNetworkConfig", podSubnets: [pods] },
     { kind: "KubeServiceAccountConfig", issuer: { issuerURL: at }, accepted },
-    { kind: "KubeEtcdEncryptionConfig", config: { resources: [{ providers: keys.map((key) => ({ secretbox: `${key.repeat(43)}=` })) }] } },
+    {
+      kind: "KubeEtcdEncryptionConfig",
+      config: {
+        resources: [{ providers: keys.map((key) => ({ secretbox: `${key.repeat(43)}=` })) }],
+      },
+    },
   );
 
 test("the same settings in another form are no change", () => {
@@ -27,7 +37,9 @@ test("the same settings in another form are no change", () => {
 });
 
 test("what changes is told with both values, and the file that has the new one", () => {
-  const [problem, ...others] = unchangeable(newer(), newer({ pods: "10.42.0.0/16" }), { fileWith: (value) => `the file with ${value}` });
+  const [problem, ...others] = unchangeable(newer(), newer({ pods: "10.42.0.0/16" }), {
+    fileWith: (value) => `the file with ${value}`,
+  });
   expect(problem).toMatch(
     /^pods keep their subnet.* It is 10\.244\.0\.0\/16, and 10\.42\.0\.0\/16 is declared in the file with 10\.42\.0\.0\/16$/,
   );
@@ -44,8 +56,12 @@ describe("the tokens of pods", () => {
   });
 
   test("up to contract v1.13 the old endpoint stays the issuer", () => {
-    expect(unchangeable(older(), older({ at }))).toEqual([expect.stringContaining(`service-account-issuer: "${endpoint}"`)]);
-    expect(unchangeable(older(), older({ at, extraArgs: { "service-account-issuer": endpoint } }))).toEqual([]);
+    expect(unchangeable(older(), older({ at }))).toEqual([
+      expect.stringContaining(`service-account-issuer: "${endpoint}"`),
+    ]);
+    expect(
+      unchangeable(older(), older({ at, extraArgs: { "service-account-issuer": endpoint } })),
+    ).toEqual([]);
   });
 });
 

@@ -1,5 +1,10 @@
 import { expect, test } from "vitest";
-import { isOlder, kubernetesPathProblem, pairProblem, talosPathProblem } from "../../config/versions.ts";
+import {
+  isOlder,
+  kubernetesPathProblem,
+  pairProblem,
+  talosPathProblem,
+} from "../../config/versions.ts";
 
 test("which Kubernetes a Talos supports", () => {
   expect(pairProblem("v1.8.4", "v1.26.1")).toBeUndefined();

@@ -15,10 +15,18 @@ const budget = (apiVersion: string) =>
   );
 
 test("manifests and releases move, change and go", async () => {
-  const set = { endpoint: "https://10.132.0.11:6443", nodes: nodes("apps", "10.132.0", 1), allowSchedulingOnControlPlanes: true };
+  const set = {
+    endpoint: "https://10.132.0.11:6443",
+    nodes: nodes("apps", "10.132.0", 1),
+    allowSchedulingOnControlPlanes: true,
+  };
   const files = {
     "apps/web/manifests/map.yaml": object("ConfigMap", "map", "data: { a: '1' }\n"),
-    "apps/web/manifests/secret.yaml": object("Secret", "secret", "stringData: { a: op://lab/apps/a }\n"),
+    "apps/web/manifests/secret.yaml": object(
+      "Secret",
+      "secret",
+      "stringData: { a: op://lab/apps/a }\n",
+    ),
     "apps/web/manifests/scaler.yaml": budget("autoscaling/v1"),
     "apps/kube-system/cilium/after/policy.yaml": object(
       "CiliumNetworkPolicy",
@@ -26,14 +34,24 @@ test("manifests and releases move, change and go", async () => {
       "spec: { endpointSelector: {} }\n",
       "cilium.io/v2",
     ),
-    "apps/kube-system/cilium/after/pool.yaml": object("CiliumLoadBalancerIPPool", "pool", "spec: { blocks: [] }\n", "cilium.io/v2"),
+    "apps/kube-system/cilium/after/pool.yaml": object(
+      "CiliumLoadBalancerIPPool",
+      "pool",
+      "spec: { blocks: [] }\n",
+      "cilium.io/v2",
+    ),
   };
   const lab = await Lab.start("apps", set, { files });
   await step("a node with a network and three objects", () => lab.up());
   await lab.writeCredentials();
   await step("a custom resource is in its folder's namespace, if its kind has one", async () => {
     const namespaceOf = (object: string) =>
-      lab.kubectl("get", object, "--namespace=kube-system", "--output=jsonpath={.metadata.namespace}");
+      lab.kubectl(
+        "get",
+        object,
+        "--namespace=kube-system",
+        "--output=jsonpath={.metadata.namespace}",
+      );
     expect(await namespaceOf("ciliumnetworkpolicy/policy")).toBe("kube-system");
     expect(await namespaceOf("ciliumloadbalancerippool/pool")).toBe("");
     await lab.isSettled();
@@ -52,27 +70,40 @@ test("manifests and releases move, change and go", async () => {
   const before = await uids();
   expect(before).toHaveLength(3);
 
-  await step("a manifest in another file, with another API version and other content is the same object", async () => {
-    lab.remove("apps/web/manifests");
-    lab.write("apps/web/manifests/all.yaml", object("ConfigMap", "map", "data: { a: '2' }\n"));
-    lab.write("apps/kube-system/cilium/after/x.yaml", object("ConfigMap", "x"));
-    lab.write("apps/web/manifests/secret.yaml", object("Secret", "secret", "stringData: { a: op://lab/apps/b }\n"));
-    lab.write("apps/web/manifests/scaler.yaml", budget("autoscaling/v2"));
-    await lab.declare({}); // which makes a value for the new reference
-    await lab.up();
-    expect(await uids()).toEqual(before);
-    expect(await lab.kubectl("get", "configmap/map", "--namespace=web", "--output=jsonpath={.data.a}")).toBe("2");
-    await lab.isSettled();
-    expect(await uids()).toEqual(before);
-  });
+  await step(
+    "a manifest in another file, with another API version and other content is the same object",
+    async () => {
+      lab.remove("apps/web/manifests");
+      lab.write("apps/web/manifests/all.yaml", object("ConfigMap", "map", "data: { a: '2' }\n"));
+      lab.write("apps/kube-system/cilium/after/x.yaml", object("ConfigMap", "x"));
+      lab.write(
+        "apps/web/manifests/secret.yaml",
+        object("Secret", "secret", "stringData: { a: op://lab/apps/b }\n"),
+      );
+      lab.write("apps/web/manifests/scaler.yaml", budget("autoscaling/v2"));
+      await lab.declare({}); // which makes a value for the new reference
+      await lab.up();
+      expect(await uids()).toEqual(before);
+      expect(
+        await lab.kubectl("get", "configmap/map", "--namespace=web", "--output=jsonpath={.data.a}"),
+      ).toBe("2");
+      await lab.isSettled();
+      expect(await uids()).toEqual(before);
+    },
+  );
 
   await step("what is taken out of the files stays in the cluster", async () => {
     lab.remove("apps/web");
-    expect(await lab.run("pulumi", "preview", "--non-interactive")).toMatch(/ConfigMap\S*map\S* +no longer managed; it keeps running/);
+    expect(await lab.run("pulumi", "preview", "--non-interactive")).toMatch(
+      /ConfigMap\S*map\S* +no longer managed; it keeps running/,
+    );
     await lab.up();
     expect(await uids()).toEqual(before);
     const status = await lab.begin("node", ["commands/status.ts"]);
-    expect([status.exitCode, status.all]).toEqual([2, expect.stringContaining("To remove it: kubectl delete -n web configmaps map")]);
+    expect([status.exitCode, status.all]).toEqual([
+      2,
+      expect.stringContaining("To remove it: kubectl delete -n web configmaps map"),
+    ]);
     expect(status.all).not.toContain("cilium");
     await lab.isSettled();
   });
@@ -81,39 +112,69 @@ test("manifests and releases move, change and go", async () => {
     lab.write("apps/web/manifests/map.yaml", object("ConfigMap", "map", "data: { a: '3' }\n"));
     await lab.up();
     expect(await uids()).toEqual(before);
-    expect(await lab.kubectl("get", "configmap/map", "--namespace=web", "--output=jsonpath={.data.a}")).toBe("3");
+    expect(
+      await lab.kubectl("get", "configmap/map", "--namespace=web", "--output=jsonpath={.data.a}"),
+    ).toBe("3");
   });
 
-  const records = () => lab.kubectl("get", "secrets", "--namespace=kube-system", "--selector=owner=helm", "--output=name");
-  await step("of Helm's records of what was never ended, those that Pulumi left are removed", async () => {
-    const labels = { owner: "helm", name: "cilium", status: "pending-upgrade", version: "9" };
-    const record = {
-      apiVersion: "v1",
-      kind: "Secret",
-      metadata: { name: "sh.helm.release.v1.cilium.v9", namespace: "kube-system", labels },
-    };
-    lab.write("record.yaml", JSON.stringify(record));
-    const own = await records();
-    await lab.kubectl("create", "--filename", lab.path("record.yaml"), "--field-manager=helm-controller");
-    expect((await lab.up()).text).toContain("kube-system/cilium: helm-controller has begun upgrade of this release, and not ended it");
-    expect(await records()).toContain("cilium.v9");
-    await lab.kubectl("delete", "--filename", lab.path("record.yaml"));
-    await lab.kubectl("create", "--filename", lab.path("record.yaml"), "--field-manager=pulumi-kubernetes");
-    await lab.up();
-    expect(await records()).toBe(own);
-  });
+  const records = () =>
+    lab.kubectl(
+      "get",
+      "secrets",
+      "--namespace=kube-system",
+      "--selector=owner=helm",
+      "--output=name",
+    );
+  await step(
+    "of Helm's records of what was never ended, those that Pulumi left are removed",
+    async () => {
+      const labels = { owner: "helm", name: "cilium", status: "pending-upgrade", version: "9" };
+      const record = {
+        apiVersion: "v1",
+        kind: "Secret",
+        metadata: { name: "sh.helm.release.v1.cilium.v9", namespace: "kube-system", labels },
+      };
+      lab.write("record.yaml", JSON.stringify(record));
+      const own = await records();
+      await lab.kubectl(
+        "create",
+        "--filename",
+        lab.path("record.yaml"),
+        "--field-manager=helm-controller",
+      );
+      expect((await lab.up()).text).toContain(
+        "kube-system/cilium: helm-controller has begun upgrade of this release, and not ended it",
+      );
+      expect(await records()).toContain("cilium.v9");
+      await lab.kubectl("delete", "--filename", lab.path("record.yaml"));
+      await lab.kubectl(
+        "create",
+        "--filename",
+        lab.path("record.yaml"),
+        "--field-manager=pulumi-kubernetes",
+      );
+      await lab.up();
+      expect(await records()).toBe(own);
+    },
+  );
 
-  await step("with its state lost and an API server that is silent, nothing is installed again", async () => {
-    const before = await records();
-    await lab.fault("apps-c1", "drop");
-    rmSync(join(lab.folder, "state"), { recursive: true });
-    await lab.lab("start");
-    const run = lab.beginUp();
-    await says(run, /waiting for apps-c1/);
-    await lab.fault("apps-c1", "mend");
-    const { exitCode, all } = await run;
-    expect([exitCode === 0, all]).toEqual([false, expect.stringMatching(/kube-system\/cilium runs already.*Run pulumi up again/)]);
-    await lab.up();
-    expect(await records()).toBe(before);
-  });
+  await step(
+    "with its state lost and an API server that is silent, nothing is installed again",
+    async () => {
+      const before = await records();
+      await lab.fault("apps-c1", "drop");
+      rmSync(join(lab.folder, "state"), { recursive: true });
+      await lab.lab("start");
+      const run = lab.beginUp();
+      await says(run, /waiting for apps-c1/);
+      await lab.fault("apps-c1", "mend");
+      const { exitCode, all } = await run;
+      expect([exitCode === 0, all]).toEqual([
+        false,
+        expect.stringMatching(/kube-system\/cilium runs already.*Run pulumi up again/),
+      ]);
+      await lab.up();
+      expect(await records()).toBe(before);
+    },
+  );
 });

@@ -24,35 +24,54 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
   const watching = setInterval(() => seen.push(...processes()), 200);
   const text = await step("npm run lab", () => lab.lab()).finally(() => clearInterval(watching));
   await lab.writeCredentials();
-  expect(await lab.nodes()).toEqual({ "first-c1": "Ready", "first-c2": "Ready", "first-c3": "Ready", "first-w1": "Ready" });
-  const releases = await lab.kubectl("get", "secrets", "--all-namespaces", "--selector=owner=helm,status=deployed", "--output=name");
+  expect(await lab.nodes()).toEqual({
+    "first-c1": "Ready",
+    "first-c2": "Ready",
+    "first-c3": "Ready",
+    "first-w1": "Ready",
+  });
+  const releases = await lab.kubectl(
+    "get",
+    "secrets",
+    "--all-namespaces",
+    "--selector=owner=helm,status=deployed",
+    "--output=name",
+  );
   expect(releases.trim().split("\n")).toHaveLength(3);
-  expect(readdirSync(join(lab.folder, "backups")), "the first up ends with a backup").toEqual([expect.stringMatching(/-first\.db$/)]);
+  expect(readdirSync(join(lab.folder, "backups")), "the first up ends with a backup").toEqual([
+    expect.stringMatching(/-first\.db$/),
+  ]);
 
   await step("a second run changes nothing", () => lab.isSettled());
   const status = await lab.begin("node", ["commands/status.ts"]);
   expect([status.exitCode, status.all]).toEqual([0, expect.stringContaining("first-c1")]);
 
-  await step("a stack from before nodes had components of their own goes on, and nothing is made again", async () => {
-    interface State {
-      deployment: { resources: { type: string; urn: string; parent?: string }[] };
-    }
-    const now = (await lab.run("pulumi", "stack", "export")).replace(/\$phoebe:(TalosNode|Bootstrap)\$/g, "$");
-    const state = JSON.parse(now) as State;
-    const { resources } = state.deployment;
-    const cluster = resources.find(({ type }) => type === "phoebe:TalosCluster")?.urn;
-    const isNew = (text = "") => /\$phoebe:(TalosNode|Bootstrap)::/.test(text);
-    state.deployment.resources = resources
-      .filter(({ urn }) => !isNew(urn))
-      .map((resource) => (isNew(resource.parent) ? { ...resource, parent: cluster } : resource));
-    const file = join(lab.folder, "older-state.json");
-    writeFileSync(file, JSON.stringify(state), { mode: 0o600 });
-    await lab.run("pulumi", "stack", "import", "--file", file);
-    const before = await lab.machines();
-    const { changes, text: said } = await lab.up();
-    expect(changes, said).toEqual({ created: 5, unchanged: expect.any(Number) });
-    expect(await lab.machines()).toEqual(before);
-  });
+  await step(
+    "a stack from before nodes had components of their own goes on, and nothing is made again",
+    async () => {
+      interface State {
+        deployment: { resources: { type: string; urn: string; parent?: string }[] };
+      }
+      const now = (await lab.run("pulumi", "stack", "export")).replace(
+        /\$phoebe:(TalosNode|Bootstrap)\$/g,
+        "$",
+      );
+      const state = JSON.parse(now) as State;
+      const { resources } = state.deployment;
+      const cluster = resources.find(({ type }) => type === "phoebe:TalosCluster")?.urn;
+      const isNew = (text = "") => /\$phoebe:(TalosNode|Bootstrap)::/.test(text);
+      state.deployment.resources = resources
+        .filter(({ urn }) => !isNew(urn))
+        .map((resource) => (isNew(resource.parent) ? { ...resource, parent: cluster } : resource));
+      const file = join(lab.folder, "older-state.json");
+      writeFileSync(file, JSON.stringify(state), { mode: 0o600 });
+      await lab.run("pulumi", "stack", "import", "--file", file);
+      const before = await lab.machines();
+      const { changes, text: said } = await lab.up();
+      expect(changes, said).toEqual({ created: 5, unchanged: expect.any(Number) });
+      expect(await lab.machines()).toEqual(before);
+    },
+  );
 
   await step("no secret is readable anywhere", async () => {
     const secrets = secretsOf(lab);
@@ -70,9 +89,11 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
     };
     expect(printed.arguments).toContain("operations/");
     for (const [place, content] of Object.entries(printed)) {
-      for (const [name, secret] of secrets) expect(content.includes(secret), `${name} in ${place}`).toBe(false);
+      for (const [name, secret] of secrets)
+        expect(content.includes(secret), `${name} in ${place}`).toBe(false);
     }
-    for (const name of ["kubeconfig.lab", "talosconfig.lab"]) expect(statSync(join(lab.folder, name)).mode & 0o077).toBe(0);
+    for (const name of ["kubeconfig.lab", "talosconfig.lab"])
+      expect(statSync(join(lab.folder, name)).mode & 0o077).toBe(0);
   });
 
   await step("pulumi destroy stops before anything is gone", async () => {
@@ -87,12 +108,16 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
 /** The cluster's own secrets and those that stand in the place of 1Password's, by their names. */
 function secretsOf(lab: Lab): [string, string][] {
   const stackFile = parse(lab.read("Pulumi.lab.yaml")) as { config: Record<string, string> };
-  const bundle = parse(readFileSync(join(root, stackFile.config["phoebe:secrets"] ?? ""), "utf8")) as Bundle;
+  const bundle = parse(
+    readFileSync(join(root, stackFile.config["phoebe:secrets"] ?? ""), "utf8"),
+  ) as Bundle;
   const values = JSON.parse(lab.read("values.json")) as Record<string, string>;
   const own = bundleValues(bundle).filter(([key]) => key !== "cluster.id" && !key.endsWith(".crt"));
   // A key is known by a line of its PEM, too.
   const lines = own.flatMap(([key, value]): [string, string][] =>
-    key.endsWith(".key") ? [[`${key} as PEM`, Buffer.from(value, "base64").toString("utf8").split("\n")[1] ?? ""]] : [],
+    key.endsWith(".key")
+      ? [[`${key} as PEM`, Buffer.from(value, "base64").toString("utf8").split("\n")[1] ?? ""]]
+      : [],
   );
   return [...own, ...lines, ...Object.entries(values)];
 }

@@ -35,14 +35,19 @@ export class Client {
 
   async begin(): Promise<void> {
     await this.#ask("POST", "/api/v1/namespaces", { metadata: { name: "written" } });
-    this.#loops = Promise.all([this.#repeat(200, () => this.#write()), this.#repeat(50, () => this.#read())]);
+    this.#loops = Promise.all([
+      this.#repeat(200, () => this.#write()),
+      this.#repeat(50, () => this.#read()),
+    ]);
   }
 
   /** Stops, and returns the confirmed writes that are lost. */
   async end(): Promise<number[]> {
     this.#stop.abort();
     await this.#loops;
-    const { items } = JSON.parse(await this.#ask("GET", path)) as { items: { metadata: { name: string } }[] };
+    const { items } = JSON.parse(await this.#ask("GET", path)) as {
+      items: { metadata: { name: string } }[];
+    };
     const found = new Set(items.map(({ metadata }) => metadata.name));
     return this.confirmed.filter((number) => !found.has(`write-${number}`));
   }
@@ -71,11 +76,19 @@ export class Client {
   #ask(method: string, target: string, body?: object): Promise<string> {
     return new Promise((done, fail) => {
       const headers = body ? { "Content-Type": "application/json" } : {};
-      const call = request(new URL(target, this.#server), { ...this.#access, method, headers }, (response) => {
-        let text = "";
-        response.setEncoding("utf8").on("data", (more: string) => (text += more));
-        response.on("error", fail).on("end", () => ((response.statusCode ?? 500) < 300 ? done(text) : fail(new Error(text))));
-      });
+      const call = request(
+        new URL(target, this.#server),
+        { ...this.#access, method, headers },
+        (response) => {
+          let text = "";
+          response.setEncoding("utf8").on("data", (more: string) => (text += more));
+          response
+            .on("error", fail)
+            .on("end", () =>
+              (response.statusCode ?? 500) < 300 ? done(text) : fail(new Error(text)),
+            );
+        },
+      );
       call.on("timeout", () => call.destroy(new Error("no answer in time")));
       call.on("error", fail).end(body && JSON.stringify(body));
     });

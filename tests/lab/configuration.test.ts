@@ -12,49 +12,84 @@ test("from a label to a configuration that stops etcd", async () => {
 
   await step("a label and the API server's arguments change without a reboot", async () => {
     lab.write("patches/global/labels.yaml", "machine: { nodeLabels: { zone: a } }\n");
-    lab.write("patches/controller/api.yaml", 'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n');
+    lab.write(
+      "patches/controller/api.yaml",
+      'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n',
+    );
     await lab.up();
     expect(await boots()).toEqual(before);
-    expect((await lab.kubectl("get", "nodes", "--selector=zone=a", "--output=name")).trim().split("\n")).toHaveLength(4);
-    const pods = await lab.kubectl("get", "pods", "--namespace=kube-system", "--selector=k8s-app=kube-apiserver", "--output=json");
+    expect(
+      (await lab.kubectl("get", "nodes", "--selector=zone=a", "--output=name")).trim().split("\n"),
+    ).toHaveLength(4);
+    const pods = await lab.kubectl(
+      "get",
+      "pods",
+      "--namespace=kube-system",
+      "--selector=k8s-app=kube-apiserver",
+      "--output=json",
+    );
     expect(pods.match(/max-requests-inflight=401/g)?.length).toBeGreaterThanOrEqual(3);
   });
 
   await step("a file needs a reboot, one node after the other", async () => {
-    lab.write("patches/global/files.yaml", 'machine: { files: [{ path: /var/x, permissions: 0o644, op: create, content: "x" }] }\n');
+    lab.write(
+      "patches/global/files.yaml",
+      'machine: { files: [{ path: /var/x, permissions: 0o644, op: create, content: "x" }] }\n',
+    );
     await lab.up();
     expect(await boots()).toEqual(before.map((count) => count + 1));
     expect(awayTogether(await lab.machines())).toEqual([]);
     expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
   });
 
-  await step("an argument that etcd does not know stops the first node, and no other is touched", async () => {
-    lab.write("patches/controller/etcd.yaml", 'cluster: { etcd: { extraArgs: { no-such-argument: "1" } } }\n');
-    const said = await lab.fails(30);
-    expect(said).toMatch(/conf-c1 .* was not healthy with its new configuration \(cluster\.etcd\.extraArgs\), and has its old one back/);
-    const others = (await boots()).slice(1);
-    expect(others).toEqual(before.slice(1).map((count) => count + 1));
-    expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
-  });
+  await step(
+    "an argument that etcd does not know stops the first node, and no other is touched",
+    async () => {
+      lab.write(
+        "patches/controller/etcd.yaml",
+        'cluster: { etcd: { extraArgs: { no-such-argument: "1" } } }\n',
+      );
+      const said = await lab.fails(30);
+      expect(said).toMatch(
+        /conf-c1 .* was not healthy with its new configuration \(cluster\.etcd\.extraArgs\), and has its old one back/,
+      );
+      const others = (await boots()).slice(1);
+      expect(others).toEqual(before.slice(1).map((count) => count + 1));
+      expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
+    },
+  );
 
   await step("taken back, there is nothing to do", async () => {
     lab.remove("patches/controller/etcd.yaml");
     await lab.isSettled();
   });
 
-  await step("one that stops the API server is not given to the next node, also when the run was killed meanwhile", async () => {
-    lab.write("patches/controller/api.yaml", 'cluster: { apiServer: { extraArgs: { no-such-argument: "1" } } }\n');
-    const run = lab.beginUp();
-    await says(run, /conf-c1 .* to be healthy/);
-    run.kill("SIGINT");
-    await run;
-    expect(await lab.fails(30)).toMatch(/conf-c1 .* to be healthy: .*kube-apiserver not ready/);
-    expect(await lab.talosctl("10.130.0.12", "get", "machineconfig", "v1alpha1", "--output=yaml")).not.toContain("no-such-argument");
-  });
+  await step(
+    "one that stops the API server is not given to the next node, also when the run was killed meanwhile",
+    async () => {
+      lab.write(
+        "patches/controller/api.yaml",
+        'cluster: { apiServer: { extraArgs: { no-such-argument: "1" } } }\n',
+      );
+      const run = lab.beginUp();
+      await says(run, /conf-c1 .* to be healthy/);
+      run.kill("SIGINT");
+      await run;
+      expect(await lab.fails(30)).toMatch(/conf-c1 .* to be healthy: .*kube-apiserver not ready/);
+      expect(
+        await lab.talosctl("10.130.0.12", "get", "machineconfig", "v1alpha1", "--output=yaml"),
+      ).not.toContain("no-such-argument");
+    },
+  );
 
   await step("taken back, it is taken from the node that has it, too", async () => {
-    lab.write("patches/controller/api.yaml", 'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n');
-    expect(await lab.run("pulumi", "preview", "--non-interactive")).toMatch(/conf-c1 +a run ended early here: brought to what is declared/);
+    lab.write(
+      "patches/controller/api.yaml",
+      'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n',
+    );
+    expect(await lab.run("pulumi", "preview", "--non-interactive")).toMatch(
+      /conf-c1 +a run ended early here: brought to what is declared/,
+    );
     await lab.up();
     expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
     expect((await lab.begin("node", ["commands/status.ts"])).exitCode).toBe(0);
@@ -62,18 +97,24 @@ test("from a label to a configuration that stops etcd", async () => {
     await lab.isSettled();
   });
 
-  await step("what was changed on a node by hand is shown, and brought back by one command", async () => {
-    await lab.talosctl(
-      "10.130.0.21",
-      "patch",
-      "machineconfig",
-      "--mode=no-reboot",
-      "--patch",
-      "machine: { sysctls: { vm.swappiness: '10' } }",
-    );
-    const status = await lab.begin("node", ["commands/status.ts"]);
-    expect([status.exitCode, status.all]).toEqual([2, expect.stringContaining("conf-w1: its configuration differs in machine.sysctls")]);
-    await lab.run("node", "commands/operation.ts", "reconfigure", "conf-w1");
-    expect((await lab.begin("node", ["commands/status.ts"])).exitCode).toBe(0);
-  });
+  await step(
+    "what was changed on a node by hand is shown, and brought back by one command",
+    async () => {
+      await lab.talosctl(
+        "10.130.0.21",
+        "patch",
+        "machineconfig",
+        "--mode=no-reboot",
+        "--patch",
+        "machine: { sysctls: { vm.swappiness: '10' } }",
+      );
+      const status = await lab.begin("node", ["commands/status.ts"]);
+      expect([status.exitCode, status.all]).toEqual([
+        2,
+        expect.stringContaining("conf-w1: its configuration differs in machine.sysctls"),
+      ]);
+      await lab.run("node", "commands/operation.ts", "reconfigure", "conf-w1");
+      expect((await lab.begin("node", ["commands/status.ts"])).exitCode).toBe(0);
+    },
+  );
 });

@@ -12,7 +12,9 @@ import { Lab, type LabNode, nodes, step, virtualIp } from "./lab.ts";
 const declared = nodes("edit", "10.120.0", 3, 1);
 const withNode = (hostname: string, change: Partial<LabNode>) =>
   declared.map((node) => (node.hostname === hostname ? { ...node, ...change } : node));
-const patch = (text: string, folder = "global") => ({ [`patches/${folder}/edit.yaml`]: `${text}\n` });
+const patch = (text: string, folder = "global") => ({
+  [`patches/${folder}/edit.yaml`]: `${text}\n`,
+});
 
 interface Edit {
   readonly what: string;
@@ -35,12 +37,20 @@ const edits: readonly Edit[] = [
   {
     what: "another subnet for Services",
     files: patch("cluster: { network: { serviceSubnets: [10.43.0.0/16] } }"),
-    refused: /Services keep their subnet.* It is 10\.96\.0\.0\/12, and 10\.43\.0\.0\/16 is declared/,
+    refused:
+      /Services keep their subnet.* It is 10\.96\.0\.0\/12, and 10\.43\.0\.0\/16 is declared/,
   },
-  { what: "another domain", files: patch("cluster: { network: { dnsDomain: home.arpa } }"), refused: /Services keep their domain/ },
+  {
+    what: "another domain",
+    files: patch("cluster: { network: { dnsDomain: home.arpa } }"),
+    refused: /Services keep their domain/,
+  },
   {
     what: "larger subnets for nodes",
-    files: patch('cluster: { controllerManager: { extraArgs: { node-cidr-mask-size: "25" } } }', "controller"),
+    files: patch(
+      'cluster: { controllerManager: { extraArgs: { node-cidr-mask-size: "25" } } }',
+      "controller",
+    ),
     refused: /nodes keep the size of their subnets/,
   },
   {
@@ -65,10 +75,17 @@ const edits: readonly Edit[] = [
     set: { nodes: withNode("edit-w1", { hostname: "edit-w9" }) },
     refused: /edit-w9.*is the node edit-w1, and .*(keeps its name|is declared there)/i,
   },
-  { what: "a control plane node as a worker", set: { nodes: withNode("edit-c3", { role: "worker" }) }, refused: /a node keeps its role/ },
+  {
+    what: "a control plane node as a worker",
+    set: { nodes: withNode("edit-c3", { role: "worker" }) },
+    refused: /a node keeps its role/,
+  },
   {
     what: "a worker as a control plane node",
-    set: { nodes: withNode("edit-w1", { role: "controlplane" }), allowSchedulingOnControlPlanes: true },
+    set: {
+      nodes: withNode("edit-w1", { role: "controlplane" }),
+      allowSchedulingOnControlPlanes: true,
+    },
     refused: /a node keeps its role/,
   },
   {
@@ -81,7 +98,11 @@ const edits: readonly Edit[] = [
     set: { endpoint: "https://10.120.0.9:6443" },
     refused: /nobody answers at https:\/\/127\.120\.0\.9:6443 yet/,
   },
-  { what: "another cluster's secrets", otherSecrets: true, refused: /the cluster's own secrets\?|belongs to another cluster/ },
+  {
+    what: "another cluster's secrets",
+    otherSecrets: true,
+    refused: /the cluster's own secrets\?|belongs to another cluster/,
+  },
   {
     what: "another endpoint",
     set: { endpoint: "https://10.120.0.11:6443" },
@@ -96,7 +117,11 @@ const edits: readonly Edit[] = [
     ),
     said: /edit-c1 +.*applied live/,
   },
-  { what: "a corrected name of the cluster", set: { clusterName: "edited" }, said: /edit-c1 +.*applied live/ },
+  {
+    what: "a corrected name of the cluster",
+    set: { clusterName: "edited" },
+    said: /edit-c1 +.*applied live/,
+  },
   {
     what: "another disk for Talos",
     set: { nodes: withNode("edit-w1", { installDisk: "/dev/vda" }) },
@@ -115,12 +140,20 @@ test("what a running cluster does not survive is never made", async () => {
   const lab = await Lab.start("edits", set, { files: virtualIp("10.120.0.8") });
   await step("three control plane nodes and a worker", () => lab.up());
   await lab.writeCredentials();
-  const token = (await lab.kubectl("create", "token", "default", "--namespace=default", "--duration=24h")).trim();
+  const token = (
+    await lab.kubectl("create", "token", "default", "--namespace=default", "--duration=24h")
+  ).trim();
 
   /** A pod is made, and who has an old token is let in: forbidden, and not unknown. */
   const isWell = async (name: string) => {
     await lab.kubectl("run", name, "--namespace=default", "--image=example/pause:v1");
-    await lab.kubectl("wait", "--namespace=default", `pod/${name}`, "--for=condition=Ready", "--timeout=60s");
+    await lab.kubectl(
+      "wait",
+      "--namespace=default",
+      `pod/${name}`,
+      "--for=condition=Ready",
+      "--timeout=60s",
+    );
     await lab.kubectl("delete", "--namespace=default", `pod/${name}`, "--wait=false");
     for (const { address, role } of declared) {
       if (role === "worker") continue;
@@ -139,10 +172,17 @@ test("what a running cluster does not survive is never made", async () => {
 
   const secrets = join(lab.folder, "talsecret.lab.yaml");
   const ownSecrets = readFileSync(secrets, "utf8");
-  for (const [index, { what, set: more = {}, files = {}, refused, said, otherSecrets }] of edits.entries()) {
+  for (const [
+    index,
+    { what, set: more = {}, files = {}, refused, said, otherSecrets },
+  ] of edits.entries()) {
     await step(what, async () => {
       const before = await lab.machines();
-      if (otherSecrets) writeFileSync(secrets, await lab.run("talosctl", "gen", "secrets", "--talos-version=v1.13", "--output-file=-"));
+      if (otherSecrets)
+        writeFileSync(
+          secrets,
+          await lab.run("talosctl", "gen", "secrets", "--talos-version=v1.13", "--output-file=-"),
+        );
       for (const [file, text] of Object.entries(files)) lab.write(file, text);
       await lab.declare(more);
       const preview = await lab.begin("pulumi", ["preview", "--non-interactive", "--color=never"]);
@@ -155,7 +195,8 @@ test("what a running cluster does not survive is never made", async () => {
       writeFileSync(secrets, ownSecrets, { mode: 0o600 });
       await lab.declare(set);
       if (!refused) await lab.up();
-      const boots = (machines: typeof before) => machines.map(({ name, boots: count }) => `${name} ${count}`);
+      const boots = (machines: typeof before) =>
+        machines.map(({ name, boots: count }) => `${name} ${count}`);
       expect(boots(await lab.machines()), "no node has noticed").toEqual(boots(before));
       await isWell(`pod-${index}`);
     });
@@ -164,21 +205,39 @@ test("what a running cluster does not survive is never made", async () => {
 });
 
 test("the key by which Secrets are encrypted is changed as the runbook says", async () => {
-  const set = { ...{ endpoint: "https://10.121.1.11:6443", nodes: nodes("key", "10.121.1", 1) }, talosContract: "v1.14" };
+  const set = {
+    ...{ endpoint: "https://10.121.1.11:6443", nodes: nodes("key", "10.121.1", 1) },
+    talosContract: "v1.14",
+  };
   const lab = await Lab.start("key", { ...set, allowSchedulingOnControlPlanes: true });
-  lab.write("patches/global/time.yaml", "apiVersion: v1alpha1\nkind: TimeSyncConfig\nntp: { servers: [time.example] }\n");
+  lab.write(
+    "patches/global/time.yaml",
+    "apiVersion: v1alpha1\nkind: TimeSyncConfig\nntp: { servers: [time.example] }\n",
+  );
   await lab.up();
   await lab.writeCredentials();
-  await lab.kubectl("create", "secret", "generic", "old", "--namespace=default", "--from-literal=a=b");
+  await lab.kubectl(
+    "create",
+    "secret",
+    "generic",
+    "old",
+    "--namespace=default",
+    "--from-literal=a=b",
+  );
   const secretsFile = join(lab.folder, "talsecret.lab.yaml");
-  const [, oldKey = ""] = /secretboxencryptionsecret: (\S+)/.exec(readFileSync(secretsFile, "utf8")) ?? [];
+  const [, oldKey = ""] =
+    /secretboxencryptionsecret: (\S+)/.exec(readFileSync(secretsFile, "utf8")) ?? [];
   const newKey = randomBytes(32).toString("base64");
   const patchWith = (secret: string) => {
     const providers = [{ secretbox: { keys: [{ name: "key2", secret }] } }];
     const config = { resources: [{ resources: ["secrets"], providers }] };
-    lab.write("patches/controller/encryption.yaml", stringify({ apiVersion: "v1alpha1", kind: "KubeEtcdEncryptionConfig", config }));
+    lab.write(
+      "patches/controller/encryption.yaml",
+      stringify({ apiVersion: "v1alpha1", kind: "KubeEtcdEncryptionConfig", config }),
+    );
   };
-  const exchange = () => writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(oldKey, newKey));
+  const exchange = () =>
+    writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(oldKey, newKey));
 
   exchange();
   expect(await lab.fails()).toMatch(/Kubernetes has encrypted its Secrets by the old key/);
@@ -188,11 +247,16 @@ test("the key by which Secrets are encrypted is changed as the runbook says", as
   exchange();
   patchWith(oldKey);
   await lab.up();
-  lab.write("secrets.json", await lab.kubectl("get", "secrets", "--all-namespaces", "--output=json"));
+  lab.write(
+    "secrets.json",
+    await lab.kubectl("get", "secrets", "--all-namespaces", "--output=json"),
+  );
   await lab.kubectl("replace", "--filename", lab.path("secrets.json"));
   lab.remove("patches/controller/encryption.yaml");
   await lab.up();
-  expect(await lab.kubectl("get", "secret", "old", "--namespace=default", "--output=jsonpath={.data.a}")).toBe(btoa("b"));
+  expect(
+    await lab.kubectl("get", "secret", "old", "--namespace=default", "--output=jsonpath={.data.a}"),
+  ).toBe(btoa("b"));
 });
 
 test("a control plane node that runs as a worker is repaired as the message says", async () => {
@@ -201,23 +265,43 @@ test("a control plane node that runs as a worker is repaired as the message says
   await lab.up();
   await lab.writeCredentials();
   // Earlier versions of phoebe made such a change, and could end half way.
-  const config = await lab.talosctl("10.122.0.21", "get", "machineconfig", "v1alpha1", "--output=jsonpath={.spec}");
+  const config = await lab.talosctl(
+    "10.122.0.21",
+    "get",
+    "machineconfig",
+    "v1alpha1",
+    "--output=jsonpath={.spec}",
+  );
   lab.write("worker.yaml", config.replaceAll("role-w1", "role-c3"));
   const { bootID } = await lab.machine("role-c3");
-  await lab.talosctl("10.122.0.13", "apply-config", "--mode=staged", "--file", lab.path("worker.yaml"));
+  await lab.talosctl(
+    "10.122.0.13",
+    "apply-config",
+    "--mode=staged",
+    "--file",
+    lab.path("worker.yaml"),
+  );
   await lab.talosctl("10.122.0.13", "reboot", "--wait=false");
-  await expect.poll(async () => (await lab.machine("role-c3")).bootID !== bootID, { timeout: 30_000 }).toBe(true);
+  await expect
+    .poll(async () => (await lab.machine("role-c3")).bootID !== bootID, { timeout: 30_000 })
+    .toBe(true);
 
   const status = await lab.begin("node", ["commands/status.ts"]);
   expect(status.all).toMatch(/role-c3.*(worker|machine\.type)/);
-  const repaired = await lab.begin("node", ["commands/operation.ts", "reconfigure", "role-c3"], { env: { NODE_TIMEOUT: "25" } });
-  expect(repaired.all).toMatch(/role-c3.*a node keeps its role.*take its entry out of the stack file.*remove-node/s);
+  const repaired = await lab.begin("node", ["commands/operation.ts", "reconfigure", "role-c3"], {
+    env: { NODE_TIMEOUT: "25" },
+  });
+  expect(repaired.all).toMatch(
+    /role-c3.*a node keeps its role.*take its entry out of the stack file.*remove-node/s,
+  );
 
   await lab.declare({ nodes: declared.filter(({ hostname }) => hostname !== "role-c3") });
   await lab.up();
   await lab.run("node", "commands/remove-node.ts", "role-c3", "--reset");
   await lab.declare({ nodes: declared });
   await lab.up();
-  expect((await lab.talosctl("10.122.0.11", "etcd", "members")).match(/role-c\d/g)?.sort()).toEqual(["role-c1", "role-c2", "role-c3"]);
+  expect((await lab.talosctl("10.122.0.11", "etcd", "members")).match(/role-c\d/g)?.sort()).toEqual(
+    ["role-c1", "role-c2", "role-c3"],
+  );
   await lab.isSettled();
 });

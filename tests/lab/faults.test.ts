@@ -12,18 +12,44 @@ test("an upgrade meets one fault after the other", async () => {
   await lab.declare({ talosVersion: "v1.14.2" });
 
   /** Runs an up against a node with a fault, and mends it. Says which machines were upgraded. */
-  const faulty = (what: string, name: string, kind: string, says: RegExp, upgraded: string[], seconds = 25) =>
+  const faulty = (
+    what: string,
+    name: string,
+    kind: string,
+    says: RegExp,
+    upgraded: string[],
+    seconds = 25,
+  ) =>
     step(`${kind}: ${what}`, async () => {
-      const before = new Map((await lab.machines()).map((machine) => [machine.name, machine.upgrades]));
+      const before = new Map(
+        (await lab.machines()).map((machine) => [machine.name, machine.upgrades]),
+      );
       await lab.fault(name, kind);
       expect(await lab.fails(seconds)).toMatch(says);
       const after = await lab.machines();
-      expect(after.filter((machine) => machine.upgrades !== before.get(machine.name)).map((machine) => machine.name)).toEqual(upgraded);
+      expect(
+        after
+          .filter((machine) => machine.upgrades !== before.get(machine.name))
+          .map((machine) => machine.name),
+      ).toEqual(upgraded);
       await lab.fault(name, "mend");
     });
 
-  await faulty("the node stays as it is", "fault-c1", "refuse-pull", /fault-c1 .* is left as it is, since it cannot pull/, []);
-  await faulty("nobody is upgraded while a member does not answer", "fault-c3", "drop", /fault-c3/, [], 8);
+  await faulty(
+    "the node stays as it is",
+    "fault-c1",
+    "refuse-pull",
+    /fault-c1 .* is left as it is, since it cannot pull/,
+    [],
+  );
+  await faulty(
+    "nobody is upgraded while a member does not answer",
+    "fault-c3",
+    "drop",
+    /fault-c3/,
+    [],
+    8,
+  );
   // The first snapshot is lost, or hours old: each run that goes on takes its own.
   const backups = join(lab.folder, "backups");
   rmSync(backups, { recursive: true });
@@ -35,11 +61,24 @@ test("an upgrade meets one fault after the other", async () => {
     ["fault-c1"],
   );
   expect(readdirSync(backups)).toEqual([expect.stringContaining("before-talos-v1.14.2")]);
-  await faulty("the next node waits for it", "fault-c2", "no-return", /fault-c2 .*to come back/, ["fault-c1", "fault-c2"]);
-  await faulty("it lost its disk", "fault-c3", "empty", /fault-c3 .* came back in maintenance mode.*generation/, ["fault-c3"]);
+  await faulty("the next node waits for it", "fault-c2", "no-return", /fault-c2 .*to come back/, [
+    "fault-c1",
+    "fault-c2",
+  ]);
+  await faulty(
+    "it lost its disk",
+    "fault-c3",
+    "empty",
+    /fault-c3 .* came back in maintenance mode.*generation/,
+    ["fault-c3"],
+  );
 
   await step("the node without a disk joins again, and the worker follows", async () => {
-    await lab.declare({ nodes: set.nodes.map((node) => (node.hostname === "fault-c3" ? { ...node, generation: 2 } : node)) });
+    await lab.declare({
+      nodes: set.nodes.map((node) =>
+        node.hostname === "fault-c3" ? { ...node, generation: 2 } : node,
+      ),
+    });
     await lab.up();
     await lab.isSettled();
     const machines = await lab.machines();
@@ -77,10 +116,17 @@ test("a machine that cannot install Talos says why, and takes the correction", a
     ],
   };
   const lab = await Lab.start("wrong", { endpoint: "https://10.129.0.11:6443", ...wrong });
-  lab.write("patches/global/time.yaml", "apiVersion: v1alpha1\nkind: TimeSyncConfig\nntp: { servers: [time.example] }\n");
-  expect(await lab.fails(15)).toMatch(/wrong-c1 .*it cannot install Talos: no disk matched the selector/);
+  lab.write(
+    "patches/global/time.yaml",
+    "apiVersion: v1alpha1\nkind: TimeSyncConfig\nntp: { servers: [time.example] }\n",
+  );
+  expect(await lab.fails(15)).toMatch(
+    /wrong-c1 .*it cannot install Talos: no disk matched the selector/,
+  );
   await lab.declare({ nodes: [node, { ...worker, installDisk: "/dev/sdz" }] });
-  expect(await lab.fails(60)).toMatch(/wrong-w1 .*it cannot install Talos: no disk matched the selector/);
+  expect(await lab.fails(60)).toMatch(
+    /wrong-w1 .*it cannot install Talos: no disk matched the selector/,
+  );
   await lab.declare({ nodes: [node, worker] });
   await lab.up();
   await lab.isSettled();

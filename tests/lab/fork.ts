@@ -7,7 +7,8 @@ import { onTestFinished } from "vitest";
 import { root } from "./lab.ts";
 
 const who = ["-c", "user.name=owner", "-c", "user.email=owner@example.org"];
-export const git = async (cwd: string, ...args: string[]) => (await execa("git", [...who, ...args], { cwd })).stdout;
+export const git = async (cwd: string, ...args: string[]) =>
+  (await execa("git", [...who, ...args], { cwd })).stdout;
 
 export async function commit(project: string): Promise<void> {
   await git(project, "add", ".");
@@ -19,12 +20,16 @@ export async function makeFork(): Promise<{ phoebe: string; fork: string }> {
   const folder = mkdtempSync(join(tmpdir(), "fork-"));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const [phoebe, fork] = [join(folder, "phoebe"), join(folder, "fork")];
-  const files = (await git(root, "ls-files", "--cached", "--others", "--exclude-standard")).split("\n");
-  for (const file of files.filter((file) => existsSync(join(root, file)))) cpSync(join(root, file), join(phoebe, file));
+  const files = (await git(root, "ls-files", "--cached", "--others", "--exclude-standard")).split(
+    "\n",
+  );
+  for (const file of files.filter((file) => existsSync(join(root, file))))
+    cpSync(join(root, file), join(phoebe, file));
   await git(phoebe, "init", "--quiet", "--initial-branch=main");
   await commit(phoebe);
   await git(folder, "clone", "--quiet", phoebe, fork);
   mkdirSync(join(fork, ".lab"));
-  for (const built of ["node_modules", ".lab/bin", ".lab/tools"]) symlinkSync(join(root, built), join(fork, built));
+  for (const built of ["node_modules", ".lab/bin", ".lab/tools"])
+    symlinkSync(join(root, built), join(fork, built));
   return { phoebe, fork };
 }

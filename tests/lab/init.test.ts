@@ -8,7 +8,8 @@ import { Lab, root, step } from "./lab.ts";
 const stackFile = join(root, "Pulumi.table.yaml");
 const folder = join(root, "stacks/table");
 const forget = () => {
-  for (const path of [stackFile, folder, join(root, "stacks/.table")]) rmSync(path, { recursive: true, force: true });
+  for (const path of [stackFile, folder, join(root, "stacks/.table")])
+    rmSync(path, { recursive: true, force: true });
 };
 
 test("new machines become a cluster", async () => {
@@ -20,13 +21,19 @@ test("new machines become a cluster", async () => {
     return { ...own, role: "controlplane", installDisk: "/dev/sda" };
   });
   const set = { endpoint: "https://10.142.0.11:6443", nodes, allowSchedulingOnControlPlanes: true };
-  const lab = await Lab.start("init", set, { hardware: { "table-1": "nuc", "table-2": "ryzen", "table-3": "rpi" } });
-  const init = (...args: string[]) => lab.begin("node", ["commands/init.ts", "127.142.0.0/24", "--name", "table", ...args]);
+  const lab = await Lab.start("init", set, {
+    hardware: { "table-1": "nuc", "table-2": "ryzen", "table-3": "rpi" },
+  });
+  const init = (...args: string[]) =>
+    lab.begin("node", ["commands/init.ts", "127.142.0.0/24", "--name", "table", ...args]);
   const answers = ["--disk", "127.142.0.12=50026B76856F1A9C", "--vip", "127.142.0.8"];
 
   await step("without a terminal it says what nobody can propose, and writes nothing", async () => {
     const { exitCode, all } = await init();
-    expect([exitCode, all]).toEqual([1, expect.stringMatching(/has data.*Say it by --disk 127\.142\.0\.12=.*Say it by --vip/s)]);
+    expect([exitCode, all]).toEqual([
+      1,
+      expect.stringMatching(/has data.*Say it by --disk 127\.142\.0\.12=.*Say it by --vip/s),
+    ]);
     expect([existsSync(stackFile), existsSync(folder)]).toEqual([false, false]);
   });
 
@@ -43,16 +50,25 @@ test("new machines become a cluster", async () => {
 
   await step("it proposes a disk and extensions for each", async () => {
     const { exitCode, all } = await init(...answers);
-    expect([exitCode, all]).toEqual([0, expect.stringContaining("Next: npm run lab -- --stack table")]);
-    const { config } = parse(readFileSync(stackFile, "utf8")) as { config: Record<string, { installDisk: string }[]> };
+    expect([exitCode, all]).toEqual([
+      0,
+      expect.stringContaining("Next: npm run lab -- --stack table"),
+    ]);
+    const { config } = parse(readFileSync(stackFile, "utf8")) as {
+      config: Record<string, { installDisk: string }[]>;
+    };
     expect(config["phoebe:nodes"]?.map(({ installDisk }) => installDisk)).toEqual([
       'disk.serial == "S64DNL0T824555N"',
       'disk.serial == "50026B76856F1A9C"',
       'disk.serial == "0x5b2d7a11"',
     ]);
-    const schematics = [1, 2, 3].map((number) => parse(readFileSync(join(folder, `schematics/table-${number}.yaml`), "utf8")));
+    const schematics = [1, 2, 3].map((number) =>
+      parse(readFileSync(join(folder, `schematics/table-${number}.yaml`), "utf8")),
+    );
     const having = (...names: string[]) => ({
-      customization: { systemExtensions: { officialExtensions: names.map((name) => `siderolabs/${name}`) } },
+      customization: {
+        systemExtensions: { officialExtensions: names.map((name) => `siderolabs/${name}`) },
+      },
     });
     expect(schematics).toMatchObject([
       having("intel-ucode", "i915"),
@@ -60,22 +76,36 @@ test("new machines become a cluster", async () => {
       { overlay: { name: "rpi_generic" } },
     ]);
     expect(statSync(join(folder, "talsecret.yaml")).mode & 0o077).toBe(0);
-    expect((await init(...answers)).all).toContain("Pulumi.table.yaml is there already, and is not overwritten");
+    expect((await init(...answers)).all).toContain(
+      "Pulumi.table.yaml is there already, and is not overwritten",
+    );
   });
 
   await step("its stack comes up, and each machine runs from its disk", async () => {
     await lab.select("table");
     await lab.up();
     await lab.writeCredentials();
-    expect(await lab.nodes()).toEqual({ "table-1": "Ready", "table-2": "Ready", "table-3": "Ready" });
+    expect(await lab.nodes()).toEqual({
+      "table-1": "Ready",
+      "table-2": "Ready",
+      "table-3": "Ready",
+    });
     expect(lab.read("kubeconfig.table")).toContain("https://127.142.0.8:6443");
-    const volumes = await Promise.all(addresses.map((address) => lab.talosctl(address, "get", "discoveredvolumes")));
-    expect(volumes.map((table) => /(\S+)p\d+ .* META/.exec(table)?.[1])).toEqual(["nvme1n1", "nvme0n1", "mmcblk0"]);
+    const volumes = await Promise.all(
+      addresses.map((address) => lab.talosctl(address, "get", "discoveredvolumes")),
+    );
+    expect(volumes.map((table) => /(\S+)p\d+ .* META/.exec(table)?.[1])).toEqual([
+      "nvme1n1",
+      "nvme0n1",
+      "mmcblk0",
+    ]);
   });
 
   await step("an edit of the stack file shows in the next preview", async () => {
     await lab.run("pulumi", "config", "set", "talosVersion", "v1.14.8");
     expect(readFileSync(stackFile, "utf8")).toContain("phoebe:talosVersion: v1.14.8");
-    expect(await lab.run("pulumi", "preview", "--non-interactive", "--color=never")).toContain("Talos 1.14.7 → 1.14.8: reboots");
+    expect(await lab.run("pulumi", "preview", "--non-interactive", "--color=never")).toContain(
+      "Talos 1.14.7 → 1.14.8: reboots",
+    );
   });
 });

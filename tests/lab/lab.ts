@@ -83,21 +83,35 @@ export class Lab {
     rmSync(lab.folder, { recursive: true, force: true });
     // Only the network plugin, so that nodes become ready, and nothing else that costs time.
     lab.write("patches/global/time.yaml", "machine: { time: { servers: [time.example] } }\n");
-    lab.write("schematic.yaml", "customization: { systemExtensions: { officialExtensions: [siderolabs/qemu-guest-agent] } }\n");
+    lab.write(
+      "schematic.yaml",
+      "customization: { systemExtensions: { officialExtensions: [siderolabs/qemu-guest-agent] } }\n",
+    );
     for (const part of ["namespace.yaml", "cilium"]) {
-      cpSync(join(root, "apps/kube-system", part), join(lab.folder, "files/apps/kube-system", part), { recursive: true });
+      cpSync(
+        join(root, "apps/kube-system", part),
+        join(lab.folder, "files/apps/kube-system", part),
+        { recursive: true },
+      );
     }
     for (const [file, text] of Object.entries(files)) lab.write(file, text);
     // Born with an older Talos, as most clusters are; the project's own stacks show the newer way.
     const versions = { talosContract: "v1.13", talosVersion: "v1.14.1" };
     const own =
       stack === "lab"
-        ? { clusterName: name, ...versions, patches: lab.path("patches"), apps: lab.path("apps"), schematic: lab.path("schematic.yaml") }
+        ? {
+            clusterName: name,
+            ...versions,
+            patches: lab.path("patches"),
+            apps: lab.path("apps"),
+            schematic: lab.path("schematic.yaml"),
+          }
         : {};
     lab.#set = { ...own, ...set };
     await lab.declare({}, ...(snapshot ? ["--snapshot", snapshot] : []));
     if (snapshot) return lab;
-    const booting = async () => (await lab.machines()).filter(({ stage }) => stage !== "maintenance");
+    const booting = async () =>
+      (await lab.machines()).filter(({ stage }) => stage !== "maintenance");
     await expect.poll(booting, { timeout: 30_000 }).toEqual([]);
     return lab;
   }
@@ -121,7 +135,9 @@ export class Lab {
     this.#set = { ...this.#set, ...set };
     await this.lab("start", ...args);
     const exports = await this.#program(["env", "--dir", this.folder]);
-    this.#environment = Object.fromEntries([...exports.matchAll(/^export ([A-Z_]+)='(.*)'$/gm)].map(([, key, value]) => [key, value]));
+    this.#environment = Object.fromEntries(
+      [...exports.matchAll(/^export ([A-Z_]+)='(.*)'$/gm)].map(([, key, value]) => [key, value]),
+    );
   }
 
   /** Goes on with another stack of the project, whose nodes are machines of this lab. */
@@ -133,9 +149,23 @@ export class Lab {
 
   /** `npm run lab -- <arguments>` for this lab. */
   lab(...args: string[]): Promise<string> {
-    const set = Object.entries(this.#set).flatMap(([key, value]) => ["--set", `${key}=${JSON.stringify(value)}`]);
-    const hardware = Object.entries(this.#hardware).flatMap(([hostname, name]) => ["--hardware", `${hostname}=${name}`]);
-    return this.#program([...args, "--dir", this.folder, "--stack", this.#stack, ...set, ...hardware]);
+    const set = Object.entries(this.#set).flatMap(([key, value]) => [
+      "--set",
+      `${key}=${JSON.stringify(value)}`,
+    ]);
+    const hardware = Object.entries(this.#hardware).flatMap(([hostname, name]) => [
+      "--hardware",
+      `${hostname}=${name}`,
+    ]);
+    return this.#program([
+      ...args,
+      "--dir",
+      this.folder,
+      "--stack",
+      this.#stack,
+      ...set,
+      ...hardware,
+    ]);
   }
 
   async stop(): Promise<void> {
@@ -144,15 +174,33 @@ export class Lab {
 
   async #program(args: string[]): Promise<string> {
     // A lab ends with the process that owns it.
-    const env = { LAB_OWNER: String(process.pid), NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node") };
-    const { stdout } = await execa("node", ["lab/commands.ts", ...args], { cwd: this.#project, env, stdin: "ignore" });
+    const env = {
+      LAB_OWNER: String(process.pid),
+      NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
+    };
+    const { stdout } = await execa("node", ["lab/commands.ts", ...args], {
+      cwd: this.#project,
+      env,
+      stdin: "ignore",
+    });
     return stdout;
   }
 
   /** Begins a program in the lab's environment. It never rejects. */
-  begin(name: string, args: readonly string[], options: Options = {}): ResultPromise<{ reject: false; all: true }> {
+  begin(
+    name: string,
+    args: readonly string[],
+    options: Options = {},
+  ): ResultPromise<{ reject: false; all: true }> {
     const env = { ...this.#environment, ...(options.env as object) };
-    return execa(name, [...args], { cwd: this.#project, ...options, env, reject: false, all: true, stdin: "ignore" }) as ResultPromise<{
+    return execa(name, [...args], {
+      cwd: this.#project,
+      ...options,
+      env,
+      reject: false,
+      all: true,
+      stdin: "ignore",
+    }) as ResultPromise<{
       reject: false;
       all: true;
     }>;
@@ -161,18 +209,26 @@ export class Lab {
   /** What a program prints that has to succeed. */
   async run(name: string, ...args: string[]): Promise<string> {
     const { exitCode, stdout, all } = await this.begin(name, args);
-    if (exitCode !== 0) throw new Error(`${name} ${args.join(" ")} ended with ${exitCode}:\n${all}`);
+    if (exitCode !== 0)
+      throw new Error(`${name} ${args.join(" ")} ended with ${exitCode}:\n${all}`);
     return stdout;
   }
 
   beginUp(env: Record<string, string> = {}): ResultPromise<{ reject: false; all: true }> {
-    return this.begin("pulumi", ["up", "--yes", "--skip-preview", "--non-interactive", "--color=never"], { env });
+    return this.begin(
+      "pulumi",
+      ["up", "--yes", "--skip-preview", "--non-interactive", "--color=never"],
+      { env },
+    );
   }
 
   /** `pulumi up`, which has to succeed. */
   async up(env: Record<string, string> = {}): Promise<Up> {
     const { exitCode, all: text } = await this.beginUp(env);
-    if (exitCode !== 0) throw new Error(`pulumi up ended with ${exitCode}:\n${text.slice(Math.max(0, text.indexOf("\nDiagnostics:")))}`);
+    if (exitCode !== 0)
+      throw new Error(
+        `pulumi up ended with ${exitCode}:\n${text.slice(Math.max(0, text.indexOf("\nDiagnostics:")))}`,
+      );
     return { text, changes: changesIn(text) };
   }
 
@@ -208,15 +264,25 @@ export class Lab {
     }
     const machines = await this.machines();
     const list = async (kinds: string, ...args: string[]) =>
-      (JSON.parse(await this.kubectl("get", kinds, "--all-namespaces", "--output=json", ...args)) as { items: Item[] }).items;
+      (
+        JSON.parse(
+          await this.kubectl("get", kinds, "--all-namespaces", "--output=json", ...args),
+        ) as { items: Item[] }
+      ).items;
     const releases = await list("secrets", "--selector=owner=helm");
-    const objects = await list("namespaces,services,deployments,daemonsets,configmaps,customresourcedefinitions");
+    const objects = await list(
+      "namespaces,services,deployments,daemonsets,configmaps,customresourcedefinitions",
+    );
     return {
       boots: machines.map(({ name, bootID }) => `${name} ${bootID}`),
       configs: await Promise.all(
-        machines.map(({ address }) => this.talosctl(address, "get", "machineconfig", "v1alpha1", "--output=jsonpath={.spec}")),
+        machines.map(({ address }) =>
+          this.talosctl(address, "get", "machineconfig", "v1alpha1", "--output=jsonpath={.spec}"),
+        ),
       ),
-      releases: releases.map(({ metadata }) => `${metadata.name} ${metadata.uid} ${metadata.resourceVersion}`),
+      releases: releases.map(
+        ({ metadata }) => `${metadata.name} ${metadata.uid} ${metadata.resourceVersion}`,
+      ),
       objects: objects.map(({ metadata }) => `${metadata.name} ${metadata.uid}`).sort(),
     };
   }
@@ -233,9 +299,13 @@ export class Lab {
   /** Writes the kubeconfig and the talosconfig where the lab's environment has the tools look for them. */
   async writeCredentials(): Promise<void> {
     for (const name of ["kubeconfig", "talosconfig"]) {
-      writeFileSync(join(this.folder, `${name}.${this.#stack}`), await this.run("pulumi", "stack", "output", name, "--show-secrets"), {
-        mode: 0o600,
-      });
+      writeFileSync(
+        join(this.folder, `${name}.${this.#stack}`),
+        await this.run("pulumi", "stack", "output", name, "--show-secrets"),
+        {
+          mode: 0o600,
+        },
+      );
     }
   }
 
@@ -246,11 +316,18 @@ export class Lab {
       spec: { unschedulable?: boolean };
       status: { conditions: { type: string; status: string }[] };
     }
-    const { items } = JSON.parse(await this.kubectl("get", "nodes", "--output=json")) as { items: Node[] };
+    const { items } = JSON.parse(await this.kubectl("get", "nodes", "--output=json")) as {
+      items: Node[];
+    };
     return Object.fromEntries(
       items.map(({ metadata, spec, status }) => {
-        const ready = status.conditions.some((condition) => condition.type === "Ready" && condition.status === "True");
-        return [metadata.name, `${ready ? "Ready" : "NotReady"}${spec.unschedulable ? ", cordoned" : ""}`];
+        const ready = status.conditions.some(
+          (condition) => condition.type === "Ready" && condition.status === "True",
+        );
+        return [
+          metadata.name,
+          `${ready ? "Ready" : "NotReady"}${spec.unschedulable ? ", cordoned" : ""}`,
+        ];
       }),
     );
   }
@@ -281,7 +358,9 @@ export class Lab {
 /** "+ 12 created", "~ 1 updated", "5 unchanged" at the end of what Pulumi prints. */
 function changesIn(text: string): Record<string, number> {
   const summary = text.slice(text.lastIndexOf("\nResources:"));
-  return Object.fromEntries([...summary.matchAll(/^ +\S* *(\d+) (\w+)$/gm)].map(([, count, what]) => [what, Number(count)]));
+  return Object.fromEntries(
+    [...summary.matchAll(/^ +\S* *(\d+) (\w+)$/gm)].map(([, count, what]) => [what, Number(count)]),
+  );
 }
 
 /** Where the lab has an address. */
@@ -319,7 +398,11 @@ export function awayTogether(machines: readonly Machine[], healing = 0): string[
   return times.flatMap((one, index) =>
     times
       .slice(index + 1)
-      .filter((other) => other.name !== one.name && Math.max(one.from, other.from) < Math.min(one.until, other.until))
+      .filter(
+        (other) =>
+          other.name !== one.name &&
+          Math.max(one.from, other.from) < Math.min(one.until, other.until),
+      )
       .map((other) => `${one.name} and ${other.name}`),
   );
 }
@@ -340,12 +423,18 @@ export async function says(run: ReturnType<Lab["begin"]>, moment: RegExp): Promi
 }
 
 /** Runs `pulumi up` until it says something, and kills the engine alone, as a crash would. */
-export async function killedAt(lab: Lab, moment: RegExp, env: Record<string, string> = {}): Promise<void> {
+export async function killedAt(
+  lab: Lab,
+  moment: RegExp,
+  env: Record<string, string> = {},
+): Promise<void> {
   const run = lab.beginUp(env);
   await says(run, moment);
   run.kill("SIGKILL");
   await run;
-  await expect.poll(() => scripts(lab), { timeout: 10_000, message: "scripts that outlive their run" }).toEqual([]);
+  await expect
+    .poll(() => scripts(lab), { timeout: 10_000, message: "scripts that outlive their run" })
+    .toEqual([]);
   await lab.run("pulumi", "cancel", "--yes");
 }
 

@@ -9,8 +9,12 @@ import { Lab, nodes, root, step } from "./lab.ts";
 function processes(lab: Lab): Map<number, string> {
   const found = readdirSync("/proc").flatMap((pid): [number, string][] => {
     try {
-      const [line, environment] = ["cmdline", "environ"].map((file) => readFileSync(`/proc/${pid}/${file}`, "utf8").replaceAll("\0", " "));
-      return Number(pid) !== process.pid && `${line} ${environment}`.includes(lab.folder) && line ? [[Number(pid), line]] : [];
+      const [line, environment] = ["cmdline", "environ"].map((file) =>
+        readFileSync(`/proc/${pid}/${file}`, "utf8").replaceAll("\0", " "),
+      );
+      return Number(pid) !== process.pid && `${line} ${environment}`.includes(lab.folder) && line
+        ? [[Number(pid), line]]
+        : [];
     } catch {
       return []; // it has ended
     }
@@ -18,7 +22,8 @@ function processes(lab: Lab): Map<number, string> {
   return new Map(found);
 }
 
-const nothingIsLeft = (lab: Lab) => expect.poll(() => [...processes(lab).values()], { timeout: 10_000 }).toEqual([]);
+const nothingIsLeft = (lab: Lab) =>
+  expect.poll(() => [...processes(lab).values()], { timeout: 10_000 }).toEqual([]);
 
 test("a lab that is killed", async () => {
   const lab = await Lab.start("life", {
@@ -26,15 +31,23 @@ test("a lab that is killed", async () => {
     nodes: nodes("life", "10.155.0", 1),
     allowSchedulingOnControlPlanes: true,
   });
-  const named = (part: string) => [...processes(lab)].filter(([, line]) => line.includes(part)).map(([pid]) => pid);
+  const named = (part: string) =>
+    [...processes(lab)].filter(([, line]) => line.includes(part)).map(([pid]) => pid);
 
   await step("npm run lab, killed while Pulumi works", async () => {
     const args = ["lab/commands.ts", "--dir", lab.folder, "--stack", "lab"];
-    const run = execa("node", args, { cwd: root, env: { LAB_OWNER: String(process.pid) }, reject: false, all: true });
+    const run = execa("node", args, {
+      cwd: root,
+      env: { LAB_OWNER: String(process.pid) },
+      reject: false,
+      all: true,
+    });
     await expect.poll(() => named("operations/"), { timeout: 60_000 }).not.toEqual([]);
     run.kill("SIGKILL");
     await run;
-    await expect.poll(() => [...named("pulumi"), ...named("operations/")], { timeout: 10_000 }).toEqual([]);
+    await expect
+      .poll(() => [...named("pulumi"), ...named("operations/")], { timeout: 10_000 })
+      .toEqual([]);
     await lab.run("pulumi", "cancel", "--yes");
   });
 
@@ -48,7 +61,9 @@ test("a lab that is killed", async () => {
   await step("started again, the cluster is there", async () => {
     await lab.lab("start");
     expect((await lab.up()).changes).toEqual({ unchanged: expect.any(Number) });
-    await expect.poll(async () => (await lab.machine("life-c1")).stage, { timeout: 60_000 }).toBe("running");
+    await expect
+      .poll(async () => (await lab.machine("life-c1")).stage, { timeout: 60_000 })
+      .toBe("running");
   });
 
   await step("stopped", async () => {

@@ -4,10 +4,15 @@ import { Lab, nodes, step, virtualIp } from "./lab.ts";
 
 const [c1, c2, c3, c4, w1, w2] = nodes("node", "10.110.0", 4, 2);
 const ready = (...names: string[]) => Object.fromEntries(names.map((name) => [name, "Ready"]));
-const removeNode = (lab: Lab, ...args: string[]) => lab.begin("node", ["commands/remove-node.ts", ...args]);
+const removeNode = (lab: Lab, ...args: string[]) =>
+  lab.begin("node", ["commands/remove-node.ts", ...args]);
 
 test("a cluster loses, gains and replaces nodes", async () => {
-  const set = { endpoint: "https://10.110.0.8:6443", nodes: [c1, c2, c3, w1, w2], nodeTimeout: 100 };
+  const set = {
+    endpoint: "https://10.110.0.8:6443",
+    nodes: [c1, c2, c3, w1, w2],
+    nodeTimeout: 100,
+  };
   const lab = await Lab.start("nodes", set, { files: virtualIp("10.110.0.8") });
   await step("three control plane nodes and two workers", () => lab.up());
   await lab.writeCredentials();
@@ -18,7 +23,9 @@ test("a cluster loses, gains and replaces nodes", async () => {
     expect(urns.length).toBeGreaterThan(20);
     await lab.run("pulumi", "state", "unprotect", "--all", "--yes");
     // Pulumi itself refuses to replace a release that runs.
-    for (const urn of urns.filter((each) => !/pulumi:pulumi:Stack|phoebe:\w+::|:Release::/.test(each)))
+    for (const urn of urns.filter(
+      (each) => !/pulumi:pulumi:Stack|phoebe:\w+::|:Release::/.test(each),
+    ))
       await lab.run("pulumi", "state", "taint", urn, "--yes");
     await lab.up();
     expect(await lab.machines()).toEqual(before);
@@ -30,7 +37,10 @@ test("a cluster loses, gains and replaces nodes", async () => {
     await lab.up();
     expect(await lab.nodes()).toMatchObject(ready("node-w2"));
     const status = await lab.begin("node", ["commands/status.ts"]);
-    expect([status.exitCode, status.all]).toEqual([2, expect.stringContaining("node-w2 is in the cluster and not declared")]);
+    expect([status.exitCode, status.all]).toEqual([
+      2,
+      expect.stringContaining("node-w2 is in the cluster and not declared"),
+    ]);
   });
 
   await step("remove-node wipes it, and refuses one that is declared", async () => {
@@ -41,40 +51,63 @@ test("a cluster loses, gains and replaces nodes", async () => {
     expect(await lab.machine("node-w2")).toMatchObject({ stage: "maintenance" });
   });
 
-  await step("while a member of etcd is down no new one can join, and the run says so before it configures any", async () => {
-    await lab.power("node-c3", "off");
-    await lab.declare({ nodes: [c1, c2, c3, c4, w1] });
-    expect(await lab.fails(10)).toMatch(/node-c3/);
-    expect(await lab.machine("node-c4")).toMatchObject({ configured: false });
-    await lab.declare({ nodes: [c1, c2, c4, w1] });
-    expect(await lab.fails(10)).toMatch(/members that are not declared here: node-c3.*npm run remove-node -- node-c3/s);
-    expect(await lab.machine("node-c4")).toMatchObject({ configured: false });
-  });
+  await step(
+    "while a member of etcd is down no new one can join, and the run says so before it configures any",
+    async () => {
+      await lab.power("node-c3", "off");
+      await lab.declare({ nodes: [c1, c2, c3, c4, w1] });
+      expect(await lab.fails(10)).toMatch(/node-c3/);
+      expect(await lab.machine("node-c4")).toMatchObject({ configured: false });
+      await lab.declare({ nodes: [c1, c2, c4, w1] });
+      expect(await lab.fails(10)).toMatch(
+        /members that are not declared here: node-c3.*npm run remove-node -- node-c3/s,
+      );
+      expect(await lab.machine("node-c4")).toMatchObject({ configured: false });
+    },
+  );
 
-  await step("a machine that is gone is cleaned up after, and never one that is alive", async () => {
-    const { exitCode, all } = await removeNode(lab, "node-c3", "--lost");
-    expect(exitCode, all).toBe(0);
-    await lab.up();
-    expect(await lab.nodes()).toEqual(ready("node-c1", "node-c2", "node-c4", "node-w1"));
-    await lab.declare({ nodes: [c1, c2, c4], allowSchedulingOnControlPlanes: true });
-    expect((await removeNode(lab, "node-w1", "--lost")).all).toContain("node-w1 (127.110.0.21) is not lost");
-  });
+  await step(
+    "a machine that is gone is cleaned up after, and never one that is alive",
+    async () => {
+      const { exitCode, all } = await removeNode(lab, "node-c3", "--lost");
+      expect(exitCode, all).toBe(0);
+      await lab.up();
+      expect(await lab.nodes()).toEqual(ready("node-c1", "node-c2", "node-c4", "node-w1"));
+      await lab.declare({ nodes: [c1, c2, c4], allowSchedulingOnControlPlanes: true });
+      expect((await removeNode(lab, "node-w1", "--lost")).all).toContain(
+        "node-w1 (127.110.0.21) is not lost",
+      );
+    },
+  );
 
-  await step("a machine that was a node before, with an older Talos on its disk, is upgraded when it returns", async () => {
-    await lab.declare({ nodes: [c1, c2, c4, w1, w2], talosVersion: "v1.14.2", allowSchedulingOnControlPlanes: false });
-    await lab.up();
-    expect(await lab.nodes()).toMatchObject(ready("node-w2"));
-    expect(
-      (await lab.machines()).filter(({ configured, stage }) => configured && stage !== "off").map(({ talosVersion }) => talosVersion),
-    ).toEqual(Array(5).fill("v1.14.2"));
-    await lab.isSettled();
-  });
+  await step(
+    "a machine that was a node before, with an older Talos on its disk, is upgraded when it returns",
+    async () => {
+      await lab.declare({
+        nodes: [c1, c2, c4, w1, w2],
+        talosVersion: "v1.14.2",
+        allowSchedulingOnControlPlanes: false,
+      });
+      await lab.up();
+      expect(await lab.nodes()).toMatchObject(ready("node-w2"));
+      expect(
+        (await lab.machines())
+          .filter(({ configured, stage }) => configured && stage !== "off")
+          .map(({ talosVersion }) => talosVersion),
+      ).toEqual(Array(5).fill("v1.14.2"));
+      await lab.isSettled();
+    },
+  );
 });
 
 test("a second stack with the same secrets is stopped when its node joins the first one's etcd", async () => {
   const [first, second] = [nodes("one", "10.111.0", 1), nodes("two", "10.112.0", 1)];
   const common = { allowSchedulingOnControlPlanes: true };
-  const lab = await Lab.start("twins", { ...common, endpoint: "https://10.111.0.11:6443", nodes: first });
+  const lab = await Lab.start("twins", {
+    ...common,
+    endpoint: "https://10.111.0.11:6443",
+    nodes: first,
+  });
   await lab.up();
   await lab.declare({ endpoint: "https://10.112.0.11:6443", nodes: [...first, ...second] });
   // The other stack: the same secrets, an empty state, and machines of its own that can reach the first one's.

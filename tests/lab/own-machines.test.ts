@@ -2,7 +2,10 @@
 import { expect, test } from "vitest";
 import { Lab, nodes, step } from "./lab.ts";
 
-const machines = (lab: Lab, names: readonly string[]) => `import * as command from "@pulumi/command";
+const machines = (
+  lab: Lab,
+  names: readonly string[],
+) => `import * as command from "@pulumi/command";
 for (const name of ${JSON.stringify(names)})
   new command.local.Command(name, { create: \`node lab/commands.ts fault \${name} on --dir ${lab.folder}\` });
 `;

@@ -4,7 +4,11 @@ import { stringify } from "yaml";
 import { Lab, nodes, step } from "./lab.ts";
 
 test("a stack without any release comes up and is upgraded", async () => {
-  const lab = await Lab.start("own-network", { endpoint: "https://10.151.0.11:6443", nodes: nodes("own", "10.151.0", 1, 1), apps: [] });
+  const lab = await Lab.start("own-network", {
+    endpoint: "https://10.151.0.11:6443",
+    nodes: nodes("own", "10.151.0", 1, 1),
+    apps: [],
+  });
   await step("a new cluster waits for no network that nobody declares", async () => {
     expect((await lab.up()).text).toContain("will be Ready once you install a network");
     await lab.writeCredentials();
@@ -14,20 +18,35 @@ test("a stack without any release comes up and is upgraded", async () => {
   await step("its owner installs one", async () => {
     const labels = { app: "network" };
     const spec = {
-      ...{ hostNetwork: true, tolerations: [{ operator: "Exists" }], containers: [{ name: "network", image: "example/network:v1" }] },
+      ...{
+        hostNetwork: true,
+        tolerations: [{ operator: "Exists" }],
+        containers: [{ name: "network", image: "example/network:v1" }],
+      },
       volumes: [{ name: "cni", hostPath: { path: "/etc/cni/net.d" } }],
     };
-    const daemonSet = { selector: { matchLabels: labels }, template: { metadata: { labels }, spec } };
+    const daemonSet = {
+      selector: { matchLabels: labels },
+      template: { metadata: { labels }, spec },
+    };
     const metadata = { name: "network", namespace: "kube-system" };
-    lab.write("network.yaml", stringify({ apiVersion: "apps/v1", kind: "DaemonSet", metadata, spec: daemonSet }));
+    lab.write(
+      "network.yaml",
+      stringify({ apiVersion: "apps/v1", kind: "DaemonSet", metadata, spec: daemonSet }),
+    );
     await lab.kubectl("apply", "--filename", lab.path("network.yaml"));
-    await expect.poll(() => lab.nodes(), { timeout: 60_000 }).toEqual({ "own-c1": "Ready", "own-w1": "Ready" });
+    await expect
+      .poll(() => lab.nodes(), { timeout: 60_000 })
+      .toEqual({ "own-c1": "Ready", "own-w1": "Ready" });
   });
 
   await step("another Talos", async () => {
     await lab.declare({ talosVersion: "v1.14.2" });
     await lab.up();
-    expect((await lab.machines()).map(({ talosVersion }) => talosVersion)).toEqual(["v1.14.2", "v1.14.2"]);
+    expect((await lab.machines()).map(({ talosVersion }) => talosVersion)).toEqual([
+      "v1.14.2",
+      "v1.14.2",
+    ]);
     const status = await lab.begin("node", ["commands/status.ts"]);
     expect(status.exitCode, status.all).toBe(0);
   });

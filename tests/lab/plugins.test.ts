@@ -34,18 +34,30 @@ ${resources}`;
 
 test("commands, objects and releases", async () => {
   const lab = await Lab.start("plugins", {
-    ...{ endpoint: "https://10.154.0.11:6443", nodes: nodes("plug", "10.154.0", 1), allowSchedulingOnControlPlanes: true },
+    ...{
+      endpoint: "https://10.154.0.11:6443",
+      nodes: nodes("plug", "10.154.0", 1),
+      allowSchedulingOnControlPlanes: true,
+    },
   });
   await lab.up();
   await lab.writeCredentials();
   const folder = join(lab.folder, "program");
   mkdirSync(join(folder, "simple/templates"), { recursive: true });
-  for (const [file, text] of Object.entries(chart)) writeFileSync(join(folder, "simple", file), text);
+  for (const [file, text] of Object.entries(chart))
+    writeFileSync(join(folder, "simple", file), text);
   execFileSync("tar", ["-czf", "simple.tgz", "simple"], { cwd: folder });
-  writeFileSync(join(folder, "Pulumi.yaml"), "name: program\nruntime: { name: nodejs, options: { typescript: false } }\n");
-  writeFileSync(join(folder, "package.json"), '{ "name": "program", "type": "module", "main": "index.ts" }\n');
+  writeFileSync(
+    join(folder, "Pulumi.yaml"),
+    "name: program\nruntime: { name: nodejs, options: { typescript: false } }\n",
+  );
+  writeFileSync(
+    join(folder, "package.json"),
+    '{ "name": "program", "type": "module", "main": "index.ts" }\n',
+  );
   const options = { cwd: folder, env: { PULUMI_OPTION_STACK: "", PULUMI_OPTION_CONFIG_FILE: "" } };
-  const pulumi = async (...args: string[]) => lab.begin("pulumi", [...args, "--non-interactive", "--color=never"], options);
+  const pulumi = async (...args: string[]) =>
+    lab.begin("pulumi", [...args, "--non-interactive", "--color=never"], options);
   const up = async (resources: string) => {
     writeFileSync(join(folder, "index.ts"), program(resources));
     const { exitCode, all } = await pulumi("up", "--yes", "--skip-preview");
@@ -56,7 +68,8 @@ test("commands, objects and releases", async () => {
     lab.kubectl("get", "configmap", name, "--namespace=plug", `--output=jsonpath={.data.${key}}`);
 
   await step("a command is told what it printed before, and shown when it fails", async () => {
-    const run = (line: string) => `new Command("one", { create: "echo first", update: ${JSON.stringify(line)} });`;
+    const run = (line: string) =>
+      `new Command("one", { create: "echo first", update: ${JSON.stringify(line)} });`;
     expect(await up(run("true"))).toMatch(/^0: /);
     expect(await up(run("echo again after $PULUMI_COMMAND_STDOUT; exit 3"))).toMatch(
       /exit status 3: running "echo again .*":\s+again after first/,
@@ -66,14 +79,25 @@ test("commands, objects and releases", async () => {
   const map = (data: object, annotations = {}) =>
     `new ConfigMap("map", { metadata: { name: "map", namespace: "plug", annotations: ${JSON.stringify(annotations)} }, data: ${JSON.stringify(data)} }, options);
      new Namespace("plug", { metadata: { name: "plug" } }, options);`;
-  await step("an object waits for its namespace, and takes a foreign field over only when it is told to", async () => {
-    expect(await up(map({ a: "1" }))).toMatch(/^0: /);
-    await lab.kubectl("patch", "configmap", "map", "--namespace=plug", "--patch", '{"data":{"a":"foreign"}}', "--field-manager=somebody");
-    expect(await up(map({ a: "2" }))).toMatch(/conflict/);
-    expect(await dataOf("map", "a")).toBe("foreign");
-    expect(await up(map({ a: "2" }, { "pulumi.com/patchForce": "true" }))).toMatch(/^0: /);
-    expect(await dataOf("map", "a")).toBe("2");
-  });
+  await step(
+    "an object waits for its namespace, and takes a foreign field over only when it is told to",
+    async () => {
+      expect(await up(map({ a: "1" }))).toMatch(/^0: /);
+      await lab.kubectl(
+        "patch",
+        "configmap",
+        "map",
+        "--namespace=plug",
+        "--patch",
+        '{"data":{"a":"foreign"}}',
+        "--field-manager=somebody",
+      );
+      expect(await up(map({ a: "2" }))).toMatch(/conflict/);
+      expect(await dataOf("map", "a")).toBe("foreign");
+      expect(await up(map({ a: "2" }, { "pulumi.com/patchForce": "true" }))).toMatch(/^0: /);
+      expect(await dataOf("map", "a")).toBe("2");
+    },
+  );
 
   const release = (values: object, timeout = 0) =>
     `new Release("r", { name: "r", namespace: "plug", chart: "./simple.tgz", version: "1.2.3", timeout: ${timeout}, values: ${JSON.stringify(values)} }, options);`;

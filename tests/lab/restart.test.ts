@@ -7,7 +7,11 @@ const common = { allowSchedulingOnControlPlanes: true };
 
 test("what a node had before it has again, or the rollout stops there", async () => {
   const declared = nodes("back", "10.114.0", 3, 1);
-  const lab = await Lab.start("back", { endpoint: "https://10.114.0.8:6443", nodes: declared }, { files: virtualIp("10.114.0.8") });
+  const lab = await Lab.start(
+    "back",
+    { endpoint: "https://10.114.0.8:6443", nodes: declared },
+    { files: virtualIp("10.114.0.8") },
+  );
   const apply = async (...objects: object[]) => {
     lab.write("objects.yaml", objects.map((object) => stringify(object)).join("---\n"));
     await lab.kubectl("apply", "--filename", lab.path("objects.yaml"));
@@ -15,13 +19,30 @@ test("what a node had before it has again, or the rollout stops there", async ()
   await step("three control plane nodes and a worker", () => lab.up());
   await lab.writeCredentials();
   const labels = { app: "driver" };
-  const spec = { tolerations: [{ operator: "Exists" }], containers: [{ name: "driver", image: "example/driver:v1" }] };
+  const spec = {
+    tolerations: [{ operator: "Exists" }],
+    containers: [{ name: "driver", image: "example/driver:v1" }],
+  };
   const template = { metadata: { labels }, spec };
   const driver = { selector: { matchLabels: labels }, template };
-  await apply({ apiVersion: "apps/v1", kind: "DaemonSet", metadata: { name: "driver", namespace: "default" }, spec: driver });
-  await lab.kubectl("rollout", "status", "daemonset/driver", "--namespace=default", "--timeout=60s");
+  await apply({
+    apiVersion: "apps/v1",
+    kind: "DaemonSet",
+    metadata: { name: "driver", namespace: "default" },
+    spec: driver,
+  });
+  await lab.kubectl(
+    "rollout",
+    "status",
+    "daemonset/driver",
+    "--namespace=default",
+    "--timeout=60s",
+  );
 
-  const upgraded = async () => (await lab.machines()).filter(({ talosVersion }) => talosVersion === "v1.14.2").map(({ name }) => name);
+  const upgraded = async () =>
+    (await lab.machines())
+      .filter(({ talosVersion }) => talosVersion === "v1.14.2")
+      .map(({ name }) => name);
   await lab.declare({ talosVersion: "v1.14.2" });
   for (const [fault, lacks] of [
     ["lose-disk", /back-c1 .* since it rebooted it lacks the disk \/dev\/\w+ \(Simulated/],
@@ -37,7 +58,9 @@ test("what a node had before it has again, or the rollout stops there", async ()
       }
       expect(await lab.fails()).toMatch(lacks);
       expect(await upgraded(), "no further node was touched").toEqual(["back-c1"]);
-      expect((await lab.begin("node", ["commands/status.ts"])).all).toContain("back-c1: a run that ended early left it cordoned");
+      expect((await lab.begin("node", ["commands/status.ts"])).all).toContain(
+        "back-c1: a run that ended early left it cordoned",
+      );
       await lab.fault("back-c1", "mend");
     });
   }
@@ -52,22 +75,33 @@ test("what a node had before it has again, or the rollout stops there", async ()
 
   await step("a shutdown that fails takes the installation back", async () => {
     await lab.fault("back-c2", "busy-volume");
-    expect(await lab.fails()).toMatch(/back-c2 .* came back with its old system.*Talos took the installation back/);
+    expect(await lab.fails()).toMatch(
+      /back-c2 .* came back with its old system.*Talos took the installation back/,
+    );
     expect(await upgraded()).toEqual(["back-c1"]);
   });
 
-  await step("a machine that hangs in its firmware is found out alone, and can be upgraded without it", async () => {
-    await lab.fault("back-c3", "no-firmware-boot");
-    expect(await lab.fails(30)).toMatch(/back-c3 .* to come back.*write reboot: kexec in its entry/);
-    await lab.fault("back-c3", "mend");
-    await lab.fault("back-w1", "no-firmware-boot");
-    const kexec = (node: LabNode) => (node.hostname === "back-w1" ? { ...node, reboot: "kexec" } : node);
-    await lab.kubectl("cordon", "back-w1");
-    await lab.declare({ nodes: declared.map(kexec) });
-    await lab.up();
-    expect(await upgraded()).toHaveLength(4);
-    expect(await lab.nodes(), "its owner had cordoned it").toMatchObject({ "back-c3": "Ready", "back-w1": "Ready, cordoned" });
-  });
+  await step(
+    "a machine that hangs in its firmware is found out alone, and can be upgraded without it",
+    async () => {
+      await lab.fault("back-c3", "no-firmware-boot");
+      expect(await lab.fails(30)).toMatch(
+        /back-c3 .* to come back.*write reboot: kexec in its entry/,
+      );
+      await lab.fault("back-c3", "mend");
+      await lab.fault("back-w1", "no-firmware-boot");
+      const kexec = (node: LabNode) =>
+        node.hostname === "back-w1" ? { ...node, reboot: "kexec" } : node;
+      await lab.kubectl("cordon", "back-w1");
+      await lab.declare({ nodes: declared.map(kexec) });
+      await lab.up();
+      expect(await upgraded()).toHaveLength(4);
+      expect(await lab.nodes(), "its owner had cordoned it").toMatchObject({
+        "back-c3": "Ready",
+        "back-w1": "Ready, cordoned",
+      });
+    },
+  );
 });
 
 test("two runs at once never take two control plane nodes away", async () => {
@@ -81,40 +115,66 @@ test("two runs at once never take two control plane nodes away", async () => {
   await lab.declare({ talosVersion: "v1.14.2" });
 
   await step("two upgrades by hand", async () => {
-    const runs = ["race-c1", "race-c2"].map((name) => lab.begin("node", ["commands/operation.ts", "upgrade-talos", name]));
+    const runs = ["race-c1", "race-c2"].map((name) =>
+      lab.begin("node", ["commands/operation.ts", "upgrade-talos", name]),
+    );
     const ended = await Promise.all(runs);
     expect(
       ended.map(({ exitCode }) => exitCode),
       ended.map(({ all }) => all).join("\n"),
     ).toEqual([0, 0]);
-    expect(ended.map(({ all }) => all).join("\n")).toMatch(/waiting for the turn of race-c\d .*: another run is at race-c\d/);
+    expect(ended.map(({ all }) => all).join("\n")).toMatch(
+      /waiting for the turn of race-c\d .*: another run is at race-c\d/,
+    );
     expect(awayTogether(await lab.machines())).toEqual([]);
   });
 
-  await step("a member that is lost while another node is drained keeps that node from leaving", async () => {
-    const labels = { app: "slow" };
-    const spec = { nodeSelector: { "kubernetes.io/hostname": "race-c3" }, containers: [{ name: "slow", image: "example/slow:v1" }] };
-    const deployment = { replicas: 1, selector: { matchLabels: labels }, template: { metadata: { labels }, spec } };
-    const metadata = { name: "slow", namespace: "default" };
-    const budget = { minAvailable: 1, selector: { matchLabels: labels } };
-    const objects = [
-      { apiVersion: "apps/v1", kind: "Deployment", metadata, spec: deployment },
-      { apiVersion: "policy/v1", kind: "PodDisruptionBudget", metadata, spec: budget },
-    ];
-    lab.write("slow.yaml", objects.map((object) => stringify(object)).join("---\n"));
-    await lab.kubectl("apply", "--filename", lab.path("slow.yaml"));
-    await lab.kubectl("rollout", "status", "deployment/slow", "--namespace=default", "--timeout=60s");
-    const { boots } = await lab.machine("race-c3");
-    const run = lab.beginUp({ NODE_TIMEOUT: "15" });
-    await says(run, /draining race-c3/);
-    await lab.power("race-c1", "off");
-    await lab.kubectl("delete", "poddisruptionbudget", "slow", "--namespace=default", "--server=https://127.115.0.12:6443");
-    const { exitCode, all } = await run;
-    expect(exitCode).not.toBe(0);
-    expect(all).toMatch(/etcd to be able to do without this node: race-c1/);
-    expect(await lab.machine("race-c3")).toMatchObject({ talosVersion: "v1.14.1", boots });
-    await lab.power("race-c1", "on");
-    await lab.up();
-    expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready"]);
-  });
+  await step(
+    "a member that is lost while another node is drained keeps that node from leaving",
+    async () => {
+      const labels = { app: "slow" };
+      const spec = {
+        nodeSelector: { "kubernetes.io/hostname": "race-c3" },
+        containers: [{ name: "slow", image: "example/slow:v1" }],
+      };
+      const deployment = {
+        replicas: 1,
+        selector: { matchLabels: labels },
+        template: { metadata: { labels }, spec },
+      };
+      const metadata = { name: "slow", namespace: "default" };
+      const budget = { minAvailable: 1, selector: { matchLabels: labels } };
+      const objects = [
+        { apiVersion: "apps/v1", kind: "Deployment", metadata, spec: deployment },
+        { apiVersion: "policy/v1", kind: "PodDisruptionBudget", metadata, spec: budget },
+      ];
+      lab.write("slow.yaml", objects.map((object) => stringify(object)).join("---\n"));
+      await lab.kubectl("apply", "--filename", lab.path("slow.yaml"));
+      await lab.kubectl(
+        "rollout",
+        "status",
+        "deployment/slow",
+        "--namespace=default",
+        "--timeout=60s",
+      );
+      const { boots } = await lab.machine("race-c3");
+      const run = lab.beginUp({ NODE_TIMEOUT: "15" });
+      await says(run, /draining race-c3/);
+      await lab.power("race-c1", "off");
+      await lab.kubectl(
+        "delete",
+        "poddisruptionbudget",
+        "slow",
+        "--namespace=default",
+        "--server=https://127.115.0.12:6443",
+      );
+      const { exitCode, all } = await run;
+      expect(exitCode).not.toBe(0);
+      expect(all).toMatch(/etcd to be able to do without this node: race-c1/);
+      expect(await lab.machine("race-c3")).toMatchObject({ talosVersion: "v1.14.1", boots });
+      await lab.power("race-c1", "on");
+      await lab.up();
+      expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready"]);
+    },
+  );
 });

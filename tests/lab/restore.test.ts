@@ -4,18 +4,24 @@ import { inLab, Lab, nodes, step } from "./lab.ts";
 
 test("a lost cluster is restored from a snapshot", async () => {
   const [control, worker] = nodes("rest", "10.145.0", 1, 1);
-  const lab = await Lab.start("restore", { endpoint: "https://10.145.0.11:6443", nodes: [control, worker] });
+  const lab = await Lab.start("restore", {
+    endpoint: "https://10.145.0.11:6443",
+    nodes: [control, worker],
+  });
   await step("a control plane node and a worker", () => lab.up());
   await lab.writeCredentials();
   await lab.kubectl("create", "configmap", "kept");
   const snapshot = (await lab.run("node", "commands/operation.ts", "snapshot-etcd")).trim();
   await lab.kubectl("create", "configmap", "later");
 
-  const said = await step("its data is gone: the run says what to do, and starts nothing", async () => {
-    await lab.power("rest-c1", "wipe");
-    await lab.declare({ nodes: [{ ...control, generation: 2 }, worker] });
-    return lab.fails(30);
-  });
+  const said = await step(
+    "its data is gone: the run says what to do, and starts nothing",
+    async () => {
+      await lab.power("rest-c1", "wipe");
+      await lab.declare({ nodes: [{ ...control, generation: 2 }, worker] });
+      return lab.fails(30);
+    },
+  );
   const [, command = ""] = /talosctl (-n \S+ bootstrap --recover-from=[^\s,]+)/.exec(said) ?? [];
   expect(command, said).toBe(`-n ${inLab("10.145.0.11")} bootstrap --recover-from=${snapshot}`);
 

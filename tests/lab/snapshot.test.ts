@@ -28,7 +28,12 @@ const webhook = {
   metadata: { name: "strict" },
   webhooks: [
     {
-      ...{ name: "strict.example.org", sideEffects: "None", admissionReviewVersions: ["v1"], failurePolicy: "Fail" },
+      ...{
+        name: "strict.example.org",
+        sideEffects: "None",
+        admissionReviewVersions: ["v1"],
+        failurePolicy: "Fail",
+      },
       clientConfig: { service: { name: "strict", namespace: "default" } },
       rules: [{ apiGroups: ["*"], apiVersions: ["*"], operations: ["*"], resources: ["*/*"] }],
     },
@@ -37,33 +42,61 @@ const webhook = {
 
 test("a snapshot is restored in a lab of another clone", async () => {
   const older = { talosVersion: "v1.14.1", kubernetesVersion: "v1.36.3" };
-  const set = { ...older, endpoint: "https://10.156.0.11:6443", nodes: nodes("back", "10.156.0", 1, 1) };
+  const set = {
+    ...older,
+    endpoint: "https://10.156.0.11:6443",
+    nodes: nodes("back", "10.156.0", 1, 1),
+  };
   const own = await Lab.start("snapshot", set);
   await own.up();
   await own.writeCredentials();
   const books = Array.from({ length: 25 }, (_, index) => ({
-    ...{ apiVersion: "example.org/v1", kind: "Book", metadata: { name: `book-${index}`, namespace: "default" } },
+    ...{
+      apiVersion: "example.org/v1",
+      kind: "Book",
+      metadata: { name: `book-${index}`, namespace: "default" },
+    },
   }));
   const apply = async (...objects: object[]) => {
     own.write("objects.yaml", objects.map((each) => stringify(each)).join("---\n"));
     await own.kubectl("apply", "--filename", own.path("objects.yaml"));
   };
-  const snapshot = await step("25 objects of an own kind, a Secret, and a webhook that refuses everything", async () => {
-    await own.kubectl("label", "node", "back-w1", "disk=fast");
-    await apply(definition({ strategy: "None" }));
-    await own.kubectl("wait", "--for=condition=Established", "crd/books.example.org");
-    await apply(...books, { apiVersion: "v1", kind: "Secret", metadata: { name: "kept", namespace: "default" }, stringData: { a: "b" } });
-    const service = { service: { name: "converter", namespace: "default" } };
-    await apply(definition({ strategy: "Webhook", webhook: { clientConfig: service, conversionReviewVersions: ["v1"] } }));
-    await apply(webhook);
-    const taken = join(root, (await own.run("node", "commands/operation.ts", "snapshot-etcd")).trim());
-    await own.kubectl("delete", "validatingwebhookconfiguration", "strict");
-    await own.kubectl("delete", "books.v1.example.org", "book-3", "--namespace=default");
-    return taken;
-  });
+  const snapshot = await step(
+    "25 objects of an own kind, a Secret, and a webhook that refuses everything",
+    async () => {
+      await own.kubectl("label", "node", "back-w1", "disk=fast");
+      await apply(definition({ strategy: "None" }));
+      await own.kubectl("wait", "--for=condition=Established", "crd/books.example.org");
+      await apply(...books, {
+        apiVersion: "v1",
+        kind: "Secret",
+        metadata: { name: "kept", namespace: "default" },
+        stringData: { a: "b" },
+      });
+      const service = { service: { name: "converter", namespace: "default" } };
+      await apply(
+        definition({
+          strategy: "Webhook",
+          webhook: { clientConfig: service, conversionReviewVersions: ["v1"] },
+        }),
+      );
+      await apply(webhook);
+      const taken = join(
+        root,
+        (await own.run("node", "commands/operation.ts", "snapshot-etcd")).trim(),
+      );
+      await own.kubectl("delete", "validatingwebhookconfiguration", "strict");
+      await own.kubectl("delete", "books.v1.example.org", "book-3", "--namespace=default");
+      return taken;
+    },
+  );
   await step("the lab's own cluster is taken back to it", async () => {
     await own.lab("start", "--snapshot", snapshot);
-    expect((await own.kubectl("get", "books.v1.example.org", "--namespace=default", "--output=name")).trim().split("\n")).toHaveLength(25);
+    expect(
+      (await own.kubectl("get", "books.v1.example.org", "--namespace=default", "--output=name"))
+        .trim()
+        .split("\n"),
+    ).toHaveLength(25);
   });
   await own.stop();
 
@@ -72,8 +105,11 @@ test("a snapshot is restored in a lab of another clone", async () => {
   writeFileSync(join(fork, file), "no snapshot");
   cpSync(join(own.folder, "talsecret.lab.yaml"), join(fork, key));
   await own.run("talosctl", "gen", "secrets", "--output-file", join(fork, otherKey));
-  const restored = (secrets: string) => Lab.start("restored", { ...set, secrets }, { snapshot: join(fork, file), project: fork });
-  await step("a damaged file is refused at once", () => expect(restored(key)).rejects.toThrow(/etcd cannot begin with .*kept\.db/));
+  const restored = (secrets: string) =>
+    Lab.start("restored", { ...set, secrets }, { snapshot: join(fork, file), project: fork });
+  await step("a damaged file is refused at once", () =>
+    expect(restored(key)).rejects.toThrow(/etcd cannot begin with .*kept\.db/),
+  );
   cpSync(snapshot, join(fork, file));
   await step("the key of another cluster is told apart at once", () =>
     expect(restored(otherKey)).rejects.toThrow(/encrypted with another key/),
@@ -87,8 +123,22 @@ test("a snapshot is restored in a lab of another clone", async () => {
     await lab.writeCredentials();
   });
   expect(await lab.nodes()).toEqual({ "back-c1": "Ready", "back-w1": "Ready" });
-  expect(await lab.kubectl("get", "nodes", "--selector=disk=fast", "--output=name")).toBe("node/back-w1");
-  expect((await lab.kubectl("get", "books.v2.example.org", "--namespace=default", "--output=name")).trim().split("\n")).toHaveLength(25);
-  expect(await lab.kubectl("get", "secret", "kept", "--namespace=default", "--output=jsonpath={.data.a}")).toBe("Yg==");
+  expect(await lab.kubectl("get", "nodes", "--selector=disk=fast", "--output=name")).toBe(
+    "node/back-w1",
+  );
+  expect(
+    (await lab.kubectl("get", "books.v2.example.org", "--namespace=default", "--output=name"))
+      .trim()
+      .split("\n"),
+  ).toHaveLength(25);
+  expect(
+    await lab.kubectl(
+      "get",
+      "secret",
+      "kept",
+      "--namespace=default",
+      "--output=jsonpath={.data.a}",
+    ),
+  ).toBe("Yg==");
   await lab.isSettled();
 });

@@ -8,13 +8,18 @@ import { readStackFile } from "../../config/load.ts";
 import { Client } from "./client.ts";
 import { Lab, root, step } from "./lab.ts";
 
-const documents = (text: string) => (parseAllDocuments(text) as { toJS(): Record<string, unknown> }[]).map((document) => document.toJS());
+const documents = (text: string) =>
+  (parseAllDocuments(text) as { toJS(): Record<string, unknown> }[]).map((document) =>
+    document.toJS(),
+  );
 
 /** Each value that a patch sets, on the machine. */
 async function expectPatches(lab: Lab, folder: string, address: string): Promise<void> {
-  const config = documents(await lab.talosctl(address, "get", "machineconfig", "v1alpha1", "--output=jsonpath={.spec}"));
-  const files = readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).filter((file) =>
-    /^(global|controller)\/.*\.yaml$/.test(file),
+  const config = documents(
+    await lab.talosctl(address, "get", "machineconfig", "v1alpha1", "--output=jsonpath={.spec}"),
+  );
+  const files = readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).filter(
+    (file) => /^(global|controller)\/.*\.yaml$/.test(file),
   );
   expect(files).not.toEqual([]);
   for (const file of files) {
@@ -50,7 +55,9 @@ test("phoebe: one node, and an endpoint that Cilium holds", async () => {
     "--namespace=kube-system",
     "--output=json",
   );
-  expect(JSON.parse(service)).toMatchObject({ status: { loadBalancer: { ingress: [{ ip: "10.80.0.8" }] } } });
+  expect(JSON.parse(service)).toMatchObject({
+    status: { loadBalancer: { ingress: [{ ip: "10.80.0.8" }] } },
+  });
   const running = execFileSync("ps", ["-eo", "args"], { encoding: "utf8" })
     .split("\n")
     .filter((line) => /kube-apiserver.*127\.60\.0\.10/.test(line));

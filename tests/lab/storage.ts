@@ -11,11 +11,18 @@ const namespace = "default";
 
 const resource = (group: string, version: string, kind: string, more: object = {}) => {
   const names = { kind, plural: `${kind.toLowerCase()}s`, singular: kind.toLowerCase() };
-  const schema = { openAPIV3Schema: { type: "object", "x-kubernetes-preserve-unknown-fields": true } };
+  const schema = {
+    openAPIV3Schema: { type: "object", "x-kubernetes-preserve-unknown-fields": true },
+  };
   const versions = [{ name: version, served: true, storage: true, schema }];
   const metadata = { name: `${names.plural}.${group}` };
   const spec = { group, scope: "Namespaced", names, versions, ...more };
-  return { apiVersion: "apiextensions.k8s.io/v1", kind: "CustomResourceDefinition", metadata, spec };
+  return {
+    apiVersion: "apiextensions.k8s.io/v1",
+    kind: "CustomResourceDefinition",
+    metadata,
+    spec,
+  };
 };
 /** The API of CloudNativePG. Where it `fails`, it answers every question about objects of the older version with an error. */
 export function postgresApi({ fails }: { fails: boolean }): ReturnType<typeof resource> {
@@ -24,12 +31,17 @@ export function postgresApi({ fails }: { fails: boolean }): ReturnType<typeof re
     { ...version, storage: false },
     { ...version, name: "v0" },
   ];
-  const webhook = { clientConfig: { url: "https://127.0.0.1:1/" }, conversionReviewVersions: ["v1"] };
+  const webhook = {
+    clientConfig: { url: "https://127.0.0.1:1/" },
+    conversionReviewVersions: ["v1"],
+  };
   const conversion = fails ? { strategy: "Webhook", webhook } : { strategy: "None" };
   return resource("postgresql.cnpg.io", "v1", "Cluster", { versions, conversion });
 }
 
-export const longhorn = ["Volume", "Engine", "Replica", "Setting"].map((kind) => resource("longhorn.io", "v1beta2", kind));
+export const longhorn = ["Volume", "Engine", "Replica", "Setting"].map((kind) =>
+  resource("longhorn.io", "v1beta2", kind),
+);
 const object = (apiVersion: string, kind: string, name: string, more: object) => ({
   apiVersion,
   kind,
@@ -37,9 +49,13 @@ const object = (apiVersion: string, kind: string, name: string, more: object) =>
   ...more,
 });
 
-export const longhornObject = (kind: string, name: string, more: object) => object("longhorn.io/v1beta2", kind, name, more);
+export const longhornObject = (kind: string, name: string, more: object) =>
+  object("longhorn.io/v1beta2", kind, name, more);
 export const postgres = (name: string, instances: number) =>
-  object("postgresql.cnpg.io/v0", "Cluster", name, { spec: { instances }, status: { readyInstances: instances } });
+  object("postgresql.cnpg.io/v0", "Cluster", name, {
+    spec: { instances },
+    status: { readyInstances: instances },
+  });
 
 /** What is installed for each, and what its status is while the data is whole, and while it is not. */
 const simulated = {
@@ -51,7 +67,9 @@ const simulated = {
     ],
     status: (isWhole: boolean, isCopied: boolean) => ({
       "longhorn.io/v1beta2/%/volumes/media": { robustness: isWhole ? "healthy" : "degraded" },
-      "longhorn.io/v1beta2/%/engines/media-e-0": { replicaModeMap: { one: "RW", other: isCopied ? "WO" : null } },
+      "longhorn.io/v1beta2/%/engines/media-e-0": {
+        replicaModeMap: { one: "RW", other: isCopied ? "WO" : null },
+      },
     }),
   },
   Ceph: {
@@ -68,7 +86,9 @@ const simulated = {
   CloudNativePG: {
     definitions: [postgresApi({ fails: false })],
     objects: [postgres("db", 3)],
-    status: (isWhole: boolean) => ({ "postgresql.cnpg.io/v1/%/clusters/db": { readyInstances: isWhole ? 3 : 2 } }),
+    status: (isWhole: boolean) => ({
+      "postgresql.cnpg.io/v1/%/clusters/db": { readyInstances: isWhole ? 3 : 2 },
+    }),
   },
 };
 
@@ -97,7 +117,11 @@ export class Storage {
 
   async define(...definitions: ReturnType<typeof resource>[]): Promise<void> {
     await this.apply(...definitions);
-    await this.#lab.kubectl("wait", "--for=condition=Established", ...definitions.map(({ metadata }) => `crd/${metadata.name}`));
+    await this.#lab.kubectl(
+      "wait",
+      "--for=condition=Established",
+      ...definitions.map(({ metadata }) => `crd/${metadata.name}`),
+    );
   }
 
   /** Installs one, whose data suffers from now on when a node is away. That of others is whole. */

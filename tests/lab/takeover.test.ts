@@ -14,80 +14,157 @@ test("a cluster made by hand keeps its configuration, its boots and its data", a
   const stack = await readStack(root, stackFile, readStackFile(root, stackFile));
   const image = stack.nodes[0]?.installerImage;
   // As Image Factory's form does.
-  await fetch(`${stack.imageFactoryUrl}/schematics`, { method: "POST", body: stack.nodes[0]?.schematic.text });
+  await fetch(`${stack.imageFactoryUrl}/schematics`, {
+    method: "POST",
+    body: stack.nodes[0]?.schematic.text,
+  });
 
   await step("made by talosctl", async () => {
     const generate = (type: string, ...more: string[]) =>
       lab.run(
         "talosctl",
-        ...["gen", "config", stack.clusterName, `https://${inLab("10.150.0.11")}:6443`, "--output-types", type, "--output", "-"],
+        ...[
+          "gen",
+          "config",
+          stack.clusterName,
+          `https://${inLab("10.150.0.11")}:6443`,
+          "--output-types",
+          type,
+          "--output",
+          "-",
+        ],
         ...["--with-secrets", join(root, stack.secrets), "--talos-version", "v1.11"],
-        ...["--kubernetes-version", stack.kubernetesVersion.slice(1), "--with-docs=false", "--with-examples=false", ...more],
+        ...[
+          "--kubernetes-version",
+          stack.kubernetesVersion.slice(1),
+          "--with-docs=false",
+          "--with-examples=false",
+          ...more,
+        ],
       );
-    writeFileSync(join(lab.folder, "talosconfig.lab"), await generate("talosconfig"), { mode: 0o600 });
+    writeFileSync(join(lab.folder, "talosconfig.lab"), await generate("talosconfig"), {
+      mode: 0o600,
+    });
     for (const { hostname, role, address, installDisk } of declared) {
       const own = address.split(".").at(-1);
-      const bond = { interface: "bond0", dhcp: true, bond: { mode: "active-backup", interfaces: ["eth0", "eth1"] } };
+      const bond = {
+        interface: "bond0",
+        dhcp: true,
+        bond: { mode: "active-backup", interfaces: ["eth0", "eth1"] },
+      };
       const disk = { device: "/dev/nvme0n1", partitions: [{ mountpoint: "/var/mnt/data" }] };
       const patches = [
         {
           machine: {
             // Sidero Labs' own installer is what talosctl names, too. It has no schematic.
-            install: { image: hostname === "hand-w2" ? "ghcr.io/siderolabs/installer:v1.14.1" : image, disk: installDisk },
+            install: {
+              image: hostname === "hand-w2" ? "ghcr.io/siderolabs/installer:v1.14.1" : image,
+              disk: installDisk,
+            },
             time: { servers: ["time.example"] },
             nodeLabels: { room: hostname },
-            network: { interfaces: [{ ...bond, vlans: [{ vlanId: 20, addresses: [`10.20.0.${own}/24`] }] }] },
+            network: {
+              interfaces: [{ ...bond, vlans: [{ vlanId: 20, addresses: [`10.20.0.${own}/24`] }] }],
+            },
             ...(role === "worker" ? { disks: [disk] } : {}),
           },
         },
         { machine: { network: { hostname } } },
       ];
-      const made = await generate(role, ...patches.flatMap((patch) => ["--config-patch", JSON.stringify(patch)]));
+      const made = await generate(
+        role,
+        ...patches.flatMap((patch) => ["--config-patch", JSON.stringify(patch)]),
+      );
       const file = join(lab.folder, `${hostname}.yaml`);
       writeFileSync(file, made, { mode: 0o600 });
-      await lab.run("talosctl", "apply-config", "--insecure", "--nodes", inLab(address), "--file", file);
+      await lab.run(
+        "talosctl",
+        "apply-config",
+        "--insecure",
+        "--nodes",
+        inLab(address),
+        "--file",
+        file,
+      );
     }
     await expect
       .poll(() => lab.begin("talosctl", at("bootstrap")), { timeout: 60_000 })
       .toMatchObject({ exitCode: 0, all: expect.anything() });
     const kubeconfig = at("kubeconfig", "--force", join(lab.folder, "kubeconfig.lab"));
-    await expect.poll(() => lab.begin("talosctl", kubeconfig), { timeout: 60_000 }).toMatchObject({ exitCode: 0, all: expect.anything() });
+    await expect
+      .poll(() => lab.begin("talosctl", kubeconfig), { timeout: 60_000 })
+      .toMatchObject({ exitCode: 0, all: expect.anything() });
     await expect.poll(() => lab.nodes().catch(() => ({})), { timeout: 180_000 }).toEqual(allReady);
     await lab.kubectl("create", "configmap", "kept", "--namespace=default");
   });
 
   const configs = () =>
-    Promise.all(declared.slice(0, -1).map(({ address }) => lab.talosctl(address, "get", "machineconfig", "--output=json")));
+    Promise.all(
+      declared
+        .slice(0, -1)
+        .map(({ address }) => lab.talosctl(address, "get", "machineconfig", "--output=json")),
+    );
   const boots = async () => (await lab.machines()).map(({ bootID }) => bootID);
   const before = [await boots(), await configs()];
 
   const forget = () => {
-    for (const path of ["Pulumi.hand.yaml", "stacks/hand"]) rmSync(join(root, path), { recursive: true, force: true });
+    for (const path of ["Pulumi.hand.yaml", "stacks/hand"])
+      rmSync(join(root, path), { recursive: true, force: true });
   };
   forget();
   onTestFinished(forget);
   await step("imported from the address of one node", async () => {
     const talosconfig = join(lab.folder, "talosconfig.lab");
-    const said = await lab.run("node", "commands/import.ts", inLab("10.150.0.11"), "--talosconfig", talosconfig, "--stack", "hand");
+    const said = await lab.run(
+      "node",
+      "commands/import.ts",
+      inLab("10.150.0.11"),
+      "--talosconfig",
+      talosconfig,
+      "--stack",
+      "hand",
+    );
     expect(said).toContain("5 nodes, 0 differences: pulumi up would change nothing on them");
     // The lab has its own place for secrets and images.
-    const { secrets, schematic, imageFactoryUrl, ...imported } = readStackFile(root, "Pulumi.hand.yaml");
+    const { secrets, schematic, imageFactoryUrl, ...imported } = readStackFile(
+      root,
+      "Pulumi.hand.yaml",
+    );
     rmSync(join(root, "Pulumi.hand.yaml")); // two stacks cannot have the same secrets
     await lab.declare(imported);
   });
   await step("taken over", () => lab.up());
   expect([await boots(), await configs()]).toEqual(before);
   expect(await lab.nodes()).toEqual(allReady);
-  expect(await lab.kubectl("get", "secrets", "--all-namespaces", "--selector=owner=helm", "--output=name"), "no release").toBe("");
-  expect(await lab.kubectl("get", "configmap", "kept", "--namespace=default", "--output=name")).toContain("kept");
+  expect(
+    await lab.kubectl(
+      "get",
+      "secrets",
+      "--all-namespaces",
+      "--selector=owner=helm",
+      "--output=name",
+    ),
+    "no release",
+  ).toBe("");
+  expect(
+    await lab.kubectl("get", "configmap", "kept", "--namespace=default", "--output=name"),
+  ).toContain("kept");
   await lab.isSettled();
 
   await step("upgraded", async () => {
     await lab.declare({ talosVersion: "v1.14.2" });
     await lab.up();
-    expect((await lab.machines()).map(({ talosVersion }) => talosVersion)).toEqual(declared.map(() => "v1.14.2"));
+    expect((await lab.machines()).map(({ talosVersion }) => talosVersion)).toEqual(
+      declared.map(() => "v1.14.2"),
+    );
     expect(await lab.nodes()).toEqual(allReady);
   });
 });
 
-const at = (...args: string[]) => [...args, "--nodes", inLab("10.150.0.11"), "--endpoints", inLab("10.150.0.11")];
+const at = (...args: string[]) => [
+  ...args,
+  "--nodes",
+  inLab("10.150.0.11"),
+  "--endpoints",
+  inLab("10.150.0.11"),
+];

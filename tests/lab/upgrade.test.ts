@@ -25,7 +25,11 @@ const moments = [
 ];
 
 test("three control plane nodes and a worker", async () => {
-  const set = { endpoint: "https://10.121.0.8:6443", nodes: nodes("up", "10.121.0", 3, 1), ...older };
+  const set = {
+    endpoint: "https://10.121.0.8:6443",
+    nodes: nodes("up", "10.121.0", 3, 1),
+    ...older,
+  };
   const lab = await Lab.start("upgrade", set, { files: virtualIp("10.121.0.8") });
   await step("a cluster on the older versions", () => lab.up());
   await lab.writeCredentials();
@@ -33,7 +37,10 @@ test("three control plane nodes and a worker", async () => {
   await client.begin();
   onTestFinished(async () => void (await client.end()));
 
-  lab.write("schematic.yaml", "customization: { systemExtensions: { officialExtensions: [siderolabs/iscsi-tools] } }\n");
+  lab.write(
+    "schematic.yaml",
+    "customization: { systemExtensions: { officialExtensions: [siderolabs/iscsi-tools] } }\n",
+  );
   await lab.declare(newer);
   for (const moment of moments) {
     await step(`killed at ${moment}`, () => killedAt(lab, moment));
@@ -42,7 +49,9 @@ test("three control plane nodes and a worker", async () => {
   await lab.isSettled();
 
   const machines = await lab.machines();
-  expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(machines.map(() => newer.talosVersion));
+  expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(
+    machines.map(() => newer.talosVersion),
+  );
   // One that was killed between the installation and the reboot is installed again.
   expect(
     machines.map(({ absences }) => absences.length),
@@ -50,12 +59,24 @@ test("three control plane nodes and a worker", async () => {
   ).toEqual([1, 1, 1, 1]);
   expect(awayTogether(machines)).toEqual([]);
   expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
-  const versions = await lab.kubectl("get", "nodes", "--output=jsonpath={.items[*].status.nodeInfo.kubeletVersion}");
+  const versions = await lab.kubectl(
+    "get",
+    "nodes",
+    "--output=jsonpath={.items[*].status.nodeInfo.kubeletVersion}",
+  );
   expect(versions.split(" ")).toEqual(machines.map(() => newer.kubernetesVersion));
-  expect(JSON.parse(await lab.kubectl("get", "--raw=/version"))).toMatchObject({ gitVersion: newer.kubernetesVersion });
-  expect(readdirSync(join(lab.folder, "backups")).filter((name) => name.includes("before-talos-v1.14.1"))).not.toEqual([]);
+  expect(JSON.parse(await lab.kubectl("get", "--raw=/version"))).toMatchObject({
+    gitVersion: newer.kubernetesVersion,
+  });
+  expect(
+    readdirSync(join(lab.folder, "backups")).filter((name) =>
+      name.includes("before-talos-v1.14.1"),
+    ),
+  ).not.toEqual([]);
 
   expect(await client.end(), "confirmed writes that are lost").toEqual([]);
   expect(client.confirmed.length).toBeGreaterThan(100);
-  console.log(`${client.confirmed.length} writes; the longest time without a read was ${Math.round(client.longestGap)} ms`);
+  console.log(
+    `${client.confirmed.length} writes; the longest time without a read was ${Math.round(client.longestGap)} ms`,
+  );
 });

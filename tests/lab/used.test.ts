@@ -39,21 +39,39 @@ test("machines with another Talos, another schematic or another cluster's data o
     await isAsDeclared();
   });
 
-  await step("another cluster's data is not started with, and the command that is printed helps", async () => {
-    // A cluster of one, whose node loses its configuration and keeps its data.
-    const other = { endpoint: "https://10.113.0.16:6443", nodes: [c6], allowSchedulingOnControlPlanes: true };
-    const another = await Lab.start("used-other", other);
-    await another.up();
-    await another.writeCredentials();
-    await another.talosctl("10.113.0.16", "reset", "--system-labels-to-wipe=STATE", "--reboot", "--graceful=false", "--wait=false");
-    await expect.poll(async () => (await another.machine("used-c6")).stage, { timeout: 20_000 }).toBe("maintenance");
-    await another.stop();
-    cpSync(join(another.folder, "machines/used-c6"), join(lab.folder, "machines/used-c6"), { recursive: true });
-    await lab.declare({ nodes: [c1, c2, c3, c4, c5, c6, w1] });
-    await doAsTold(lab, /talosctl (-n \S+ wipe disk .*? --drop-partition)/);
-    await lab.up();
-    await isAsDeclared();
-  });
+  await step(
+    "another cluster's data is not started with, and the command that is printed helps",
+    async () => {
+      // A cluster of one, whose node loses its configuration and keeps its data.
+      const other = {
+        endpoint: "https://10.113.0.16:6443",
+        nodes: [c6],
+        allowSchedulingOnControlPlanes: true,
+      };
+      const another = await Lab.start("used-other", other);
+      await another.up();
+      await another.writeCredentials();
+      await another.talosctl(
+        "10.113.0.16",
+        "reset",
+        "--system-labels-to-wipe=STATE",
+        "--reboot",
+        "--graceful=false",
+        "--wait=false",
+      );
+      await expect
+        .poll(async () => (await another.machine("used-c6")).stage, { timeout: 20_000 })
+        .toBe("maintenance");
+      await another.stop();
+      cpSync(join(another.folder, "machines/used-c6"), join(lab.folder, "machines/used-c6"), {
+        recursive: true,
+      });
+      await lab.declare({ nodes: [c1, c2, c3, c4, c5, c6, w1] });
+      await doAsTold(lab, /talosctl (-n \S+ wipe disk .*? --drop-partition)/);
+      await lab.up();
+      await isAsDeclared();
+    },
+  );
 });
 
 /** `pulumi up` fails and says by which command it is mended, which is run. */

@@ -2,7 +2,12 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { DeclaredNode, OpenedStack } from "../../config/load.ts";
-import { reconfigureInput, upgradeKubernetesInput, upgradeTalosInput, waitForNodesInput } from "../../operations/inputs.ts";
+import {
+  reconfigureInput,
+  upgradeKubernetesInput,
+  upgradeTalosInput,
+  waitForNodesInput,
+} from "../../operations/inputs.ts";
 import { type PlannedScript, planOf, refusalsOf } from "../../operations/plan.ts";
 
 interface NodeState {
@@ -32,14 +37,27 @@ function stackOf({ talos, kubernetes, nodes }: StackState): OpenedStack {
         sysctls: { a: `${sysctl}` },
         files: [{ content: `${file}`, path: "/var/a" }],
       },
-      cluster: isControlPlane(hostname) ? { apiServer: { image: `kube-apiserver:${kubernetesVersion}` } } : {},
+      cluster: isControlPlane(hostname)
+        ? { apiServer: { image: `kube-apiserver:${kubernetesVersion}` } }
+        : {},
     });
   const declared = nodes.map(({ hostname, generation, schematic }) => ({
-    ...{ hostname, generation, role: isControlPlane(hostname) ? "controlplane" : "worker", address: "10.0.0.1" },
+    ...{
+      hostname,
+      generation,
+      role: isControlPlane(hostname) ? "controlplane" : "worker",
+      address: "10.0.0.1",
+    },
     ...{ schematic: { id: schematic }, installerImage: `factory/${schematic}:${talosVersion}` },
   }));
   return {
-    ...{ clusterName: "home", nodeTimeout: 600, drainTimeout: 300, allowQuorumLoss: false, backupDir: "backups" },
+    ...{
+      clusterName: "home",
+      nodeTimeout: 600,
+      drainTimeout: 300,
+      allowQuorumLoss: false,
+      backupDir: "backups",
+    },
     ...{
       talosVersion,
       kubernetesVersion,
@@ -55,9 +73,15 @@ function stackOf({ talos, kubernetes, nodes }: StackState): OpenedStack {
 function scriptsOf(stack: OpenedStack): Map<string, Omit<PlannedScript, "before">> {
   const of = (role: string) => stack.nodes.filter((node) => node.role === role);
   const upgrade = (node: DeclaredNode) =>
-    [`talos-${node.hostname}`, { verb: "upgrade-talos", after: upgradeTalosInput(stack, node) }] as const;
+    [
+      `talos-${node.hostname}`,
+      { verb: "upgrade-talos", after: upgradeTalosInput(stack, node) },
+    ] as const;
   const configure = (node: DeclaredNode) =>
-    [`config-${node.hostname}`, { verb: "reconfigure", after: reconfigureInput(stack, node) }] as const;
+    [
+      `config-${node.hostname}`,
+      { verb: "reconfigure", after: reconfigureInput(stack, node) },
+    ] as const;
   return new Map<string, Omit<PlannedScript, "before">>([
     ...of("controlplane").map(upgrade),
     ["kubernetes", { verb: "upgrade-kubernetes", after: upgradeKubernetesInput(stack) }],
@@ -71,9 +95,14 @@ function planned(before: StackState, after: StackState, missingStorage?: string)
   const old = scriptsOf(stackOf(before));
   const changed = [...scriptsOf(stackOf(after))].flatMap(([name, script]): PlannedScript[] => {
     const last = old.get(name)?.after;
-    return JSON.stringify(last) === JSON.stringify(script.after) ? [] : [{ ...script, before: last }];
+    return JSON.stringify(last) === JSON.stringify(script.after)
+      ? []
+      : [{ ...script, before: last }];
   });
-  return planOf(changed, waitForNodesInput(stackOf(after)), { missingStorage, configs: stackOf(after).secretConfigs });
+  return planOf(changed, waitForNodesInput(stackOf(after)), {
+    missingStorage,
+    configs: stackOf(after).secretConfigs,
+  });
 }
 
 const node = (hostname: string) =>
@@ -91,7 +120,10 @@ const stack = fc
     nodes: fc.tuple(...hostnames.map(node)),
     missing: fc.subarray(["c3", "w1", "w2"]),
   })
-  .map(({ missing, nodes, ...versions }) => ({ ...versions, nodes: nodes.filter(({ hostname }) => !missing.includes(hostname)) }));
+  .map(({ missing, nodes, ...versions }) => ({
+    ...versions,
+    nodes: nodes.filter(({ hostname }) => !missing.includes(hostname)),
+  }));
 
 test("says for each node whether it reboots, changes live, or stays as it is", () => {
   fc.assert(
@@ -115,28 +147,55 @@ test("says for each node whether it reboots, changes live, or stays as it is", (
         const configured = was.generation === now.generation;
         expect(/(Talos|schematic).*: reboots/.test(words), words).toBe(reinstalls);
         expect(/files.*: reboots/.test(words), words).toBe(configured && was.file !== now.file);
-        const live = configured && was.file === now.file && (was.sysctl !== now.sysctl || before.kubernetes !== after.kubernetes);
+        const live =
+          configured &&
+          was.file === now.file &&
+          (was.sysctl !== now.sysctl || before.kubernetes !== after.kubernetes);
         expect(words.includes("applied live"), words).toBe(live);
         expect(words.includes("set up again"), words).toBe(!configured);
       }
-      const gone = before.nodes.filter((was) => !after.nodes.some(({ hostname }) => hostname === was.hostname));
-      expect(told.filter(({ does }) => does.startsWith("no longer managed")).map(({ subject }) => subject)).toEqual(
-        gone.map(({ hostname }) => hostname),
+      const gone = before.nodes.filter(
+        (was) => !after.nodes.some(({ hostname }) => hostname === was.hostname),
       );
-      expect(told.some(({ subject }) => subject?.startsWith("Kubernetes "))).toBe(before.kubernetes !== after.kubernetes);
+      expect(
+        told
+          .filter(({ does }) => does.startsWith("no longer managed"))
+          .map(({ subject }) => subject),
+      ).toEqual(gone.map(({ hostname }) => hostname));
+      expect(told.some(({ subject }) => subject?.startsWith("Kubernetes "))).toBe(
+        before.kubernetes !== after.kubernetes,
+      );
       const schematics = after.nodes.some((now) =>
-        before.nodes.some((was) => was.hostname === now.hostname && was.schematic !== now.schematic),
+        before.nodes.some(
+          (was) => was.hostname === now.hostname && was.schematic !== now.schematic,
+        ),
       );
-      expect(told[0]?.subject === "etcd snapshot").toBe(upgrades || before.kubernetes !== after.kubernetes || schematics);
+      expect(told[0]?.subject === "etcd snapshot").toBe(
+        upgrades || before.kubernetes !== after.kubernetes || schematics,
+      );
     }),
     { numRuns: 500 },
   );
 });
 
 test("is short, and in the order of the rollout", () => {
-  const nodes = hostnames.map((hostname) => ({ hostname, generation: 1, schematic: "plain", sysctl: 0, file: 0 }));
-  const before = { talos: 0, kubernetes: 0, nodes: [...nodes, { ...(nodes[4] as NodeState), hostname: "w3" }] };
-  const after = { talos: 1, kubernetes: 1, nodes: nodes.map((one) => ({ ...one, sysctl: one.hostname === "w2" ? 1 : 0 })) };
+  const nodes = hostnames.map((hostname) => ({
+    hostname,
+    generation: 1,
+    schematic: "plain",
+    sysctl: 0,
+    file: 0,
+  }));
+  const before = {
+    talos: 0,
+    kubernetes: 0,
+    nodes: [...nodes, { ...(nodes[4] as NodeState), hostname: "w3" }],
+  };
+  const after = {
+    talos: 1,
+    kubernetes: 1,
+    nodes: nodes.map((one) => ({ ...one, sysctl: one.hostname === "w2" ? 1 : 0 })),
+  };
   expect(planned(before, after).join("\n")).toMatchInlineSnapshot(`
     "etcd snapshot
     c1   Talos 1.14.0 → 1.14.1: reboots   etcd keeps 2 of 3
@@ -153,25 +212,44 @@ test("is short, and in the order of the rollout", () => {
     w3   no longer managed; it keeps running"
   `);
   expect(planned(before, before)).toEqual([]);
-  const one = { ...before, nodes: before.nodes.map((each) => ({ ...each, sysctl: each.hostname === "w1" ? 1 : 0 })) };
+  const one = {
+    ...before,
+    nodes: before.nodes.map((each) => ({ ...each, sysctl: each.hostname === "w1" ? 1 : 0 })),
+  };
   expect(planned(before, one)).toEqual(["w1   machine.sysctls.a = 1: applied live"]);
 });
 
 test("tells no value beside the name of another setting", () => {
-  const stack = stackOf({ talos: 0, kubernetes: 0, nodes: [{ hostname: "c1", generation: 1, schematic: "plain", sysctl: 0, file: 0 }] });
-  const script = scriptsOf(stack).get("config-c1") as PlannedScript;
-  const config = (value: number) => `machine: {type: controlplane}\n---\nkind: EtcdConfig\na: {b: {c: ${value}}}\n`;
-  const input = (value: number) => ({ ...script.after, machineConfig: config(value) });
-  const plan = planOf([{ ...script, before: input(1), after: input(2) }], waitForNodesInput(stack), {
-    configs: new Map([["c1", config(2)]]),
+  const stack = stackOf({
+    talos: 0,
+    kubernetes: 0,
+    nodes: [{ hostname: "c1", generation: 1, schematic: "plain", sysctl: 0, file: 0 }],
   });
+  const script = scriptsOf(stack).get("config-c1") as PlannedScript;
+  const config = (value: number) =>
+    `machine: {type: controlplane}\n---\nkind: EtcdConfig\na: {b: {c: ${value}}}\n`;
+  const input = (value: number) => ({ ...script.after, machineConfig: config(value) });
+  const plan = planOf(
+    [{ ...script, before: input(1), after: input(2) }],
+    waitForNodesInput(stack),
+    {
+      configs: new Map([["c1", config(2)]]),
+    },
+  );
   expect(plan).toEqual(["c1   EtcdConfig.a.b: applied live"]);
 });
 
 test("says what the storage lacks where nodes have to wait for it", () => {
-  const nodes = hostnames.map((hostname) => ({ hostname, generation: 1, schematic: "plain", sysctl: 0, file: 0 }));
+  const nodes = hostnames.map((hostname) => ({
+    hostname,
+    generation: 1,
+    schematic: "plain",
+    sysctl: 0,
+    file: 0,
+  }));
   const before = { talos: 0, kubernetes: 0, nodes };
-  const line = "A node reboots only when the storage is whole. Now Longhorn: 2 volumes lack a copy, 41 GiB left";
+  const line =
+    "A node reboots only when the storage is whole. Now Longhorn: 2 volumes lack a copy, 41 GiB left";
   const missing = "Longhorn: 2 volumes lack a copy, 41 GiB left";
   expect(planned(before, { ...before, talos: 1 }, missing).at(-1)).toBe(line);
   expect(planned(before, { ...before, kubernetes: 1 }, missing)).not.toContain(line);
@@ -182,7 +260,12 @@ test("says what the storage lacks where nodes have to wait for it", () => {
 test("what a running cluster cannot change is named once, with the nodes that it is about", async () => {
   const all = waitForNodesInput(stackOf({ talos: 0, kubernetes: 0, nodes: [] }));
   const input = (hostname: string, podSubnets: string) => ({
-    ...{ clusterName: "home", nodeTimeout: 600, generation: 1, node: { hostname, address: "10.0.0.1", role: "worker" } },
+    ...{
+      clusterName: "home",
+      nodeTimeout: 600,
+      generation: 1,
+      node: { hostname, address: "10.0.0.1", role: "worker" },
+    },
     machineConfig: `cluster: { network: { podSubnets: [${podSubnets}] } }`,
   });
   const scripts = ["w1", "w2"].map((name) => ({
@@ -193,12 +276,24 @@ test("what a running cluster cannot change is named once, with the nodes that it
   expect(await refusalsOf(scripts, all, false, () => "subnets.yaml")).toEqual([
     expect.stringMatching(/^w1, w2: pods keep their subnet.*subnets\.yaml$/),
   ]);
-  const renamed = { ...all, nodes: [{ hostname: "new", address: "10.0.0.1", role: "worker" as const, generation: 1 }] };
-  const before = { ...all, nodes: [{ hostname: "old", address: "10.0.0.1", role: "worker" as const, generation: 1 }] };
+  const renamed = {
+    ...all,
+    nodes: [{ hostname: "new", address: "10.0.0.1", role: "worker" as const, generation: 1 }],
+  };
+  const before = {
+    ...all,
+    nodes: [{ hostname: "old", address: "10.0.0.1", role: "worker" as const, generation: 1 }],
+  };
   const script = { verb: "wait-for-nodes", before, after: renamed };
   expect(await refusalsOf([script], renamed, false, () => undefined)).toEqual([
     "new: the machine at 10.0.0.1 is the node old, and a node keeps its name",
   ]);
-  const moved = [...renamed.nodes, { hostname: "old", address: "10.0.0.2", role: "worker" as const, generation: 1 }];
-  expect(await refusalsOf([script], { ...all, nodes: moved }, false, () => undefined), "the machine has another address").toEqual([]);
+  const moved = [
+    ...renamed.nodes,
+    { hostname: "old", address: "10.0.0.2", role: "worker" as const, generation: 1 },
+  ];
+  expect(
+    await refusalsOf([script], { ...all, nodes: moved }, false, () => undefined),
+    "the machine has another address",
+  ).toEqual([]);
 });

@@ -24,11 +24,15 @@ function start(folder: string, input: object, parent = false): ChildProcess {
   );
   const command = `echo '${JSON.stringify({ nodeTimeout: 30, ...input })}' | ${process.execPath} ${file}`;
   // With a parent in between, which can be killed alone, as the plugin's engine can.
-  const child = spawn("bash", ["-c", parent ? `bash -c "${command.replaceAll('"', '\\"')}; true"; true` : command], {
-    env: { ...process.env, TALOS_CREDENTIALS: '{"ca":"x"}' },
-    stdio: ["ignore", "pipe", "pipe"],
-    detached: true,
-  });
+  const child = spawn(
+    "bash",
+    ["-c", parent ? `bash -c "${command.replaceAll('"', '\\"')}; true"; true` : command],
+    {
+      env: { ...process.env, TALOS_CREDENTIALS: '{"ca":"x"}' },
+      stdio: ["ignore", "pipe", "pipe"],
+      detached: true,
+    },
+  );
   onTestFinished(() => {
     try {
       process.kill(-(child.pid ?? 0), "SIGKILL");
@@ -45,13 +49,19 @@ test("it waits, says for what, and ends with one sentence", async () => {
   const [said] = (await once(child.stderr as NodeJS.ReadableStream, "data")) as [Buffer];
   expect(String(said)).toBe("waiting for a file: it is not there\n");
   writeFileSync(join(folder, "there"), "");
-  expect(await text(child.stdout as NodeJS.ReadableStream), "the credentials are not handed on to other programs").toBe("done\n");
+  expect(
+    await text(child.stdout as NodeJS.ReadableStream),
+    "the credentials are not handed on to other programs",
+  ).toBe("done\n");
 });
 
 test("it fails with what is wrong and what to do", async () => {
   const folder = project();
   const child = start(folder, { file: join(folder, "nowhere"), nodeTimeout: 1 });
-  const [printed, [code]] = await Promise.all([text(child.stderr as NodeJS.ReadableStream), once(child, "exit")]);
+  const [printed, [code]] = await Promise.all([
+    text(child.stderr as NodeJS.ReadableStream),
+    once(child, "exit"),
+  ]);
   expect(printed).toMatch(/Waited \d s for a file: it is not there. Write it.\n$/);
   expect(code).toBe(1);
 });

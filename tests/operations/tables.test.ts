@@ -24,7 +24,8 @@ test("what is wrong with etcd's members", async () => {
     "10.0.0.2": status("bbbbbbbbbbbbbbbb", "aaaaaaaaaaaaaaaa", "NOSPACE"),
     "10.0.0.3": status("cccccccccccccccc", "aaaaaaaaaaaaaaaa"),
   };
-  const call = async (address: string, args: string[]) => (args[1] === "members" ? members : (answers[address] ?? ""));
+  const call = async (address: string, args: string[]) =>
+    args[1] === "members" ? members : (answers[address] ?? "");
   const talos = { call } as unknown as Talos;
   expect(await memberProblems(talos, await membersBy(talos, "10.0.0.1"), "10.0.0.1")).toEqual([
     "c2 (10.0.0.2) says: NOSPACE",
