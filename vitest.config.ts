@@ -9,7 +9,7 @@ export default defineConfig({
         extends: true,
         test: {
           name: "unit",
-          include: ["tests/*.test.ts", "tests/{config,components,operations,sdks}/**/*.test.ts"],
+          include: ["tests/unit/**/*.test.ts"],
           testTimeout: 60_000,
           hookTimeout: 60_000,
         },
@@ -19,7 +19,7 @@ export default defineConfig({
         extends: true,
         test: {
           name: "lab",
-          include: ["tests/lab/*.test.ts"],
+          include: ["tests/e2e/*.test.ts"],
           testTimeout: 1_500_000,
           hookTimeout: 120_000,
         },

@@ -19,10 +19,10 @@ import {
 } from "node:fs";
 import { Command } from "commander";
 import { parse, parseAllDocuments, stringify } from "yaml";
+import { runProgram } from "../clients/process.ts";
 import { talosCredentials } from "../config/certificates.ts";
 import { Errors, UserError } from "../config/errors.ts";
 import { type OpenedStack, openStack, readStack, readStackFile } from "../config/load.ts";
-import { runProgram } from "../config/program.ts";
 import { type Node, typed } from "../config/schema.ts";
 import { minorOf } from "../config/versions.ts";
 import type { KubernetesNode } from "../operations/kubernetes.ts";

@@ -8,6 +8,7 @@ import { dirname, join } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { Command } from "commander";
 import { parse, stringify } from "yaml";
+import { ProgramError } from "../clients/process.ts";
 import { copiesOfApps } from "../config/apps.ts";
 import { writeWhole } from "../config/charts.ts";
 import { Errors, UserError } from "../config/errors.ts";
@@ -25,7 +26,6 @@ import {
   type NewStack,
   type Volume,
 } from "../config/new-stack.ts";
-import { ProgramError } from "../config/program.ts";
 import { generateSecrets } from "../config/render.ts";
 import { hostnamePattern } from "../config/schema.ts";
 import { readSecretsFile } from "../config/secrets.ts";

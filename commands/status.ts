@@ -2,10 +2,10 @@
 import { statSync } from "node:fs";
 import { styleText } from "node:util";
 import { Command } from "commander";
+import { inParallel } from "../clients/process.ts";
 import { talosCredentials } from "../config/certificates.ts";
 import { UserError } from "../config/errors.ts";
 import type { DeclaredNode, OpenedStack } from "../config/load.ts";
-import { inParallel } from "../config/program.ts";
 import { controlPlaneProblems, restartingPrograms } from "../operations/cluster-health.ts";
 import {
   etcdState,

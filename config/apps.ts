@@ -21,11 +21,9 @@ import { isMapping, parseDocuments, parseYaml } from "./yaml.ts";
 
 /** `release.yaml`. */
 export const releaseSchema = z.strictObject({
-  chart: z
-    .string()
-    .regex(/^[a-z0-9][a-z0-9._-]*$/, {
-      error: "expected the chart's name alone; where it is kept is the repository",
-    }),
+  chart: z.string().regex(/^[a-z0-9][a-z0-9._-]*$/, {
+    error: "expected the chart's name alone; where it is kept is the repository",
+  }),
   version: z.string().regex(/^v?\d+\.\d+\.\d+([-+][0-9A-Za-z.+-]+)?$/, {
     error: "expected one exact version, for example 1.20.1: a range would move by itself",
   }),

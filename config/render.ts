@@ -1,12 +1,12 @@
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { inParallel, runProgram, talosctlReleases } from "../clients/process.ts";
 import { writeWhole } from "./charts.ts";
 import { apiServerPort } from "./credentials.ts";
 import { parseWith, UserError } from "./errors.ts";
 import { documentsIn } from "./machine-config.ts";
 import type { Patch } from "./patches.ts";
-import { inParallel, runProgram, talosctlReleases } from "./program.ts";
 import type { Cluster, Node } from "./schema.ts";
 import { type Bundle, bundleSchema, bundleValues, isReference, type Values } from "./secrets.ts";
 import { valueAt } from "./unchangeable.ts";

@@ -3,9 +3,9 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { z } from "zod";
+import { runProgram } from "../clients/process.ts";
 import { ConfigError, type Problem, parseWith, UserError } from "./errors.ts";
 import type { Answers } from "./onepassword.ts";
-import { runProgram } from "./program.ts";
 import { isMapping, parseDocuments, parseYaml, replaceScalars } from "./yaml.ts";
 
 /**

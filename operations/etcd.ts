@@ -1,6 +1,6 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { ProgramError } from "../config/program.ts";
+import { ProgramError } from "../clients/process.ts";
 import { keepsRole, roleIn } from "../config/unchangeable.ts";
 import { askEach, type NodeInput, readTable, type Talos } from "./talos.ts";
 import { Failure, NotYet, nameOf, waitFor } from "./wait.ts";

@@ -1,5 +1,6 @@
 import { request } from "node:https";
 import { connect } from "node:tls";
+import { type ProgramOptions, runProgram } from "../clients/process.ts";
 import {
   apiServerPort,
   type Credentials,
@@ -7,7 +8,6 @@ import {
   readKubeconfig,
 } from "../config/credentials.ts";
 import { UserError } from "../config/errors.ts";
-import { type ProgramOptions, runProgram } from "../config/program.ts";
 import type { NodeInput, Talos } from "./talos.ts";
 import { NotYet, stopped } from "./wait.ts";
 

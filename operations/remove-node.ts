@@ -6,7 +6,7 @@
  *   4. --reset: it leaves as for any other change, and is wiped: restart-node.ts
  *   5. Remove what is left of it in etcd and in Kubernetes
  */
-import { ProgramError } from "../config/program.ts";
+import { ProgramError } from "../clients/process.ts";
 import { roleIn } from "../config/unchangeable.ts";
 import { type Member, memberName, memberProblems, membersBy } from "./etcd.ts";
 import { apiServerOf, type Kubernetes, type KubernetesNode, whyNotReady } from "./kubernetes.ts";

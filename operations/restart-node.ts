@@ -10,8 +10,9 @@
  *   6. Is it back, and what it was declared to be?
  *   7. Has it what it had before, and is it healthy? Then pods may come again
  */
+
+import { ProgramError } from "../clients/process.ts";
 import { changesBetween, placesOf } from "../config/machine-config.ts";
-import { ProgramError } from "../config/program.ts";
 import { controlPlaneProblems } from "./cluster-health.ts";
 import { hasJoined, waitUntilSpared } from "./etcd.ts";
 import { assertHealthy } from "./health.ts";

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from "node:timers/promises";
+import { ProgramError } from "../clients/process.ts";
 import { UserError } from "../config/errors.ts";
-import { ProgramError } from "../config/program.ts";
 
 /** A failure that a person can do something about: its message is all that is printed. */
 export class Failure extends UserError {}

@@ -1,7 +1,8 @@
 /** What the machine configs of a cluster say, and what its nodes add to that. */
+
+import { inParallel, runProgram } from "../../clients/process.ts";
 import { parseWith, UserError } from "../errors.ts";
 import { contentsIn } from "../machine-config.ts";
-import { inParallel, runProgram } from "../program.ts";
 import { placesBySecret } from "../render.ts";
 import type { Node, Role } from "../schema.ts";
 import { type Bundle, bundleSchema } from "../secrets.ts";

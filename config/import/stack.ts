@@ -4,10 +4,10 @@
  * 4. Render, and compare with what runs; where that differs, write the patches in another way
  */
 import { isDeepStrictEqual as equal } from "node:util";
+import { inParallel } from "../../clients/process.ts";
 import { type Problem, UserError } from "../errors.ts";
 import { contentsIn } from "../machine-config.ts";
 import { basePatch, type Patch } from "../patches.ts";
-import { inParallel } from "../program.ts";
 import { renderConfigs } from "../render.ts";
 import { type Cluster, type Node, officialFactory, parseCluster } from "../schema.ts";
 import { installerImage, parseSchematic } from "../schematic.ts";

@@ -11,7 +11,7 @@ import { readStack, readStackFile } from "../../config/load.ts";
 import { fillConfig } from "../../config/render.ts";
 import { openSecrets } from "../../config/secrets.ts";
 import { programOf, pulumi as pulumiTool } from "../../lab/tools.ts";
-import { inLab, Lab, nodes, root, virtualIp } from "../lab/lab.ts";
+import { inLab, Lab, nodes, root, virtualIp } from "../e2e/lab.ts";
 
 async function seconds(action: () => Promise<unknown>): Promise<number> {
   const start = performance.now();

@@ -1,0 +1,236 @@
+/** The order of a rollout, and what no deletion may touch, as the engine is told of them. */
+import * as pulumi from "@pulumi/pulumi";
+import type {
+  RegisterResourceRequest,
+  RegisterResourceResponse,
+} from "@pulumi/pulumi/proto/resource_pb.js";
+import * as settings from "@pulumi/pulumi/runtime/settings.js";
+import { beforeAll, describe, expect, test } from "vitest";
+import { TalosCluster } from "../../../components/talos-cluster.ts";
+import type { OpenedStack } from "../../../config/load.ts";
+import { generateSecrets } from "../../../config/render.ts";
+import { parseCluster } from "../../../config/schema.ts";
+import { parseSchematic } from "../../../config/schematic.ts";
+import { type Bundle, bundleValues } from "../../../config/secrets.ts";
+import { values } from "../../project.ts";
+
+interface Registration {
+  readonly urn: string;
+  readonly type: string;
+  readonly parent: string;
+  readonly custom: boolean;
+  readonly dependencies: readonly string[];
+  readonly protect: boolean;
+  readonly retainOnDelete: boolean;
+  /** Without what is marked as secret. */
+  readonly inputs: string;
+  readonly all: string;
+}
+
+/** A marked value is an object with this key. */
+const signature = "4dabf18193072939515e22adb298388d";
+
+const registrations = new Map<string, Registration>();
+const nodes = ["c1", "c2", "c3", "w1", "w2", "w3"].map((hostname, index) => ({
+  ...{
+    hostname,
+    role: hostname.startsWith("c") ? "controlplane" : "worker",
+    address: `10.0.0.${index + 1}`,
+    installDisk: "/dev/sda",
+  },
+}));
+const planted = "a-secret-of-the-machine-config";
+let bundle: Bundle;
+let stack: OpenedStack;
+
+beforeAll(async () => {
+  const schematic = parseSchematic("s.yaml", "");
+  const newResource = ({ inputs }: pulumi.runtime.MockResourceArgs) => ({
+    id: schematic.id,
+    state: { ...inputs, kubernetesClientConfiguration: {} },
+  });
+  await pulumi.runtime.setMocks(
+    { newResource, call: ({ token }) => expect.unreachable(token) },
+    "phoebe",
+    "test",
+    false,
+  );
+  listen();
+  bundle = await generateSecrets("v1.6");
+  const cluster = parseCluster({ ...values, nodes, workerLanes: 2 });
+  const release = {
+    folder: "apps",
+    chart: "c",
+    version: "1.0.0",
+    repository: "https://helm.example",
+    values: {},
+    lifecycle: "managed",
+    after: [] as string[],
+  } as const;
+  stack = {
+    ...cluster,
+    nodes: cluster.nodes.map((node) => ({ ...node, schematic, installerImage: "i", patches: [] })),
+    namespaces: [{ name: "web", labels: {}, annotations: {} }],
+    releases: [
+      { ...release, namespace: "kube-system", name: "cilium", cni: true },
+      { ...release, namespace: "web", name: "site", cni: false, after: ["kube-system/cilium"] },
+    ],
+    manifests: [
+      {
+        release: "web/site",
+        objects: [
+          { apiVersion: "v1", kind: "Secret", metadata: { name: "s" }, stringData: { a: planted } },
+        ],
+      },
+    ],
+    places: new Map(),
+    references: [],
+    configs: new Map(),
+    secretConfigs: new Map(nodes.map(({ hostname }) => [hostname, planted])),
+    bundle,
+    warnings: [],
+  };
+  await register();
+});
+
+/** Runs the program until the engine knows all resources. */
+async function register(): Promise<void> {
+  registrations.clear();
+  const running = {
+    releases: new Set<string>(),
+    objects: new Map(),
+    nodes: new Set<string>(),
+    unfinished: new Map(),
+    warnings: [],
+  };
+  new TalosCluster("home", stack, { address: "10.0.0.1", ...running });
+  let seen = -1;
+  while (seen !== registrations.size) {
+    seen = registrations.size;
+    await (settings as unknown as { waitForRPCs(): Promise<void> }).waitForRPCs();
+  }
+}
+
+/** Listens between the program and Pulumi's mocks, which say nothing of dependencies. */
+function listen(): void {
+  type Callback = (error: unknown, response: RegisterResourceResponse) => void;
+  const monitor = settings.getMonitor() as unknown as {
+    registerResource(request: RegisterResourceRequest, callback: Callback): void;
+  };
+  const register = monitor.registerResource.bind(monitor);
+  monitor.registerResource = (request, callback) =>
+    register(request, (error, response) => {
+      const {
+        type,
+        name,
+        parent,
+        custom,
+        provider,
+        dependenciesList,
+        protect = false,
+        retainondelete = false,
+      } = request.toObject();
+      const urn = response.getUrn();
+      // A resource waits for its provider as well, which is named with its ID.
+      const dependencies = [...dependenciesList, provider.replace(/::[^:]*$/, "")];
+      const object = request.getObject()?.toJavaScript() ?? {};
+      const inputs = JSON.stringify(object, (_, value) => (value?.[signature] ? "secret" : value));
+      const registration = {
+        urn,
+        type,
+        parent,
+        custom,
+        dependencies,
+        protect,
+        retainOnDelete: retainondelete,
+        inputs,
+      };
+      const kind = type.startsWith("pulumi:providers:")
+        ? " (provider)"
+        : custom
+          ? ""
+          : " (component)";
+      registrations.set(name + kind, { ...registration, all: JSON.stringify(object) });
+      callback(error, response);
+    });
+}
+
+const get = (name: string) =>
+  registrations.get(name) ??
+  expect.unreachable(`${name} is not among ${[...registrations.keys()].join(", ")}`);
+
+/** Whether one resource waits for another, directly or through others. */
+function waitsFor(later: string, earlier: string): boolean {
+  const byUrn = new Map([...registrations.values()].map((one) => [one.urn, one]));
+  const seen = new Set<string>();
+  const visit = (urn: string): boolean => {
+    if (urn === get(earlier).urn) return true;
+    if (seen.has(urn)) return false;
+    seen.add(urn);
+    return byUrn.get(urn)?.dependencies.some(visit) ?? false;
+  };
+  return visit(get(later).urn);
+}
+
+describe("the order", () => {
+  const chain = [
+    ...["talos-c1", "talos-c2", "talos-c3", "kubernetes", "configuration-c1"],
+    ...["configuration-c2", "configuration-c3", "bootstrap"],
+    ...["kubeconfig", "kubernetes (provider)", "kube-system/cilium", "web/site", "Secret/s"],
+  ];
+
+  test("control plane nodes are changed strictly one after the other, and Kubernetes comes after them", () => {
+    for (const [index, name] of chain.slice(1).entries())
+      expect(waitsFor(name, chain[index] as string), `${name} after ${chain[index]}`).toBe(true);
+  });
+
+  test("workers come after the control plane, in as many chains as are declared", () => {
+    expect(waitsFor("configuration-w1", "configuration-c3")).toBe(true);
+    expect(waitsFor("configuration-w2", "configuration-c3")).toBe(true);
+    expect(waitsFor("configuration-w2", "configuration-w1")).toBe(false);
+    expect(waitsFor("configuration-w3", "configuration-w1")).toBe(true);
+    for (const name of ["nodes-ready", "web/site"])
+      expect(waitsFor(name, "configuration-w3"), name).toBe(true);
+    expect(waitsFor("nodes-ready", "kube-system/cilium")).toBe(true);
+  });
+});
+
+test("no deletion touches the cluster, and its bootstrap is protected", () => {
+  for (const [name, { type, retainOnDelete, inputs }] of registrations) {
+    if (type.startsWith("kubernetes:")) expect(retainOnDelete, name).toBe(true);
+    if (type === "command:local:Command") expect(inputs, name).not.toMatch(/"(delete|triggers)":/);
+    expect(inputs, name).not.toContain("onDestroy");
+  }
+  expect(get("bootstrap").protect).toBe(true);
+});
+
+test("secrets are marked wherever they go", () => {
+  const holders = [...registrations]
+    .filter(([, { all }]) => all.includes(planted))
+    .map(([name]) => name);
+  expect(holders).toEqual(expect.arrayContaining(["configuration-c1", "Secret/s"]));
+  for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(planted);
+});
+
+test("a script is let in by a client certificate, and gets no key of the cluster", () => {
+  const scripts = [...registrations].filter(([, { type }]) => type === "command:local:Command");
+  expect(scripts.length).toBeGreaterThan(10);
+  const secrets = bundleValues(bundle).filter(
+    ([key]) => key !== "cluster.id" && !key.endsWith(".crt"),
+  );
+  for (const [name, { all }] of scripts) {
+    expect(all, name).toContain("TALOS_CREDENTIALS");
+    for (const [key, secret] of secrets)
+      expect(all.includes(secret), `${key} in ${name}`).toBe(false);
+  }
+});
+
+test("a stack without apps is done when its nodes are", async () => {
+  stack = { ...stack, namespaces: [], releases: [], manifests: [] };
+  await register();
+  expect([...registrations.values()].filter(({ type }) => type.startsWith("kubernetes:"))).toEqual(
+    [],
+  );
+  for (const name of ["bootstrap", "configuration-c3", "configuration-w3"])
+    expect(waitsFor("nodes-ready", name), name).toBe(true);
+});

@@ -1,0 +1,148 @@
+import { describe, expect, test } from "vitest";
+import { fillManifests, readApps } from "../../../config/apps.ts";
+import { project } from "../../project.ts";
+
+const release = (more = "") =>
+  `chart: c\nversion: 1.0.0\nrepository: https://helm.example\nlifecycle: managed\n${more}`;
+const object = (kind: string, more = "") =>
+  `apiVersion: v1\nkind: ${kind}\nmetadata: { name: x }\n${more}`;
+
+test("releases come after those that they wait for, the network first", () => {
+  const root = project({
+    "apps/a/first/release.yaml": release("after: [z/last]\n"),
+    "apps/z/last/release.yaml": release(),
+  });
+  expect(readApps(root, "apps").releases.map(({ name }) => name)).toEqual([
+    "cilium",
+    "last",
+    "first",
+  ]);
+});
+
+test("an object is in its folder's namespace, unless its kind is known to live in none", () => {
+  const root = project({
+    "apps/web/manifests/a.yaml": `${object("ConfigMap")}---\n${object("PersistentVolume")}`,
+    "apps/web/manifests/b.yaml":
+      "apiVersion: notification.toolkit.fluxcd.io/v1\nkind: Provider\nmetadata: { name: x }\n",
+    "apps/web/manifests/c.yaml":
+      "apiVersion: cluster.x-k8s.io/v1beta1\nkind: Cluster\nmetadata: { name: x }\n",
+    "apps/web/manifests/d.yaml":
+      "apiVersion: cert-manager.io/v1\nkind: Certificate\nmetadata: { name: x, namespace: shop }\n",
+    "apps/web/manifests/e.yaml":
+      "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: { name: x }\n",
+  });
+  const objects = readApps(root, "apps").manifests.flatMap((folder) => folder.objects);
+  expect(objects.map(({ kind, metadata }) => [kind, metadata.namespace])).toEqual([
+    ["ConfigMap", "web"],
+    ["PersistentVolume", undefined],
+    ["Provider", "web"],
+    ["Cluster", "web"],
+    ["Certificate", "shop"],
+    ["ClusterRole", undefined],
+  ]);
+});
+
+test("manifests and values are read as kubectl and Helm read them", () => {
+  const root = project({
+    "apps/web/manifests/a.yaml": object(
+      "Pod",
+      "spec: { hostNetwork: no, volumes: [{ name: key, secret: { defaultMode: 0400 } }] }\n",
+    ),
+    "apps/kube-system/cilium/values.yaml": "telemetry: off\nmode: 0400\n",
+  });
+  const { manifests, releases } = readApps(root, "apps");
+  expect(manifests[0]?.objects[0]?.spec).toEqual({
+    hostNetwork: false,
+    volumes: [{ name: "key", secret: { defaultMode: 256 } }],
+  });
+  expect(releases[0]?.values).toEqual({ telemetry: false, mode: 256 });
+});
+
+test("a further folder adds to what is declared before", () => {
+  const root = project({ "more/kube-system/cilium/after/pool.yaml": object("Service") });
+  expect(readApps(root, ["apps", "more"]).manifests).toMatchObject([
+    { release: "kube-system/cilium", objects: [{ kind: "Service" }] },
+  ]);
+});
+
+test("a stack needs no apps, and says so", () => {
+  expect(readApps(project(), [])).toMatchObject({ releases: [], manifests: [], namespaces: [] });
+  expect(() => readApps(project(), "app")).toThrow(
+    "there is no such folder. A stack without any has phoebe:apps: []",
+  );
+});
+
+describe("a mistake is told with its place", () => {
+  test.each<[string, Record<string, string | undefined>, string]>([
+    [
+      "a misspelt release",
+      { "apps/a/b/release.yaml": release("after: [kube-system/cillium]\n") },
+      "did you mean kube-system/cilium?",
+    ],
+    [
+      "a circle",
+      { "apps/a/b/release.yaml": release("after: [a/b]\n") },
+      "waits for itself: a/b → a/b",
+    ],
+    [
+      "two networks",
+      { "apps/a/b/release.yaml": release("cni: true\n") },
+      "one release brings the network, and here it is a/b and kube-system/cilium",
+    ],
+    [
+      "a range",
+      { "apps/a/b/release.yaml": release().replace("1.0.0", "1.x") },
+      "expected one exact version",
+    ],
+    [
+      "another namespace",
+      {
+        "apps/web/manifests/a.yaml": object("ConfigMap").replace(
+          "name: x",
+          "name: x, namespace: y",
+        ),
+      },
+      "differs from its folder's, web",
+    ],
+    [
+      "an object twice",
+      {
+        "apps/web/manifests/a.yaml": object("ConfigMap"),
+        "apps/web/manifests/b.yaml": object("ConfigMap"),
+      },
+      "ConfigMap/web/x: is declared twice",
+    ],
+    [
+      "a reference in values",
+      { "apps/kube-system/cilium/values.yaml": "password: op://vault/item/field\n" },
+      "secrets are not filled in here",
+    ],
+    [
+      "a reference in a ConfigMap",
+      { "apps/web/manifests/a.yaml": object("ConfigMap", "data: { a: op://vault/item/field }\n") },
+      "only in stringData of a Secret",
+    ],
+    [
+      "text that is no YAML",
+      { "apps/web/manifests/a.yaml": "a: [\n" },
+      "apps/web/manifests/a.yaml: one problem\n  line 2: is not valid YAML",
+    ],
+  ])("%s", (_, files, message) => {
+    expect(() => readApps(project(files), "apps")).toThrow(message);
+  });
+});
+
+test("a Secret's reference gives way to its value", () => {
+  const root = project({
+    "apps/web/manifests/a.yaml": object(
+      "Secret",
+      "stringData: { a: op://vault/item/field, b: plain }\n",
+    ),
+  });
+  const { manifests, references } = readApps(root, "apps");
+  expect(references).toMatchObject([
+    { reference: "op://vault/item/field", where: "apps/web/manifests/a.yaml:4: stringData.a" },
+  ]);
+  const [filled] = fillManifests(manifests, new Map([["op://vault/item/field", "secret"]]));
+  expect(filled?.objects[0]?.stringData).toEqual({ a: "secret", b: "plain" });
+});

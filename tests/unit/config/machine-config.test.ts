@@ -1,0 +1,90 @@
+import { describe, expect, test } from "vitest";
+import { stringify } from "yaml";
+import {
+  changesBetween,
+  needingReboot,
+  placesOf,
+  restartsNothing,
+} from "../../../config/machine-config.ts";
+
+const base = {
+  version: "v1alpha1",
+  machine: { type: "worker", sysctls: { "vm.max": "1" } },
+  cluster: { id: "x" },
+};
+const yaml = (...documents: unknown[]) =>
+  documents.map((document) => stringify(document)).join("---\n");
+const machine = (more: object) => ({ ...base, machine: { ...base.machine, ...more } });
+const reboots = (talos: string, before: unknown[], after: unknown[]) =>
+  placesOf(needingReboot(changesBetween(yaml(...before), yaml(...after)), talos));
+
+test("what is empty is the same as what is absent, and the order of documents says nothing", () => {
+  const document = { kind: "VolumeConfig", name: "x" };
+  expect(
+    changesBetween(
+      yaml(base, document),
+      yaml(document, machine({ files: [], env: {}, udev: null })),
+    ),
+  ).toEqual([]);
+});
+
+test("the place of a change is told, and no value", () => {
+  const changes = changesBetween(
+    yaml(base),
+    yaml(machine({ registries: { config: { "ghcr.io": { auth: { password: "hunter2" } } } } })),
+  );
+  expect(placesOf(changes)).toEqual(["machine.registries.config"]);
+});
+
+describe("what takes effect at the next boot only", () => {
+  test("files, which Talos writes at boot", () => {
+    expect(
+      reboots("v1.14.0", [base], [machine({ files: [{ path: "/var/x", content: "x" }] })]),
+    ).toEqual(["machine.files"]);
+  });
+
+  test("up to Talos 1.13 what is not in its own list, and from 1.14 on only what is in Talos's", () => {
+    expect(reboots("v1.13.3", [base], [machine({ tomorrow: true })])).toEqual(["machine.tomorrow"]);
+    expect(reboots("v1.14.0", [base], [machine({ tomorrow: true })])).toEqual([]);
+    expect(reboots("v1.14.0", [base], [base, { kind: "TomorrowConfig" }])).toEqual([]);
+  });
+
+  test.each<[string, object]>([
+    ["sysctls", { sysctls: { a: "b" } }],
+    ["a kubelet", { kubelet: { image: "k:v2" } }],
+    ["an installer image", { install: { image: "i" } }],
+  ])("not %s", (_, more) => {
+    expect(reboots("v1.14.0", [base], [machine(more)])).toEqual([]);
+  });
+
+  test("a kernel module is loaded at once, and never unloaded", () => {
+    const modules = (...names: string[]) =>
+      machine({ kernel: { modules: names.map((name) => ({ name })) } });
+    expect(reboots("v1.14.0", [modules("zfs")], [modules("nbd", "zfs")])).toEqual([]);
+    expect(reboots("v1.14.0", [modules("zfs", "nbd")], [modules("zfs")])).toEqual([
+      "machine.kernel.modules",
+    ]);
+  });
+
+  test("a volume's encryption, and not its size", () => {
+    const volume = (more: object) => ({ kind: "VolumeConfig", name: "EPHEMERAL", ...more });
+    expect(
+      reboots("v1.14.0", [base], [base, volume({ encryption: { provider: "luks2" } })]),
+    ).toEqual(["VolumeConfig"]);
+    expect(
+      reboots("v1.14.0", [base], [base, volume({ provisioning: { maxSize: "1GiB" } })]),
+    ).toEqual([]);
+  });
+
+  test("credentials of a registry, up to Talos 1.13", () => {
+    const config = machine({ registries: { config: { "ghcr.io": { auth: { username: "x" } } } } });
+    expect(reboots("v1.13.3", [base], [config])).toEqual(["machine.registries.config"]);
+    expect(reboots("v1.14.0", [base], [config])).toEqual([]);
+  });
+});
+
+test("a label restarts nothing, and a kubelet's image does", () => {
+  const of = (more: object) => restartsNothing(changesBetween(yaml(base), yaml(machine(more))));
+  expect(of({ nodeLabels: { a: "b" } })).toBe(true);
+  expect(of({ nodeLabels: { a: "b" }, kubelet: { image: "k:v2" } })).toBe(false);
+});

@@ -1,0 +1,164 @@
+import { mkdirSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { readStack, readStackFile } from "../../../config/load.ts";
+import {
+  controlPlaneOf,
+  type Disk,
+  filesOf,
+  installDisks,
+  type Machine,
+  selectorOf,
+} from "../../../config/new-stack.ts";
+import { project } from "../../project.ts";
+
+const disk = (id: string, other: Partial<Disk> = {}): Disk => ({
+  id,
+  dev_path: `/dev/${id}`,
+  size: 500e9,
+  transport: "nvme",
+  serial: `serial-${id}`,
+  volumes: [],
+  ...other,
+});
+const holding = (name: string) => ({ volumes: [{ type: "partition", name }] });
+
+describe("the disk for Talos", () => {
+  const best = (...disks: Disk[]) => installDisks(disks)[0]?.id;
+
+  test.each<[string, Disk[], string | undefined]>([
+    ["is the one without data", [disk("a", holding("xfs")), disk("b", { size: 2e12 })], "b"],
+    [
+      "is fast",
+      [disk("a", { rotational: true }), disk("b", { transport: "mmc" }), disk("c", { size: 2e12 })],
+      "c",
+    ],
+    [
+      "is the smallest that is large enough",
+      [disk("a", { size: 2e12 }), disk("b", { size: 16e9 }), disk("c")],
+      "c",
+    ],
+    ["is never at USB", [disk("a", { transport: "usb" })], undefined],
+    [
+      "is never the medium that the machine booted",
+      [disk("a", { volumes: [{ type: "disk", name: "iso9660", label: "TALOS_V1_14_1" }] })],
+      undefined,
+    ],
+    [
+      "is never a CD, nor too small",
+      [disk("a", { cdrom: true }), disk("b", { readonly: true }), disk("c", { size: 4e9 })],
+      undefined,
+    ],
+    [
+      "is the one that Talos is on already",
+      [
+        disk("a"),
+        disk("b", { transport: "mmc", volumes: [{ type: "partition", partition_label: "META" }] }),
+      ],
+      "b",
+    ],
+  ])("%s", (_, disks, expected) => {
+    expect(best(...disks)).toBe(expected);
+  });
+});
+
+test("an expression matches the chosen disk, and no other", () => {
+  // Few different values, so that disks have them in common.
+  const text = fc.constantFrom("a", "b", "", undefined);
+  const spec = fc.record({ serial: text, wwid: text, bus_path: text });
+  fc.assert(
+    fc.property(fc.array(spec, { minLength: 1, maxLength: 5 }), (specs) => {
+      const disks = specs.map((one, index) => ({ ...disk(`sd${index}`), ...one }) as Disk);
+      for (const chosen of disks) {
+        const selector = selectorOf(chosen, disks);
+        const [, key = "dev_path", value = selector] =
+          /^disk\.(\w+) == "(.*)"$/.exec(selector) ?? [];
+        expect(disks.filter((one) => one[key as "serial"] === value)).toEqual([chosen]);
+      }
+    }),
+  );
+});
+
+const machine = (number: number, other: Partial<Machine> = {}): Machine => ({
+  talosVersion: "v1.14.1",
+  address: `10.0.0.${number}`,
+  network: `10.0.0.${number}/24`,
+  arch: "amd64",
+  title: `machine ${number}`,
+  disks: [disk("nvme0n1")],
+  mac: `02:00:00:00:00:0${number}`,
+  image: {},
+  extensions: [{ name: "siderolabs/i915", why: "its GPU" }],
+  ...other,
+});
+
+test("one machine or three run the control plane, those with a fast disk first", () => {
+  const card = machine(1, { disks: [disk("mmcblk0", { transport: "mmc" })] });
+  const numbers = (...machines: Machine[]) =>
+    controlPlaneOf(machines).map(({ address }) => address.at(-1));
+  expect(numbers(card, machine(2))).toEqual(["2"]);
+  expect(numbers(machine(3), card, machine(2))).toEqual(["3", "1", "2"]);
+  expect(numbers(card, machine(2), machine(3), machine(4), machine(5))).toEqual(["2", "3", "4"]);
+});
+
+describe("the stack that is written has nothing wrong in it", () => {
+  const versions = {
+    talosVersion: "v1.14.1",
+    talosContract: "v1.14",
+    kubernetesVersion: "v1.37.3",
+  };
+  const board = machine(2, {
+    arch: "arm64",
+    extensions: [],
+    image: { overlay: { image: "siderolabs/sbc-raspberrypi", name: "rpi_generic" } } as object,
+  });
+
+  const nvidia = [{ name: "siderolabs/nvidia-open-gpu-kernel-modules-lts", why: "its GPU" }];
+
+  test.each([
+    ["one machine", [machine(1)], undefined],
+    [
+      "three that share an address",
+      [machine(1), board, machine(3, { extensions: nvidia })],
+      "10.0.0.8",
+    ],
+  ])("%s", async (_, machines, vip) => {
+    const nodes = machines.map((one, index) => ({
+      hostname: `home-${index + 1}`,
+      role: "controlplane" as const,
+      machine: one,
+      disk: one.disks[0] as Disk,
+    }));
+    const { stackFile, files } = filesOf({
+      name: "home",
+      nodes,
+      vip,
+      versions,
+      secrets: "cat secrets.yaml",
+    });
+    const root = project({ "Pulumi.home.yaml": stackFile });
+    mkdirSync(join(root, "stacks/home/apps"), { recursive: true });
+    for (const [path, text] of files) {
+      mkdirSync(dirname(join(root, "stacks/home", path)), { recursive: true });
+      writeFileSync(join(root, "stacks/home", path), text);
+    }
+    const stack = await readStack(
+      root,
+      "Pulumi.home.yaml",
+      readStackFile(root, "Pulumi.home.yaml"),
+    );
+    expect(stack.warnings).toEqual([]);
+    expect(stack.endpoint).toBe(`https://${vip ?? "10.0.0.1"}:6443`);
+    expect(stack.nodes.map(({ schematic }) => schematic.extensions)).toEqual(
+      machines.map(({ extensions }) => extensions.map(({ name }) => name)),
+    );
+    // The image of a board that has the vanilla schematic keeps it: docs.siderolabs.com, Raspberry Pi.
+    if (vip)
+      expect(stack.configs.get("home-3")).toMatch(/kind: KernelModuleConfig\nname: nvidia_uvm$/m);
+    if (vip)
+      expect(stack.nodes[1]?.schematic.id).toBe(
+        "ee21ef4a5ef808a9b7484cc0dda0f25075021691c8c09a276591eedb638ea1f9",
+      );
+  });
+});

@@ -1,0 +1,93 @@
+import { expect, test } from "vitest";
+import { readStack, readStackFile, stackFiles } from "../../../config/load.ts";
+import { checkSettings, versionWarnings } from "../../../config/removed.ts";
+import { project, values } from "../../project.ts";
+
+const gates = (settings: string) =>
+  `cluster: { apiServer: { extraArgs: { feature-gates: "NodeSwap=true,${settings}" } } }`;
+const kubelet = (settings: string) => `machine: { kubelet: { ${settings} } }`;
+
+test.each([
+  [
+    "a gate before it is removed",
+    "v1.34.4",
+    gates("UserNamespacesPodSecurityStandards=true"),
+    undefined,
+  ],
+  [
+    "a removed gate",
+    "v1.35.0",
+    gates("UserNamespacesPodSecurityStandards=true"),
+    /1.35 no longer accepts UserNamespacesPodSecurityStandards=true/,
+  ],
+  ["a gate as it is fixed", "v1.36.3", gates("GitRepoVolumeDriver=false"), undefined],
+  [
+    "a gate that is fixed otherwise",
+    "v1.36.3",
+    gates("GitRepoVolumeDriver=true"),
+    /1.36 no longer accepts GitRepoVolumeDriver=true/,
+  ],
+  [
+    "a gate in the kubelet's config",
+    "v1.37.3",
+    kubelet("extraConfig: { featureGates: { SidecarContainers: true } }"),
+    /SidecarContainers=true/,
+  ],
+  [
+    "a flag that was removed earlier",
+    "v1.37.3",
+    kubelet("extraArgs: { pod-infra-container-image: a }"),
+    /1.35 .* kubelet does not start/,
+  ],
+  [
+    "a flag of another program",
+    "v1.37.3",
+    "cluster: { apiServer: { extraArgs: { containerd: a } } }",
+    undefined,
+  ],
+  [
+    "KubeletConfig",
+    "v1.37.3",
+    "kind: KubeletConfig\nconfig: { featureGates: { SidecarContainers: true } }",
+    /KubeletConfig.config.featureGates: /,
+  ],
+  [
+    "KubeSchedulerConfig",
+    "v1.37.3",
+    "kind: KubeSchedulerConfig\nextraArgs: { feature-gates: [SidecarContainers=true] }",
+    /kube-scheduler does/,
+  ],
+])("%s", (_, version, config, refused) => {
+  const check = () =>
+    checkSettings(
+      version,
+      new Map([["c1", config]]),
+      new Map([["c1", [{ file: "patches/a.yaml", text: config }]]]),
+    );
+  if (refused) expect(check).toThrow(refused);
+  else expect(check).not.toThrow();
+});
+
+test("what Kubernetes removed is named with its place in patches and apps, all at once", async () => {
+  const root = project({
+    "patches/controller/gates.yaml": gates("SidecarContainers=true"),
+    "patches/nodes/c1/kubelet.yaml": `# SidecarContainers=true stands elsewhere.\n${kubelet("extraArgs: { containerd: a }")}`,
+    "apps/web/manifests/range.yaml":
+      "apiVersion: networking.k8s.io/v1beta1\nkind: ServiceCIDR\nmetadata: { name: more }\n",
+  });
+  const problems = await readStack(root, "Pulumi.home.yaml", values).catch(
+    (error: Error) => error.message,
+  );
+  expect(problems).toBe(`Kubernetes v1.37.3: 2 problems
+  patches/controller/gates.yaml: cluster.apiServer.extraArgs.feature-gates: Kubernetes 1.37 no longer accepts SidecarContainers=true: remove it, or kube-apiserver does not start
+  patches/nodes/c1/kubelet.yaml: machine.kubelet.extraArgs.containerd: Kubernetes 1.37 no longer accepts kubelet --containerd: remove it, or kubelet does not start
+Kubernetes v1.37.3: one problem
+  apps/web/manifests/range.yaml:1: Kubernetes 1.37 removed ServiceCIDR of networking.k8s.io/v1beta1: use networking.k8s.io/v1`);
+});
+
+test("config/removed.json knows the Kubernetes of each stack: npm run generate:removed", () => {
+  const root = `${import.meta.dirname}/../..`;
+  for (const file of stackFiles(root).values())
+    expect(versionWarnings(String(readStackFile(root, file).kubernetesVersion)), file).toEqual([]);
+  expect(versionWarnings("v1.99.0")).toHaveLength(1);
+});

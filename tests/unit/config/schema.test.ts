@@ -1,0 +1,96 @@
+import { readFileSync } from "node:fs";
+import { describe, expect, test } from "vitest";
+import { releaseSchema } from "../../../config/apps.ts";
+import { clusterWarnings, parseCluster, stackFileSchema, typed } from "../../../config/schema.ts";
+import { values } from "../../project.ts";
+
+const [c1, w1] = values.nodes as [(typeof values.nodes)[0], (typeof values.nodes)[0]];
+
+describe("a mistake in a stack file is told with its place and what to do", () => {
+  test.each<[string, object, string]>([
+    [
+      "a word that is no key",
+      { endpiont: "x" },
+      "endpiont: is not a known key; did you mean endpoint?",
+    ],
+    [
+      "a key of a node",
+      { nodes: [{ ...c1, adress: "x" }, w1] },
+      "nodes[0].adress: is not a known key; did you mean address?",
+    ],
+    [
+      "a missing key",
+      { endpoint: undefined },
+      "endpoint: is missing: expected https://<host>:<port>",
+    ],
+    [
+      "an address",
+      { nodes: [{ ...c1, address: "10.0.0" }, w1] },
+      'nodes[0].address: "10.0.0": expected an IPv4 address',
+    ],
+    [
+      "a partition",
+      { nodes: [{ ...c1, installDisk: "/dev/sda1" }, w1] },
+      "expected a whole disk; this is a partition",
+    ],
+    ["an address twice", { nodes: [c1, { ...w1, address: c1.address }] }, "nodes[1].address: "],
+    ["no control plane", { nodes: [w1] }, "no node has the role controlplane"],
+    ["nowhere for pods", { nodes: [c1] }, "no node may run pods"],
+    [
+      "a worker as endpoint",
+      { endpoint: "https://10.0.0.21:6443" },
+      "is the address of the worker w1",
+    ],
+    [
+      "versions that do not go together",
+      { kubernetesVersion: "v1.38.0" },
+      "Talos 1.14 supports Kubernetes 1.32 to 1.37",
+    ],
+    [
+      "a contract from the future",
+      { talosContract: "v1.15" },
+      "is newer than talosVersion v1.14.1",
+    ],
+    ["a path outside", { patches: "../patches" }, "expected a path inside the project"],
+  ])("%s", (_, change, message) => {
+    expect(() => parseCluster({ ...values, ...change })).toThrow(message);
+  });
+
+  test("all of them at once", () => {
+    expect(() =>
+      parseCluster({ ...values, endpoint: "x", workerLanes: 0, secureBoot: "no" }),
+    ).toThrow(/3 problems/);
+  });
+});
+
+test("Pulumi hands values over as text", () => {
+  expect(typed("workerLanes", "2")).toBe(2);
+  expect(typed("secureBoot", "true")).toBe(true);
+  expect(typed("nodes", JSON.stringify(values.nodes))).toEqual(values.nodes);
+  expect(typed("clusterName", "123")).toBe("123");
+});
+
+test("an even number of control plane nodes is warned of", () => {
+  const two = parseCluster({
+    ...values,
+    nodes: [c1, { ...c1, hostname: "c2", address: "10.0.0.12" }, w1],
+  });
+  expect(clusterWarnings(two)[0]?.repair).toContain("survive no more losses than 1");
+  expect(clusterWarnings(parseCluster(values))).toEqual([]);
+});
+
+test("a Talos that is newer than this program is warned of, and not refused", () => {
+  const newer = parseCluster({ ...values, talosVersion: "v1.99.0", kubernetesVersion: "v1.99.0" });
+  expect(clusterWarnings(newer)[0]?.repair).toMatch(
+    /^v1.99.0 is newer than v1.\d+, which this program was tried with/,
+  );
+});
+
+test("the committed JSON Schemas are up to date: npm run generate:schema", () => {
+  expect(JSON.parse(readFileSync("phoebe.schema.json", "utf8"))).toEqual(
+    JSON.parse(JSON.stringify(stackFileSchema("phoebe"))),
+  );
+  expect(Object.keys(JSON.parse(readFileSync("release.schema.json", "utf8")).properties)).toEqual(
+    Object.keys(releaseSchema.shape),
+  );
+});

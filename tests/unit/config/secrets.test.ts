@@ -1,0 +1,271 @@
+import { execFileSync } from "node:child_process";
+import { chmodSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { stringify } from "yaml";
+import { openSelectedStack } from "../../../commands/stack.ts";
+import { openStack, readStack } from "../../../config/load.ts";
+import { generateSecrets } from "../../../config/render.ts";
+import {
+  assertOwnSecrets,
+  openSecrets,
+  plainSecretsIn,
+  readSecretsFile,
+  referencesIn,
+} from "../../../config/secrets.ts";
+import { replaceScalars } from "../../../config/yaml.ts";
+import { project, secretsFile, values } from "../../project.ts";
+
+const plain = await generateSecrets("v1.6");
+
+describe("what is in the file decides", () => {
+  test("plain values are taken as they are, where git ignores the file", async () => {
+    const root = project({ "talsecret.yaml": stringify(plain), ".gitignore": "talsecret.yaml\n" });
+    execFileSync("git", ["init", "--quiet"], { cwd: root });
+    expect((await openSecrets(root, "talsecret.yaml", [])).bundle).toEqual(plain);
+    writeFileSync(join(root, ".gitignore"), "");
+    expect(() => readSecretsFile(root, "talsecret.yaml")).toThrow(
+      "holds secrets in plain text, and git does not ignore it",
+    );
+  });
+
+  test("references get their values by one call, for patches too", async () => {
+    const root = project();
+    const others = [
+      { reference: "op://vault/other/field", file: "patches/a.yaml", where: "patches/a.yaml:1: a" },
+    ];
+    const stored = Object.fromEntries(
+      [...secretsFile.matchAll(/op:\S+/g)]
+        .map(([reference]) => [reference, storedValue(reference)])
+        .concat([["op://vault/other/field", "more"]]),
+    );
+    writeFileSync(join(root, "values.json"), JSON.stringify(stored));
+    vi.stubEnv("PHOEBE_LAB", ".");
+    const opened = await openSecrets(root, "talsecret.yaml", others);
+    vi.unstubAllEnvs();
+    expect(opened.bundle.certs.os).toEqual(plain.certs.os);
+    expect(opened.values.get("op://vault/other/field")).toBe("more");
+  });
+
+  test("in a lab's shell, those of a real stack are asked for where they are", async () => {
+    const shell = {
+      PHOEBE_LAB: ".lab",
+      PULUMI_OPTION_STACK: "lab",
+      PULUMI_OPTION_CONFIG_FILE: ".lab/Pulumi.lab.yaml",
+    };
+    for (const [name, value] of Object.entries({
+      ...shell,
+      OP_SERVICE_ACCOUNT_TOKEN: "",
+      OP_ACCOUNT: "",
+    }))
+      vi.stubEnv(name, value);
+    await expect(openSelectedStack("homelab")).rejects.toThrow("1Password needs a login");
+    vi.unstubAllEnvs();
+  });
+
+  test("a command prints it", async () => {
+    const root = project({ "talsecret.yaml": undefined, "secrets.json": JSON.stringify(plain) });
+    expect((await openSecrets(root, "cat secrets.json", [])).bundle).toEqual(plain);
+    await expect(openSecrets(root, "cat nowhere.json", [])).rejects.toThrow(
+      /secrets: "cat nowhere.json": ended with 1: .*No such file/,
+    );
+    expect(readSecretsFile(root, "cat secrets.json"), "it runs for an up only").toBeUndefined();
+  });
+
+  test("SOPS opens what it encrypted, in patches and manifests too", async () => {
+    const secret = {
+      apiVersion: "v1",
+      kind: "Secret",
+      metadata: { name: "a" },
+      data: { a: "aHVudGVyMw==" },
+    };
+    const root = project({
+      ...encrypted("talsecret.yaml", plain),
+      ...encrypted(
+        "patches/global/env.yaml",
+        { machine: { env: { TOKEN: "hunter2", PLAIN: "a" } } },
+        /TOKEN/,
+      ),
+      ...encrypted("apps/web/manifests/a.yaml", secret, /^data/),
+      "bin/sops": '#!/bin/sh\ncat "$2.opened"\n',
+    });
+    chmodSync(join(root, "bin/sops"), 0o755);
+    vi.stubEnv("PATH", `${join(root, "bin")}:${process.env.PATH}`);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const stack = await readStack(root, "Pulumi.home.yaml", values);
+    expect(JSON.stringify([...stack.configs, ...stack.manifests])).not.toMatch(
+      /hunter2|aHVudGVyMw/,
+    );
+    const { bundle, secretConfigs, manifests } = await openStack(root, stack, { charts: false });
+    expect(bundle).toEqual(plain);
+    expect(secretConfigs.get("w1")).toMatch(/TOKEN: "?hunter2"?\n/);
+    expect(manifests[0]?.objects[0]?.data).toEqual({ a: "aHVudGVyMw==" });
+  });
+
+  test("what is no secret has to be readable without the key", () => {
+    const patch =
+      encrypted("a.yaml", { apiVersion: "v1alpha1", kind: "HostnameConfig", hostname: "a" })[
+        "a.yaml"
+      ] ?? "";
+    expect(() => referencesIn("a.yaml", patch)).toThrow(
+      "a.yaml:2: kind: is encrypted, and is no secret",
+    );
+  });
+});
+
+/** A file as SOPS encrypts it, and beside it what the `sops` of a test prints. */
+function encrypted(path: string, content: object, secrets = /./): Record<string, string> {
+  const opened = stringify(content);
+  const hidden = replaceScalars(opened, ({ value, path: key, isKey }) =>
+    isKey || !secrets.test(key)
+      ? undefined
+      : `ENC[AES256_GCM,data:${Buffer.from(value).toString("base64")},iv:eA==,tag:eA==,type:str]`,
+  );
+  const metadata =
+    "sops:\n    age:\n        - recipient: age1abcdefgh\n          enc: |\n            x\n    mac: ENC[AES256_GCM,data:eA==,type:str]\n";
+  return { [path]: hidden + metadata, [`${path}.opened`]: opened };
+}
+
+/** The value of a reference in the test's own secrets file. */
+function storedValue(reference: string): string {
+  const name = reference.split("/").at(-1) ?? "";
+  const [group = "", part = ""] = name.split(".");
+  const { cluster, secrets, trustdinfo, certs } = plain;
+  const single: Record<string, string | undefined> = {
+    id: cluster.id,
+    secret: cluster.secret,
+    bootstraptoken: secrets.bootstraptoken,
+    secretbox: secrets.secretboxencryptionsecret,
+    token: trustdinfo.token,
+    serviceaccount: certs.k8sserviceaccount.key,
+  };
+  return single[name] ?? (certs as Record<string, Record<string, string>>)[group]?.[part] ?? "";
+}
+
+test("no error shows a value", () => {
+  const wrong = stringify({ ...plain, hunter2: "hunter3", trustdinfo: { token: ["hunter4"] } });
+  const read = () => readSecretsFile(project({ "talsecret.yaml": wrong }), "talsecret.yaml");
+  expect(read).toThrow(/trustdinfo.token: expected a text/);
+  expect(read).not.toThrow(/hunter/);
+  expect(() =>
+    readSecretsFile(project({ "talsecret.yaml": "a: hunter2: b" }), "talsecret.yaml"),
+  ).not.toThrow(/hunter/);
+});
+
+test("a key that does not belong to its certificate is found before anything is touched", async () => {
+  const mixed = {
+    ...plain,
+    certs: { ...plain.certs, os: { crt: plain.certs.os.crt, key: plain.certs.etcd.key } },
+  };
+  const root = project({ "secrets.json": JSON.stringify(mixed) });
+  await expect(openSecrets(root, "cat secrets.json", [])).rejects.toThrow(
+    "certs.os: the key does not belong to the certificate",
+  );
+});
+
+describe("two stacks with the same secrets are refused", () => {
+  const stack = (secrets?: string) =>
+    `config:\n  phoebe:clusterName: x\n${secrets ? `  phoebe:secrets: ${secrets}\n` : ""}`;
+  test.each<[string, Record<string, string>, string]>([
+    ["by the same file", { "Pulumi.a.yaml": stack(), "Pulumi.b.yaml": stack() }, "talsecret.yaml"],
+    [
+      "by the same references in another file",
+      { "Pulumi.a.yaml": stack(), "Pulumi.b.yaml": stack("b.yaml"), "b.yaml": secretsFile },
+      "b.yaml",
+    ],
+    [
+      "by the same command",
+      { "Pulumi.a.yaml": stack("sops -d x"), "Pulumi.b.yaml": stack("sops -d x") },
+      "sops -d x",
+    ],
+  ])("%s", (_, files, setting) => {
+    expect(() => assertOwnSecrets(project(files), "Pulumi.b.yaml", setting)).toThrow(
+      "Pulumi.a.yaml has the same secrets",
+    );
+  });
+
+  test("others are not", async () => {
+    const files = { "Pulumi.a.yaml": stack(), "Pulumi.b.yaml": stack("b.yaml") };
+    assertOwnSecrets(
+      project({ ...files, "b.yaml": secretsFile.replaceAll("item", "other") }),
+      "Pulumi.b.yaml",
+      "b.yaml",
+    );
+    const byOneKey = {
+      ...encrypted("talsecret.yaml", plain),
+      ...encrypted("b.yaml", await generateSecrets("v1.6")),
+    };
+    assertOwnSecrets(project({ ...files, ...byOneKey }), "Pulumi.b.yaml", "b.yaml");
+  });
+});
+
+test("a reference inside a longer text would reach the node as it stands, and is refused", () => {
+  expect(() => referencesIn("a.yaml", "a: token=op://vault/item/field\n")).toThrow(
+    "a.yaml:1: a: op:// stands inside a longer text",
+  );
+  expect(() => referencesIn("a.yaml", "a: op://vault/item\n")).toThrow(
+    "expected op://<vault>/<item>/<field>",
+  );
+});
+
+test("a pull request is checked without the secrets file that git ignores", async () => {
+  const root = project({ "talsecret.yaml": undefined, ".gitignore": "/talsecret.yaml\n" });
+  await expect(readStack(root, "Pulumi.home.yaml", values)).rejects.toThrow(
+    "there is no such file",
+  );
+  execFileSync("git", ["init", "--quiet"], { cwd: root });
+  const { warnings } = await readStack(root, "Pulumi.home.yaml", values);
+  expect(warnings).toEqual([expect.stringContaining("talsecret.yaml: is not on this computer")]);
+  await expect(openSecrets(root, "talsecret.yaml", [])).rejects.toThrow("there is no such file");
+});
+
+test.each<[string, string, string | undefined]>([
+  [
+    "a registry's password",
+    "machine: { registries: { config: { a.b: { auth: { username: puller, password: hunter2 } } } } }",
+    "auth.password",
+  ],
+  [
+    "a variable of an extension",
+    "kind: ExtensionServiceConfig\nenvironment: [TS_AUTHKEY=tskey-1]",
+    "environment[0]",
+  ],
+  [
+    "a Secret among inline manifests",
+    'cluster: { inlineManifests: [{ name: a, contents: "kind: Secret\\ndata: {}" }] }',
+    "[0].contents",
+  ],
+  [
+    "a password in an address",
+    "machine: { env: { https_proxy: 'http://a:hunter2@proxy:80' } }",
+    "env.https_proxy",
+  ],
+  [
+    "a private key",
+    `kind: RegistryTLSConfig\nclientIdentity: { key: ${btoa("-----BEGIN EC PRIVATE KEY-----")} }`,
+    "clientIdentity.key",
+  ],
+  [
+    "a reference",
+    "machine: { registries: { config: { a.b: { auth: { password: op://vault/registry/password } } } } }",
+    undefined,
+  ],
+  [
+    "a flag",
+    "cluster: { apiServer: { extraArgs: { authentication-token-webhook-cache-ttl: 10s, token-auth-file: /a } } }",
+    undefined,
+  ],
+])("%s in a patch", async (_, text, path) => {
+  const found = plainSecretsIn("a.yaml", text);
+  expect(found).toEqual(
+    path
+      ? [
+          {
+            path: expect.stringContaining(path),
+            repair: expect.stringContaining("docs/security.md"),
+          },
+        ]
+      : [],
+  );
+  expect(JSON.stringify(found)).not.toContain("hunter2");
+});

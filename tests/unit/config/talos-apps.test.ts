@@ -1,0 +1,35 @@
+import { expect, test } from "vitest";
+import { readStack } from "../../../config/load.ts";
+import { project, values } from "../../project.ts";
+
+const coredns =
+  "chart: coredns\nversion: 1.0.0\nrepository: https://helm.example\nlifecycle: managed\n";
+const files = {
+  "apps/kube-system/cilium/values.yaml": "kubeProxyReplacement: true\n",
+  "apps/kube-system/coredns/release.yaml": coredns,
+};
+const [older, newer] = [values, { ...values, talosContract: "v1.14" }];
+const document = (kind: string, content: string) =>
+  `apiVersion: v1alpha1\nkind: ${kind}\n${content}\n`;
+
+test.each([
+  ["a network", older, "cluster: { network: { cni: { name: flannel } } }", "cilium"],
+  ["kube-proxy", older, "cluster: { proxy: { disabled: false } }", "cilium"],
+  ["CoreDNS", older, "cluster: { coreDNS: { disabled: false } }", "coredns"],
+  [
+    "a network",
+    newer,
+    document("KubeFlannelCNIConfig", "backendType: vxlan\nbackendPort: 4789"),
+    "cilium",
+  ],
+  ["kube-proxy", newer, document("KubeProxyConfig", "$patch: delete"), "cilium"],
+  ["CoreDNS", newer, document("KubeCoreDNSConfig", "enabled: true"), "coredns"],
+])("%s is run by Talos or by a release, and not by both", async (name, cluster, patch, release) => {
+  const root = project({ ...files, "patches/controller/own.yaml": patch });
+  await expect(readStack(root, "Pulumi.home.yaml", cluster)).rejects.toThrow(
+    `patches/controller/own.yaml: Talos runs ${name}, and apps/kube-system/${release} is to take its place. Keep only one of them`,
+  );
+  await expect(
+    readStack(root, "Pulumi.home.yaml", { ...cluster, apps: [] }),
+  ).resolves.toMatchObject({ releases: [] });
+});

@@ -1,0 +1,40 @@
+import { expect, test } from "vitest";
+import { parseYaml } from "../../../config/yaml.ts";
+
+const read = (text: string) => parseYaml("a.yaml", text, { kubernetes: true });
+
+/** What `yaml.YAMLToJSON` of sigs.k8s.io/yaml v1.6.0 answers. */
+test.each<[string, unknown]>([
+  ["[0400, +0644, -010, 0800, 0o17, 0x1F, 0b11, 1_000]", [256, 420, -8, 800, 15, 31, 3, 1000]],
+  ["[+7, -0, .5, 1., 1e3, 08.5]", [7, 0, 0.5, 1, 1000, 8.5]],
+  ["[y, Yes, ON, true, n, No, off, FALSE]", [true, true, true, true, false, false, false, false]],
+  ["[yEs, 'yes', '0400', \"on\", ~, null]", ["yEs", "yes", "0400", "on", null, null]],
+  [
+    "[2239E6723512, 1e400, 2026-01-02, 12:30, 1.2.3, 0x, .]",
+    ["2239E6723512", "1e400", "2026-01-02", "12:30", "1.2.3", "0x", "."],
+  ],
+  ["{ y: 1, 0400: 2 }", { true: 1, 256: 2 }],
+  ["{ a: !!str 5, b: !!int '5', c: !!timestamp 2026-01-02 }", { a: "5", b: 5, c: "2026-01-02" }],
+  [
+    "[&x { a: 1 }, { <<: *x, a: 2 }, { a: 2, <<: *x }, { <<: [*x, { a: 3, b: 3 }] }]",
+    [{ a: 1 }, { a: 2 }, { a: 1 }, { a: 1, b: 3 }],
+  ],
+])("%s is what kubectl and Helm read", (text, value) => {
+  expect(read(text)).toEqual(value);
+});
+
+test("an anchor may be used often, but not without an end", () => {
+  expect(read(`a: &a 1\nb: [${"*a, ".repeat(1000)}]\n`)).toEqual({ a: 1, b: Array(1000).fill(1) });
+  const levels = [..."bcdefghi"].map(
+    (name, i) => `${name}: &${name} [${`*${"abcdefgh"[i]}, `.repeat(9)}]\n`,
+  );
+  expect(() => read(`a: &a 1\n${levels.join("")}`)).toThrow("far too much");
+});
+
+test("what would reach the cluster as something else is refused with its line", () => {
+  expect(() => read("a: 1\nb: 123456789012345678\n")).toThrow(
+    "line 2: is not valid YAML: a number of so many digits would be rounded",
+  );
+  // kubectl takes the last one, Flux refuses both.
+  expect(() => read("a: 1\na: 2\n")).toThrow("line 2: is not valid YAML: Map keys must be unique");
+});

@@ -1,0 +1,19 @@
+import { expect, test } from "vitest";
+import { secretValues } from "../../../operations/takeover.ts";
+
+test("values of a running release that look secret are found, unless they are declared", () => {
+  const running = {
+    auth: { adminPassword: "hunter2", user: "admin" },
+    tokens: ["abc"],
+    existingSecret: "name",
+    replicas: 2,
+    apiKey: "",
+  };
+  expect(secretValues(running, { existingSecret: "name" })).toEqual([
+    "auth.adminPassword",
+    "tokens.0",
+  ]);
+  expect(secretValues({ tls: [{ secretName: "hubble-tls" }] }, {})).toEqual([]);
+  expect(secretValues(running, running)).toEqual([]);
+  expect(secretValues(undefined, {})).toEqual([]);
+});
