@@ -150,9 +150,9 @@ export function serve(plugin: Plugin): void {
 }
 
 /** Serves some calls of a service. The engine reads the port from the first line of standard output. */
-// biome-ignore lint/suspicious/noExplicitAny: each call has types of its own
 export function listen(
   service: grpc.ServiceDefinition,
+  // biome-ignore lint/suspicious/noExplicitAny: each call has types of its own
   calls: Record<string, (request: any) => unknown>,
 ): void {
   const server = new grpc.Server({

@@ -86,7 +86,7 @@ Kubernetes v1.37.3: one problem
 });
 
 test("config/removed.json knows the Kubernetes of each stack: npm run generate:removed", () => {
-  const root = `${import.meta.dirname}/../..`;
+  const root = `${import.meta.dirname}/../../..`;
   for (const file of stackFiles(root).values())
     expect(versionWarnings(String(readStackFile(root, file).kubernetesVersion)), file).toEqual([]);
   expect(versionWarnings("v1.99.0")).toHaveLength(1);
