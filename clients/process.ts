@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { UserError } from "../config/errors.ts";
+import { RetryableError, UserError } from "./errors.ts";
 
 export interface ProgramOptions {
   /** What the program reads as /dev/stdin, /dev/fd/3, /dev/fd/4 and so on. */
@@ -16,7 +16,7 @@ export interface ProgramOptions {
 }
 
 /** Why a program failed: the first line of what it printed on standard error, or how it ended. */
-export class ProgramError extends UserError {}
+export class ProgramError extends RetryableError {}
 
 export const talosctlReleases = "https://github.com/siderolabs/talos/releases";
 

@@ -9,7 +9,7 @@ import { Command } from "commander";
 import { inParallel, runProgram } from "../clients/process.ts";
 import { kubernetesCredentials } from "../config/certificates.ts";
 import { get } from "../config/charts.ts";
-import type { Credentials } from "../config/credentials.ts";
+import type { Credentials } from "../clients/credentials.ts";
 import { UserError } from "../config/errors.ts";
 import { clusterNameIn, type FoundConfig } from "../config/import/read.ts";
 import { type Imported, importStack } from "../config/import/stack.ts";

@@ -9,7 +9,7 @@ import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, symlinkSync } from
 import { dirname, join, resolve } from "node:path";
 import { Command } from "commander";
 import { planIn } from "../.github/comment.ts";
-import { readKubeconfig } from "../config/credentials.ts";
+import { readKubeconfig } from "../clients/credentials.ts";
 import { UserError } from "../config/errors.ts";
 import { readStackFile } from "../config/load.ts";
 import { removedKinds } from "../config/removed.ts";

@@ -1,6 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
-import { kubeconfigFor } from "../config/credentials.ts";
+import { kubeconfigFor } from "../clients/credentials.ts";
 import { apiServer } from "../operations/kubernetes.ts";
 import type { ClusterSecrets } from "./cluster-secrets.ts";
 import { Component } from "./component.ts";

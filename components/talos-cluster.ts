@@ -2,7 +2,7 @@ import { Provider as KubernetesProvider } from "@pulumi/kubernetes/provider.js";
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
 import { keyOf } from "../config/apps.ts";
-import { talosconfigFor } from "../config/credentials.ts";
+import { talosconfigFor } from "../clients/credentials.ts";
 import type { DeclaredNode, OpenedStack } from "../config/load.ts";
 import { newestSnapshot } from "../operations/etcd.ts";
 import {

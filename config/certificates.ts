@@ -9,7 +9,7 @@ import {
   webcrypto,
 } from "node:crypto";
 import * as x509 from "@peculiar/x509";
-import type { Credentials } from "./credentials.ts";
+import type { Credentials } from "../clients/credentials.ts";
 import { type Bundle, privateKey } from "./secrets.ts";
 
 const day = 86_400_000;

@@ -1,8 +1,8 @@
 import { distance, closest as nearest } from "fastest-levenshtein";
 import type { z } from "zod";
+import { UserError } from "../clients/errors.ts";
 
-/** An error that its reader can fix. The message is printed without a stack trace and never quotes a secret. */
-export class UserError extends Error {}
+export { UserError };
 
 /** One thing that is wrong in a file: where, what it is, and what to do. */
 export interface Problem {

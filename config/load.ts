@@ -41,6 +41,8 @@ export interface OpenedStack extends Stack {
   bundle: Bundle;
   /** The machine configs that nodes get. */
   secretConfigs: ReadonlyMap<string, string>;
+  /** The values of the references in patches, for redaction. */
+  secretValues: readonly string[];
 }
 
 /** Reads a stack. Throws with everything that is wrong in its files. */
@@ -134,6 +136,9 @@ export async function openStack(
     ...stack,
     bundle,
     secretConfigs: new Map(await Promise.all(filled)),
+    secretValues: inPatches(patches, referencesIn).flatMap(
+      ({ reference }) => values.get(reference) ?? [],
+    ),
     manifests: fillManifests(stack.manifests, values),
     warnings: [...stack.warnings, ...extensions],
   };

@@ -1,6 +1,6 @@
 /** What `npm run init` proposes for new machines, and the files of their stack. */
 import { Document, stringify } from "yaml";
-import { apiServerPort } from "./credentials.ts";
+import { apiServerPort } from "../clients/credentials.ts";
 import type { Extension } from "./extensions.ts";
 import { type Node, parseCluster, type Role } from "./schema.ts";
 

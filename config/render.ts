@@ -1,9 +1,9 @@
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { apiServerPort } from "../clients/credentials.ts";
 import { inParallel, runProgram, talosctlReleases } from "../clients/process.ts";
 import { writeWhole } from "./charts.ts";
-import { apiServerPort } from "./credentials.ts";
 import { parseWith, UserError } from "./errors.ts";
 import { documentsIn } from "./machine-config.ts";
 import type { Patch } from "./patches.ts";

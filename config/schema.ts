@@ -55,6 +55,9 @@ const nodeSchema = z.strictObject(
     generation: count()
       .default(1)
       .describe("Raise it to configure a node again that came back with an empty disk"),
+    paused: flag()
+      .default(false)
+      .describe("Leave this node as it is, reachable or not, while the others are changed"),
     reboot: z
       .enum(["kexec"], { error: "expected kexec, or nothing" })
       .optional()

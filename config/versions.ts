@@ -62,6 +62,3 @@ function short(version: string): string {
   const minor = minorOf(version);
   return `${Math.floor(minor / 1000)}.${minor % 1000}`;
 }
-
-/** The ID of the schematic without any extension, `customization: {}`. */
-export const plainSchematic = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";

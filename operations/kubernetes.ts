@@ -6,7 +6,7 @@ import {
   type Credentials,
   kubeconfigFor,
   readKubeconfig,
-} from "../config/credentials.ts";
+} from "../clients/credentials.ts";
 import { UserError } from "../config/errors.ts";
 import type { NodeInput, Talos } from "./talos.ts";
 import { NotYet, stopped } from "./wait.ts";

@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { constants } from "node:os";
 import { text } from "node:stream/consumers";
-import type { Credentials } from "../config/credentials.ts";
+import type { Credentials } from "../clients/credentials.ts";
 import { UserError } from "../config/errors.ts";
 import { Talos } from "./talos.ts";
 import { Failure, setPatience, stop, stopped } from "./wait.ts";

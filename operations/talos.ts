@@ -1,5 +1,5 @@
 import { ProgramError, type ProgramOptions, runProgram } from "../clients/process.ts";
-import type { Credentials } from "../config/credentials.ts";
+import type { Credentials } from "../clients/credentials.ts";
 import type { Role } from "../config/schema.ts";
 import { plainSchematic } from "../config/versions.ts";
 import { Failure, NotYet, nameOf, stopped } from "./wait.ts";

@@ -5,6 +5,7 @@
  */
 import { isDeepStrictEqual as equal } from "node:util";
 import { inParallel } from "../../clients/process.ts";
+import { plainSchematic } from "../../clients/talos.ts";
 import { type Problem, UserError } from "../errors.ts";
 import { contentsIn } from "../machine-config.ts";
 import { basePatch, type Patch } from "../patches.ts";
@@ -13,7 +14,7 @@ import { type Cluster, type Node, officialFactory, parseCluster } from "../schem
 import { installerImage, parseSchematic } from "../schematic.ts";
 import { type Bundle, bundleValues } from "../secrets.ts";
 import { bringsNetwork, bringsProxy } from "../talos-apps.ts";
-import { minorOf, newestTalos, plainSchematic } from "../versions.ts";
+import { minorOf, newestTalos } from "../versions.ts";
 import { isMapping, valueAt } from "../yaml.ts";
 import { type Documents, Layers } from "./layers.ts";
 import { patchFiles } from "./patch-files.ts";

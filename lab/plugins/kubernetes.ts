@@ -9,7 +9,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { gunzipSync } from "node:zlib";
 import { parse } from "yaml";
 import { runProgram } from "../../clients/process.ts";
-import { kubeconfigFor, readKubeconfig } from "../../config/credentials.ts";
+import { kubeconfigFor, readKubeconfig } from "../../clients/credentials.ts";
 import { Kubernetes, Refused } from "../../operations/kubernetes.ts";
 import { helmProgram } from "../tools.ts";
 import {

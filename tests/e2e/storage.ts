@@ -2,7 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { onTestFinished } from "vitest";
 import { stringify } from "yaml";
-import { readKubeconfig } from "../../config/credentials.ts";
+import { readKubeconfig } from "../../clients/credentials.ts";
 import { Kubernetes } from "../../operations/kubernetes.ts";
 import { NotYet } from "../../operations/wait.ts";
 import type { Lab } from "./lab.ts";

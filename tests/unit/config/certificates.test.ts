@@ -5,7 +5,7 @@ import {
   peoplesCredentials,
   talosCredentials,
 } from "../../../config/certificates.ts";
-import type { Credentials } from "../../../config/credentials.ts";
+import type { Credentials } from "../../../clients/credentials.ts";
 import { generateSecrets } from "../../../config/render.ts";
 
 const bundle = await generateSecrets("v1.13");

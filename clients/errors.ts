@@ -1,0 +1,39 @@
+/** An error that the user can fix. It is printed without a stack trace and quotes no secret. */
+export class UserError extends Error {}
+
+/** A condition that does not hold yet, or a question without an answer. Waits retry it. */
+export class RetryableError extends UserError {}
+
+/**
+ * Why a request failed.
+ *
+ * - `unavailable`: no answer, or a temporary error. A mutating request may have taken effect.
+ * - `untrusted`: the TLS peers do not share a CA, or a client certificate is required.
+ * - `certificate`: any other certificate error, such as clock skew or a missing address.
+ * - `rejected`: the server understood the request and refused it. Nothing changed.
+ */
+export type FailureKind = "unavailable" | "untrusted" | "certificate" | "rejected";
+
+/** A request to Talos or Kubernetes failed. It never stands for a negative answer. */
+export class ClientError extends RetryableError {
+  readonly kind: FailureKind;
+
+  constructor(kind: FailureKind, message: string) {
+    super(message);
+    this.kind = kind;
+  }
+}
+
+/** The Kubernetes API answered with a status outside 200-299. */
+export class ApiError extends ClientError {
+  readonly status: number;
+
+  constructor(status: number, message: string) {
+    super(status === 429 || status >= 500 ? "unavailable" : "rejected", message);
+    this.status = status;
+  }
+}
+
+/** Whether an error is a failed request of the given kind. */
+export const failedAs = (error: unknown, kind: FailureKind): boolean =>
+  error instanceof ClientError && error.kind === kind;

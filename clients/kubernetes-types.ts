@@ -1,0 +1,63 @@
+/** The fields of Kubernetes objects that phoebe reads. */
+
+export interface KubernetesNode {
+  readonly metadata: {
+    readonly name: string;
+    readonly resourceVersion?: string;
+    readonly labels?: Record<string, string>;
+    readonly annotations?: Record<string, string>;
+  };
+  readonly spec: {
+    readonly unschedulable?: boolean;
+    readonly taints?: { readonly key: string; readonly value?: string; readonly effect: string }[];
+  };
+  readonly status: {
+    readonly addresses?: { readonly type: string; readonly address: string }[];
+    readonly conditions?: {
+      readonly type: string;
+      readonly status: string;
+      readonly message?: string;
+    }[];
+    readonly allocatable?: Record<string, string>;
+    readonly volumesAttached?: readonly object[];
+    readonly nodeInfo: { readonly bootID: string; readonly kubeletVersion: string };
+  };
+}
+
+export interface Pod {
+  readonly metadata: {
+    readonly name: string;
+    readonly namespace: string;
+    readonly annotations?: Record<string, string>;
+    readonly labels?: Record<string, string>;
+    readonly ownerReferences?: { readonly kind: string; readonly name: string }[];
+  };
+  readonly spec: {
+    readonly nodeName?: string;
+    readonly containers: { readonly name: string; readonly image: string }[];
+  };
+  readonly status: {
+    readonly conditions?: { readonly type: string; readonly status: string }[];
+    readonly containerStatuses?: {
+      readonly containerID?: string;
+      readonly restartCount?: number;
+      readonly state?: { readonly running?: { readonly startedAt?: string } };
+    }[];
+  };
+}
+
+export interface Metadata {
+  readonly name: string;
+  readonly namespace?: string;
+  readonly labels?: Readonly<Record<string, string>>;
+  readonly annotations?: Readonly<Record<string, string>>;
+  readonly managedFields?: readonly { readonly manager?: string; readonly apiVersion?: string }[];
+}
+
+/** An object, and where the API lists those of its kind. */
+export interface Listed {
+  readonly path: string;
+  readonly plural: string;
+  readonly kind: string;
+  readonly metadata: Metadata;
+}

@@ -1,0 +1,192 @@
+/** A thin client for one Kubernetes API server. */
+import type { IncomingMessage } from "node:http";
+import { type RequestOptions as HttpOptions, request } from "node:https";
+import { text } from "node:stream/consumers";
+import { connect } from "node:tls";
+import { apiServerPort, type Credentials, kubeconfigFor } from "./credentials.ts";
+import { ApiError, ClientError } from "./errors.ts";
+import type { Listed, Metadata } from "./kubernetes-types.ts";
+import { tlsOptionsOf } from "./network.ts";
+import { ProgramError, runProgram } from "./process.ts";
+
+export interface RequestOptions {
+  readonly method?: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
+  readonly body?: unknown;
+  /** The media subtype of a PATCH body. The default is a JSON merge patch. */
+  readonly patchType?: string;
+  readonly accept?: string;
+  /** In milliseconds. The default is ten seconds. */
+  readonly timeout?: number;
+  /** Send it even though the process has been told to exit. */
+  readonly isCleanup?: boolean;
+}
+
+/** Every method rejects with a `ClientError`; an `ApiError` if the server answered. */
+export interface KubernetesClient {
+  /** Returns the parsed JSON, or the text of any other response. */
+  request<T>(path: string, options?: RequestOptions): Promise<T>;
+  get<T>(path: string, timeoutMs?: number): Promise<T>;
+  /** Like `get`, but undefined for a 404. */
+  find<T>(path: string): Promise<T | undefined>;
+  /** The subject alternative names of the server's certificate. */
+  certificateNames(): Promise<string[]>;
+  /**
+   * Evicts a node's pods, respecting PodDisruptionBudgets.
+   *
+   * @throws {ClientError} `rejected` names the pods that remain, and why.
+   */
+  drain(nodeName: string, timeoutSeconds: number): Promise<void>;
+}
+
+/** A control plane node's own API server, which works before the cluster's endpoint does. */
+export const apiServerUrl = (address: string) => `https://${address}:${apiServerPort}`;
+
+export class Kubernetes implements KubernetesClient {
+  readonly #server: string;
+  readonly #credentials: () => Promise<Credentials>;
+  readonly #signal: AbortSignal | undefined;
+
+  constructor(
+    address: string,
+    credentials: Credentials | (() => Promise<Credentials>),
+    signal?: AbortSignal,
+  ) {
+    this.#server = apiServerUrl(address);
+    this.#credentials = typeof credentials === "function" ? credentials : async () => credentials;
+    this.#signal = signal;
+  }
+
+  async request<T>(path: string, options: RequestOptions = {}): Promise<T> {
+    const { method = "GET", body, patchType = "merge-patch+json", timeout = 10_000 } = options;
+    const tls = tlsOptionsOf(await this.#credentials());
+    const limit = AbortSignal.timeout(timeout);
+    const signal =
+      this.#signal && !options.isCleanup ? AbortSignal.any([this.#signal, limit]) : limit;
+    const headers = {
+      accept: options.accept ?? "application/json",
+      ...(body ? { "content-type": `application/${method === "PATCH" ? patchType : "json"}` } : {}),
+    };
+
+    const url = this.#server + path;
+    const { status, content } = await send(url, { method, headers, signal, ...tls }, body).catch(
+      (error: Error) => {
+        throw this.#unavailable(limit.aborted ? "timed out" : error.message);
+      },
+    );
+    if (status < 200 || status >= 300)
+      throw new ApiError(status, `${url} answers ${status}: ${reasonIn(content)}`);
+    return content.startsWith("{") ? JSON.parse(content) : (content as T);
+  }
+
+  get<T>(path: string, timeoutMs?: number): Promise<T> {
+    return this.request(path, { timeout: timeoutMs });
+  }
+
+  find<T>(path: string): Promise<T | undefined> {
+    return this.get<T>(path).catch((error) => {
+      if (error instanceof ApiError && error.status === 404) return undefined;
+      throw error;
+    });
+  }
+
+  certificateNames(): Promise<string[]> {
+    const { hostname: host } = new URL(this.#server);
+    return new Promise((resolve, reject) => {
+      const socket = connect({
+        host,
+        port: apiServerPort,
+        rejectUnauthorized: false,
+        timeout: 10_000,
+      });
+      socket.once("secureConnect", () => {
+        const names = socket.getPeerCertificate().subjectaltname ?? "";
+        socket.destroy();
+        resolve(names.split(", ").map((name) => name.replace(/^[^:]*:/, "")));
+      });
+      socket.once("error", (error) => reject(this.#unavailable(error.message)));
+      socket.once("timeout", () => socket.destroy(new Error("timed out")));
+    });
+  }
+
+  async drain(nodeName: string, timeoutSeconds: number): Promise<void> {
+    const kubeconfig = kubeconfigFor("cluster", this.#server, await this.#credentials());
+    const args = [
+      "drain",
+      nodeName,
+      "--ignore-daemonsets",
+      "--delete-emptydir-data",
+      `--timeout=${timeoutSeconds}s`,
+      // A deleted pod that never terminates is on a broken kubelet, and ends with the reboot.
+      `--skip-wait-for-delete-timeout=${Math.ceil(timeoutSeconds / 2)}`,
+      "--kubeconfig=/dev/fd/3",
+    ];
+    const options = {
+      timeout: timeoutSeconds + 30,
+      signal: this.#signal,
+      inputs: ["", kubeconfig],
+    };
+    await runProgram("kubectl", args, options).catch((error) => {
+      throw error instanceof ProgramError ? drainError(error.message) : error;
+    });
+  }
+
+  /** The metadata of every object that can be listed. Unavailable API groups are skipped. */
+  async inventory(): Promise<Listed[]> {
+    const { groups } = await this.get<{ groups: { preferredVersion: { groupVersion: string } }[] }>(
+      "/apis",
+    );
+    const paths = groups.map(({ preferredVersion }) => `/apis/${preferredVersion.groupVersion}`);
+    return (await Promise.all(["/api/v1", ...paths].map((path) => this.#listGroup(path)))).flat();
+  }
+
+  async #listGroup(groupPath: string): Promise<Listed[]> {
+    type Discovery = { resources: { name: string; kind: string; verbs: string[] }[] };
+    type List = { items: { metadata: Metadata }[] | null };
+    const accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
+
+    const { resources } = await this.get<Discovery>(groupPath).catch(() => ({ resources: [] }));
+    const lists = resources
+      .filter(({ name, verbs }) => verbs.includes("list") && !name.includes("/"))
+      .map(async ({ name: plural, kind }) => {
+        const path = `${groupPath}/${plural}`;
+        const { items } = await this.request<List>(path, { accept }).catch(() => ({ items: [] }));
+        return (items ?? []).map(({ metadata }) => ({ path, plural, kind, metadata }));
+      });
+    return (await Promise.all(lists)).flat();
+  }
+
+  #unavailable(reason: string): ClientError {
+    return new ClientError("unavailable", `${this.#server}: ${reason}`);
+  }
+}
+
+async function send(url: string, options: HttpOptions, body: unknown) {
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    request(url, options, resolve)
+      .on("error", reject)
+      .end(body && JSON.stringify(body));
+  });
+  return { status: response.statusCode ?? 0, content: await text(response) };
+}
+
+function reasonIn(content: string): string {
+  // /readyz answers with a list of its checks.
+  const [failed, ...more] = [...content.matchAll(/^\[-\](\S+)/gm)].map(([, check]) => check);
+  if (failed)
+    return more.length > 0 ? `${failed} and ${more.length} more checks fail` : `${failed} fails`;
+
+  const message = content.startsWith("{") ? String(JSON.parse(content).message) : content;
+  return message.replace(/\s+/g, " ").trim().slice(0, 300);
+}
+
+function drainError(output: string): ClientError {
+  if (/connection to the server|unable to connect|connection refused|\bEOF\b/i.test(output)) {
+    return new ClientError("unavailable", output);
+  }
+  const pods = [...output.matchAll(/pods\/"([^"]+)" -n "([^"]+)"/g)].map(
+    ([, pod, namespace]) => `${namespace}/${pod}`,
+  );
+  const reasons = output.match(/Cannot evict[^.]*\.|cannot delete [^:]*: [^\s,]+/g) ?? [output];
+  const parts = [[...new Set(pods)].join(", "), [...new Set(reasons)].join(" ")];
+  return new ClientError("rejected", parts.filter(Boolean).join(": "));
+}

@@ -1,0 +1,88 @@
+/** This computer: its clock, and the identity and lifetime of its processes. */
+import { execFileSync } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { readFileSync, readlinkSync } from "node:fs";
+import { constants, hostname, userInfo } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
+import { UserError } from "./errors.ts";
+
+export const systemClock = {
+  now: () => (performance.timeOrigin + performance.now()) / 1000,
+  sleep: (seconds: number, signal: AbortSignal) =>
+    delay(seconds * 1000, undefined, { signal }).catch(() => {}),
+};
+
+/**
+ * This process. A process ID only has a meaning within one PID namespace of one boot: containers
+ * can share a hostname. Where that scope is unknown, no other process counts as exited.
+ */
+export function currentProcess(scope = readPidScope() ?? randomUUID()) {
+  return {
+    name: `${userName()}@${hostname()}`,
+    id: `${scope}/${process.pid}/${randomUUID()}`,
+    hasExited(id: string): boolean {
+      const [otherScope, pid] = id.split("/");
+      return otherScope === scope && !exists(Number(pid));
+    },
+  };
+}
+
+function readPidScope(): string | undefined {
+  try {
+    return `${readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim()}:${readlinkSync("/proc/self/ns/pid")}`;
+  } catch {
+    return undefined;
+  }
+}
+
+function userName(): string {
+  try {
+    return userInfo().username;
+  } catch {
+    // Containers often run under a UID without a passwd entry.
+    return `uid-${process.getuid?.()}`;
+  }
+}
+
+function exists(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code !== "ESRCH";
+  }
+}
+
+/** Aborts on the first Ctrl-C, SIGTERM or SIGHUP, so that the process can clean up. */
+export function abortOnSignals(): AbortSignal {
+  const controller = new AbortController();
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
+    process.once(signal, () => {
+      process.exitCode = 128 + constants.signals[signal];
+      controller.abort(new UserError(`Interrupted by ${signal}. Run it again to resume.`));
+    });
+  }
+  return controller.signal;
+}
+
+/** Aborts when the parent or the grandparent exits: for a step, the plugin or Pulumi's engine. */
+export function abortWhenOrphaned(): AbortSignal {
+  const controller = new AbortController();
+  const parent = process.ppid;
+  const grandparent = parentOf(parent);
+  setInterval(() => {
+    if (process.ppid === parent && parentOf(parent) === grandparent) return;
+    controller.abort(new UserError("Pulumi has exited. Run pulumi up again to resume."));
+  }, 500).unref();
+  return controller.signal;
+}
+
+function parentOf(pid: number): string | undefined {
+  try {
+    if (process.platform !== "linux")
+      return execFileSync("ps", ["-o", "ppid=", "-p", String(pid)], { encoding: "utf8" }).trim();
+    // "<pid> (<name>) <state> <parent> …"
+    return readFileSync(`/proc/${pid}/stat`, "utf8").split(") ").at(-1)?.split(" ")[1];
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,145 @@
+/** The Talos API as the rollout uses it. `talosctl.ts` implements it. */
+import type { ComponentFailure, EffectKind, EffectStatus } from "./talos-diagnostics.ts";
+
+/** The ID of the schematic without any customization. */
+export const plainSchematic = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
+
+/** A node's machine configs, as YAML with secrets. */
+export interface MachineConfigs {
+  readonly active: string;
+  /**
+   * What the next boot uses. Between a boot and the first apply outside try mode Talos does not
+   * report it, and it reads as the active config.
+   */
+  readonly persisted: string;
+}
+
+/** What a configured node runs. */
+export interface SystemState extends MachineConfigs {
+  readonly talosVersion: string;
+  readonly schematicId: string;
+}
+
+export interface MachineStatus {
+  /** For example `booting`, `running`, `installing` or `rebooting`. */
+  readonly stage: string;
+  readonly unmetConditions: readonly { readonly name: string; readonly reason: string }[];
+}
+
+export interface Service {
+  readonly name: string;
+  /** For example `Preparing`, `Running`, `Waiting` or `Failed`. */
+  readonly state: string;
+  readonly healthy: boolean;
+}
+
+export interface EtcdMember {
+  /** 16 hexadecimal digits. */
+  readonly id: string;
+  /** Empty for a member that was added and has never started. */
+  readonly hostname: string;
+  readonly address: string;
+  readonly learner: boolean;
+}
+
+export interface EtcdStatus {
+  readonly memberId: string;
+  /** Undefined while the member knows no leader. */
+  readonly leaderId: string | undefined;
+  /** Alarms and errors; empty if there are none. */
+  readonly errors: string;
+}
+
+/** The Talos installation on the disk of a machine in maintenance mode. */
+export interface ExistingInstallation {
+  readonly talosVersion: string;
+  readonly disk: string;
+  /** The EPHEMERAL partition, which holds etcd's data and local volumes. */
+  readonly dataPartition?: string;
+  /** False if the installation was interrupted before the boot partition was formatted. */
+  readonly bootable: boolean;
+}
+
+export interface StaticPod {
+  readonly name: string;
+  /** The `talos.dev/*-version` annotations, which tell a pod from its predecessor. */
+  readonly versions: Readonly<Record<string, string>>;
+}
+
+export type ApplyOptions =
+  /** `maintenance` sends the first config, without credentials. */
+  | { readonly mode: "maintenance" }
+  | { readonly mode: "no-reboot" | "staged"; readonly dryRun?: boolean }
+  | { readonly mode: "try"; readonly timeoutSeconds: number };
+
+export interface KubernetesUpgrade {
+  readonly from: string;
+  readonly to: string;
+  /** Image repositories by component, such as `kube-apiserver`. */
+  readonly repositories: Readonly<Record<string, string>>;
+  readonly onProgress: (line: string) => void;
+}
+
+/**
+ * Requests that change nothing. Each uses a new connection, is bounded in time and rejects with a
+ * `ClientError`. `through` is a control plane node that forwards the request.
+ */
+export interface TalosQueries {
+  /** A TLS handshake of at most two seconds: is the certificate from our CA? Never rejects. */
+  probe(address: string): Promise<"trusted" | "untrusted" | "unreachable">;
+  /** In the order of `addresses`; the first forwards to the others. Fails if any node fails. */
+  systemStates(addresses: readonly string[]): Promise<SystemState[]>;
+  configs(address: string): Promise<MachineConfigs>;
+  /** In lower case. */
+  hostname(address: string, through?: string): Promise<string>;
+  bootId(address: string): Promise<string>;
+  /** In the order of `addresses`. Fails if any node fails. */
+  machineStatuses(addresses: readonly string[], through?: string): Promise<MachineStatus[]>;
+  services(address: string): Promise<Service[]>;
+  usesSecureBoot(address: string): Promise<boolean>;
+  /** Undefined once Talos is installed, and before Talos 1.14, which does not report it. */
+  pendingInstallation(address: string): Promise<{ error?: string } | undefined>;
+  /** Descriptions of the local physical disks, by WWID or serial number. */
+  disks(address: string): Promise<Record<string, string>>;
+  staticPods(address: string): Promise<StaticPod[]>;
+  /** Whether the kubelet has a client certificate, which it gets by joining a cluster. */
+  hasKubeletCertificate(address: string): Promise<boolean>;
+  /** The control plane nodes that cluster discovery knows. */
+  discoveredControlPlane(address: string): Promise<{ hostname: string; addresses: string[] }[]>;
+
+  hasEtcdData(address: string): Promise<boolean>;
+  etcdMembers(address: string): Promise<EtcdMember[]>;
+  /** In the order of `addresses`. Fails if any member fails. */
+  etcdStatuses(addresses: readonly string[], through: string): Promise<EtcdStatus[]>;
+  /** Writes a snapshot to a local file and checks its integrity. */
+  snapshotEtcd(address: string, file: string): Promise<void>;
+
+  effects(address: string, kinds: EffectKind[]): Promise<EffectStatus>;
+  componentFailures(address: string, role: "controlplane" | "worker"): Promise<ComponentFailure[]>;
+  apiServerState(address: string): Promise<"running" | "down" | "unknown">;
+
+  /** The stage, read without credentials. A configured node fails this as `untrusted`. */
+  maintenanceStage(address: string): Promise<string>;
+  /** Read without credentials. Undefined if no disk has Talos. */
+  existingInstallation(address: string): Promise<ExistingInstallation | undefined>;
+}
+
+/** Adds the requests that change a node. They return once Talos has acknowledged them. */
+export interface TalosClient extends TalosQueries {
+  /** @throws {ClientError} `rejected` for an invalid config. The message may quote secrets. */
+  applyConfig(address: string, config: string, options: ApplyOptions): Promise<void>;
+  pullImage(address: string, image: string): Promise<void>;
+  /** Installs and reboots. `force` skips the etcd check of Talos 1.12 and older. */
+  upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }): Promise<void>;
+  reboot(address: string): Promise<void>;
+  /** Leaves etcd, wipes the config and the system volumes, and reboots into maintenance mode. */
+  reset(address: string): Promise<void>;
+  /** @throws {ClientError} `rejected` if etcd was certainly not started. */
+  bootstrap(address: string): Promise<void>;
+  removeEtcdMember(address: string, memberId: string): Promise<void>;
+  /**
+   * Upgrades the control plane components and kube-proxy, one node at a time, by rewriting their
+   * images in the machine configs. Returns when that is complete. Kubelets are left alone.
+   */
+  upgradeKubernetes(address: string, upgrade: KubernetesUpgrade): Promise<void>;
+}

@@ -1,0 +1,86 @@
+/** Parses what talosctl prints. */
+import { ClientError, type FailureKind } from "./errors.ts";
+import { type EtcdMember, plainSchematic } from "./talos.ts";
+
+/** A resource, as `talosctl get -o json` prints it. */
+export interface Resource<T> {
+  /** The address by which the node was asked. */
+  readonly node: string;
+  readonly metadata: { readonly id: string; readonly version: string };
+  readonly spec: T;
+}
+
+export interface Extension {
+  readonly metadata: { readonly name: string; readonly version: string };
+}
+
+/** `talosctl get -o json` prints one document after the other. */
+export function readResources<T>(output: string): Resource<T>[] {
+  return output
+    .split(/^(?=\{$)/m)
+    .filter((document) => document.trim() !== "")
+    .map((document) => JSON.parse(document) as Resource<T>);
+}
+
+/** Reads a table with a heading. Cells are found by column: they may be empty or hold spaces. */
+export function readTable(output: string): Record<string, string>[] {
+  const [heading = "", ...lines] = output.split("\n").filter((line) => line.trim() !== "");
+  const columns = [...heading.matchAll(/\S+(?: \S+)*/g)].map((match) => ({
+    name: match[0],
+    start: match.index,
+  }));
+  return lines.map((line) =>
+    Object.fromEntries(
+      columns.map(({ name, start }, i) => [name, line.slice(start, columns[i + 1]?.start).trim()]),
+    ),
+  );
+}
+
+/** The server versions in the output of `talosctl version`. */
+export function readVersions(output: string): { node: string; version: string }[] {
+  const servers = output
+    .split(/^Server:$/m)
+    .slice(1)
+    .join("");
+  return [...servers.matchAll(/(?:NODE:\s+(\S+)\s+)?Tag:\s+(\S+)/g)].map(
+    ([, node = "", version = ""]) => ({ node, version }),
+  );
+}
+
+export function readEtcdMembers(output: string): EtcdMember[] {
+  return readTable(output).map((row) => {
+    const { ID: id, HOSTNAME: hostname = "", "PEER URLS": peers = "", LEARNER: learner } = row;
+    const peer = URL.parse(peers.split(",")[0] ?? "");
+    if (!id || !learner || !peer)
+      throw new ClientError("unavailable", "talosctl lists etcd's members in an unknown format");
+    return { id, hostname, address: peer.hostname, learner: learner === "true" };
+  });
+}
+
+export function schematicIn(extensions: readonly Resource<Extension>[]): string {
+  // Sidero Labs' own installer image names no schematic, and is equivalent to the plain one.
+  if (extensions.length === 0) return plainSchematic;
+  return (
+    extensions.find(({ spec }) => spec.metadata.name === "schematic")?.spec.metadata.version ?? ""
+  );
+}
+
+/** Classifies talosctl's error, and strips the layers that gRPC wraps it in. */
+export function toClientError(output: string): ClientError {
+  const message = output
+    .replace(/rpc error: code = \w+ desc = /g, "")
+    .replace(
+      /connection error: desc = "transport: .*?((connection|no route|network|i\/o)[^":]*)"/g,
+      "$1",
+    )
+    .replace(/\s+/g, " ");
+  return new ClientError(kindOf(output), message);
+}
+
+function kindOf(output: string): FailureKind {
+  if (/already in progress/.test(output)) return "unavailable";
+  if (/code = (InvalidArgument|FailedPrecondition)/.test(output)) return "rejected";
+  if (/unknown (certificate )?authority|certificate required|bad certificate/.test(output))
+    return "untrusted";
+  return /x509:|tls:/.test(output) ? "certificate" : "unavailable";
+}

@@ -1,0 +1,415 @@
+/** The Talos client, on top of talosctl. Credentials and configs are passed by file descriptor. */
+import { connect, createSecureContext, type SecureContext } from "node:tls";
+import { type Credentials, readKubeconfig } from "./credentials.ts";
+import { ClientError } from "./errors.ts";
+import { apiServerUrl } from "./kubernetes.ts";
+import { tlsOptionsOf } from "./network.ts";
+import { ProgramError, type ProgramOptions, runProgram } from "./process.ts";
+import type {
+  ApplyOptions,
+  KubernetesUpgrade,
+  MachineConfigs,
+  MachineStatus,
+  TalosClient,
+} from "./talos.ts";
+import {
+  type EffectKind,
+  readApiServerState,
+  readComponentFailures,
+  readEffects,
+} from "./talos-diagnostics.ts";
+import {
+  type Extension,
+  type Resource,
+  readEtcdMembers,
+  readResources,
+  readTable,
+  readVersions,
+  schematicIn,
+  toClientError,
+} from "./talosctl-output.ts";
+
+const talosPort = 50000;
+const hour = 3600;
+
+interface CallOptions extends Pick<ProgramOptions, "timeout" | "onLine"> {
+  /** What talosctl reads as /dev/stdin. */
+  readonly input?: string;
+  /** The control plane node that forwards the call. The default is the first address. */
+  readonly through?: string;
+}
+
+interface Disk {
+  dev_path: string;
+  model?: string;
+  serial?: string;
+  wwid?: string;
+  bus_path?: string;
+  readonly?: boolean;
+  cdrom?: boolean;
+}
+
+/** `name` is the filesystem's type. */
+interface DiscoveredVolume {
+  partitionLabel?: string;
+  partition_label?: string;
+  name?: string;
+  parent?: string;
+}
+
+export class Talosctl implements TalosClient {
+  readonly #credentials: Credentials;
+  readonly #signal: AbortSignal | undefined;
+  #secureContext: SecureContext | undefined;
+
+  constructor(credentials: Credentials, signal?: AbortSignal) {
+    this.#credentials = credentials;
+    this.#signal = signal;
+  }
+
+  /** Runs talosctl against configured nodes, and returns its standard output. */
+  call(addresses: string | readonly string[], args: readonly string[], options: CallOptions = {}) {
+    const nodes = [addresses].flat();
+    const target = ["--nodes", nodes.join(","), "--endpoints", options.through ?? nodes[0] ?? ""];
+    const talosconfig = {
+      context: "phoebe",
+      contexts: { phoebe: { endpoints: [], ...this.#credentials } },
+    };
+    return this.#run([...args, ...target, "--talosconfig", "/dev/fd/3"], options, [
+      JSON.stringify(talosconfig),
+    ]);
+  }
+
+  /** Runs talosctl against a machine in maintenance mode. */
+  maintenance(address: string, args: readonly string[], options: CallOptions = {}) {
+    return this.#run([...args, "--nodes", address, "--insecure"], options, []);
+  }
+
+  async #run(args: string[], { input = "", timeout = 20, onLine }: CallOptions, files: string[]) {
+    try {
+      return await runProgram("talosctl", args, {
+        timeout,
+        onLine,
+        signal: this.#signal,
+        inputs: [input, ...files],
+      });
+    } catch (error) {
+      throw error instanceof ProgramError ? toClientError(error.message) : error;
+    }
+  }
+
+  async get<T>(addresses: string | readonly string[], type: string, options?: CallOptions) {
+    return readResources<T>(await this.call(addresses, ["get", type, "-o", "json"], options));
+  }
+
+  async getInMaintenance<T>(address: string, ...typeAndId: string[]) {
+    return readResources<T>(await this.maintenance(address, ["get", ...typeAndId, "-o", "json"]));
+  }
+
+  /** An administrator's credentials for Kubernetes, issued by a control plane node. */
+  async kubernetesCredentials(address: string): Promise<Credentials> {
+    return readKubeconfig(await this.call(address, ["kubeconfig", "--merge=false", "-"]));
+  }
+
+  probe(address: string) {
+    this.#secureContext ??= createSecureContext(tlsOptionsOf(this.#credentials));
+    const socket = connect({
+      host: address,
+      port: talosPort,
+      secureContext: this.#secureContext,
+      ALPNProtocols: ["h2"],
+      // Nothing is sent. The result only decides how talosctl, which does verify, is called.
+      rejectUnauthorized: false,
+      timeout: 2000,
+    });
+    return new Promise<"trusted" | "untrusted" | "unreachable">((resolve) => {
+      socket.once("secureConnect", () => resolve(socket.authorized ? "trusted" : "untrusted"));
+      socket.once("timeout", () => resolve("unreachable"));
+      socket.on("error", ({ code }: NodeJS.ErrnoException) =>
+        resolve(code?.startsWith("ERR_SSL") ? "untrusted" : "unreachable"),
+      );
+    }).finally(() => socket.destroy());
+  }
+
+  async systemStates(addresses: readonly string[]) {
+    const [configs, extensions, versions] = await Promise.all([
+      this.get<string>(addresses, "machineconfig"),
+      this.get<Extension>(addresses, "extensions"),
+      this.call(addresses, ["version"]).then(readVersions),
+    ]);
+    return perNode(addresses, (own) => ({
+      ...configsIn(own(configs)),
+      schematicId: schematicIn(own(extensions)),
+      talosVersion: required(own(versions)[0], "Talos version").version,
+    }));
+  }
+
+  async configs(address: string) {
+    return configsIn(await this.get<string>(address, "machineconfig"));
+  }
+
+  async hostname(address: string, through?: string) {
+    const [status] = await this.get<{ hostname?: string }>(address, "hostname", {
+      through,
+      timeout: 10,
+    });
+    return required(status?.spec.hostname, "hostname").toLowerCase();
+  }
+
+  async bootId(address: string) {
+    const bootId = await this.call(address, ["read", "/proc/sys/kernel/random/boot_id"]);
+    return required(bootId.trim(), "boot ID");
+  }
+
+  async machineStatuses(addresses: readonly string[], through?: string) {
+    type Spec = { stage: string; status?: Partial<MachineStatus> };
+    const statuses = await this.get<Spec>(addresses, "machinestatus", { through });
+    return perNode(addresses, (own) => {
+      const { stage, status } = required(own(statuses)[0], "machine status").spec;
+      return { stage, unmetConditions: status?.unmetConditions ?? [] };
+    });
+  }
+
+  async services(address: string) {
+    const rows = readTable(await this.call(address, ["service"]));
+    required(rows[0]?.SERVICE, "services");
+    return rows.map(({ SERVICE: name = "", STATE: state = "", HEALTH: health }) => ({
+      name,
+      state,
+      healthy: health === "OK",
+    }));
+  }
+
+  async usesSecureBoot(address: string) {
+    type Spec = { secureBoot?: boolean; pcrSigningKeyFingerprint?: string };
+    const [state] = await this.get<Spec>(address, "securitystate");
+    return Boolean(state?.spec.secureBoot || state?.spec.pcrSigningKeyFingerprint);
+  }
+
+  async pendingInstallation(address: string) {
+    type Spec = { phase?: string; error?: string };
+    const [status] = await this.get<Spec>(address, "unattendedinstallstatuses").catch(
+      ifAbsent(/not registered/, []),
+    );
+    return status && status.spec.phase !== "installed"
+      ? { error: status.spec.error || undefined }
+      : undefined;
+  }
+
+  async disks(address: string) {
+    const disks = (await this.get<Disk>(address, "disks")).map(({ spec }) => spec);
+    // Network volumes are disks to Linux, too.
+    const physical = disks.filter(
+      (disk) =>
+        (disk.wwid || disk.serial) &&
+        !disk.readonly &&
+        !disk.cdrom &&
+        !/virtual|session/.test(disk.bus_path ?? ""),
+    );
+    return Object.fromEntries(
+      physical.map(({ wwid, serial = "", dev_path, model = "" }) => [
+        wwid || serial,
+        `${dev_path} (${model} ${serial})`,
+      ]),
+    );
+  }
+
+  async staticPods(address: string) {
+    type Spec = { metadata: { name: string; annotations?: Record<string, string> } };
+    return (await this.get<Spec>(address, "staticpods")).map(({ spec }) => {
+      const { name, annotations = {} } = spec.metadata;
+      const versions = Object.entries(annotations).filter(([key]) =>
+        /^talos\.dev\/.*-version$/.test(key),
+      );
+      return { name, versions: Object.fromEntries(versions) };
+    });
+  }
+
+  async hasKubeletCertificate(address: string) {
+    const files = await this.call(address, ["list", "/var/lib/kubelet/pki"]).catch(
+      ifAbsent(/no such file/, ""),
+    );
+    return files.includes("kubelet-client-current.pem");
+  }
+
+  async discoveredControlPlane(address: string) {
+    type Spec = { hostname?: string; machineType?: string; addresses?: string[] };
+    return (await this.get<Spec>(address, "members"))
+      .filter(({ spec }) => spec.machineType === "controlplane")
+      .map(({ spec }) => ({ hostname: spec.hostname ?? "", addresses: spec.addresses ?? [] }));
+  }
+
+  async hasEtcdData(address: string) {
+    const lines = (await this.call(address, ["list", "/var/lib/etcd"])).split("\n");
+    const names = lines.map((line) => line.trim().split(/\s+/).at(-1));
+    required(names.includes("."), "etcd directory");
+    return names.some((name) => name && name !== "." && name !== "NAME");
+  }
+
+  async etcdMembers(address: string) {
+    const members = readEtcdMembers(await this.call(address, ["etcd", "members"]));
+    required(members[0], "etcd members");
+    return members;
+  }
+
+  async etcdStatuses(addresses: readonly string[], through: string) {
+    const table = readTable(await this.call(addresses, ["etcd", "status"], { through }));
+    const rows = table.map((row) => ({ node: row.NODE ?? "", row }));
+    return perNode(addresses, (own) => {
+      const { MEMBER = "", LEADER = "", ERRORS = "" } = required(own(rows)[0], "etcd status").row;
+      return {
+        memberId: MEMBER,
+        leaderId: /[1-9a-f]/.test(LEADER) ? LEADER : undefined,
+        errors: ERRORS,
+      };
+    });
+  }
+
+  async snapshotEtcd(address: string, file: string) {
+    await this.call(address, ["etcd", "snapshot", file], { timeout: hour / 2 });
+  }
+
+  effects(address: string, kinds: EffectKind[]) {
+    return readEffects(this, address, kinds);
+  }
+
+  componentFailures(address: string, role: "controlplane" | "worker") {
+    return readComponentFailures(this, address, role);
+  }
+
+  apiServerState(address: string) {
+    return readApiServerState(this, address);
+  }
+
+  async maintenanceStage(address: string) {
+    const [status] = await this.getInMaintenance<{ stage?: string }>(address, "machinestatus");
+    return required(status?.spec.stage, "machine status");
+  }
+
+  async existingInstallation(address: string) {
+    const [meta] = await this.getInMaintenance<{ phase?: string }>(address, "volumestatus", "META");
+    if (meta?.spec.phase === "missing") return undefined;
+    required(meta?.spec.phase === "ready", "META partition");
+
+    const volumes = await this.getInMaintenance<DiscoveredVolume>(address, "discoveredvolumes");
+    const [version] = await this.getInMaintenance<{ version?: string }>(address, "version");
+    const labelled = (...labels: string[]) =>
+      volumes.filter(({ spec }) =>
+        labels.includes(spec.partitionLabel ?? spec.partition_label ?? ""),
+      );
+    return {
+      talosVersion: required(version?.spec.version, "Talos version"),
+      disk: required(labelled("META", "BOOT", "EFI")[0]?.spec.parent, "system disk"),
+      dataPartition: labelled("EPHEMERAL")[0]?.metadata.id,
+      bootable: labelled("BOOT", "EFI").every(({ spec }) => spec.name),
+    };
+  }
+
+  /** The output is dropped: that of a dry run is a diff, with secrets. */
+  async applyConfig(address: string, config: string, options: ApplyOptions) {
+    const args = ["apply-config", "--file", "/dev/stdin"];
+    const call = { input: config, timeout: options.mode === "try" ? 15 : 60 };
+    if (options.mode === "maintenance") {
+      await this.maintenance(address, args, call);
+      return;
+    }
+    if (options.mode === "try") args.push(`--timeout=${options.timeoutSeconds}s`);
+    else if (options.dryRun) args.push("--dry-run");
+    await this.call(address, [...args, `--mode=${options.mode}`], call);
+  }
+
+  async pullImage(address: string, image: string) {
+    await this.call(address, ["image", "pull", "--namespace", "system", image], { timeout: hour });
+  }
+
+  async upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }) {
+    const args = ["upgrade", "--image", image, "--drain=false", "--wait=false"];
+    if (!how.kexec) args.push("--reboot-mode=powercycle");
+    if (how.force) args.push("--force");
+    await this.call(address, args, { timeout: hour });
+  }
+
+  async reboot(address: string) {
+    await this.call(address, ["reboot", "--wait=false"]);
+  }
+
+  async reset(address: string) {
+    const volumes = await this.get<{ location?: string }>(address, "volumestatus");
+    const partitions = volumes
+      .filter(({ spec }) => spec.location)
+      .map(({ metadata }) => metadata.id);
+    // Without any label, talosctl would wipe the whole disk.
+    required(partitions.includes("STATE"), "STATE partition");
+    // The last four can be partitions of their own since Talos 1.14.
+    const labels = ["STATE", "EPHEMERAL", "ETCD", "CRI", "KUBELET", "LOG"]
+      .filter((label) => partitions.includes(label))
+      .map((label) => `--system-labels-to-wipe=${label}`);
+    await this.call(address, ["reset", "--graceful", "--reboot", "--wait=false", ...labels]);
+  }
+
+  async bootstrap(address: string) {
+    await this.call(address, ["bootstrap"]).catch((error: Error) => {
+      throw /connection refused/.test(error.message)
+        ? new ClientError("rejected", error.message)
+        : error;
+    });
+  }
+
+  async removeEtcdMember(address: string, memberId: string) {
+    await this.call(address, ["etcd", "remove-member", memberId]);
+  }
+
+  async upgradeKubernetes(
+    address: string,
+    { from, to, repositories, onProgress }: KubernetesUpgrade,
+  ) {
+    const args = [
+      "upgrade-k8s",
+      `--from=${from}`,
+      `--to=${to}`,
+      // The cluster's endpoint may depend on workloads.
+      `--endpoint=${apiServerUrl(address)}`,
+      "--upgrade-kubelet=false",
+      "--with-docs=false",
+      "--with-examples=false",
+      // By default, talosctl deletes the objects of manifests that have left the machine config.
+      "--manifests-no-prune",
+      ...Object.entries(repositories).map(
+        ([component, repository]) => `--${component.replace("kube-", "")}-image=${repository}`,
+      ),
+    ];
+    // Between its progress lines it prints manifests, which may hold Secrets.
+    const onLine = (line: string) => {
+      if (/^( ?[<>] |[a-z])/.test(line) && !/secret|token/i.test(line)) onProgress(line.trim());
+    };
+    await this.call(address, args, { timeout: 4 * hour, onLine });
+  }
+}
+
+type Selector = <T extends { node: string }>(answers: readonly T[]) => T[];
+
+/** Splits the answers of a call to several nodes. */
+function perNode<R>(addresses: readonly string[], build: (own: Selector) => R): R[] {
+  return addresses.map((address) =>
+    build((answers) => answers.filter(({ node }) => addresses.length === 1 || node === address)),
+  );
+}
+
+function configsIn(resources: readonly Resource<string>[]): MachineConfigs {
+  const byId = new Map(resources.map(({ metadata, spec }) => [metadata.id, spec]));
+  const active = required(byId.get("v1alpha1"), "machine config");
+  return { active, persisted: byId.get("persistent") ?? active };
+}
+
+function required<T>(value: T | undefined, what: string): T {
+  if (!value) throw new ClientError("unavailable", `Talos has not reported its ${what} yet`);
+  return value;
+}
+
+/** Turns the one error that means "there is none" into an empty answer. */
+function ifAbsent<T>(pattern: RegExp, empty: T) {
+  return (error: Error) => {
+    if (pattern.test(error.message)) return empty;
+    throw error;
+  };
+}

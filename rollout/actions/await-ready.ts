@@ -1,0 +1,103 @@
+/** The last word on the nodes: all are Ready, and new ones are verified for the first time. */
+import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
+import { inParallel } from "../../clients/process.ts";
+import { annotate, configHashesOf, generationOf, isUnverified } from "../annotations.ts";
+import { hashProtectedSettings } from "../config-changes.ts";
+import type { Context } from "../context.ts";
+import { isControlPlane, nameOf } from "../declared.ts";
+import { touchedEffects } from "../effects.ts";
+import { isMemberOf, readMembership } from "../etcd.ts";
+import {
+  anyApiServer,
+  findNode,
+  getNode,
+  hasCni,
+  listNodes,
+  whyNotReady,
+  withApi,
+} from "../kubernetes.ts";
+import type { NodeEntry } from "../steps.ts";
+import { attempt, retryIfAny, waitFor } from "../wait.ts";
+import { assertInstalled } from "./install.ts";
+import { applyNodeMetadata, resumeVerification, verifyConfig } from "./verify.ts";
+
+/** @param expectsCni - If false, and nobody has installed a CNI, it is enough that nodes joined. */
+export async function awaitReadyNodes(
+  context: Context,
+  declared: readonly NodeEntry[],
+  expectsCni: boolean,
+): Promise<void> {
+  const nodes = declared.filter(({ paused }) => !paused);
+  const { objects, canBeReady } = await waitFor(
+    context,
+    "all nodes to be Ready",
+    () => assertAllReady(context, nodes, expectsCni),
+    {
+      see: "unhealthy",
+      hint: "Check the CNI's pods: kubectl -n kube-system get pods -o wide.",
+    },
+  );
+
+  for (const node of nodes) {
+    if (isUnverified(findNode(objects, node))) await resumeVerification(context, node);
+  }
+  const fresh = nodes.filter((node) => configHashesOf(findNode(objects, node)).length === 0);
+  await inParallel(fresh, 8, (node) => completeFirstCheck(context, node));
+
+  context.log(
+    canBeReady
+      ? "all nodes are Ready"
+      : "all nodes have joined, and will be Ready once you install a CNI: this stack has none",
+  );
+}
+
+async function assertAllReady(context: Context, nodes: readonly NodeEntry[], expectsCni: boolean) {
+  const api = await anyApiServer(context);
+  const objects = await listNodes(api);
+  const canBeReady = expectsCni || (await hasCni(api));
+
+  const problems = await inParallel(nodes, 8, async (node) => {
+    const object = findNode(objects, node);
+    const problem = object
+      ? canBeReady && whyNotReady(object)
+      : ((await attempt(assertInstalled(context, node)))?.message ?? "it has not joined yet");
+    return problem ? [`${nameOf(node)}: ${problem}`] : [];
+  });
+  retryIfAny(problems.flat());
+
+  const voters = (await readMembership(context)).members.filter(({ learner }) => !learner);
+  const withoutVote = nodes.filter(
+    (node) => isControlPlane(node) && !voters.some((member) => isMemberOf(node, member)),
+  );
+  retryIfAny(withoutVote.map((node) => `${nameOf(node)}: it has no vote in etcd yet`));
+  return { objects, canBeReady };
+}
+
+/** A first config is sent without waiting, so this is where it has to have taken effect. */
+async function completeFirstCheck(context: Context, node: NodeEntry): Promise<void> {
+  const { active } = await waitFor(context, nameOf(node), () =>
+    context.talos.configs(node.address),
+  );
+  const effects = touchedEffects("", active);
+  if (effects.length > 0) await verifyConfig(context, node, { config: active, effects });
+  await recordConfig(context, node, active);
+}
+
+/** Records on the Node that this config is the declared one, and sets its labels and taints. */
+export function recordConfig(context: Context, node: NodeEntry, config: string): Promise<void> {
+  return withApi(context, async (api) => {
+    const object = await getNode(api, node);
+    if (!object) return;
+    await applyNodeMetadata(api, node, object, config);
+    await annotate(api, object, {
+      configHashes: hashesAfter(object, config),
+      generation: String(Math.max(node.generation, generationOf(object))),
+    });
+  });
+}
+
+/** The hashes of another run's pending change are kept. */
+function hashesAfter(object: KubernetesNode, config: string): string {
+  const kept = isUnverified(object) ? configHashesOf(object) : [];
+  return [...new Set([...kept, hashProtectedSettings(config)])].join();
+}

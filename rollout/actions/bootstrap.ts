@@ -1,0 +1,123 @@
+/**
+ * Starts etcd, once in a cluster's life. Talos only looks at one node's data, and would start a
+ * second cluster on a node that lost its disk, so every control plane node is asked first.
+ */
+import { failedAs, RetryableError } from "../../clients/errors.ts";
+import type { Context } from "../context.ts";
+import { type NodeRef, nameOf } from "../declared.ts";
+import { assertMembersDeclared, holdsEtcdData, readMembership } from "../etcd.ts";
+import { readyApiServer } from "../kubernetes.ts";
+import type { NodeEntry } from "../steps.ts";
+import { attempt, RolloutError, retryIfAny, runbook, waitFor } from "../wait.ts";
+import { askForEtcdData } from "./install.ts";
+
+/** @param existedBefore - Whether Pulumi recorded a cluster. A wiped one looks like a new one. */
+export async function bootstrapCluster(
+  context: Context,
+  controlPlane: readonly NodeEntry[],
+  existedBefore: boolean,
+): Promise<void> {
+  const member = await findMember(context, controlPlane);
+  if (member && !existedBefore) {
+    // A new stack with another one's secrets has joined that cluster.
+    assertMembersDeclared(
+      context,
+      await waitFor(context, "etcd's members", () => readMembership(context, member), {
+        see: "etcd",
+      }),
+    );
+  }
+
+  const node = member ?? controlPlane.find(({ paused }) => !paused);
+  if (!node)
+    throw new RolloutError(
+      "The cluster cannot be bootstrapped: every control plane node is paused.",
+    );
+  if (!member) {
+    await assertNeverExisted(context, node, existedBefore);
+    await startEtcd(context, node);
+  }
+  await waitFor(
+    context,
+    `the API server of ${nameOf(node)}`,
+    () => readyApiServer(context, node.address),
+    { see: "api" },
+  );
+}
+
+/** Undefined only if every node has said that it has no data. */
+function findMember(
+  context: Context,
+  controlPlane: readonly NodeEntry[],
+): Promise<NodeRef | undefined> {
+  const check = async () => {
+    const answers = await askForEtcdData(
+      context,
+      controlPlane.toSorted((a, b) => Number(a.paused) - Number(b.paused)),
+    );
+    const member = answers.find(({ answer }) => answer === true)?.node;
+    if (!member)
+      retryIfAny(
+        answers.flatMap(({ node, answer }) =>
+          answer instanceof RetryableError ? [`${nameOf(node)}: ${answer.message}`] : [],
+        ),
+      );
+    return member;
+  };
+  const hint =
+    "A cluster is bootstrapped only when all of them answer. A node that is back in maintenance mode needs a higher generation.";
+  return waitFor(context, "every control plane node", check, { hint });
+}
+
+async function assertNeverExisted(
+  context: Context,
+  node: NodeRef,
+  existedBefore: boolean,
+): Promise<void> {
+  const undeclared = await waitFor(context, "cluster discovery", () =>
+    findUndeclaredControlPlane(context),
+  );
+  const snapshot = context.snapshots.newest()?.path;
+  const evidence =
+    (undeclared.length > 0 &&
+      `it may still run on nodes that are not declared: ${undeclared.join(", ")}`) ||
+    (existedBefore && "it existed before, and no declared control plane node has its data") ||
+    (snapshot && "there is a snapshot of a cluster with this name");
+  if (!evidence) return;
+
+  throw new RolloutError(
+    `Cluster ${context.cluster.name} is not bootstrapped again: ${evidence}. If a node still has the data, declare it. ` +
+      `If the data is lost, restore it: talosctl -n ${node.address} bootstrap --recover-from=${snapshot ?? "<snapshot>"}, ` +
+      `then run pulumi up again. See ${runbook.lostCluster}.`,
+  );
+}
+
+async function findUndeclaredControlPlane({ talos, cluster }: Context): Promise<string[]> {
+  const discovered = await Promise.all(
+    cluster.controlPlane.map(({ address }) => talos.discoveredControlPlane(address)),
+  );
+  const undeclared = discovered
+    .flat()
+    .filter(
+      (peer) =>
+        !cluster.controlPlane.some(
+          ({ hostname, address }) =>
+            hostname === peer.hostname.toLowerCase() || peer.addresses.includes(address),
+        ),
+    );
+  return [...new Set(undeclared.map(({ hostname, addresses }) => `${hostname} (${addresses[0]})`))];
+}
+
+async function startEtcd(context: Context, node: NodeRef): Promise<void> {
+  context.log(`starting etcd on ${nameOf(node)}`);
+  // Retried only if it certainly had no effect: a second request stops an etcd that is starting.
+  await waitFor(context, `${nameOf(node)} to accept the bootstrap`, async () => {
+    const error = await attempt(context.talos.bootstrap(node.address));
+    if (failedAs(error, "rejected")) throw error;
+  });
+
+  const check = async () => {
+    if (!(await holdsEtcdData(context, node))) throw new RetryableError("it has no data yet");
+  };
+  await waitFor(context, `etcd on ${nameOf(node)}`, check, { see: "etcd" });
+}

@@ -1,0 +1,180 @@
+/** What every change to a running node has in common: gates, and the record on its Node. */
+import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
+import { changesBetween } from "../../config/machine-config.ts";
+import {
+  type AnnotationUpdate,
+  annotate,
+  configHashesOf,
+  hasRebooted,
+  type PendingChange,
+  pendingChangeOf,
+} from "../annotations.ts";
+import { hashProtectedSettings } from "../config-changes.ts";
+import type { Context } from "../context.ts";
+import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
+import { touchedEffects } from "../effects.ts";
+import { isUp } from "../etcd.ts";
+import { type Confirm, type GateRequest, StalePlanError, withGates } from "../gates.ts";
+import { anyApiServer, getNode, whyNotReady, withApi } from "../kubernetes.ts";
+import { takeInventory } from "../node-health.ts";
+import { type ConfiguredNode, mayHaveJoined, type ObservedApi } from "../observe.ts";
+import { orUnknown, RolloutError } from "../wait.ts";
+
+/** A node as it was when its task was planned. */
+export interface Target {
+  readonly node: NodeSpec;
+  readonly found: ConfiguredNode;
+  readonly api: ObservedApi["state"];
+  readonly wasUnverified: boolean;
+  readonly peers: readonly NodeRef[];
+  readonly runId: string | undefined;
+}
+
+export interface ChangeRequest extends Pick<GateRequest, "disruption" | "newVersion" | "reboots"> {
+  /** The configs that the change will make active. */
+  readonly configs: readonly string[];
+}
+
+/** A change failed before it had any effect on the node, which can take pods again. */
+export class NotAppliedError extends RolloutError {}
+
+/**
+ * Runs `act` behind the gates, with the node annotated as unverified. `act` ends with `verifyNode`,
+ * which removes the annotation. Before a node has joined a cluster, neither applies.
+ */
+export async function changeNode(
+  context: Context,
+  target: Target,
+  request: ChangeRequest,
+  act: (confirm: Confirm) => Promise<void>,
+): Promise<void> {
+  if (!mayHaveJoined(target.found)) return act(async () => {});
+
+  const { node, peers, runId } = target;
+  const progress: Progress = { isRecorded: false, hasBegun: false };
+  const assertUnchanged = () => assertStillPlanned(context, target, request, progress);
+  const run = async (confirm: Confirm) => {
+    // These two have to work without the API.
+    const isOffline = target.api !== "ready" && ["live", "outage"].includes(request.disruption);
+    if (!isOffline) await recordPendingChange(context, target, request, progress);
+    await act(async () => {
+      await confirm();
+      progress.hasBegun = true;
+    });
+  };
+
+  const cleanUp = (error: unknown) => cleanUpAfter(context, node, progress, error);
+  await withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
+}
+
+interface Progress {
+  isRecorded: boolean;
+  /** Whether a disruptive request may have been sent. */
+  hasBegun: boolean;
+  /** What an earlier run left unverified. */
+  inherited?: PendingChange;
+}
+
+async function assertStillPlanned(
+  context: Context,
+  { node, found }: Target,
+  request: ChangeRequest,
+  progress: Progress,
+) {
+  const { talos } = context;
+  const [{ active }, bootId, [machine]] = await Promise.all([
+    talos.configs(node.address),
+    talos.bootId(node.address),
+    talos.machineStatuses([node.address]),
+  ]);
+  const expected = progress.hasBegun ? [found.active, ...request.configs] : [found.active];
+  const isSame =
+    bootId === found.details?.bootId &&
+    isUp(machine?.stage) &&
+    expected.some((config) => changesBetween(active, config).length === 0);
+  if (!isSame)
+    throw new StalePlanError(`${nameOf(node)} has changed since it was planned. Run this again.`);
+
+  // Workers may be changed without the lease, so another run may have uncordoned this one.
+  const object = progress.isRecorded ? await getNode(await anyApiServer(context), node) : undefined;
+  if (object && pendingChangeOf(object)?.operatorId !== context.operator.id) {
+    throw new RolloutError(
+      `Another run is working on ${nameOf(node)}. Run this again when it has finished.`,
+    );
+  }
+}
+
+async function recordPendingChange(
+  context: Context,
+  { node, found, runId }: Target,
+  request: ChangeRequest,
+  progress: Progress,
+) {
+  const operatorId = context.operator.id;
+  progress.inherited = pendingChangeOf(await withApi(context, (api) => getNode(api, node)));
+  const touched = request.configs.flatMap((config) => touchedEffects(found.active, config));
+
+  await withApi(context, async (api) => {
+    const object = await getNode(api, node);
+    if (!object) return;
+    const canList = request.reboots && !whyNotReady(object);
+    const pending: PendingChange = {
+      kind: request.disruption === "upgrade" ? "upgrade" : "config",
+      operatorId,
+      runId,
+      effects: [...new Set([...(progress.inherited?.effects ?? []), ...touched])],
+      inventory:
+        progress.inherited?.inventory ??
+        (canList ? await takeInventory(context, api, node, object) : undefined),
+    };
+    await annotate(api, object, {
+      unverified: JSON.stringify(pending),
+      configHashes: extendHashes(object, found.active, request.configs),
+    });
+    progress.isRecorded = true;
+  });
+}
+
+/** Wherever the run is killed, the node's config has to be recognized as one of ours. */
+function extendHashes(
+  object: KubernetesNode,
+  active: string,
+  configs: readonly string[],
+): string | undefined {
+  if (configs.length === 0) return undefined;
+  const known = configHashesOf(object);
+  const previous = known.length > 0 ? known : [hashProtectedSettings(active)];
+  return [...new Set([...previous, ...configs.map(hashProtectedSettings)])].join();
+}
+
+/** An untouched node is released. One that failed stays unverified, and halts other lanes too. */
+async function cleanUpAfter(context: Context, node: NodeRef, progress: Progress, error: unknown) {
+  await tryAnnotate(context, node, (object) => {
+    const pending = pendingChangeOf(object);
+    const isOurs = pending?.operatorId === context.operator.id;
+    if (progress.isRecorded && !isOurs) return {};
+    if (progress.hasBegun && !(error instanceof NotAppliedError)) {
+      return isOurs ? { unverified: JSON.stringify({ ...pending, runId: undefined }) } : {};
+    }
+    const earlier = isOurs ? progress.inherited : pending;
+    if (!earlier) return { unverified: null, cordoned: null };
+    return {
+      unverified: JSON.stringify(earlier),
+      cordoned: isOurs && !hasRebooted(object) ? null : undefined,
+    };
+  });
+}
+
+/** Annotates if the API answers. For updates that the next run would make up for. */
+export async function tryAnnotate(
+  context: Context,
+  node: NodeRef,
+  update: (object: KubernetesNode) => AnnotationUpdate,
+) {
+  const send = async () => {
+    const api = await anyApiServer(context);
+    const object = await getNode(api, node);
+    if (object) await annotate(api, object, update(object));
+  };
+  await orUnknown(send());
+}

@@ -1,0 +1,197 @@
+/** Changes the machine config of a running node: dry run, gates, apply, verify, or roll back. */
+import { changesBetween, placesOf } from "../../config/machine-config.ts";
+import { pendingChangeOf } from "../annotations.ts";
+import { effectiveChanges, hashProtectedSettings, livePartOf } from "../config-changes.ts";
+import type { Context } from "../context.ts";
+import { isControlPlane, nameOf } from "../declared.ts";
+import { touchedEffects } from "../effects.ts";
+import { type Confirm, withGates } from "../gates.ts";
+import { versionIn } from "../kubernetes-versions.ts";
+import { assertLeaseNotTaken } from "../lease.ts";
+import { mayHaveJoined } from "../observe.ts";
+import type { ConfigMode } from "../plan-types.ts";
+import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../wait.ts";
+import { changeNode, type Target, tryAnnotate } from "./change.ts";
+import {
+  applyLive,
+  applyWithTry,
+  isActive,
+  sendConfig,
+  settleSeconds,
+  stageAndReboot,
+  tryUnstage,
+} from "./send-config.ts";
+import { type Expectation, verifyConfig, verifyNode, waitForReboot } from "./verify.ts";
+
+/** The kubelet waits up to five minutes before it restarts a container that has crashed. */
+const maxBackOffSeconds = 300;
+
+interface ConfigChange extends Target {
+  readonly config: string;
+  readonly mode: ConfigMode;
+  /** The config to apply in try mode first: all of the change, or its live part. */
+  readonly tried: string | undefined;
+}
+
+export async function configureNode(
+  context: Context,
+  target: Target,
+  config: string,
+  { mode, tryFirst }: { mode: ConfigMode; tryFirst: boolean },
+) {
+  const { node, found } = target;
+  context.log(
+    `changing ${placesOf(changesBetween(found.active, config)).join(", ")} on ${node.hostname}`,
+  );
+  // Only the next installation reads these settings, so there is nothing to verify.
+  if (effectiveChanges(found.active, config).length === 0)
+    return sendConfig(context, node, config, { mode: "no-reboot" });
+
+  const reboots = mode === "reboot";
+  const livePart =
+    reboots && tryFirst ? livePartOf(found.active, config, found.talosVersion) : config;
+  await sendConfig(context, node, config, { mode: reboots ? "staged" : "no-reboot", dryRun: true });
+  if (livePart !== config)
+    await sendConfig(context, node, livePart, { mode: "no-reboot", dryRun: true });
+
+  const kubelet = versionIn(config, "kubelet");
+  const isOutage = target.api === "down" && isControlPlane(node) && mode !== "live";
+  const request = {
+    disruption: isOutage ? ("outage" as const) : mode,
+    reboots,
+    newVersion: kubelet === versionIn(found.active, "kubelet") ? undefined : `kubelet-${kubelet}`,
+    configs: [livePart, config],
+  };
+  const change = { ...target, config, mode, tried: tryFirst ? livePart : undefined };
+  await changeNode(context, target, request, (confirm) => applyAndVerify(context, change, confirm));
+  if (isOutage)
+    await tryAnnotate(context, node, () => ({ configHashes: hashProtectedSettings(config) }));
+}
+
+async function applyAndVerify(
+  context: Context,
+  change: ConfigChange,
+  confirm: Confirm,
+): Promise<void> {
+  const { node, found, config, mode } = change;
+  const knownFailures =
+    mode === "live"
+      ? undefined
+      : await orUnknown(context.talos.componentFailures(node.address, node.role));
+  const wasBroken = Boolean(knownFailures?.length) || change.api === "down";
+
+  const previousBootId = await apply(context, change, confirm);
+  // A node that does not come back cannot be rolled back.
+  if (previousBootId) await waitForReboot(context, node, previousBootId);
+
+  try {
+    const timeoutSeconds = context.cluster.nodeTimeoutSeconds + (wasBroken ? maxBackOffSeconds : 0);
+    await verify(context, change, {
+      config,
+      effects: touchedEffects(found.active, config),
+      knownFailures,
+      timeoutSeconds,
+    });
+  } catch (error) {
+    // Going back to a config that is known not to work helps nobody.
+    if (!(error instanceof RolloutError) || context.signal.aborted || wasBroken) throw error;
+    throw await rollBackAfter(context, change, error);
+  }
+}
+
+/** Returns the ID of the previous boot, if the node is rebooting. */
+async function apply(
+  context: Context,
+  change: ConfigChange,
+  confirm: Confirm,
+): Promise<string | undefined> {
+  const { node, found, config, mode, tried } = change;
+  if (tried) await applyWithTry(context, node, found.active, tried, confirm);
+
+  if (mode === "reboot") {
+    return stageAndReboot(context, node, config, confirm).catch(async (error) => {
+      if (!context.signal.aborted) await tryUnstage(context, node, tried ?? found.active);
+      throw error;
+    });
+  }
+  if (!tried) {
+    await applyLive(context, node, config, confirm);
+    if (mode === "restart") await sleep(context, settleSeconds);
+  }
+  return undefined;
+}
+
+async function verify(
+  context: Context,
+  { node, found, mode, api, wasUnverified }: ConfigChange,
+  expected: Expectation,
+) {
+  if (!mayHaveJoined(found)) return verifyConfig(context, node, expected);
+
+  const problems = found.details?.problems ?? [];
+  if (mode !== "live" || wasUnverified || (api === "ready" && problems.length === 0)) {
+    return verifyNode(context, node, expected);
+  }
+  // A change that restarts nothing is not to blame for what was wrong before it.
+  await verifyConfig(context, node, expected);
+  for (const problem of problems)
+    context.log(`warning: ${node.hostname}, unrelated to this change: ${problem}`);
+  await tryAnnotate(context, node, (object) =>
+    pendingChangeOf(object)?.operatorId === context.operator.id ? { unverified: null } : {},
+  );
+}
+
+/** Returns the error that ends the step, which says whether the rollback worked. */
+async function rollBackAfter(
+  context: Context,
+  change: ConfigChange,
+  failure: RolloutError,
+): Promise<RolloutError> {
+  const { node, found, config } = change;
+  const places = placesOf(changesBetween(found.active, config)).join(", ");
+  const summary = `${nameOf(node)} failed verification with its new config (${places})`;
+  context.log(`${failure.message} Rolling back`);
+
+  try {
+    await rollBack(context, change);
+    return new RolloutError(`${summary}, and was rolled back. ${failure.message}`);
+  } catch (error) {
+    if (!(error instanceof RolloutError) || context.signal.aborted) throw error;
+    const state =
+      change.mode === "reboot" ? "unverified, and cordoned if it was drained" : "unverified";
+    return new RolloutError(
+      `${summary}. ${failure.message}\nThe rollback did not complete: ${error.message}\n` +
+        `The node stays ${state}, which halts the rollout. See ${runbook.halted}.`,
+    );
+  }
+}
+
+async function rollBack(context: Context, change: ConfigChange): Promise<void> {
+  const { node, found, peers, config } = change;
+  const previous = found.active;
+  if (!(await waitFor(context, nameOf(node), () => isActive(context, node, config)))) {
+    throw new RolloutError("It does not run the config that this run applied.");
+  }
+
+  if (change.mode === "reboot") {
+    const request = {
+      disruption: "rollback" as const,
+      node,
+      peers,
+      reboots: true,
+      assertUnchanged: isControlPlane(node) ? () => assertLeaseNotTaken(context) : undefined,
+    };
+    const reboot = (confirm: Confirm) => stageAndReboot(context, node, previous, confirm);
+    const bootId = await (mayHaveJoined(found)
+      ? withGates(context, request, reboot)
+      : reboot(async () => {}));
+    await waitForReboot(context, node, bootId);
+  } else {
+    await sendConfig(context, node, previous, { mode: "no-reboot" });
+    await sleep(context, settleSeconds);
+  }
+  await verify(context, change, {
+    config: previous,
+    timeoutSeconds: context.cluster.nodeTimeoutSeconds + maxBackOffSeconds,
+  });
+}

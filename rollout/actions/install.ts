@@ -1,0 +1,225 @@
+/**
+ * Gives a machine its first config. That installs Talos only where there is none, and Talos
+ * refuses upgrades in maintenance mode, so a used machine is inspected first.
+ */
+import { RetryableError } from "../../clients/errors.ts";
+import { apiServerUrl } from "../../clients/kubernetes.ts";
+import type { ExistingInstallation } from "../../clients/talos.ts";
+import { minorOf } from "../../config/versions.ts";
+import { hashProtectedSettings } from "../config-changes.ts";
+import type { Context } from "../context.ts";
+import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
+import {
+  assertMembersDeclared,
+  findMemberProblems,
+  holdsEtcdData,
+  isMemberOf,
+  readMembership,
+} from "../etcd.ts";
+import { identify } from "../observe.ts";
+import { foreignRefusal } from "../plan-node.ts";
+import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
+import { tryAnnotate } from "./change.ts";
+import { sendConfig, sendConfigOnce } from "./send-config.ts";
+
+/** The oldest Talos that can be upgraded to the current one in a single step. */
+const oldestUpgradableTalos = "v1.12";
+
+/** Returns `started` if the Talos on the disk was started, which may still need an upgrade. */
+export async function installNode(
+  context: Context,
+  node: NodeSpec,
+  config: string,
+  isReinstall: boolean,
+): Promise<"installing" | "started"> {
+  const existing = await waitFor(context, `the disks of ${nameOf(node)}`, () =>
+    inspectDisks(context, node),
+  );
+  const etcd = isControlPlane(node)
+    ? await checkEtcdCanGrow(context, node, existing !== undefined)
+    : "absent";
+  if (existing)
+    assertReusable(node, existing, {
+      joinsEtcd: etcd !== "absent",
+      isOwnData: isReinstall || etcd === "knows-node",
+    });
+
+  // An older Talos cannot read the current config, and gets it after its upgrade.
+  const isOlder = existing && minorOf(existing.talosVersion) < minorOf(node.talosVersion);
+  const firstConfig = isOlder ? await context.renderForOlderTalos(node, config) : config;
+  context.log(
+    existing
+      ? `starting Talos ${existing.talosVersion} from the disk of ${node.hostname}`
+      : `installing Talos on ${node.hostname}, erasing ${node.installDisk}`,
+  );
+  await sendFirstConfig(context, node, firstConfig);
+
+  if (isReinstall) {
+    // What its predecessor had is no measure for it.
+    const unverified = JSON.stringify({
+      kind: "config",
+      operatorId: context.operator.id,
+      effects: [],
+    });
+    await tryAnnotate(context, node, () => ({
+      unverified,
+      generation: String(node.generation),
+      configHashes: hashProtectedSettings(firstConfig),
+    }));
+  }
+  if (!existing) return "installing";
+  await waitUntilUpgradable(context, node, etcd !== "absent");
+  return "started";
+}
+
+/** Since Talos 1.14 a machine keeps trying to install, and accepts another config meanwhile. */
+export async function finishInstall(
+  context: Context,
+  node: NodeSpec,
+  config: string,
+): Promise<void> {
+  await sendConfig(context, node, config, { mode: "no-reboot" });
+  await waitFor(context, `${nameOf(node)} to install Talos`, () => assertInstalled(context, node));
+}
+
+/** @throws {RetryableError} Says what a machine is doing instead of running its installed Talos. */
+export async function assertInstalled(context: Context, node: NodeRef): Promise<void> {
+  const probe = await context.talos.probe(node.address);
+  const found = probe === "trusted" ? undefined : await identify(context, node, probe);
+  if (found?.state === "foreign") throw new RetryableError(foreignRefusal);
+  if (found?.state === "unreachable") throw new RetryableError(found.reason);
+  if (found?.state === "maintenance") {
+    await inspectDisks(context, node);
+    throw new InMaintenanceError("it is in maintenance mode");
+  }
+
+  const installation = await context.talos.pendingInstallation(node.address);
+  if (!installation) return;
+  throw new RetryableError(
+    installation.error
+      ? `it cannot install Talos: ${installation.error}`
+      : "it is installing Talos",
+  );
+}
+
+class InMaintenanceError extends RetryableError {}
+
+/** For each control plane node: whether it has etcd's data, or why that is unknown. */
+export function askForEtcdData(context: Context, nodes: readonly NodeRef[]) {
+  const ask = async (node: NodeRef) => {
+    await assertInstalled(context, node);
+    return holdsEtcdData(context, node);
+  };
+  return Promise.all(nodes.map(async (node) => ({ node, answer: await attempt(ask(node)) })));
+}
+
+async function inspectDisks(
+  { talos }: Context,
+  { address }: NodeRef,
+): Promise<ExistingInstallation | undefined> {
+  const existing = await talos.existingInstallation(address);
+  if (!existing || existing.bootable) return existing;
+  throw new RolloutError(
+    `The installation of Talos on ${address} was interrupted, and the machine cannot boot from its disk. ` +
+      `Wipe it: ${wipeCommand(address, existing.disk)}. Then power-cycle it, raise its generation in the stack file, and run pulumi up.`,
+  );
+}
+
+const wipeCommand = (address: string, disk: string) =>
+  `talosctl -n ${address} wipe disk ${disk} --insecure --skip-volume-check`;
+
+/** A control plane node joins etcd by itself, which is only safe while all members are healthy. */
+async function checkEtcdCanGrow(
+  context: Context,
+  node: NodeRef,
+  isUsed: boolean,
+): Promise<"absent" | "running" | "knows-node"> {
+  const member = await findRunningMember(context, node, isUsed);
+  if (!member) return "absent";
+
+  const check = async () => {
+    const membership = await readMembership(context, member);
+    assertMembersDeclared(context, membership);
+    // Talos removes the node's former member when it joins again.
+    const others = membership.members.filter((other) => !isMemberOf(node, other));
+    retryIfAny(await findMemberProblems(context, { ...membership, members: others }));
+    return others.length < membership.members.length ? "knows-node" : "running";
+  };
+  const hint =
+    "etcd takes no new member while one is down. Bring that one back, or remove it with npm run remove-node -- <hostname> --lost.";
+  return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { see: "etcd", hint });
+}
+
+async function findRunningMember(
+  context: Context,
+  node: NodeRef,
+  isUsed: boolean,
+): Promise<NodeRef | undefined> {
+  const others = context.cluster.controlPlane.filter(({ hostname }) => hostname !== node.hostname);
+  // An empty machine need not wait for peers that are being installed. A used one has to know.
+  const listening = await Promise.all(
+    others.map(({ address }) => context.canConnect(apiServerUrl(address))),
+  );
+  if (!isUsed && !listening.includes(true)) return undefined;
+
+  return waitFor(context, "the other control plane nodes", async () => {
+    const answers = await askForEtcdData(context, others);
+    const member = answers.find(({ answer }) => answer === true)?.node;
+    if (member) return member;
+    retryIfAny(
+      answers.flatMap(({ node: peer, answer }) =>
+        answer instanceof RetryableError && !(answer instanceof InMaintenanceError)
+          ? [`${nameOf(peer)}: ${answer.message}`]
+          : [],
+      ),
+    );
+    return undefined;
+  });
+}
+
+/** Deleting what is in the way is left to the user. */
+function assertReusable(
+  node: NodeSpec,
+  existing: ExistingInstallation,
+  { joinsEtcd, isOwnData }: { joinsEtcd: boolean; isOwnData: boolean },
+) {
+  const { address } = node;
+  if (existing.dataPartition && isControlPlane(node) && !isOwnData) {
+    throw new RolloutError(
+      `${nameOf(node)} still has a cluster's data on its disk, and its etcd would start with that. If nobody ` +
+        `needs it, delete it: talosctl -n ${address} wipe disk ${existing.dataPartition} --insecure --drop-partition. Then run pulumi up again.`,
+    );
+  }
+
+  // etcd refuses a member of an older version, and keeps a learner that blocks all later ones.
+  const [minor, declaredMinor] = [minorOf(existing.talosVersion), minorOf(node.talosVersion)];
+  const canUpgrade =
+    minor < declaredMinor &&
+    minor >= minorOf(oldestUpgradableTalos) &&
+    !existing.dataPartition &&
+    !joinsEtcd;
+  if (minor === declaredMinor || canUpgrade) return;
+  throw new RolloutError(
+    `${nameOf(node)} has Talos ${existing.talosVersion} on its disk, which cannot join a cluster with ${node.talosVersion}. ` +
+      `Delete it: ${wipeCommand(address, existing.disk)}. Then power-cycle the machine with the ISO image of ${node.talosVersion}, and run pulumi up again.`,
+  );
+}
+
+function sendFirstConfig(context: Context, node: NodeSpec, config: string): Promise<void> {
+  let wasSent = false;
+  return waitFor(context, `${nameOf(node)} to take its first config`, async () => {
+    if (wasSent && (await identify(context, node)).state === "configured") return;
+    wasSent = true;
+    await sendConfigOnce(context, node, config, { mode: "maintenance" });
+  });
+}
+
+function waitUntilUpgradable(context: Context, node: NodeRef, joinsEtcd: boolean): Promise<void> {
+  return waitFor(context, `${nameOf(node)} to start`, async () => {
+    const services = await context.talos.services(node.address);
+    if (!services.some(({ name, healthy }) => name === "cri" && healthy))
+      throw new RetryableError("its container runtime is not healthy yet");
+    if (joinsEtcd && !(await holdsEtcdData(context, node)))
+      throw new RetryableError("it has not joined etcd yet");
+  });
+}

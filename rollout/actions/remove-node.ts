@@ -1,0 +1,191 @@
+/** Removes a node permanently. Only an explicit command runs this, never Pulumi. */
+import { failedAs, RetryableError } from "../../clients/errors.ts";
+import type { EtcdMember } from "../../clients/talos.ts";
+import { roleIn } from "../../config/unchangeable.ts";
+import type { Context } from "../context.ts";
+import { type NodeRef, nameOf } from "../declared.ts";
+import { findMemberProblems, memberName, readMembership } from "../etcd.ts";
+import { withGates } from "../gates.ts";
+import { hostnameOf, internalAddressesOf, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
+import { identify } from "../observe.ts";
+import { foreignRefusal } from "../plan-node.ts";
+import { attempt, RolloutError, runbook, waitFor } from "../wait.ts";
+import { tryAnnotate } from "./change.ts";
+
+export interface Removal {
+  readonly hostname: string;
+  /** `reset` wipes the machine. `lost` cleans up after one that is permanently gone. */
+  readonly how: "reset" | "lost";
+  /** For a machine that neither etcd nor Kubernetes knows. */
+  readonly address?: string;
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+}
+
+/** Can be run again after a kill at any point. */
+export async function removeNode(context: Context, removal: Removal): Promise<void> {
+  const node = await locate(context, removal);
+  await assertQuorumRemains(context, node);
+
+  if (removal.how === "lost") await assertLost(context, node);
+  else await resetMachine(context, node, removal.peers);
+
+  await removeMember(context, node);
+  const object = await findObject(context, node.hostname);
+  if (object) {
+    const path = `/api/v1/nodes/${object.metadata.name}`;
+    await withApi(
+      context,
+      async (api) => (await api.find(path)) && api.request(path, { method: "DELETE" }),
+    );
+  }
+  context.log(
+    `${nameOf(node)} was removed${removal.how === "reset" ? ", and is in maintenance mode" : ""}.`,
+  );
+}
+
+/** By name only: another node may have taken its address. */
+async function findObject(context: Context, hostname: string) {
+  return (await withApi(context, listNodes)).find(
+    ({ metadata }) => hostnameOf(metadata.name) === hostname,
+  );
+}
+
+async function findMember(context: Context, hostname: string) {
+  const membership = await waitFor(context, "etcd's members", () => readMembership(context), {
+    see: "etcd",
+  });
+  return {
+    ...membership,
+    member: membership.members.find((member) => member.hostname.toLowerCase() === hostname),
+  };
+}
+
+async function locate(context: Context, { hostname, address: given }: Removal): Promise<NodeRef> {
+  const { member } = await findMember(context, hostname);
+  const object = await findObject(context, hostname);
+  const address = given ?? (object && internalAddressesOf(object)[0]) ?? member?.address;
+  if (!address) {
+    throw new RolloutError(
+      `Neither etcd nor Kubernetes knows a node ${hostname}. To reset a machine anyway, add --address <ip>.`,
+    );
+  }
+  return { hostname, address, role: member ? "controlplane" : "worker" };
+}
+
+async function assertQuorumRemains(context: Context, node: NodeRef): Promise<void> {
+  const { member, members, through } = await findMember(context, node.hostname);
+  if (!member) return;
+
+  const others = members.filter(({ id, learner }) => id !== member.id && !learner);
+  const problems = await findMemberProblems(context, { members: others, through });
+  const quorum = Math.floor(others.length / 2) + 1;
+  if (others.length - problems.length >= quorum) return;
+  throw new RolloutError(
+    `Without ${memberName(member)}, etcd would lose its quorum: ${quorum} of the other ` +
+      `${others.length} members have to be healthy. ${problems.join("; ")}. See ${runbook.etcd}.`,
+  );
+}
+
+async function resetMachine(
+  context: Context,
+  located: NodeRef,
+  peers: readonly NodeRef[],
+): Promise<void> {
+  const hint = `If its machine is permanently gone: npm run remove-node -- ${located.hostname} --lost.`;
+  const config = await waitFor(context, nameOf(located), () => readOwnConfig(context, located), {
+    hint,
+  });
+  if (!config) return;
+
+  // A node whose role was changed by hand runs as a worker, and still has a member in etcd.
+  const node = { ...located, role: roleIn(config) };
+  const assertUnchanged = async () => void (await readOwnConfig(context, node));
+  const cleanUp = () => tryAnnotate(context, node, () => ({ cordoned: null }));
+  await withGates(
+    context,
+    { disruption: "reset", node, peers, assertUnchanged, cleanUp },
+    async (confirm) => {
+      await confirm();
+      context.log(`resetting ${nameOf(node)}`);
+      const error = await attempt(context.talos.reset(node.address));
+      await waitFor(context, `${nameOf(node)} to enter maintenance mode`, async () => {
+        const { state } = await identify(context, node);
+        if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);
+      });
+    },
+  );
+}
+
+/** Makes sure that the machine at the address is this node. Undefined if it is already reset. */
+async function readOwnConfig(context: Context, node: NodeRef): Promise<string | undefined> {
+  const found = await identify(context, node);
+  if (found.state === "maintenance") return undefined;
+  if (found.state === "unreachable") throw new RetryableError(found.reason);
+  if (found.state === "foreign")
+    throw new RolloutError(`${nameOf(node)} was not reset: ${foreignRefusal}.`);
+
+  const hostname = await context.talos.hostname(node.address);
+  if (hostname === node.hostname) return found.active;
+  throw new RolloutError(
+    `Nothing was reset: the machine at ${node.address} is the node ${hostname}. Name the right one with --address <ip>.`,
+  );
+}
+
+/** A machine that is rebooting, or that only this computer cannot reach, is not lost. */
+async function assertLost(context: Context, node: NodeRef): Promise<void> {
+  const seconds = context.cluster.nodeTimeoutSeconds / 10;
+  const start = context.clock.now();
+  await waitFor(context, `${nameOf(node)} to stay silent for ${seconds} s`, async () => {
+    const sign = await findSignOfLife(context, node);
+    if (sign) {
+      throw new RolloutError(
+        `${nameOf(node)} is not lost: ${sign}. To remove it: npm run remove-node -- ${node.hostname} --reset. Nothing was changed.`,
+      );
+    }
+    if (context.clock.now() - start < seconds) throw new RetryableError("no sign of life so far");
+  });
+}
+
+async function findSignOfLife(context: Context, node: NodeRef): Promise<string | undefined> {
+  const { member, through } = await findMember(context, node.hostname);
+  for (const gateway of [node.address, through]) {
+    const answer = await attempt(context.talos.hostname(node.address, gateway));
+    const speaksTls = failedAs(answer, "untrusted") || failedAs(answer, "certificate");
+    if (
+      answer === node.hostname ||
+      (speaksTls && (await identify(context, node)).state !== "maintenance")
+    ) {
+      return `it answers at ${node.address}`;
+    }
+  }
+  if (member && (await isMemberHealthy(context, member, through))) return "its etcd member answers";
+  const object = await findObject(context, node.hostname);
+  return object && !whyNotReady(object)
+    ? "its Node is Ready, so its kubelet reported recently"
+    : undefined;
+}
+
+async function isMemberHealthy(
+  context: Context,
+  member: EtcdMember,
+  through: string,
+): Promise<boolean> {
+  return (await findMemberProblems(context, { members: [member], through })).length === 0;
+}
+
+async function removeMember(context: Context, node: NodeRef): Promise<void> {
+  if (!(await findMember(context, node.hostname)).member) return;
+
+  await withGates(context, { disruption: "forget", node, peers: [] }, (confirm) => {
+    const remove = async () => {
+      await confirm();
+      await assertQuorumRemains(context, node);
+      const { member, through } = await findMember(context, node.hostname);
+      if (!member) return;
+      context.log(`removing the etcd member ${memberName(member)}`);
+      await context.talos.removeEtcdMember(through, member.id);
+    };
+    return waitFor(context, "etcd to remove the member", remove, { see: "etcd" });
+  });
+}

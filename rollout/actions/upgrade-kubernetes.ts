@@ -1,0 +1,167 @@
+/** Upgrades the control plane's components. Kubelets follow with their node's config. */
+import { RetryableError } from "../../clients/errors.ts";
+import type { KubernetesClient } from "../../clients/kubernetes.ts";
+import type { Pod } from "../../clients/kubernetes-types.ts";
+import { documentsIn } from "../../config/machine-config.ts";
+import { bringsProxy } from "../../config/talos-apps.ts";
+import { kubernetesPathProblem } from "../../config/versions.ts";
+import type { Context } from "../context.ts";
+import type { NodeRef } from "../declared.ts";
+import { withGates } from "../gates.ts";
+import { anyApiServer, listControlPlanePods, readyApiServer, withApi } from "../kubernetes.ts";
+import { sortVersions, versionOfImage } from "../kubernetes-versions.ts";
+import { type ConfiguredNode, mayHaveJoined, observe } from "../observe.ts";
+import { runningKubernetesVersions } from "../plan.ts";
+import { redactMessage } from "../redact.ts";
+import type { Approval } from "../steps.ts";
+import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
+
+interface RunningComponent {
+  readonly name: string;
+  readonly pod: string;
+  readonly image: string;
+}
+
+interface ControlPlane {
+  readonly members: readonly [NodeRef, ...NodeRef[]];
+  readonly config: string;
+  readonly configuredVersions: readonly string[];
+}
+
+export async function upgradeKubernetes(
+  context: Context,
+  version: string,
+  approval: Approval | undefined,
+): Promise<void> {
+  if (approval?.held.kubernetes) return context.log("the Kubernetes upgrade is held");
+  const controlPlane = await observeControlPlane(context, approval);
+  if (!controlPlane) return;
+  if ((await findPendingUpgrade(context, controlPlane, version)) === undefined) return;
+
+  // Without an approval, only what a killed upgrade left over may be finished: kube-proxy.
+  if (!approval && controlPlane.configuredVersions.some((configured) => configured !== version)) {
+    throw new RolloutError(
+      "The Kubernetes upgrade was not in this run's plan. Run pulumi up again.",
+    );
+  }
+
+  const [node] = controlPlane.members;
+  const peers = approval?.peers ?? context.cluster.controlPlane;
+  await withGates(
+    context,
+    { disruption: "kubernetes", node, peers, newVersion: `kubernetes-${version}` },
+    async (confirm) => {
+      // Another run may have held the lease for the same upgrade, or a later one.
+      const current = (await observeControlPlane(context, approval)) ?? controlPlane;
+      const pending = await findPendingUpgrade(context, current, version);
+      if (!pending) return;
+
+      await confirm();
+      const error = await attempt(
+        context.talos.upgradeKubernetes(node.address, {
+          ...pending,
+          to: version,
+          onProgress: context.log,
+        }),
+      );
+      if (error) {
+        const reason = redactMessage(error.message, [current.config]).slice(0, 1000);
+        throw new RolloutError(
+          `The upgrade to Kubernetes ${version} is incomplete: ${reason}. Run pulumi up again to resume it.`,
+        );
+      }
+      await verifyUpgrade(context, current, version);
+    },
+  );
+  context.log(`the control plane runs Kubernetes ${version}`);
+}
+
+/** Undefined if there is no cluster yet. A planned upgrade waits for every unpaused node. */
+function observeControlPlane(
+  context: Context,
+  approval: Approval | undefined,
+): Promise<ControlPlane | undefined> {
+  const nodes = context.cluster.controlPlane;
+  return waitFor(context, "the control plane", async () => {
+    const observed = await observe(context, nodes);
+    retryIfAny(
+      (approval?.peers ?? []).flatMap(({ hostname }) => {
+        const found = observed.nodes.get(hostname);
+        return found?.state === "unreachable" ? [`${hostname}: ${found.reason}`] : [];
+      }),
+    );
+
+    const configured = (node: NodeRef) => observed.nodes.get(node.hostname) as ConfiguredNode;
+    const [first, ...others] = nodes.filter(({ hostname }) =>
+      mayHaveJoined(observed.nodes.get(hostname)),
+    );
+    const exists =
+      observed.api.state === "ready" || nodes.some((node) => configured(node).details?.joined);
+    if (!first || !exists) return undefined;
+    return {
+      members: [first, ...others],
+      config: configured(first).active,
+      configuredVersions: runningKubernetesVersions(nodes, observed),
+    };
+  });
+}
+
+async function findPendingUpgrade(context: Context, controlPlane: ControlPlane, version: string) {
+  const components = await withApi(context, (api) => listComponents(api, controlPlane));
+  const versions = sortVersions([
+    ...controlPlane.configuredVersions,
+    ...components.flatMap(({ image }) => versionOfImage(image) ?? []),
+  ]);
+  if (versions.every((running) => running === version)) return undefined;
+
+  const problem = versions.map((running) => kubernetesPathProblem(running, version)).find(Boolean);
+  if (problem) throw new RolloutError(`Kubernetes was not changed. ${problem}.`);
+  // The user's own registry is kept.
+  const repositories = Object.fromEntries(
+    components.map(({ name, image }) => [name, image.replace(/:[^/]*$/, "")]),
+  );
+  return { from: versions[0] as string, repositories };
+}
+
+async function listComponents(
+  api: KubernetesClient,
+  { config }: ControlPlane,
+): Promise<RunningComponent[]> {
+  const pods = await listControlPlanePods(api);
+  if (pods.length === 0) throw new RetryableError("the control plane's pods are being recreated");
+  const found = pods.map(({ metadata, spec }) => ({
+    name: metadata.labels?.["k8s-app"] as string,
+    pod: metadata.name,
+    spec,
+  }));
+
+  // Where a release has replaced kube-proxy, an old one may be left that nothing upgrades.
+  type DaemonSet = { spec: { template: Pick<Pod, "spec"> } };
+  const proxy =
+    bringsProxy(documentsIn(config)) &&
+    (await api.find<DaemonSet>("/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"));
+  if (proxy) found.push({ name: "kube-proxy", pod: "kube-proxy", spec: proxy.spec.template.spec });
+
+  return found.flatMap(({ name, pod, spec }) =>
+    spec.containers
+      .filter((container) => container.name === name)
+      .map(({ image }) => ({ name, pod, image })),
+  );
+}
+
+function verifyUpgrade(
+  context: Context,
+  controlPlane: ControlPlane,
+  version: string,
+): Promise<void> {
+  const check = async () => {
+    const components = await listComponents(await anyApiServer(context), controlPlane);
+    retryIfAny(
+      components
+        .filter(({ image }) => versionOfImage(image) !== version)
+        .map(({ pod, image }) => `${pod} runs ${image}`),
+    );
+    await Promise.all(controlPlane.members.map(({ address }) => readyApiServer(context, address)));
+  };
+  return waitFor(context, `the control plane to run Kubernetes ${version}`, check, { see: "api" });
+}

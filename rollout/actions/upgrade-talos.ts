@@ -1,0 +1,93 @@
+/** Brings a running node to the declared Talos version and schematic. */
+import type { SystemState } from "../../clients/talos.ts";
+import type { Context } from "../context.ts";
+import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
+import { assertMembersDeclared, readMembership } from "../etcd.ts";
+import type { Confirm } from "../gates.ts";
+import { mayHaveJoined, needsImage } from "../observe.ts";
+import { attempt, RolloutError, runbook, waitFor } from "../wait.ts";
+import { changeNode, NotAppliedError, type Target } from "./change.ts";
+import { isRebooting, persistActiveConfig } from "./send-config.ts";
+import { verifyNode, waitForReboot } from "./verify.ts";
+
+export async function upgradeTalos(context: Context, target: Target): Promise<void> {
+  const { node, found } = target;
+  if (isControlPlane(node) && mayHaveJoined(found)) {
+    const membership = await waitFor(
+      context,
+      "etcd's members",
+      () => readMembership(context, node),
+      { see: "etcd" },
+    );
+    assertMembersDeclared(context, membership);
+  }
+  await pullImage(context, node);
+
+  const request = {
+    disruption: "upgrade" as const,
+    reboots: true,
+    newVersion: `talos-${node.talosVersion}`,
+    configs: [],
+  };
+  await changeNode(context, target, request, async (confirm) => {
+    await installAndReboot(context, target, confirm);
+    await verifyUpgrade(context, target);
+  });
+}
+
+/** Pulls while the node still serves, so that a registry problem costs no drain. */
+async function pullImage(context: Context, node: NodeSpec): Promise<void> {
+  const image = node.installerImage;
+  context.log(`pulling ${image}`);
+  const error = await attempt(context.talos.pullImage(node.address, image));
+  if (!error) return;
+  // Each layer of the error names the image again.
+  const reason = error.message.split(`${image}: `).at(-1);
+  throw new RolloutError(
+    `${nameOf(node)} was not touched, because it cannot pull ${image}: ${reason}. Can it reach the registry?`,
+  );
+}
+
+async function installAndReboot(
+  context: Context,
+  { node, found }: Target,
+  confirm: Confirm,
+): Promise<void> {
+  const force = context.cluster.allowQuorumLoss || !mayHaveJoined(found);
+  await persistActiveConfig(context, node);
+  await confirm();
+
+  context.log(`installing Talos ${node.talosVersion} on ${node.hostname}, then rebooting`);
+  // Never retried: a second installation without a reboot overwrites the fallback system.
+  const error = await attempt(
+    context.talos.upgrade(node.address, node.installerImage, { kexec: node.kexec, force }),
+  );
+  if (
+    !error ||
+    (await waitFor(context, nameOf(node), () => isRebooting(context, node, found.details?.bootId)))
+  )
+    return;
+  throw new NotAppliedError(
+    `${nameOf(node)} did not install ${node.installerImage}: ${error.message}. It keeps running as before.`,
+  );
+}
+
+async function verifyUpgrade(context: Context, { node, found }: Target): Promise<void> {
+  await waitForReboot(context, node, found.details?.bootId, {
+    // Servers spend minutes in their firmware.
+    timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
+    hint: node.kexec ? undefined : "If it hangs in its firmware, set reboot: kexec in its entry.",
+  });
+  const [system] = (await waitFor(context, nameOf(node), () =>
+    context.talos.systemStates([node.address]),
+  )) as [SystemState];
+
+  // A node that fell back is verified too, so that it takes pods again.
+  if (mayHaveJoined(found)) await verifyNode(context, node, { config: found.active });
+  if (!needsImage(node, system)) return;
+  throw new RolloutError(
+    `${nameOf(node)} came back with its previous system: Talos ${system.talosVersion}, schematic ` +
+      `${system.schematicId.slice(0, 12)}. Either the new one did not boot, or Talos reverted the ` +
+      `installation because the shutdown failed, for example at a busy volume. See ${runbook.unhealthy}.`,
+  );
+}

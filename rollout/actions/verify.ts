@@ -1,0 +1,185 @@
+/** Verifies a node after a change, and releases it. */
+import { failedAs, RetryableError } from "../../clients/errors.ts";
+import type { KubernetesClient } from "../../clients/kubernetes.ts";
+import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
+import type { ComponentFailure } from "../../clients/talos-diagnostics.ts";
+import { changesBetween, placesOf } from "../../config/machine-config.ts";
+import { annotate, configHashesOf, patchNode, pendingChangeOf } from "../annotations.ts";
+import { hashProtectedSettings } from "../config-changes.ts";
+import type { Context } from "../context.ts";
+import { findControlPlaneProblems } from "../control-plane-health.ts";
+import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
+import { withGates } from "../gates.ts";
+import { versionIn } from "../kubernetes-versions.ts";
+import { assertHealthy, readIneffectiveSettings } from "../node-health.ts";
+import { nodeMetadataPatch } from "../node-metadata.ts";
+import { identify } from "../observe.ts";
+import { reinstallAdvice, wrongMachine } from "../plan-node.ts";
+import { redactMessage } from "../redact.ts";
+import {
+  attempt,
+  orUnknown,
+  RolloutError,
+  retryIfAny,
+  runbook,
+  type WaitOptions,
+  waitFor,
+} from "../wait.ts";
+
+type Subject = NodeRef & Partial<Pick<NodeSpec, "secretValues">>;
+
+export interface Expectation {
+  readonly config: string;
+  /** The IDs of settings that have to take effect, besides those in the Node's annotation. */
+  readonly effects?: readonly string[];
+  /** The failures from before the change. If given, any other ends the wait at once. */
+  readonly knownFailures?: readonly ComponentFailure[];
+  readonly timeoutSeconds?: number;
+}
+
+/** Waits for a boot other than `previousBootId`, of the same node. */
+export async function waitForReboot(
+  context: Context,
+  node: NodeRef,
+  previousBootId: string | undefined,
+  options?: WaitOptions,
+) {
+  const check = async () => {
+    const bootId = await context.talos.bootId(node.address).catch(async (error) => {
+      if (failedAs(error, "unavailable") || (await identify(context, node)).state !== "maintenance")
+        throw error;
+      throw new RolloutError(
+        `${nameOf(node)} came back in maintenance mode: it lost its disk, or booted from another one. ${reinstallAdvice(node.address)}.`,
+      );
+    });
+    if (bootId === previousBootId) throw new RetryableError("it has not rebooted yet");
+
+    const hostname = await context.talos.hostname(node.address);
+    if (hostname !== node.hostname) throw new RetryableError(wrongMachine(node.address, hostname));
+  };
+  await waitFor(context, `${nameOf(node)} to come back`, check, options);
+}
+
+/**
+ * Waits until a node is healthy and its config has taken effect. Then uncordons it.
+ *
+ * @throws {RolloutError} Quotes the failing component. The node stays annotated as unverified.
+ */
+export async function verifyNode(
+  context: Context,
+  node: Subject,
+  expected: Expectation,
+): Promise<void> {
+  const explain = failureExplainer(context, node, expected);
+  const check = async () => {
+    const health = await attempt(assertHealthy(context, node));
+    if (health instanceof RetryableError) throw await explain(health);
+
+    const { api, object } = health;
+    assertKubeletCurrent(object, expected.config);
+    if (isControlPlane(node)) retryIfAny(await findControlPlaneProblems(api, context.clock.now()));
+    const effects = [...(expected.effects ?? []), ...(pendingChangeOf(object)?.effects ?? [])];
+    await assertConfigEffective(context, node, { ...expected, effects });
+    await applyNodeMetadata(api, node, object, expected.config);
+
+    // An unknown hash is somebody else's change, which verifying must not turn into ours.
+    const hash = hashProtectedSettings(expected.config);
+    const configHashes = configHashesOf(object).includes(hash) ? hash : undefined;
+    await annotate(api, object, { unverified: null, cordoned: null, configHashes });
+  };
+  await waitFor(context, `${nameOf(node)} to be healthy`, check, {
+    see: "unhealthy",
+    timeoutSeconds: expected.timeoutSeconds,
+  });
+}
+
+/** The part of `verifyNode` that needs neither Kubernetes nor a healthy node. */
+export function verifyConfig(
+  context: Context,
+  node: Subject,
+  expected: Expectation,
+): Promise<void> {
+  const check = () => assertConfigEffective(context, node, expected);
+  return waitFor(context, `the config of ${nameOf(node)} to take effect`, check, {
+    see: "unhealthy",
+  });
+}
+
+/** Verifies a node that an earlier run left unverified, with whatever config it has. */
+export function resumeVerification(context: Context, node: Subject): Promise<void> {
+  return withGates(context, { disruption: "verify", node, peers: [] }, async () => {
+    const { active } = await waitFor(context, nameOf(node), () =>
+      context.talos.configs(node.address),
+    );
+    await verifyNode(context, node, { config: active });
+  });
+}
+
+/** NodeRestriction forbids a worker to set its own taints and most well-known labels. */
+export async function applyNodeMetadata(
+  api: KubernetesClient,
+  node: NodeRef,
+  object: KubernetesNode,
+  config: string,
+) {
+  const patch = isControlPlane(node) ? undefined : nodeMetadataPatch(config, object);
+  if (patch) await patchNode(api, object, patch);
+}
+
+function assertKubeletCurrent({ status }: KubernetesNode, config: string): void {
+  const { kubeletVersion } = status.nodeInfo;
+  if (
+    kubeletVersion.split("+")[0] !== (versionIn(config, "kubelet") ?? kubeletVersion.split("+")[0])
+  ) {
+    throw new RetryableError(`its kubelet still runs ${kubeletVersion}`);
+  }
+}
+
+async function assertConfigEffective(
+  context: Context,
+  node: Subject,
+  { config, effects = [] }: Expectation,
+) {
+  const differences = changesBetween((await context.talos.configs(node.address)).active, config);
+  if (differences.length > 0)
+    throw new RetryableError(`its config differs in ${placesOf(differences).join(", ")}`);
+
+  const ineffective = await readIneffectiveSettings(context, node, config);
+  const describe = (settings: typeof ineffective) =>
+    settings.map(({ message }) => redactMessage(message, [config], node.secretValues));
+  const touched = ineffective.filter(({ id }) => effects.includes(id));
+  if (touched.some(({ final }) => final)) {
+    throw new RolloutError(
+      `${nameOf(node)} accepted its config, but cannot carry it out: ${describe(touched).join("; ")}. See ${runbook.unhealthy}.`,
+    );
+  }
+  retryIfAny(describe(touched));
+  for (const message of describe(ineffective.filter(({ final }) => final))) {
+    context.log(`warning: ${node.hostname}, unrelated to this change: ${message}`);
+  }
+}
+
+/** Reading logs takes several calls, which a node that is starting can do without. */
+const diagnosisIntervalSeconds = 5;
+
+/** Returns a function that adds the components' own errors to a failed health check. */
+function failureExplainer(context: Context, node: Subject, { config, knownFailures }: Expectation) {
+  let readAt = context.clock.now();
+  let failures: readonly ComponentFailure[] = [];
+  const quote = (some: readonly ComponentFailure[]) =>
+    some.map(({ component, error }) =>
+      redactMessage(`${component} failed: ${error}`, [config], node.secretValues),
+    );
+  const isNew = ({ component, instance }: ComponentFailure) =>
+    knownFailures?.every((known) => known.component !== component || known.instance !== instance);
+
+  return async (symptom: RetryableError): Promise<Error> => {
+    if (context.clock.now() - readAt >= diagnosisIntervalSeconds) {
+      failures = (await orUnknown(context.talos.componentFailures(node.address, node.role))) ?? [];
+      readAt = context.clock.now();
+    }
+    if (failures.some(isNew))
+      return new RolloutError(`On ${node.hostname}, ${quote(failures.filter(isNew)).join("; ")}.`);
+    return new RetryableError([symptom.message, ...quote(failures)].join("; "));
+  };
+}

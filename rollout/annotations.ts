@@ -1,0 +1,98 @@
+/**
+ * What phoebe records on a Node. Unlike Pulumi's state, it is written before a change begins, is
+ * shared by all operators and survives a lost state.
+ */
+import type { KubernetesClient } from "../clients/kubernetes.ts";
+import type { KubernetesNode } from "../clients/kubernetes-types.ts";
+
+export const annotations = {
+  /** Tells our cordon from a manual one, which is never removed. */
+  cordoned: "phoebe.dev/cordoned",
+  /** A `PendingChange`, from before a change until the node has passed verification. */
+  unverified: "phoebe.dev/unverified",
+  /** The hashes of the configs that phoebe applied, separated by commas. */
+  configHashes: "phoebe.dev/config-hashes",
+  generation: "phoebe.dev/generation",
+} as const;
+
+/** What a node had before a reboot, and must have again afterwards. */
+export interface Inventory {
+  readonly bootId: string;
+  /** Descriptions by WWID or serial number. */
+  readonly disks: Readonly<Record<string, string>>;
+  /** The names in the Node's `allocatable`: GPUs, hugepages and so on. */
+  readonly resources: readonly string[];
+  /** The container ID of each ready DaemonSet pod, which changes with a reboot. */
+  readonly daemonSets: Readonly<Record<string, string>>;
+}
+
+export interface PendingChange {
+  readonly kind: "upgrade" | "config";
+  /** The process that began it. */
+  readonly operatorId: string;
+  /** The run that began it. Workers of one run may be down together. */
+  readonly runId?: string;
+  /** The IDs of the settings that have to take effect. */
+  readonly effects: readonly string[];
+  readonly inventory?: Inventory;
+}
+
+const read = (node: KubernetesNode | undefined, key: keyof typeof annotations) =>
+  node?.metadata.annotations?.[annotations[key]];
+
+export function pendingChangeOf(node: KubernetesNode | undefined): PendingChange | undefined {
+  const text = read(node, "unverified");
+  if (text === undefined) return undefined;
+
+  // An annotation that was damaged by hand still means that the node is unverified.
+  const unknown: PendingChange = { kind: "config", operatorId: "", effects: [] };
+  try {
+    return { ...unknown, ...JSON.parse(text) };
+  } catch {
+    return unknown;
+  }
+}
+
+export const hasOurCordon = (node: KubernetesNode | undefined) =>
+  read(node, "cordoned") !== undefined;
+
+export const isUnverified = (node: KubernetesNode | undefined) =>
+  hasOurCordon(node) || read(node, "unverified") !== undefined;
+
+export const configHashesOf = (node: KubernetesNode | undefined) =>
+  read(node, "configHashes")?.split(",") ?? [];
+
+/** A Node that phoebe has not annotated yet is of the first generation. */
+export const generationOf = (node: KubernetesNode) => Number(read(node, "generation")) || 1;
+
+/** Whether a node has rebooted since its inventory was recorded. */
+export function hasRebooted(node: KubernetesNode): boolean {
+  const inventory = pendingChangeOf(node)?.inventory;
+  return inventory !== undefined && inventory.bootId !== node.status.nodeInfo.bootID;
+}
+
+/** `null` removes an annotation, and `undefined` leaves it alone. */
+export type AnnotationUpdate = Partial<Record<keyof typeof annotations, string | null>>;
+
+/** Updates our annotations, if they differ. Our cordon is set and removed with its annotation. */
+export async function annotate(
+  api: KubernetesClient,
+  node: KubernetesNode,
+  update: AnnotationUpdate,
+) {
+  const keys = Object.keys(update) as (keyof AnnotationUpdate)[];
+  const changed = keys.filter(
+    (key) => update[key] !== undefined && update[key] !== (read(node, key) ?? null),
+  );
+  const spec = update.cordoned
+    ? { spec: { unschedulable: true } }
+    : changed.includes("cordoned") && { spec: { unschedulable: null } };
+  if (changed.length === 0 && !spec) return;
+
+  const values = Object.fromEntries(changed.map((key) => [annotations[key], update[key]]));
+  await patchNode(api, node, { metadata: { annotations: values }, ...spec });
+}
+
+export async function patchNode(api: KubernetesClient, node: KubernetesNode, body: object) {
+  await api.request(`/api/v1/nodes/${node.metadata.name}`, { method: "PATCH", body });
+}

@@ -1,0 +1,296 @@
+/** Runs one step. Minutes may have passed since the plan, so it observes and plans again. */
+import { RetryableError } from "../clients/errors.ts";
+import { awaitReadyNodes, recordConfig } from "./actions/await-ready.ts";
+import { bootstrapCluster } from "./actions/bootstrap.ts";
+import type { Target } from "./actions/change.ts";
+import { configureNode } from "./actions/configure.ts";
+import { assertInstalled, finishInstall, installNode } from "./actions/install.ts";
+import { persistActiveConfig } from "./actions/send-config.ts";
+import { upgradeKubernetes } from "./actions/upgrade-kubernetes.ts";
+import { upgradeTalos } from "./actions/upgrade-talos.ts";
+import { resumeVerification } from "./actions/verify.ts";
+import { isUnverified } from "./annotations.ts";
+import type { Context } from "./context.ts";
+import { type NodeImage, type NodeSpec, nameOf } from "./declared.ts";
+import { describeOperation, formatFinding } from "./format.ts";
+import { StalePlanError } from "./gates.ts";
+import { type ConfiguredNode, nodeObjectOf, type Observed, observe } from "./observe.ts";
+import { findOutdatedKubernetes } from "./plan.ts";
+import { type NodePlan, planNode, type Task } from "./plan-node.ts";
+import { exceeds, impactOf, type Phase } from "./plan-types.ts";
+import { takeSnapshot } from "./snapshot.ts";
+import type { Approval, StepInput, StepRecord } from "./steps.ts";
+import { RolloutError, waitFor } from "./wait.ts";
+
+/** More than the tasks of any node, with room for plans that go stale. */
+const maxRounds = 10;
+
+/**
+ * @param offered - The approval that Pulumi passed, which may be that of an earlier run.
+ * @param previous - What this step returned when it last succeeded.
+ * @throws {RolloutError} Says what is wrong and what to do. Running the step again resumes it.
+ */
+export async function applyStep(
+  context: Context,
+  input: StepInput,
+  offered: Approval | undefined,
+  previous: StepRecord | undefined,
+): Promise<StepRecord> {
+  const approval = offered?.runId === previous?.runId ? undefined : offered;
+  const record = { runId: offered?.runId };
+
+  switch (input.kind) {
+    case "repair":
+      for (const { hostname } of approval?.limits ?? []) {
+        const node = input.nodes.find((declared) => declared.hostname === hostname);
+        if (node) await reconcileNode(context, { ...input, node, approval });
+      }
+      break;
+    case "talos":
+      await reconcileNode(context, { ...input, approval });
+      break;
+    case "config": {
+      const recordedGeneration = previous?.generation;
+      const outcome = await reconcileNode(context, { ...input, approval, recordedGeneration });
+      const generation =
+        outcome === "done"
+          ? Math.max(input.node.generation, recordedGeneration ?? 0)
+          : recordedGeneration;
+      return { ...record, generation };
+    }
+    case "kubernetes":
+      await upgradeKubernetes(context, input.kubernetesVersion, approval);
+      break;
+    case "bootstrap":
+      await bootstrapCluster(context, input.controlPlane, previous !== undefined);
+      break;
+    case "ready":
+      if (approval?.blocked.length)
+        throw new RolloutError(approval.blocked.map(formatFinding).join("\n"));
+      await awaitReadyNodes(context, input.nodes, input.expectsCni);
+      break;
+    case "backup":
+      await waitFor(context, "an etcd snapshot", () => takeSnapshot(context, input.label), {
+        see: "etcd",
+      });
+  }
+  return record;
+}
+
+interface NodeStep {
+  readonly kind: Phase;
+  /** The `talos` step has no machine config, so that editing one does not run it. */
+  readonly node: NodeSpec | NodeImage;
+  readonly kubernetesVersion?: string;
+  readonly approval: Approval | undefined;
+  readonly recordedGeneration?: number;
+}
+
+/** One observation of a node, and the tasks in its plan that belong to this step. */
+interface Round extends NodePlan {
+  readonly node: NodeSpec;
+  readonly observed: Observed;
+  readonly awaitsKubernetesUpgrade: boolean;
+}
+
+const limitOf = ({ approval, node }: NodeStep) =>
+  approval?.limits.find(({ hostname }) => hostname === node.hostname)?.impact;
+
+async function reconcileNode(context: Context, step: NodeStep): Promise<"done" | "skipped"> {
+  if (step.node.paused) {
+    context.log(`${step.node.hostname} is paused`);
+    return "skipped";
+  }
+
+  let hasInstalled = false;
+  for (let count = 0; count < maxRounds; count++) {
+    const round = await planRound(context, step);
+    if (!mayProceed(context, step, round)) return "skipped";
+    const [task] = round.tasks;
+    if (!task) return finish(context, step, round, round.node.machineConfig);
+
+    // One consent erases one disk once.
+    if (hasInstalled && task.operation.type === "install")
+      throw new RolloutError(
+        `${nameOf(step.node)} is back in maintenance mode. Check its console.`,
+      );
+    hasInstalled ||= task.operation.type === "install";
+
+    const outcome = await runTask(context, step, round, task).catch((error) => {
+      if (!(error instanceof StalePlanError)) throw error;
+      context.log(`${step.node.hostname} changed meanwhile; planning again`);
+      return "replan" as const;
+    });
+    if (outcome === "installing") return "done";
+    if (outcome === "done" && round.tasks.length === 1)
+      return finish(context, step, round, task.config);
+  }
+  throw new RolloutError(`${nameOf(step.node)} keeps changing. Is another tool managing it?`);
+}
+
+async function planRound(context: Context, step: NodeStep): Promise<Round> {
+  const { hostname } = step.node;
+  // The rest of the control plane is only needed for its Kubernetes version and its API servers.
+  const needsPeers = step.kind !== "talos" && Boolean(step.approval?.peers.length);
+  const peers = needsPeers
+    ? context.cluster.controlPlane.filter((peer) => peer.hostname !== hostname)
+    : [];
+  const start = context.clock.now();
+
+  return waitFor(
+    context,
+    nameOf(step.node),
+    async () => {
+      const observed = await observe(context, [step.node, ...peers]);
+      const found = observed.nodes.get(hostname);
+      if (found?.state === "unreachable") throw new RetryableError(found.reason);
+
+      const round = planFrom(context, step, observed);
+      // Gaps close within seconds on a machine that is starting. If not, unknown counts as joined,
+      // and the gates decide whether the task can do without the API.
+      const details = found?.state === "configured" ? found.details : undefined;
+      const isEarly = context.clock.now() - start < context.cluster.nodeTimeoutSeconds / 10;
+      if (isEarly && details && round.tasks.length + round.refusals.length > 0) {
+        if (details.joined === undefined)
+          throw new RetryableError("it is unknown whether it has joined");
+        if (details.joined && observed.api.state === "unknown")
+          throw new RetryableError("no API server is ready");
+      }
+      return round;
+    },
+    { hint: "To go on without it, set paused: true in its entry." },
+  );
+}
+
+function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
+  const found = observed.nodes.get(step.node.hostname);
+  const machineConfig = found?.state === "configured" ? found.active : "";
+  const node: NodeSpec = {
+    machineConfig,
+    generation: 0,
+    installDisk: "",
+    secretValues: [],
+    ...step.node,
+  };
+
+  const { kubernetesVersion, recordedGeneration } = step;
+  const held = step.approval?.held ?? { talos: false, kubernetes: false };
+  const outdatedKubernetes =
+    kubernetesVersion &&
+    findOutdatedKubernetes(context.cluster.controlPlane, observed, kubernetesVersion);
+  const plan = planNode(node, {
+    observed,
+    held,
+    outdatedKubernetes,
+    recordedGeneration,
+    overwriteDrift: context.overrides.overwriteDrift,
+  });
+
+  const tasks = plan.tasks.filter((task) => belongsTo(step, task));
+  // Machines in maintenance mode are the config step's business.
+  const blocked =
+    step.kind === "talos" && found?.state === "maintenance" && !limitOf(step) ? [] : plan.blocked;
+  return {
+    ...plan,
+    tasks,
+    blocked,
+    node,
+    observed,
+    awaitsKubernetesUpgrade: Boolean(outdatedKubernetes) && !held.kubernetes,
+  };
+}
+
+function belongsTo(step: NodeStep, { operation, phase }: Task): boolean {
+  if (step.kind === "talos") return operation.type === "upgrade";
+  return step.kind === "config" || phase === "repair";
+}
+
+/** False for a node that the run's plan had no work for, and that the `ready` step reports. */
+function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
+  const limit = limitOf(step);
+  const stop = (reason: string) =>
+    new RolloutError(`${nameOf(step.node)} was not changed: ${reason}.`);
+  if (round.refusals.length > 0 || (round.blocked.length > 0 && limit))
+    throw stop([...round.refusals, ...round.blocked].join(". "));
+  if (round.blocked.length > 0) {
+    context.log(`skipping ${step.node.hostname}: ${round.blocked.join(". ")}`);
+    return false;
+  }
+
+  const unplanned = round.tasks.find(({ operation }) =>
+    exceeds(impactOf(operation), limit ?? "none"),
+  );
+  if (unplanned)
+    throw stop(
+      `it now needs more than this run planned (${describeOperation(unplanned.operation)}). Run pulumi up again`,
+    );
+  if (round.awaitsKubernetesUpgrade && round.tasks.some(({ phase }) => phase === "config")) {
+    throw stop(
+      `the control plane does not run Kubernetes ${step.kubernetesVersion} yet. Run pulumi up`,
+    );
+  }
+  return true;
+}
+
+async function runTask(
+  context: Context,
+  step: NodeStep,
+  round: Round,
+  { operation, config, phase }: Task,
+): Promise<"done" | "replan" | "installing"> {
+  const { node } = round;
+  switch (operation.type) {
+    case "install":
+      if ((await installNode(context, node, config, operation.reinstall)) === "started")
+        return "replan";
+      // A node that the cluster is missing has to be back before another one is touched.
+      if (phase !== "repair") return "installing";
+      await waitFor(context, `${nameOf(node)} to install Talos`, () =>
+        assertInstalled(context, node),
+      );
+      return "replan";
+    case "finish-install":
+      await finishInstall(context, node, config);
+      return "replan";
+    case "upgrade":
+      await upgradeTalos(context, targetOf(step, round));
+      context.log(`${nameOf(node)} went from Talos ${operation.from} to ${operation.to}`);
+      return "done";
+    case "configure":
+      await configureNode(context, targetOf(step, round), config, operation);
+      context.log(`${nameOf(node)} has its new config`);
+      return "done";
+    case "verify":
+      await resumeVerification(context, node);
+      await persistActiveConfig(context, node);
+      return "replan";
+    case "persist":
+      await persistActiveConfig(context, node);
+      return "replan";
+    case "label":
+      await recordConfig(context, node, config);
+      return "done";
+  }
+}
+
+function targetOf({ approval }: NodeStep, { node, observed }: Round): Target {
+  return {
+    node,
+    found: observed.nodes.get(node.hostname) as ConfiguredNode,
+    api: observed.api.state,
+    wasUnverified: isUnverified(nodeObjectOf(observed, node)),
+    peers: approval?.peers ?? [],
+    runId: approval?.runId,
+  };
+}
+
+async function finish(
+  context: Context,
+  step: NodeStep,
+  { node, observed }: Round,
+  config: string,
+): Promise<"done"> {
+  if (step.kind === "config" && nodeObjectOf(observed, node))
+    await recordConfig(context, node, config);
+  return "done";
+}

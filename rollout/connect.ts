@@ -1,0 +1,93 @@
+/** Builds the context from real clients. */
+import type { Credentials } from "../clients/credentials.ts";
+import { ClientError, UserError } from "../clients/errors.ts";
+import { apiServerUrl, Kubernetes } from "../clients/kubernetes.ts";
+import { canConnect } from "../clients/network.ts";
+import { currentProcess, systemClock } from "../clients/system.ts";
+import { Talosctl } from "../clients/talosctl.ts";
+import type { Context, Overrides } from "./context.ts";
+import type { ClusterSettings } from "./declared.ts";
+import { type Gate, skippableGates } from "./gate-table.ts";
+import { snapshotsIn } from "./snapshot-store.ts";
+
+export interface Connection {
+  readonly talos: Credentials;
+  /** Without these, Talos is asked to issue some. */
+  readonly kubernetes?: Credentials;
+  readonly signal?: AbortSignal;
+  /** The default writes to standard error. */
+  readonly log?: (line: string) => void;
+  readonly env?: NodeJS.ProcessEnv;
+}
+
+export interface RealContext extends Context {
+  readonly talos: Talosctl;
+  kubernetes(address: string): Kubernetes;
+}
+
+/** Opens no connection yet. @throws {UserError} If an environment variable is invalid. */
+export function connect(cluster: ClusterSettings, connection: Connection): RealContext {
+  const {
+    signal = new AbortController().signal,
+    env = process.env,
+    log = console.error,
+  } = connection;
+  const talos = new Talosctl(connection.talos, signal);
+  const issue = credentialIssuer(talos);
+
+  return {
+    cluster: {
+      ...cluster,
+      nodeTimeoutSeconds: readSeconds(env, "NODE_TIMEOUT", cluster.nodeTimeoutSeconds),
+    },
+    overrides: readOverrides(env),
+    talos,
+    kubernetes: (address) =>
+      new Kubernetes(address, connection.kubernetes ?? (() => issue(address)), signal),
+    canConnect,
+    snapshots: snapshotsIn(cluster.backupDir, cluster.name),
+    clock: systemClock,
+    operator: currentProcess(),
+    log,
+    signal,
+    // Rarely needed, and slow to load.
+    renderForOlderTalos: async (node, config) =>
+      (await import("../config/render.ts")).renderForOlderTalos(node, config),
+  };
+}
+
+/** Any control plane node can issue credentials, and every API server accepts them. */
+function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credentials> {
+  let issued: Promise<Credentials> | undefined;
+  return async (address) => {
+    const url = apiServerUrl(address);
+    if (!issued && !(await canConnect(url)))
+      throw new ClientError("unavailable", `${url}: no connection`);
+    issued = (issued ?? Promise.reject()).catch(() => talos.kubernetesCredentials(address));
+    return issued;
+  };
+}
+
+export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
+  const list = (value = "") => value.split(/[\s,]+/).filter(Boolean);
+  const skipGates = list(env.PHOEBE_SKIP_GATES) as Gate[];
+  const unknown = skipGates.filter((gate) => !skippableGates.includes(gate));
+  if (unknown.length > 0) {
+    throw new UserError(
+      `PHOEBE_SKIP_GATES cannot skip ${unknown.join(", ")}. It takes ${skippableGates.join(", ")}.`,
+    );
+  }
+  return {
+    skipGates,
+    overwriteDrift: list(env.PHOEBE_OVERWRITE_DRIFT),
+    storageTimeoutSeconds: readSeconds(env, "STORAGE_TIMEOUT", 3600),
+  };
+}
+
+function readSeconds(env: NodeJS.ProcessEnv, name: string, fallback: number): number {
+  const value = env[name];
+  if (!value) return fallback;
+  if (!/^[1-9]\d*$/.test(value))
+    throw new UserError(`${name} must be a positive number of seconds, not "${value}".`);
+  return Number(value);
+}

@@ -1,0 +1,62 @@
+/** Everything that the rollout takes from outside, so that a simulation can replace it. */
+import type { KubernetesClient } from "../clients/kubernetes.ts";
+import type { TalosClient, TalosQueries } from "../clients/talos.ts";
+import type { ClusterSettings, NodeRef } from "./declared.ts";
+import type { Gate } from "./gate-table.ts";
+
+export interface Clock {
+  /** Seconds since the Unix epoch. It never goes back. */
+  now(): number;
+  /** Resolves after the delay, or as soon as the signal is aborted. */
+  sleep(seconds: number, signal: AbortSignal): Promise<void>;
+}
+
+/** The etcd snapshots of one cluster. */
+export interface SnapshotStore {
+  newest(): { path: string; label: string; ageSeconds: number } | undefined;
+  /** Keeps the file only if `write` succeeds. Returns its path. */
+  save(label: string, write: (file: string) => Promise<void>): Promise<string>;
+}
+
+/** The process that runs a step. */
+export interface Operator {
+  /** For people, such as `ada@laptop`. */
+  readonly name: string;
+  /** Unique among all processes on all computers. */
+  readonly id: string;
+  /** Whether the process with that ID has certainly exited. */
+  hasExited(id: string): boolean;
+}
+
+/** What the user allows for one run. */
+export interface Overrides {
+  readonly skipGates: readonly Gate[];
+  /** Hostnames of nodes whose protected manual changes may be overwritten. */
+  readonly overwriteDrift: readonly string[];
+  readonly storageTimeoutSeconds: number;
+}
+
+/** Enough to observe. Its Talos client cannot change a node. */
+export interface ReadContext {
+  readonly cluster: ClusterSettings;
+  readonly overrides: Overrides;
+  readonly talos: TalosQueries;
+  /** The API server of the control plane node at an address. */
+  kubernetes(address: string): KubernetesClient;
+  /** Whether something accepts connections at a URL such as `https://10.0.0.8:6443`. */
+  canConnect(url: string): Promise<boolean>;
+  readonly snapshots: SnapshotStore;
+  readonly clock: Clock;
+  /** Prints one line of progress. */
+  log(line: string): void;
+  /** Aborted when the process has to exit. */
+  readonly signal: AbortSignal;
+}
+
+/** Enough to apply a step. */
+export interface Context extends ReadContext {
+  readonly talos: TalosClient;
+  readonly operator: Operator;
+  /** Renders a minimal config that lets an older Talos on a used machine be upgraded. */
+  renderForOlderTalos(node: NodeRef, machineConfig: string): Promise<string>;
+}

@@ -1,0 +1,65 @@
+/** Turns a loaded stack into the rollout's input. Steps do not import this. */
+import { identityOf, keyOf } from "../config/apps.ts";
+import type { DeclaredNode, OpenedStack, Stack } from "../config/load.ts";
+import { documentsIn } from "../config/machine-config.ts";
+import { bringsNetwork } from "../config/talos-apps.ts";
+import {
+  type ClusterSettings,
+  type Declared,
+  isControlPlane,
+  type NodeSpec,
+  refOf,
+  sortByHostname,
+} from "./declared.ts";
+
+/** The settings of a stack. They need no secrets. */
+export function settingsOf(stack: Stack): ClusterSettings {
+  return {
+    name: stack.clusterName,
+    controlPlane: sortByHostname(stack.nodes.filter(isControlPlane)).map(refOf),
+    nodeTimeoutSeconds: stack.nodeTimeout,
+    drainTimeoutSeconds: stack.drainTimeout,
+    allowQuorumLoss: stack.allowQuorumLoss,
+    backupDir: stack.backupDir,
+  };
+}
+
+/** Extracts what the rollout needs from a stack. */
+export function declare(stack: OpenedStack): Declared {
+  const nodes = stack.nodes.map((node) => specOf(stack, node));
+  const hasTalosCni = (node: NodeSpec) =>
+    isControlPlane(node) && bringsNetwork(documentsIn(node.machineConfig));
+
+  return {
+    cluster: settingsOf(stack),
+    kubernetesVersion: stack.kubernetesVersion,
+    nodes,
+    maxUnavailableWorkers: stack.workerLanes,
+    // Any release needs a network, whoever provides it.
+    expectsCni: stack.releases.length > 0 || nodes.some(hasTalosCni),
+    apps: [
+      ...stack.releases.map((release) => `release ${keyOf(release)}`),
+      ...stack.manifests.flatMap((folder) => folder.objects.map(identityOf)),
+    ].sort(),
+  };
+}
+
+function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
+  const { installDisk } = node;
+  const machineConfig = stack.secretConfigs.get(node.hostname) as string;
+  return {
+    ...refOf(node),
+    talosVersion: stack.talosVersion,
+    schematicId: node.schematic.id,
+    installerImage: node.installerImage,
+    kexec: node.reboot === "kexec",
+    paused: node.paused,
+    generation: node.generation,
+    installDisk: typeof installDisk === "string" ? installDisk : JSON.stringify(installDisk),
+    machineConfig,
+    // References are filled in as JSON strings.
+    secretValues: stack.secretValues
+      .filter((value) => machineConfig.includes(JSON.stringify(value)))
+      .sort(),
+  };
+}

@@ -1,0 +1,67 @@
+/** What the user's files declare, as plain data that can be a step's input. */
+import type { Role } from "../config/schema.ts";
+
+export interface NodeRef {
+  readonly hostname: string;
+  readonly address: string;
+  readonly role: Role;
+}
+
+/** A node without its machine config. */
+export interface NodeImage extends NodeRef {
+  readonly talosVersion: string;
+  readonly schematicId: string;
+  readonly installerImage: string;
+  /** Start a new Talos without going through the firmware. */
+  readonly kexec: boolean;
+  readonly paused: boolean;
+}
+
+export interface NodeSpec extends NodeImage {
+  /** The user raises it to consent to reinstalling a known node. */
+  readonly generation: number;
+  /** A device or a selector, for display. */
+  readonly installDisk: string;
+  /** YAML, with secrets. */
+  readonly machineConfig: string;
+  /** The values in the machine config that come from 1Password or SOPS references. */
+  readonly secretValues: readonly string[];
+}
+
+/** Settings that every step needs. */
+export interface ClusterSettings {
+  readonly name: string;
+  /** Sorted by hostname. */
+  readonly controlPlane: readonly NodeRef[];
+  readonly nodeTimeoutSeconds: number;
+  readonly drainTimeoutSeconds: number;
+  readonly allowQuorumLoss: boolean;
+  readonly backupDir: string;
+}
+
+export interface Declared {
+  readonly cluster: ClusterSettings;
+  readonly kubernetesVersion: string;
+  /** In the order of the stack file. */
+  readonly nodes: readonly NodeSpec[];
+  readonly maxUnavailableWorkers: number;
+  /** Whether Talos or a release provides a CNI, without which no node becomes Ready. */
+  readonly expectsCni: boolean;
+  /** Names of the releases and objects, so that a plan can name those that were removed. */
+  readonly apps: readonly string[];
+}
+
+export const isControlPlane = ({ role }: Pick<NodeRef, "role">) => role === "controlplane";
+
+export const refOf = ({ hostname, address, role }: NodeRef): NodeRef => ({
+  hostname,
+  address,
+  role,
+});
+
+/** For messages: `c1 (10.60.0.10)`. */
+export const nameOf = ({ hostname, address }: Omit<NodeRef, "role">) => `${hostname} (${address})`;
+
+/** Step inputs are sorted, so that reordering the stack file changes nothing. */
+export const sortByHostname = <T extends NodeRef>(nodes: readonly T[]) =>
+  nodes.toSorted((a, b) => (a.hostname < b.hostname ? -1 : 1));

@@ -1,0 +1,149 @@
+/** Finds edits that take away an address, a subnet or a volume that the cluster relies on. */
+import { BlockList, isIP } from "node:net";
+import { documentsIn } from "../config/machine-config.ts";
+import { endpointIn, valueAt as settingAt } from "../config/unchangeable.ts";
+import { valueAt } from "../config/yaml.ts";
+import type { NodeSpec } from "./declared.ts";
+
+const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
+
+const namesOf = (config: string, kind: RegExp) =>
+  [...documentsIn(config).values()].flatMap((document) =>
+    kind.test(String(valueAt(document, "kind"))) ? [String(valueAt(document, "name"))] : [],
+  );
+
+function interfacesIn(config: string): unknown[] {
+  const interfaces = listOf(settingAt(documentsIn(config), ["machine.network.interfaces"]));
+  return [...interfaces, ...interfaces.flatMap((device) => listOf(valueAt(device, "vlans")))];
+}
+
+function virtualIpsIn(config: string): string[] {
+  const legacy = interfacesIn(config).flatMap((device) => valueAt(device, "vip", "ip") ?? []);
+  return [...legacy.map(String), ...namesOf(config, /VIPConfig$/)];
+}
+
+function staticAddressesIn(config: string): string[] {
+  return [...interfacesIn(config), ...documentsIn(config).values()]
+    .flatMap((link) => listOf(valueAt(link, "addresses")))
+    .map((entry) => String(valueAt(entry, "address") ?? entry).replace(/\/\d+$/, ""));
+}
+
+function volumesIn(config: string): string[] {
+  const mountpoints = listOf(settingAt(documentsIn(config), ["machine.disks"]))
+    .flatMap((disk) => listOf(valueAt(disk, "partitions")))
+    .map((partition) => String(valueAt(partition, "mountpoint")));
+  return [...mountpoints, ...namesOf(config, /^(User|Raw|Existing|External)VolumeConfig$/)];
+}
+
+/** Compares the virtual IPs of the whole control plane, since any one node can hold them. */
+export function checkVirtualIps(active: readonly string[], declared: readonly string[]) {
+  const kept = declared.flatMap((config) => [
+    ...virtualIpsIn(config),
+    ...staticAddressesIn(config),
+  ]);
+  const removed = [...new Set(active.flatMap(virtualIpsIn))].filter(
+    (address) => !kept.includes(address),
+  );
+  const endpoints = [...active, ...declared].map(
+    (config) => URL.parse(endpointIn(config) ?? "")?.hostname,
+  );
+
+  return {
+    refusals: removed
+      .filter((address) => endpoints.includes(address))
+      .map(
+        (address) =>
+          `the virtual IP ${address} is the cluster's endpoint, and no node would hold it any more. ` +
+          "Keep its patch until a pulumi up has moved the endpoint to another address",
+      ),
+    warnings: removed
+      .filter((address) => !endpoints.includes(address))
+      .map(
+        (address) =>
+          `the virtual IP ${address} is removed. Check that no DNS name or client uses it`,
+      ),
+  };
+}
+
+/** @param addresses - The addresses that the node is known to have. */
+export function findDependencyWarnings(
+  node: NodeSpec,
+  active: string,
+  addresses: readonly string[],
+): string[] {
+  const declared = node.machineConfig;
+  const [staticBefore, staticAfter] = [staticAddressesIn(active), staticAddressesIn(declared)];
+  const lostAddresses = addresses.filter(
+    (address) => staticBefore.includes(address) && !staticAfter.includes(address),
+  );
+  const lostVolumes = volumesIn(active).filter((volume) => !volumesIn(declared).includes(volume));
+
+  return [
+    ...[...new Set(lostAddresses)].map(
+      (address) =>
+        `its config no longer assigns ${address}, which the node uses. ` +
+        "To move a node, see docs/runbook.md#another-address",
+    ),
+    ...lostVolumes.map(
+      (volume) =>
+        `the volume ${volume} is removed or renamed. Its data stays on the disk, but is no ` +
+        "longer mounted, and a new name gets a new, empty volume",
+    ),
+    ...findSubnetWarnings(active, declared, [...addresses, ...staticAfter]),
+  ];
+}
+
+/** Warns if the first config of a machine would move it away from its declared address. */
+export function findFirstAddressWarnings({ machineConfig, address }: NodeSpec): string[] {
+  if (!machineConfig.includes("addresses") || /dhcp/i.test(machineConfig)) return [];
+  const assigned = staticAddressesIn(machineConfig);
+  if (assigned.length === 0 || assigned.includes(address)) return [];
+  return [`its config assigns static addresses, but not ${address}, where phoebe will look for it`];
+}
+
+const subnetSettings = [
+  "machine.kubelet.nodeIP.validSubnets",
+  "KubeNodeConfig.nodeIP.validSubnets",
+  "cluster.etcd.advertisedSubnets",
+  "cluster.etcd.listenSubnets",
+];
+
+function findSubnetWarnings(
+  active: string,
+  declared: string,
+  addresses: readonly string[],
+): string[] {
+  return subnetSettings.flatMap((path) => {
+    const subnetsIn = (config: string) =>
+      listOf(settingAt(documentsIn(config), [path])).map(String);
+    const subnets = subnetsIn(declared);
+    if (
+      subnets.join() === subnetsIn(active).join() ||
+      addresses.some((address) => selects(subnets, address))
+    )
+      return [];
+    return [`${path} matches none of the node's known addresses, such as ${addresses[0]}`];
+  });
+}
+
+/** Talos excludes the subnets that begin with "!". */
+function selects(subnets: readonly string[], address: string): boolean {
+  const included = subnets.filter((subnet) => !subnet.startsWith("!"));
+  const isExcluded = subnets.some(
+    (subnet) => subnet.startsWith("!") && contains(subnet.slice(1), address),
+  );
+  return (
+    !isExcluded && (included.length === 0 || included.some((subnet) => contains(subnet, address)))
+  );
+}
+
+function contains(subnet: string, address: string): boolean {
+  const [network = "", prefix] = subnet.split("/");
+  if (prefix === undefined || !isIP(network) || isIP(network) !== isIP(address))
+    return network === address;
+
+  const family = isIP(network) === 4 ? "ipv4" : "ipv6";
+  const list = new BlockList();
+  list.addSubnet(network, Number(prefix), family);
+  return list.check(address, family);
+}

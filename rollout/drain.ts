@@ -1,0 +1,145 @@
+/** Cordons and drains. */
+import { failedAs, RetryableError } from "../clients/errors.ts";
+import type { KubernetesClient } from "../clients/kubernetes.ts";
+import type { KubernetesNode, Pod } from "../clients/kubernetes-types.ts";
+import { annotate, hasOurCordon, hasRebooted } from "./annotations.ts";
+import type { Context } from "./context.ts";
+import { type NodeRef, nameOf } from "./declared.ts";
+import {
+  anyApiServer,
+  findNode,
+  getNode,
+  listItems,
+  listNodes,
+  listPodsOn,
+  whyNotReady,
+  withApi,
+} from "./kubernetes.ts";
+import { findDrainBlockers, storageSystems } from "./storage/health.ts";
+import { RolloutError, runbook, waitUpTo } from "./wait.ts";
+
+const detachTimeoutSeconds = 60;
+
+/**
+ * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. Before a reboot, pods that
+ * no other node could take are left running.
+ *
+ * @throws {RolloutError} Names the pods that remain. The caller removes the cordon.
+ */
+export async function drainNode(
+  context: Context,
+  node: NodeRef,
+  before: "reboot" | "reset",
+): Promise<void> {
+  const nodes = await withApi(context, listNodes);
+  const object = findNode(nodes, node);
+  if (!object) return context.log(`not draining ${node.hostname}: it has no Node`);
+  if (before === "reboot" && !nodes.some((other) => canTakePods(other, object))) {
+    return context.log(`not draining ${node.hostname}: no other node can take its pods`);
+  }
+
+  await withApi(context, async (api) => {
+    await assertDrainable(context, api, node, object);
+    if (!object.spec.unschedulable) await annotate(api, object, { cordoned: "true" });
+  });
+  context.log(`draining ${object.metadata.name}`);
+  await withApi(context, (api) =>
+    api.drain(object.metadata.name, context.cluster.drainTimeoutSeconds).catch((error: Error) => {
+      throw failedAs(error, "rejected") ? blockedError(node, error.message) : error;
+    }),
+  );
+
+  // An attached volume would be recorded as one of the node's disks. Those of DaemonSets stay.
+  await waitUpTo(
+    context,
+    detachTimeoutSeconds,
+    `the volumes of ${node.hostname} to detach`,
+    async () => {
+      const attached = (await getNode(await anyApiServer(context), node))?.status.volumesAttached
+        ?.length;
+      if (attached) throw new RetryableError(`${attached} still attached`);
+    },
+  );
+}
+
+const blockedError = (node: NodeRef, cause: string) =>
+  new RolloutError(
+    `${nameOf(node)} cannot be drained. ${cause.replace(/\.$/, "")}. See ${runbook.drain}.`,
+  );
+
+function canTakePods(other: KubernetesNode, drained: KubernetesNode): boolean {
+  const taintsOf = ({ spec }: KubernetesNode) =>
+    (spec.taints ?? []).filter(({ effect }) => effect !== "PreferNoSchedule").map(({ key }) => key);
+  if (other === drained) return false;
+
+  // A node that a run has cordoned will be back, and must not excuse this one from its drain.
+  const isAvailable = hasOurCordon(other) || (!other.spec.unschedulable && !whyNotReady(other));
+  return (
+    isAvailable &&
+    taintsOf(other).every(
+      (key) => key.startsWith("node.kubernetes.io/") || taintsOf(drained).includes(key),
+    )
+  );
+}
+
+async function assertDrainable(
+  context: Context,
+  api: KubernetesClient,
+  node: NodeRef,
+  object: KubernetesNode,
+) {
+  const pods = await listPodsOn(api, object.metadata.name);
+  for (const budget of await findClosedBudgets(api, pods)) {
+    context.log(`the disruption budget ${budget} allows no eviction from ${node.hostname} now`);
+  }
+  if (context.overrides.skipGates.includes("storage")) return;
+
+  const blockers = await findDrainBlockers(api, node.hostname, pods);
+  if (blockers.length > 0) throw blockedError(node, blockers.join(". "));
+}
+
+interface Budget {
+  readonly metadata: { readonly name: string; readonly namespace: string };
+  readonly spec: {
+    readonly selector?: { matchLabels?: Record<string, string>; matchExpressions?: unknown[] };
+  };
+  readonly status?: { disruptionsAllowed: number; currentHealthy: number; expectedPods: number };
+}
+
+/** The budgets of these pods that allow no eviction although all of their pods are healthy. */
+async function findClosedBudgets(api: KubernetesClient, pods: readonly Pod[]): Promise<string[]> {
+  const isClosed = ({ status }: Budget) =>
+    status?.disruptionsAllowed === 0 && status.currentHealthy >= status.expectedPods;
+  const applies = ({ metadata, spec: { selector } }: Budget) => {
+    if (!selector || selector.matchExpressions) return false;
+    if (
+      storageSystems.some(({ budgetSelector }) => JSON.stringify(selector).includes(budgetSelector))
+    )
+      return false;
+    const labels = Object.entries(selector.matchLabels ?? {});
+    return pods.some(
+      (pod) =>
+        pod.metadata.namespace === metadata.namespace &&
+        labels.every(([key, value]) => pod.metadata.labels?.[key] === value),
+    );
+  };
+  const budgets = await listItems<Budget>(api, "/apis/policy/v1/poddisruptionbudgets");
+  return budgets
+    .filter(isClosed)
+    .filter(applies)
+    .map(({ metadata }) => `${metadata.namespace}/${metadata.name}`);
+}
+
+/**
+ * Removes the cordons of killed runs, which keep storage degraded. Only the lease holder may: with
+ * replicated storage, nobody else is draining. Other nodes that failed verification stay cordoned.
+ */
+export function removeStaleCordons(context: Context, node: NodeRef): Promise<void> {
+  return withApi(context, async (api) => {
+    const nodes = await listNodes(api);
+    const own = findNode(nodes, node);
+    for (const object of nodes.filter(hasOurCordon)) {
+      if (object === own || !hasRebooted(object)) await annotate(api, object, { cordoned: null });
+    }
+  });
+}

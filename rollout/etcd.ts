@@ -1,0 +1,146 @@
+/** Questions about etcd. */
+import { RetryableError } from "../clients/errors.ts";
+import type { EtcdMember, EtcdStatus } from "../clients/talos.ts";
+import type { ReadContext } from "./context.ts";
+import { type NodeRef, nameOf } from "./declared.ts";
+import { askEach, attempt, RolloutError, retryIfAny } from "./wait.ts";
+
+export const memberName = ({ hostname, address }: EtcdMember) =>
+  `${hostname || "an unnamed member"} (${address})`;
+
+/** Only a member that never started, and has no name, is matched by its address. */
+export const isMemberOf = (node: NodeRef, { hostname, address }: EtcdMember) =>
+  hostname ? hostname.toLowerCase() === node.hostname : address === node.address;
+
+/** etcd's members, and the address of the node that listed them. */
+export interface Membership {
+  readonly members: readonly EtcdMember[];
+  readonly through: string;
+}
+
+/** Asks control plane nodes in turn, `preferred` first. */
+export async function readMembership(
+  context: ReadContext,
+  preferred?: NodeRef,
+): Promise<Membership> {
+  const others = context.cluster.controlPlane.filter(
+    ({ address }) => address !== preferred?.address,
+  );
+  const causes: string[] = [];
+  for (const node of preferred ? [preferred, ...others] : others) {
+    const members = await attempt(context.talos.etcdMembers(node.address));
+    if (!(members instanceof RetryableError)) return { members, through: node.address };
+    causes.push(`${nameOf(node)}: ${members.message}`);
+  }
+  throw new RetryableError(causes.join("; "));
+}
+
+/** @throws {RolloutError} If etcd has a member that the stack does not declare. */
+export function assertMembersDeclared({ cluster }: ReadContext, { members }: Membership): void {
+  const undeclared = members.filter(
+    (member) => !cluster.controlPlane.some((node) => isMemberOf(node, member)),
+  );
+  if (undeclared.length === 0) return;
+  throw new RolloutError(
+    `etcd has members that are not declared here: ${undeclared.map(memberName).join(", ")}. ` +
+      "They count towards its quorum, and may belong to another stack with the same secrets. " +
+      `Declare them, or run npm run remove-node -- ${undeclared[0]?.hostname || "<hostname>"} ` +
+      "with --reset, or with --lost if the machine is permanently gone.",
+  );
+}
+
+/**
+ * Whether a control plane node has etcd's data.
+ *
+ * @throws {RetryableError} If that cannot be told yet.
+ */
+export async function holdsEtcdData(
+  { talos }: ReadContext,
+  { address }: NodeRef,
+): Promise<boolean> {
+  // The state is read first: only in "Preparing" is the disk certainly mounted, so that an empty
+  // directory means something.
+  const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
+  if (await talos.hasEtcdData(address)) return true;
+  if (etcd?.state === "Preparing") return false;
+  throw new RetryableError(`its etcd is ${etcd?.state ?? "not started"} and has no data`);
+}
+
+/** One sentence for each of these members that is unhealthy. */
+export async function findMemberProblems(
+  context: ReadContext,
+  { members, through }: Membership,
+): Promise<string[]> {
+  const addresses = members.map(({ address }) => address);
+  const [statuses, machines] = await Promise.all([
+    askEach(addresses, (some) => context.talos.etcdStatuses(some, through)),
+    // A member whose node was told to reboot stays healthy for some seconds more.
+    askEach(addresses, (some) => context.talos.machineStatuses(some, through)),
+  ]);
+  const leaders = new Set(
+    statuses.flatMap((status) => (status instanceof RetryableError ? [] : (status.leaderId ?? []))),
+  );
+
+  return members.flatMap((member, index) => {
+    const machine = machines[index];
+    const stage = machine instanceof RetryableError ? "unreachable" : machine?.stage;
+    const problem =
+      problemOf(member, statuses[index] as EtcdStatus | RetryableError) ||
+      (!isUp(stage) && `is ${stage}`) ||
+      (leaders.size > 1 && "disagrees with others about the leader");
+    return problem ? [`${memberName(member)} ${problem}`] : [];
+  });
+}
+
+/** In any other stage a machine is about to go down. */
+export const isUp = (stage: string | undefined) => stage === "running" || stage === "booting";
+
+function problemOf(member: EtcdMember, status: EtcdStatus | RetryableError): string | undefined {
+  if (member.learner) return "is still a learner";
+  if (status instanceof RetryableError) return `is unreachable: ${status.message}`;
+  if (status.memberId !== member.id)
+    return `is not the member ${member.id} that etcd expects there`;
+  if (status.errors) return `reports: ${status.errors}`;
+  return status.leaderId ? undefined : "has no leader";
+}
+
+/**
+ * Checks that every member other than this node's is healthy.
+ *
+ * @param stopsEtcd - Whether the member stops temporarily, which two members cannot survive.
+ * @throws {RetryableError} Names the unhealthy members.
+ */
+export async function assertQuorumWithout(
+  context: ReadContext,
+  node: NodeRef,
+  stopsEtcd: boolean,
+): Promise<void> {
+  const etcd = (await context.talos.services(node.address)).find(({ name }) => name === "etcd");
+  // A member that is down is no part of the quorum, and the change may be what repairs it.
+  if (etcd && ["Failed", "Finished", "Skipped"].includes(etcd.state)) return;
+  if (etcd?.state !== "Running" && (await cannotStartEtcd(context, node))) return;
+
+  const isRunning = etcd?.state === "Running";
+  const { members, through } = await readMembership(context, isRunning ? node : undefined);
+  const others = members.filter((member) => !isMemberOf(node, member));
+  retryIfAny(await findMemberProblems(context, { members: others, through }));
+
+  if (
+    stopsEtcd &&
+    members.length === 2 &&
+    others.length === 1 &&
+    !context.cluster.allowQuorumLoss
+  ) {
+    throw new RolloutError(
+      `${nameOf(node)} cannot reboot: etcd has two members, and loses its quorum while one is down. ` +
+        "Add a third control plane node, or run pulumi config set phoebe:allowQuorumLoss true.",
+    );
+  }
+}
+
+/** Tells a member that is broken from one that is still starting, and about to count. */
+async function cannotStartEtcd(context: ReadContext, node: NodeRef): Promise<boolean> {
+  if (context.cluster.controlPlane.every(({ address }) => address === node.address)) return true;
+  const failures = await context.talos.componentFailures(node.address, node.role);
+  return failures.some(({ component }) => component === "etcd" || component === "boot");
+}

@@ -1,0 +1,177 @@
+/** Turns a plan into text. No code reads that text. */
+import {
+  type Action,
+  type Finding,
+  type Operation,
+  type Plan,
+  reboots,
+  type ShownChange,
+} from "./plan-types.ts";
+
+const maxValueLength = 160;
+
+/** The whole plan without its refusals, one line each. Empty if there is nothing to say. */
+export function formatPlan(plan: Plan): string[] {
+  const steps = formatSteps(plan);
+  const source =
+    plan.comparedWith === "cluster"
+      ? "the cluster"
+      : "the last recorded run, because no node is reachable";
+  if (steps.length === 0 && plan.comparedWith === "record") steps.push("No changes.");
+
+  return [
+    ...(steps.length > 0 ? [`Plan for the nodes, compared with ${source}:`, ...steps] : []),
+    ...plan.storageProblems.map((problem) => `Reboots wait for healthy storage. ${problem}`),
+    ...plan.warnings.map((warning) => `Warning: ${formatFinding(warning)}`),
+    ...plan.blocked.map((block) => `Blocked: ${formatFinding(block)}`),
+    ...(plan.held.talos || plan.held.kubernetes ? ["Version upgrades are held until then."] : []),
+    ...(plan.blocked.length > 0
+      ? ["pulumi up makes the other changes that it can, and then fails."]
+      : []),
+  ];
+}
+
+export function formatRefusals(refusals: readonly Finding[]): string {
+  return [
+    "Refused. No node was changed:",
+    ...refusals.map((refusal) => `- ${formatFinding(refusal)}`),
+  ].join("\n");
+}
+
+export function formatFinding({ hostnames, message }: Finding): string {
+  const subject = hostnames.length > 0 ? `${hostnames.join(", ")}: ` : "";
+  // A message may end with a question, or with a patch to copy.
+  return `${subject}${message}${/[?}]$/.test(message) ? "" : "."}`;
+}
+
+function formatSteps(plan: Plan): string[] {
+  const { actions, kubernetesUpgrade } = plan;
+  const names = [...[...actions, ...plan.paused].map(({ hostname }) => hostname), ...plan.adopted];
+  const width = Math.max(0, ...names.map(({ length }) => length));
+  const row = (subject: string, text: string) => `${subject.padEnd(width)}   ${text}`;
+  const shown = actions.filter((action) => !onlyFollowsUpgrade(action, actions));
+
+  return [
+    ...(kubernetesUpgrade || actions.some(({ type }) => type === "upgrade")
+      ? ["etcd snapshot"]
+      : []),
+    ...formatActions(
+      shown.filter(({ phase }) => phase !== "config"),
+      plan,
+      row,
+    ),
+    ...(kubernetesUpgrade ? formatKubernetesUpgrade(kubernetesUpgrade) : []),
+    ...formatActions(
+      shown.filter(({ phase }) => phase === "config"),
+      plan,
+      row,
+    ),
+    ...plan.paused.map(({ hostname, missing }) =>
+      row(
+        hostname,
+        ["paused", ...missing.map((operation) => `pending: ${describeOperation(operation)}`)].join(
+          "; ",
+        ),
+      ),
+    ),
+    ...plan.adopted.map((hostname) => row(hostname, "already running: adopted without a change")),
+    ...plan.unmanaged.map((name) => row(name, "no longer managed; it keeps running")),
+  ];
+}
+
+/** After every upgrade the config gets the new installer image, which is not worth a line. */
+function onlyFollowsUpgrade(action: Action, all: readonly Action[]): boolean {
+  return (
+    action.type === "configure" &&
+    action.changes.every(({ effect }) => effect === "version") &&
+    all.some(({ type }) => type === "upgrade")
+  );
+}
+
+function formatActions(
+  actions: readonly Action[],
+  plan: Plan,
+  row: (subject: string, text: string) => string,
+): string[] {
+  const firstWithChanges = new Map<string, string>();
+  return actions.flatMap((action) => {
+    const summary = describeOperation(action) + quorumNote(action, plan);
+    if (action.type !== "configure") return [row(action.hostname, summary)];
+
+    const changes = action.changes.map((change) => `  ${formatChange(change)}`);
+    const first = firstWithChanges.get(changes.join());
+    if (first) return [row(action.hostname, `${summary}; same as ${first}`)];
+    firstWithChanges.set(changes.join(), action.hostname);
+    return [row(action.hostname, summary), ...changes];
+  });
+}
+
+const configModes = {
+  live: "applied live",
+  restart: "applied live, may restart services",
+  reboot: "reboots",
+};
+
+/** One line, such as `Talos 1.14.0 → 1.14.1: reboots`. */
+export function describeOperation(operation: Operation): string {
+  switch (operation.type) {
+    case "install":
+      return `${operation.reinstall ? "reinstalls" : "new: installs"} Talos, erasing ${operation.disk}`;
+    case "finish-install":
+      return `retries installing Talos, erasing ${operation.disk}${operation.error ? ` (it cannot install Talos: ${operation.error})` : ""}`;
+    case "upgrade": {
+      const { from, to, newSchematic } = operation;
+      const parts = [
+        from !== to && `Talos ${from.slice(1)} → ${to.slice(1)}`,
+        newSchematic && "new schematic",
+      ];
+      return `${parts.filter(Boolean).join(", ")}: reboots`;
+    }
+    case "configure":
+      return `config: ${configModes[operation.mode]}${operation.tryFirst ? ", in try mode first" : ""}`;
+    case "persist":
+      return "its next boot would use an undeclared config: replaced";
+    case "label":
+      return "labels and taints: set through the Kubernetes API";
+    case "verify":
+      return "left unverified by an earlier run: verified";
+  }
+}
+
+const effectNotes = {
+  now: "",
+  version: "",
+  "next-install": " (no effect until Talos is reinstalled)",
+  "next-kubernetes-upgrade":
+    " (adds objects now, updates them at the next Kubernetes upgrade, deletes none)",
+};
+
+/** For example `machine.sysctls.vm.swappiness: "60" → "10"`. */
+export function formatChange({ path, before, after, effect }: ShownChange): string {
+  const shorten = (value = "(unset)") => {
+    const text = value
+      .replace(/([0-9a-f]{8})[0-9a-f]{56}/g, "$1…")
+      .replaceAll('"(redacted)"', "(redacted)");
+    return text.length > maxValueLength ? `${text.slice(0, maxValueLength)}…` : text;
+  };
+  return `${path}: ${shorten(before)} → ${shorten(after)}${effectNotes[effect]}`;
+}
+
+function formatKubernetesUpgrade({
+  from,
+  to,
+  manifests,
+}: NonNullable<Plan["kubernetesUpgrade"]>): string[] {
+  return [
+    `Kubernetes ${from.slice(1)} → ${to.slice(1)}: API servers one by one`,
+    `  re-applies manifests over others' changes: ${manifests.join(", ")}`,
+  ];
+}
+
+function quorumNote(action: Action, { etcdMembers }: Plan): string {
+  if (!reboots(action) || !etcdMembers.includes(action.hostname)) return "";
+  const { length } = etcdMembers;
+  return length <= 2
+    ? " (the Kubernetes API is down meanwhile)"
+    : ` (etcd keeps ${length - 1} of ${length})`;
+}

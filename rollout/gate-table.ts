@@ -1,0 +1,48 @@
+/** Which safety checks guard which disruption. `gates.ts` carries them out. */
+
+export const gates = [
+  "lease",
+  "halt",
+  "etcd",
+  "storage",
+  "last-replica",
+  "drain",
+  "snapshot",
+] as const;
+export type Gate = (typeof gates)[number];
+
+export const skippableGates: readonly Gate[] = gates.filter((gate) => gate !== "last-replica");
+
+/**
+ * When a gate applies.
+ *
+ * - `cp`: to control plane nodes.
+ * - `shared`: to control plane nodes, and to workers if the cluster has replicated storage.
+ * - `ready`: unless Kubernetes reports the node as NotReady. Silence is no such report.
+ * - `version`: if the kubelet's version changes.
+ */
+export type Rule = "-" | "always" | "cp" | "shared" | "ready" | "version";
+
+const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =>
+  Object.fromEntries(gates.map((gate, index) => [gate, rules[index]])) as Record<Gate, Rule>;
+
+// biome-ignore format: a table
+export const gateTable = {
+  //              lease     halt      etcd      storage  last-rep. drain     snapshot
+  live:       row("-",      "-",      "-",      "-",     "-",      "-",      "-"),
+  restart:    row("cp",     "always", "cp",     "-",     "-",      "-",      "version"),
+  reboot:     row("shared", "always", "cp",     "ready", "-",      "ready",  "version"),
+  upgrade:    row("shared", "always", "cp",     "ready", "-",      "ready",  "always"),
+  kubernetes: row("always", "always", "always", "-",     "-",      "-",      "always"),
+  reset:      row("shared", "always", "cp",     "ready", "always", "always", "cp"),
+  // Removing the etcd member of a lost machine, whose quorum remove-node.ts checks.
+  forget:     row("cp",     "-",      "-",      "-",     "-",      "-",      "cp"),
+  // The lease is still held, and the node is still drained.
+  rollback:   row("-",      "-",      "cp",     "-",     "-",      "-",      "-"),
+  // A control plane config change while Talos reports every API server as down.
+  outage:     row("-",      "-",      "cp",     "-",     "-",      "-",      "version"),
+  // Verifying uncordons a node, which must not happen under a run that is draining it.
+  verify:     row("shared", "-",      "-",      "-",     "-",      "-",      "-"),
+};
+
+export type Disruption = keyof typeof gateTable;

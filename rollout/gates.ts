@@ -1,0 +1,215 @@
+/** The one way through the safety checks of `gate-table.ts`. */
+import { RetryableError } from "../clients/errors.ts";
+import type { Context } from "./context.ts";
+import { isControlPlane, type NodeRef, nameOf } from "./declared.ts";
+import { drainNode, removeStaleCordons } from "./drain.ts";
+import {
+  assertMembersDeclared,
+  assertQuorumWithout,
+  findMemberProblems,
+  readMembership,
+} from "./etcd.ts";
+import { type Disruption, type Gate, gates, gateTable, type Rule } from "./gate-table.ts";
+import { assertNotHalted } from "./halt.ts";
+import { anyApiServer, findNode, getNode, listNodes, whyNotReady, withApi } from "./kubernetes.ts";
+import { renewLease, withLease } from "./lease.ts";
+import { areAllApiServersDown } from "./observe.ts";
+import { ensureRecentSnapshot } from "./snapshot.ts";
+import { findLastReplicas, findStorageSystems } from "./storage/health.ts";
+import { waitForHealthyStorage } from "./storage/wait.ts";
+import { RolloutError, retryIfAny, type WaitOptions, waitFor } from "./wait.ts";
+
+export interface GateRequest {
+  readonly disruption: Disruption;
+  readonly node: NodeRef;
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+  readonly runId?: string;
+  /** Names the snapshot, for example `talos-v1.14.2`. */
+  readonly newVersion?: string;
+  /** Whether the node comes back from a reboot, so that its etcd member stops for a while. */
+  readonly reboots?: boolean;
+  /** Throws a `StalePlanError` if the node has changed since it was planned. */
+  readonly assertUnchanged?: () => Promise<void>;
+  /** Runs after a failure, while the lease is still held. */
+  readonly cleanUp?: (error: unknown) => Promise<void>;
+}
+
+/** The node changed while its step was waiting. Nothing was done, and the step plans again. */
+export class StalePlanError extends RolloutError {}
+
+/** Checks the gates once more. Call it immediately before each disruptive request. */
+export type Confirm = () => Promise<void>;
+
+interface Facts {
+  readonly hasStorage: boolean;
+  readonly isReportedNotReady: boolean;
+}
+
+/** Passes the gates of the request's row, and runs `act` while holding what they acquired. */
+export async function withGates<T>(
+  context: Context,
+  request: GateRequest,
+  act: (confirm: Confirm) => Promise<T>,
+): Promise<T> {
+  const { node, disruption } = request;
+  const facts = await readFacts(context, request);
+  const required = selectGates(context, request, facts);
+  const confirm = () => passTogether(context, checksFor(context, request, required, facts));
+
+  const pass = async () => {
+    const waitsForStorage = required.has("storage") && facts.hasStorage;
+    if (waitsForStorage || required.has("drain")) await confirm();
+    if (waitsForStorage) {
+      if (required.has("lease")) await removeStaleCordons(context, node);
+      await waitForHealthyStorage(context, node);
+    }
+    if (required.has("drain"))
+      await drainNode(context, node, disruption === "reset" ? "reset" : "reboot");
+    return act(confirm);
+  };
+  const run = () =>
+    pass().catch(async (error) => {
+      if (!context.signal.aborted) await request.cleanUp?.(error);
+      throw error;
+    });
+  return required.has("lease") ? withLease(context, node.hostname, run) : run();
+}
+
+async function readFacts(context: Context, { disruption, node }: GateRequest): Promise<Facts> {
+  const rules = gates
+    .filter((gate) => !isSkipped(context, gate))
+    .map((gate) => gateTable[disruption][gate]);
+  if (!rules.includes("shared") && !rules.includes("ready"))
+    return { hasStorage: false, isReportedNotReady: false };
+
+  return withApi(context, async (api) => {
+    const [systems, nodes] = await Promise.all([findStorageSystems(api), listNodes(api)]);
+    const object = findNode(nodes, node);
+    return {
+      hasStorage: systems.length > 0 && nodes.some((other) => other !== object),
+      isReportedNotReady:
+        rules.includes("ready") && object !== undefined && whyNotReady(object) !== undefined,
+    };
+  });
+}
+
+const isSkipped = ({ overrides }: Context, gate: Gate) =>
+  gate !== "last-replica" && overrides.skipGates.includes(gate);
+
+function selectGates(
+  context: Context,
+  { disruption, node, newVersion }: GateRequest,
+  facts: Facts,
+): Set<Gate> {
+  const holds: Record<Rule, boolean> = {
+    "-": false,
+    always: true,
+    cp: isControlPlane(node),
+    shared: isControlPlane(node) || facts.hasStorage,
+    ready: !facts.isReportedNotReady,
+    version: newVersion !== undefined,
+  };
+  const applicable = gates.filter((gate) => holds[gateTable[disruption][gate]]);
+  for (const gate of applicable.filter((gate) => isSkipped(context, gate))) {
+    context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
+  }
+  return new Set(applicable.filter((gate) => !isSkipped(context, gate)));
+}
+
+interface Check extends WaitOptions {
+  readonly what: string;
+  readonly run: () => Promise<void>;
+}
+
+/** etcd comes last, so that its answer is the freshest. */
+function checksFor(
+  context: Context,
+  request: GateRequest,
+  required: ReadonlySet<Gate>,
+  facts: Facts,
+): Check[] {
+  const { node, disruption, peers, runId } = request;
+  const subject = disruption === "kubernetes" ? undefined : node;
+  const checks: (Check | false)[] = [
+    required.has("snapshot") && {
+      what: "an etcd snapshot",
+      see: "etcd",
+      run: () => ensureRecentSnapshot(context, request.newVersion ?? `removing-${node.hostname}`),
+    },
+    { what: nameOf(node), run: () => assertPremisesHold(context, request, facts) },
+    required.has("last-replica") && {
+      what: "the volumes' replicas",
+      see: "storage",
+      run: () => assertNoLastReplica(context, node),
+    },
+    required.has("halt") && {
+      what: "the other nodes",
+      see: "halted",
+      hint: "To go on without a node, set paused: true in its entry.",
+      run: () => assertNotHalted(context, { node: subject, peers, runId }),
+    },
+    required.has("lease") && {
+      what: "the lease to be renewed",
+      see: "api",
+      run: () => renewLease(context),
+    },
+    required.has("etcd") && {
+      what: subject ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
+      see: "etcd",
+      run: () => assertEtcdAllows(context, request),
+    },
+  ];
+  return checks.filter((check) => check !== false);
+}
+
+/** After waiting for one check the earlier answers are stale, so all have to pass in one round. */
+async function passTogether(context: Context, checks: readonly Check[]): Promise<void> {
+  const round = async () => {
+    for (const check of checks) {
+      let attempts = 0;
+      const run = () => {
+        attempts++;
+        return check.run();
+      };
+      await waitFor(context, check.what, run, check);
+      if (attempts > 1) throw new RetryableError(`checking again after the wait for ${check.what}`);
+    }
+  };
+  await waitFor(context, "all safety checks to pass together", round, {
+    see: "halted",
+    timeoutSeconds: 2 * context.cluster.nodeTimeoutSeconds,
+  });
+}
+
+/** Gates were left out because of facts that may have changed since. */
+async function assertPremisesHold(
+  context: Context,
+  { node, disruption, assertUnchanged }: GateRequest,
+  facts: Facts,
+) {
+  await assertUnchanged?.();
+  if (disruption === "outage" && !(await areAllApiServersDown(context))) {
+    throw new StalePlanError("An API server is running again. Run this again.");
+  }
+  if (!facts.isReportedNotReady) return;
+  const object = await getNode(await anyApiServer(context), node);
+  if (object && !whyNotReady(object))
+    throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);
+}
+
+async function assertNoLastReplica(context: Context, node: NodeRef): Promise<void> {
+  const atRisk = await findLastReplicas(await anyApiServer(context), node.hostname);
+  if (atRisk.length > 0)
+    throw new RolloutError(`${nameOf(node)} was not reset. ${atRisk.join(". ")}.`);
+}
+
+async function assertEtcdAllows(
+  context: Context,
+  { disruption, node, reboots = false }: GateRequest,
+): Promise<void> {
+  if (disruption !== "kubernetes") return assertQuorumWithout(context, node, reboots);
+  const membership = await readMembership(context, node);
+  assertMembersDeclared(context, membership);
+  retryIfAny(await findMemberProblems(context, membership));
+}

@@ -1,0 +1,60 @@
+/** Keeps a halted rollout halted. `dependsOn` cannot, because Pulumi skips finished steps. */
+import { ClientError, RetryableError } from "../clients/errors.ts";
+import type { KubernetesNode } from "../clients/kubernetes-types.ts";
+import { isUnverified, pendingChangeOf } from "./annotations.ts";
+import type { ReadContext } from "./context.ts";
+import { isControlPlane, type NodeRef, nameOf } from "./declared.ts";
+import { anyApiServer, findNode, listNodes } from "./kubernetes.ts";
+import { assertVerifiable } from "./node-health.ts";
+import { identify } from "./observe.ts";
+import { attempt, retryIfAny } from "./wait.ts";
+
+interface Scope {
+  /** The node that is about to be disrupted; none for the whole control plane. */
+  readonly node?: NodeRef;
+  readonly peers: readonly NodeRef[];
+  readonly runId?: string;
+}
+
+/** @throws {RetryableError} While a peer is down or unverified, unless the node is unhealthy too. */
+export async function assertNotHalted(
+  context: ReadContext,
+  { node, peers, runId }: Scope,
+): Promise<void> {
+  const objects = await listNodes(await anyApiServer(context));
+  // The workers of one run go down together, as far as workerLanes allows.
+  const isInOtherLane = (peer: NodeRef) =>
+    runId !== undefined &&
+    node?.role === "worker" &&
+    !isControlPlane(peer) &&
+    pendingChangeOf(findNode(objects, peer))?.runId === runId;
+
+  const others = peers.filter((peer) => peer.hostname !== node?.hostname && !isInOtherLane(peer));
+  const found = await Promise.all(
+    others.map((peer) => findPeerProblems(context, peer, findNode(objects, peer))),
+  );
+  const problems = found.flat();
+  if (problems.length > 0 && node && (await isKnownUnhealthy(context, node))) return;
+  retryIfAny(problems);
+}
+
+async function findPeerProblems(
+  context: ReadContext,
+  peer: NodeRef,
+  object: KubernetesNode | undefined,
+): Promise<string[]> {
+  const probe = await context.talos.probe(peer.address);
+  const state = probe === "trusted" ? "configured" : (await identify(context, peer, probe)).state;
+  if (state === "maintenance") return object ? [`${nameOf(peer)} is in maintenance mode`] : [];
+  if (state !== "configured") return [`${nameOf(peer)} is ${state}`];
+  if (!isUnverified(object)) return [];
+
+  const failure = await attempt(assertVerifiable(context, peer));
+  return failure ? [`${nameOf(peer)} has not passed verification: ${failure.message}`] : [];
+}
+
+/** A request without an answer does not make a node unhealthy. */
+async function isKnownUnhealthy(context: ReadContext, node: NodeRef): Promise<boolean> {
+  const failure = await attempt(assertVerifiable(context, node));
+  return failure instanceof RetryableError && !(failure instanceof ClientError);
+}

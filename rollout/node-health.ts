@@ -1,0 +1,171 @@
+/** Read-only checks of one node. Each throws a `RetryableError` that says what is wrong. */
+import { RetryableError } from "../clients/errors.ts";
+import type { KubernetesClient } from "../clients/kubernetes.ts";
+import type { KubernetesNode, Pod } from "../clients/kubernetes-types.ts";
+import { annotations, hasRebooted, type Inventory, pendingChangeOf } from "./annotations.ts";
+import type { ReadContext } from "./context.ts";
+import { isControlPlane, type NodeRef } from "./declared.ts";
+import { effectKindsIn, findIneffectiveSettings, type IneffectiveSetting } from "./effects.ts";
+import {
+  anyApiServer,
+  getNode,
+  hasCni,
+  isPodReady,
+  listPodsOn,
+  readyApiServer,
+  whyNotReady,
+} from "./kubernetes.ts";
+import { retryIfAny } from "./wait.ts";
+
+/**
+ * Checks Talos, the services, the static pods, the Node, and what the node had before a reboot.
+ * `MachineStatus` alone is not enough: it is "ready" during a shutdown and before static pods exist.
+ */
+export async function assertHealthy(context: ReadContext, node: NodeRef) {
+  await assertTalosHealthy(context, node);
+
+  const api = isControlPlane(node)
+    ? await readyApiServer(context, node.address)
+    : await anyApiServer(context);
+  const [object, bootId] = await Promise.all([
+    getNode(api, node),
+    context.talos.bootId(node.address),
+  ]);
+  if (!object) throw new RetryableError("it has no Node yet");
+  if (object.status.nodeInfo.bootID !== bootId)
+    throw new RetryableError("its Node has not reported since the boot");
+  if (isControlPlane(node)) await assertStaticPodsCurrent(context, api, node, object);
+
+  const notReady = whyNotReady(object);
+  if (notReady && (await hasCni(api))) throw new RetryableError(notReady);
+  if (hasRebooted(object)) await assertInventoryComplete(context, api, node, object);
+  return { api, object };
+}
+
+async function assertTalosHealthy({ talos }: ReadContext, node: NodeRef): Promise<void> {
+  for (const { stage, unmetConditions } of await talos.machineStatuses([node.address])) {
+    // Readiness is judged through Kubernetes: without a CNI no Node can be Ready.
+    const unmet = unmetConditions
+      .filter(({ name }) => name !== "nodeReady")
+      .map(({ name, reason }) => `${name}: ${reason}`);
+    retryIfAny(stage === "running" ? unmet : [`it is ${stage}`, ...unmet]);
+  }
+
+  const services = await talos.services(node.address);
+  for (const name of isControlPlane(node) ? ["kubelet", "etcd"] : ["kubelet"]) {
+    const { state = "not started", healthy } =
+      services.find((service) => service.name === name) ?? {};
+    if (state !== "Running" || !healthy)
+      throw new RetryableError(`its ${name} is unhealthy (${state})`);
+  }
+}
+
+async function assertStaticPodsCurrent(
+  { talos }: ReadContext,
+  api: KubernetesClient,
+  node: NodeRef,
+  object: KubernetesNode,
+) {
+  const nodeName = object.metadata.name;
+  const [wanted, pods] = await Promise.all([
+    talos.staticPods(node.address),
+    listPodsOn(api, nodeName),
+  ]);
+  if (wanted.length === 0) throw new RetryableError("Talos has not listed its static pods yet");
+
+  for (const { name, versions } of wanted) {
+    const pod = pods.find(({ metadata }) => metadata.name === `${name}-${nodeName}`);
+    if (
+      !pod ||
+      Object.entries(versions).some(([key, version]) => pod.metadata.annotations?.[key] !== version)
+    ) {
+      throw new RetryableError(`${name} does not run with its new config yet`);
+    }
+    if (!isPodReady(pod)) throw new RetryableError(`${name} is not ready`);
+  }
+}
+
+function daemonSetOf({ metadata }: Pod): string {
+  const owner = metadata.ownerReferences?.find(({ kind }) => kind === "DaemonSet");
+  return owner ? `${metadata.namespace}/${owner.name}` : "";
+}
+
+const containerIdOf = ({ status }: Pod) => status.containerStatuses?.[0]?.containerID ?? "";
+
+const resourcesOf = ({ status }: KubernetesNode) =>
+  Object.entries(status.allocatable ?? {}).flatMap(([name, amount]) =>
+    amount === "0" ? [] : [name],
+  );
+
+export async function takeInventory(
+  { talos }: ReadContext,
+  api: KubernetesClient,
+  node: NodeRef,
+  object: KubernetesNode,
+): Promise<Inventory> {
+  const pods = (await listPodsOn(api, object.metadata.name)).filter(daemonSetOf).filter(isPodReady);
+  return {
+    bootId: object.status.nodeInfo.bootID,
+    disks: await talos.disks(node.address),
+    resources: resourcesOf(object),
+    daemonSets: Object.fromEntries(pods.map((pod) => [daemonSetOf(pod), containerIdOf(pod)])),
+  };
+}
+
+async function assertInventoryComplete(
+  { talos }: ReadContext,
+  api: KubernetesClient,
+  node: NodeRef,
+  object: KubernetesNode,
+) {
+  const before = pendingChangeOf(object)?.inventory as Inventory;
+  const [disks, pods] = await Promise.all([
+    talos.disks(node.address),
+    listPodsOn(api, object.metadata.name),
+  ]);
+  // A DaemonSet that was deleted meanwhile has no pod, and is not waited for.
+  const isAwaited = (pod: Pod) => {
+    const previousId = before.daemonSets[daemonSetOf(pod)];
+    return previousId && (!isPodReady(pod) || containerIdOf(pod) === previousId);
+  };
+
+  const missing = [
+    ...Object.entries(before.disks).flatMap(([id, disk]) =>
+      disks[id] ? [] : [`the disk ${disk}`],
+    ),
+    ...before.resources
+      .filter((name) => !resourcesOf(object).includes(name))
+      .map((name) => `the resource ${name}`),
+    ...pods.filter(isAwaited).map((pod) => `a ready pod of ${daemonSetOf(pod)}`),
+  ];
+  if (missing.length === 0) return;
+  throw new RetryableError(
+    `since it rebooted it lacks ${missing.join(", ")} (if that is intended: ` +
+      `kubectl annotate node ${object.metadata.name} ${annotations.unverified}-)`,
+  );
+}
+
+/** The settings of a config that Talos accepted, but has not carried out. */
+export async function readIneffectiveSettings(
+  { talos }: ReadContext,
+  node: NodeRef,
+  config: string,
+): Promise<IneffectiveSetting[]> {
+  const kinds = effectKindsIn(config);
+  return kinds.length > 0
+    ? findIneffectiveSettings(config, await talos.effects(node.address, kinds))
+    : [];
+}
+
+/** Checks what an earlier run would have verified, going by the Node's annotation. */
+export async function assertVerifiable(context: ReadContext, node: NodeRef): Promise<void> {
+  const { object } = await assertHealthy(context, node);
+  const touched = pendingChangeOf(object)?.effects ?? [];
+  if (touched.length === 0) return;
+
+  const { active } = await context.talos.configs(node.address);
+  const ineffective = await readIneffectiveSettings(context, node, active);
+  retryIfAny(
+    ineffective.filter(({ id }) => touched.includes(id)).map(({ id }) => `${id} has no effect`),
+  );
+}

@@ -1,0 +1,264 @@
+/** Reads the state of a cluster. It changes nothing, never retries, and is bounded in time. */
+import { ClientError, failedAs, RetryableError } from "../clients/errors.ts";
+import type { KubernetesNode } from "../clients/kubernetes-types.ts";
+import { inParallel } from "../clients/process.ts";
+import type { SystemState } from "../clients/talos.ts";
+import { changesBetween } from "../config/machine-config.ts";
+import { endpointIn, roleIn } from "../config/unchangeable.ts";
+import { isUnverified } from "./annotations.ts";
+import type { ReadContext } from "./context.ts";
+import { isControlPlane, type NodeImage, type NodeRef } from "./declared.ts";
+import { holdsEtcdData, isUp } from "./etcd.ts";
+import { findNode, listNodes, readyApiServer, whyNotReady } from "./kubernetes.ts";
+import { attempt, orUnknown } from "./wait.ts";
+
+/** How many nodes are asked at a time where a call cannot be batched. */
+const concurrency = 8;
+const readinessTimeoutMs = 2500;
+
+/** Facts that are only read from nodes that may need work. */
+export interface NodeDetails {
+  readonly hostname: string;
+  readonly bootId: string;
+  /** Whether it is part of a bootstrapped cluster. Undefined if that is unknown. */
+  readonly joined: boolean | undefined;
+  /** What Talos or Kubernetes report as unhealthy. */
+  readonly problems: readonly string[];
+  /** Present until Talos is installed. */
+  readonly installation?: { readonly error?: string };
+  /** Read only if the node needs another image. */
+  readonly secureBoot?: boolean;
+  /** Whether the declared endpoint accepts connections. Read only if it is a new one. */
+  readonly newEndpointAnswers?: boolean;
+}
+
+export interface ConfiguredNode extends SystemState {
+  readonly state: "configured";
+  /** Absent for a Ready node that runs what is declared. */
+  readonly details?: NodeDetails;
+}
+
+export type ObservedNode =
+  | ConfiguredNode
+  /** Also a node that is shutting down, or whose answers contradict each other. */
+  | { readonly state: "unreachable"; readonly reason: string }
+  | { readonly state: "maintenance" }
+  /** Its certificate is from another CA. */
+  | { readonly state: "foreign" };
+
+export type ObservedApi =
+  /** `address` is that of the first control plane node whose API server is ready. */
+  | { readonly state: "ready"; readonly address: string; readonly nodes: readonly KubernetesNode[] }
+  /** Talos itself reports every API server as down. */
+  | { readonly state: "down"; readonly reason: string }
+  /** No API server answered. It may still be serving everybody else. */
+  | { readonly state: "unknown"; readonly reason: string };
+
+/** It holds machine configs with their secrets: never print or store it. */
+export interface Observed {
+  /** By declared hostname. */
+  readonly nodes: ReadonlyMap<string, ObservedNode>;
+  readonly api: ObservedApi;
+}
+
+/** A node, with as much of its declaration as the caller has. */
+export type Subject = NodeRef & Partial<NodeImage> & { readonly machineConfig?: string };
+
+/** Observes these nodes and the Kubernetes API. */
+export async function observe(context: ReadContext, nodes: readonly Subject[]): Promise<Observed> {
+  return addDetails(context, nodes, await survey(context, nodes));
+}
+
+/** The first half of `observe`. It needs no machine config, so it can run while they render. */
+export async function survey(context: ReadContext, nodes: readonly NodeRef[]): Promise<Observed> {
+  const [states, api] = await Promise.all([surveyNodes(context, nodes), observeApi(context)]);
+  return { nodes: states, api };
+}
+
+async function surveyNodes(context: ReadContext, nodes: readonly NodeRef[]) {
+  const probes = await Promise.all(nodes.map(({ address }) => context.talos.probe(address)));
+
+  // Starting talosctl takes longer than its answers, so one control plane node asks for all.
+  const trusted = nodes.filter((_, index) => probes[index] === "trusted");
+  const gateway = trusted.find(isControlPlane);
+  const batch = gateway ? [gateway, ...trusted.filter((node) => node !== gateway)] : [];
+  const systems =
+    batch.length > 1
+      ? await orUnknown(context.talos.systemStates(batch.map(({ address }) => address)))
+      : [];
+
+  const states = await inParallel(
+    [...nodes.entries()],
+    concurrency,
+    async ([index, node]): Promise<[string, ObservedNode]> => {
+      const system = systems?.[batch.indexOf(node)];
+      return [
+        node.hostname,
+        system ? { state: "configured", ...system } : await identify(context, node, probes[index]),
+      ];
+    },
+  );
+  return new Map(states);
+}
+
+/** Finds out what is at a node's address. */
+export async function identify(
+  { talos }: ReadContext,
+  { address }: Pick<NodeRef, "address">,
+  knownProbe?: "trusted" | "untrusted" | "unreachable",
+): Promise<ObservedNode> {
+  const probe = knownProbe ?? (await talos.probe(address));
+  if (probe === "unreachable") return unreachable("no answer on port 50000");
+
+  // A machine can get its first config between any two calls, and then refuses the one without
+  // credentials. So the call with credentials comes last, and has the last word.
+  const stage = probe === "untrusted" ? await attempt(talos.maintenanceStage(address)) : undefined;
+  if (stage === "maintenance") return { state: "maintenance" };
+  if (typeof stage === "string") return unreachable(`it is ${stage}`);
+
+  const systems = await attempt(talos.systemStates([address]));
+  if (!(systems instanceof RetryableError))
+    return { state: "configured", ...(systems[0] as SystemState) };
+  if (failedAs(stage, "untrusted") && failedAs(systems, "untrusted")) return { state: "foreign" };
+
+  const isCertificate = systems instanceof ClientError && systems.kind === "certificate";
+  return unreachable(systems.message + (isCertificate ? " (is its clock right?)" : ""));
+}
+
+const unreachable = (reason: string): ObservedNode => ({ state: "unreachable", reason });
+
+async function observeApi(context: ReadContext): Promise<ObservedApi> {
+  const { controlPlane } = context.cluster;
+  const servers = await Promise.all(
+    controlPlane.map(({ address }) =>
+      attempt(readyApiServer(context, address, readinessTimeoutMs)),
+    ),
+  );
+
+  const causes: string[] = [];
+  for (const [index, api] of servers.entries()) {
+    const nodes = api instanceof RetryableError ? api : await attempt(listNodes(api));
+    const { address } = controlPlane[index] as NodeRef;
+    if (!(nodes instanceof RetryableError)) return { state: "ready", address, nodes };
+    causes.push(nodes.message);
+  }
+  return { state: "unknown", reason: causes.join("; ") };
+}
+
+/** Whether Talos reports, on every control plane node, that its API server is down. */
+export async function areAllApiServersDown({ talos, cluster }: ReadContext): Promise<boolean> {
+  const states = await Promise.all(
+    cluster.controlPlane.map(({ address }) => orUnknown(talos.apiServerState(address))),
+  );
+  return states.every((state) => state === "down");
+}
+
+/** The second half of `observe`: looks closer at the nodes that may need work. */
+export async function addDetails(
+  context: ReadContext,
+  nodes: readonly Subject[],
+  surveyed: Observed,
+): Promise<Observed> {
+  const entries = await inParallel(
+    nodes,
+    concurrency,
+    async (node): Promise<[string, ObservedNode]> => {
+      const found = surveyed.nodes.get(node.hostname) as ObservedNode;
+      const object = nodeObjectOf(surveyed, node);
+      if (found.state !== "configured" || !needsDetails(node, found, object))
+        return [node.hostname, found];
+
+      const details = await attempt(readDetails(context, node, found, object));
+      return [
+        node.hostname,
+        details instanceof RetryableError ? unreachable(details.message) : { ...found, details },
+      ];
+    },
+  );
+  const states = new Map(entries);
+
+  const { api } = surveyed;
+  const canAskTalos = context.cluster.controlPlane.every(
+    ({ hostname }) => states.get(hostname)?.state === "configured",
+  );
+  const isDown = api.state === "unknown" && canAskTalos && (await areAllApiServersDown(context));
+  return { nodes: states, api: isDown ? { ...api, state: "down" } : api };
+}
+
+/** A node's Node object; undefined if there is none, or if the API did not answer. */
+export const nodeObjectOf = ({ api }: Observed, node: NodeRef) =>
+  api.state === "ready" ? findNode(api.nodes, node) : undefined;
+
+/** Whether a node is, or may be, part of a bootstrapped cluster. */
+export const mayHaveJoined = (node: ObservedNode | undefined): boolean =>
+  node?.state === "configured" && node.details?.joined !== false;
+
+export const needsImage = (node: Subject, found: SystemState) =>
+  node.talosVersion !== undefined &&
+  (node.talosVersion !== found.talosVersion || node.schematicId !== found.schematicId);
+
+function needsDetails(
+  node: Subject,
+  found: SystemState,
+  object: KubernetesNode | undefined,
+): boolean {
+  if (!object || whyNotReady(object) || isUnverified(object) || needsImage(node, found))
+    return true;
+  return changesBetween(found.active, node.machineConfig ?? found.active).length > 0;
+}
+
+async function readDetails(
+  context: ReadContext,
+  node: Subject,
+  found: SystemState,
+  object: KubernetesNode | undefined,
+): Promise<NodeDetails> {
+  const { talos } = context;
+  const { address } = node;
+  const [hostname, bootId, [machine], secureBoot, newEndpointAnswers] = await Promise.all([
+    talos.hostname(address),
+    talos.bootId(address),
+    talos.machineStatuses([address]),
+    needsImage(node, found) ? talos.usesSecureBoot(address) : undefined,
+    probeNewEndpoint(context, node, found),
+  ]);
+  if (!machine || !isUp(machine.stage)) throw new RetryableError(`it is ${machine?.stage}`);
+
+  // A reinstalled machine still has the Node of its predecessor, so only the boot ID proves that
+  // it has joined.
+  const hasReported = object?.status.nodeInfo.bootID === bootId;
+  const installation = hasReported ? undefined : await talos.pendingInstallation(address);
+  const joined =
+    hasReported || (!installation && (await askIfJoined(context, node, found, object)));
+
+  const problems = [
+    machine.stage !== "running" && `it is ${machine.stage}`,
+    ...machine.unmetConditions
+      .filter(({ name }) => name !== "nodeReady")
+      .map(({ name, reason }) => `${name}: ${reason}`),
+    object && whyNotReady(object),
+  ].filter((problem) => typeof problem === "string");
+  return { hostname, bootId, joined, problems, installation, secureBoot, newEndpointAnswers };
+}
+
+async function askIfJoined(
+  context: ReadContext,
+  node: NodeRef,
+  found: SystemState,
+  object: KubernetesNode | undefined,
+) {
+  if (object) return true;
+  const isWorker = roleIn(found.active) === "worker";
+  return orUnknown(
+    isWorker ? context.talos.hasKubeletCertificate(node.address) : holdsEtcdData(context, node),
+  );
+}
+
+function probeNewEndpoint(
+  context: ReadContext,
+  { machineConfig }: Subject,
+  { active }: SystemState,
+) {
+  const endpoint = machineConfig && endpointIn(machineConfig);
+  return endpoint && endpoint !== endpointIn(active) ? context.canConnect(endpoint) : undefined;
+}

@@ -1,0 +1,357 @@
+/** Plans one node. The program calls this for every node, and each step again for its own. */
+import type { KubernetesNode } from "../clients/kubernetes-types.ts";
+import { changesBetween, placesOf } from "../config/machine-config.ts";
+import { endpointIn, keepsRole, roleIn, unchangeable } from "../config/unchangeable.ts";
+import { isOlder, minorOf, pairProblem, talosPathProblem } from "../config/versions.ts";
+import { configHashesOf, generationOf, isUnverified, pendingChangeOf } from "./annotations.ts";
+import {
+  effectiveChanges,
+  hashProtectedSettings,
+  modeOf,
+  needsTry,
+  protectedChanges,
+} from "./config-changes.ts";
+import { isControlPlane, type NodeSpec } from "./declared.ts";
+import { findDependencyWarnings, findFirstAddressWarnings } from "./dependencies.ts";
+import { internalAddressesOf } from "./kubernetes.ts";
+import { keepKubernetesVersions, versionIn } from "./kubernetes-versions.ts";
+import { nodeMetadataPatch } from "./node-metadata.ts";
+import {
+  type ConfiguredNode,
+  mayHaveJoined,
+  needsImage,
+  nodeObjectOf,
+  type Observed,
+  type ObservedNode,
+} from "./observe.ts";
+import type { Operation, Phase, Plan } from "./plan-types.ts";
+import { showChanges } from "./redact.ts";
+import { runbook } from "./wait.ts";
+
+/** What a node's plan depends on besides its declaration. */
+export interface Situation {
+  readonly observed: Observed;
+  /** The control plane's oldest Kubernetes version, while it is not yet at the declared one. */
+  readonly outdatedKubernetes: string | undefined;
+  readonly held: Plan["held"];
+  readonly overwriteDrift: readonly string[];
+  /** The generation that Pulumi recorded for this node. */
+  readonly recordedGeneration?: number;
+}
+
+export interface Task {
+  readonly operation: Operation;
+  readonly phase: Phase;
+  /** The config that the node has afterwards, with secrets. */
+  readonly config: string;
+}
+
+export interface NodePlan {
+  readonly tasks: readonly Task[];
+  readonly refusals: readonly string[];
+  readonly blocked: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+const nothing: NodePlan = { tasks: [], refusals: [], blocked: [], warnings: [] };
+
+/** Pure. A node with refusals, or that is blocked, has no tasks. */
+export function planNode(node: NodeSpec, situation: Situation): NodePlan {
+  const found = situation.observed.nodes.get(node.hostname) as ObservedNode;
+  switch (found.state) {
+    case "unreachable":
+      return { ...nothing, warnings: [unreachableWarning(found.reason)] };
+    case "foreign":
+      return { ...nothing, refusals: [foreignRefusal] };
+    case "maintenance":
+      return planInstall(node, situation);
+    case "configured":
+      return planConfigured(node, found, situation);
+  }
+}
+
+const unreachableWarning = (reason: string) =>
+  `unreachable (${reason}). No healthy node is disrupted until it is back, or has paused: true`;
+
+export const foreignRefusal =
+  "the machine belongs to another cluster: its certificate is from another CA. Check the " +
+  "address, and that these are the cluster's own secrets. To reuse the machine, reset it there";
+
+export const reinstallAdvice = (address: string) =>
+  `To reinstall it, check installDisk (talosctl -n ${address} get disks --insecure) and raise ` +
+  "its generation in the stack file";
+
+function planInstall(node: NodeSpec, situation: Situation): NodePlan {
+  const object = nodeObjectOf(situation.observed, node);
+  const installed = Math.max(object ? generationOf(object) : 0, situation.recordedGeneration ?? 0);
+  if (node.generation <= installed) {
+    const message = `it was installed before, and is now in maintenance mode. ${reinstallAdvice(node.address)} to ${installed + 1}`;
+    return { ...nothing, blocked: [message] };
+  }
+
+  const operation: Operation = {
+    type: "install",
+    disk: node.installDisk,
+    reinstall: installed > 0,
+  };
+  return {
+    ...nothing,
+    tasks: firstConfigTasks(node, operation, situation),
+    warnings: findFirstAddressWarnings(node),
+  };
+}
+
+/** A node that the cluster is missing comes back first, with the versions that the others run. */
+function firstConfigTasks(node: NodeSpec, operation: Operation, situation: Situation): Task[] {
+  if (!nodeObjectOf(situation.observed, node)) {
+    return [{ operation, phase: "config", config: finalConfig(node, "", situation) }];
+  }
+  const config = repairConfig(node, "", situation);
+  return [
+    { operation, phase: "repair", config },
+    ...remainingConfigTasks(node, config, node.talosVersion, situation),
+  ];
+}
+
+function planConfigured(node: NodeSpec, found: ConfiguredNode, situation: Situation): NodePlan {
+  const object = nodeObjectOf(situation.observed, node);
+  const refusals = findRefusals(node, found);
+  if (refusals.length > 0) return { ...nothing, refusals };
+
+  const installation = found.details?.installation;
+  if (installation) {
+    const operation: Operation = {
+      type: "finish-install",
+      disk: node.installDisk,
+      error: installation.error,
+    };
+    return { ...nothing, tasks: firstConfigTasks(node, operation, situation) };
+  }
+
+  const blocked = [
+    ...findNewerVersions(node, found),
+    ...findProtectedDrift(node, found, object, situation),
+  ];
+  if (blocked.length > 0) return { ...nothing, blocked };
+
+  const addresses = [node.address, ...(object ? internalAddressesOf(object) : [])];
+  const warnings =
+    found.active === node.machineConfig
+      ? []
+      : findDependencyWarnings(node, found.active, addresses);
+  return { ...nothing, tasks: planTasks(node, found, situation), warnings };
+}
+
+/** Each task is planned against what the earlier ones leave. */
+function planTasks(node: NodeSpec, found: ConfiguredNode, situation: Situation): Task[] {
+  const upgrade = situation.held.talos ? undefined : planUpgrade(node, found);
+  const repair = planRepair(node, found, upgrade, situation);
+  const config = repair?.config ?? found.active;
+
+  const tasks: Task[] = repair ? [repair] : [];
+  if (upgrade && upgrade !== repair?.operation) {
+    tasks.push({ operation: upgrade, phase: isControlPlane(node) ? "talos" : "config", config });
+  }
+  tasks.push(
+    ...remainingConfigTasks(
+      node,
+      config,
+      upgrade ? node.talosVersion : found.talosVersion,
+      situation,
+    ),
+  );
+  if (tasks.length > 0) return tasks;
+
+  // Every other task does these two along the way.
+  const object = nodeObjectOf(situation.observed, node);
+  if (changesBetween(found.active, found.persisted).length > 0) {
+    tasks.push({ operation: { type: "persist" }, phase: "config", config });
+  }
+  if (object && !isControlPlane(node) && nodeMetadataPatch(config, object)) {
+    tasks.push({ operation: { type: "label" }, phase: "config", config });
+  }
+  return tasks;
+}
+
+function planUpgrade(node: NodeSpec, found: ConfiguredNode): Operation | undefined {
+  if (!needsImage(node, found)) return undefined;
+  return {
+    type: "upgrade",
+    from: found.talosVersion,
+    to: node.talosVersion,
+    newSchematic: found.schematicId !== node.schematicId,
+  };
+}
+
+/** What an unhealthy or unverified node gets before any healthy node is touched. */
+function planRepair(
+  node: NodeSpec,
+  found: ConfiguredNode,
+  upgrade: Operation | undefined,
+  situation: Situation,
+): Task | undefined {
+  const object = nodeObjectOf(situation.observed, node);
+  const unverified = isUnverified(object);
+  if (!unverified && !isRepairable(node, found, situation.observed)) return undefined;
+
+  const resumesUpgrade =
+    upgrade !== undefined && unverified && pendingChangeOf(object)?.kind !== "config";
+  const config = repairConfig(node, found.active, situation);
+  if (!resumesUpgrade && effectiveChanges(found.active, config).length > 0) {
+    return {
+      operation: configure(node, found.active, config, found.talosVersion),
+      phase: "repair",
+      config,
+    };
+  }
+  return unverified
+    ? { operation: upgrade ?? { type: "verify" }, phase: "repair", config: found.active }
+    : undefined;
+}
+
+function isRepairable(node: NodeSpec, { details }: ConfiguredNode, { api }: Observed): boolean {
+  if (!details?.joined) return false;
+  if (api.state === "ready") return details.problems.length > 0;
+  // Without the API every worker looks unhealthy, and the cause is on the control plane.
+  return isControlPlane(node) && (api.state === "down" || details.problems.length > 0);
+}
+
+function repairConfig(node: NodeSpec, active: string, { outdatedKubernetes }: Situation): string {
+  return outdatedKubernetes
+    ? keepKubernetesVersions(node.machineConfig, active, outdatedKubernetes)
+    : node.machineConfig;
+}
+
+function finalConfig(node: NodeSpec, active: string, situation: Situation): string {
+  return situation.held.kubernetes ? repairConfig(node, active, situation) : node.machineConfig;
+}
+
+function remainingConfigTasks(
+  node: NodeSpec,
+  active: string,
+  talosVersion: string,
+  situation: Situation,
+): Task[] {
+  const config = finalConfig(node, active, situation);
+  if (changesBetween(active, config).length === 0) return [];
+  return [{ operation: configure(node, active, config, talosVersion), phase: "config", config }];
+}
+
+function configure(
+  node: NodeSpec,
+  active: string,
+  target: string,
+  talosVersion: string,
+): Operation {
+  const changes = changesBetween(active, target);
+  return {
+    type: "configure",
+    mode: modeOf(changes, talosVersion),
+    tryFirst: needsTry(changes, talosVersion),
+    changes: showChanges(changes, node.secretValues),
+  };
+}
+
+function findRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
+  const hostname = found.details?.hostname ?? node.hostname;
+  if (hostname !== node.hostname) return [wrongMachine(node.address, hostname)];
+  if (found.details?.installation) return [];
+  return [...findImageRefusals(node, found), ...findConfigRefusals(node, found)];
+}
+
+export const wrongMachine = (address: string, hostname: string) =>
+  `the machine at ${address} is the node ${hostname}, and a node keeps its name. Correct the ` +
+  `hostname or the address, or wipe it first: npm run remove-node -- ${hostname} --reset`;
+
+function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
+  if (!needsImage(node, found) || isOlder(node.talosVersion, found.talosVersion)) return [];
+  // A used machine that is in no cluster yet has no data to migrate, and may skip a version.
+  const refusals = mayHaveJoined(found)
+    ? [talosPathProblem(found.talosVersion, node.talosVersion)]
+    : [];
+
+  // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
+  const kubelet = versionIn(found.active, "kubelet");
+  if (kubelet && minorOf(found.talosVersion) !== minorOf(node.talosVersion)) {
+    refusals.push(
+      pairProblem(node.talosVersion, kubelet)?.concat(
+        `, and ${kubelet} runs: upgrade Kubernetes first`,
+      ),
+    );
+  }
+
+  const secureBoot = found.details?.secureBoot;
+  if (secureBoot !== undefined && secureBoot !== node.installerImage.includes("-secureboot/")) {
+    refusals.push(
+      `it was installed ${secureBoot ? "with" : "without"} SecureBoot, which no upgrade changes. ` +
+        `Set secureBoot to ${secureBoot}, or reinstall the machine`,
+    );
+  }
+  return refusals.filter((refusal) => refusal !== undefined);
+}
+
+function findConfigRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
+  if (found.active === node.machineConfig) return [];
+  const role = roleIn(found.active);
+  if (role !== node.role) return [`it runs with the role ${role}, and ${keepsRole}`];
+  if (!mayHaveJoined(found)) return [];
+
+  const refusals = unchangeable(found.active, node.machineConfig);
+  if (found.details?.newEndpointAnswers === false) {
+    refusals.push(
+      `the new endpoint ${endpointIn(node.machineConfig)} is unreachable. First provide that address ` +
+        "by a virtual IP, a Service or a load balancer and run pulumi up; then move the endpoint",
+    );
+  }
+  return refusals;
+}
+
+/** Something else upgraded the node, or the checkout is stale. phoebe never downgrades. */
+export function findNewerVersions(node: NodeSpec, found: ConfiguredNode): string[] {
+  const advice = (product: string, key: string, running: string, declared: string) =>
+    `it runs ${product} ${running}, which is newer than the declared ${declared}. phoebe does ` +
+    `not downgrade: set phoebe:${key} to ${running}`;
+
+  const messages = isOlder(node.talosVersion, found.talosVersion)
+    ? [advice("Talos", "talosVersion", found.talosVersion, node.talosVersion)]
+    : [];
+  if (found.active === node.machineConfig || !mayHaveJoined(found)) return messages;
+
+  for (const component of [
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+    "kubelet",
+  ] as const) {
+    const [running, declared] = [
+      versionIn(found.active, component),
+      versionIn(node.machineConfig, component),
+    ];
+    if (running && declared && isOlder(declared, running)) {
+      return [...messages, advice("Kubernetes", "kubernetesVersion", running, declared)];
+    }
+  }
+  return messages;
+}
+
+function findProtectedDrift(
+  node: NodeSpec,
+  found: ConfiguredNode,
+  object: KubernetesNode | undefined,
+  { overwriteDrift }: Situation,
+): string[] {
+  const changes = protectedChanges(
+    changesBetween(found.active, node.machineConfig),
+    found.talosVersion,
+  );
+  const applied = configHashesOf(object);
+  // A node without hashes is being adopted: its differences are the user's edits.
+  if (changes.length === 0 || applied.length === 0 || overwriteDrift.includes(node.hostname))
+    return [];
+  if (applied.includes(hashProtectedSettings(found.active))) return [];
+  return [
+    `it was changed outside phoebe, and differs in ${placesOf(changes).join(", ")}. Undoing that ` +
+      "needs a reboot or touches a volume or a key. Declare the change, or consent with " +
+      `PHOEBE_OVERWRITE_DRIFT=${node.hostname} pulumi up. See ${runbook.drift}`,
+  ];
+}

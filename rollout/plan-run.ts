@@ -1,0 +1,73 @@
+/** Observes and plans, for every entry point. It changes nothing. */
+import { isUnverified } from "./annotations.ts";
+import type { ReadContext } from "./context.ts";
+import { type Declared, nameOf } from "./declared.ts";
+import { addDetails, nodeObjectOf, type Observed, observe, survey } from "./observe.ts";
+import { plan } from "./plan.ts";
+import { type Plan, reboots } from "./plan-types.ts";
+import { describeStorageProblems } from "./storage/health.ts";
+import { retryIfAny, waitUpTo } from "./wait.ts";
+
+export interface PlannedRun {
+  readonly plan: Plan;
+  readonly observed: Observed;
+}
+
+/**
+ * A preview looks once. `up` first waits for nodes that are likely to be booting, because a
+ * step may do no more than what was planned for it.
+ *
+ * @param surveyed - A survey that the caller has already started.
+ */
+export async function planRun(
+  context: ReadContext,
+  declared: Declared,
+  mode: "up" | "preview",
+  surveyed: Promise<Observed> = survey(context, declared.nodes),
+): Promise<PlannedRun> {
+  const planFor = (observed: Observed) => ({
+    observed,
+    plan: plan(declared, observed, context.overrides),
+  });
+  let run = planFor(await addDetails(context, declared.nodes, await surveyed));
+  if (mode === "preview") return addStorageProblems(context, run);
+
+  const start = context.clock.now();
+  const { nodeTimeoutSeconds } = context.cluster;
+  const findGaps = () =>
+    findAwaited(declared, run, context.clock.now() - start < nodeTimeoutSeconds / 10);
+  if (findGaps().length === 0) return run;
+
+  await waitUpTo(context, nodeTimeoutSeconds, "the cluster", async () => {
+    run = planFor(await observe(context, declared.nodes));
+    retryIfAny(findGaps());
+  });
+  return run;
+}
+
+/** @param isEarly - At first anything is waited for; later only nodes that should come back. */
+function findAwaited(
+  declared: Declared,
+  { observed, plan }: PlannedRun,
+  isEarly: boolean,
+): string[] {
+  if (plan.refusals.length > 0) return [];
+  const { api } = observed;
+
+  const awaited = declared.nodes.flatMap((node) => {
+    const found = observed.nodes.get(node.hostname);
+    if (node.paused || found?.state !== "unreachable") return [];
+    const object = nodeObjectOf(observed, node);
+    return isEarly || !object || isUnverified(object) ? [`${nameOf(node)}: ${found.reason}`] : [];
+  });
+  // Only the API knows which nodes an earlier run left unverified.
+  const awaitsApi = isEarly && api.state !== "ready" && plan.etcdMembers.length > 0;
+  return awaitsApi ? [...awaited, `no API server is ready (${api.reason})`] : awaited;
+}
+
+async function addStorageProblems(context: ReadContext, run: PlannedRun): Promise<PlannedRun> {
+  const { api } = run.observed;
+  if (api.state !== "ready" || api.nodes.length < 2 || !run.plan.actions.some(reboots)) return run;
+  const storageProblems = await describeStorageProblems(context, context.kubernetes(api.address));
+  return { ...run, plan: { ...run.plan, storageProblems } };
+}

@@ -1,0 +1,111 @@
+/** The plan: plain data without secrets, safe to print and to serialize as JSON. */
+
+/** One difference between two machine configs. A missing side means that the path is absent. */
+export interface ShownChange {
+  readonly path: string;
+  readonly before?: string;
+  readonly after?: string;
+  /** When it takes effect. `version` is an image that only follows a declared version. */
+  readonly effect: "now" | "version" | "next-install" | "next-kubernetes-upgrade";
+}
+
+/** The step that carries an action out. */
+export type Phase = "repair" | "talos" | "config";
+
+export type ConfigMode = "live" | "restart" | "reboot";
+
+export type Operation =
+  /** Sends a machine in maintenance mode its first config, which erases `disk`. */
+  | { readonly type: "install"; readonly disk: string; readonly reinstall: boolean }
+  /** Corrects the config of a machine that has not managed to install Talos. */
+  | { readonly type: "finish-install"; readonly disk: string; readonly error?: string }
+  | {
+      readonly type: "upgrade";
+      readonly from: string;
+      readonly to: string;
+      readonly newSchematic: boolean;
+    }
+  | {
+      readonly type: "configure";
+      readonly mode: ConfigMode;
+      /** Whether it can cut the connection, and is applied in try mode first. */
+      readonly tryFirst: boolean;
+      readonly changes: readonly ShownChange[];
+    }
+  /** Replaces a staged config that is not declared, or ends a pending try. */
+  | { readonly type: "persist" }
+  /** Sets the labels and taints that a worker may not set on itself. */
+  | { readonly type: "label" }
+  /** Verifies a node that an earlier run left unverified. */
+  | { readonly type: "verify" };
+
+export type Action = Operation & { readonly hostname: string; readonly phase: Phase };
+
+/** A refusal, a block or a warning. Without hostnames it is about the whole cluster. */
+export interface Finding {
+  readonly hostnames: readonly string[];
+  readonly message: string;
+}
+
+export interface Plan {
+  /** What the declaration was compared with: the cluster, or the inputs that Pulumi recorded. */
+  readonly comparedWith: "cluster" | "record";
+  /** Every machine is in maintenance mode. */
+  readonly isNewCluster: boolean;
+  /** The hostnames of the control plane nodes that are in the cluster. */
+  readonly etcdMembers: readonly string[];
+  /** In the order in which they are carried out. */
+  readonly actions: readonly Action[];
+  /** Comes between the phases `talos` and `config`. It re-applies the named manifests. */
+  readonly kubernetesUpgrade?: {
+    readonly from: string;
+    readonly to: string;
+    readonly manifests: readonly string[];
+  };
+  readonly needsBootstrap: boolean;
+  readonly needsReadinessCheck: boolean;
+  /** Version rollouts that cannot proceed. `blocked` says why. */
+  readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
+  /** Paused nodes, and what each is missing. */
+  readonly paused: readonly { readonly hostname: string; readonly missing: readonly Operation[] }[];
+  /** Running nodes of which Pulumi has no record, and that need no change. */
+  readonly adopted: readonly string[];
+  /** Nodes and apps that are no longer declared. They keep running. */
+  readonly unmanaged: readonly string[];
+  /** What the planned reboots would have to wait for now. */
+  readonly storageProblems: readonly string[];
+  /** Any of these stops the run before it changes anything. */
+  readonly refusals: readonly Finding[];
+  /** These need the user's decision. The run does everything else, and then fails. */
+  readonly blocked: readonly Finding[];
+  readonly warnings: readonly Finding[];
+}
+
+const impacts = ["none", "live", "restart", "reboot", "upgrade", "install"] as const;
+
+/** How disruptive an operation is. */
+export type Impact = (typeof impacts)[number];
+
+export function impactOf(operation: Operation): Impact {
+  switch (operation.type) {
+    case "install":
+    case "finish-install":
+      return "install";
+    case "upgrade":
+      return "upgrade";
+    case "configure":
+      return operation.mode;
+    default:
+      return "none";
+  }
+}
+
+export const exceeds = (impact: Impact, limit: Impact) =>
+  impacts.indexOf(impact) > impacts.indexOf(limit);
+
+export const mostDisruptive = (all: readonly Impact[]) =>
+  all.reduce((most, impact) => (exceeds(impact, most) ? impact : most), "none");
+
+/** Whether an operation reboots a running node. */
+export const reboots = (operation: Operation) =>
+  ["reboot", "upgrade"].includes(impactOf(operation));

@@ -1,0 +1,108 @@
+/** Completes a preview's plan with what Pulumi recorded, which only resource hooks can read. */
+import type { Declared, NodeSpec } from "./declared.ts";
+import type { ConfiguredNode, Observed, ObservedNode } from "./observe.ts";
+import { type PlanOptions, plan } from "./plan.ts";
+import type { PlannedRun } from "./plan-run.ts";
+import type { Plan } from "./plan-types.ts";
+import type { StepInput, StepRecord } from "./steps.ts";
+
+/** The input and the result of a step's last successful run. */
+export interface RecordedStep {
+  readonly input: StepInput;
+  readonly record?: StepRecord;
+}
+
+/** If no node answered, as in a pull request, the recorded inputs stand in for the cluster. */
+export function planWithRecord(
+  declared: Declared,
+  run: PlannedRun,
+  steps: readonly RecordedStep[],
+  options: PlanOptions,
+): Plan {
+  const isOffline = [...run.observed.nodes.values()].every(({ state }) => state === "unreachable");
+  const generations = new Map(
+    steps.flatMap(({ input, record }) =>
+      input.kind === "config"
+        ? [
+            [
+              input.node.hostname,
+              record ? (record.generation ?? 0) : input.node.generation,
+            ] as const,
+          ]
+        : [],
+    ),
+  );
+  const observed = isOffline ? observeRecord(declared, steps, generations) : run.observed;
+  const result = plan(declared, observed, { ...options, generations });
+
+  const mentioned = [...result.actions, ...result.paused].map(({ hostname }) => hostname);
+  mentioned.push(...result.blocked.flatMap(({ hostnames }) => hostnames));
+  const isAdopted = (hostname: string) =>
+    observed.nodes.get(hostname)?.state === "configured" &&
+    !generations.has(hostname) &&
+    !mentioned.includes(hostname);
+  return {
+    ...result,
+    comparedWith: isOffline ? "record" : "cluster",
+    storageProblems: run.plan.storageProblems,
+    adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
+    unmanaged: findUnmanaged(declared, steps),
+  };
+}
+
+function observeRecord(
+  declared: Declared,
+  steps: readonly RecordedStep[],
+  generations: ReadonlyMap<string, number>,
+): Observed {
+  const inputs = steps.map(({ input }) => input);
+  const previousNodes = inputs.find((input) => input.kind === "ready")?.nodes ?? [];
+  const isDeclared = (hostname: string) =>
+    declared.nodes.some((node) => node.hostname === hostname);
+
+  const stateOf = (node: NodeSpec): ObservedNode => {
+    const own = inputs.filter((input) => "node" in input && input.node.hostname === node.hostname);
+    const last = own.find((input) => input.kind === "config")?.node;
+    if (last && node.generation <= (generations.get(node.hostname) as number)) {
+      return asConfigured({ ...last, ...own.find((input) => input.kind === "talos")?.node });
+    }
+    const renamed = previousNodes.find(
+      ({ address, hostname }) => address === node.address && !isDeclared(hostname),
+    );
+    return renamed
+      ? asConfigured({ ...node, hostname: renamed.hostname })
+      : { state: "maintenance" };
+  };
+  return {
+    nodes: new Map(declared.nodes.map((node) => [node.hostname, stateOf(node)])),
+    api: { state: "ready", address: "", nodes: [] },
+  };
+}
+
+function asConfigured({
+  hostname,
+  talosVersion,
+  schematicId,
+  installerImage,
+  machineConfig,
+}: NodeSpec): ConfiguredNode {
+  const secureBoot = installerImage.includes("-secureboot/");
+  return {
+    state: "configured",
+    talosVersion,
+    schematicId,
+    active: machineConfig,
+    persisted: machineConfig,
+    details: { hostname, bootId: "", joined: true, problems: [], secureBoot },
+  };
+}
+
+function findUnmanaged(declared: Declared, steps: readonly RecordedStep[]): string[] {
+  const last = steps.map(({ input }) => input).find((input) => input.kind === "ready");
+  const namesIn = ({ nodes, apps }: NonNullable<typeof last> | Declared) => [
+    ...nodes.map(({ hostname }) => hostname),
+    ...apps,
+  ];
+  const current = new Set(namesIn(declared));
+  return last ? namesIn(last).filter((name) => !current.has(name)) : [];
+}

@@ -1,0 +1,112 @@
+/**
+ * Makes machine config values safe to show. The declared side has known secrets. The observed side
+ * may hold secrets that the stack has never seen, so its values are hidden unless known to be safe.
+ */
+import { isManifestChange } from "../config/bootstrap-manifests.ts";
+import { type Change, contentsIn, isForInstallation } from "../config/machine-config.ts";
+import { isMapping, textsIn } from "../config/yaml.ts";
+import { isKubernetesImagePath } from "./kubernetes-versions.ts";
+import type { ShownChange } from "./plan-types.ts";
+
+const redacted = "(redacted)";
+
+const secretPath =
+  /pass(word|phrase)|secret|token|credential|key$|\bauth\b|\bcontents?$|\b(env|environment|variables)\b|\bpin$/i;
+const secretText =
+  /\n|[\w+/]{40,}=|^[\w+/]{40,}$|:\/\/[^/]*@|[?&]\w+=|(pass\w*|secret|token|key)=/i;
+
+/** Settings whose values the node publishes anyway: on its Node, in /proc or in its pod specs. */
+const publicPaths = [
+  /^machine\.(sysctls|sysfs|nodeLabels|nodeTaints|kernel\.modules\.name|install\.(disk|image))\b/,
+  /^(SysctlConfig|SysfsConfig|KubeNodeConfig\.(labels|taints)|UnattendedInstallConfig)\b/,
+  /\.(kind|apiVersion|interface|link|protocol|ingress|provider)$/,
+];
+
+/** Switches, small quantities, and private addresses. */
+const harmlessText =
+  /^(true|false|\d{1,3}|\d{1,5}(m?s|m|h|%|[KMGT]i?B?)|(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))(\.\d+){2,3}(\/\d+)?)$/;
+
+/** Describes changes with their old and new values, as JSON with the secrets redacted. */
+export function showChanges(
+  changes: readonly Change[],
+  secretValues: readonly string[],
+): ShownChange[] {
+  const isSafeToDeclare = (text: string, path: string) =>
+    !secretPath.test(path) &&
+    !secretText.test(text) &&
+    !secretValues.some((secret) => text.includes(secret));
+
+  return changes.map((change) => {
+    const path = change.path.join(".");
+    const declaredTexts = textsIn(change.after);
+    // What a secret replaces was most likely its predecessor.
+    const holdsSecret = declaredTexts.some((text) => secretValues.includes(text));
+    const isSafeToObserve = (text: string, at: string) =>
+      isSafeToDeclare(text, at) &&
+      (declaredTexts.includes(text) || (!holdsSecret && isPublic(text, at)));
+
+    const [kind, ...keys] = change.path;
+    return {
+      path: [change.name ? `${kind}/${change.name}` : kind, ...keys].join("."),
+      before: JSON.stringify(mask(change.before, path, isSafeToObserve)),
+      after: JSON.stringify(mask(change.after, path, isSafeToDeclare)),
+      effect: effectOf(change),
+    };
+  });
+}
+
+const isPublic = (text: string, path: string) =>
+  harmlessText.test(text) ||
+  isKubernetesImagePath(path) ||
+  publicPaths.some((pattern) => pattern.test(path));
+
+function mask(
+  value: unknown,
+  path: string,
+  isSafe: (text: string, path: string) => boolean,
+): unknown {
+  if (Array.isArray(value)) return value.map((item) => mask(item, path, isSafe));
+  if (isMapping(value)) {
+    return Object.fromEntries(
+      Object.entries(value).map(([key, item]) => [key, mask(item, `${path}.${key}`, isSafe)]),
+    );
+  }
+  if (typeof value === "string") return value === "" || isSafe(value, path) ? value : redacted;
+  return typeof value === "number" && secretPath.test(path) ? redacted : value;
+}
+
+function effectOf(change: Change): ShownChange["effect"] {
+  if (isForInstallation(change)) return change.path.at(-1) === "image" ? "version" : "next-install";
+  return isManifestChange(change) ? "next-kubernetes-upgrade" : "now";
+}
+
+/** Removes secrets from an error of Talos or of a component, which may quote these configs. */
+export function redactMessage(
+  message: string,
+  configs: readonly string[],
+  secretValues: readonly string[] = [],
+): string {
+  const found: string[] = [];
+  const collect = (text: string, path: string) => {
+    if (secretPath.test(path) || secretText.test(text)) found.push(text, ...text.split("\n"));
+    return true;
+  };
+  for (const config of configs) mask([...contentsIn(config).values()], "", collect);
+
+  // Replacing very short values that only look secret would garble the message.
+  const secrets = [
+    ...secretValues,
+    ...found.map((text) => text.trim()).filter(({ length }) => length >= 6),
+  ]
+    .flatMap((secret) => [secret, JSON.stringify(secret).slice(1, -1), secret.replace(/\s+/g, " ")])
+    .filter(Boolean)
+    .sort((a, b) => b.length - a.length);
+  return (
+    secrets
+      .reduce((text, secret) => text.replaceAll(secret, redacted), message)
+      // The YAML decoder quotes the first characters of a value.
+      .replace(/`[^`]*\.\.\.`/g, redacted)
+      // Up to Talos 1.13, refusing a live change comes with a diff of the configs.
+      .replace(/\bdiff:[\s\S]*/i, `diff: ${redacted}`)
+  );
+}

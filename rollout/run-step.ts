@@ -1,0 +1,43 @@
+/**
+ * The process that a step's `Command` starts. It reads a `StepRequest` from standard input and the
+ * approval from `RUN`, logs to standard error, and prints its `StepRecord`.
+ */
+import { json } from "node:stream/consumers";
+import type { Credentials } from "../clients/credentials.ts";
+import { UserError } from "../clients/errors.ts";
+import { abortOnSignals, abortWhenOrphaned } from "../clients/system.ts";
+import { applyStep } from "./apply.ts";
+import { connect } from "./connect.ts";
+import type { ClusterSettings } from "./declared.ts";
+import type { StepInput } from "./steps.ts";
+
+export interface StepRequest {
+  readonly cluster: ClusterSettings;
+  readonly input: StepInput;
+  /** For the Talos API. */
+  readonly credentials: Credentials;
+}
+
+// The reader may be gone, which the signal reports.
+for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
+const signal = AbortSignal.any([abortOnSignals(), abortWhenOrphaned()]);
+const parse = (text: string | undefined) => (text ? JSON.parse(text) : undefined);
+
+try {
+  const { cluster, input, credentials } = (await json(process.stdin)) as StepRequest;
+  const context = connect(cluster, { talos: credentials, signal });
+  const record = await applyStep(
+    context,
+    input,
+    parse(process.env.RUN),
+    parse(process.env.PULUMI_COMMAND_STDOUT),
+  );
+  console.log(JSON.stringify(record));
+} catch (error) {
+  const reason = signal.aborted ? signal.reason : error;
+  if (!(reason instanceof UserError)) throw reason;
+  console.error(reason.message);
+  process.exitCode ||= 1;
+}
+// Requests to unreachable API servers may still be pending.
+process.exit();

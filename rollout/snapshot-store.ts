@@ -1,0 +1,45 @@
+import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import type { SnapshotStore } from "./context.ts";
+
+/** Keeps snapshots as `<folder>/<cluster>-<UTC time>-<label>.db`, and never deletes one. */
+export function snapshotsIn(folder: string, clusterName: string): SnapshotStore {
+  // The time follows the name, so the cluster "home" has none of "home-lab".
+  const pattern = new RegExp(
+    `^${clusterName}-(\\d{4})(\\d\\d)(\\d\\dT\\d\\d)(\\d\\d)(\\d\\dZ)-(.*)\\.db$`,
+  );
+
+  return {
+    newest() {
+      const file = (existsSync(folder) ? readdirSync(folder) : [])
+        .filter((name) => pattern.test(name))
+        .sort()
+        .at(-1);
+      if (!file) return undefined;
+      // The name tells the age: copying a file resets its modification time.
+      const takenAt = Date.parse(file.replace(pattern, "$1-$2-$3:$4:$5"));
+      return {
+        path: join(folder, file),
+        label: file.replace(pattern, "$6"),
+        ageSeconds: Math.abs(Date.now() - takenAt) / 1000,
+      };
+    },
+
+    async save(label, write) {
+      mkdirSync(folder, { recursive: true, mode: 0o700 });
+      const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
+      const path = join(folder, `${clusterName}-${time}-${label}.db`);
+      // Workers are upgraded in parallel.
+      const temporary = `${path}.${process.pid}`;
+      try {
+        await write(temporary);
+        // A snapshot holds every Secret.
+        chmodSync(temporary, 0o600);
+        renameSync(temporary, path);
+      } finally {
+        for (const file of [temporary, `${temporary}.part`]) rmSync(file, { force: true });
+      }
+      return path;
+    },
+  };
+}

@@ -1,0 +1,35 @@
+import { RetryableError } from "../clients/errors.ts";
+import type { ReadContext } from "./context.ts";
+import { nameOf } from "./declared.ts";
+import { attempt } from "./wait.ts";
+
+/** Leaves ten minutes of the promised hour for the change itself to begin. */
+const maxAgeSeconds = 50 * 60;
+
+/**
+ * Takes an etcd snapshot through any member that gives one, and returns its path.
+ *
+ * @throws {RetryableError} With each member's error.
+ */
+export async function takeSnapshot(
+  { cluster, snapshots, talos, log }: ReadContext,
+  label: string,
+): Promise<string> {
+  const causes: string[] = [];
+  for (const node of cluster.controlPlane) {
+    log(`taking a snapshot of etcd through ${node.hostname}`);
+    const path = await attempt(
+      snapshots.save(label, (file) => talos.snapshotEtcd(node.address, file)),
+    );
+    if (!(path instanceof RetryableError)) return path;
+    causes.push(`${nameOf(node)}: ${path.message}`);
+  }
+  throw new RetryableError(`no control plane node gave an etcd snapshot (${causes.join("; ")})`);
+}
+
+/** A snapshot that an earlier step of the same rollout took will do. */
+export async function ensureRecentSnapshot(context: ReadContext, change: string): Promise<void> {
+  const newest = context.snapshots.newest();
+  if (newest?.label.startsWith("before-") && newest.ageSeconds < maxAgeSeconds) return;
+  await takeSnapshot(context, `before-${change}`);
+}

@@ -1,0 +1,164 @@
+/** The steps of a run and their order. Each becomes one Pulumi `Command`. */
+import {
+  type Declared,
+  isControlPlane,
+  type NodeImage,
+  type NodeRef,
+  type NodeSpec,
+  refOf,
+  sortByHostname,
+} from "./declared.ts";
+import { type Action, type Impact, impactOf, mostDisruptive, type Plan } from "./plan-types.ts";
+
+export type NodeEntry = NodeRef & Pick<NodeSpec, "generation" | "paused">;
+
+/** What a step brings about. Pulumi runs a step when this, or the cluster's settings, change. */
+export type StepInput =
+  | {
+      readonly kind: "repair";
+      readonly nodes: readonly NodeSpec[];
+      readonly kubernetesVersion: string;
+    }
+  | { readonly kind: "talos"; readonly node: NodeImage }
+  | { readonly kind: "kubernetes"; readonly kubernetesVersion: string }
+  | { readonly kind: "config"; readonly node: NodeSpec; readonly kubernetesVersion: string }
+  | { readonly kind: "bootstrap"; readonly controlPlane: readonly NodeEntry[] }
+  | {
+      readonly kind: "ready";
+      readonly nodes: readonly NodeEntry[];
+      readonly expectsCni: boolean;
+      readonly apps: readonly string[];
+    }
+  | { readonly kind: "backup"; readonly label: string };
+
+/** What the run's plan lets a step do. A step without one only checks and records. */
+export interface Approval {
+  /** Unique per run, so that Pulumi runs the step although its input is unchanged. */
+  readonly runId: string;
+  /** The most disruptive action planned for each node, in the order of the plan. */
+  readonly limits: readonly { readonly hostname: string; readonly impact: Impact }[];
+  /** The nodes that are not paused. Empty for a new cluster. */
+  readonly peers: readonly NodeRef[];
+  readonly held: Plan["held"];
+  /** Why the run has to fail once everything else is done. */
+  readonly blocked: Plan["blocked"];
+}
+
+/** What a step returns. Pulumi keeps it, and hands it to the step's next run. */
+export interface StepRecord {
+  /** The approval that was used up. Pulumi passes it again while the program ignores it. */
+  readonly runId?: string;
+  /** The generation that the node was last installed with, or found running with. */
+  readonly generation?: number;
+}
+
+export interface Step {
+  readonly name: string;
+  readonly input: StepInput;
+  /** Present if the plan has work for this step. */
+  readonly approval: Approval | undefined;
+  /** The names of the steps that have to succeed first. */
+  readonly after: readonly string[];
+  /** Creating it need not start a process, because it has nothing to do or to record. */
+  readonly skipCreate: boolean;
+}
+
+type Draft = Pick<Step, "name" | "input" | "after">;
+
+/** The steps of a run. Each is listed after those that it depends on. */
+export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
+  const peers = plan.isNewCluster ? [] : declared.nodes.filter(({ paused }) => !paused).map(refOf);
+
+  return orderSteps(declared, plan.isNewCluster).map((draft) => {
+    const { input } = draft;
+    const limits = limitsOf(input, plan);
+    const blocked = input.kind === "ready" ? plan.blocked : [];
+    const hasWork = limits.length > 0 || hasClusterWork(input, plan);
+    return {
+      ...draft,
+      approval: hasWork ? { runId, limits, peers, held: plan.held, blocked } : undefined,
+      skipCreate: plan.isNewCluster && ["repair", "talos", "kubernetes"].includes(input.kind),
+    };
+  });
+}
+
+function orderSteps(declared: Declared, isNewCluster: boolean): Draft[] {
+  const { nodes, kubernetesVersion, expectsCni, apps } = declared;
+  const controlPlane = nodes.filter(isControlPlane);
+  const configStep = (node: NodeSpec): Omit<Draft, "after"> => ({
+    name: `${node.hostname}-config`,
+    input: { kind: "config", node, kubernetesVersion },
+  });
+
+  const controlPlaneConfigs = controlPlane.map(configStep);
+  const serial: Omit<Draft, "after">[] = [
+    { name: "repair", input: { kind: "repair", nodes: sortByHostname(nodes), kubernetesVersion } },
+    ...controlPlane.map(talosStep),
+    { name: "kubernetes", input: { kind: "kubernetes", kubernetesVersion } },
+    ...controlPlaneConfigs,
+  ];
+  const workers = nodes.filter((node) => !isControlPlane(node)).map(configStep);
+
+  // The machines of a new cluster have nothing to lose, and are installed all at once.
+  const behind = (step?: { name: string }) => (step && !isNewCluster ? [step.name] : []);
+  return [
+    ...serial.map((step, index) => ({ ...step, after: behind(serial[index - 1]) })),
+    {
+      name: "bootstrap",
+      input: { kind: "bootstrap", controlPlane: controlPlane.map(entryOf) },
+      after: controlPlaneConfigs.map(({ name }) => name),
+    },
+    ...workers.map((step, index) => {
+      const previous = workers[index - declared.maxUnavailableWorkers];
+      return { ...step, after: previous ? [previous.name] : behind(serial.at(-1)) };
+    }),
+    {
+      name: "ready",
+      input: { kind: "ready", nodes: sortByHostname(nodes).map(entryOf), expectsCni, apps },
+      after: ["bootstrap", ...workers.map(({ name }) => name)],
+    },
+    { name: "backup", input: { kind: "backup", label: "first" }, after: ["ready"] },
+  ];
+}
+
+function talosStep(spec: NodeSpec): Omit<Draft, "after"> {
+  const { talosVersion, schematicId, installerImage, kexec, paused } = spec;
+  const node = { ...refOf(spec), talosVersion, schematicId, installerImage, kexec, paused };
+  return { name: `${node.hostname}-talos`, input: { kind: "talos", node } };
+}
+
+function entryOf(node: NodeSpec): NodeEntry {
+  return { ...refOf(node), generation: node.generation, paused: node.paused };
+}
+
+function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
+  const isOwn = ({ phase, hostname, type }: Action) => {
+    if (!("node" in input)) return phase === input.kind;
+    // A node that recovers by itself needs no repair, and gets the same change in its own turn.
+    const mayBeLeftOver = phase === "repair" && (input.kind === "config" || type === "upgrade");
+    return hostname === input.node.hostname && (phase === input.kind || mayBeLeftOver);
+  };
+  const byNode = Map.groupBy(plan.actions.filter(isOwn), ({ hostname }) => hostname);
+  return [...byNode].map(([hostname, actions]) => ({
+    hostname,
+    impact: mostDisruptive(actions.map(impactOf)),
+  }));
+}
+
+function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
+  // A step sees only a part of the cluster, and has to be told that versions are held.
+  const isHeld = plan.held.talos || plan.held.kubernetes;
+  switch (kind) {
+    case "kubernetes":
+      return isHeld || plan.kubernetesUpgrade !== undefined;
+    case "talos":
+    case "config":
+      return isHeld;
+    case "bootstrap":
+      return plan.needsBootstrap;
+    case "ready":
+      return plan.needsReadinessCheck || plan.blocked.length > 0;
+    default:
+      return false;
+  }
+}

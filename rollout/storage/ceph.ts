@@ -1,0 +1,96 @@
+import { hostnameOf } from "../kubernetes.ts";
+import {
+  type List,
+  qualifiedName,
+  type StorageObject,
+  type StorageProblem,
+  type StorageSystem,
+} from "./system.ts";
+
+interface CephCluster extends StorageObject {
+  readonly spec: { readonly external?: { readonly enable?: boolean } };
+  readonly status?: {
+    readonly ceph?: {
+      readonly health?: string;
+      readonly lastChecked?: string;
+      readonly details?: Record<string, { readonly message: string; readonly severity?: string }>;
+    };
+  };
+}
+
+/** Rook asks Ceph once a minute. */
+const staleAfterSeconds = 300;
+
+/** @see https://docs.ceph.com/en/latest/rados/operations/health-checks/ */
+const blockingChecks = ["PG_DEGRADED", "PG_AVAILABILITY", "MON_DOWN", "error"];
+const unavailableDataChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY", "error"];
+
+export const ceph: StorageSystem = {
+  name: "Ceph",
+  group: "ceph.rook.io",
+  version: "v1",
+  plural: "cephclusters",
+  budgetSelector: "rook",
+
+  async readHealth(list, now) {
+    const clusters = await listLocalClusters(list);
+    return {
+      problems: clusters.flatMap((cluster) => findProblems(cluster, now)),
+      refreshedAt: Object.fromEntries(
+        clusters.map((cluster) => [
+          qualifiedName(cluster),
+          cluster.status?.ceph?.lastChecked ?? "",
+        ]),
+      ),
+    };
+  },
+
+  /** Kubernetes does not say where Ceph keeps what, so any data at risk protects every OSD. */
+  async findLastReplicas(list, hostname, pods) {
+    const atRisk = (await listLocalClusters(list)).filter(
+      ({ status }) =>
+        !status?.ceph || unavailableDataChecks.some((check) => status.ceph?.details?.[check]),
+    );
+    if (atRisk.length === 0) return [];
+
+    // The OSD of a NotReady or drained node is pending, and assigned to no node.
+    const osds = await pods("app=rook-ceph-osd");
+    if (!osds.some(({ spec }) => hostnameOf(spec.nodeName ?? hostname) === hostname)) return [];
+    return atRisk.map(
+      (cluster) =>
+        `${qualifiedName(cluster)} has unavailable or unreplicated data, which may be on this node. See ceph health detail`,
+    );
+  },
+};
+
+async function listLocalClusters(list: List): Promise<CephCluster[]> {
+  return (await list<CephCluster>("cephclusters")).filter(({ spec }) => !spec.external?.enable);
+}
+
+function findProblems(object: CephCluster, now: number): StorageProblem[] {
+  const { health, lastChecked, details = {} } = object.status?.ceph ?? {};
+  if (!lastChecked || now - Date.parse(lastChecked) / 1000 > staleAfterSeconds) {
+    return [
+      {
+        message: `Rook has not checked it since ${lastChecked ?? "it was created"}`,
+        outlook: "stuck",
+        object,
+      },
+    ];
+  }
+
+  // While Ceph recovers its messages change, so they are not given up. Rook replaces lost monitors.
+  const problems = Object.entries(details)
+    .filter(([check, { severity }]) => blockingChecks.includes(check) || severity === "HEALTH_ERR")
+    .map(
+      ([check, { message }]): StorageProblem => ({
+        message,
+        outlook: check === "MON_DOWN" ? "healing" : "stuck",
+        object,
+      }),
+    );
+  const isUnexplained = health === "HEALTH_ERR" && problems.length === 0;
+  return isUnexplained
+    ? [{ message: "its health is HEALTH_ERR", outlook: "stuck", object }]
+    : problems;
+}

@@ -1,0 +1,89 @@
+/** Asks all installed storage systems. */
+import { RetryableError } from "../../clients/errors.ts";
+import type { KubernetesClient } from "../../clients/kubernetes.ts";
+import type { Pod } from "../../clients/kubernetes-types.ts";
+import type { ReadContext } from "../context.ts";
+import { listItems } from "../kubernetes.ts";
+import { attempt } from "../wait.ts";
+import { ceph } from "./ceph.ts";
+import { cloudNativePg } from "./cloudnative-pg.ts";
+import { longhorn } from "./longhorn.ts";
+import type { List, StorageProblem, StorageSystem } from "./system.ts";
+
+export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNativePg];
+
+/** Exempts an object from the health check, but never from the last-replica check. */
+export const ignoreLabel = "phoebe.dev/ignore";
+
+export interface StorageReport {
+  readonly problems: readonly (StorageProblem & { readonly system?: StorageSystem })[];
+  readonly refreshedAt: Readonly<Record<string, string>>;
+}
+
+export async function findStorageSystems(api: KubernetesClient): Promise<StorageSystem[]> {
+  const { groups } = await api.get<{ groups: { name: string }[] }>("/apis");
+  return storageSystems.filter(({ group }) => groups.some(({ name }) => name === group));
+}
+
+function listerFor(api: KubernetesClient, { group, version }: StorageSystem, selector = ""): List {
+  return (plural) =>
+    listItems(
+      api,
+      `/apis/${group}/${version}/${plural}?labelSelector=${encodeURIComponent(selector)}`,
+    );
+}
+
+/** @throws {RetryableError} If any system cannot be asked: an error never counts as healthy. */
+export async function readStorage(
+  { clock }: ReadContext,
+  api: KubernetesClient,
+): Promise<StorageReport> {
+  const reports = await Promise.all(
+    (await findStorageSystems(api)).map(async (system) => {
+      const health = await system.readHealth(
+        listerFor(api, system, `!${ignoreLabel}`),
+        clock.now(),
+      );
+      const problems = health.problems.map((problem) => ({
+        ...problem,
+        system,
+        message: `${system.name}: ${problem.message}`,
+      }));
+      return { ...health, problems };
+    }),
+  );
+  return {
+    problems: reports.flatMap(({ problems }) => problems),
+    refreshedAt: Object.assign({}, ...reports.map(({ refreshedAt }) => refreshedAt)),
+  };
+}
+
+/** What a reboot would have to wait for now. */
+export async function describeStorageProblems(
+  context: ReadContext,
+  api: KubernetesClient,
+): Promise<string[]> {
+  const report = await attempt(readStorage(context, api));
+  if (report instanceof RetryableError) return [report.message];
+  return report.problems.filter(({ outlook }) => outlook !== "lost").map(({ message }) => message);
+}
+
+async function askAll(
+  api: KubernetesClient,
+  ask: (system: StorageSystem, list: List) => Promise<string[]> | undefined,
+) {
+  const answers = (await findStorageSystems(api)).map(async (system) => {
+    const messages = (await ask(system, listerFor(api, system))) ?? [];
+    return messages.map((message) => `${system.name}: ${message}`);
+  });
+  return (await Promise.all(answers)).flat();
+}
+
+export const findDrainBlockers = (api: KubernetesClient, hostname: string, pods: readonly Pod[]) =>
+  askAll(api, (system, list) => system.findDrainBlockers?.(list, hostname, pods));
+
+export function findLastReplicas(api: KubernetesClient, hostname: string): Promise<string[]> {
+  const pods = (selector: string) =>
+    listItems<Pod>(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);
+  return askAll(api, (system, list) => system.findLastReplicas(list, hostname, pods));
+}

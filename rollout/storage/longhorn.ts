@@ -1,0 +1,153 @@
+import { hostnameOf } from "../kubernetes.ts";
+import {
+  abbreviate,
+  type List,
+  type StorageObject,
+  type StorageProblem,
+  type StorageSystem,
+} from "./system.ts";
+
+interface Volume extends StorageObject {
+  readonly status?: {
+    readonly robustness?: string;
+    readonly actualSize?: number;
+    readonly conditions?: readonly { type: string; status: string; message?: string }[];
+    readonly kubernetesStatus?: { readonly namespace?: string; readonly pvcName?: string };
+  };
+}
+
+interface Engine {
+  readonly spec: { readonly volumeName: string };
+  readonly status?: {
+    /** "WO" is a replica that is being rebuilt. */
+    readonly replicaModeMap?: Record<string, string>;
+    readonly rebuildStatus?: Record<string, { isRebuilding?: boolean; progress?: number }>;
+  };
+}
+
+interface Replica {
+  readonly spec: { volumeName: string; nodeID?: string; healthyAt?: string; failedAt?: string };
+}
+
+export const longhorn: StorageSystem = {
+  name: "Longhorn",
+  group: "longhorn.io",
+  version: "v1beta2",
+  plural: "volumes",
+  budgetSelector: "longhorn.io/",
+
+  async readHealth(list) {
+    const volumes = await list<Volume>("volumes");
+    const degraded = volumes.filter(({ status }) => status?.robustness === "degraded");
+    const faulted = volumes.filter(({ status }) => status?.robustness === "faulted");
+
+    const problems =
+      degraded.length > 0 ? describeDegraded(degraded, await list<Engine>("engines")) : [];
+    if (faulted.length > 0)
+      problems.push({
+        message: `no healthy replica of ${abbreviate(faulted.map(volumeName))}`,
+        outlook: "lost",
+      });
+    return { problems };
+  },
+
+  async findDrainBlockers(list, hostname) {
+    const settings = await list<{ value: string }>("settings");
+    const policy = settings.find(({ metadata }) => metadata.name === "node-drain-policy");
+    // The other policies permit the drain, or move the data first.
+    if (policy && policy.value !== "block-if-contains-last-replica") return [];
+
+    const volumes = (await findVolumesOnlyOn(list, hostname)).filter(
+      ({ status }) => status?.robustness !== "faulted",
+    );
+    return describeLastReplicas(
+      volumes,
+      "Longhorn permits a reboot if its node-drain-policy is allow-if-replica-is-stopped",
+    );
+  },
+
+  async findLastReplicas(list, hostname) {
+    return describeLastReplicas(
+      await findVolumesOnlyOn(list, hostname),
+      "Add a replica on another node, or delete the volume",
+    );
+  },
+};
+
+function describeDegraded(
+  degraded: readonly Volume[],
+  engines: readonly Engine[],
+): StorageProblem[] {
+  const rebuilding = engines.filter(({ status }) =>
+    Object.values(status?.replicaModeMap ?? {}).includes("WO"),
+  );
+  // Longhorn rebuilds a few volumes at a time, and the others wait their turn.
+  const healing = degraded.filter(
+    (volume) => rebuilding.length > 0 && !schedulingFailureOf(volume),
+  );
+  const stuck = degraded
+    .filter((volume) => !healing.includes(volume))
+    .map(
+      (volume): StorageProblem => ({
+        message: [
+          `${volumeName(volume)} is degraded and not rebuilding`,
+          schedulingFailureOf(volume)?.message,
+        ]
+          .filter(Boolean)
+          .join(": "),
+        outlook: "stuck",
+        object: volume,
+      }),
+    );
+  if (healing.length === 0) return stuck;
+
+  const bytes = healing.reduce((sum, volume) => sum + bytesLeft(volume, rebuilding), 0);
+  const count = healing.length === 1 ? "1 volume is" : `${healing.length} volumes are`;
+  return [
+    { message: `${count} rebuilding, ${Math.ceil(bytes / 2 ** 30)} GiB left`, outlook: "healing" },
+    ...stuck,
+  ];
+}
+
+const schedulingFailureOf = (volume: Volume) =>
+  volume.status?.conditions?.find(({ type, status }) => type === "Scheduled" && status === "False");
+
+function bytesLeft({ metadata, status }: Volume, engines: readonly Engine[]): number {
+  const engine = engines.find(({ spec }) => spec.volumeName === metadata.name);
+  const rebuild = Object.values(engine?.status?.rebuildStatus ?? {}).find(
+    ({ isRebuilding }) => isRebuilding,
+  );
+  return (Number(status?.actualSize ?? 0) * (100 - (rebuild?.progress ?? 0))) / 100;
+}
+
+/**
+ * The volumes that have data on this node and no healthy replica elsewhere. A failed replica counts
+ * as data: Longhorn marks those of a NotReady node as failed, and can salvage them.
+ */
+async function findVolumesOnlyOn(list: List, hostname: string): Promise<Volume[]> {
+  const [volumes, replicas] = await Promise.all([
+    list<Volume>("volumes"),
+    list<Replica>("replicas"),
+  ]);
+  const isLocal = ({ spec }: Replica) => hostnameOf(spec.nodeID ?? "") === hostname;
+  return volumes.filter(({ metadata }) => {
+    const withData = replicas.filter(
+      ({ spec }) => spec.volumeName === metadata.name && spec.healthyAt,
+    );
+    return (
+      withData.some(isLocal) &&
+      withData.every((replica) => isLocal(replica) || replica.spec.failedAt)
+    );
+  });
+}
+
+const describeLastReplicas = (volumes: readonly Volume[], advice: string) =>
+  volumes.length > 0
+    ? [`it holds the last replica of ${abbreviate(volumes.map(volumeName))}. ${advice}`]
+    : [];
+
+/** Users know a volume by its claim. */
+function volumeName({ metadata, status }: Volume): string {
+  const { namespace, pvcName } = status?.kubernetesStatus ?? {};
+  return pvcName ? `${namespace}/${pvcName}` : metadata.name;
+}

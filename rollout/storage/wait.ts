@@ -1,0 +1,115 @@
+/** Waits for replicated storage to be healthy. */
+import { RetryableError } from "../../clients/errors.ts";
+import type { ReadContext } from "../context.ts";
+import { type NodeRef, nameOf } from "../declared.ts";
+import { anyApiServer } from "../kubernetes.ts";
+import { attempt, runbook, sleep, TimeoutError } from "../wait.ts";
+import { ignoreLabel, readStorage, type StorageReport } from "./health.ts";
+import { abbreviate } from "./system.ts";
+
+type Problems = StorageReport["problems"];
+
+/** How soon a failed request, or a status that is about to be refreshed, is asked again. */
+const retrySeconds = 2;
+
+/**
+ * Returns once storage was healthy twice, a minute apart, and every polled status has been
+ * refreshed: the first answer may be from before the previous node went down.
+ *
+ * @throws {TimeoutError} After the storage timeout, or five minutes without progress.
+ */
+export async function waitForHealthyStorage(context: ReadContext, node: NodeRef): Promise<void> {
+  const interval = Math.min(60, context.overrides.storageTimeoutSeconds / 60);
+  const assertProgress = trackProgress(context, node);
+  let healthy: StorageReport | undefined;
+
+  for (;;) {
+    const report = await attempt(anyApiServer(context).then((api) => readStorage(context, api)));
+    if (report instanceof RetryableError) {
+      assertProgress([{ message: report.message, outlook: "stuck" }]);
+      await sleep(context, retrySeconds);
+      continue;
+    }
+
+    const problems = report.problems.filter(({ outlook }) => outlook !== "lost");
+    if (problems.length === 0 && healthy) {
+      const stale = findStale(healthy, report);
+      if (stale.length === 0) return;
+      assertProgress(stale);
+      await sleep(context, retrySeconds);
+      continue;
+    }
+
+    healthy = problems.length === 0 ? report : undefined;
+    assertProgress(problems);
+    if (healthy)
+      context.log(
+        [
+          "storage is healthy; checking once more",
+          ...report.problems.map(({ message }) => message),
+        ].join(". "),
+      );
+    await sleep(context, interval);
+  }
+}
+
+function findStale(earlier: StorageReport, later: StorageReport): Problems {
+  return Object.entries(later.refreshedAt)
+    .filter(([name, time]) => earlier.refreshedAt[name] === time)
+    .map(([name]) => ({
+      message: `the status of ${name} has not been refreshed yet`,
+      outlook: "healing",
+    }));
+}
+
+/** Returns a function that logs the current problems, and throws when it is time to give up. */
+function trackProgress({ clock, log, overrides }: ReadContext, node: NodeRef) {
+  const limit = overrides.storageTimeoutSeconds;
+  const start = clock.now();
+  let stuckSince = new Map<string, number>();
+  let logged = { summary: "", at: start };
+
+  return (problems: Problems): void => {
+    const now = clock.now();
+    const stuck = problems.filter(({ outlook }) => outlook === "stuck");
+    stuckSince = new Map(stuck.map(({ message }) => [message, stuckSince.get(message) ?? now]));
+    if (problems.length === 0) return;
+
+    const summary = abbreviate(
+      problems.map(({ message }) => message),
+      "; ",
+    );
+    const isHopeless = [...stuckSince.values()].some(
+      (since) => now - since >= Math.min(300, limit / 12),
+    );
+    if (isHopeless || now - start >= limit) {
+      throw new TimeoutError(
+        `${nameOf(node)} was not touched, because storage is degraded: ${summary}. ` +
+          `${ignoreAdvice(isHopeless ? stuck : problems)}See ${runbook.storage}.`,
+      );
+    }
+    if (summary === logged.summary && now - logged.at < 60) return;
+    log(`waiting for healthy storage: ${summary}`);
+    logged = { summary, at: now };
+  };
+}
+
+function ignoreAdvice(problems: Problems): string {
+  const objects = problems.flatMap(({ object, system }) =>
+    object && system
+      ? [
+          {
+            namespace: object.metadata.namespace,
+            name: `${system.plural}.${system.group}/${object.metadata.name}`,
+          },
+        ]
+      : [],
+  );
+  const commands = [...Map.groupBy(objects, ({ namespace }) => namespace)].map(
+    ([namespace, group]) => {
+      const names = [...new Set(group.map(({ name }) => name))].join(" ");
+      return `kubectl label -n ${namespace} ${names} ${ignoreLabel}=true`;
+    },
+  );
+  return commands.length > 0 ? `If that is intended: ${commands.join(" && ")}. ` : "";
+}

@@ -1,0 +1,137 @@
+/** Bounded waits, and the error that ends a step. */
+import { RetryableError, UserError } from "../clients/errors.ts";
+import type { Clock, ReadContext } from "./context.ts";
+
+/** Ends a step. Its message says what is wrong and what to do. */
+export class RolloutError extends UserError {}
+
+/** A wait reached its limit. */
+export class TimeoutError extends RolloutError {}
+
+/** The runbook's section for each way in which a wait can end. */
+export const runbook = {
+  unreachable: "docs/runbook.md#a-node-is-unreachable",
+  unhealthy: "docs/runbook.md#a-node-fails-verification",
+  api: "docs/runbook.md#the-kubernetes-api-is-unavailable",
+  etcd: "docs/runbook.md#etcd-is-unhealthy",
+  lease: "docs/runbook.md#another-run-holds-the-lease",
+  halted: "docs/runbook.md#the-rollout-is-halted",
+  storage: "docs/runbook.md#storage-is-degraded",
+  drain: "docs/runbook.md#a-node-that-cannot-be-drained",
+  drift: "docs/runbook.md#drift",
+  lostCluster: "docs/runbook.md#a-lost-cluster",
+} as const;
+
+export interface WaitOptions {
+  /** The default is the stack's `nodeTimeout`. */
+  readonly timeoutSeconds?: number;
+  /** The default is `unreachable`. */
+  readonly see?: keyof typeof runbook;
+  /** A sentence of advice for the timeout's message. */
+  readonly hint?: string;
+}
+
+export type WaitContext = Pick<ReadContext, "log" | "signal"> & {
+  readonly clock: Clock;
+  readonly cluster: { readonly nodeTimeoutSeconds: number };
+};
+
+const logIntervalSeconds = 15;
+
+/**
+ * Retries `check` while it throws a `RetryableError`, and logs why.
+ *
+ * @param what - Completes "waiting for …".
+ * @throws {TimeoutError} With the last cause and a runbook section.
+ */
+export async function waitFor<T>(
+  context: WaitContext,
+  what: string,
+  check: () => Promise<T>,
+  options: WaitOptions = {},
+): Promise<T> {
+  const {
+    timeoutSeconds = context.cluster.nodeTimeoutSeconds,
+    see = "unreachable",
+    hint,
+  } = options;
+  const start = context.clock.now();
+  const loggedAt = new Map<string, number>();
+
+  for (;;) {
+    context.signal.throwIfAborted();
+    const result = await attempt(check());
+    if (!(result instanceof RetryableError)) return result;
+
+    context.signal.throwIfAborted();
+    const cause = result.message;
+    const elapsed = Math.round(context.clock.now() - start);
+    if (elapsed >= timeoutSeconds) {
+      const advice = [hint, `See ${runbook[see]}.`].filter(Boolean).join(" ");
+      throw new TimeoutError(
+        `Timed out after ${elapsed} s waiting for ${what}: ${cause}. ${advice}`,
+      );
+    }
+    // Long waits log less often: Pulumi keeps a step's output, and passes it to its next run.
+    if (
+      elapsed - (loggedAt.get(cause) ?? -Infinity) >=
+      Math.max(logIntervalSeconds, elapsed / 20)
+    ) {
+      context.log(`waiting for ${what}: ${cause.slice(0, 400)}`);
+      loggedAt.set(cause, elapsed);
+    }
+    await sleep(context, Math.min(Math.max(0.5, elapsed / 20), 15));
+  }
+}
+
+/** Like `waitFor`, for a condition that the caller can do without. Returns whether it held. */
+export async function waitUpTo(
+  context: WaitContext,
+  timeoutSeconds: number,
+  what: string,
+  check: () => Promise<unknown>,
+): Promise<boolean> {
+  try {
+    await waitFor(context, what, check, { timeoutSeconds });
+    return true;
+  } catch (error) {
+    if (error instanceof TimeoutError) return false;
+    throw error;
+  }
+}
+
+export async function sleep({ clock, signal }: WaitContext, seconds: number): Promise<void> {
+  await clock.sleep(seconds, signal);
+  signal.throwIfAborted();
+}
+
+/** Returns a `RetryableError` instead of throwing it, so that the caller has to handle it. */
+export function attempt<T>(request: Promise<T>): Promise<T | RetryableError> {
+  return request.catch((error) => {
+    if (error instanceof RetryableError) return error;
+    throw error;
+  });
+}
+
+/** Returns undefined, which stands for "unknown", if a request fails. */
+export async function orUnknown<T>(request: Promise<T>): Promise<T | undefined> {
+  const result = await attempt(request);
+  return result instanceof RetryableError ? undefined : result;
+}
+
+/** Makes a wait retry while there are problems. */
+export function retryIfAny(problems: readonly string[]): void {
+  if (problems.length > 0) throw new RetryableError(problems.join("; "));
+}
+
+/** Asks all nodes in one call. If that fails, each is asked alone and gets its own error. */
+export async function askEach<T>(
+  addresses: readonly string[],
+  ask: (addresses: readonly string[]) => Promise<T[]>,
+): Promise<(T | RetryableError)[]> {
+  const batch = addresses.length > 1 ? await orUnknown(ask(addresses)) : undefined;
+  return (
+    batch ??
+    Promise.all(addresses.map((address) => attempt(ask([address]).then(([answer]) => answer as T))))
+  );
+}
