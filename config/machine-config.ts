@@ -1,33 +1,69 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Document, parseAllDocuments, visit } from "yaml";
+import { type Difference, diffTrees } from "./diff.ts";
+import { withoutUnsetFields } from "./empty-values.ts";
 import table from "./live-changes.json" with { type: "json" };
 import { minorOf } from "./versions.ts";
 import { isMapping } from "./yaml.ts";
 
-/** A value in which two machine configs differ. */
-export interface Change {
-  /** The keys that lead to it. A document other than the machine config itself begins with its kind. */
-  readonly path: readonly string[];
-  readonly before: unknown;
-  readonly after: unknown;
+/** A machine config's documents by `kind` or `kind name`. The v1alpha1 document has the key "". */
+export type Documents = ReadonlyMap<string, unknown>;
+
+/** A value in which two machine configs differ. Outside v1alpha1, `path` starts with the kind. */
+export interface Change extends Difference {
+  /** The document's name, if it has one. */
+  readonly name?: string;
 }
 
-/** Where two machine configs differ. Lists are compared as a whole; empty is the same as absent. */
+const maxCachedConfigs = 1024;
+const cachedDocuments = new Map<string, Documents>();
+const cachedChanges = new WeakMap<Documents, WeakMap<Documents, readonly Change[]>>();
+
+/**
+ * Lists the differences between two machine configs, ignoring how they are encoded.
+ * A list, or a document that is added or removed, is one change.
+ */
 export function changesBetween(before: string, after: string): Change[] {
+  if (before === after) return [];
   const [old, wanted] = [documentsIn(before), documentsIn(after)];
-  return [...new Set([...old.keys(), ...wanted.keys()])].flatMap((name) => {
-    const [kind = ""] = name.split(" ");
-    const [left, right] = [old.get(name), wanted.get(name)];
-    if (kind !== "" && !(left && right)) return [{ path: [kind], before: left, after: right }];
-    return differences(left, right, kind === "" ? [] : [kind]);
+  const byTarget = cachedChanges.get(old) ?? new WeakMap<Documents, readonly Change[]>();
+  const changes = byTarget.get(wanted) ?? diffDocuments(old, wanted);
+  cachedChanges.set(old, byTarget.set(wanted, changes));
+  return [...changes];
+}
+
+function diffDocuments(old: Documents, wanted: Documents): Change[] {
+  return [...new Set([...old.keys(), ...wanted.keys()])].flatMap((id) => {
+    const [before, after] = [old.get(id), wanted.get(id)];
+    if (id === "") return diffTrees(before, after);
+
+    const [kind = ""] = id.split(" ");
+    const name = id.slice(kind.length + 1);
+    const changes =
+      before && after ? diffTrees(before, after, [kind]) : [{ path: [kind], before, after }];
+    return name ? changes.map((change) => ({ ...change, name })) : changes;
   });
 }
 
-/** The documents of a machine config by kind and name, without empty values. The main one has neither. */
-export const documentsIn = (config: string) =>
-  new Map([...contentsIn(config)].map(([name, content]) => [name, withoutEmpty(content)]));
+/** Parses and normalizes a machine config. The result is cached, so callers must not modify it. */
+export function documentsIn(config: string): Documents {
+  const cached = cachedDocuments.get(config);
+  if (cached) return cached;
 
-/** The same as they stand there. */
+  const documents = normalizeDocuments(contentsIn(config));
+  if (cachedDocuments.size >= maxCachedConfigs) cachedDocuments.clear();
+  cachedDocuments.set(config, documents);
+  return documents;
+}
+
+/** Removes the empty values that mean nothing to Talos. */
+export function normalizeDocuments(documents: Documents): Documents {
+  return new Map(
+    [...documents].map(([id, content]) => [id, id === "" ? withoutUnsetFields(content) : content]),
+  );
+}
+
+/** Parses a machine config's documents exactly as they are written. */
 export function contentsIn(config: string): Map<string, unknown> {
   const documents = (parseAllDocuments(config, { logLevel: "silent" }) as Document[]).map(
     (document) => {
@@ -44,26 +80,6 @@ export function contentsIn(config: string): Map<string, unknown> {
   const nameOf = ({ kind, name }: Record<string, unknown>) =>
     [kind, name].filter((part) => typeof part === "string").join(" ");
   return new Map(documents.filter(isMapping).map((content) => [nameOf(content), content]));
-}
-
-function withoutEmpty(value: unknown): unknown {
-  if (Array.isArray(value)) return value.length > 0 ? value.map(withoutEmpty) : undefined;
-  if (!isMapping(value)) return value === null || value === "" ? undefined : value;
-  const kept = Object.entries(value).map(([key, one]) => [key, withoutEmpty(one)] as const);
-  const filled = kept.filter(([, one]) => one !== undefined);
-  return filled.length > 0 ? Object.fromEntries(filled) : undefined;
-}
-
-function differences(before: unknown, after: unknown, path: readonly string[]): Change[] {
-  if (
-    (isMapping(before) || before === undefined) &&
-    (isMapping(after) || after === undefined) &&
-    before !== after
-  ) {
-    const keys = new Set([...Object.keys(before ?? {}), ...Object.keys(after ?? {})]);
-    return [...keys].flatMap((key) => differences(before?.[key], after?.[key], [...path, key]));
-  }
-  return isDeepStrictEqual(before, after) ? [] : [{ path, before, after }];
 }
 
 /** Where changes are, for people: three keys at most, and no value, since any value may be a secret. */

@@ -4,6 +4,8 @@
  * patch did not reach its aim, `retry` has it written in a stronger way.
  */
 import { isDeepStrictEqual as equal } from "node:util";
+import { diffTrees } from "../diff.ts";
+import { normalizeDocuments } from "../machine-config.ts";
 import type { Node } from "../schema.ts";
 import { isMapping } from "../yaml.ts";
 
@@ -101,17 +103,11 @@ export class Layers {
   /** The places in which the rendered configs are not yet as they run, by hostname. */
   differences(rendered: ReadonlyMap<string, Documents>): Map<string, string[]> {
     const found = this.#nodes.map(({ hostname, wanted }): [string, string[]] => {
-      const [is, aim] = [
-        this.#settingsIn(rendered.get(hostname) ?? new Map()),
-        this.#settingsIn(wanted),
-      ];
-      const places = [...new Set([...is.keys(), ...aim.keys()])].filter(
-        (place) => !equal(is.get(place), aim.get(place)),
-      );
-      return [
-        hostname,
-        places.filter((place) => is.get(place) !== undefined || aim.get(place) !== undefined),
-      ];
+      const places = diffTrees(
+        Object.fromEntries(normalizeDocuments(rendered.get(hostname) ?? new Map())),
+        Object.fromEntries(normalizeDocuments(wanted)),
+      ).map(({ path }) => this.#placeOf(path));
+      return [hostname, [...new Set(places)]];
     });
     return new Map(found.filter(([, places]) => places.length > 0));
   }
@@ -155,6 +151,12 @@ export class Layers {
     const refused = [...ids].filter((id) => message.includes(id.split(" ", 1)[0] as string));
     for (const id of refused) this.#whole.add(id);
     return refused.length > 0;
+  }
+
+  /** The place of a path, or of its outermost ancestor that is written as a whole. */
+  #placeOf(path: readonly string[]): string {
+    const ancestors = path.map((_, index) => path.slice(0, index + 1).join("\n"));
+    return ancestors.find((place) => this.#whole.has(place)) ?? path.join("\n");
   }
 
   #settingsIn(documents: Documents): Settings {

@@ -3,8 +3,8 @@
  * 1. Read the configs  2. Take from them what the stack file has keys for  3. Write the rest as patches
  * 4. Render, and compare with what runs; where that differs, write the patches in another way
  */
-import { isDeepStrictEqual as equal } from "node:util";
 import { inParallel } from "../../clients/process.ts";
+import { diffTrees } from "../diff.ts";
 import { type Problem, UserError } from "../errors.ts";
 import { contentsIn } from "../machine-config.ts";
 import { basePatch, type Patch } from "../patches.ts";
@@ -364,20 +364,10 @@ async function contractOf(
       ],
     ]);
     const made = contentsIn((await renderConfigs(some, patches)).get(node.hostname) ?? "");
-    const left = [...new Set([...made.keys(), ...node.documents.keys()])].map((id) =>
-      countDifferences(made.get(id), node.documents.get(id)),
-    );
-    return { talosContract, left: left.reduce((sum, count) => sum + count) };
+    const left = diffTrees(Object.fromEntries(made), Object.fromEntries(node.documents));
+    return { talosContract, left: left.length };
   });
   return tried.reduce((best, one) => (one.left < best.left ? one : best)).talosContract;
-}
-
-function countDifferences(one: unknown, other: unknown): number {
-  if (!isMapping(one) || !isMapping(other)) return equal(one, other) ? 0 : 1;
-  return [...new Set([...Object.keys(one), ...Object.keys(other)])].reduce(
-    (sum, key) => sum + countDifferences(one[key], other[key]),
-    0,
-  );
 }
 
 /** The schematics of all nodes. The stack's is the one that most of them have. */

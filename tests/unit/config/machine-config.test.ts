@@ -18,7 +18,7 @@ const machine = (more: object) => ({ ...base, machine: { ...base.machine, ...mor
 const reboots = (talos: string, before: unknown[], after: unknown[]) =>
   placesOf(needingReboot(changesBetween(yaml(...before), yaml(...after)), talos));
 
-test("what is empty is the same as what is absent, and the order of documents says nothing", () => {
+test("unset fields and the order of documents are not changes", () => {
   const document = { kind: "VolumeConfig", name: "x" };
   expect(
     changesBetween(
@@ -26,6 +26,58 @@ test("what is empty is the same as what is absent, and the order of documents sa
       yaml(document, machine({ files: [], env: {}, udev: null })),
     ),
   ).toEqual([]);
+});
+
+test("fields that only some Talos versions write out are not changes", () => {
+  const verbose = machine({
+    certSANs: [],
+    registries: {},
+    ca: { crt: "x", key: "" },
+    kubelet: { nodeIP: {}, extraArgs: {} },
+    network: { interfaces: [{ interface: "eth0", vlans: [{ vlanId: 2, routes: [] }] }] },
+  });
+  const terse = machine({
+    ca: { crt: "x" },
+    network: { interfaces: [{ interface: "eth0", vlans: [{ vlanId: 2 }] }] },
+  });
+  expect(changesBetween(yaml(verbose), yaml(terse))).toEqual([]);
+});
+
+describe("a meaningful empty value is a change", () => {
+  const encryption = (key: object) => ({ provider: "luks2", keys: [{ slot: 0, ...key }] });
+  const [nodeID, tpm] = [encryption({ nodeID: {} }), encryption({ tpm: {} })];
+  const volume = { kind: "VolumeConfig", name: "STATE" };
+  const node = { kind: "KubeNodeConfig" };
+
+  test.each<[string, object, object]>([
+    ["machine.nodeLabels.excluded", base, machine({ nodeLabels: { excluded: "" } })],
+    ["machine.kubelet.extraArgs", base, machine({ kubelet: { extraArgs: { flag: "" } } })],
+    ["machine.kubelet.extraConfig", base, machine({ kubelet: { extraConfig: { eviction: {} } } })],
+    [
+      "machine.systemDiskEncryption.state",
+      machine({ systemDiskEncryption: { state: nodeID } }),
+      machine({ systemDiskEncryption: { state: tpm } }),
+    ],
+    ["KubeNodeConfig.labels.excluded", node, { ...node, labels: { excluded: "" } }],
+    [
+      "VolumeConfig.encryption.keys",
+      { ...volume, encryption: nodeID },
+      { ...volume, encryption: tpm },
+    ],
+  ])("%s", (place, before, after) => {
+    expect(placesOf(changesBetween(yaml(before), yaml(after)))).toEqual([place]);
+    expect(placesOf(changesBetween(yaml(after), yaml(before)))).toEqual([place]);
+  });
+});
+
+test("a change in a named document carries the name", () => {
+  const link = (mtu: number) => yaml(base, { kind: "LinkConfig", name: "eth0", mtu });
+  expect(changesBetween(link(1500), link(9000))).toEqual([
+    { path: ["LinkConfig", "mtu"], name: "eth0", before: 1500, after: 9000 },
+  ]);
+  expect(changesBetween(yaml(base), link(1500))).toMatchObject([
+    { path: ["LinkConfig"], name: "eth0" },
+  ]);
 });
 
 test("the place of a change is told, and no value", () => {

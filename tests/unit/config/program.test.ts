@@ -2,7 +2,7 @@ import { execa } from "execa";
 import { expect, test } from "vitest";
 
 test("a program that is not installed is named at once, and holds nothing up", async () => {
-  const script = `import { runProgram } from "./config/program.ts"; await runProgram("no-such-program", []).catch(({ message }) => console.log(message));`;
+  const script = `import { runProgram } from "./clients/process.ts"; await runProgram("no-such-program", []).catch(({ message }) => console.log(message));`;
   const { stdout } = await execa(process.execPath, ["--input-type=module", "--eval", script], {
     timeout: 30_000,
   });
