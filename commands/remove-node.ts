@@ -1,8 +1,10 @@
 /** `npm run remove-node`: takes a node out of the cluster that is no longer declared. */
 import { Command } from "commander";
+import { abortOnSignals } from "../clients/system.ts";
 import { UserError } from "../config/errors.ts";
-import { removeNodeInput } from "../operations/inputs.ts";
-import { command, openSelectedStack, runScript } from "./stack.ts";
+import { removeNode } from "../rollout/actions/remove-node.ts";
+import { connectStack } from "../rollout/plan-stack.ts";
+import { command, openSelectedStack } from "./stack.ts";
 
 await new Command("npm run remove-node --")
   .showHelpAfterError()
@@ -36,11 +38,10 @@ await new Command("npm run remove-node --")
             `${hostname} is declared. Take its entry out of the stack file first, and run pulumi up: it keeps running until you remove it.`,
           );
         }
-        return runScript(
-          "remove-node",
-          removeNodeInput(stack, { hostname, how: reset ? "reset" : "lost", address }),
-          stack,
-        );
+        const context = await connectStack(stack, { signal: abortOnSignals() });
+        const peers = stack.nodes.filter(({ paused }) => !paused);
+        await removeNode(context, { hostname, how: reset ? "reset" : "lost", address, peers });
+        return 0;
       }),
   )
   .parseAsync();

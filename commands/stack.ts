@@ -1,10 +1,8 @@
-import { execFileSync, spawn } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { talosCredentials } from "../config/certificates.ts";
 import { UserError } from "../config/errors.ts";
 import { type OpenedStack, openStack, readStack, readStackFile } from "../config/load.ts";
-import type { ScriptInput } from "../operations/run.ts";
 
 /** The project's folder. */
 export const root = resolve(import.meta.dirname, "..");
@@ -44,30 +42,6 @@ export function selectedStack(): string {
         : `No stack is selected: ${stderr?.trim()}`,
     );
   }
-}
-
-/** Runs a script of operations/ as `pulumi up` does. Returns its exit code. */
-export async function runScript(
-  verb: string,
-  input: ScriptInput,
-  { bundle }: OpenedStack,
-): Promise<number> {
-  const environment = {
-    ...process.env,
-    TALOS_CREDENTIALS: JSON.stringify(await talosCredentials(bundle)),
-  };
-  const child = spawn(process.execPath, [`operations/${verb}.ts`], {
-    cwd: root,
-    env: environment,
-    stdio: ["pipe", "inherit", "inherit"],
-  });
-  child.stdin.end(JSON.stringify(input));
-  // Ctrl-C reaches it by itself, and it says what that means.
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
-    process.on(signal, () => signal !== "SIGINT" && child.kill(signal));
-  return new Promise((done) => {
-    child.once("close", (code) => done(code ?? 1));
-  });
 }
 
 /** Runs a command. What its user can fix is printed without a stack trace. */

@@ -1,27 +1,20 @@
-import * as pulumi from "@pulumi/pulumi";
-import type { OpenedStack } from "../config/load.ts";
-import { bootstrapInput } from "../operations/inputs.ts";
-import { Script } from "./script.ts";
+import type * as pulumi from "@pulumi/pulumi";
+import { Component } from "./component.ts";
+import type { StepGraph } from "./step-graph.ts";
 
-/** The start of etcd, once in a cluster's life. It is protected: `pulumi destroy` stops here, before anything is gone. */
-export class Bootstrap extends pulumi.ComponentResource {
-  readonly script: Script;
+export interface BootstrapArgs {
+  /** The cluster's steps. */
+  readonly steps: StepGraph;
+}
 
-  constructor(
-    name: string,
-    stack: OpenedStack,
-    credentials: pulumi.Input<string>,
-    { dependsOn, ...options }: { parent: pulumi.Resource; dependsOn: pulumi.Resource[] },
-  ) {
-    super("phoebe:Bootstrap", name, {}, options);
-    const args = { verb: "bootstrap", input: bootstrapInput(stack), credentials };
-    // It stood below the cluster before there was this component.
-    this.script = new Script(name, args, {
-      parent: this,
-      aliases: [options],
-      dependsOn,
-      protect: true,
-    });
+/** Starts etcd once. It is protected, so that `pulumi destroy` cannot forget the cluster. */
+export class Bootstrap extends Component {
+  /** The step after which an API server is ready. */
+  readonly step: pulumi.Resource;
+
+  constructor(name: string, { steps }: BootstrapArgs, opts?: pulumi.ComponentResourceOptions) {
+    super("Bootstrap", name, opts);
+    this.step = steps.create("bootstrap", { parent: this, protect: true });
     this.registerOutputs();
   }
 }

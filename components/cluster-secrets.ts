@@ -1,6 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
-import { peoplesCredentials, talosCredentials } from "../config/certificates.ts";
 import type { Credentials } from "../clients/credentials.ts";
+import { peoplesCredentials, talosCredentials } from "../config/certificates.ts";
 import type { Bundle } from "../config/secrets.ts";
 import { Component } from "./component.ts";
 

@@ -1,49 +1,28 @@
-import * as pulumi from "@pulumi/pulumi";
-import type { DeclaredNode, OpenedStack } from "../config/load.ts";
-import { reconfigureInput, upgradeTalosInput } from "../operations/inputs.ts";
-import { Script } from "./script.ts";
+import type * as pulumi from "@pulumi/pulumi";
+import { isControlPlane, type NodeRef } from "../rollout/declared.ts";
+import { Component } from "./component.ts";
+import type { StepGraph } from "./step-graph.ts";
 
-/**
- * One node, for the reader of the resource tree. What comes after what is between its scripts and those of other nodes:
- * the control plane's Kubernetes is upgraded between the two.
- */
-export class TalosNode extends pulumi.ComponentResource {
-  readonly #stack: OpenedStack;
-  readonly #node: DeclaredNode;
-  readonly #credentials: pulumi.Input<string>;
-  readonly #unfinished: string | undefined;
-  readonly #options: pulumi.CustomResourceOptions;
+export interface TalosNodeArgs {
+  /** The node's hostname, address and role. */
+  readonly node: NodeRef;
+  /** The cluster's steps, which hold the node's declaration and its place in the rollout. */
+  readonly steps: StepGraph;
+}
+
+/** One node's Talos version and machine config. A worker gets both in one step. */
+export class TalosNode extends Component {
+  /** The step after which the node has its declared config. */
+  readonly configured: pulumi.Resource;
 
   constructor(
-    stack: OpenedStack,
-    node: DeclaredNode,
-    { credentials, unfinished }: { credentials: pulumi.Input<string>; unfinished?: string },
-    options: { parent: pulumi.Resource },
+    name: string,
+    { node, steps }: TalosNodeArgs,
+    opts?: pulumi.ComponentResourceOptions,
   ) {
-    super("phoebe:TalosNode", node.hostname, {}, options);
-    this.#stack = stack;
-    this.#node = node;
-    this.#credentials = credentials;
-    this.#unfinished = unfinished;
-    // Its scripts stood below the cluster before there was this component.
-    this.#options = { parent: this, aliases: [options] };
+    super("TalosNode", name, opts);
+    if (isControlPlane(node)) steps.create(`${node.hostname}-talos`, { parent: this });
+    this.configured = steps.create(`${node.hostname}-config`, { parent: this });
     this.registerOutputs();
-  }
-
-  /** Brings a control plane node to the declared Talos. A new one is installed with that. */
-  upgrade(dependsOn: pulumi.Resource[], isNew: boolean): Script {
-    const input = upgradeTalosInput(this.#stack, this.#node);
-    const args = { verb: "upgrade-talos", input, credentials: this.#credentials, isDone: isNew };
-    return new Script(`talos-${this.#node.hostname}`, args, { ...this.#options, dependsOn });
-  }
-
-  /** Brings it to its declared machine configuration. A worker first gets the declared Talos. */
-  configure(dependsOn: pulumi.Resource[]): Script {
-    const input = reconfigureInput(this.#stack, this.#node, this.#unfinished);
-    const args = { verb: "reconfigure", input, secret: true, credentials: this.#credentials };
-    return new Script(`configuration-${this.#node.hostname}`, args, {
-      ...this.#options,
-      dependsOn,
-    });
   }
 }

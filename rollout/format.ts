@@ -41,7 +41,7 @@ export function formatRefusals(refusals: readonly Finding[]): string {
 export function formatFinding({ hostnames, message }: Finding): string {
   const subject = hostnames.length > 0 ? `${hostnames.join(", ")}: ` : "";
   // A message may end with a question, or with a patch to copy.
-  return `${subject}${message}${/[?}]$/.test(message) ? "" : "."}`;
+  return `${subject}${message}${/[.?}]$/.test(message) ? "" : "."}`;
 }
 
 function formatSteps(plan: Plan): string[] {
@@ -52,6 +52,7 @@ function formatSteps(plan: Plan): string[] {
   const shown = actions.filter((action) => !onlyFollowsUpgrade(action, actions));
 
   return [
+    ...(plan.newMachines?.length ? [`Created first: ${plan.newMachines.join(", ")}`] : []),
     ...(kubernetesUpgrade || actions.some(({ type }) => type === "upgrade")
       ? ["etcd snapshot"]
       : []),

@@ -68,6 +68,8 @@ export interface Plan {
   readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
   /** Paused nodes, and what each is missing. */
   readonly paused: readonly { readonly hostname: string; readonly missing: readonly Operation[] }[];
+  /** The user's own resources, such as virtual machines, that are created first. */
+  readonly newMachines?: readonly string[];
   /** Running nodes of which Pulumi has no record, and that need no change. */
   readonly adopted: readonly string[];
   /** Nodes and apps that are no longer declared. They keep running. */
@@ -109,3 +111,17 @@ export const mostDisruptive = (all: readonly Impact[]) =>
 /** Whether an operation reboots a running node. */
 export const reboots = (operation: Operation) =>
   ["reboot", "upgrade"].includes(impactOf(operation));
+
+export const aboutCluster = (message: string): Finding => ({ hostnames: [], message });
+
+/** Adds what was found about the releases to the nodes' plan. */
+export function addAppFindings(
+  plan: Plan,
+  apps: Record<"refusals" | "warnings", readonly string[]>,
+): Plan {
+  return {
+    ...plan,
+    refusals: [...plan.refusals, ...apps.refusals.map(aboutCluster)],
+    warnings: [...plan.warnings, ...apps.warnings.map(aboutCluster)],
+  };
+}

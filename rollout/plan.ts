@@ -14,7 +14,7 @@ import {
   type Observed,
 } from "./observe.ts";
 import { findNewerVersions, type NodePlan, planNode } from "./plan-node.ts";
-import { type Action, type Finding, type Plan, reboots } from "./plan-types.ts";
+import { type Action, aboutCluster, type Finding, type Plan, reboots } from "./plan-types.ts";
 
 export interface PlanOptions {
   readonly overwriteDrift?: readonly string[];
@@ -259,8 +259,6 @@ function findKubernetesRefusals(
     ];
   });
 }
-
-const aboutCluster = (message: string): Finding => ({ hostnames: [], message });
 
 /** Names each finding once, with all the nodes that it applies to. */
 function groupFindings(

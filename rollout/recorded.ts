@@ -44,6 +44,7 @@ export function planWithRecord(
   return {
     ...result,
     comparedWith: isOffline ? "record" : "cluster",
+    newMachines: run.plan.newMachines,
     storageProblems: run.plan.storageProblems,
     adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
     unmanaged: findUnmanaged(declared, steps),

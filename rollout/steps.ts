@@ -63,6 +63,10 @@ export interface Step {
   readonly skipCreate: boolean;
 }
 
+/** Whether a step records nothing, so that it has nothing to do without an approval. */
+export const onlyRunsPlannedWork = ({ kind }: StepInput) =>
+  ["repair", "talos", "kubernetes"].includes(kind);
+
 type Draft = Pick<Step, "name" | "input" | "after">;
 
 /** The steps of a run. Each is listed after those that it depends on. */
@@ -77,7 +81,7 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
     return {
       ...draft,
       approval: hasWork ? { runId, limits, peers, held: plan.held, blocked } : undefined,
-      skipCreate: plan.isNewCluster && ["repair", "talos", "kubernetes"].includes(input.kind),
+      skipCreate: !hasWork && onlyRunsPlannedWork(input),
     };
   });
 }
@@ -105,7 +109,7 @@ function orderSteps(declared: Declared, isNewCluster: boolean): Draft[] {
     ...serial.map((step, index) => ({ ...step, after: behind(serial[index - 1]) })),
     {
       name: "bootstrap",
-      input: { kind: "bootstrap", controlPlane: controlPlane.map(entryOf) },
+      input: { kind: "bootstrap", controlPlane: sortByHostname(controlPlane).map(entryOf) },
       after: controlPlaneConfigs.map(({ name }) => name),
     },
     ...workers.map((step, index) => {

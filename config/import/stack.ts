@@ -4,6 +4,7 @@
  * 4. Render, and compare with what runs; where that differs, write the patches in another way
  */
 import { inParallel } from "../../clients/process.ts";
+import { plainSchematic } from "../../clients/talos.ts";
 import { diffTrees } from "../diff.ts";
 import { type Problem, UserError } from "../errors.ts";
 import { contentsIn } from "../machine-config.ts";
@@ -14,7 +15,6 @@ import { installerImage, parseSchematic } from "../schematic.ts";
 import { type Bundle, bundleValues } from "../secrets.ts";
 import { bringsNetwork, bringsProxy } from "../talos-apps.ts";
 import { minorOf, newestTalos } from "../versions.ts";
-import { plainSchematic } from "../../clients/talos.ts";
 import { isMapping, valueAt } from "../yaml.ts";
 import { type Documents, Layers } from "./layers.ts";
 import { patchFiles } from "./patch-files.ts";

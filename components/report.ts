@@ -1,0 +1,24 @@
+import { writeFileSync } from "node:fs";
+import * as pulumi from "@pulumi/pulumi";
+import { formatPlan, formatRefusals } from "../rollout/format.ts";
+import type { Plan } from "../rollout/plan-types.ts";
+
+/**
+ * Prints a plan, and writes it as JSON to the file that `PHOEBE_PLAN_FILE` names.
+ *
+ * @throws {pulumi.RunError} If the plan has refusals.
+ */
+export function reportPlan(plan: Plan): void {
+  const file = process.env.PHOEBE_PLAN_FILE;
+  if (file) writeFileSync(file, `${JSON.stringify(plan, undefined, 2)}\n`);
+
+  if (plan.refusals.length > 0) {
+    const error = new pulumi.RunError(formatRefusals(plan.refusals));
+    // Inside an `apply`, Pulumi prints the stack even of a RunError.
+    error.stack = error.message;
+    throw error;
+  }
+  const lines = formatPlan(plan);
+  const needsAttention = plan.blocked.length + plan.warnings.length > 0;
+  if (lines.length > 0) pulumi.log[needsAttention ? "warn" : "info"](lines.join("\n"));
+}

@@ -1,0 +1,125 @@
+import { randomUUID } from "node:crypto";
+import { Command } from "@pulumi/command/local/command.js";
+import * as pulumi from "@pulumi/pulumi";
+import type { Credentials } from "../clients/credentials.ts";
+import type { Declared } from "../rollout/declared.ts";
+import type { Plan } from "../rollout/plan-types.ts";
+import type { RecordedStep } from "../rollout/recorded.ts";
+import type { StepRequest } from "../rollout/run-step.ts";
+import { onlyRunsPlannedWork, type Step, stepsOf } from "../rollout/steps.ts";
+
+/** A step exits when its parent does, so no shell may stay between it and the plugin. */
+const command = "exec node rollout/run-step.ts";
+
+export interface StepGraphArgs {
+  /** The declared nodes and settings. */
+  readonly declared: Declared;
+  /** Decides which steps run although their inputs are unchanged. */
+  readonly plan: Plan;
+  /** Talos API client credentials. */
+  readonly credentials: pulumi.Input<Credentials>;
+  /** What every step waits for. */
+  readonly prerequisites: readonly pulumi.Resource[];
+}
+
+type StepOptions = Pick<pulumi.CustomResourceOptions, "parent" | "protect" | "ignoreChanges"> & {
+  readonly dependsOn?: readonly pulumi.Resource[];
+};
+
+/**
+ * Creates the `Command` of each step, below whichever component it belongs to. Order is between
+ * steps, never between components: the Kubernetes upgrade comes between a node's two steps.
+ * Deleting a step does nothing.
+ */
+export class StepGraph {
+  readonly #name: string;
+  readonly #args: StepGraphArgs;
+  readonly #steps: ReadonlyMap<string, Step>;
+  readonly #commands = new Map<string, Command>();
+  /** By resource name. A step that will not run has no entry, and a new one has `undefined`. */
+  readonly #recorded = new Map<string, RecordedStep | undefined>();
+  readonly #hooks: pulumi.ResourceHook[];
+
+  constructor(name: string, args: StepGraphArgs) {
+    this.#name = name;
+    this.#args = args;
+    this.#steps = new Map(
+      stepsOf(args.declared, args.plan, randomUUID()).map((step) => [step.name, step]),
+    );
+    this.#hooks = pulumi.runtime.isDryRun()
+      ? [
+          new pulumi.ResourceHook(`${name}-record`, (event) => this.#readRecord(event), {
+            onDryRun: true,
+          }),
+        ]
+      : [];
+  }
+
+  /** Creates one step of `stepsOf`. All steps have to be created in the same tick, in any order. */
+  create(stepName: string, { dependsOn = [], ignoreChanges = [], ...opts }: StepOptions): Command {
+    const step = this.#steps.get(stepName) as Step;
+    const predecessors = () =>
+      step.after.length > 0
+        ? step.after.map((name) => this.#commands.get(name) as Command)
+        : this.#args.prerequisites;
+
+    const resource = new Command(`${this.#name}-${stepName}`, this.#inputsOf(step), {
+      ...opts,
+      dependsOn: Promise.resolve().then(() => [...predecessors(), ...dependsOn]),
+      // A Command cannot read drift. A new approval runs it, and the lack of one is no change.
+      ignoreChanges: step.approval ? ignoreChanges : ["environment.RUN", ...ignoreChanges],
+      additionalSecretOutputs: ["stdin"],
+      hooks: { beforeCreate: this.#hooks, beforeUpdate: this.#hooks },
+    });
+    this.#commands.set(stepName, resource);
+    return resource;
+  }
+
+  #inputsOf({ input, approval }: Step) {
+    const { cluster } = this.#args.declared;
+    return {
+      create: onlyRunsPlannedWork(input) ? `[ -z "$RUN" ] || ${command}` : command,
+      update: command,
+      stdin: pulumi
+        .secret(this.#args.credentials)
+        .apply((credentials) =>
+          JSON.stringify({ cluster, input, credentials } satisfies StepRequest),
+        ),
+      environment: {
+        RUN: approval ? JSON.stringify(approval) : "",
+        NODE_COMPILE_CACHE: "node_modules/.cache/node",
+      },
+    };
+  }
+
+  async #readRecord({ name, oldInputs, oldOutputs }: pulumi.ResourceHookArgs): Promise<void> {
+    const read = (value: unknown) =>
+      new Promise<string | undefined>((resolve) =>
+        pulumi.output(value as string | undefined).apply(resolve),
+      );
+    const [stdin, stdout] = await Promise.all([read(oldInputs?.stdin), read(oldOutputs?.stdout)]);
+    const record = stdout ? JSON.parse(stdout) : undefined;
+    this.#recorded.set(
+      name,
+      stdin ? { input: (JSON.parse(stdin) as StepRequest).input, record } : undefined,
+    );
+  }
+
+  /** In a preview: calls back with each step's last successful run, once all are registered. */
+  onRecorded(callback: (steps: RecordedStep[]) => void): void {
+    pulumi.all([...this.#commands.values()].map(({ urn }) => urn)).apply(() => {
+      const recorded = [...this.#steps.values()].flatMap(({ name, input }) => {
+        const resourceName = `${this.#name}-${name}`;
+        return this.#recorded.has(resourceName)
+          ? (this.#recorded.get(resourceName) ?? [])
+          : { input };
+      });
+      callback(recorded);
+    });
+  }
+
+  /** Known once every step has run; unknown in a preview in which any will. */
+  get finished(): pulumi.Output<unknown> {
+    return pulumi.unsecret(pulumi.all([...this.#commands.values()].map(({ stdout }) => stdout)));
+  }
+}

@@ -1,0 +1,198 @@
+/** The plan, together with the health that no plan acts on. */
+import { RetryableError } from "../clients/errors.ts";
+import type { KubernetesNode } from "../clients/kubernetes-types.ts";
+import { changesBetween } from "../config/machine-config.ts";
+import { hasOurCordon } from "./annotations.ts";
+import type { ReadContext } from "./context.ts";
+import { findControlPlaneProblems, findCrashLoops } from "./control-plane-health.ts";
+import { type Declared, isControlPlane, type NodeSpec } from "./declared.ts";
+import {
+  findMemberProblems,
+  isMemberOf,
+  type Membership,
+  memberName,
+  readMembership,
+} from "./etcd.ts";
+import { findNode, readyApiServer, whyNotReady } from "./kubernetes.ts";
+import { type ConfiguredNode, nodeObjectOf, type Observed, type ObservedNode } from "./observe.ts";
+import type { PlannedRun } from "./plan-run.ts";
+import type { Plan } from "./plan-types.ts";
+import { attempt, orUnknown } from "./wait.ts";
+
+export interface NodeStatus {
+  readonly hostname: string;
+  readonly state: ObservedNode["state"] | "installing";
+  readonly talosVersion?: string;
+  readonly config?: "same" | "differs";
+  /** Absent for workers. */
+  readonly etcd?: "healthy" | "unhealthy" | "not a member" | "unknown";
+  readonly kubernetes: "Ready" | "NotReady" | "cordoned" | "not joined" | "unknown";
+  readonly kubeletVersion?: string;
+  readonly problems: readonly string[];
+}
+
+/** Plain data without secrets. */
+export interface ClusterStatus {
+  readonly verdict: "as declared" | "different" | "unknown";
+  readonly nodes: readonly NodeStatus[];
+  readonly problems: readonly string[];
+  readonly plan: Plan;
+}
+
+export async function readStatus(
+  context: ReadContext,
+  declared: Declared,
+  { plan, observed }: PlannedRun,
+): Promise<ClusterStatus> {
+  const reachable = declared.nodes.find(({ hostname }) => plan.etcdMembers.includes(hostname));
+  const membership = reachable && (await orUnknown(readMembership(context, reachable)));
+  const nodes = await Promise.all(
+    declared.nodes.map((node) => readNodeStatus(context, node, observed, membership)),
+  );
+  const problems = [
+    ...(await readControlPlaneProblems(context, plan)),
+    ...findUndeclared(declared, observed, membership),
+  ];
+
+  const unpaused = nodes.filter(
+    ({ hostname }) => !plan.paused.some((paused) => paused.hostname === hostname),
+  );
+  const isUnknown = unpaused.some(
+    ({ state, etcd, kubernetes }) =>
+      state === "unreachable" || (state === "configured" && [etcd, kubernetes].includes("unknown")),
+  );
+  const differences = [
+    plan.actions,
+    plan.refusals,
+    plan.blocked,
+    problems,
+    ...unpaused.map((node) => node.problems),
+  ];
+  const isDifferent =
+    plan.kubernetesUpgrade !== undefined || differences.some(({ length }) => length > 0);
+  return {
+    verdict: isUnknown ? "unknown" : isDifferent ? "different" : "as declared",
+    nodes,
+    problems,
+    plan,
+  };
+}
+
+async function readNodeStatus(
+  context: ReadContext,
+  node: NodeSpec,
+  observed: Observed,
+  membership: Membership | undefined,
+): Promise<NodeStatus> {
+  const found = observed.nodes.get(node.hostname) as ObservedNode;
+  const object = nodeObjectOf(observed, node);
+  const kubernetes = observed.api.state === "ready" ? kubernetesStateOf(object) : "unknown";
+  const common = {
+    hostname: node.hostname,
+    kubernetes,
+    kubeletVersion: object?.status.nodeInfo.kubeletVersion,
+  };
+  if (found.state !== "configured") return { ...common, state: found.state, problems: [] };
+
+  const installation = found.details?.installation;
+  if (installation) {
+    return {
+      ...common,
+      state: "installing",
+      problems: installation.error ? [`it cannot install Talos: ${installation.error}`] : [],
+    };
+  }
+
+  const etcd = isControlPlane(node) ? await readEtcdState(context, node, membership) : undefined;
+  return {
+    ...common,
+    state: "configured",
+    talosVersion: found.talosVersion,
+    config: changesBetween(found.active, node.machineConfig).length > 0 ? "differs" : "same",
+    etcd: etcd?.state,
+    problems: [...findNodeProblems(found, object, kubernetes), ...(etcd?.problems ?? [])],
+  };
+}
+
+function kubernetesStateOf(object: KubernetesNode | undefined): NodeStatus["kubernetes"] {
+  if (!object) return "not joined";
+  if (whyNotReady(object)) return "NotReady";
+  return object.spec.unschedulable ? "cordoned" : "Ready";
+}
+
+function findNodeProblems(
+  found: ConfiguredNode,
+  object: KubernetesNode | undefined,
+  state: NodeStatus["kubernetes"],
+): string[] {
+  const problems = [...(found.details?.problems ?? [])];
+  if (state === "not joined") problems.push("it has no Kubernetes Node");
+  if (object?.spec.unschedulable) {
+    problems.push(
+      hasOurCordon(object)
+        ? "an unfinished run cordoned it: run pulumi up"
+        : `it is cordoned: kubectl uncordon ${object.metadata.name}`,
+    );
+  }
+  return problems;
+}
+
+async function readEtcdState(
+  context: ReadContext,
+  node: NodeSpec,
+  membership: Membership | undefined,
+): Promise<{ state: NodeStatus["etcd"]; problems: string[] }> {
+  if (!membership) return { state: "unknown", problems: [] };
+  const members = membership.members.filter((member) => isMemberOf(node, member));
+  if (members.length === 0)
+    return { state: "not a member", problems: ["it is not a member of etcd"] };
+
+  const problems = await findMemberProblems(context, { members, through: node.address });
+  return {
+    state: problems.length > 0 ? "unhealthy" : "healthy",
+    problems: problems.map((problem) => `the etcd member ${problem}`),
+  };
+}
+
+/** Each API server is asked, because certificates and token keys can differ between them. */
+async function readControlPlaneProblems(
+  context: ReadContext,
+  { etcdMembers }: Plan,
+): Promise<string[]> {
+  const now = context.clock.now();
+  const ask = async (address: string) => {
+    const api = await readyApiServer(context, address);
+    return [...(await findControlPlaneProblems(api, now)), ...(await findCrashLoops(api, now))];
+  };
+  const members = context.cluster.controlPlane.filter(({ hostname }) =>
+    etcdMembers.includes(hostname),
+  );
+  const answers = members.map(async ({ hostname, address }) => {
+    const answer = await attempt(ask(address));
+    return answer instanceof RetryableError
+      ? [`the API server of ${hostname} is unavailable: ${answer.message}`]
+      : answer;
+  });
+  return [...new Set((await Promise.all(answers)).flat())];
+}
+
+function findUndeclared(
+  { nodes }: Declared,
+  { api }: Observed,
+  membership: Membership | undefined,
+): string[] {
+  const members = (membership?.members ?? []).filter(
+    (member) => !nodes.some((node) => isMemberOf(node, member)),
+  );
+  const objects =
+    api.state === "ready"
+      ? api.nodes.filter((object) => !nodes.some((node) => findNode(api.nodes, node) === object))
+      : [];
+  const names = new Set([
+    ...members.map((member) => member.hostname || memberName(member)),
+    ...objects.map(({ metadata }) => metadata.name),
+  ]);
+  return [...names].map(
+    (name) => `${name} is in the cluster and not declared: declare it, or run npm run remove-node`,
+  );
+}
