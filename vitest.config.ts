@@ -9,7 +9,7 @@ export default defineConfig({
         extends: true,
         test: {
           name: "unit",
-          include: ["tests/unit/**/*.test.ts"],
+          include: ["tests/{unit,simulation}/**/*.test.ts"],
           testTimeout: 60_000,
           hookTimeout: 60_000,
         },

@@ -65,7 +65,10 @@ export class StepGraph {
 
     const resource = new Command(`${this.#name}-${stepName}`, this.#inputsOf(step), {
       ...opts,
-      dependsOn: Promise.resolve().then(() => [...predecessors(), ...dependsOn]),
+      dependsOn: Promise.resolve().then<pulumi.Resource[], never>(() => [
+        ...predecessors(),
+        ...dependsOn,
+      ]),
       // A Command cannot read drift. A new approval runs it, and the lack of one is no change.
       ignoreChanges: step.approval ? ignoreChanges : ["environment.RUN", ...ignoreChanges],
       additionalSecretOutputs: ["stdin"],

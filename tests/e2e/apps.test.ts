@@ -166,7 +166,7 @@ test("manifests and releases move, change and go", async () => {
       rmSync(join(lab.folder, "state"), { recursive: true });
       await lab.lab("start");
       const run = lab.beginUp();
-      await says(run, /waiting for apps-c1/);
+      await says(run, /waiting for .*apps-c1/);
       await lab.fault("apps-c1", "mend");
       const { exitCode, all } = await run;
       expect([exitCode === 0, all]).toEqual([

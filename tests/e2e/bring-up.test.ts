@@ -87,7 +87,7 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
         .map((file) => readFileSync(file, "utf8"))
         .join("\n"),
     };
-    expect(printed.arguments).toContain("operations/");
+    expect(printed.arguments).toContain("rollout/");
     for (const [place, content] of Object.entries(printed)) {
       for (const [name, secret] of secrets)
         expect(content.includes(secret), `${name} in ${place}`).toBe(false);

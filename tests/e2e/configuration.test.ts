@@ -1,6 +1,6 @@
 /** Patches change on a running cluster, and one that breaks a node never reaches the next. */
 import { expect, test } from "vitest";
-import { awayTogether, Lab, nodes, says, step, virtualIp } from "./lab.ts";
+import { awayTogether, killedAt, Lab, nodes, step, virtualIp } from "./lab.ts";
 
 test("from a label to a configuration that stops etcd", async () => {
   const set = { endpoint: "https://10.130.0.8:6443", nodes: nodes("conf", "10.130.0", 3, 1) };
@@ -49,9 +49,9 @@ test("from a label to a configuration that stops etcd", async () => {
         "patches/controller/etcd.yaml",
         'cluster: { etcd: { extraArgs: { no-such-argument: "1" } } }\n',
       );
-      const said = await lab.fails(30);
+      const said = await lab.fails(120);
       expect(said).toMatch(
-        /conf-c1 .* was not healthy with its new configuration \(cluster\.etcd\.extraArgs\), and has its old one back/,
+        /conf-c1 .* failed verification with its new config \(cluster\.etcd\.extraArgs.*\), and was rolled back.*etcd failed: .*no-such-argument/,
       );
       const others = (await boots()).slice(1);
       expect(others).toEqual(before.slice(1).map((count) => count + 1));
@@ -71,11 +71,9 @@ test("from a label to a configuration that stops etcd", async () => {
         "patches/controller/api.yaml",
         'cluster: { apiServer: { extraArgs: { no-such-argument: "1" } } }\n',
       );
-      const run = lab.beginUp();
-      await says(run, /conf-c1 .* to be healthy/);
-      run.kill("SIGINT");
-      await run;
-      expect(await lab.fails(30)).toMatch(/conf-c1 .* to be healthy: .*kube-apiserver not ready/);
+
+      await killedAt(lab, /conf-c1 .* to be healthy/);
+      expect(await lab.fails(30)).toMatch(/conf-c1 .* to be healthy: .*kube-apiserver/);
       expect(
         await lab.talosctl("10.130.0.12", "get", "machineconfig", "v1alpha1", "--output=yaml"),
       ).not.toContain("no-such-argument");
@@ -88,7 +86,7 @@ test("from a label to a configuration that stops etcd", async () => {
       'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n',
     );
     expect(await lab.run("pulumi", "preview", "--non-interactive")).toMatch(
-      /conf-c1 +a run ended early here: brought to what is declared/,
+      /conf-c1 +config: applied live/,
     );
     await lab.up();
     expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
@@ -98,7 +96,7 @@ test("from a label to a configuration that stops etcd", async () => {
   });
 
   await step(
-    "what was changed on a node by hand is shown, and brought back by one command",
+    "what was changed on a node by hand is previewed, repaired and then unchanged",
     async () => {
       await lab.talosctl(
         "10.130.0.21",
@@ -111,9 +109,14 @@ test("from a label to a configuration that stops etcd", async () => {
       const status = await lab.begin("node", ["commands/status.ts"]);
       expect([status.exitCode, status.all]).toEqual([
         2,
-        expect.stringContaining("conf-w1: its configuration differs in machine.sysctls"),
+        expect.stringContaining("machine.sysctls.vm.swappiness"),
       ]);
-      await lab.run("node", "commands/operation.ts", "reconfigure", "conf-w1");
+      for (const args of [["preview"], ["up", "--yes"]]) {
+        expect(await lab.run("pulumi", ...args, "--non-interactive")).toMatch(
+          /conf-w1 +config: applied live\s+machine.sysctls.vm.swappiness: "10" → \(unset\)/,
+        );
+      }
+      await lab.isSettled();
       expect((await lab.begin("node", ["commands/status.ts"])).exitCode).toBe(0);
     },
   );

@@ -96,7 +96,12 @@ const edits: readonly Edit[] = [
   {
     what: "an endpoint that nobody holds",
     set: { endpoint: "https://10.120.0.9:6443" },
-    refused: /nobody answers at https:\/\/127\.120\.0\.9:6443 yet/,
+    refused: /endpoint https:\/\/127\.120\.0\.9:6443 is unreachable/,
+  },
+  {
+    what: "an older Talos",
+    set: { talosVersion: "v1.14.0" },
+    refused: /Talos v1\.14\.0 is older than v1\.14\.1/,
   },
   {
     what: "another cluster's secrets",
@@ -125,7 +130,7 @@ const edits: readonly Edit[] = [
   {
     what: "another disk for Talos",
     set: { nodes: withNode("edit-w1", { installDisk: "/dev/vda" }) },
-    said: /edit-w1 +.*no effect before Talos is installed anew/,
+    said: /edit-w1 +.*\n.*no effect until Talos is reinstalled/,
   },
 ];
 
@@ -135,6 +140,7 @@ test("what a running cluster does not survive is never made", async () => {
     nodes: declared,
     allowSchedulingOnControlPlanes: false,
     clusterName: "edits",
+    talosVersion: "v1.14.1",
     kubernetesVersion: "v1.37.3",
   };
   const lab = await Lab.start("edits", set, { files: virtualIp("10.120.0.8") });
@@ -286,8 +292,8 @@ test("a control plane node that runs as a worker is repaired as the message says
     .poll(async () => (await lab.machine("role-c3")).bootID !== bootID, { timeout: 30_000 })
     .toBe(true);
 
-  const status = await lab.begin("node", ["commands/status.ts"]);
-  expect(status.all).toMatch(/role-c3.*(worker|machine\.type)/);
+  const status = async () => (await lab.begin("node", ["commands/status.ts"])).all;
+  await expect.poll(status, { timeout: 60_000 }).toMatch(/role-c3.*(worker|machine\.type)/);
   const repaired = await lab.begin("node", ["commands/operation.ts", "reconfigure", "role-c3"], {
     env: { NODE_TIMEOUT: "25" },
   });

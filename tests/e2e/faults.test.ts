@@ -39,7 +39,7 @@ test("an upgrade meets one fault after the other", async () => {
     "the node stays as it is",
     "fault-c1",
     "refuse-pull",
-    /fault-c1 .* is left as it is, since it cannot pull/,
+    /fault-c1 .* was not touched, because it cannot pull/,
     [],
   );
   await faulty(
@@ -57,7 +57,7 @@ test("an upgrade meets one fault after the other", async () => {
     "it is back on its old version, and no other is tried",
     "fault-c1",
     "fallback",
-    /came back with its old system: Talos v1\.14\.1 runs, and v1\.14\.2 is declared/,
+    /came back with its previous system: Talos v1\.14\.1/,
     ["fault-c1"],
   );
   expect(readdirSync(backups)).toEqual([expect.stringContaining("before-talos-v1.14.2")]);

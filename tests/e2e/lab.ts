@@ -445,7 +445,7 @@ function scripts(lab: Lab): string[] {
     .filter((pid) => {
       try {
         return (
-          readFileSync(`/proc/${pid}/cmdline`, "utf8").includes("operations/") &&
+          readFileSync(`/proc/${pid}/cmdline`, "utf8").includes("rollout/") &&
           readFileSync(`/proc/${pid}/environ`, "utf8").includes(lab.folder)
         );
       } catch {

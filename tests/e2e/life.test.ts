@@ -42,11 +42,11 @@ test("a lab that is killed", async () => {
       reject: false,
       all: true,
     });
-    await expect.poll(() => named("operations/"), { timeout: 60_000 }).not.toEqual([]);
+    await expect.poll(() => named("rollout/"), { timeout: 60_000 }).not.toEqual([]);
     run.kill("SIGKILL");
     await run;
     await expect
-      .poll(() => [...named("pulumi"), ...named("operations/")], { timeout: 10_000 })
+      .poll(() => [...named("pulumi"), ...named("rollout/")], { timeout: 10_000 })
       .toEqual([]);
     await lab.run("pulumi", "cancel", "--yes");
   });

@@ -24,7 +24,7 @@ test("a cluster loses, gains and replaces nodes", async () => {
     await lab.run("pulumi", "state", "unprotect", "--all", "--yes");
     // Pulumi itself refuses to replace a release that runs.
     for (const urn of urns.filter(
-      (each) => !/pulumi:pulumi:Stack|phoebe:\w+::|:Release::/.test(each),
+      (each) => !/pulumi:pulumi:Stack|phoebe:index:\w+::|:Release::/.test(each),
     ))
       await lab.run("pulumi", "state", "taint", urn, "--yes");
     await lab.up();

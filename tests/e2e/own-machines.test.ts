@@ -21,7 +21,7 @@ test("a cluster waits for the machines that its owner's program makes", async ()
   await lab.power("vm-c1", "off");
 
   await step("a preview says that they are made first", async () => {
-    expect(await preview()).toMatch(/Made first: vm-c1\n.*vm-c1 +new: installs Talos/);
+    expect(await preview()).toMatch(/Created first: vm-c1\n.*vm-c1 +new: installs Talos/);
     expect(await lab.machine("vm-c1")).toMatchObject({ stage: "off" });
   });
   await step("up makes them, and a cluster of them", async () => {
@@ -33,7 +33,7 @@ test("a cluster waits for the machines that its owner's program makes", async ()
     await lab.declare({ nodes: [first, ...later] });
     for (const { hostname } of later) await lab.power(hostname, "off");
     lab.write("machines.ts", machines(lab, ["vm-c1", "vm-w1", "vm-w2"]));
-    expect(await preview()).toContain("Made first: vm-w1, vm-w2\n");
+    expect(await preview()).toContain("Created first: vm-w1, vm-w2\n");
     await lab.up();
     await lab.writeCredentials();
     expect(await lab.nodes()).toEqual({ "vm-c1": "Ready", "vm-w1": "Ready", "vm-w2": "Ready" });

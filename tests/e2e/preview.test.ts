@@ -24,7 +24,8 @@ test("ten changes of a cluster, each previewed", async () => {
     step(what, async () => {
       await make();
       const preview = await lab.run("pulumi", "preview", "--non-interactive", "--color=never");
-      const said = preview.split("What pulumi up will do to the nodes:").slice(1).at(-1) ?? "";
+      const said =
+        preview.split("Plan for the nodes, compared with the cluster:").slice(1).at(-1) ?? "";
       expect(said).toMatch(words);
       const before = await lab.machines();
       await lab.up();
@@ -42,16 +43,19 @@ test("ten changes of a cluster, each previewed", async () => {
       }
     });
 
-  await change("bare machines", /said-c1 +new: installs Talos/, () => {});
-  await change("a setting that is applied live", /said-c1 +SysctlConfig.*: applied live/, () =>
-    lab.write(
-      "patches/global/sysctls.yaml",
-      document("SysctlConfig", "params: { vm.swappiness: '10' }"),
-    ),
+  await change("bare machines", /said-c1 +new: installs Talos, erasing \/dev\/sda/, () => {});
+  await change(
+    "a setting that is applied live",
+    /said-c1 +config: applied live\s+SysctlConfig: .*"vm.swappiness":"10"/,
+    () =>
+      lab.write(
+        "patches/global/sysctls.yaml",
+        document("SysctlConfig", "params: { vm.swappiness: '10' }"),
+      ),
   );
   await change(
     "one that needs a reboot, on one node",
-    /said-w1 +EnvironmentConfig.*: reboots/,
+    /said-w1 +config: reboots\s+EnvironmentConfig/,
     () =>
       lab.write(
         "patches/nodes/said-w1/environment.yaml",
@@ -60,13 +64,13 @@ test("ten changes of a cluster, each previewed", async () => {
   );
   await change(
     "another Talos",
-    /etcd snapshot\n.*said-c1 +Talos 1\.14\.0 → 1\.14\.1: reboots +the Kubernetes API is away meanwhile/,
+    /etcd snapshot\n.*said-c1 +Talos 1\.14\.0 → 1\.14\.1: reboots \(the Kubernetes API is down meanwhile/,
     () => lab.declare({ talosVersion: "v1.14.1" }),
   );
   await change("another Kubernetes", /Kubernetes 1\.36\.3 → 1\.37\.3: API servers one by one/, () =>
     lab.declare({ kubernetesVersion: "v1.37.3" }),
   );
-  await change("another schematic", /said-w2 +(another schematic: reboots|then the same)/, () =>
+  await change("another schematic", /said-w2 +new schematic: reboots/, () =>
     lab.write("schematic.yaml", "customization: { extraKernelArgs: [quiet] }\n"),
   );
   await change(
@@ -76,7 +80,7 @@ test("ten changes of a cluster, each previewed", async () => {
   );
   await change(
     "the same node, declared again",
-    /said-w2 +runs already, and is taken over as it is/,
+    /said-w2 +already running: adopted without a change/,
     () => lab.declare({ nodes: [c1, w1, w2] }),
   );
   await change("an app alone", /^$/, () =>
@@ -87,7 +91,7 @@ test("ten changes of a cluster, each previewed", async () => {
   );
   await change(
     "all at once",
-    /said-c1 +Talos 1\.14\.1 → 1\.14\.2, another schematic: reboots/,
+    /said-c1 +Talos 1\.14\.1 → 1\.14\.2, new schematic: reboots/,
     async () => {
       lab.write("schematic.yaml", "customization: { extraKernelArgs: [debug] }\n");
       lab.remove("patches/nodes/said-w1/environment.yaml");
@@ -132,12 +136,11 @@ test("a Talos that is newer than this program comes up, with a warning", async (
   });
 });
 
-/** What is said of a node; "then the same" stands for the line above. */
+/** What is said of a node. */
 function linesOf(said: string, hostname: string): string[] {
-  let last = "";
   return said.split("\n").flatMap((line) => {
     const [subject = "", does = ""] = line.trim().split(/ {2,}/);
-    if (does !== "then the same") last = does;
-    return subject === hostname ? [last] : [];
+
+    return subject === hostname ? [does] : [];
   });
 }

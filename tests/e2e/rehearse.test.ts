@@ -150,9 +150,7 @@ test("an upgrade, and one that fails", async () => {
       expect(all).toContain(
         "VolumeAttributesClass fast: kubectl-client-side-apply writes it as storage.k8s.io/v1beta1, which Kubernetes 1.37 removed",
       );
-      expect(all).toMatch(
-        /the storage is not whole: Longhorn: .*: the real pulumi up waits for that, or stops/,
-      );
+      expect(all).toMatch(/Reboots wait for healthy storage\. Longhorn: media is degraded/);
       expect(await lab.machines(), "no real machine notices").toEqual(before);
       expect(readdirSync(join(fork, "backups")), "its own snapshot is gone").toEqual([]);
     },
@@ -164,7 +162,7 @@ test("an upgrade, and one that fails", async () => {
     expect([exitCode, all]).toEqual([
       1,
       expect.stringMatching(
-        /The rehearsal failed after \d+ s: home-\w+ .* is left as it is, since it cannot pull \S+: manifest unknown/,
+        /The rehearsal failed after \d+ s: home-\w+ .* was not touched, because it cannot pull \S+: manifest unknown/,
       ),
     ]);
   });

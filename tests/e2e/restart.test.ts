@@ -1,4 +1,4 @@
-/** How a node leaves and comes back (operations/restart-node.ts), and what may go wrong on the way. */
+/** Reboots, and what can go wrong during them. */
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { awayTogether, Lab, type LabNode, nodes, says, step, virtualIp } from "./lab.ts";
@@ -59,7 +59,7 @@ test("what a node had before it has again, or the rollout stops there", async ()
       expect(await lab.fails()).toMatch(lacks);
       expect(await upgraded(), "no further node was touched").toEqual(["back-c1"]);
       expect((await lab.begin("node", ["commands/status.ts"])).all).toContain(
-        "back-c1: a run that ended early left it cordoned",
+        "back-c1: an unfinished run cordoned it",
       );
       await lab.fault("back-c1", "mend");
     });
@@ -76,7 +76,7 @@ test("what a node had before it has again, or the rollout stops there", async ()
   await step("a shutdown that fails takes the installation back", async () => {
     await lab.fault("back-c2", "busy-volume");
     expect(await lab.fails()).toMatch(
-      /back-c2 .* came back with its old system.*Talos took the installation back/,
+      /back-c2 .* came back with its previous system.*Talos reverted the installation/,
     );
     expect(await upgraded()).toEqual(["back-c1"]);
   });
@@ -86,7 +86,7 @@ test("what a node had before it has again, or the rollout stops there", async ()
     async () => {
       await lab.fault("back-c3", "no-firmware-boot");
       expect(await lab.fails(30)).toMatch(
-        /back-c3 .* to come back.*write reboot: kexec in its entry/,
+        /back-c3 .* to come back.*set reboot: kexec in its entry/,
       );
       await lab.fault("back-c3", "mend");
       await lab.fault("back-w1", "no-firmware-boot");
@@ -116,7 +116,7 @@ test("two runs at once never take two control plane nodes away", async () => {
 
   await step("two upgrades by hand", async () => {
     const runs = ["race-c1", "race-c2"].map((name) =>
-      lab.begin("node", ["commands/operation.ts", "upgrade-talos", name]),
+      lab.begin("node", ["commands/operation.ts", "reconfigure", name]),
     );
     const ended = await Promise.all(runs);
     expect(
@@ -124,9 +124,16 @@ test("two runs at once never take two control plane nodes away", async () => {
       ended.map(({ all }) => all).join("\n"),
     ).toEqual([0, 0]);
     expect(ended.map(({ all }) => all).join("\n")).toMatch(
-      /waiting for the turn of race-c\d .*: another run is at race-c\d/,
+      /waiting for the lease: it is held by .*, working on race-c\d/,
     );
     expect(awayTogether(await lab.machines())).toEqual([]);
+  });
+
+  await step("the half-finished upgrade is previewed as the node that remains", async () => {
+    const preview = await lab.run("pulumi", "preview", "--non-interactive");
+    expect([...new Set(preview.match(/race-c\d(?= +Talos 1\.14\.1 → 1\.14\.2)/g))]).toEqual([
+      "race-c3",
+    ]);
   });
 
   await step(
@@ -170,7 +177,7 @@ test("two runs at once never take two control plane nodes away", async () => {
       );
       const { exitCode, all } = await run;
       expect(exitCode).not.toBe(0);
-      expect(all).toMatch(/etcd to be able to do without this node: race-c1/);
+      expect(all).toMatch(/Timed out .*: race-c1 \S+ is unreachable/);
       expect(await lab.machine("race-c3")).toMatchObject({ talosVersion: "v1.14.1", boots });
       await lab.power("race-c1", "on");
       await lab.up();

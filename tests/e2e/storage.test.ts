@@ -1,4 +1,4 @@
-/** A node leaves only while the storage is whole: operations/storage.ts. */
+/** A node is disrupted only while replicated storage is healthy. */
 import { expect, test } from "vitest";
 import { awayTogether, inLab, killedAt, Lab, nodes, step } from "./lab.ts";
 import { longhornObject, postgres, postgresApi, Storage } from "./storage.ts";
@@ -55,7 +55,7 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
     await storage.apply(postgres("db", 3));
     await storage.define(postgresApi({ fails: true }));
     expect(await fails()).toMatch(
-      /data-c1 .* is left as it is, since the storage is not whole: CloudNativePG: .*\/clusters\S* answers \d+: .*corrupt object/,
+      /data-c1 .* was not touched, because storage is degraded: .*\/clusters\S* answers \d+: .*corrupt object/,
     );
     await storage.define(postgresApi({ fails: false }));
   });
@@ -68,20 +68,20 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
       await storage.apply(
         longhornObject("Volume", "photos", { status: { robustness: "degraded", conditions } }),
       );
-      const problem = "Longhorn: photos lacks a copy, and gets none: insufficient storage";
+      const problem = "Longhorn: photos is degraded and not rebuilding: insufficient storage";
       const preview = await lab.run("pulumi", "preview", "--non-interactive", "--color=never");
-      expect(preview).toContain(`A node reboots only when the storage is whole. Now ${problem}`);
+      expect(preview).toContain(`Reboots wait for healthy storage. ${problem}`);
       const text = await fails();
       expect(text).toContain(problem);
       const [, command = ""] =
-        /If it is meant to be so: kubectl (label .*?)\. See/.exec(text.replace(/\s+/g, " ")) ?? [];
+        /If that is intended: kubectl (label .*?)\. See/.exec(text.replace(/\s+/g, " ")) ?? [];
       await lab.kubectl(...command.split(" "));
     },
   );
 
   await step("killed while it waits", async () => {
     storage.isHeld = true;
-    await killed(/waiting for the storage to be whole/);
+    await killed(/waiting for healthy storage/);
     expect(await upgraded("v1.14.1")).toBe(0);
     storage.isHeld = false;
   });
@@ -116,16 +116,14 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
       "--timeout=60s",
     );
     await lab.declare({ workerLanes: 1 }); // so that the last one has its turn after data-w2
-    await killed(/budget default\/slow lets no pod leave data-w2 now[\s\S]*draining data-w2/);
+    await killed(/budget default\/slow allows no eviction from data-w2 now[\s\S]*draining data-w2/);
     await lab.declare({ workerLanes: 3 });
     expect(await lab.nodes()).toMatchObject({ "data-w2": "Ready, cordoned" });
     await lab.kubectl("delete", "poddisruptionbudget", "slow", "--namespace=default");
   });
 
   await step("the next run does not wait for what that cordon keeps degraded", async () => {
-    await changesAll(
-      /waiting for the storage to be whole: Longhorn: 1 volume lacks a copy, 2 GiB left/,
-    );
+    await changesAll(/waiting for healthy storage: Longhorn: 1 volume is rebuilding, 2 GiB left/);
     expect(await upgraded("v1.14.1")).toBe(4);
   });
 
@@ -138,11 +136,9 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
       await storage.install("Ceph");
       const text = await fails();
       expect(text).toMatch(
-        /data-w1 .* cannot be drained\. Longhorn: the only copy of media is on this node.*node-drain-policy is allow-if/,
+        /data-w1 .* cannot be drained\. Longhorn: it holds the last replica of media.*node-drain-policy is allow-if/,
       );
-      expect(text).toMatch(
-        /waiting for the storage to be whole: Ceph: Degraded data redundancy: \d+/,
-      );
+      expect(text).toMatch(/waiting for healthy storage: Ceph: Degraded data redundancy: \d+/);
       expect(awayTogether(await lab.machines(), healing)).toEqual([]);
       await storage.apply(
         longhornObject("Setting", "node-drain-policy", { value: "allow-if-replica-is-stopped" }),
@@ -153,29 +149,37 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
   );
 
   await step("the same with CloudNativePG, for a configuration that needs a reboot", async () => {
+    // Nothing refreshes its status from now on.
+    await lab.kubectl(
+      "label",
+      "cephclusters",
+      "--all",
+      "--all-namespaces",
+      "phoebe.dev/ignore=true",
+    );
     await storage.install("CloudNativePG");
     lab.write(
       "patches/global/environment.yaml",
       "apiVersion: v1alpha1\nkind: EnvironmentConfig\nvariables: { A: b }\n",
     );
     await changesAll(
-      /waiting for the storage to be whole: CloudNativePG: default\/db: 2 of 3 instances ready/,
+      /waiting for healthy storage: CloudNativePG: default\/db: 2 of 3 instances ready/,
     );
   });
 
-  await step("a node that is removed waits, too, and STORAGE_TIMEOUT=0 goes on", async () => {
+  await step("a node that is removed waits, too, and the gate can be skipped", async () => {
     storage.isHeld = true;
     await lab.declare({ nodes: declared.slice(0, 3) });
-    const remove = (seconds: string) =>
+    const remove = (env: Record<string, string>) =>
       lab.begin("node", ["commands/remove-node.ts", "data-w3", "--reset"], {
-        env: { STORAGE_TIMEOUT: seconds },
+        env,
       });
-    expect((await remove("6")).all).toMatch(
-      /data-w3 .* is left as it is, since the storage is not whole: CloudNativePG/,
+    expect((await remove({ STORAGE_TIMEOUT: "6" })).all).toMatch(
+      /data-w3 .* was not touched, because storage is degraded: CloudNativePG/,
     );
     expect(await lab.nodes()).toMatchObject({ "data-w3": "Ready" });
-    const { exitCode, all } = await remove("0");
-    expect(all).toMatch(/going on, although the storage is not whole: CloudNativePG/);
+    const { exitCode, all } = await remove({ PHOEBE_SKIP_GATES: "storage" });
+    expect(all).toMatch(/skipping the storage gate for data-w3/);
     expect(exitCode, all).toBe(0);
   });
 });

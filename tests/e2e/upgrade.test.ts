@@ -21,7 +21,7 @@ const moments = [
   /up-c3 .* (to be healthy|went from)/,
   /updating manifest|kube-apiserver/,
   /changing .*kubelet/,
-  /configuration-up-w1 .*installing/,
+  /installing Talos .* on up-w1/,
 ];
 
 test("three control plane nodes and a worker", async () => {
