@@ -1,0 +1,190 @@
+/** The fake cluster's state: machines, etcd's members and Kubernetes's objects. */
+import type { Machine, MachineFault } from "./machine.ts";
+import { type Json, merge } from "./machine-config.ts";
+import type { Process } from "./process.ts";
+import type { Scheduler } from "./scheduler.ts";
+import { Storage, type StorageKind } from "./storage.ts";
+
+export const clusterFaults = [
+  /** Only the operator cannot reach port 6443. */
+  "apiUnreachable",
+  "apiUnauthorized",
+  /** Some requests are lost, and so are some acknowledgements. */
+  "flakyNetwork",
+  "snapshotFails",
+  /** Ceph is in `HEALTH_ERR`, or a Longhorn volume cannot be rebuilt. */
+  "storageError",
+] as const;
+export type ClusterFault = (typeof clusterFaults)[number];
+
+export interface Member {
+  readonly id: string;
+  readonly machine: Machine;
+  learner: boolean;
+}
+
+export class Cluster {
+  readonly scheduler: Scheduler;
+  readonly storage: Storage;
+  readonly machines: Machine[] = [];
+  readonly faults = new Set<ClusterFault>();
+  /** Whether etcd was ever bootstrapped. */
+  exists = false;
+  members: Member[] = [];
+  hasQuorum = false;
+  /** Infinite while no API server is ready. */
+  apiUpSince = Infinity;
+  /** Node objects by name. They are replaced, never changed. */
+  readonly nodes = new Map<string, Json>();
+  lease: { object: Json; holder: Process | undefined; renewedAt: number } | undefined;
+  proxyVersion = "";
+  readonly snapshots: { path: string; label: string; at: number }[] = [];
+  /** The longest time in the firmware. */
+  rebootSeconds = 8;
+  readonly history: { at: number; text: string }[] = [];
+  #lastId = 0;
+
+  constructor(scheduler: Scheduler, storage: StorageKind) {
+    this.scheduler = scheduler;
+    this.storage = new Storage(this, storage);
+  }
+
+  trace(text: string): void {
+    this.history.push({ at: this.scheduler.now, text });
+  }
+
+  nextId(): string {
+    return String(++this.#lastId);
+  }
+
+  machineAt(address: string): Machine | undefined {
+    return this.machines.find((machine) => machine.address === address);
+  }
+
+  memberOf(machine: Machine): Member | undefined {
+    return this.members.find((member) => member.machine === machine);
+  }
+
+  get hasApiServer(): boolean {
+    return this.machines.some(({ apiServer }) => apiServer.value);
+  }
+
+  addMember(machine: Machine, learner: boolean): void {
+    // Talos removes a former member with the same hostname.
+    this.removeMember(machine);
+    this.members.push({ id: this.nextId().padStart(16, "a"), machine, learner });
+    machine.etcdData = "own";
+  }
+
+  removeMember(machine: Machine): void {
+    this.members = this.members.filter((member) => member.machine !== machine);
+  }
+
+  bootstrap(machine: Machine): void {
+    machine.isBootstrapping = false;
+    this.exists = true;
+    this.members = [];
+    this.nodes.clear();
+    this.lease = undefined;
+    this.proxyVersion = machine.active?.controlPlaneVersion ?? "";
+    this.addMember(machine, false);
+    this.reconcile();
+  }
+
+  patchNode(name: string, patch: Json): Json {
+    const node = merge(this.nodes.get(name), patch);
+    node.metadata = { ...node.metadata, resourceVersion: this.nextId() };
+    this.nodes.set(name, node);
+    return node;
+  }
+
+  setFault(fault: ClusterFault, isActive: boolean): void {
+    if (isActive) this.faults.add(fault);
+    else this.faults.delete(fault);
+    if (fault === "storageError") this.storage.faultedAt = this.scheduler.now;
+    this.reconcile();
+  }
+
+  setMachineFault(fault: MachineFault, machine: Machine, isActive: boolean): void {
+    if (isActive) {
+      machine.faults.add(fault);
+      machine.faultedAt = this.scheduler.now;
+      if (fault === "powerOff") machine.powerCycle();
+    } else if (machine.faults.delete(fault)) {
+      if (fault === "losesDiskOnReboot") machine.hasDataDisk = true;
+      if (machine.stage === "down" && (fault === "powerOff" || fault === "hangsOnReboot"))
+        machine.powerCycle();
+    }
+    this.reconcile();
+  }
+
+  /** Runs every controller once. Call it after any change of state. */
+  readonly reconcile = (): void => {
+    this.#reconcileEtcd();
+    for (const machine of this.machines) machine.reconcileServices(this.hasQuorum);
+    this.apiUpSince = this.hasApiServer ? Math.min(this.apiUpSince, this.scheduler.now) : Infinity;
+    if (this.hasApiServer) for (const machine of this.machines) this.#reconcileNode(machine);
+    this.storage.reconcile();
+  };
+
+  #reconcileEtcd(): void {
+    for (const machine of this.machines) {
+      if (machine.mayJoinEtcd.value && this.#canJoin(machine)) this.addMember(machine, true);
+      const hasData = machine.etcdData === "own" && !!this.memberOf(machine);
+      const works = hasData && machine.runsServices && !machine.etcdCrashes;
+      machine.etcd.follow(works, works ? 2 : 0);
+    }
+
+    let margin = 0;
+    for (const member of this.members) {
+      if (member.machine.etcd.value && this.hasQuorum) member.learner = false;
+      if (!member.learner) margin += member.machine.etcd.value ? 1 : -1;
+    }
+    this.hasQuorum = margin > 0;
+
+    for (const machine of this.machines) {
+      const canJoin = this.#canJoin(machine);
+      machine.mayJoinEtcd.follow(canJoin, canJoin ? 2 : 0);
+    }
+  }
+
+  /** etcd takes one learner at a time, and only while all its members are up. */
+  #canJoin(machine: Machine): boolean {
+    if (machine.etcdData || !machine.isControlPlane || machine.stage !== "running") return false;
+    const isUp = (member: Member) =>
+      member.machine === machine || (!member.learner && member.machine.etcd.value);
+    return this.hasQuorum && !machine.etcdCrashes && this.members.every(isUp);
+  }
+
+  #reconcileNode(machine: Machine): void {
+    const { hostname, kubelet, reportedReady } = machine;
+    const config = machine.rendered.value;
+    reportedReady.follow(kubelet.value, kubelet.value ? 1 : 50);
+    if (machine.isDrained && !this.nodes.get(hostname)?.spec.unschedulable) {
+      machine.isDrained = false;
+    }
+    if (!kubelet.value || !config) return;
+
+    machine.hasKubeletCertificate = true;
+    if (!this.nodes.has(hostname)) this.#register(machine);
+    const { nodeInfo } = this.nodes.get(hostname).status;
+    const { kubeletVersion } = config;
+    if (nodeInfo.boots !== machine.boots || nodeInfo.kubeletVersion !== kubeletVersion) {
+      const { boots, bootId: bootID } = machine;
+      this.patchNode(hostname, { status: { nodeInfo: { boots, bootID, kubeletVersion } } });
+    }
+  }
+
+  #register({ hostname, address, isControlPlane }: Machine): void {
+    const labels = isControlPlane ? { "node-role.kubernetes.io/control-plane": "" } : {};
+    this.patchNode(hostname, {
+      metadata: { name: hostname, labels },
+      spec: {},
+      status: {
+        addresses: [{ type: "InternalIP", address }],
+        allocatable: { cpu: "4" },
+        nodeInfo: {},
+      },
+    });
+  }
+}

@@ -1,0 +1,67 @@
+/** Connects one process of the real rollout code to the fake cluster. */
+import type { Context, SnapshotStore } from "../../../rollout/context.ts";
+import type { Cluster } from "./cluster.ts";
+import { FakeKubernetes } from "./kubernetes-api.ts";
+import type { Machine } from "./machine.ts";
+import { virtualIp } from "./machine-config.ts";
+import type { Oracle } from "./oracle.ts";
+import type { Process } from "./process.ts";
+import { FakeTalos } from "./talos-api.ts";
+
+/** A killed process gets no notice. */
+const neverAborted = new AbortController().signal;
+
+export function contextFor(
+  cluster: Cluster,
+  process: Process,
+  oracle: Oracle,
+  hasExited: (id: string) => boolean,
+): Context {
+  const { run } = process;
+  return {
+    cluster: run.declared.cluster,
+    overrides: run.overrides,
+    operator: { name: run.operator, id: process.id, hasExited },
+    talos: new FakeTalos(cluster, process, oracle),
+    kubernetes: (address) => new FakeKubernetes(cluster, process, oracle, address),
+    canConnect: (url) =>
+      process.call(`canConnect ${url}`, () => isListening(cluster, url)).catch(() => false),
+    snapshots: snapshotStoreOf(cluster),
+    clock: {
+      now: () => cluster.scheduler.now,
+      sleep: (seconds, signal) =>
+        process.sleep(seconds, signal === neverAborted ? undefined : signal),
+    },
+    signal: neverAborted,
+    log(line) {
+      oracle.onOutput(line);
+      run.log.push(line);
+      process.trace(line);
+    },
+    renderForOlderTalos: async (_, machineConfig) => machineConfig,
+  };
+}
+
+function isListening({ machines, faults }: Cluster, url: string): boolean {
+  const { hostname } = new URL(url);
+  const listens = ({ address, active, apiServer, faults }: Machine) =>
+    apiServer.value &&
+    !faults.has("unreachable") &&
+    (hostname === address || (hostname === virtualIp && active?.hasVirtualIp));
+  return !faults.has("apiUnreachable") && machines.some(listens);
+}
+
+function snapshotStoreOf({ snapshots, scheduler }: Cluster): SnapshotStore {
+  return {
+    newest() {
+      const newest = snapshots.at(-1);
+      return newest && { ...newest, ageSeconds: scheduler.now - newest.at };
+    },
+    async save(label, write) {
+      const path = `backups/${snapshots.length}-${label}.db`;
+      await write(path);
+      snapshots.push({ path, label, at: scheduler.now });
+      return path;
+    },
+  };
+}

@@ -1,0 +1,207 @@
+/** The part of the oracle that judges whether the cluster can afford a disruption. */
+import type { Gate } from "../../../rollout/gate-table.ts";
+import type { Cluster } from "./cluster.ts";
+import type { Machine } from "./machine.ts";
+import type { MachineConfig } from "./machine-config.ts";
+import type { Process } from "./process.ts";
+
+/** Nothing can notice what happens between its last round of checks and its request. */
+const graceSeconds = 8;
+
+type Kind = "restart" | "reboot" | "rollback" | "reset";
+
+/** The last change that the product made to a machine. */
+interface Change {
+  readonly process: Process;
+  /** The configs that the process replaced, which it may roll back to. */
+  readonly replaced: string[];
+  readonly hadDataDisk: boolean;
+  at: number;
+  kind?: Kind;
+}
+
+export class Disruptions {
+  readonly #cluster: Cluster;
+  readonly #report: (violation: string) => void;
+  readonly #changes = new Map<Machine, Change>();
+  readonly #drains = new Map<Machine, { process: Process; at: number }>();
+
+  constructor(cluster: Cluster, report: (violation: string) => void) {
+    this.#cluster = cluster;
+    this.#report = report;
+  }
+
+  wasJustHit({ faultedAt }: Machine): boolean {
+    return this.#isRecent(faultedAt);
+  }
+
+  isRollback(process: Process, machine: Machine, { text }: MachineConfig): boolean {
+    const change = this.#changes.get(machine);
+    return change?.process === process && change.replaced.includes(text);
+  }
+
+  noteChange(process: Process, machine: Machine): Change {
+    const last = this.#changes.get(machine);
+    const change: Change =
+      last?.process === process
+        ? last
+        : { process, replaced: [], hadDataDisk: machine.hasDataDisk, at: 0 };
+    change.at = this.#cluster.scheduler.now;
+    change.replaced.push(machine.active?.text ?? "");
+    this.#changes.set(machine, change);
+    return change;
+  }
+
+  check(process: Process, machine: Machine, kind: Kind): void {
+    if (machine.isControlPlane) this.#checkQuorum(process, machine, kind);
+
+    const isOutage = machine.isControlPlane && this.#isRecent(this.#cluster.apiUpSince);
+    if (kind !== "rollback" && !isOutage) {
+      const stopsPods = kind !== "restart";
+      if (machine.isControlPlane || (stopsPods && this.#hasStorage)) this.#checkLease(process);
+      if (!this.#isRecent(machine.flawlessSince)) this.#checkNotHalted(process, machine);
+      if (stopsPods) this.#checkStorage(process, machine);
+      if (stopsPods) this.#checkDrained(process, machine, kind);
+    }
+    this.noteChange(process, machine).kind = kind;
+  }
+
+  checkDrain(process: Process, machine: Machine): void {
+    this.#checkStorage(process, machine);
+    if (this.#drains.get(machine)?.process === process && machine.isDrained) return;
+    this.#drains.set(machine, { process, at: this.#cluster.scheduler.now });
+  }
+
+  checkKubernetesUpgrade(process: Process): void {
+    this.#checkLease(process);
+    this.#checkNotHalted(process, undefined);
+    this.checkSnapshot(process);
+    for (const { hostname } of this.#downMembers(undefined)) {
+      this.#fail(process, "etcd", `Kubernetes is upgraded while ${hostname} is down`);
+    }
+  }
+
+  checkMemberRemoval(process: Process, machine: Machine): void {
+    this.#checkLease(process);
+    this.checkSnapshot(process);
+    if (2 * this.#downMembers(machine).length >= this.#cluster.members.length - 1) {
+      this.#fail(process, "etcd", `no quorum is left without the member ${machine.hostname}`);
+    }
+  }
+
+  checkSnapshot(process: Process): void {
+    const { snapshots, scheduler } = this.#cluster;
+    if (scheduler.now - (snapshots.at(-1)?.at ?? 0) < 3600) return;
+    this.#fail(process, "snapshot", "there is none from the last hour");
+  }
+
+  checkUncordon(process: Process, machine: Machine): void {
+    const drainer = this.#drains.get(machine)?.process;
+    const { holder } = this.#cluster.lease ?? {};
+    if (drainer && drainer !== process && drainer === holder && !drainer.exitedAt) {
+      this.#fail(process, "lease", `${machine.hostname} is uncordoned under the lease's holder`);
+    }
+  }
+
+  /** A step that succeeds leaves the nodes that it disrupted healthy. */
+  checkVerified(process: Process): void {
+    for (const [machine, change] of this.#changes) {
+      if (change.process !== process) continue;
+      this.#changes.delete(machine);
+      if (!change.kind || change.kind === "reset" || machine.faultedAt >= change.at) continue;
+      if (machine.stage !== "running" || this.#isBroken(machine, change)) {
+        this.#report(`verify: ${process.name} succeeds although ${machine.hostname} is broken`);
+      }
+    }
+  }
+
+  #isBroken(machine: Machine, { hadDataDisk, kind }: Change): boolean {
+    return machine.isBrokenByConfig || (kind === "reboot" && hadDataDisk && !machine.hasDataDisk);
+  }
+
+  /** The user may skip a gate, and then has no guarantee from it. */
+  #fail({ run }: Process, gate: Gate, message: string): void {
+    if (!run.overrides.skipGates.includes(gate)) this.#report(`${gate}: ${message}`);
+  }
+
+  #isRecent(time: number): boolean {
+    return this.#cluster.scheduler.now - time < graceSeconds;
+  }
+
+  get #hasStorage(): boolean {
+    return this.#cluster.storage.kind !== "none" && this.#cluster.nodes.size > 1;
+  }
+
+  #downMembers(except: Machine | undefined): Machine[] {
+    return this.#cluster.members
+      .filter(({ machine, learner }) => !learner && machine !== except)
+      .map(({ machine }) => machine)
+      .filter((machine) => !machine.etcd.value || machine.isShuttingDown)
+      .filter((machine) => !this.wasJustHit(machine));
+  }
+
+  #checkQuorum(process: Process, machine: Machine, kind: Kind): void {
+    const { hostname } = machine;
+    // A member that is down is no part of the quorum.
+    if (!machine.etcd.value) return;
+    for (const other of this.#downMembers(machine)) {
+      this.#fail(process, "etcd", `${kind} of ${hostname} while ${other.hostname} is down`);
+    }
+    const losesQuorum = this.#cluster.members.length === 2 && ["reboot", "rollback"].includes(kind);
+    if (losesQuorum && !process.run.declared.cluster.allowQuorumLoss) {
+      this.#fail(process, "etcd", `${kind} of ${hostname}, one of two members`);
+    }
+  }
+
+  #checkLease(process: Process): void {
+    if (this.#cluster.lease?.holder === process) return;
+    this.#fail(process, "lease", `${process.name} disrupts a node without holding it`);
+  }
+
+  #checkNotHalted(process: Process, machine: Machine | undefined): void {
+    for (const { address, hostname, paused } of process.run.declared.nodes) {
+      const peer = this.#cluster.machineAt(address);
+      if (!peer || peer === machine || paused || !this.#cluster.nodes.has(hostname)) continue;
+
+      // Workers may be changed side by side, as long as none of them has failed.
+      const change = this.#changes.get(peer);
+      const isInProgress = change && this.#isRecent(change.process.exitedAt ?? Infinity);
+      if (isInProgress || this.wasJustHit(peer)) continue;
+      if (!peer.isReachable || !peer.active || (change?.kind && this.#isBroken(peer, change))) {
+        const subject = machine?.hostname ?? "the control plane";
+        this.#fail(process, "halt", `${subject} is disrupted while ${hostname} is down or broken`);
+      }
+    }
+  }
+
+  /** A drain degrades storage itself, so a fault that strikes after it began cannot be told. */
+  #checkStorage(process: Process, machine: Machine): void {
+    const { storage, scheduler, faults } = this.#cluster;
+    if (!this.#hasStorage || this.#isRecent(machine.readySince)) return;
+
+    const drain = this.#drains.get(machine);
+    const isDraining = drain?.process === process;
+    const knownUntil =
+      (isDraining ? drain.at : scheduler.now) - storage.statusLagSeconds - graceSeconds;
+    const degraded = storage.degraded.find(
+      (other) => other !== machine && other.faultedAt < knownUntil,
+    );
+    if (degraded || (faults.has("storageError") && storage.faultedAt < knownUntil)) {
+      const cause = degraded ? `the replica on ${degraded.hostname}` : "storage";
+      this.#fail(process, "storage", `${machine.hostname} goes down while ${cause} is unhealthy`);
+    }
+  }
+
+  #checkDrained(process: Process, machine: Machine, kind: Kind): void {
+    const { machines, nodes } = this.#cluster;
+    if (machine.isDrained || !nodes.has(machine.hostname)) return;
+    const canTakePods = (other: Machine) =>
+      other !== machine &&
+      other.readySince < process.startedAt &&
+      nodes.has(other.hostname) &&
+      !nodes.get(other.hostname).spec.unschedulable;
+    if (kind === "reset" || (!this.#isRecent(machine.readySince) && machines.some(canTakePods))) {
+      this.#fail(process, "drain", `${kind} of ${machine.hostname} with its pods running`);
+    }
+  }
+}

@@ -1,0 +1,210 @@
+/** One API server of the fake cluster, as one process sees it. */
+import { ApiError, ClientError } from "../../../clients/errors.ts";
+import type { KubernetesClient, RequestOptions } from "../../../clients/kubernetes.ts";
+import type { Cluster } from "./cluster.ts";
+import type { Machine } from "./machine.ts";
+import type { Json } from "./machine-config.ts";
+import type { Oracle } from "./oracle.ts";
+import { noAnswer, type Process } from "./process.ts";
+import { timestamp } from "./storage.ts";
+import { staticPodsOf } from "./talos-status.ts";
+
+const refused = new ClientError("unavailable", "connection refused");
+const notFound = new ApiError(404, "not found");
+const conflict = new ApiError(409, "the object has been modified");
+const serviceAddress = "172.17.0.1";
+const namespaces = "/apis/coordination.k8s.io/v1/namespaces";
+const leases = `${namespaces}/kube-system/leases`;
+const nodePrefix = "/api/v1/nodes/";
+
+/** Calls are named by method and path, such as `PATCH /api/v1/nodes/c1`, or `drain c1`. */
+export class FakeKubernetes implements KubernetesClient {
+  readonly #cluster: Cluster;
+  readonly #process: Process;
+  readonly #oracle: Oracle;
+  readonly #server: Machine | undefined;
+
+  constructor(cluster: Cluster, process: Process, oracle: Oracle, address: string) {
+    this.#cluster = cluster;
+    this.#process = process;
+    this.#oracle = oracle;
+    this.#server = cluster.machineAt(address);
+  }
+
+  request<T>(path: string, { method = "GET", body }: RequestOptions = {}): Promise<T> {
+    const mutates = method !== "GET" && !path.includes("/token");
+    const handle = () => (mutates ? this.#write(method, path, body) : this.#read(path));
+    return this.#call(`${method} ${path}`, handle, mutates);
+  }
+
+  get<T>(path: string): Promise<T> {
+    return this.request(path);
+  }
+
+  find<T>(path: string): Promise<T | undefined> {
+    return this.get<T>(path).catch((error) =>
+      error === notFound ? undefined : Promise.reject(error),
+    );
+  }
+
+  certificateNames(): Promise<string[]> {
+    return this.#call("certificateNames", () => [serviceAddress]);
+  }
+
+  async drain(name: string, timeoutSeconds: number): Promise<void> {
+    const cluster = this.#cluster;
+    const machine = this.#machineNamed(name);
+    const begin = () => {
+      if (!cluster.nodes.has(name)) throw notFound;
+      this.#oracle.onDrain(this.#process, machine);
+      this.#process.run.changes.push(`drain ${name}`);
+      cluster.patchNode(name, { spec: { unschedulable: true } });
+    };
+    await this.#call(`drain ${name}`, begin, true);
+
+    const isBlocked = machine.faults.has("drainBlocked");
+    await this.#process.sleep(isBlocked ? timeoutSeconds : cluster.scheduler.between(15, 40));
+    await this.#call(`drained ${name}`, () => {
+      if (isBlocked)
+        throw new ClientError(
+          "rejected",
+          "default/app: Cannot evict pod as it would violate its budget.",
+        );
+      machine.isDrained = true;
+      cluster.reconcile();
+    });
+  }
+
+  #call(call: string, handle: () => Json, mutates = false): Promise<Json> {
+    const connectAndHandle = () => {
+      const server = this.#server;
+      const { faults } = this.#cluster;
+      if (!server || server.stage === "down") throw noAnswer;
+      if (server.faults.has("unreachable") || faults.has("apiUnreachable")) throw noAnswer;
+      if (!server.apiServer.value) throw refused;
+      if (faults.has("apiUnauthorized")) throw new ApiError(401, "Unauthorized");
+      return handle();
+    };
+    return this.#process.call(call, connectAndHandle, mutates);
+  }
+
+  #machineNamed(name: string): Machine {
+    return this.#cluster.machines.find(({ hostname }) => hostname === name) as Machine;
+  }
+
+  #read(path: string): Json {
+    const { nodes, storage, lease, scheduler, proxyVersion } = this.#cluster;
+    switch (path) {
+      case "/readyz":
+        return "ok";
+      case "/api/v1/nodes":
+        return { items: [...nodes.keys()].map((name) => this.#node(name)) };
+      case "/apis":
+        return { groups: storage.apiGroups.map((name) => ({ name })) };
+      case "/apis/policy/v1/poddisruptionbudgets":
+        return { items: [] };
+      case "/apis/apps/v1/daemonsets":
+        return { items: [daemonSet({ volumes: [{ hostPath: { path: "/etc/cni/net.d" } }] })] };
+      case "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy":
+        return daemonSet({ containers: [container("kube-proxy", proxyVersion)] });
+      case "/api/v1/namespaces/default/services/kubernetes":
+        return { spec: { clusterIP: serviceAddress } };
+    }
+
+    if (path.startsWith(nodePrefix)) return this.#node(path.slice(nodePrefix.length));
+    if (path.startsWith("/api/v1/pods?")) return { items: this.#pods(path) };
+    if (path.includes("/token")) return { status: { token: "token", authenticated: true } };
+    if (path.endsWith("/leases/phoebe")) {
+      if (!lease) throw notFound;
+      return lease.object;
+    }
+    if (path.startsWith(namespaces)) {
+      const renewed = { spec: { renewTime: timestamp(scheduler.now) } };
+      return path.startsWith(leases) ? renewed : { items: [renewed] };
+    }
+    const [, , group = "", , plural = ""] = path.split(/[/?]/);
+    if (storage.apiGroups.includes(group)) return { items: storage.list(plural) };
+    throw new Error(`The fake API server does not implement ${path}`);
+  }
+
+  #node(name: string): Json {
+    const node = this.#cluster.nodes.get(name);
+    if (!node) throw notFound;
+    const conditions = readiness(this.#machineNamed(name).reportedReady.value);
+    return { metadata: node.metadata, spec: node.spec, status: { conditions, ...node.status } };
+  }
+
+  #pods(path: string): Json[] {
+    const { machines, nodes } = this.#cluster;
+    const [, nodeName] = path.split("spec.nodeName%3D");
+    if (nodeName) {
+      const machine = this.#machineNamed(nodeName);
+      return [...mirrorPodsOf(machine), daemonPodOf(machine)];
+    }
+    const registered = machines.filter(({ hostname }) => nodes.has(hostname));
+    return path.includes("k8s-app") ? registered.flatMap(mirrorPodsOf) : [];
+  }
+
+  #write(method: string, path: string, body: Json): Json {
+    const cluster = this.#cluster;
+    if (path.startsWith(leases)) return this.#writeLease(body);
+    if (!path.startsWith(nodePrefix)) throw new Error(`The fake API server cannot write ${path}`);
+
+    const name = path.slice(nodePrefix.length);
+    const { resourceVersion } = this.#node(name).metadata;
+    if ((body?.metadata?.resourceVersion ?? resourceVersion) !== resourceVersion) throw conflict;
+    this.#oracle.onNodeWrite(this.#process, this.#machineNamed(name), body);
+    if (method === "DELETE") cluster.nodes.delete(name);
+    else cluster.patchNode(name, body);
+    if (body) this.#process.trace(`  ${JSON.stringify(body)}`);
+    cluster.reconcile();
+    return {};
+  }
+
+  #writeLease({ metadata, spec }: Json): Json {
+    const cluster = this.#cluster;
+    if (metadata.resourceVersion !== cluster.lease?.object.metadata.resourceVersion) throw conflict;
+    this.#oracle.onLeaseWrite(this.#process);
+    cluster.lease = {
+      object: { metadata: { ...metadata, resourceVersion: cluster.nextId() }, spec },
+      holder: spec.holderIdentity ? this.#process : undefined,
+      renewedAt: cluster.scheduler.now,
+    };
+    return cluster.lease.object;
+  }
+}
+
+const daemonSet = (spec: object) => ({ spec: { template: { spec } } });
+
+const container = (name: string, version = "") => ({
+  name,
+  image: `registry.k8s.io/${name}:${version}`,
+});
+
+const readiness = (isReady: boolean) => [
+  isReady
+    ? { type: "Ready", status: "True" }
+    : { type: "Ready", status: "Unknown", message: "Kubelet stopped posting node status" },
+];
+
+function mirrorPodsOf({ hostname, pods, apiServer }: Machine): Json[] {
+  return staticPodsOf(pods.value).map(({ name, versions }) => ({
+    metadata: {
+      name: `${name}-${hostname}`,
+      namespace: "kube-system",
+      labels: { "k8s-app": name },
+      annotations: versions,
+    },
+    spec: { nodeName: hostname, containers: [container(name, pods.value?.controlPlaneVersion)] },
+    status: { conditions: readiness(apiServer.value) },
+  }));
+}
+
+function daemonPodOf({ hostname, bootId, kubelet }: Machine): Json {
+  const ownerReferences = [{ kind: "DaemonSet", name: "cni" }];
+  return {
+    metadata: { name: `cni-${hostname}`, namespace: "kube-system", ownerReferences },
+    spec: { nodeName: hostname, containers: [] },
+    status: { conditions: readiness(kubelet.value), containerStatuses: [{ containerID: bootId }] },
+  };
+}

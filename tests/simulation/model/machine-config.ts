@@ -1,0 +1,218 @@
+/** Small machine configs, and what the fake Talos makes of them. No product code reads them here. */
+import { parseAllDocuments } from "yaml";
+import type { Role } from "../../../config/schema.ts";
+
+// biome-ignore lint/suspicious/noExplicitAny: the fake APIs handle documents of any shape
+export type Json = any;
+
+/** Every secret contains this text. */
+export const secretMarker = "s3cr3t";
+/** A value that comes from a 1Password or SOPS reference. */
+export const referencedSecret = `${secretMarker}-from-vault`;
+export const virtualIp = "192.0.2.100";
+
+/** Merge patches for the main document, or further documents if they have a `kind`. */
+export const patches = {
+  // Nothing restarts.
+  label: { machine: { nodeLabels: { rack: "a" } } },
+  sysctl: { machine: { sysctls: { "vm.swappiness": "10" } } },
+  secretAnnotation: { machine: { nodeAnnotations: { note: referencedSecret } } },
+  // Live, but may restart a service or touch the network.
+  taint: { machine: { nodeTaints: { dedicated: "db:PreferNoSchedule" } } },
+  kubelet: { machine: { kubelet: { extraArgs: { "max-pods": "200" } } } },
+  apiServer: { cluster: { apiServer: { extraArgs: { "event-ttl": "2h" } } } },
+  network: firewallRule("kubelet", 10250),
+  volume: userVolume("data", "!system_disk"),
+  // These need a reboot.
+  reboot: { machine: { env: { GRPC_GO_LOG_SEVERITY_LEVEL: "info" } } },
+  etcd: { cluster: { etcd: { extraArgs: { "election-timeout": "5000" } } } },
+  // Talos rejects these.
+  rejected: { machine: { kubelet: { extraArgs: { invalid: "true" } } } },
+  rejectedReboot: { machine: { env: { invalid: "true" } } },
+  // Talos accepts these, and they break the node.
+  crashApiServer: { cluster: { apiServer: { extraArgs: { "unknown-flag": "true" } } } },
+  crashKubelet: { machine: { kubelet: { extraArgs: { "unknown-flag": "true" } } } },
+  crashEtcd: { cluster: { etcd: { extraArgs: { "unknown-flag": "true" } } } },
+  haltBoot: { machine: { files: [{ path: "/etc/motd", op: "create", content: "hello" }] } },
+  lockOut: firewallRule("apid", 50000),
+  // Talos accepts these, and they have no effect.
+  unknownSysctl: { machine: { sysctls: { "vm.unknown": "1" } } },
+  unknownModule: { machine: { kernel: { modules: [{ name: "unknown" }] } } },
+  unmatchedVolume: userVolume("unmatched", "false"),
+  // A running cluster does not survive these.
+  podSubnet: { cluster: { network: { podSubnets: ["172.20.0.0/16"] } } },
+  serviceAccountKey: { cluster: { serviceAccount: { key: `${secretMarker}-other-key` } } },
+  removeVirtualIp: { machine: { network: { interfaces: [{ interface: "eth0", dhcp: true }] } } },
+  // For drift: a secret that the stack has never seen.
+  foreignSecret: { machine: { kubelet: { extraArgs: { note: `${secretMarker}-by-hand` } } } },
+} satisfies Record<string, object>;
+
+export type PatchName = keyof typeof patches;
+export type Patch = PatchName | object;
+
+function firewallRule(name: string, port: number) {
+  return {
+    apiVersion: "v1alpha1",
+    kind: "NetworkRuleConfig",
+    name,
+    portSelector: { ports: [port], protocol: "tcp" },
+    ingress: [{ subnet: "192.0.2.0/24" }],
+  };
+}
+
+function userVolume(name: string, match: string) {
+  const provisioning = { diskSelector: { match } };
+  return { apiVersion: "v1alpha1", kind: "UserVolumeConfig", name, provisioning };
+}
+
+const isObject = (value: Json) => typeof value === "object" && !!value && !Array.isArray(value);
+
+/** Applies a JSON merge patch (RFC 7386) without changing its arguments. */
+export function merge(target: Json, patch: Json): Json {
+  if (!isObject(patch)) return patch;
+  const result = isObject(target) ? { ...target } : {};
+  for (const [key, value] of Object.entries(patch)) {
+    if (value === null) delete result[key];
+    else if (value !== undefined) result[key] = merge(result[key], value);
+  }
+  return result;
+}
+
+/** The patch that `talosctl upgrade-k8s` applies to a control plane node. */
+export const controlPlaneImages = (version: string) => ({
+  cluster: {
+    apiServer: { image: `registry.k8s.io/kube-apiserver:${version}` },
+    controllerManager: { image: `registry.k8s.io/kube-controller-manager:${version}` },
+    scheduler: { image: `registry.k8s.io/kube-scheduler:${version}` },
+    proxy: { image: `registry.k8s.io/kube-proxy:${version}` },
+  },
+});
+
+export const kubeletImage = (version: string) => ({
+  machine: { kubelet: { image: `ghcr.io/siderolabs/kubelet:${version}` } },
+});
+
+/** A node's config before the user's patches. */
+export function baseConfig(hostname: string, role: Role, image: string, kubernetes: string) {
+  return cached(`${hostname} ${role} ${image} ${kubernetes}`, () => {
+    const common = {
+      version: "v1alpha1",
+      machine: {
+        type: role,
+        token: `${secretMarker}-token`,
+        ca: { crt: "talos-ca" },
+        network: { hostname },
+        install: { disk: "/dev/sda", image },
+      },
+      cluster: {
+        controlPlane: { endpoint: `https://${virtualIp}:6443` },
+        network: { podSubnets: ["172.16.0.0/16"] },
+      },
+    };
+    const controlPlane = merge(controlPlaneImages(kubernetes), {
+      machine: {
+        network: { interfaces: [{ interface: "eth0", dhcp: true, vip: { ip: virtualIp } }] },
+      },
+      cluster: { serviceAccount: { key: `${secretMarker}-key` } },
+    });
+    const parts = [kubeletImage(kubernetes), role === "controlplane" ? controlPlane : {}];
+    return configOf([parts.reduce(merge, common)]);
+  });
+}
+
+/** Applies a patch. A worker ignores the settings of the control plane. */
+export function patchConfig(config: MachineConfig, patch: Patch): MachineConfig {
+  const known = typeof patch === "string" && config.patched.get(patch);
+  if (known) return known;
+
+  const content: Json = typeof patch === "string" ? patches[patch] : patch;
+  const [main, ...others] = config.documents;
+  const isOther = ({ kind, name }: Json) => kind !== content.kind || name !== content.name;
+  const ignored = { cluster: { apiServer: null, etcd: null, serviceAccount: null } };
+  const result = configOf(
+    content.kind
+      ? [main, ...others.filter(isOther), content]
+      : [merge(merge(main, content), config.role === "worker" ? ignored : {}), ...others],
+  );
+  if (typeof patch === "string") config.patched.set(patch, result);
+  return result;
+}
+
+/** Parses a config that the product sends. */
+export function parseConfig(text: string): MachineConfig {
+  const parse = () => parseAllDocuments(text).map((document) => document.toJS());
+  return cached(text, () => configOf(parse().filter(Boolean)));
+}
+
+const cache = new Map<string, MachineConfig>();
+
+function cached(key: string, create: () => MachineConfig): MachineConfig {
+  if (cache.size > 20_000) cache.clear();
+  if (!cache.has(key)) cache.set(key, create());
+  return cache.get(key) as MachineConfig;
+}
+
+function configOf(documents: Json[]): MachineConfig {
+  const sortKeys = (_: string, value: Json) =>
+    isObject(value)
+      ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
+      : value;
+  const texts = documents.map((document) => JSON.stringify(document, sortKeys));
+  // The main document starts with "cluster", which sorts after the others' "apiVersion".
+  const text = texts.sort().reverse().join("\n---\n");
+  return cached(text, () => new MachineConfig(text));
+}
+
+const tagOf = (image: string | undefined) => image?.split(":")[1] ?? "";
+
+/** A parsed config. Equal configs have equal texts. */
+export class MachineConfig {
+  readonly text: string;
+  readonly documents: Json[];
+  readonly patched = new Map<PatchName, MachineConfig>();
+  readonly machine: Json;
+  readonly role: Role;
+  readonly kubeletVersion: string;
+  readonly controlPlaneVersion: string;
+  /** Each changes when that part of a node has to restart. */
+  readonly specs: Record<"kubelet" | "pods" | "network" | "boot" | "volumes" | "immutable", string>;
+  readonly breaks: Record<"apiServer" | "kubelet" | "etcd" | "boot" | "access", boolean>;
+  readonly isRejected: boolean;
+  readonly isIneffective: boolean;
+  readonly hasVirtualIp: boolean;
+
+  constructor(text: string) {
+    this.text = text;
+    this.documents = text.split("\n---\n").map((document) => JSON.parse(document));
+    const { machine, cluster } = this.documents[0];
+    const rules = this.ofKind("NetworkRuleConfig");
+    const crashes = (component: Json) => component?.extraArgs?.["unknown-flag"] !== undefined;
+
+    this.machine = machine;
+    this.role = machine.type;
+    this.kubeletVersion = tagOf(machine.kubelet?.image);
+    this.controlPlaneVersion = tagOf(cluster.apiServer?.image);
+    this.specs = {
+      kubelet: JSON.stringify([machine.kubelet]),
+      pods: JSON.stringify([cluster.apiServer, cluster.controllerManager, cluster.scheduler]),
+      network: JSON.stringify([machine.network, rules]),
+      boot: JSON.stringify([machine.env ?? {}, machine.files, cluster.etcd?.extraArgs ?? {}]),
+      volumes: JSON.stringify(this.ofKind("UserVolumeConfig")),
+      immutable: JSON.stringify([machine.type, cluster.network, cluster.serviceAccount]),
+    };
+    this.breaks = {
+      apiServer: crashes(cluster.apiServer),
+      kubelet: crashes(machine.kubelet),
+      etcd: crashes(cluster.etcd),
+      boot: machine.files?.some(({ path }: Json) => !path.startsWith("/var/")) ?? false,
+      access: rules.some(({ name }) => name === "apid"),
+    };
+    this.isRejected = text.includes('"invalid"');
+    this.isIneffective = /unknown"|"unmatched"/.test(text);
+    this.hasVirtualIp = this.specs.network.includes(virtualIp);
+  }
+
+  ofKind(kind: string): Json[] {
+    return this.documents.filter((document) => document.kind === kind);
+  }
+}

@@ -1,0 +1,282 @@
+/** One fake machine: its disk, its boot sequence and its services. */
+import type { Cluster } from "./cluster.ts";
+import type { MachineConfig } from "./machine-config.ts";
+import { Lagging, type Timer } from "./scheduler.ts";
+
+/** The Talos API answers in every stage but `down`. */
+export type Stage =
+  | "down"
+  | "maintenance"
+  | "installing"
+  | "booting"
+  | "running"
+  | "rebooting"
+  | "resetting";
+
+export const machineFaults = [
+  "powerOff",
+  /** Only the operator cannot reach the machine. */
+  "unreachable",
+  "etcdDown",
+  "kubeletDown",
+  "replicaFailed",
+  /** A PodDisruptionBudget refuses evictions. */
+  "drainBlocked",
+  "pullFails",
+  /** After an upgrade the machine starts its old Talos. */
+  "upgradeFallsBack",
+  "hangsOnReboot",
+  "losesDiskOnReboot",
+  "installFails",
+] as const;
+export type MachineFault = (typeof machineFaults)[number];
+
+export interface Image {
+  readonly talosVersion: string;
+  readonly schematicId: string;
+}
+
+export const installerOf = ({ schematicId, talosVersion }: Image) =>
+  `factory.talos.dev/metal-installer/${schematicId}:${talosVersion}`;
+
+export function parseInstaller(installer: string): Image {
+  const [, schematicId = "", talosVersion = ""] = /(\w+):(.*)$/.exec(installer) ?? [];
+  return { talosVersion, schematicId };
+}
+
+export class Machine {
+  readonly hostname: string;
+  readonly address: string;
+  readonly faults = new Set<MachineFault>();
+  /** When something other than the product last harmed the machine. */
+  faultedAt = 0;
+  /** Since when nothing at all has been wrong with it. Infinite while something is. */
+  flawlessSince = Infinity;
+  /** Since when Kubernetes has reported it as Ready. */
+  readySince = Infinity;
+
+  stage: Stage = "maintenance";
+  boots = 0;
+  /** The Talos that runs. */
+  image: Image;
+  /** The Talos on the disk. */
+  installed: Image | undefined;
+  active: MachineConfig | undefined;
+  persisted: MachineConfig | undefined;
+  /** The config at the last boot, which decides the settings that need a reboot. */
+  booted: MachineConfig | undefined;
+  /** Talos does not report the persisted config between a boot and the next apply. */
+  reportsPersisted = false;
+  pendingTry: Timer | undefined;
+  /** It has another cluster's CA. */
+  isForeign = false;
+  etcdData: "own" | "foreign" | undefined;
+  isBootstrapping = false;
+  hasKubeletCertificate = false;
+  hasDataDisk = true;
+  /** Its pods were evicted, and it has been cordoned since. */
+  isDrained = false;
+
+  /** The config that Talos's controllers have acted on. */
+  readonly rendered: Lagging<MachineConfig | undefined>;
+  /** The config from which the kubelet last started the static pods. */
+  readonly pods: Lagging<MachineConfig | undefined>;
+  readonly etcd: Lagging<boolean>;
+  readonly kubelet: Lagging<boolean>;
+  readonly apiServer: Lagging<boolean>;
+  /** What Kubernetes believes. */
+  readonly reportedReady: Lagging<boolean>;
+  readonly mayJoinEtcd: Lagging<boolean>;
+  readonly replicaSynced: Lagging<boolean>;
+  readonly starts = { kubelet: 0, pods: 0 };
+
+  readonly #cluster: Cluster;
+  readonly #specs: { kubelet?: string; pods?: string } = {};
+  #nextStage: Timer | undefined;
+
+  constructor(cluster: Cluster, hostname: string, address: string, image: Image) {
+    const lagging = <T>(value: T) => new Lagging(value, cluster.scheduler, cluster.reconcile);
+    this.#cluster = cluster;
+    this.hostname = hostname;
+    this.address = address;
+    this.image = image;
+    this.rendered = lagging<MachineConfig | undefined>(undefined);
+    this.pods = lagging<MachineConfig | undefined>(undefined);
+    this.etcd = lagging(false);
+    this.kubelet = lagging(false);
+    this.apiServer = lagging(false);
+    this.reportedReady = lagging(false);
+    this.mayJoinEtcd = lagging(false);
+    this.replicaSynced = lagging(false);
+  }
+
+  get bootId(): string {
+    return `${this.hostname}-boot-${this.boots}`;
+  }
+
+  get isControlPlane(): boolean {
+    return this.active?.role === "controlplane";
+  }
+
+  /** It was told to reboot, and its services still answer. */
+  get isShuttingDown(): boolean {
+    return this.stage === "rebooting" || this.stage === "resetting";
+  }
+
+  get runsServices(): boolean {
+    return (this.stage === "running" || this.isShuttingDown) && this.booted?.breaks.boot === false;
+  }
+
+  get etcdCrashes(): boolean {
+    return this.faults.has("etcdDown") || !!this.booted?.breaks.etcd;
+  }
+
+  /** Whether the operator can connect to the Talos API. */
+  get isReachable(): boolean {
+    return this.stage !== "down" && !this.faults.has("unreachable") && !this.active?.breaks.access;
+  }
+
+  get isHealthy(): boolean {
+    const controlPlane = !this.isControlPlane || (this.etcd.value && this.apiServer.value);
+    return this.stage === "running" && this.kubelet.value && controlPlane;
+  }
+
+  get isBrokenByConfig(): boolean {
+    const { active, booted } = this;
+    const crashes = active?.breaks.kubelet || active?.breaks.apiServer || booted?.breaks.etcd;
+    return !!(crashes || booted?.breaks.boot);
+  }
+
+  /** Starts and stops the kubelet and the static pods. */
+  reconcileServices(hasQuorum: boolean): void {
+    const { runsServices } = this;
+    this.rendered.follow(runsServices ? this.active : undefined, runsServices ? 1.3 : 0);
+
+    const config = this.rendered.value;
+    const kubeletWorks = !!config && !config.breaks.kubelet && !this.faults.has("kubeletDown");
+    this.#run("kubelet", this.kubelet, config, kubeletWorks);
+
+    // Static pods outlive the kubelet, but only the kubelet replaces them.
+    if (!runsServices) this.pods.follow(undefined, 0);
+    else if (this.kubelet.value && this.isControlPlane) this.pods.follow(config, 4);
+    const pods = this.pods.value;
+    const apiServerWorks = !!pods && !pods.breaks.apiServer && this.etcd.value && hasQuorum;
+    this.#run("pods", this.apiServer, pods, apiServerWorks);
+    this.#trackHealth();
+  }
+
+  #trackHealth(): void {
+    const [pods, config] = [this.pods.value, this.rendered.value];
+    const isIntact = this.hasDataDisk && !this.isBrokenByConfig && !config?.isIneffective;
+    const isCurrent = !this.isControlPlane || pods?.specs.pods === config?.specs.pods;
+    const isFlawless = this.isHealthy && this.reportedReady.value && isCurrent && isIntact;
+    const { now } = this.#cluster.scheduler;
+    this.flawlessSince = isFlawless ? Math.min(this.flawlessSince, now) : Infinity;
+    this.readySince = this.reportedReady.value ? Math.min(this.readySince, now) : Infinity;
+  }
+
+  #run(
+    name: "kubelet" | "pods",
+    isUp: Lagging<boolean>,
+    config: MachineConfig | undefined,
+    works: boolean,
+  ): void {
+    if (this.#specs[name] !== config?.specs[name]) {
+      this.#specs[name] = config?.specs[name];
+      this.starts[name]++;
+      isUp.follow(false, 0);
+    }
+    isUp.follow(works, works ? 2 : 0);
+  }
+
+  /** Takes the first config. A machine with Talos on its disk installs nothing. */
+  configure(config: MachineConfig): void {
+    this.#enter("maintenance", 0.5, () => {
+      this.active = config;
+      this.persisted = config;
+      this.#enter("down", 0.5, () => (this.installed ? this.boot() : this.#install()));
+    });
+  }
+
+  #install(): void {
+    this.#enter("installing", 6, () => {
+      if (this.faults.has("installFails")) return this.#install();
+      this.installed = parseInstaller(this.active?.machine.install.image);
+      this.reboot();
+    });
+  }
+
+  apply(config: MachineConfig, mode: "no-reboot" | "staged"): void {
+    this.#cancelTry();
+    this.persisted = config;
+    this.reportsPersisted = true;
+    if (mode === "no-reboot") this.active = config;
+    this.#cluster.reconcile();
+  }
+
+  /** Changes the active config only, and reverts to the config that was active before. */
+  try(config: MachineConfig, seconds: number): void {
+    const previous = this.active;
+    this.#cancelTry();
+    this.active = config;
+    this.pendingTry = this.#cluster.scheduler.after(seconds, () => {
+      this.pendingTry = undefined;
+      this.active = previous;
+      this.#cluster.reconcile();
+    });
+    this.#cluster.reconcile();
+  }
+
+  reboot(): void {
+    this.#enter("rebooting", 3, () => this.powerCycle());
+  }
+
+  reset(): void {
+    this.#enter("resetting", 3, () => this.wipe({ keepTalos: true }));
+  }
+
+  wipe({ keepTalos }: { keepTalos: boolean }): void {
+    if (!keepTalos) this.installed = undefined;
+    this.persisted = undefined;
+    this.etcdData = undefined;
+    this.hasKubeletCertificate = false;
+    this.powerCycle();
+  }
+
+  /** Stays down while a fault keeps it from booting. */
+  powerCycle(): void {
+    this.#cancelTry();
+    this.isBootstrapping = false;
+    this.#enter("down", this.#cluster.rebootSeconds, () => {
+      if (!this.faults.has("powerOff") && !this.faults.has("hangsOnReboot")) this.boot();
+    });
+  }
+
+  boot(): void {
+    if (!this.installed) this.persisted = undefined;
+    this.boots++;
+    this.image = this.installed ?? this.image;
+    this.active = this.persisted;
+    this.booted = this.persisted;
+    this.reportsPersisted = false;
+    this.hasDataDisk = !this.faults.has("losesDiskOnReboot");
+
+    if (!this.active) this.#enter("maintenance");
+    else if (this.active.breaks.boot) this.#enter("booting");
+    else this.#enter("booting", 2, () => this.#enter("running"));
+  }
+
+  #cancelTry(): void {
+    if (this.pendingTry) this.pendingTry.action = undefined;
+    this.pendingTry = undefined;
+  }
+
+  #enter(stage: Stage, seconds = 0, next?: () => void): void {
+    const { scheduler } = this.#cluster;
+    if (this.#nextStage) this.#nextStage.action = undefined;
+    if (stage !== this.stage) this.#cluster.trace(`${this.hostname} is ${stage}`);
+    this.stage = stage;
+    this.#nextStage = next && scheduler.after(scheduler.between(seconds / 2, seconds), next);
+    this.#cluster.reconcile();
+  }
+}

@@ -1,0 +1,260 @@
+/**
+ * Checks the guarantees at every request that changes something. It judges by the fake cluster's
+ * own state: it uses none of the product's code, and reads none of its annotations.
+ */
+import type { NodeSpec } from "../../../rollout/declared.ts";
+import type { Cluster } from "./cluster.ts";
+import { Disruptions } from "./disruptions.ts";
+import type { Image, Machine } from "./machine.ts";
+import { type Json, type MachineConfig, parseConfig, secretMarker } from "./machine-config.ts";
+import type { Process, Run } from "./process.ts";
+
+export const isOlder = (a: string, b: string) => a !== b && rankOf(a) < rankOf(b);
+export const minorOf = (version: string) => Number(version.split(".")[1]);
+const rankOf = (version: string) => minorOf(version) * 1000 + Number(version.split(".")[2]);
+
+const specOf = ({ declared }: Run, machine: Machine) =>
+  declared.nodes.find(({ address }) => address === machine.address);
+
+export class Oracle {
+  /** Each starts with the name of the broken rule, such as `etcd:`. */
+  readonly violations: string[] = [];
+  /** The generation that each machine was installed with. */
+  readonly generations = new Map<Machine, number>();
+  readonly manualCordons = new Set<Machine>();
+  /** Machines on which somebody changed a volume, or a setting that needs a reboot. */
+  readonly protectedDrift = new Map<Machine, MachineConfig>();
+  /** Configs that somebody staged by hand. */
+  readonly stagedByHand = new Map<Machine, MachineConfig>();
+  readonly #cluster: Cluster;
+  readonly #disruptions: Disruptions;
+  readonly #bootstrappers = new Set<Process>();
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    this.#disruptions = new Disruptions(cluster, (violation) => this.report(violation));
+  }
+
+  report(violation: string): void {
+    this.violations.push(violation);
+    this.#cluster.trace(`VIOLATION ${violation}`);
+  }
+
+  onOutput(text: string): void {
+    if (text.includes(secretMarker)) this.report(`secret: readable in ${text}`);
+  }
+
+  onInstall(process: Process, machine: Machine, config: MachineConfig): void {
+    const { hostname } = machine;
+    const generation = this.#checkManaged(process, machine)?.generation ?? 0;
+    const isKnown = this.#cluster.nodes.has(hostname) && this.#cluster.hasApiServer;
+    if (isKnown && generation <= (this.generations.get(machine) ?? 0)) {
+      this.report(`consent: ${hostname} is reinstalled without a higher generation`);
+    }
+    if (machine.etcdData === "foreign" && config.role === "controlplane") {
+      this.report(`bootstrap: ${hostname} starts with another cluster's etcd data`);
+    }
+    this.#checkKubeletSkew(machine, config);
+    this.protectedDrift.delete(machine);
+  }
+
+  onApply(process: Process, machine: Machine, config: MachineConfig, mode: string): void {
+    const { hostname } = machine;
+    const active = machine.active as MachineConfig;
+    this.#checkManaged(process, machine);
+    this.stagedByHand.delete(machine);
+    if (mode === "try" && machine.pendingTry) this.report(`try: a second one on ${hostname}`);
+    if (mode !== "try" && config.breaks.access && machine.booted) {
+      this.report(`try: ${hostname} permanently gets a config that locks the operator out`);
+    }
+    if (!this.#hasJoined(machine) || config.text === active.text) return;
+
+    const isRollback = this.#disruptions.isRollback(process, machine, config);
+    if (!isRollback) this.#checkSurvivable(process, machine, active, config);
+    if (mode === "staged" || isRollback) return;
+
+    const parts = ["kubelet", "pods", "network"] as const;
+    if (parts.some((part) => config.specs[part] !== active.specs[part])) {
+      this.#disruptions.check(process, machine, "restart");
+    }
+    if (config.kubeletVersion !== active.kubeletVersion) this.#disruptions.checkSnapshot(process);
+    this.#disruptions.noteChange(process, machine);
+  }
+
+  onReboot(process: Process, machine: Machine): void {
+    this.#checkNextBoot(process, machine);
+    if (!this.#hasJoined(machine)) return;
+
+    const next = machine.persisted as MachineConfig;
+    const isRollback = this.#disruptions.isRollback(process, machine, next);
+    this.#disruptions.check(process, machine, isRollback ? "rollback" : "reboot");
+    if (!isRollback && next.kubeletVersion !== machine.active?.kubeletVersion) {
+      this.#disruptions.checkSnapshot(process);
+    }
+  }
+
+  onUpgrade(process: Process, machine: Machine, { talosVersion }: Image): void {
+    this.#checkNextBoot(process, machine);
+    if (!this.#hasJoined(machine)) return;
+    this.#checkVersionPath(
+      `Talos on ${machine.hostname}`,
+      machine.image.talosVersion,
+      talosVersion,
+    );
+    this.#disruptions.check(process, machine, "reboot");
+    this.#disruptions.checkSnapshot(process);
+  }
+
+  onKubernetesUpgrade(process: Process, version: string): void {
+    for (const { machine } of this.#cluster.members) {
+      this.#checkManaged(process, machine);
+      this.#checkVersionPath("Kubernetes", machine.active?.controlPlaneVersion ?? version, version);
+    }
+    this.#disruptions.checkKubernetesUpgrade(process);
+  }
+
+  onDrain(process: Process, machine: Machine): void {
+    this.#checkManaged(process, machine);
+    this.#disruptions.checkDrain(process, machine);
+  }
+
+  onReset(process: Process, machine: Machine): void {
+    this.#checkRemovalRequested(process, machine);
+    if (this.#cluster.storage.lastReplicaOn === machine) {
+      this.report(`last-replica: ${machine.hostname} is wiped with a volume's only replica`);
+    }
+    if (!this.#hasJoined(machine)) return;
+    this.#disruptions.check(process, machine, "reset");
+    if (machine.isControlPlane) this.#disruptions.checkSnapshot(process);
+  }
+
+  onRemoveMember(process: Process, machine: Machine): void {
+    this.#checkRemovalRequested(process, machine);
+    this.#disruptions.checkMemberRemoval(process, machine);
+  }
+
+  onBootstrap(process: Process, machine: Machine): void {
+    const { machines, snapshots } = this.#cluster;
+    this.#checkManaged(process, machine);
+    const holder = machines.find(
+      (other) => other !== machine && (other.etcdData === "own" || other.isBootstrapping),
+    );
+    if (holder) this.report(`bootstrap: ${holder.hostname} has the first cluster's data`);
+    if (snapshots.length > 0 || process.run.recordedSteps.has("bootstrap")) {
+      this.report("bootstrap: a cluster that is known to have existed starts empty");
+    }
+    if (this.#bootstrappers.has(process)) this.report("bootstrap: sent twice");
+    this.#bootstrappers.add(process);
+  }
+
+  /** @param patch - Undefined if the Node is deleted. */
+  onNodeWrite(process: Process, machine: Machine, patch: Json): void {
+    this.#checkMayWrite(process);
+    if (!patch) this.#checkRemovalRequested(process, machine);
+    if (patch?.spec?.unschedulable !== null) return;
+    if (this.manualCordons.has(machine))
+      this.report(`cordon: the manual one on ${machine.hostname} is removed`);
+    this.#disruptions.checkUncordon(process, machine);
+  }
+
+  onLeaseWrite(process: Process): void {
+    this.#checkMayWrite(process);
+    const { holder, renewedAt = 0 } = this.#cluster.lease ?? {};
+    const isLive = holder && !holder.exitedAt && this.#cluster.scheduler.now - renewedAt < 120;
+    if (isLive && holder !== process) this.report(`lease: stolen from ${holder.id}`);
+  }
+
+  onStepSuccess(process: Process): void {
+    this.#disruptions.checkVerified(process);
+  }
+
+  /** How the nodes differ from a declaration. Paused and unreachable ones are left out. */
+  findDifferences(nodes: readonly NodeSpec[]): string[] {
+    return nodes.flatMap((node) => {
+      const machine = this.#cluster.machineAt(node.address);
+      if (node.paused || !machine?.isReachable) return [];
+      const config = parseConfig(node.machineConfig);
+      const differences = [
+        machine.image.talosVersion !== node.talosVersion && "Talos version",
+        machine.image.schematicId !== node.schematicId && "schematic",
+        machine.active?.text !== config.text && "active config",
+        machine.persisted?.text !== config.text && "persisted config",
+        machine.booted?.specs.boot !== config.specs.boot && "config at boot",
+      ];
+      return differences.filter(Boolean).map((what) => `${node.hostname} has another ${what}`);
+    });
+  }
+
+  #hasJoined(machine: Machine): boolean {
+    return machine.isControlPlane ? machine.etcdData === "own" : machine.hasKubeletCertificate;
+  }
+
+  #checkMayWrite({ name }: Process): void {
+    if (name === "plan") this.report("read-only: evaluating the program changes the cluster");
+  }
+
+  #checkManaged(process: Process, machine: Machine): NodeSpec | undefined {
+    this.#checkMayWrite(process);
+    const spec = specOf(process.run, machine);
+    if (spec?.paused !== false && process.run.removes !== machine.hostname) {
+      this.report(`paused: ${machine.hostname} is changed although it is paused or not declared`);
+    }
+    return spec;
+  }
+
+  #checkRemovalRequested({ run }: Process, { hostname }: Machine): void {
+    if (run.removes !== hostname) this.report(`consent: ${hostname} is removed unasked`);
+  }
+
+  #checkNextBoot(process: Process, machine: Machine): void {
+    this.#checkManaged(process, machine);
+    const isStaged = machine.persisted?.text !== machine.active?.text;
+    if (isStaged && this.stagedByHand.has(machine) && !this.#disruptions.wasJustHit(machine)) {
+      this.report(`staged: ${machine.hostname} boots into a config that nobody declared`);
+    }
+  }
+
+  #checkSurvivable(
+    { run }: Process,
+    machine: Machine,
+    active: MachineConfig,
+    config: MachineConfig,
+  ): void {
+    const { hostname } = machine;
+    if (config.specs.immutable !== active.specs.immutable) {
+      this.report(`forbidden: an immutable setting of ${hostname} changes`);
+    }
+    const keepsEndpoint = run.declared.nodes.some(
+      (node) => parseConfig(node.machineConfig).hasVirtualIp,
+    );
+    if (active.hasVirtualIp && !keepsEndpoint) this.report("forbidden: the endpoint is removed");
+    if (config.controlPlaneVersion !== active.controlPlaneVersion) {
+      this.report(`version: a config changes the API server's version on ${hostname}`);
+    }
+    if (isOlder(config.kubeletVersion, active.kubeletVersion)) {
+      this.report(`version: the kubelet of ${hostname} is downgraded`);
+    }
+    if (config.kubeletVersion !== active.kubeletVersion) this.#checkKubeletSkew(machine, config);
+
+    const drift = this.protectedDrift.get(machine)?.specs;
+    const undoesDrift =
+      drift && (drift.boot !== config.specs.boot || drift.volumes !== config.specs.volumes);
+    if (undoesDrift && !run.overrides.overwriteDrift.includes(hostname)) {
+      this.report(`consent: a protected manual change on ${hostname} is undone`);
+    }
+  }
+
+  #checkKubeletSkew({ hostname }: Machine, { kubeletVersion }: MachineConfig): void {
+    const isBehind = ({ active, apiServer }: Machine) =>
+      apiServer.value && minorOf(active?.controlPlaneVersion ?? "") < minorOf(kubeletVersion);
+    if (this.#cluster.machines.some(isBehind)) {
+      this.report(`version: the kubelet of ${hostname} gets ahead of an API server`);
+    }
+  }
+
+  #checkVersionPath(what: string, from: string, to: string): void {
+    if (isOlder(to, from) || minorOf(to) - minorOf(from) > 1) {
+      this.report(`version: ${what} goes from ${from} to ${to}`);
+    }
+  }
+}

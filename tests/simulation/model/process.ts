@@ -1,0 +1,101 @@
+/** One process of phoebe: the program, a step or a command. Its requests take virtual time. */
+import { ClientError } from "../../../clients/errors.ts";
+import type { Overrides } from "../../../rollout/context.ts";
+import type { Declared } from "../../../rollout/declared.ts";
+import type { Cluster } from "./cluster.ts";
+
+/** What the processes of one `pulumi up`, preview or `remove-node` share. */
+export interface Run {
+  /** The operator's computer. */
+  readonly operator: string;
+  readonly declared: Declared;
+  readonly overrides: Overrides;
+  /** The hostname that `remove-node` was given. */
+  readonly removes?: string;
+  /** The names of the steps that Pulumi's state had when the run began. */
+  readonly recordedSteps: ReadonlySet<string>;
+  readonly log: string[];
+  /** The requests that changed a machine or evicted pods, such as `reboot c1`. */
+  readonly changes: string[];
+  onCall(moment: "before" | "after", call: string, mutates: boolean): void;
+}
+
+/** Thrown by a fake API whose server does not answer. The client gives up after some seconds. */
+export const noAnswer = new ClientError("unavailable", "no answer in time");
+
+export class Process {
+  readonly id: string;
+  /** `plan`, `remove-node` or the name of a step. */
+  readonly name: string;
+  readonly run: Run;
+  readonly startedAt: number;
+  exitedAt: number | undefined;
+  readonly #cluster: Cluster;
+  readonly #killed = Promise.withResolvers<"killed">();
+
+  constructor(cluster: Cluster, run: Run, name: string) {
+    this.#cluster = cluster;
+    this.id = `${run.operator}/${cluster.nextId()}`;
+    this.name = name;
+    this.run = run;
+    this.startedAt = cluster.scheduler.now;
+  }
+
+  /** Runs until `work` settles or the process is killed. Nothing of it runs after that. */
+  execute<T>(work: Promise<T>): Promise<T | "killed"> {
+    return Promise.race([work, this.#killed.promise]).finally(() => this.kill());
+  }
+
+  kill(): void {
+    this.exitedAt ??= this.#cluster.scheduler.now;
+    this.#killed.resolve("killed");
+  }
+
+  trace(text: string): void {
+    this.#cluster.trace(`[${this.run.operator} ${this.name}] ${text}`);
+  }
+
+  sleep(seconds: number, signal?: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      if (signal?.aborted) return resolve();
+      const wake = () => {
+        timer.action = undefined;
+        signal?.removeEventListener("abort", wake);
+        if (!this.exitedAt) resolve();
+      };
+      const timer = this.#cluster.scheduler.after(seconds, wake);
+      signal?.addEventListener("abort", wake);
+    });
+  }
+
+  /** Sends a request. `handle` runs when it arrives, so anything can happen between two calls. */
+  call<T>(call: string, handle: () => T, mutates = false): Promise<T> {
+    const { scheduler } = this.#cluster;
+    return new Promise((resolve, reject) => {
+      scheduler.after(scheduler.between(0.01, 0.2), () => {
+        if (this.exitedAt) return;
+        try {
+          const answer = this.#deliver(call, handle, mutates);
+          if (!this.exitedAt) resolve(answer);
+        } catch (error) {
+          if (mutates) this.trace(`  failed: ${(error as Error).message}`);
+          if (error === noAnswer) this.sleep(2).then(() => reject(error));
+          else if (!this.exitedAt) reject(error);
+        }
+      });
+    });
+  }
+
+  #deliver<T>(call: string, handle: () => T, mutates: boolean): T {
+    const { scheduler, faults } = this.#cluster;
+    this.run.onCall("before", call, mutates);
+    if (mutates) this.trace(`> ${call}`);
+    const luck = faults.has("flakyNetwork") ? scheduler.between(0, mutates ? 10 : 100) : Infinity;
+    if (this.exitedAt || luck < 1) throw noAnswer;
+
+    const answer = handle();
+    this.run.onCall("after", call, mutates);
+    if (luck < 2) throw noAnswer;
+    return answer;
+  }
+}

@@ -1,0 +1,105 @@
+/** Virtual time. Given the same seed, everything happens in the same order. */
+
+export interface Timer {
+  readonly at: number;
+  /** Undefined once the timer is cancelled. */
+  action: (() => void) | undefined;
+}
+
+/** Runs timers in order, and lets all promises settle between two of them. */
+export class Scheduler {
+  /** Seconds since the Unix epoch. Far from the real time, so that `Date.now()` is noticed. */
+  now = 1_000_000_000;
+  /** The next timer is the last element. */
+  readonly #timers: Timer[] = [];
+  #randomState: number;
+
+  constructor(seed: number) {
+    this.#randomState = Math.imul(seed + 1, 0x9e3779b1);
+  }
+
+  /** A pseudo-random number. */
+  between(min: number, max: number): number {
+    this.#randomState = (Math.imul(this.#randomState, 1664525) + 1013904223) >>> 0;
+    return min + (this.#randomState / 2 ** 32) * (max - min);
+  }
+
+  after(seconds: number, action: () => void): Timer {
+    const timer = { at: this.now + Math.max(seconds, 0), action };
+    const timers = this.#timers;
+    let index = timers.length;
+    for (; index > 0 && (timers[index - 1] as Timer).at <= timer.at; index--) {
+      timers[index] = timers[index - 1] as Timer;
+    }
+    timers[index] = timer;
+    return timer;
+  }
+
+  /** Lets time pass while no process is running. */
+  advance(seconds: number): void {
+    const end = this.now + seconds;
+    while ((this.#timers.at(-1)?.at ?? Infinity) <= end) this.#fireNext();
+    this.now = end;
+  }
+
+  /** Lets time pass until a promise settles. False if it has not within a day. */
+  run(promise: Promise<unknown>): Promise<boolean> {
+    const deadline = this.now + 86_400;
+    const resolved = Promise.resolve();
+    let isSettled = false;
+
+    return new Promise((resolve, reject) => {
+      // A tick that a microtask queues runs after all microtasks, and needs no system call.
+      const queueTick = () => process.nextTick(tick);
+      const tick = () => {
+        if (isSettled) return;
+        try {
+          if (this.#timers.length === 0 || this.now > deadline) return resolve(false);
+          this.#fireNext();
+          resolved.then(queueTick);
+        } catch (error) {
+          reject(error);
+        }
+      };
+      promise.finally(() => (isSettled = true)).then(() => resolve(true), reject);
+      resolved.then(queueTick);
+    });
+  }
+
+  #fireNext(): void {
+    const { at, action } = this.#timers.pop() as Timer;
+    this.now = at;
+    action?.();
+  }
+}
+
+/** A value that follows its target after a delay, as a controller's status does. */
+export class Lagging<T> {
+  value: T;
+  #target: T;
+  #timer: Timer | undefined;
+  readonly #scheduler: Scheduler;
+  readonly #onChange: () => void;
+
+  constructor(value: T, scheduler: Scheduler, onChange: () => void) {
+    this.value = value;
+    this.#target = value;
+    this.#scheduler = scheduler;
+    this.#onChange = onChange;
+  }
+
+  /** Takes between half of the delay and all of it. */
+  follow(target: T, seconds: number): void {
+    if (target === this.#target && seconds > 0) return;
+    this.#target = target;
+    if (this.#timer) this.#timer.action = undefined;
+    if (seconds === 0 || target === this.value) {
+      this.value = target;
+      return;
+    }
+    this.#timer = this.#scheduler.after(this.#scheduler.between(seconds / 2, seconds), () => {
+      this.value = target;
+      this.#onChange();
+    });
+  }
+}

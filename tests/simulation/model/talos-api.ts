@@ -1,0 +1,350 @@
+/** The Talos API of the fake cluster, as one process sees it. */
+import { ClientError } from "../../../clients/errors.ts";
+import type {
+  ApplyOptions,
+  KubernetesUpgrade,
+  TalosClient,
+  TalosQueries,
+} from "../../../clients/talos.ts";
+import type { Cluster } from "./cluster.ts";
+import { type Machine, parseInstaller } from "./machine.ts";
+import {
+  controlPlaneImages,
+  type MachineConfig,
+  parseConfig,
+  patchConfig,
+} from "./machine-config.ts";
+import type { Oracle } from "./oracle.ts";
+import { noAnswer, type Process } from "./process.ts";
+import * as status from "./talos-status.ts";
+
+const untrusted = new ClientError("untrusted", "tls: certificate signed by unknown authority");
+const etcdDown = new ClientError("unavailable", "etcd is not running");
+
+/** Calls are named by method and hostname, such as `bootId c1`. */
+export class FakeTalosQueries implements TalosQueries {
+  protected readonly cluster: Cluster;
+  protected readonly process: Process;
+
+  constructor(cluster: Cluster, process: Process) {
+    this.cluster = cluster;
+    this.process = process;
+  }
+
+  protected describe(method: string, address: string): string {
+    return `${method} ${this.cluster.machineAt(address)?.hostname ?? address}`;
+  }
+
+  /** A forwarded request reaches a machine that only the operator cannot reach. */
+  protected connect(address: string, through = address): Machine {
+    if (through !== address) this.connect(through);
+    const machine = this.cluster.machineAt(address);
+    if (!machine || machine.stage === "down") throw noAnswer;
+    if (through === address && !machine.isReachable) throw noAnswer;
+    if (!machine.active || machine.isForeign) throw untrusted;
+    return machine;
+  }
+
+  protected connectInsecurely(address: string): Machine {
+    const machine = this.cluster.machineAt(address);
+    if (!machine?.isReachable) throw noAnswer;
+    if (machine.active || machine.isForeign) throw untrusted;
+    return machine;
+  }
+
+  protected ask<T>(
+    method: string,
+    address: string,
+    read: (machine: Machine) => T,
+    through?: string,
+  ) {
+    return this.process.call(this.describe(method, address), () =>
+      read(this.connect(address, through)),
+    );
+  }
+
+  #askAll<T>(
+    method: string,
+    addresses: readonly string[],
+    read: (machine: Machine) => T,
+    through = addresses[0],
+  ) {
+    return this.process.call(this.describe(method, addresses[0] as string), () =>
+      addresses.map((address) => read(this.connect(address, through))),
+    );
+  }
+
+  probe(address: string) {
+    return this.ask("probe", address, () => "trusted" as const).catch((error) =>
+      error === untrusted ? ("untrusted" as const) : ("unreachable" as const),
+    );
+  }
+
+  systemStates(addresses: readonly string[]) {
+    return this.#askAll("systemStates", addresses, (machine) => ({
+      ...machine.image,
+      ...status.configsOf(machine),
+    }));
+  }
+
+  configs(address: string) {
+    return this.ask("configs", address, status.configsOf);
+  }
+
+  hostname(address: string, through?: string) {
+    return this.ask("hostname", address, ({ hostname }) => hostname, through);
+  }
+
+  bootId(address: string) {
+    return this.ask("bootId", address, ({ bootId }) => bootId);
+  }
+
+  machineStatuses(addresses: readonly string[], through?: string) {
+    return this.#askAll("machineStatuses", addresses, status.machineStatusOf, through);
+  }
+
+  services(address: string) {
+    return this.ask("services", address, (machine) =>
+      status.servicesOf(machine, this.cluster.hasQuorum),
+    );
+  }
+
+  usesSecureBoot(address: string) {
+    return this.ask("usesSecureBoot", address, () => false);
+  }
+
+  pendingInstallation(address: string) {
+    return this.ask("pendingInstallation", address, ({ booted, faults }) =>
+      booted ? undefined : { error: faults.has("installFails") ? "no disk matched" : undefined },
+    );
+  }
+
+  disks(address: string) {
+    return this.ask("disks", address, ({ hasDataDisk }) => ({
+      system: "/dev/sda",
+      ...(hasDataDisk && { data: "/dev/sdb" }),
+    }));
+  }
+
+  staticPods(address: string) {
+    return this.ask("staticPods", address, ({ rendered }) => status.staticPodsOf(rendered.value));
+  }
+
+  hasKubeletCertificate(address: string) {
+    return this.ask("hasKubeletCertificate", address, (machine) => machine.hasKubeletCertificate);
+  }
+
+  discoveredControlPlane(address: string) {
+    return this.ask("discoveredControlPlane", address, () =>
+      this.cluster.machines
+        .filter((machine) => machine.isControlPlane && machine.stage !== "down")
+        .map((machine) => ({ hostname: machine.hostname, addresses: [machine.address] })),
+    );
+  }
+
+  /** The directory looks empty until its partition is mounted. */
+  hasEtcdData(address: string) {
+    return this.ask("hasEtcdData", address, (machine) => {
+      const isMounted = machine.runsServices || !!machine.booted?.breaks.boot;
+      return isMounted && machine.etcdData !== undefined;
+    });
+  }
+
+  etcdMembers(address: string) {
+    return this.ask("etcdMembers", address, ({ etcd }) => {
+      if (!etcd.value || !this.cluster.hasQuorum) throw etcdDown;
+      return this.cluster.members.map(({ id, learner, machine }) => ({
+        id,
+        learner,
+        hostname: machine.hostname,
+        address: machine.address,
+      }));
+    });
+  }
+
+  etcdStatuses(addresses: readonly string[], through: string) {
+    const { cluster } = this;
+    const read = (machine: Machine) => {
+      const member = cluster.memberOf(machine);
+      if (!member || !machine.etcd.value) throw etcdDown;
+      const leader = cluster.members.find((other) => other.machine.etcd.value);
+      return {
+        memberId: member.id,
+        leaderId: cluster.hasQuorum ? leader?.id : undefined,
+        errors: "",
+      };
+    };
+    return this.#askAll("etcdStatuses", addresses, read, through);
+  }
+
+  snapshotEtcd(address: string) {
+    return this.ask("snapshotEtcd", address, ({ etcd }) => {
+      if (!etcd.value) throw etcdDown;
+      if (this.cluster.faults.has("snapshotFails"))
+        throw new ClientError("unavailable", "the snapshot's checksum is wrong");
+    });
+  }
+
+  effects(address: string) {
+    return this.ask("effects", address, ({ rendered }) => status.effectsOf(rendered.value));
+  }
+
+  componentFailures(address: string) {
+    return this.ask("componentFailures", address, status.failuresOf);
+  }
+
+  apiServerState(address: string) {
+    return this.ask("apiServerState", address, status.apiServerStateOf).catch(
+      () => "unknown" as const,
+    );
+  }
+
+  maintenanceStage(address: string) {
+    return this.process.call(
+      this.describe("maintenanceStage", address),
+      () => this.connectInsecurely(address).stage,
+    );
+  }
+
+  existingInstallation(address: string) {
+    return this.process.call(this.describe("existingInstallation", address), () => {
+      const { installed, etcdData } = this.connectInsecurely(address);
+      const dataPartition = etcdData && "sda6";
+      return installed && { ...installed, disk: "sda", dataPartition, bootable: true };
+    });
+  }
+}
+
+/** Shows every change to the oracle before it takes effect. */
+export class FakeTalos extends FakeTalosQueries implements TalosClient {
+  readonly #oracle: Oracle;
+
+  constructor(cluster: Cluster, process: Process, oracle: Oracle) {
+    super(cluster, process);
+    this.#oracle = oracle;
+  }
+
+  #change(call: string, connect: () => Machine, act: (machine: Machine) => void) {
+    const handle = () => {
+      const machine = connect();
+      if (machine.isShuttingDown) throw new ClientError("unavailable", "it is shutting down");
+      act(machine);
+      this.process.run.changes.push(call);
+      this.cluster.reconcile();
+    };
+    return this.process.call(call, handle, true);
+  }
+
+  #changeAt(method: string, address: string, act: (machine: Machine) => void) {
+    return this.#change(this.describe(method, address), () => this.connect(address), act);
+  }
+
+  /** Named `dryRun c1`, or with its mode, such as `applyConfig c1 staged`. */
+  applyConfig(address: string, text: string, options: ApplyOptions) {
+    const config = parseConfig(text);
+    if ("dryRun" in options && options.dryRun)
+      return this.ask("dryRun", address, () => validate(config));
+
+    const call = `${this.describe("applyConfig", address)} ${options.mode}`;
+    const connect = () =>
+      options.mode === "maintenance" ? this.connectInsecurely(address) : this.connect(address);
+    return this.#change(call, connect, (machine) => {
+      validate(config);
+      if (options.mode === "maintenance") {
+        this.#oracle.onInstall(this.process, machine, config);
+        return machine.configure(config);
+      }
+      this.#oracle.onApply(this.process, machine, config, options.mode);
+      if (options.mode === "try") machine.try(config, options.timeoutSeconds);
+      else machine.apply(config, options.mode);
+    });
+  }
+
+  pullImage(address: string) {
+    return this.ask("pullImage", address, ({ faults }) => {
+      if (faults.has("pullFails")) throw new ClientError("unavailable", "registry unreachable");
+    });
+  }
+
+  upgrade(address: string, installer: string) {
+    return this.#changeAt("upgrade", address, (machine) => {
+      if (!machine.runsServices) throw new ClientError("rejected", "cri is not running");
+      const image = parseInstaller(installer);
+      this.#oracle.onUpgrade(this.process, machine, image);
+      if (!machine.faults.has("upgradeFallsBack")) machine.installed = image;
+      machine.reboot();
+    });
+  }
+
+  reboot(address: string) {
+    return this.#changeAt("reboot", address, (machine) => {
+      this.#oracle.onReboot(this.process, machine);
+      machine.reboot();
+    });
+  }
+
+  reset(address: string) {
+    return this.#changeAt("reset", address, (machine) => {
+      this.#oracle.onReset(this.process, machine);
+      if (machine.etcd.value && this.cluster.hasQuorum) this.cluster.removeMember(machine);
+      machine.reset();
+    });
+  }
+
+  bootstrap(address: string) {
+    return this.#changeAt("bootstrap", address, (machine) => {
+      if (!machine.runsServices) throw new ClientError("rejected", "FailedPrecondition");
+      if (machine.etcdData) throw new ClientError("unavailable", "AlreadyExists");
+      this.#oracle.onBootstrap(this.process, machine);
+      machine.isBootstrapping = true;
+      this.cluster.scheduler.after(2, () => {
+        if (machine.isBootstrapping) this.cluster.bootstrap(machine);
+      });
+    });
+  }
+
+  removeEtcdMember(address: string, memberId: string) {
+    return this.#changeAt("removeEtcdMember", address, ({ etcd }) => {
+      if (!etcd.value || !this.cluster.hasQuorum) throw etcdDown;
+      const member = this.cluster.members.find(({ id }) => id === memberId);
+      if (!member) throw new ClientError("rejected", "member not found");
+      this.#oracle.onRemoveMember(this.process, member.machine);
+      this.cluster.removeMember(member.machine);
+    });
+  }
+
+  /** talosctl does this in many requests, and can be killed between any two. */
+  async upgradeKubernetes(address: string, { to }: KubernetesUpgrade) {
+    const { cluster } = this;
+    await this.#changeAt("upgradeKubernetes", address, () =>
+      this.#oracle.onKubernetesUpgrade(this.process, to),
+    );
+
+    for (const { machine } of cluster.members) {
+      const patch = () =>
+        machine.apply(
+          patchConfig(machine.active as MachineConfig, controlPlaneImages(to)),
+          "no-reboot",
+        );
+      await this.#change(
+        `upgradeComponents ${machine.hostname}`,
+        () => this.connect(machine.address, address),
+        patch,
+      );
+      await this.process.sleep(8);
+      if (!machine.apiServer.value || machine.pods.value?.controlPlaneVersion !== to) {
+        throw new ClientError("unavailable", `kube-apiserver on ${machine.hostname} is not ready`);
+      }
+    }
+    await this.#changeAt("upgradeProxy", address, () => {
+      cluster.proxyVersion = to;
+    });
+  }
+}
+
+/** Like Talos's, the error quotes the config. */
+function validate({ isRejected, machine }: MachineConfig): void {
+  if (!isRejected) return;
+  const reason = `the key "invalid" is not allowed near "${machine.token}": remove it`;
+  throw new ClientError("rejected", `1 error occurred: ${reason}`);
+}

@@ -1,0 +1,109 @@
+/** What Talos reports about a fake machine. */
+import type { MachineConfigs, MachineStatus, Service, StaticPod } from "../../../clients/talos.ts";
+import type {
+  ApiServerState,
+  ComponentFailure,
+  EffectStatus,
+} from "../../../clients/talos-diagnostics.ts";
+import type { Machine } from "./machine.ts";
+import type { Json, MachineConfig } from "./machine-config.ts";
+
+export function configsOf({ active, persisted, reportsPersisted }: Machine): MachineConfigs {
+  return {
+    active: active?.text ?? "",
+    persisted: (reportsPersisted ? persisted : active)?.text ?? "",
+  };
+}
+
+/** A machine that is shutting down has no unmet conditions. */
+export function machineStatusOf(machine: Machine): MachineStatus {
+  const { stage, isControlPlane, etcd, kubelet, apiServer } = machine;
+  if (stage !== "running" || machine.isHealthy) return { stage, unmetConditions: [] };
+
+  const unmetConditions = [
+    !kubelet.value && { name: "services", reason: "kubelet not healthy" },
+    isControlPlane && !etcd.value && { name: "services", reason: "etcd not healthy" },
+    isControlPlane &&
+      !apiServer.value && { name: "staticPods", reason: "kube-apiserver not ready" },
+  ].filter((condition) => condition !== false);
+  const awaitsEtcd = isControlPlane && (!machine.etcdData || machine.booted?.breaks.etcd);
+  return { stage: awaitsEtcd ? "booting" : stage, unmetConditions };
+}
+
+export function servicesOf(machine: Machine, hasQuorum: boolean): Service[] {
+  if (!machine.runsServices) return [];
+  const { kubelet, etcd } = machine;
+  const services = [
+    { name: "cri", state: "Running", healthy: true },
+    { name: "kubelet", state: kubelet.value ? "Running" : "Waiting", healthy: kubelet.value },
+    { name: "etcd", state: etcdStateOf(machine), healthy: etcd.value && hasQuorum },
+  ];
+  return machine.isControlPlane ? services : services.slice(0, 2);
+}
+
+function etcdStateOf({ etcd, etcdData, faults, booted }: Machine): string {
+  if (etcd.value) return "Running";
+  if (faults.has("etcdDown")) return "Failed";
+  // A crashing service waits for its next restart.
+  return etcdData && booted?.breaks.etcd ? "Waiting" : "Preparing";
+}
+
+export function staticPodsOf(config: MachineConfig | undefined): StaticPod[] {
+  if (config?.role !== "controlplane") return [];
+  const versions = { "talos.dev/config-version": config.specs.pods };
+  return ["kube-apiserver", "kube-controller-manager", "kube-scheduler"].map((name) => ({
+    name,
+    versions,
+  }));
+}
+
+/** An API server exits if it cannot reach its own node's etcd. */
+export function apiServerStateOf({ pods, etcd }: Machine): ApiServerState {
+  return pods.value && !pods.value.breaks.apiServer && etcd.value ? "running" : "down";
+}
+
+export function failuresOf({
+  bootId,
+  booted,
+  rendered,
+  pods,
+  starts,
+  etcdData,
+}: Machine): ComponentFailure[] {
+  const failure = (component: string, error: string, start = 0) => ({
+    component,
+    error,
+    instance: `${bootId} ${component} ${start}`,
+  });
+  const unknownFlag = "unknown flag: --unknown-flag";
+  return [
+    booted?.breaks.boot && failure("boot", "create operation not allowed outside of /var"),
+    etcdData && booted?.breaks.etcd && failure("etcd", unknownFlag),
+    rendered.value?.breaks.kubelet && failure("kubelet", unknownFlag),
+    pods.value?.breaks.apiServer && failure("kube-apiserver", unknownFlag, starts.pods),
+  ].filter((found) => typeof found === "object");
+}
+
+export function effectsOf(config: MachineConfig | undefined): EffectStatus {
+  const { "vm.unknown": unknown, ...sysctls } = config?.machine.sysctls ?? {};
+  const modules: string[] = config?.machine.kernel?.modules?.map(({ name }: Json) => name) ?? [];
+  const failed = { phase: "failed", error: "no disks matched selector for volume" };
+  const volumes = (config?.ofKind("UserVolumeConfig") ?? []).map(({ name }) => [
+    `u-${name}`,
+    name === "unmatched" ? failed : { phase: "ready" },
+  ]);
+  const file = "/proc/sys/vm/unknown";
+  return {
+    volumes: Object.fromEntries(volumes),
+    modules: {
+      loaded: modules.filter((name) => name !== "unknown"),
+      errors: modules.includes("unknown") ? { unknown: "module not found" } : {},
+    },
+    sysctls: {
+      applied: Object.fromEntries(
+        Object.keys(sysctls).map((key) => [`proc.sys.${key}`, sysctls[key]]),
+      ),
+      errors: unknown ? { [file]: `open ${file}: no such file or directory` } : {},
+    },
+  };
+}

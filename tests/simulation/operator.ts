@@ -1,0 +1,193 @@
+/** Somebody who runs phoebe: a computer, a Pulumi state, and a model of Pulumi's engine. */
+import { isDeepStrictEqual } from "node:util";
+import { UserError } from "../../clients/errors.ts";
+import { removeNode } from "../../rollout/actions/remove-node.ts";
+import { applyStep } from "../../rollout/apply.ts";
+import type { Context, Overrides } from "../../rollout/context.ts";
+import { type ClusterSettings, type Declared, refOf } from "../../rollout/declared.ts";
+import { formatPlan, formatRefusals } from "../../rollout/format.ts";
+import { planRun } from "../../rollout/plan-run.ts";
+import type { Plan } from "../../rollout/plan-types.ts";
+import { planWithRecord, type RecordedStep } from "../../rollout/recorded.ts";
+import { type Approval, type Step, stepsOf } from "../../rollout/steps.ts";
+import type { Cluster } from "./model/cluster.ts";
+import { contextFor } from "./model/context.ts";
+import type { Oracle } from "./model/oracle.ts";
+import { Process, type Run } from "./model/process.ts";
+
+export interface RunResult {
+  outcome: "succeeded" | "refused" | "failed" | "killed";
+  /** The refusals, or the errors of the failed steps. */
+  error: string;
+  plan: Plan | undefined;
+  readonly log: string[];
+  /** The requests that changed a machine or evicted pods, such as `reboot c1`. */
+  readonly changes: string[];
+  /** The steps that were started. */
+  readonly steps: string[];
+  seconds: number;
+}
+
+interface StoredStep extends RecordedStep {
+  readonly cluster: ClusterSettings;
+  readonly approval: Approval | undefined;
+}
+
+type ActiveRun = Run & RunResult;
+
+/** Its methods need a running scheduler. Tests use them through `Simulation`. */
+export class Operator {
+  /** Pulumi's state, by step name. */
+  state = new Map<string, StoredStep>();
+  readonly #name: string;
+  readonly #cluster: Cluster;
+  readonly #oracle: Oracle;
+  readonly #onCall: Run["onCall"];
+  readonly #processes = new Map<string, Process>();
+
+  constructor(name: string, cluster: Cluster, oracle: Oracle, onCall: Run["onCall"]) {
+    this.#name = name;
+    this.#cluster = cluster;
+    this.#oracle = oracle;
+    this.#onCall = onCall;
+  }
+
+  /** Ends all of its processes at once, without any cleanup. */
+  kill(): void {
+    this.#cluster.trace(`* ${this.#name}'s run is killed`);
+    for (const process of this.#processes.values()) process.kill();
+  }
+
+  preview(declared: Declared, overrides: Partial<Overrides>): Promise<RunResult> {
+    return this.#run("preview", declared, overrides, (run) =>
+      this.#spawn(run, "plan", async (context) => {
+        const planned = await planRun(context, declared, "preview");
+        this.#show(run, planWithRecord(declared, planned, [...this.state.values()], run.overrides));
+      }),
+    );
+  }
+
+  up(declared: Declared, overrides: Partial<Overrides>): Promise<RunResult> {
+    return this.#run("up", declared, overrides, async (run) => {
+      await this.#spawn(run, "plan", async (context) => {
+        this.#show(run, (await planRun(context, declared, "up")).plan);
+      });
+      if (!run.plan || run.outcome !== "succeeded") return;
+
+      const started = new Map<string, Promise<void>>();
+      for (const step of stepsOf(declared, run.plan, `run-${this.#cluster.nextId()}`)) {
+        const dependencies = Promise.all(step.after.map((name) => started.get(name)));
+        started.set(
+          step.name,
+          dependencies.then(() => this.#runStep(run, step)),
+        );
+      }
+      await Promise.all(started.values());
+
+      if (run.outcome !== "succeeded") return;
+      for (const name of this.state.keys()) if (!started.has(name)) this.state.delete(name);
+    });
+  }
+
+  removeNode(
+    declared: Declared,
+    hostname: string,
+    how: "reset" | "lost",
+    overrides: Partial<Overrides>,
+  ): Promise<RunResult> {
+    const peers = declared.nodes.filter(({ paused }) => !paused).map(refOf);
+    return this.#run(`remove-node ${hostname} --${how}`, declared, overrides, (run) =>
+      this.#spawn(Object.assign(run, { removes: hostname }), "remove-node", (context) =>
+        removeNode(context, { hostname, how, peers }),
+      ),
+    );
+  }
+
+  async #run(
+    command: string,
+    declared: Declared,
+    overrides: Partial<Overrides>,
+    work: (run: ActiveRun) => Promise<void>,
+  ): Promise<RunResult> {
+    const start = this.#cluster.scheduler.now;
+    const run: ActiveRun = {
+      operator: this.#name,
+      declared,
+      overrides: { skipGates: [], overwriteDrift: [], storageTimeoutSeconds: 3600, ...overrides },
+      recordedSteps: new Set(this.state.keys()),
+      onCall: this.#onCall,
+      outcome: "succeeded",
+      error: "",
+      plan: undefined,
+      log: [],
+      changes: [],
+      steps: [],
+      seconds: 0,
+    };
+    this.#cluster.trace(`* ${this.#name} runs ${command}`);
+    await work(run);
+
+    const { outcome, error, plan, log, changes, steps } = run;
+    this.#oracle.onOutput(error);
+    this.#cluster.trace(`* ${this.#name}'s ${command}: ${outcome} ${error}`);
+    return {
+      outcome,
+      error,
+      plan,
+      log,
+      changes,
+      steps,
+      seconds: this.#cluster.scheduler.now - start,
+    };
+  }
+
+  #show(run: ActiveRun, plan: Plan): void {
+    run.plan = plan;
+    this.#oracle.onOutput(JSON.stringify(plan));
+    for (const line of formatPlan(plan)) this.#cluster.trace(`  plan: ${line}`);
+    if (plan.refusals.length === 0) return;
+    run.outcome = "refused";
+    run.error = formatRefusals(plan.refusals);
+  }
+
+  async #runStep(
+    run: ActiveRun,
+    { name, input, approval: fresh, skipCreate }: Step,
+  ): Promise<void> {
+    if (run.outcome !== "succeeded") return;
+    const { cluster } = run.declared;
+    const stored = this.state.get(name);
+    if (stored && !fresh && isDeepStrictEqual([stored.input, stored.cluster], [input, cluster]))
+      return;
+
+    // With `ignoreChanges`, Pulumi passes the value that it stored.
+    const approval = fresh ?? stored?.approval;
+    if (!stored && skipCreate) return void this.state.set(name, { input, cluster, approval });
+
+    run.steps.push(name);
+    await this.#spawn(run, name, async (context) => {
+      const record = await applyStep(context, input, approval, stored?.record);
+      this.state.set(name, { input, cluster, approval, record });
+    });
+  }
+
+  async #spawn(run: ActiveRun, name: string, work: (context: Context) => Promise<void>) {
+    const process = new Process(this.#cluster, run, name);
+    // Only processes on the same computer can be known to have exited.
+    const hasExited = (id: string) => this.#processes.get(id)?.exitedAt !== undefined;
+    const context = contextFor(this.#cluster, process, this.#oracle, hasExited);
+    this.#processes.set(process.id, process);
+
+    try {
+      const result = await process.execute(process.sleep(0.3).then(() => work(context)));
+      if (result === "killed") run.outcome = "killed";
+      else this.#oracle.onStepSuccess(process);
+    } catch (error) {
+      const { message, stack } = error as Error;
+      if (!(error instanceof UserError)) this.#oracle.report(`crash: ${stack}`);
+      process.trace("exits with an error");
+      run.outcome = "failed";
+      run.error = `${run.error}\n${message}`.trim();
+    }
+  }
+}

@@ -1,0 +1,289 @@
+/**
+ * Runs the real `rollout/` code against a fake cluster, in virtual time.
+ *
+ * ```ts
+ * const sim = await Simulation.running({ controlPlane: 3, workers: 1 });
+ * sim.stack.patch("reboot");
+ * sim.after("drain c1", () => sim.inject("etcdDown", "c2"));
+ * const { outcome, error, changes } = await sim.up();
+ * ```
+ *
+ * Nodes are named c1, c2, … and w1, w2, …. Any run rejects if it breaks a guarantee. To see what
+ * happened, print `sim.history()`.
+ */
+import type { Overrides } from "../../rollout/context.ts";
+import type { Plan } from "../../rollout/plan-types.ts";
+import { Cluster, type ClusterFault } from "./model/cluster.ts";
+import { Machine, type MachineFault } from "./model/machine.ts";
+import { type Json, type Patch, parseConfig, patchConfig } from "./model/machine-config.ts";
+import { Oracle } from "./model/oracle.ts";
+import { Scheduler } from "./model/scheduler.ts";
+import type { StorageKind } from "./model/storage.ts";
+import { Operator, type RunResult } from "./operator.ts";
+import { Stack } from "./stack.ts";
+
+export interface Setup {
+  /** The default is 3. */
+  readonly controlPlane?: number;
+  readonly workers?: number;
+  readonly storage?: StorageKind;
+  /** Decides how long requests and state changes take. */
+  readonly seed?: number;
+  readonly stack?: Partial<Stack>;
+  /** Patches that all nodes have from the start. */
+  readonly patches?: readonly Patch[];
+}
+
+/**
+ * Selects a call by the start of its name, such as `reboot c1`, `applyConfig c1 staged`,
+ * `drain w1`, `etcdMembers` or `GET /apis/ceph.rook.io`.
+ */
+export type CallMatcher = string | ((call: string, mutates: boolean) => boolean);
+
+interface Hook {
+  readonly moment: "before" | "after";
+  readonly matcher: CallMatcher;
+  readonly action: () => void;
+}
+
+export class ViolationError extends Error {}
+
+export class Simulation {
+  readonly stack = new Stack();
+  readonly cluster: Cluster;
+  readonly oracle: Oracle;
+  readonly operator: Operator;
+  #hooks: Hook[] = [];
+  readonly #background: Promise<unknown>[] = [];
+
+  /** Machines in maintenance mode, and an empty state. */
+  constructor({ controlPlane = 3, workers = 0, storage = "none", seed = 0, ...setup }: Setup = {}) {
+    this.cluster = new Cluster(new Scheduler(seed), storage);
+    this.oracle = new Oracle(this.cluster);
+    this.operator = this.#newOperator("ada");
+    Object.assign(this.stack, setup.stack);
+    for (let index = 1; index <= controlPlane; index++) this.addNode(`c${index}`);
+    for (let index = 1; index <= workers; index++) this.addNode(`w${index}`);
+    for (const patch of setup.patches ?? []) this.stack.patch(patch);
+  }
+
+  /** A healthy cluster that matches the stack, and that phoebe has never seen. */
+  static unmanaged(setup?: Setup): Simulation {
+    const sim = new Simulation(setup);
+    for (const { hostname, machineConfig } of sim.stack.declare().nodes) {
+      const machine = sim.machine(hostname);
+      machine.installed = machine.image;
+      machine.persisted = parseConfig(machineConfig);
+      machine.boot();
+      sim.oracle.generations.set(machine, 1);
+    }
+    sim.cluster.bootstrap(sim.machine("c1"));
+    sim.wait(600);
+    return sim;
+  }
+
+  /** A healthy cluster, two hours after a successful `up`. */
+  static async running(setup?: Setup): Promise<Simulation> {
+    const sim = Simulation.unmanaged(setup);
+    const { outcome, changes } = await sim.up();
+    sim.assert(outcome === "succeeded" && changes.length === 0, "adoption: it changes or fails");
+    sim.wait(7200);
+    sim.cluster.history.length = 0;
+    return sim;
+  }
+
+  up(overrides: Partial<Overrides> = {}): Promise<RunResult> {
+    return this.#finish(this.operator.up(this.stack.declare(), overrides));
+  }
+
+  async preview(overrides: Partial<Overrides> = {}): Promise<Plan> {
+    const { plan } = await this.#finish(this.operator.preview(this.stack.declare(), overrides));
+    return plan as Plan;
+  }
+
+  /** Takes the node out of the stack, and runs `remove-node`. */
+  removeNode(hostname: string, how: "reset" | "lost", overrides: Partial<Overrides> = {}) {
+    this.stack.remove(hostname);
+    return this.#finish(this.operator.removeNode(this.stack.declare(), hostname, how, overrides));
+  }
+
+  /**
+   * Starts `up` on another computer, with the stack as it is now and a copy of the state. It
+   * proceeds alongside the current or next run, so await the result only after that one's.
+   */
+  startSecondOperator(overrides: Partial<Overrides> = {}): Promise<RunResult> {
+    const second = this.#newOperator("bob");
+    second.state = new Map(this.operator.state);
+    const run = second.up(this.stack.declare(), overrides);
+    this.#background.push(run);
+    return run;
+  }
+
+  /** Acts once, just before a call of the next run arrives. A `ClientError` fails the call. */
+  before(matcher: CallMatcher, action: () => void): void {
+    this.#hooks.push({ moment: "before", matcher, action });
+  }
+
+  /** Acts once, after a call took effect. Throwing `noAnswer` loses its acknowledgement. */
+  after(matcher: CallMatcher, action: () => void): void {
+    this.#hooks.push({ moment: "after", matcher, action });
+  }
+
+  /** Acts when so much virtual time has passed. */
+  later(seconds: number, action: () => void): void {
+    this.cluster.scheduler.after(seconds, action);
+  }
+
+  /** Lets time pass between two runs. */
+  wait(seconds: number): void {
+    this.cluster.scheduler.advance(seconds);
+  }
+
+  /** Kills the first operator's run. Call it from `before`, `after` or `later`. */
+  kill(): void {
+    this.operator.kill();
+  }
+
+  loseState(): void {
+    this.cluster.trace("* the state is lost");
+    this.operator.state.clear();
+  }
+
+  machine(hostname: string): Machine {
+    const machine = this.cluster.machines.find((other) => other.hostname === hostname);
+    if (!machine) throw new Error(`There is no machine ${hostname}`);
+    return machine;
+  }
+
+  /** A node's Node object, without its conditions. */
+  nodeObject(hostname: string): Json {
+    return this.cluster.nodes.get(hostname);
+  }
+
+  isCordoned(hostname: string): boolean {
+    return this.nodeObject(hostname)?.spec.unschedulable === true;
+  }
+
+  /** How the reachable nodes that are not paused differ from the stack. */
+  differences(): string[] {
+    return this.oracle.findDifferences(this.stack.declare().nodes);
+  }
+
+  /** Declares a node, and provides an empty machine for it. */
+  addNode(hostname: string): Machine {
+    const { cluster, stack } = this;
+    const { talosVersion, schematicId } = stack;
+    const role = hostname.startsWith("c") ? "controlplane" : "worker";
+    const address = `192.0.2.${Number(hostname.slice(1)) + (role === "worker" ? 20 : 10)}`;
+    const machine = new Machine(cluster, hostname, address, { talosVersion, schematicId });
+    cluster.machines.push(machine);
+    stack.nodes.push({ hostname, address, role, paused: false, generation: 1, patches: [] });
+    return machine;
+  }
+
+  /** Puts an earlier Talos on the disk of a machine in maintenance mode. */
+  makeUsed(hostname: string, talosVersion = "v1.14.0"): void {
+    const machine = this.machine(hostname);
+    machine.image = { ...machine.image, talosVersion };
+    machine.installed = machine.image;
+  }
+
+  /** Returns a function that ends the fault. */
+  inject(...[fault, hostname]: [ClusterFault] | [MachineFault, string]): () => void {
+    const { cluster } = this;
+    const set = (isActive: boolean) => {
+      cluster.trace(`* ${fault} ${isActive ? "begins" : "ends"} ${hostname ?? ""}`);
+      if (hostname)
+        cluster.setMachineFault(fault as MachineFault, this.machine(hostname), isActive);
+      else cluster.setFault(fault as ClusterFault, isActive);
+    };
+    set(true);
+    return () => set(false);
+  }
+
+  /** Ends all faults, and lets the cluster settle. */
+  heal(): void {
+    const { cluster } = this;
+    cluster.trace("* all faults end");
+    for (const fault of cluster.faults) cluster.setFault(fault, false);
+    for (const machine of cluster.machines) {
+      for (const fault of machine.faults) cluster.setMachineFault(fault, machine, false);
+    }
+    this.wait(300);
+  }
+
+  /** Changes a node's config as somebody with talosctl would. `reboot` stages it and reboots. */
+  drift(hostname: string, patch: Patch, mode: "no-reboot" | "staged" | "reboot" = "no-reboot") {
+    const machine = this.#touch(hostname, `gets ${JSON.stringify(patch)} by hand (${mode})`);
+    if (!machine.active) return;
+    const config = patchConfig(machine.active, patch);
+    if (mode === "staged") this.oracle.stagedByHand.set(machine, config);
+    machine.apply(config, mode === "reboot" ? "staged" : mode);
+    if (mode === "reboot") machine.reboot();
+  }
+
+  /** Upgrades Talos as another tool would. The node is back after `wait(60)`. */
+  upgradeByHand(hostname: string, talosVersion: string): void {
+    const machine = this.#touch(hostname, `is upgraded to ${talosVersion} by hand`);
+    machine.installed = { ...machine.image, talosVersion };
+    machine.reboot();
+  }
+
+  /** Replaces the disk. The machine is in maintenance mode after `wait(60)`. */
+  wipe(hostname: string): void {
+    this.#touch(hostname, "loses its disk").wipe({ keepTalos: false });
+  }
+
+  cordonByHand(hostname: string): void {
+    this.oracle.manualCordons.add(this.#touch(hostname, "is cordoned by hand"));
+    this.cluster.patchNode(hostname, { spec: { unschedulable: true } });
+  }
+
+  /** Faults, plans, log lines and mutating calls, with their virtual times. */
+  history(): string {
+    const { history } = this.cluster;
+    const start = history[0]?.at ?? 0;
+    return history
+      .filter(({ text }) => !text.endsWith("/leases/phoebe"))
+      .map(({ at, text }) => `${(at - start).toFixed(1).padStart(7)} ${text}`)
+      .join("\n");
+  }
+
+  /** @throws {ViolationError} If the condition is false, or a guarantee was broken earlier. */
+  assert(condition: boolean, violation: string): void {
+    if (!condition) this.oracle.report(violation);
+    const [first] = this.oracle.violations;
+    if (first) throw new ViolationError(`${first}\n\n${this.history()}`);
+  }
+
+  #touch(hostname: string, what: string): Machine {
+    const machine = this.machine(hostname);
+    this.cluster.trace(`* ${hostname} ${what}`);
+    machine.faultedAt = this.cluster.scheduler.now;
+    return machine;
+  }
+
+  #newOperator(name: string): Operator {
+    return new Operator(name, this.cluster, this.oracle, (moment, call, mutates) => {
+      for (const hook of this.#hooks) {
+        const { matcher } = hook;
+        if (hook.moment !== moment) continue;
+        if (!(typeof matcher === "string" ? call.startsWith(matcher) : matcher(call, mutates)))
+          continue;
+        this.#hooks = this.#hooks.filter((other) => other !== hook);
+        hook.action();
+      }
+    });
+  }
+
+  async #finish(run: Promise<RunResult>): Promise<RunResult> {
+    const awaitAll = async () => {
+      await run;
+      while (this.#background.length > 0) await this.#background.pop();
+    };
+    const hasEnded = await this.cluster.scheduler.run(awaitAll());
+    this.#hooks = [];
+    this.assert(hasEnded, "termination: a run has not ended after a day");
+    return run;
+  }
+}

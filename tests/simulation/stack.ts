@@ -1,0 +1,95 @@
+/** The user's files. */
+import { plainSchematic } from "../../clients/talos.ts";
+import type { Role } from "../../config/schema.ts";
+import {
+  type Declared,
+  isControlPlane,
+  type NodeSpec,
+  refOf,
+  sortByHostname,
+} from "../../rollout/declared.ts";
+import { installerOf } from "./model/machine.ts";
+import { baseConfig, type Patch, patchConfig, referencedSecret } from "./model/machine-config.ts";
+
+export interface StackNode {
+  hostname: string;
+  address: string;
+  role: Role;
+  paused: boolean;
+  generation: number;
+  patches: Patch[];
+}
+
+export const otherSchematic = "b".repeat(64);
+
+/** Edit it by assigning to its fields. */
+export class Stack {
+  talosVersion = "v1.14.1";
+  kubernetesVersion = "v1.35.1";
+  schematicId = plainSchematic;
+  allowQuorumLoss = false;
+  maxUnavailableWorkers = 1;
+  nodeTimeoutSeconds = 120;
+  nodes: StackNode[] = [];
+
+  node(hostname: string): StackNode {
+    const node = this.nodes.find((entry) => entry.hostname === hostname);
+    if (!node) throw new Error(`${hostname} is not declared`);
+    return node;
+  }
+
+  /** Adds a patch to the named nodes, or to all. */
+  patch(patch: Patch, ...hostnames: string[]): void {
+    for (const node of this.#select(hostnames)) node.patches.push(patch);
+  }
+
+  /** Removes a patch from the named nodes, or from all. */
+  revert(patch: Patch, ...hostnames: string[]): void {
+    for (const node of this.#select(hostnames)) {
+      node.patches = node.patches.filter((other) => other !== patch);
+    }
+  }
+
+  remove(hostname: string): void {
+    this.nodes = this.nodes.filter((node) => node.hostname !== hostname);
+  }
+
+  declare(): Declared {
+    const { kubernetesVersion, maxUnavailableWorkers, nodeTimeoutSeconds, allowQuorumLoss } = this;
+    const nodes = this.nodes.map((node) => this.#specOf(node));
+    const cluster = {
+      name: "simulation",
+      controlPlane: sortByHostname(nodes.filter(isControlPlane)).map(refOf),
+      nodeTimeoutSeconds,
+      drainTimeoutSeconds: 60,
+      allowQuorumLoss,
+      backupDir: "backups",
+    };
+    return { cluster, kubernetesVersion, nodes, maxUnavailableWorkers, expectsCni: true, apps: [] };
+  }
+
+  #select(hostnames: readonly string[]): StackNode[] {
+    return hostnames.length > 0 ? hostnames.map((hostname) => this.node(hostname)) : this.nodes;
+  }
+
+  #specOf({ patches, hostname, address, role, paused, generation }: StackNode): NodeSpec {
+    const { talosVersion, schematicId } = this;
+    const installerImage = installerOf(this);
+    const base = baseConfig(hostname, role, installerImage, this.kubernetesVersion);
+    const machineConfig = patches.reduce<typeof base>(patchConfig, base).text;
+    return {
+      hostname,
+      address,
+      role,
+      paused,
+      generation,
+      talosVersion,
+      schematicId,
+      installerImage,
+      machineConfig,
+      kexec: false,
+      installDisk: "/dev/sda",
+      secretValues: machineConfig.includes(referencedSecret) ? [referencedSecret] : [],
+    };
+  }
+}
