@@ -34,14 +34,7 @@ const running = {
 };
 for (const warning of [...misplaced, ...stack.warnings, ...running.warnings])
   pulumi.log.warn(warning);
-// Pulumi's debug messages and the text of a stack trace for each of its promises cost a fifth of a preview.
-Error.prepareStackTrace = (error, frames) =>
-  frames[0]?.getFunctionName() === "debuggablePromise" ? "" : [error, ...frames].join("\n    at ");
-Object.assign(pulumi.log, { debug: () => Promise.resolve() });
-// It was called as the cluster is, whose name may be corrected.
-const cluster = new TalosCluster("cluster", stack, running, {
-  aliases: [{ name: stack.clusterName }],
-});
+const cluster = new TalosCluster("cluster", stack, running);
 
 /** For kubectl. It names the endpoint. */
 export const kubeconfig = cluster.kubeconfig;

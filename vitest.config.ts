@@ -4,12 +4,15 @@ export default defineConfig({
   test: {
     projects: [
       {
-        // Needs no lab, but talosctl.
-        // The timeouts are those of a machine that is busy with something else: a test that hangs still ends.
+        // Needs only talosctl. The timeouts allow for a busy machine.
         extends: true,
         test: {
           name: "unit",
-          include: ["tests/unit/**/*.test.ts"],
+          include: ["tests/{unit,simulation}/**/*.test.ts"],
+          env: {
+            // The tests may be started from a lab's shell.
+            PHOEBE_LAB: "",
+          },
           testTimeout: 60_000,
           hookTimeout: 60_000,
         },
@@ -18,7 +21,7 @@ export default defineConfig({
         // Two labs at a time, each at its own addresses: they mostly wait.
         extends: true,
         test: {
-          name: "lab",
+          name: "e2e",
           include: ["tests/e2e/*.test.ts"],
           testTimeout: 1_500_000,
           hookTimeout: 120_000,
@@ -34,8 +37,7 @@ export default defineConfig({
         },
       },
     ],
-    // CI's machine may be busy with something else: there, and only there, a test may fail once.
-    retry: process.env.CI ? 1 : 0,
+    coverage: { provider: "v8", include: ["rollout/**/*.ts"], reporter: ["text", "html"] },
     // Two cores are the smallest machine this is built for; more workers only fight over them.
     maxWorkers: 2,
   },

@@ -15,10 +15,8 @@ export class Bootstrap extends pulumi.ComponentResource {
   ) {
     super("phoebe:Bootstrap", name, {}, options);
     const args = { verb: "bootstrap", input: bootstrapInput(stack), credentials };
-    // It stood below the cluster before there was this component.
     this.script = new Script(name, args, {
       parent: this,
-      aliases: [options],
       dependsOn,
       protect: true,
     });

@@ -25,8 +25,7 @@ export class TalosNode extends pulumi.ComponentResource {
     this.#node = node;
     this.#credentials = credentials;
     this.#unfinished = unfinished;
-    // Its scripts stood below the cluster before there was this component.
-    this.#options = { parent: this, aliases: [options] };
+    this.#options = { parent: this };
     this.registerOutputs();
   }
 

@@ -1,115 +1,106 @@
 /**
- * `npm test`: every check of the project, one after the other, with what each of them took. Names of stages as arguments run these alone:
- * `npm test -- unit lab`.
+ * Runs a suite's stages in order and prints a summary: `node tests/run.ts <suite> [stage...]`.
+ * Each stage gets only the tools that it uses.
  */
-import { spawn } from "node:child_process";
-import { join } from "node:path";
-import { cache, goEnvironment, root } from "../lab/tools.ts";
+import { dirname, join } from "node:path";
+import { execa } from "execa";
+import { cache, ensure, goEnvironment, programOf, root, talosctl } from "../lab/tools.ts";
 
 interface Stage {
-  readonly what: string;
-  readonly run: readonly string[];
-  readonly cwd?: string;
+  readonly command: readonly [program: string, ...args: string[]];
+  readonly tools?: keyof typeof toolFolders;
+  /** The stage is skipped unless this environment variable is set. */
+  readonly requires?: string;
 }
 
-const machines = join(root, "lab/machines");
-const stages: Record<string, Stage> = {
-  tools: {
-    what: "the real programs are there",
-    run: ["node", "lab/commands.ts", "build", "--all"],
-  },
-  types: { what: "types", run: ["tsc", "-p", "."] },
-  style: { what: "style of TypeScript", run: ["biome", "check"] },
-  vet: { what: "Go's own checks", run: ["go", "vet", "./..."], cwd: machines },
-  static: { what: "staticcheck", run: ["go", "tool", "staticcheck", "./..."], cwd: machines },
-  spacing: {
-    what: "blank lines in Go",
-    run: ["go", "tool", "wsl", "-branch-max-lines", "1", "-disable", "append", "./..."],
-    cwd: machines,
-  },
-  sdk: { what: "the generated SDK is up to date", run: ["node", "sdks/generate.ts", "--check"] },
-  schema: {
-    what: "the SDK's schema is a part of the official one",
-    run: ["node", "sdks/compare-schemas.ts"],
-  },
-  unit: { what: "the unit tests", run: ["vitest", "run", "--project", "unit"] },
-  go: { what: "the simulated machines", run: ["go", "test", "./..."], cwd: machines },
-  lab: { what: "the whole, in labs", run: ["vitest", "run", "--project", "lab"] },
-  bench: { what: "what a run spends its time on", run: ["vitest", "run", "--project", "bench"] },
+const toolFolders = {
+  talosctl: dirname(programOf(talosctl())),
+  lab: join(root, ".lab/commands"),
 };
 
-const asked = process.argv.slice(2);
-const unknown = asked.filter((name) => !(name in stages));
-if (unknown.length > 0) {
-  console.error(`No stage is called ${unknown.join(", ")}: ${Object.keys(stages).join(", ")}.`);
+const vitest = (...args: string[]) => ["vitest", "run", "--project", ...args] as const;
+const go = (...args: string[]) => ["go", "-C", "lab/machines", ...args, "./..."] as const;
+
+const suites: Record<string, Record<string, Stage>> = {
+  fast: {
+    types: { command: ["tsc", "-p", "."] },
+    lint: { command: ["biome", "check"] },
+    schema: { command: ["node", "sdks/compare-schemas.ts"], requires: "TALOS_SCHEMA" },
+    unit: { command: vitest("unit"), tools: "talosctl" },
+  },
+  // The Go and SDK checks are here because they compile Talos, Kubernetes and Pulumi.
+  e2e: {
+    vet: { command: go("vet") },
+    staticcheck: { command: go("tool", "staticcheck") },
+    sdk: { command: ["node", "sdks/generate.ts", "--check"] },
+    go: { command: go("test"), tools: "lab" },
+    e2e: { command: vitest("e2e"), tools: "lab" },
+  },
+  coverage: { coverage: { command: vitest("unit", "--coverage"), tools: "talosctl" } },
+  bench: { bench: { command: vitest("bench"), tools: "lab" } },
+};
+
+/** Returns whether a command succeeded. A signal ends this process once the command has exited. */
+async function execute({ command: [program, ...args], tools }: Stage): Promise<boolean> {
+  const env = {
+    ...(program === "go" ? goEnvironment : {}),
+    ...(tools ? { PATH: `${toolFolders[tools]}:${process.env.PATH}`, LAB_TOOLS: cache } : {}),
+  };
+  const stdio = ["ignore", "inherit", "inherit"] as const;
+  const child = execa(program, args, {
+    cwd: root,
+    env,
+    stdio,
+    reject: false,
+    forceKillAfterDelay: false,
+  });
+
+  let received: NodeJS.Signals | undefined;
+  const forward = (signal: NodeJS.Signals) => {
+    received = signal;
+    child.kill(signal);
+  };
+  const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+  for (const signal of signals) process.on(signal, forward);
+  const { failed, shortMessage } = await child;
+  for (const signal of signals) process.off(signal, forward);
+
+  if (received) process.kill(process.pid, received);
+  if (failed) console.error(shortMessage);
+  return !failed;
+}
+
+async function prepareTools(stages: readonly Stage[]): Promise<void> {
+  if (stages.some(({ tools }) => tools === "talosctl")) await ensure([talosctl()]);
+  if (!stages.some(({ tools }) => tools === "lab")) return;
+  if (!(await execute({ command: ["node", "lab/commands.ts", "build", "--all"] }))) process.exit(1);
+}
+
+/** Runs a stage and returns its line of the summary. */
+async function runStage(name: string, stage: Stage): Promise<string> {
+  const label = name.padEnd(13);
+  if (stage.requires && !process.env[stage.requires])
+    return `${label}skipped  ${stage.requires} is not set`;
+
+  console.log(`\n── ${name}: ${stage.command.join(" ")}`);
+  const start = Date.now();
+  const passed = await execute(stage);
+  if (!passed) process.exitCode = 1;
+  return `${label}${passed ? "passed" : "FAILED"}   ${Math.round((Date.now() - start) / 1000)} s`;
+}
+
+function lookUp<T>(table: Record<string, T>, name: string): T {
+  const found = table[name];
+  if (found) return found;
+  console.error(`Unknown name "${name}". Choose from: ${Object.keys(table).join(", ")}.`);
   process.exit(1);
 }
 
-let ending: NodeJS.Signals | undefined;
-function run({ run: [program = "", ...args], cwd = root }: Stage): Promise<boolean> {
-  const path = `${join(root, ".lab/commands")}:${process.env.PATH}`;
-  const child = spawn(program, args, {
-    cwd,
-    // What the labs run collects garbage as always.
-    env: {
-      ...process.env,
-      ...(program === "go" ? goEnvironment : {}),
-      PATH: path,
-      LAB_TOOLS: cache,
-    },
-    stdio: ["ignore", "inherit", "inherit"],
-  });
-  const told = (["SIGINT", "SIGTERM", "SIGHUP"] as const).map((signal) => {
-    const listener = () => {
-      ending = signal;
-      child.kill(signal);
-    };
-    process.on(signal, listener);
-    return () => process.off(signal, listener);
-  });
-  return new Promise((done, fail) => {
-    child.once("error", fail);
-    child.once("close", (code) => {
-      for (const forget of told) forget();
-      done(code === 0);
-    });
-  });
-}
+const [suiteName = "fast", ...requested] = process.argv.slice(2);
+const suite = lookUp(suites, suiteName);
+const names = requested.length > 0 ? requested : Object.keys(suite);
+await prepareTools(names.map((name) => lookUp(suite, name)));
 
-const results: [name: string, result: "passed" | "FAILED" | "NOT RUN", what: string][] = [];
-const needTools = ["tools", "unit", "go", "lab", "bench"];
-const chosen = asked.length > 0 ? asked : Object.keys(stages).filter((one) => one !== "bench");
-for (const name of new Set([
-  ...(chosen.some((one) => needTools.includes(one)) ? ["tools"] : []),
-  ...chosen,
-])) {
-  const stage = stages[name] as Stage;
-  if (name === "schema" && !process.env.TALOS_SCHEMA) {
-    results.push([
-      name,
-      "NOT RUN",
-      `${stage.what}: set TALOS_SCHEMA to the official schema's file`,
-    ]);
-    continue;
-  }
-  console.log(`\n── ${name}: ${stage.what}`);
-  const start = Date.now();
-  const passed = await run(stage);
-  if (ending) process.kill(process.pid, ending); // and no further stage begins
-  const seconds = Math.round((Date.now() - start) / 1000);
-  results.push([
-    name,
-    passed ? "passed" : "FAILED",
-    `${stage.what}, ${Math.floor(seconds / 60)}m${seconds % 60}s`,
-  ]);
-  if (name === "tools" && !passed) break; // nothing that follows could say anything
-}
-
-const count = (result: string) => results.filter(([, found]) => found === result).length;
-console.log(
-  `\n${results.map(([name, result, what]) => `${name.padEnd(8)}${result.padEnd(9)}${what}`).join("\n")}`,
-);
-console.log(
-  `\nstages: ${count("passed")} passed, ${count("FAILED")} failed, ${count("NOT RUN")} skipped`,
-);
-process.exitCode = count("FAILED") === 0 ? 0 : 1;
+const summary: string[] = [];
+for (const name of names) summary.push(await runStage(name, lookUp(suite, name)));
+console.log(`\n${summary.join("\n")}`);

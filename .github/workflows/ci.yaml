@@ -42,7 +42,8 @@ jobs:
           npx pulumi plugin install resource talos "$(of version)" --server "$(of server)"
           npx pulumi package get-schema "talos@$(of version)" > "$RUNNER_TEMP/talos.json"
           echo "TALOS_SCHEMA=$RUNNER_TEMP/talos.json" >> "$GITHUB_ENV"
-      # The machines are simulated; the plugins are those that owners run.
       - run: npm test
+      # The machines are simulated; the plugins are those that owners run.
+      - run: npm run test:e2e
         env:
           GITHUB_TOKEN: ${{ github.token }}

@@ -1,5 +1,5 @@
 /** The first hour: `npm run lab`, a look around, a second run, a lost state, and a destroy that is refused. */
-import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
@@ -45,33 +45,6 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
   await step("a second run changes nothing", () => lab.isSettled());
   const status = await lab.begin("node", ["commands/status.ts"]);
   expect([status.exitCode, status.all]).toEqual([0, expect.stringContaining("first-c1")]);
-
-  await step(
-    "a stack from before nodes had components of their own goes on, and nothing is made again",
-    async () => {
-      interface State {
-        deployment: { resources: { type: string; urn: string; parent?: string }[] };
-      }
-      const now = (await lab.run("pulumi", "stack", "export")).replace(
-        /\$phoebe:(TalosNode|Bootstrap)\$/g,
-        "$",
-      );
-      const state = JSON.parse(now) as State;
-      const { resources } = state.deployment;
-      const cluster = resources.find(({ type }) => type === "phoebe:TalosCluster")?.urn;
-      const isNew = (text = "") => /\$phoebe:(TalosNode|Bootstrap)::/.test(text);
-      state.deployment.resources = resources
-        .filter(({ urn }) => !isNew(urn))
-        .map((resource) => (isNew(resource.parent) ? { ...resource, parent: cluster } : resource));
-      const file = join(lab.folder, "older-state.json");
-      writeFileSync(file, JSON.stringify(state), { mode: 0o600 });
-      await lab.run("pulumi", "stack", "import", "--file", file);
-      const before = await lab.machines();
-      const { changes, text: said } = await lab.up();
-      expect(changes, said).toEqual({ created: 5, unchanged: expect.any(Number) });
-      expect(await lab.machines()).toEqual(before);
-    },
-  );
 
   await step("no secret is readable anywhere", async () => {
     const secrets = secretsOf(lab);

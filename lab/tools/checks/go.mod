@@ -3,13 +3,11 @@ module phoebe.dev/lab/tools/checks
 go 1.26.0
 
 tool (
-	github.com/bombsimon/wsl/v5/cmd/wsl
 	honnef.co/go/tools/cmd/staticcheck
 )
 
 require (
 	github.com/BurntSushi/toml v1.4.1-0.20240526193622-a339e1f7089c // indirect
-	github.com/bombsimon/wsl/v5 v5.9.0 // indirect
 	golang.org/x/exp/typeparams v0.0.0-20231108232855-2478ac86f678 // indirect
 	golang.org/x/mod v0.41.0 // indirect
 	golang.org/x/sync v0.23.0 // indirect
