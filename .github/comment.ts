@@ -6,6 +6,9 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
 const marker = "<!-- phoebe: preview -->";
+const notice =
+  "> This pull request's own code produced the text below. " +
+  "Approve the `preview` job only after reading **Files changed**.\n";
 /** GitHub takes 65,536 characters. */
 const most = 60_000;
 
@@ -53,6 +56,7 @@ export function commentOf(results: Readonly<Record<string, string>>, runUrl: str
   const rehearsed = rehearsalIn(results["rehearsal.txt"]);
   return [
     marker,
+    notice,
     ...(rehearsed ? [`${rehearsed}\n`] : []),
     ...planned,
     ...parts,

@@ -63,7 +63,7 @@ await new Command("npm run init --")
     (one, all: string[] = []) => [...all, one],
   )
   .option("--vip <address>", "a free address that the control plane nodes share")
-  .option("--secrets <file or command>", "the cluster's secrets, instead of new ones")
+  .option("--secrets <file>", "the cluster's secrets, instead of new ones")
   .action((targets: string[], options: Options) =>
     command(async () => {
       if (options.name) assertFree(options.name);

@@ -60,8 +60,10 @@ export async function readStack(
   );
   const patches = errors.read(() => readPatches(root, cluster, images));
   const apps = errors.read(() => readApps(root, cluster.apps));
-  const withoutSecrets = isElsewhere(root, cluster.secrets);
-  if (!withoutSecrets) errors.read(() => readSecretsFile(root, cluster.secrets));
+  const { secrets } = cluster;
+  const withoutSecrets = typeof secrets === "string" && isElsewhere(root, secrets);
+  if (typeof secrets === "string" && !withoutSecrets)
+    errors.read(() => readSecretsFile(root, secrets));
   errors.read(() => assertOwnSecrets(root, basename(stackFile), cluster.secrets));
   const references = patches && errors.read(() => inPatches(patches, referencesIn));
   const configs = references && (await errors.wait(renderConfigs(cluster, patches)));
@@ -86,7 +88,7 @@ export async function readStack(
     ...(withoutSecrets
       ? [
           {
-            path: cluster.secrets,
+            path: secrets,
             repair: "is not on this computer. Only pulumi up and preview need it",
           },
         ]

@@ -87,11 +87,12 @@ const clusterSchema = z.strictObject({
     .array(nodeSchema, { error: "expected a list of nodes" })
     .min(1, { error: "expected at least one node" }),
   secrets: z
-    .string({ error: "expected a file of `talosctl gen secrets`, or a command that prints one" })
-    .min(1)
+    .union([z.string().min(1), z.strictObject({ command: z.array(z.string().min(1)).min(1) })], {
+      error: "expected a file of `talosctl gen secrets`, or { command: [program, argument, …] }",
+    })
     .default("talsecret.yaml")
     .describe(
-      "The cluster's secrets: a file as `talosctl gen secrets` makes it, which SOPS may have encrypted, or a command that prints one",
+      "The cluster's secrets: a file as `talosctl gen secrets` makes it, which SOPS may have encrypted, or { command: [program, argument, …] } that prints one",
     ),
   machines: path()
     .optional()
@@ -257,3 +258,10 @@ export function clusterWarnings({ nodes, talosVersion }: Cluster): Problem[] {
       : []),
   ];
 }
+
+/** A secrets file, or a command that prints one. */
+export type SecretsSource = Cluster["secrets"];
+
+/** Returns the secrets source of a stack file's values, without validating the other keys. */
+export const secretsSourceOf = ({ secrets }: Record<string, unknown>): SecretsSource =>
+  parseWith(clusterSchema.shape.secrets, secrets, "phoebe:secrets");

@@ -1,4 +1,4 @@
-import { execFileSync, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -6,6 +6,8 @@ import { z } from "zod";
 import { runProgram } from "../clients/process.ts";
 import { ConfigError, type Problem, parseWith, UserError } from "./errors.ts";
 import type { Answers } from "./onepassword.ts";
+import { type SecretsSource, typed } from "./schema.ts";
+import { runSecretsCommand } from "./secrets-command.ts";
 import { isMapping, parseDocuments, parseYaml, replaceScalars } from "./yaml.ts";
 
 /**
@@ -67,18 +69,11 @@ export function withoutSopsMetadata(text: string): string {
   );
 }
 
-/** With a space in it, `phoebe:secrets` is a command. */
-const isCommand = (setting: string) => setting.includes(" ");
-
-/** The secrets file as it was written; undefined where a command prints it. */
-export function readSecretsFile(
-  root: string,
-  setting: string,
-): { file: string; text: string } | undefined {
-  if (isCommand(setting)) return undefined;
+/** Reads and validates a secrets file, without resolving its references. */
+export function readSecretsFile(root: string, setting: string): { file: string; text: string } {
   const path = resolve(root, setting);
   if (!existsSync(path)) {
-    const repair = `there is no such file. For a new cluster: talosctl gen secrets -o ${setting}. For one that runs: docs/takeover.md`;
+    const repair = `there is no such file. For a new cluster: talosctl gen secrets -o ${setting}. For one that runs: docs/takeover.md. To run a command: { command: [program, argument, …] }`;
     throw new ConfigError("configuration", [{ path: "secrets", value: setting, repair }]);
   }
   const text = withoutSopsMetadata(readFileSync(path, "utf8"));
@@ -100,9 +95,8 @@ export function readSecretsFile(
 /** Whether the secrets file is one that git ignores, so that a pull request is checked without it. */
 export function isElsewhere(root: string, setting: string): boolean {
   return (
-    !isCommand(setting) &&
     !existsSync(join(root, setting)) &&
-    spawnSync("git", ["check-ignore", "--quiet", setting], { cwd: root }).status === 0
+    spawnSync("git", ["check-ignore", "--quiet", "--", setting], { cwd: root }).status === 0
   );
 }
 
@@ -115,7 +109,7 @@ function isIgnoredByGit(root: string, path: string): boolean {
  * Refuses two stacks with the same secrets: the second cluster would join the first one's etcd.
  * What would have to be opened first is not compared.
  */
-export function assertOwnSecrets(root: string, stackFile: string, setting: string): void {
+export function assertOwnSecrets(root: string, stackFile: string, setting: SecretsSource): void {
   const own = fingerprint(root, setting);
   for (const other of readdirSync(root).filter(
     (name) => /^Pulumi\..+\.yaml$/.test(name) && name !== stackFile,
@@ -125,8 +119,8 @@ export function assertOwnSecrets(root: string, stackFile: string, setting: strin
     };
     if (!isMapping(config)) continue;
     const its = config["phoebe:secrets"] ?? "talsecret.yaml";
-    if (typeof its !== "string" || !fingerprint(root, its).some((mark) => own.includes(mark)))
-      continue;
+    const source = typeof its === "string" ? typed("secrets", its) : its;
+    if (!fingerprint(root, source).some((mark) => own.includes(mark))) continue;
     const repair =
       `${other} has the same secrets, and two clusters with the same secrets join each other. ` +
       "Make new ones for the new cluster (talosctl gen secrets -o <file>) and name that file here";
@@ -134,9 +128,10 @@ export function assertOwnSecrets(root: string, stackFile: string, setting: strin
   }
 }
 
-function fingerprint(root: string, setting: string): string[] {
+function fingerprint(root: string, setting: unknown): string[] {
+  if (typeof setting !== "string") return [JSON.stringify(setting)];
   const path = join(root, setting);
-  if (isCommand(setting) || !existsSync(path)) return [setting];
+  if (!existsSync(path)) return [setting];
   const marks = [setting];
   replaceScalars(withoutSopsMetadata(readFileSync(path, "utf8")), ({ value: text, isKey }) => {
     if (!isKey && text.length > 8) marks.push(text);
@@ -219,15 +214,18 @@ export function plainSecretsIn(file: string, text: string): Problem[] {
 /** Reads the cluster's secrets and the values of all further references, by one call to 1Password. */
 export async function openSecrets(
   root: string,
-  setting: string,
+  setting: SecretsSource,
   others: readonly Reference[],
 ): Promise<{ bundle: Bundle; values: Values }> {
-  const { file, text } = readSecretsFile(root, setting) ?? {
-    file: setting,
-    text: printedBy(root, setting),
-  };
+  const { file, text } =
+    typeof setting === "string"
+      ? readSecretsFile(root, setting)
+      : {
+          file: "the output of the secrets command",
+          text: runSecretsCommand(root, setting.command),
+        };
   const folders = [
-    dirname(setting),
+    dirname(file),
     ...others.flatMap((one) => /^(.+)\/patches\//.exec(one.file)?.[1] ?? []),
   ];
   const local = folders.map((folder) => join(root, folder, valuesFile)).find(existsSync);
@@ -244,25 +242,6 @@ export async function openSecrets(
   const problems = bundleProblems(bundle);
   if (problems.length > 0) throw new ConfigError(file, problems);
   return { bundle, values };
-}
-
-function printedBy(root: string, command: string): string {
-  try {
-    return execFileSync("sh", ["-c", command], {
-      cwd: root,
-      encoding: "utf8",
-      stdio: ["inherit", "pipe", "pipe"],
-    });
-  } catch (error) {
-    const { stderr, status } = error as { stderr?: string; status?: number | null };
-    throw new ConfigError("configuration", [
-      {
-        path: "secrets",
-        value: command,
-        repair: `ended with ${status}: ${stderr?.trim().split("\n").at(-1) || "it does not say why"}`,
-      },
-    ]);
-  }
 }
 
 /** Beside the patches: the secrets that an import took out of them, until their owner keeps them elsewhere. */

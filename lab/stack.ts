@@ -17,7 +17,7 @@ import { readApps } from "../config/apps.ts";
 import { archiveOf, writeWhole } from "../config/charts.ts";
 import { ConfigError, type Problem } from "../config/errors.ts";
 import { readStackFile } from "../config/load.ts";
-import { type Cluster, parseCluster } from "../config/schema.ts";
+import { type Cluster, parseCluster, secretsSourceOf } from "../config/schema.ts";
 import {
   type Bundle,
   isReference,
@@ -197,8 +197,8 @@ export async function makeSecrets(
     .flat()
     .flatMap((place) => globSync(join(place, "**/*.{yaml,yml}"), { cwd: root }))
     .map((path) => ({ path, text: withoutSopsMetadata(readFileSync(join(root, path), "utf8")) }));
-  const bundle = join(root, secrets);
-  if (!existsSync(bundle)) {
+  const bundle = typeof secrets === "string" ? join(root, secrets) : undefined;
+  if (bundle && !existsSync(bundle)) {
     const made = execFileSync(
       programOf(talosctl()),
       ["gen", "secrets", "--talos-version", talosContract, "--output-file", "-"],
@@ -208,12 +208,12 @@ export async function makeSecrets(
     );
     const own = parse(made) as Bundle;
     if (hasSnapshot) {
-      const { secrets: setting = "talsecret.yaml" } = readStackFile(root, `Pulumi.${stack}.yaml`);
+      const source = secretsSourceOf(readStackFile(root, `Pulumi.${stack}.yaml`));
       // A key that is being exchanged is in a patch.
       const keys = files.flatMap(({ path, text }) =>
         /^kind: KubeEtcdEncryptionConfig$/m.test(text) ? referencesIn(path, text) : [],
       );
-      const opened = await openSecrets(root, String(setting), keys);
+      const opened = await openSecrets(root, source, keys);
       const { secretboxencryptionsecret, aescbcencryptionsecret } = opened.bundle.secrets;
       Object.assign(own.secrets, { secretboxencryptionsecret, aescbcencryptionsecret });
       for (const { reference } of keys) values[reference] = opened.values.get(reference) ?? "";

@@ -36,6 +36,8 @@ jobs:
       - name: talosctl, of the newest Talos that is declared
         run: |
           version=$(sed -n 's/^ *phoebe:talosVersion: *//p' Pulumi.*.yaml | sort -V | tail -1)
+          # The version becomes part of a URL, where "../" would select another repository.
+          [[ $version =~ ^v[0-9][0-9a-z.-]*$ ]] || { echo "Invalid phoebe:talosVersion" >&2; exit 1; }
           mkdir "$RUNNER_TEMP/bin" && cd "$RUNNER_TEMP/bin"
           curl -fsSL --remote-name-all "https://github.com/siderolabs/talos/releases/download/$version/"{talosctl-linux-amd64,sha256sum.txt}
           sha256sum --check --ignore-missing sha256sum.txt
@@ -122,6 +124,8 @@ jobs:
       - name: talosctl, of the newest Talos that is declared
         run: |
           version=$(sed -n 's/^ *phoebe:talosVersion: *//p' Pulumi.*.yaml | sort -V | tail -1)
+          # The version becomes part of a URL, where "../" would select another repository.
+          [[ $version =~ ^v[0-9][0-9a-z.-]*$ ]] || { echo "Invalid phoebe:talosVersion" >&2; exit 1; }
           mkdir "$RUNNER_TEMP/bin" && cd "$RUNNER_TEMP/bin"
           curl -fsSL --remote-name-all "https://github.com/siderolabs/talos/releases/download/$version/"{talosctl-linux-amd64,sha256sum.txt}
           sha256sum --check --ignore-missing sha256sum.txt
@@ -145,6 +149,7 @@ jobs:
           # Of a state in a backend of your own: nobody can be asked for it here.
           PULUMI_CONFIG_PASSPHRASE: ${{ secrets.PULUMI_CONFIG_PASSPHRASE }}
           OP_SERVICE_ACCOUNT_TOKEN: ${{ secrets.OP_SERVICE_ACCOUNT_TOKEN }}
+          PHOEBE_ALLOWED_SECRETS_COMMAND: ${{ vars.PREVIEW_SECRETS_COMMAND || '[]' }}
           SOPS_AGE_KEY: ${{ secrets.SOPS_AGE_KEY }}
           STACK: ${{ vars.PREVIEW_STACK }}
         run: npx pulumi preview --diff --non-interactive --color never --stack "$STACK" 2>&1 | tee results/preview.txt
@@ -154,7 +159,8 @@ jobs:
           name: preview
           path: results
 
-  # Who approves the preview judges by this comment. A fork's pull request has none, since GitHub lets it write nothing.
+  # The results come from the pull request's own code, so they are no basis for approving the
+  # preview. The base branch's script says so in the comment. A fork's pull request gets no comment.
   comment:
     needs: [rendered, rehearsed]
     if: ${{ !cancelled() && github.event.pull_request.head.repo.full_name == github.repository }}
@@ -166,6 +172,7 @@ jobs:
     steps: &comment
       - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
         with:
+          ref: ${{ github.event.pull_request.base.sha }}
           persist-credentials: false
       - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
         with:

@@ -33,7 +33,7 @@ test("a cluster made by hand keeps its configuration, its boots and its data", a
           "--output",
           "-",
         ],
-        ...["--with-secrets", join(root, stack.secrets), "--talos-version", "v1.11"],
+        ...["--with-secrets", join(root, String(stack.secrets)), "--talos-version", "v1.11"],
         ...[
           "--kubernetes-version",
           stack.kubernetesVersion.slice(1),

@@ -4,6 +4,7 @@ import { execa } from "execa";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { commentOf } from "../../.github/comment.ts";
+import { project } from "../project.ts";
 
 interface Step {
   uses?: string;
@@ -62,6 +63,21 @@ describe("a job that holds credentials", () => {
     }
   });
 
+  test("runs no secrets command unless the repository's settings name it", () => {
+    const step = steps.find(({ env }) => env?.OP_SERVICE_ACCOUNT_TOKEN);
+    expect(step?.env?.PHOEBE_ALLOWED_SECRETS_COMMAND).toContain("vars.PREVIEW_SECRETS_COMMAND");
+  });
+
+  test.each([
+    ["v1.15.0-beta.1", 0],
+    ["v9/../../../../../other/repo/releases/download/v1", 1],
+  ])("checks the Talos version %s before it downloads talosctl", async (version, exitCode) => {
+    const download = trusted[0]?.steps.find(({ run }) => run?.includes("talosctl-linux"));
+    const [input] = download?.run?.split("mkdir") ?? [];
+    const cwd = project({ "Pulumi.a.yaml": `config:\n  phoebe:talosVersion: ${version}\n` });
+    expect(await execa("bash", { input, cwd, reject: false })).toMatchObject({ exitCode });
+  });
+
   test("runs nothing on installation, and a Node.js that the lock file pins", () => {
     for (const { steps } of trusted) {
       const installs = steps.flatMap(({ run = "" }) => run.match(/npm (ci|install).*/g) ?? []);
@@ -80,15 +96,15 @@ test("the comment begins with what happens to the nodes", () => {
   const preview =
     "    ~ stdin: x\nWhat pulumi up will do to the nodes:\netcd snapshot\nc1   Talos 1 → 2: reboots\nResources:\n    ~ 1 to update\n";
   expect(
-    commentOf({ "preview.txt": preview }, "https://run").split("\n\n").slice(0, 2).join("\n"),
+    commentOf({ "preview.txt": preview }, "https://run").split("\n\n").slice(1, 3).join("\n"),
   ).toBe(
-    "<!-- phoebe: preview -->\n**What pulumi up will do to the nodes:**\n```\netcd snapshot\nc1   Talos 1 → 2: reboots\n```",
+    "**What pulumi up will do to the nodes:**\n```\netcd snapshot\nc1   Talos 1 → 2: reboots\n```",
   );
 });
 
 test("the comment says first how the rehearsal went", () => {
   const comment = (text: string) =>
-    commentOf({ "rehearsal.txt": text, "validation.txt": "well" }, "https://run").split("\n")[1];
+    commentOf({ "rehearsal.txt": text, "validation.txt": "well" }, "https://run").split("\n")[3];
   expect(comment("etcd snapshot\n\nRehearsed: 4 nodes rebooted. It took 61 s.\n")).toBe(
     "Rehearsed: 4 nodes rebooted. It took 61 s.",
   );
@@ -107,4 +123,12 @@ test("the comment shows what there is, cannot be ended by it, and is never longe
   expect(
     commentOf({ "preview.txt": "+a line of a diff\n".repeat(10_000) }, "https://run").length,
   ).toBeLessThan(65_536);
+});
+
+test("the base branch's code writes the comment, and sends approvers to the diff", () => {
+  const writers = jobs.filter(({ permissions }) => permissions?.["pull-requests"] === "write");
+  expect(writers).not.toEqual([]);
+  for (const { steps } of writers) expect(steps[0]?.with?.ref).toContain("pull_request.base.sha");
+  const comment = commentOf({ "rehearsal.txt": "Rehearsed: safe <!--" }, "https://run");
+  expect(comment.split("\n")[1]).toContain("Files changed");
 });

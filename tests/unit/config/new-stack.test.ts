@@ -135,7 +135,7 @@ describe("the stack that is written has nothing wrong in it", () => {
       nodes,
       vip,
       versions,
-      secrets: "cat secrets.yaml",
+      secrets: "talsecret.yaml",
     });
     const root = project({ "Pulumi.home.yaml": stackFile });
     mkdirSync(join(root, "stacks/home/apps"), { recursive: true });

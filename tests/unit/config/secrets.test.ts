@@ -1,11 +1,12 @@
 import { execFileSync } from "node:child_process";
-import { chmodSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { stringify } from "yaml";
 import { openSelectedStack } from "../../../commands/stack.ts";
 import { openStack, readStack } from "../../../config/load.ts";
 import { generateSecrets } from "../../../config/render.ts";
+import type { SecretsSource } from "../../../config/schema.ts";
 import {
   assertOwnSecrets,
   openSecrets,
@@ -65,11 +66,42 @@ describe("what is in the file decides", () => {
 
   test("a command prints it", async () => {
     const root = project({ "talsecret.yaml": undefined, "secrets.json": JSON.stringify(plain) });
-    expect((await openSecrets(root, "cat secrets.json", [])).bundle).toEqual(plain);
-    await expect(openSecrets(root, "cat nowhere.json", [])).rejects.toThrow(
-      /secrets: "cat nowhere.json": ended with 1: .*No such file/,
+    expect((await openSecrets(root, { command: ["cat", "secrets.json"] }, [])).bundle).toEqual(
+      plain,
     );
-    expect(readSecretsFile(root, "cat secrets.json"), "it runs for an up only").toBeUndefined();
+    await expect(openSecrets(root, { command: ["cat", "nowhere.json"] }, [])).rejects.toThrow(
+      /secrets.command: "cat": exited with 1: .*No such file/,
+    );
+  });
+
+  test("a text with a space is a file name, and is never run", async () => {
+    const root = project({ "my secrets.yaml": stringify(plain) });
+    await expect(openSecrets(root, "touch ran", [])).rejects.toThrow("there is no such file");
+    expect(existsSync(join(root, "ran"))).toBe(false);
+    expect((await openSecrets(root, "my secrets.yaml", [])).bundle).toEqual(plain);
+  });
+
+  test("a command's arguments are not interpreted by a shell", async () => {
+    const root = project({ "a; $(b)": stringify(plain) });
+    expect((await openSecrets(root, { command: ["cat", "a; $(b)"] }, [])).bundle).toEqual(plain);
+  });
+
+  test("validation does not run the command", async () => {
+    const root = project();
+    await readStack(root, "Pulumi.home.yaml", {
+      ...values,
+      secrets: { command: ["touch", "ran"] },
+    });
+    expect(existsSync(join(root, "ran"))).toBe(false);
+  });
+
+  test("only the allowed command runs when one is pinned", async () => {
+    const root = project({ "s.yaml": stringify(plain) });
+    vi.stubEnv("PHOEBE_ALLOWED_SECRETS_COMMAND", "[cat, s.yaml]");
+    onTestFinished(() => void vi.unstubAllEnvs());
+    await expect(openSecrets(root, { command: ["touch", "ran"] }, [])).rejects.toThrow("not run");
+    expect(existsSync(join(root, "ran"))).toBe(false);
+    expect((await openSecrets(root, { command: ["cat", "s.yaml"] }, [])).bundle).toEqual(plain);
   });
 
   test("SOPS opens what it encrypted, in patches and manifests too", async () => {
@@ -158,7 +190,7 @@ test("a key that does not belong to its certificate is found before anything is 
     certs: { ...plain.certs, os: { crt: plain.certs.os.crt, key: plain.certs.etcd.key } },
   };
   const root = project({ "secrets.json": JSON.stringify(mixed) });
-  await expect(openSecrets(root, "cat secrets.json", [])).rejects.toThrow(
+  await expect(openSecrets(root, { command: ["cat", "secrets.json"] }, [])).rejects.toThrow(
     "certs.os: the key does not belong to the certificate",
   );
 });
@@ -166,7 +198,7 @@ test("a key that does not belong to its certificate is found before anything is 
 describe("two stacks with the same secrets are refused", () => {
   const stack = (secrets?: string) =>
     `config:\n  phoebe:clusterName: x\n${secrets ? `  phoebe:secrets: ${secrets}\n` : ""}`;
-  test.each<[string, Record<string, string>, string]>([
+  test.each<[string, Record<string, string>, SecretsSource]>([
     ["by the same file", { "Pulumi.a.yaml": stack(), "Pulumi.b.yaml": stack() }, "talsecret.yaml"],
     [
       "by the same references in another file",
@@ -175,8 +207,11 @@ describe("two stacks with the same secrets are refused", () => {
     ],
     [
       "by the same command",
-      { "Pulumi.a.yaml": stack("sops -d x"), "Pulumi.b.yaml": stack("sops -d x") },
-      "sops -d x",
+      {
+        "Pulumi.a.yaml": stack("{ command: [sops, x] }"),
+        "Pulumi.b.yaml": stack("{ command: [sops, x] }"),
+      },
+      { command: ["sops", "x"] },
     ],
   ])("%s", (_, files, setting) => {
     expect(() => assertOwnSecrets(project(files), "Pulumi.b.yaml", setting)).toThrow(
