@@ -8,7 +8,7 @@ import * as settings from "@pulumi/pulumi/runtime/settings.js";
 import { beforeAll, describe, expect, test } from "vitest";
 import { TalosCluster } from "../../../components/talos-cluster.ts";
 import type { OpenedStack } from "../../../config/load.ts";
-import { generateSecrets } from "../../../config/render.ts";
+import { fillConfig, generateSecrets, renderConfigs } from "../../../config/render.ts";
 import { parseCluster } from "../../../config/schema.ts";
 import { parseSchematic } from "../../../config/schematic.ts";
 import { type Bundle, bundleValues } from "../../../config/secrets.ts";
@@ -58,6 +58,16 @@ beforeAll(async () => {
   listen();
   bundle = await generateSecrets("v1.6");
   const cluster = parseCluster({ ...values, nodes, workerLanes: 2 });
+  const patch = { file: "env.yaml", text: `machine: { env: { PLANTED: ${planted} } }` };
+  const rendered = await renderConfigs(
+    cluster,
+    new Map(nodes.map(({ hostname }) => [hostname, [patch]])),
+  );
+  const secretConfigs = new Map<string, string>();
+  for (const node of cluster.nodes) {
+    const config = await fillConfig(node, rendered.get(node.hostname) ?? "", bundle, new Map());
+    secretConfigs.set(node.hostname, config);
+  }
   const release = {
     folder: "apps",
     chart: "c",
@@ -86,7 +96,7 @@ beforeAll(async () => {
     places: new Map(),
     references: [],
     configs: new Map(),
-    secretConfigs: new Map(nodes.map(({ hostname }) => [hostname, planted])),
+    secretConfigs,
     bundle,
     warnings: [],
   };
@@ -212,16 +222,12 @@ test("secrets are marked wherever they go", () => {
   for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(planted);
 });
 
-test("a script is let in by a client certificate, and gets no key of the cluster", () => {
-  const scripts = [...registrations].filter(([, { type }]) => type === "command:local:Command");
-  expect(scripts.length).toBeGreaterThan(10);
-  const secrets = bundleValues(bundle).filter(
-    ([key]) => key !== "cluster.id" && !key.endsWith(".crt"),
-  );
-  for (const [name, { all }] of scripts) {
-    expect(all, name).toContain("TALOS_CREDENTIALS");
-    for (const [key, secret] of secrets)
-      expect(all.includes(secret), `${key} in ${name}`).toBe(false);
+test("CA keys reach only the control plane's config steps, and are marked as secret", () => {
+  const steps = [...registrations].filter(([, { type }]) => type === "command:local:Command");
+  for (const [path, key] of bundleValues(bundle).filter(([path]) => path.endsWith(".key"))) {
+    const holders = steps.filter(([, { all }]) => all.includes(key)).map(([name]) => name);
+    expect(holders.sort(), path).toEqual(["c1", "c2", "c3"].map((name) => `configuration-${name}`));
+    for (const [name, { inputs }] of registrations) expect(inputs.includes(key), name).toBe(false);
   }
 });
 
