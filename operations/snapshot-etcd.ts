@@ -1,6 +1,7 @@
 /** Takes a snapshot of etcd through any member that answers. It changes nothing on a node. */
-import { chmodSync, mkdirSync, renameSync, rmSync, statSync } from "node:fs";
+import { chmodSync, renameSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { prepareBackupDir } from "../config/backup-dir.ts";
 import { membersBy, newestSnapshot, strangersFailure, undeclaredMembers } from "./etcd.ts";
 import { controlPlaneKnownTo } from "./kubernetes.ts";
 import { run, type ScriptInput } from "./run.ts";
@@ -75,7 +76,7 @@ async function snapshotOf(
   address: string,
   label: string,
 ): Promise<string> {
-  mkdirSync(backupDir, { recursive: true, mode: 0o700 });
+  prepareBackupDir(backupDir);
   const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
   const path = join(backupDir, `${clusterName}-${time}-${label}.db`);
   const unfinished = `${path}.${process.pid}`; // workers are upgraded side by side

@@ -1,0 +1,19 @@
+import { mkdirSync, readdirSync } from "node:fs";
+import { addIgnorePatterns, isIgnored } from "./git.ts";
+
+/** Finished and partial snapshots. */
+const snapshotPatterns = ["*.db", "*.db.*"];
+
+/**
+ * Creates the folder for etcd snapshots, and makes git ignore them because they hold every Secret.
+ * Other files in the folder are not affected. Call this before writing a snapshot.
+ */
+export function prepareBackupDir(folder: string): void {
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  const samples = snapshotPatterns.map((pattern) => pattern.replaceAll("*", "sample"));
+  if (samples.every((sample) => isIgnored(folder, sample))) return;
+
+  // In a new folder the file also ignores itself, so that a snapshot leaves the checkout clean.
+  const isEmpty = readdirSync(folder).length === 0;
+  addIgnorePatterns(folder, isEmpty ? ["/.gitignore", ...snapshotPatterns] : snapshotPatterns);
+}

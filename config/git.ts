@@ -1,0 +1,27 @@
+import { spawnSync } from "node:child_process";
+import { appendFileSync, existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+
+/** Whether git confirms that it ignores a path. A tracked file is never ignored. */
+export const isIgnored = (folder: string, path: string): boolean =>
+  spawnSync("git", ["check-ignore", "--quiet", "--", path], { cwd: folder }).status === 0;
+
+/** Returns the result of `git ls-files`, which is empty outside a repository. */
+export function listFiles(folder: string, ...args: string[]): string[] {
+  const { stdout } = spawnSync("git", ["ls-files", "-z", ...args], {
+    cwd: folder,
+    encoding: "utf8",
+  });
+  return (stdout ?? "").split("\0").filter(Boolean);
+}
+
+/** Adds patterns to a folder's .gitignore, and keeps what is already there. */
+export function addIgnorePatterns(folder: string, patterns: readonly string[]): void {
+  const file = join(folder, ".gitignore");
+  const lines = (existsSync(file) ? readFileSync(file, "utf8") : "").split("\n");
+  // A negation can override any pattern above it.
+  const effective = lines.slice(lines.findLastIndex((line) => line.startsWith("!")) + 1);
+  const missing = patterns.filter((pattern) => !effective.includes(pattern));
+  if (missing.length > 0)
+    appendFileSync(file, `${lines.at(-1) ? "\n" : ""}${missing.join("\n")}\n`);
+}

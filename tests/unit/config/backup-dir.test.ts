@@ -1,0 +1,39 @@
+import { execFileSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { prepareBackupDir } from "../../../config/backup-dir.ts";
+import { isIgnored, listFiles } from "../../../config/git.ts";
+import { project } from "../../project.ts";
+
+test.each(["new/snapshots", ".", "patches", "negated"])(
+  "git ignores snapshots in %s, and no other file",
+  (folder) => {
+    const root = project({ ".gitignore": "*.log", "negated/.gitignore": "*.db\n!*.db\n" });
+    execFileSync("git", ["init", "--quiet"], { cwd: root });
+    execFileSync("git", ["add", "."], { cwd: root });
+
+    prepareBackupDir(join(root, folder));
+    for (const file of ["home.db", "home.db.12.part", "old.log", "notes.md"])
+      writeFileSync(join(root, folder, file), "");
+
+    const untracked = listFiles(root, "--others", "--exclude-standard", "--exclude=.gitignore");
+    expect(untracked).toEqual([join(folder, "notes.md")]);
+  },
+);
+
+test("snapshots are ignored in a repository that is created later", () => {
+  const root = project();
+  prepareBackupDir(root);
+  execFileSync("git", ["init", "--quiet"], { cwd: root });
+  expect(isIgnored(root, "home.db")).toBe(true);
+});
+
+test("snapshots that the runbook writes by hand are ignored in any folder", () => {
+  const root = project({ ".gitignore": readFileSync(".gitignore", "utf8") });
+  execFileSync("git", ["init", "--quiet"], { cwd: root });
+  const runbook = readFileSync("docs/runbook.md", "utf8");
+  const names = runbook.match(/(?<=backups\/)(rescued|restored)[^\s`)]*/g) ?? [];
+  expect(names).not.toEqual([]);
+  expect(names.filter((name) => !isIgnored(root, `elsewhere/${name}`))).toEqual([]);
+});
