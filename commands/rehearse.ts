@@ -11,6 +11,7 @@ import { Command } from "commander";
 import { planIn } from "../.github/comment.ts";
 import { readKubeconfig } from "../config/credentials.ts";
 import { UserError } from "../config/errors.ts";
+import { removeWorktree } from "../config/git.ts";
 import { readStackFile } from "../config/load.ts";
 import { removedKinds } from "../config/removed.ts";
 import { isRunning, type Machine, machinesOf } from "../lab/control.ts";
@@ -83,9 +84,10 @@ async function rehearse(
   let taken: string | undefined;
   const cleanUp = async () => {
     await lab(root, "reset");
-    for (const left of [folder, checkout, ...(taken ? [resolve(root, taken)] : [])])
-      rmSync(left, { recursive: true, force: true });
-    execFileSync("git", ["worktree", "prune"], { cwd: root });
+    for (const left of [folder, checkout]) rmSync(left, { recursive: true, force: true });
+    // Not recursive: this path comes from another command's output.
+    if (taken) rmSync(resolve(root, taken), { force: true });
+    removeWorktree(root, checkout);
   };
   let plan: string[] = [];
   const known: string[] = [];

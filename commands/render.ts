@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { Command } from "commander";
 import { UserError } from "../config/errors.ts";
+import { removeWorktree } from "../config/git.ts";
 import {
   type DeclaredNode,
   readStack,
@@ -110,8 +111,8 @@ function difference(
       maxBuffer: 2 ** 26,
     }).stdout;
   } finally {
+    removeWorktree(root, checkout);
     rmSync(folder, { recursive: true, force: true });
-    run("git", ["worktree", "prune"], root);
   }
 }
 

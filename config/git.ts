@@ -25,3 +25,11 @@ export function addIgnorePatterns(folder: string, patterns: readonly string[]): 
   if (missing.length > 0)
     appendFileSync(file, `${lines.at(-1) ? "\n" : ""}${missing.join("\n")}\n`);
 }
+
+/**
+ * Unregisters one worktree, if it exists. `git worktree prune` would also drop the index and HEAD
+ * of the user's worktrees that are moved or not mounted, as in a dev container.
+ */
+export function removeWorktree(root: string, path: string): void {
+  spawnSync("git", ["worktree", "remove", "--force", path], { cwd: root });
+}

@@ -50,3 +50,12 @@ it("names commands that exist", () => {
 it("says what each version brings", () => {
   expect(read("CHANGELOG.md")).toContain(`\n## ${manifest.version}\n`);
 });
+
+it.each([
+  [/pulumi\s+stack\s+rm\b[^`]*/g, "--preserve-config"],
+  [/talosctl -n \S+ reset\b.*/g, "--system-labels-to-wipe"],
+])("recommends %s only with %s, because the default deletes more", (command, flag) => {
+  const uses = pages.flatMap((file) => read(file).match(command) ?? []);
+  expect(uses).not.toEqual([]);
+  for (const use of uses) expect(use).toContain(flag);
+});
