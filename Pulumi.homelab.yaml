@@ -25,5 +25,5 @@ config:
       schematic: stacks/homelab/schematics/m1.yaml
   # All three are workers too.
   phoebe:allowSchedulingOnControlPlanes: true
-  phoebe:secrets: stacks/homelab/talsecret.yaml
+  phoebe:secrets: stacks/homelab/references.yaml
   phoebe:patches: stacks/homelab/patches

@@ -13,6 +13,7 @@ import type { Credentials } from "../config/credentials.ts";
 import { UserError } from "../config/errors.ts";
 import { clusterNameIn, type FoundConfig } from "../config/import/read.ts";
 import { type Imported, importStack } from "../config/import/stack.ts";
+import { inspectTarget } from "../config/import/target.ts";
 import { writeStack } from "../config/import/write.ts";
 import { hostnamePattern, type Node } from "../config/schema.ts";
 import { valuesFile } from "../config/secrets.ts";
@@ -67,11 +68,13 @@ await new Command("npm run import --")
         secrets,
         findSchematic,
       });
-      const isNew = !existsSync(join(root, `Pulumi.${name}.yaml`));
+      const target = await inspectTarget(root, name, imported.bundle.cluster.id);
+      const isNew = target !== "same-cluster";
       // Files do not say who has the network, and what is not declared is left alone.
       const release =
         isNew && !areFiles && !imported.hasOwnNetwork ? await findCilium(imported) : undefined;
-      writeStack(root, name, imported, release);
+      writeStack(root, name, imported, target, release);
+      if (target === "example") console.log(`Replaced the example stack ${name}.`);
       const unsure =
         "has the Talos version and the schematic of the installer that the files name, and arm64 nowhere. Correct them to what runs";
       if (areFiles) imported.toDo.push({ path: `Pulumi.${name}.yaml`, repair: unsure });

@@ -1,84 +1,127 @@
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parseDocument, stringify } from "yaml";
 import { copiesOfApps } from "../apps.ts";
 import { writeWhole } from "../charts.ts";
 import { UserError } from "../errors.ts";
+import { addIgnorePatterns, listFiles } from "../git.ts";
 import { readStackFile } from "../load.ts";
 import type { Node } from "../schema.ts";
 import { isReference, valuesFile } from "../secrets.ts";
 import { parseYaml, valueAt } from "../yaml.ts";
 import type { Imported } from "./stack.ts";
+import { digestOf, identityFile, type Target } from "./target.ts";
 
 const newStackFile = "# yaml-language-server: $schema=./phoebe.schema.json\nconfig: {}\n";
 
+const secretsFile = "talsecret.yaml";
+const regeneratedFolders = ["patches", "schematics"];
+
 /**
- * Writes a stack. What an earlier run wrote is replaced, and git shows what is different.
- * `release` is the name of Cilium's, if the stack is to have it. It has no other apps.
+ * Writes an imported stack. It replaces only files that git can restore.
+ *
+ * @param target - The result of `inspectTarget`.
+ * @param release - Cilium's `namespace/name`, if the stack is to declare it as its only app.
  */
 export function writeStack(
   root: string,
   name: string,
-  { stack, files, bundle, values }: Imported,
+  imported: Imported,
+  target: Target,
   release?: string,
 ): void {
   const [stackFile, folder] = [`Pulumi.${name}.yaml`, `stacks/${name}`];
-  const isNew = !existsSync(join(root, stackFile));
-  const before = isNew ? {} : readStackFile(root, stackFile);
-  if (before.clusterName && before.clusterName !== stack.clusterName)
-    throw new UserError(
-      `${stackFile} is the stack of ${before.clusterName}. Choose another name: --stack <name>`,
-    );
+  const before = target === "same-cluster" ? readStackFile(root, stackFile) : {};
+  const secrets = secretFiles(root, folder, imported, before.secrets);
+  const files = new Map([
+    ...imported.files,
+    ...(release ? ciliumFiles(root, release) : []),
+    [identityFile, `${digestOf(imported.bundle.cluster.id)}\n`],
+  ]);
+  const obsolete =
+    target === "example" ? [...regeneratedFolders, "apps", "references.yaml"] : regeneratedFolders;
+  const inFolder = (file: string) => `${folder}/${file}`;
+
   assertInGit(root, [stackFile, folder]);
+  assertNoneIgnored(root, [...obsolete, ...files.keys()].map(inFolder));
+  for (const file of secrets.keys()) assertUntracked(root, inFolder(file));
 
   const path = (file: string) => join(root, folder, file);
-  // Git ignores the secrets, and could not bring them back.
-  const kept = path("talsecret.yaml");
-  const id = existsSync(kept)
-    ? valueAt(parseYaml(kept, readFileSync(kept, "utf8"), { secret: true }), "cluster", "id")
-    : undefined;
-  if (typeof id === "string" && !isReference(id) && id !== bundle.cluster.id)
-    throw new UserError(
-      `${folder}/talsecret.yaml has the secrets of another cluster. Choose another name: --stack <name>`,
-    );
-  for (const part of ["patches", "schematics"])
-    rmSync(path(part), { recursive: true, force: true });
+  for (const part of obsolete) rmSync(path(part), { recursive: true, force: true });
   mkdirSync(path("patches"), { recursive: true });
-  writeFileSync(path(".gitignore"), `/talsecret.yaml\n/${valuesFile}\n`);
-  const secrets = [
-    // Once they are kept elsewhere they stay there.
-    ...((before.secrets ?? stack.secrets) === stack.secrets && !isReference(id)
-      ? [["talsecret.yaml", stringify(bundle)] as const]
-      : []),
-    ...(values.size > 0
-      ? [[valuesFile, `${JSON.stringify(Object.fromEntries(values), undefined, 2)}\n`] as const]
-      : []),
-  ];
-  for (const [file, text] of secrets) {
-    rmSync(path(file), { force: true }); // its mode would stay
-    writeFileSync(path(file), text, { mode: 0o600 });
-  }
-  for (const [file, text] of [...files, ...(release ? ciliumFiles(root, release) : [])]) {
-    mkdirSync(dirname(path(file)), { recursive: true });
-    writeFileSync(path(file), text);
-  }
+  addIgnorePatterns(path("."), [`/${secretsFile}`, `/${valuesFile}`, "/*.bak"]);
+  for (const [file, text] of secrets) writeSecret(path(file), text);
+  for (const [file, text] of files) writeWhole(path(file), text);
 
-  // What no machine config says is the owner's, and comments stay where nothing changed.
-  const document = parseDocument(
-    isNew ? newStackFile : readFileSync(join(root, stackFile), "utf8"),
-  );
+  if (target === "example") rmSync(join(root, stackFile));
+  const apps = target === "same-cluster" ? {} : { apps: release ? inFolder("apps") : [] };
+  updateStackFile(join(root, stackFile), before, { ...imported.stack, ...apps });
+}
+
+/** Returns the plaintext secret files to write, by name. */
+function secretFiles(
+  root: string,
+  folder: string,
+  { stack, bundle, values }: Imported,
+  declaredSource: unknown,
+): Map<string, string> {
+  const path = join(root, folder, secretsFile);
+  const existing = existsSync(path)
+    ? parseYaml(path, readFileSync(path, "utf8"), { secret: true })
+    : undefined;
+  const id = isReference(existing) ? existing : valueAt(existing, "cluster", "id");
+  const isVerifiedReference = isReference(id) && declaredSource !== undefined;
+  if (id !== undefined && id !== bundle.cluster.id && !isVerifiedReference)
+    throw new UserError(
+      `${folder}/${secretsFile} has the secrets of another cluster. Choose another name: --stack <name>`,
+    );
+
+  const files = new Map<string, string>();
+  // Secrets that were moved elsewhere stay there.
+  if ((declaredSource ?? stack.secrets) === stack.secrets && !isVerifiedReference)
+    files.set(secretsFile, stringify(bundle));
+  if (values.size > 0)
+    files.set(valuesFile, `${JSON.stringify(Object.fromEntries(values), undefined, 2)}\n`);
+  return files;
+}
+
+/** Git cannot restore a secret file, so different content is kept as a backup. */
+function writeSecret(path: string, text: string): void {
+  if (existsSync(path)) {
+    chmodSync(path, 0o600);
+    if (readFileSync(path, "utf8") === text) return;
+    renameSync(path, `${path}.${Date.now()}.bak`);
+  }
+  writeFileSync(path, text, { mode: 0o600 });
+}
+
+/** Sets the imported keys, and keeps the user's other keys and comments. */
+function updateStackFile(
+  path: string,
+  before: Record<string, unknown>,
+  stack: Record<string, unknown>,
+): void {
+  const document = parseDocument(existsSync(path) ? readFileSync(path, "utf8") : newStackFile);
+  if (!document.get("config")) document.set("config", document.createNode({}));
   Object.assign(document.get("config") as object, { flow: false });
   const known = new Map(((before.nodes ?? []) as Node[]).map((node) => [node.hostname, node]));
   const nodes = (stack.nodes as Node[]).map((node) => ({ ...known.get(node.hostname), ...node }));
-  const apps = isNew ? { apps: release ? `${folder}/apps` : [] } : {};
-  for (const [key, value] of Object.entries({ ...stack, ...apps, nodes })) {
+  for (const [key, value] of Object.entries({ ...stack, nodes })) {
     const isOwners = key === "secrets" && before[key] !== undefined;
     if (!isOwners && !isDeepStrictEqual(before[key], value))
       document.setIn(["config", `phoebe:${key}`], document.createNode(value));
   }
-  writeWhole(join(root, stackFile), document.toString({ lineWidth: 0 }));
+  writeWhole(path, document.toString({ lineWidth: 0 }));
 }
 
 /** Nothing is replaced that git could not bring back. */
@@ -93,6 +136,23 @@ function assertInGit(root: string, paths: readonly string[]): void {
   if (written.length > 0 && !isKnown)
     throw new UserError(
       `${written.join(" and ")} would be replaced, and git does not have them as they are: git add ${written.join(" ")}`,
+    );
+}
+
+/** `git status` does not list ignored files, such as a patch that holds a key. */
+function assertNoneIgnored(root: string, paths: readonly string[]): void {
+  const ignored = listFiles(root, "--others", "--ignored", "--exclude-standard", "--", ...paths);
+  if (ignored.length > 0)
+    throw new UserError(
+      `The import would replace files that git ignores. Move them first: ${ignored.join(", ")}`,
+    );
+}
+
+/** .gitignore has no effect on a tracked file. */
+function assertUntracked(root: string, path: string): void {
+  if (listFiles(root, "--", path).length > 0)
+    throw new UserError(
+      `${path} would hold plaintext secrets, but git tracks it. Run git rm --cached ${path}, and commit.`,
     );
 }
 

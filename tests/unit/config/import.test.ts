@@ -1,15 +1,26 @@
 import { execFileSync } from "node:child_process";
-import { cpSync, globSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import {
+  appendFileSync,
+  cpSync,
+  globSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parse, stringify } from "yaml";
 import { keyOf } from "../../../config/apps.ts";
 import { readConfigs } from "../../../config/import/read.ts";
 import { importStack, type Known } from "../../../config/import/stack.ts";
+import { exampleDigests, inspectTarget, stackDigest } from "../../../config/import/target.ts";
 import { writeStack } from "../../../config/import/write.ts";
 import { openStack, readStack, readStackFile } from "../../../config/load.ts";
 import { changesBetween } from "../../../config/machine-config.ts";
 import { fillConfig, generateSecrets } from "../../../config/render.ts";
+import { secretsSourceOf } from "../../../config/schema.ts";
 import { parseSchematic } from "../../../config/schematic.ts";
 import type { Bundle } from "../../../config/secrets.ts";
 import { replaceScalars } from "../../../config/yaml.ts";
@@ -109,9 +120,10 @@ async function ownStack(name: string): Promise<Cluster> {
 }
 
 /** Writes the stack of a cluster into a project that git keeps. */
-async function imported(cluster: Cluster, root = newProject()) {
-  const found = await importStack("home", cluster.configs, cluster);
-  writeStack(root, "home", found, found.hasOwnNetwork ? undefined : "kube-system/cilium");
+async function imported(cluster: Cluster, root = newProject(), name = "home") {
+  const found = await importStack(name, cluster.configs, cluster);
+  const target = await inspectTarget(root, name, found.bundle.cluster.id);
+  writeStack(root, name, found, target, found.hasOwnNetwork ? undefined : "kube-system/cilium");
   return { ...found, root };
 }
 
@@ -274,12 +286,83 @@ describe("run again", () => {
   test("with another cluster it refuses the stack", async () => {
     const { root } = await imported(await talhelper("flannel"));
     await expect(imported(await talhelper("overrides"), root)).rejects.toThrow(
-      "Pulumi.home.yaml is the stack of shed",
+      "Pulumi.home.yaml is the stack of another cluster",
     );
     git(root, "add", "--all");
     await expect(imported(await talhelper("flannel"), root), "of the same name").rejects.toThrow(
-      "has the secrets of another cluster",
+      "is the stack of another cluster",
     );
+  });
+
+  test("without readable secrets, only the recorded cluster is accepted", async () => {
+    const { root, bundle } = await imported(await talhelper("flannel"));
+    rmSync(join(root, "stacks/home/talsecret.yaml"));
+    expect(await inspectTarget(root, "home", bundle.cluster.id)).toBe("same-cluster");
+    await expect(inspectTarget(root, "home", "other")).rejects.toThrow("of another cluster");
+    rmSync(join(root, "stacks/home/cluster-id.sha256"));
+    await expect(inspectTarget(root, "home", bundle.cluster.id)).rejects.toThrow("Cannot tell");
+  });
+
+  test("it loses no file that git ignores", async () => {
+    const { root, ...found } = await imported(await talhelper("flannel"));
+    const path = (file: string) => join(root, "stacks/home", file);
+    appendFileSync(path(".gitignore"), "key.yaml\n");
+    appendFileSync(path("talsecret.yaml"), "# an older key\n");
+    writeFileSync(path("patches/key.yaml"), "");
+    git(root, "add", "--all");
+    expect(() => writeStack(root, "home", found, "same-cluster")).toThrow("patches/key.yaml");
+
+    rmSync(path("patches/key.yaml"));
+    writeStack(root, "home", found, "same-cluster");
+    expect(readFileSync(globSync(path("*.bak"))[0] ?? "", "utf8")).toContain("an older key");
+    expect(git(root, "ls-files", "--modified", "--others", "--exclude-standard")).toBe("");
+  });
+});
+
+describe.each(["homelab", "phoebe"])("a cluster named like the example %s", (name) => {
+  const file = `Pulumi.${name}.yaml`;
+
+  function projectWithExample(): string {
+    const root = newProject();
+    for (const path of [file, `stacks/${name}`])
+      cpSync(join(repository, path), join(root, path), { recursive: true });
+    git(root, "add", "--all");
+    return root;
+  }
+
+  test("finds the example by its digest", () => {
+    const content = parse(readFileSync(join(repository, file), "utf8"));
+    expect(exampleDigests[name], "update config/import/target.ts").toBe(stackDigest(content));
+  });
+
+  test("inherits nothing from the example, and keeps its secrets out of git", async () => {
+    const cluster = await talhelper("flannel");
+    for (const config of cluster.configs)
+      config.text = config.text.replace("clusterName: shed", `clusterName: ${name}`);
+    const { root, stack, bundle } = await imported(cluster, projectWithExample(), name);
+
+    expect(readStackFile(root, file)).toEqual({ ...stack, apps: [] });
+    expect(parse(readFileSync(join(root, String(stack.secrets)), "utf8"))).toEqual(bundle);
+    git(root, "add", "--all");
+    expect(git(root, "ls-files", "stacks")).not.toMatch(/talsecret|references|apps|ryzen/);
+  });
+
+  test("does not replace an example that was edited", async () => {
+    const root = projectWithExample();
+    appendFileSync(join(root, file), "  phoebe:drainTimeout: 60\n");
+    rmSync(join(root, secretsSourceOf(readStackFile(root, file)) as string));
+    await expect(inspectTarget(root, name, "id")).rejects.toThrow("--stack <name>");
+  });
+});
+
+test("a stack file from pulumi stack init keeps its salt, and gets no default apps", async () => {
+  const root = newProject();
+  writeFileSync(join(root, "Pulumi.home.yaml"), "encryptionsalt: v1:abc\n");
+  git(root, "add", "--all");
+  await imported(await talhelper("flannel"), root);
+  expect(parse(readFileSync(join(root, "Pulumi.home.yaml"), "utf8"))).toMatchObject({
+    encryptionsalt: "v1:abc",
+    config: { "phoebe:apps": [] },
   });
 });
 

@@ -1,0 +1,72 @@
+/** Decides whether an import may write to a stack. */
+import { createHash } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { UserError } from "../errors.ts";
+import { readStackFile } from "../load.ts";
+import { secretsSourceOf } from "../schema.ts";
+import { openSecrets } from "../secrets.ts";
+import { isMapping, parseYaml, valueAt } from "../yaml.ts";
+
+/** What an import finds under the stack's name. */
+export type Target = "new" | "example" | "same-cluster";
+
+/** Records which cluster a stack was imported from, for clones that cannot open its secrets. */
+export const identityFile = "cluster-id.sha256";
+
+/** Returns a text's SHA-256 digest in hex. */
+export const digestOf = (text: string) => createHash("sha256").update(text).digest("hex");
+
+/** The {@link stackDigest} of each example that an import may replace. */
+export const exampleDigests: Readonly<Record<string, string>> = {
+  homelab: "3c1338e2d5597ace4ffda816b28420ddd1e4bc8a6e0ced051d482f6068684540",
+  phoebe: "320d72f7b292fa42c1535753e1080a73c72ac5a89c941dafcefe7594e3279899",
+};
+
+/** Hashes a stack file's content, except for the versions, which Renovate raises. */
+export function stackDigest(content: unknown): string {
+  const withoutVersions = (key: string, value: unknown) =>
+    /^phoebe:(talosVersion|kubernetesVersion)$/.test(key) ? undefined : value;
+  return digestOf(JSON.stringify(content, withoutVersions));
+}
+
+/**
+ * Classifies the stack that an import would write. Equal names do not prove equal clusters.
+ *
+ * @throws {UserError} The stack belongs to another cluster, or its cluster is unknown.
+ */
+export async function inspectTarget(
+  root: string,
+  name: string,
+  clusterId: string,
+): Promise<Target> {
+  const file = `Pulumi.${name}.yaml`;
+  const path = join(root, file);
+  const content = existsSync(path) ? parseYaml(file, readFileSync(path, "utf8")) : undefined;
+  const config = valueAt(content, "config");
+  // `pulumi stack init` writes a stack file that declares no cluster.
+  if (!isMapping(config) || !Object.keys(config).some((key) => key.startsWith("phoebe:")))
+    return "new";
+  if (stackDigest(content) === exampleDigests[name]) return "example";
+
+  if ((await readIdentity(root, name)) === digestOf(clusterId)) return "same-cluster";
+  throw new UserError(
+    `${file} is the stack of another cluster. Choose another name: --stack <name>`,
+  );
+}
+
+async function readIdentity(root: string, name: string): Promise<string> {
+  const file = `Pulumi.${name}.yaml`;
+  try {
+    const { bundle } = await openSecrets(root, secretsSourceOf(readStackFile(root, file)), []);
+    return digestOf(bundle.cluster.id);
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    const record = join(root, "stacks", name, identityFile);
+    if (existsSync(record)) return readFileSync(record, "utf8").trim();
+    throw new UserError(
+      `Cannot tell whether ${file} is the stack of this cluster, because its secrets cannot be ` +
+        `read. Fix that, or choose another name: --stack <name>\n${error.message}`,
+    );
+  }
+}
