@@ -4,7 +4,7 @@ export default defineConfig({
   test: {
     projects: [
       {
-        // Needs only talosctl. The timeouts allow for a busy machine.
+        // Needs talosctl, but no lab. The timeouts allow for a busy machine.
         extends: true,
         test: {
           name: "unit",

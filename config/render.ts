@@ -23,11 +23,6 @@ export async function renderConfigs(
   cluster: Cluster,
   patches: ReadonlyMap<string, readonly Patch[]>,
 ): Promise<Map<string, string>> {
-  let throwaway: Promise<Bundle> | undefined;
-  const secrets = () => {
-    throwaway ??= throwawaySecrets(cluster);
-    return throwaway;
-  };
   const errors: string[] = [];
   const configs = await inParallel(cluster.nodes, 4, async (node) => {
     try {
@@ -41,7 +36,7 @@ export async function renderConfigs(
         node.role,
         ...own.map(({ text }) => text),
       ];
-      const render = async () => renderConfig(cluster, node, own, await secrets());
+      const render = async () => renderConfig(cluster, node, own, await throwawaySecrets(cluster));
       return [node.hostname, await cached(key, render)] as const;
     } catch (error) {
       if (!(error instanceof UserError)) throw error;
@@ -73,9 +68,13 @@ async function cached(key: readonly string[], render: () => Promise<string>): Pr
   return readFileSync(file, "utf8");
 }
 
+// An import renders dozens of times, and these two talosctl calls need not be repeated.
+let clientVersion: Promise<string> | undefined;
+let throwawayBundle: Promise<Bundle> | undefined;
+
 async function throwawaySecrets({ talosContract, talosVersion }: Cluster): Promise<Bundle> {
-  const [, client = talosVersion] =
-    /^\s*Tag:\s+(\S+)/m.exec(await runProgram("talosctl", ["version", "--client"])) ?? [];
+  clientVersion ??= runProgram("talosctl", ["version", "--client"]);
+  const [, client = talosVersion] = /^\s*Tag:\s+(\S+)/m.exec(await clientVersion) ?? [];
   // From 1.13 on talosctl leaves draining to others.
   const oldest = minorOf(talosVersion) < minorOf("v1.13") ? "v1.13.0" : talosVersion;
   if (minorOf(client) < minorOf(oldest)) {
@@ -84,7 +83,8 @@ async function throwawaySecrets({ talosContract, talosVersion }: Cluster): Promi
     );
   }
   // Under an older contract the keys are made in a moment.
-  const bundle = await generateSecrets("v1.6");
+  throwawayBundle ??= generateSecrets("v1.6");
+  const bundle = { ...(await throwawayBundle) };
   if (minorOf(talosContract) < minorOf("v1.3")) {
     bundle.secrets = {
       bootstraptoken: bundle.secrets.bootstraptoken,

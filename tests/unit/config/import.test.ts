@@ -96,7 +96,7 @@ async function ownStack(name: string): Promise<Cluster> {
     `Pulumi.${name}.yaml`,
     readStackFile(repository, `Pulumi.${name}.yaml`),
   );
-  const bundle = await generateSecrets(stack.talosContract);
+  const bundle = await generateSecrets("v1.6");
   const fill = async ({ hostname, role }: (typeof stack.nodes)[number]) => ({
     source: `${hostname}.yaml`,
     text: await fillConfig(

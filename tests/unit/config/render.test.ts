@@ -12,6 +12,8 @@ import { project, values } from "../../project.ts";
 const root = join(import.meta.dirname, "../../..");
 const documents = (text: string) =>
   (parseAllDocuments(text) as { toJS(): unknown }[]).map((document) => document.toJS());
+// Shared, because its RSA key takes about a second to generate.
+const bundle = await generateSecrets("v1.14");
 const cluster = parseCluster(values);
 const patches = (text: string) =>
   new Map(cluster.nodes.map(({ hostname }) => [hostname, [{ file: "patches/a.yaml", text }]]));
@@ -59,7 +61,6 @@ test.each([...stackFiles(root)])(
   "each node of %s gets what talosctl makes with the cluster's own secrets",
   async (_, file) => {
     const stack = await readStack(root, file, readStackFile(root, file));
-    const bundle = await generateSecrets(stack.talosContract);
     for (const node of stack.nodes) {
       const shown = stack.configs.get(node.hostname) ?? "";
       for (const [key, secret] of bundleValues(bundle)) expect(shown, key).not.toContain(secret);
@@ -82,7 +83,6 @@ describe("a secret in a patch", () => {
     const configs = await renderConfigs(cluster, patches(patch(reference)));
     const shown = configs.get("w1") ?? "";
     expect(shown).toContain(reference);
-    const bundle = await generateSecrets("v1.13");
     const config = await fillConfig(
       { hostname: "w1", role: "worker" },
       shown,
@@ -102,7 +102,7 @@ describe("a secret in a patch", () => {
     const filled = await fillConfig(
       { hostname: "w1", role: "worker" },
       configs.get("w1") ?? "",
-      await generateSecrets("v1.13"),
+      bundle,
       new Map(),
     );
     expect(filled).toContain('say "<name>" twice');
@@ -118,7 +118,6 @@ describe("a secret in a patch", () => {
 
   test("is in no message of a config that Talos refuses", async () => {
     const configs = await renderConfigs(cluster, patches(patch(reference)));
-    const bundle = await generateSecrets("v1.13");
     const filled = fillConfig(
       { hostname: "w1", role: "worker" },
       configs.get("w1") ?? "",
@@ -290,7 +289,6 @@ describe("documents of every kind that Talos has can be patches", async () => {
   }
   const [node] = cluster.nodes as [Cluster["nodes"][0]];
   const newest = { ...cluster, talosContract: "v1.14", nodes: [node] };
-  const bundle = await generateSecrets("v1.14");
 
   const ofSecrets = [
     "DiscoveryIdentityConfig",
