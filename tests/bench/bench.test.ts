@@ -10,7 +10,7 @@ import { test } from "vitest";
 import { readStack, readStackFile } from "../../config/load.ts";
 import { fillConfig } from "../../config/render.ts";
 import { openSecrets } from "../../config/secrets.ts";
-import { programOf, pulumi as pulumiTool } from "../../lab/tools.ts";
+import { goEnvironment, programOf, pulumi as pulumiTool } from "../../lab/tools.ts";
 import { inLab, Lab, nodes, root, virtualIp } from "../e2e/lab.ts";
 
 async function seconds(action: () => Promise<unknown>): Promise<number> {
@@ -147,7 +147,7 @@ async function plainScript(lab: Lab): Promise<number> {
   const helm = join(root, ".lab/tests/helm");
   await execa("go", ["build", "-buildvcs=false", "-o", helm, "helm.sh/helm/v3/cmd/helm"], {
     cwd: join(root, "lab/tools/helm"),
-    env: { GOWORK: "off" },
+    env: goEnvironment,
   });
   const stackFile = ".lab/tests/bench/Pulumi.lab.yaml";
   const stack = await readStack(root, stackFile, readStackFile(root, stackFile));

@@ -1,61 +1,18 @@
-import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { parseAllDocuments } from "yaml";
-import { runProgram } from "../../../clients/process.ts";
 import { readStack, readStackFile, stackFiles } from "../../../config/load.ts";
 import { fillConfig, generateSecrets, renderConfigs } from "../../../config/render.ts";
 import { type Cluster, parseCluster } from "../../../config/schema.ts";
-import { type Bundle, bundleValues } from "../../../config/secrets.ts";
+import { bundleValues } from "../../../config/secrets.ts";
 import { project, values } from "../../project.ts";
+import { documents, generated } from "../../talosctl.ts";
 
 const root = join(import.meta.dirname, "../../..");
-const documents = (text: string) =>
-  (parseAllDocuments(text) as { toJS(): unknown }[]).map((document) => document.toJS());
 // Shared, because its RSA key takes about a second to generate.
 const bundle = await generateSecrets("v1.14");
 const cluster = parseCluster(values);
 const patches = (text: string) =>
   new Map(cluster.nodes.map(({ hostname }) => [hostname, [{ file: "patches/a.yaml", text }]]));
-
-/** What talosctl makes with the real secrets. */
-function generated(
-  stack: Omit<Cluster, "nodes">,
-  role: string,
-  texts: readonly string[],
-  bundle: Bundle,
-): Promise<string> {
-  return runProgram(
-    "talosctl",
-    [
-      ...[
-        "gen",
-        "config",
-        stack.clusterName,
-        stack.endpoint,
-        "--with-secrets",
-        "/dev/stdin",
-        "--talos-version",
-        stack.talosContract,
-      ],
-      ...[
-        "--kubernetes-version",
-        stack.kubernetesVersion.slice(1),
-        "--output-types",
-        role,
-        "--output",
-        "-",
-        "--with-docs=false",
-        "--with-examples=false",
-      ],
-      ...texts.flatMap((text) => [
-        `--config-patch-${role === "worker" ? "worker" : "control-plane"}`,
-        text,
-      ]),
-    ],
-    { inputs: [JSON.stringify(bundle)] },
-  );
-}
 
 test.each([...stackFiles(root)])(
   "each node of %s gets what talosctl makes with the cluster's own secrets",
@@ -256,76 +213,4 @@ test("a talosctl that is older than the declared Talos is refused", async () => 
   await expect(newer).rejects.toThrow(
     /^talosctl v\d\S+ is too old for this cluster. Install v1\.99\.0/,
   );
-});
-
-describe("documents of every kind that Talos has can be patches", async () => {
-  const module = ["mod", "download", "-json", "github.com/siderolabs/talos/pkg/machinery"];
-  const { Dir: machinery } = JSON.parse(
-    await runProgram("go", ["-C", join(root, "lab"), ...module]),
-  ) as { Dir: string };
-  const schema = JSON.parse(
-    readFileSync(join(machinery, "config/schemas/config.schema.json"), "utf8"),
-  );
-  const definitions = Object.values(schema.$defs) as {
-    properties?: { kind?: { enum?: string[] } };
-  }[];
-  const kinds = definitions.flatMap(({ properties }) => properties?.kind?.enum ?? []);
-  // Talos's own examples, and some for kinds of which it has none that passes its own checks.
-  const document = (kind: string, rest: string): [string, string[]] => [
-    kind,
-    [`apiVersion: v1alpha1\nkind: ${kind}\n${rest}`],
-  ];
-  const examples = new Map<string, string[]>([
-    document("ContainerConfig", "name: web\nimage: docker.io/library/nginx:1.27"),
-    document("ExtensionServiceConfig", "name: nut-client\nenvironment: [A=b]"),
-    document("KmsgLogConfig", "name: logs\nurl: tcp://10.0.0.1:3000"),
-    document("RegistryTLSConfig", "name: registry.example\ninsecureSkipVerify: true"),
-  ]);
-  for (const file of globSync("config/types/*/testdata/**/*.yaml", { cwd: machinery })) {
-    for (const text of readFileSync(join(machinery, file), "utf8").split(/^---$/m)) {
-      const kind = /^kind: (\w+)/m.exec(text)?.[1];
-      if (kind) examples.set(kind, [...(examples.get(kind) ?? []), text]);
-    }
-  }
-  const [node] = cluster.nodes as [Cluster["nodes"][0]];
-  const newest = { ...cluster, talosContract: "v1.14", nodes: [node] };
-
-  const ofSecrets = [
-    "DiscoveryIdentityConfig",
-    "KubeAPIServerCAConfig",
-    "KubeAggregatorCAConfig",
-    "KubeServiceAccountConfig",
-  ];
-  test.each(ofSecrets)("%s cannot bring other secrets than the cluster's", async (kind) => {
-    const patch = {
-      file: kind,
-      text: examples.get(kind)?.find((text) => /key|secret/i.test(text)) ?? "",
-    };
-    const rendered = await renderConfigs(newest, new Map([[node.hostname, [patch]]]));
-    await expect(
-      fillConfig(node, rendered.get(node.hostname) ?? "", bundle, new Map()),
-    ).rejects.toThrow("has no place for");
-  });
-
-  // KubeSpanEndpoints is what the schema calls KubeSpanEndpointsConfig.
-  const others = [...new Set([...kinds, ...examples.keys()])].filter(
-    (kind) => !ofSecrets.includes(kind) && kind !== "KubeSpanEndpoints",
-  );
-  test.each(others)("%s", async (kind) => {
-    const problems: string[] = [];
-    for (const text of examples.get(kind) ?? []) {
-      const patch = { file: kind, text };
-      const rendered = await renderConfigs(newest, new Map([[node.hostname, [patch]]])).catch(
-        (error: Error) => void problems.push(error.message),
-      );
-      if (!rendered) continue;
-      const config = await fillConfig(node, rendered.get(node.hostname) ?? "", bundle, new Map());
-      expect(documents(config)).toEqual(
-        documents(await generated(newest, node.role, [text], bundle)),
-      );
-      expect(config).toContain(`kind: ${kind}`);
-      return;
-    }
-    expect.unreachable(`no example of ${kind} can be a patch: ${problems.join("; ")}`);
-  });
 });

@@ -1,0 +1,85 @@
+/** Renders the examples in Talos's source code, which needs Go and the lab's modules. */
+import { globSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { runProgram } from "../../clients/process.ts";
+import { fillConfig, generateSecrets, renderConfigs } from "../../config/render.ts";
+import { type Cluster, parseCluster } from "../../config/schema.ts";
+import { root } from "../../lab/tools.ts";
+import { values } from "../project.ts";
+import { documents, generated } from "../talosctl.ts";
+
+const cluster = parseCluster(values);
+const bundle = await generateSecrets("v1.14");
+
+describe("documents of every kind that Talos has can be patches", async () => {
+  const module = ["mod", "download", "-json", "github.com/siderolabs/talos/pkg/machinery"];
+  const { Dir: machinery } = JSON.parse(
+    await runProgram("go", ["-C", join(root, "lab"), ...module]),
+  ) as { Dir: string };
+  const schema = JSON.parse(
+    readFileSync(join(machinery, "config/schemas/config.schema.json"), "utf8"),
+  );
+  const definitions = Object.values(schema.$defs) as {
+    properties?: { kind?: { enum?: string[] } };
+  }[];
+  const kinds = definitions.flatMap(({ properties }) => properties?.kind?.enum ?? []);
+  // Talos's own examples, and some for kinds of which it has none that passes its own checks.
+  const document = (kind: string, rest: string): [string, string[]] => [
+    kind,
+    [`apiVersion: v1alpha1\nkind: ${kind}\n${rest}`],
+  ];
+  const examples = new Map<string, string[]>([
+    document("ContainerConfig", "name: web\nimage: docker.io/library/nginx:1.27"),
+    document("ExtensionServiceConfig", "name: nut-client\nenvironment: [A=b]"),
+    document("KmsgLogConfig", "name: logs\nurl: tcp://10.0.0.1:3000"),
+    document("RegistryTLSConfig", "name: registry.example\ninsecureSkipVerify: true"),
+  ]);
+  for (const file of globSync("config/types/*/testdata/**/*.yaml", { cwd: machinery })) {
+    for (const text of readFileSync(join(machinery, file), "utf8").split(/^---$/m)) {
+      const kind = /^kind: (\w+)/m.exec(text)?.[1];
+      if (kind) examples.set(kind, [...(examples.get(kind) ?? []), text]);
+    }
+  }
+  const [node] = cluster.nodes as [Cluster["nodes"][0]];
+  const newest = { ...cluster, talosContract: "v1.14", nodes: [node] };
+
+  const ofSecrets = [
+    "DiscoveryIdentityConfig",
+    "KubeAPIServerCAConfig",
+    "KubeAggregatorCAConfig",
+    "KubeServiceAccountConfig",
+  ];
+  test.each(ofSecrets)("%s cannot bring other secrets than the cluster's", async (kind) => {
+    const patch = {
+      file: kind,
+      text: examples.get(kind)?.find((text) => /key|secret/i.test(text)) ?? "",
+    };
+    const rendered = await renderConfigs(newest, new Map([[node.hostname, [patch]]]));
+    await expect(
+      fillConfig(node, rendered.get(node.hostname) ?? "", bundle, new Map()),
+    ).rejects.toThrow("has no place for");
+  });
+
+  // KubeSpanEndpoints is what the schema calls KubeSpanEndpointsConfig.
+  const others = [...new Set([...kinds, ...examples.keys()])].filter(
+    (kind) => !ofSecrets.includes(kind) && kind !== "KubeSpanEndpoints",
+  );
+  test.each(others)("%s", async (kind) => {
+    const problems: string[] = [];
+    for (const text of examples.get(kind) ?? []) {
+      const patch = { file: kind, text };
+      const rendered = await renderConfigs(newest, new Map([[node.hostname, [patch]]])).catch(
+        (error: Error) => void problems.push(error.message),
+      );
+      if (!rendered) continue;
+      const config = await fillConfig(node, rendered.get(node.hostname) ?? "", bundle, new Map());
+      expect(documents(config)).toEqual(
+        documents(await generated(newest, node.role, [text], bundle)),
+      );
+      expect(config).toContain(`kind: ${kind}`);
+      return;
+    }
+    expect.unreachable(`no example of ${kind} can be a patch: ${problems.join("; ")}`);
+  });
+});
