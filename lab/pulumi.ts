@@ -19,6 +19,7 @@ import {
   ensure,
   etcd,
   helm,
+  helmCli,
   isOnline,
   kubernetes,
   machines,
@@ -65,6 +66,7 @@ export async function preparePrograms(folder: string, kubernetesVersion: string)
     pulumi(),
     talosctl(),
     etcd(),
+    helmCli(),
     kubernetes(kubernetesVersion),
     ...(hasOwnPlugins ? [helm()] : []),
   ]);
@@ -72,6 +74,7 @@ export async function preparePrograms(folder: string, kubernetesVersion: string)
   mkdirSync(commands, { recursive: true, mode: 0o700 });
   for (const [name, target] of [
     ["talosctl", programOf(talosctl())],
+    ["helm", programOf(helmCli(), "helm")],
     ["etcd", programOf(etcd())],
     ["etcdutl", programOf(etcd(), "etcdutl")],
     ["kubectl", programOf(kubernetes(kubernetesVersion), "kubectl")],

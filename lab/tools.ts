@@ -142,6 +142,20 @@ export const helm = (): Tool => ({
 });
 export const helmProgram = () => programOf(helm());
 
+/** The Helm CLI, which installs bootstrap releases. */
+export function helmCli(): Tool {
+  const { module, version } = helm();
+  const url = `https://get.helm.sh/helm-${version}-linux-${arch}.tar.gz`;
+  return {
+    name: "helm-cli",
+    module,
+    version,
+    packages: { helm: "helm.sh/helm/v3/cmd/helm" },
+    ldflags: `-X helm.sh/helm/v3/internal/version.version=${version}`,
+    releases: [{ url, checksums: `${url}.sha256sum` }],
+  };
+}
+
 /** Has programs at hand. What cannot be downloaded is built. */
 export async function ensure(tools: readonly Tool[]): Promise<void> {
   const missing = () => tools.filter((tool) => !existsSync(folderOf(tool)));

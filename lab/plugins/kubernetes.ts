@@ -6,6 +6,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
 import { gunzipSync } from "node:zlib";
 import { parse } from "yaml";
 import { runProgram } from "../../clients/process.ts";
@@ -48,6 +49,15 @@ serve({
   },
   check: (type, inputs) =>
     type === release ? { ...withoutCompat(inputs), version: versionIn(inputs.chart) } : inputs,
+  refreshed: (type, { version, values }) => (type === release ? { version, values } : {}),
+  // The official plugin also compares a release with its refreshed outputs, and there it honours
+  // `ignoreChanges` only for the version.
+  outdated(type, outputs, inputs, ignoreChanges) {
+    if (type !== release) return undefined;
+    if (!contains(outputs.values, inputs.values)) return "values";
+    const isSame = ignoreChanges.includes("version") || outputs.version === inputs.version;
+    return isSame ? undefined : "version";
+  },
   // A preview without a cluster expects no trouble.
   async apply(change) {
     const { type, inputs, preview } = change;
@@ -64,6 +74,14 @@ serve({
     throw new Error(`${urn} would be deleted from the cluster: set retainOnDelete`);
   },
 });
+
+/** Whether every declared value is live. A three-way merge ignores keys that others have added. */
+function contains(live: unknown, declared: unknown): boolean {
+  if (declared === undefined || declared === null) return true;
+  if (typeof declared !== "object" || Array.isArray(declared))
+    return isDeepStrictEqual(live, declared);
+  return Object.entries(declared).every(([key, value]) => contains((live as Values)?.[key], value));
+}
 
 interface Kind {
   readonly name: string;

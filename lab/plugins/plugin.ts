@@ -35,7 +35,14 @@ interface Plugin {
   /** The inputs as they are to be kept. */
   readonly check?: (type: string, inputs: Values) => Values;
   /** An output that has to be made anew although no input has changed. */
-  readonly outdated?: (type: string, outputs: Values) => string | undefined;
+  readonly outdated?: (
+    type: string,
+    outputs: Values,
+    inputs: Values,
+    ignoreChanges: readonly string[],
+  ) => string | undefined;
+  /** The outputs that a refresh takes from what `read` found. The others keep their values. */
+  readonly refreshed?: (type: string, found: Values) => Values;
   readonly apply: (change: Change) => Promise<{ id?: string; outputs?: Values }>;
   /** What a program would write to get what exists; undefined where nothing does. */
   readonly read?: (type: string, id: string) => Promise<Values | undefined>;
@@ -99,7 +106,12 @@ export function serve(plugin: Plugin): void {
       );
     },
     diff(request: InstanceType<typeof provider.DiffRequest>) {
-      const outdated = plugin.outdated?.(typeOf(request.getUrn()), valuesOf(request.getOlds()));
+      const outdated = plugin.outdated?.(
+        typeOf(request.getUrn()),
+        valuesOf(request.getOlds()),
+        valuesOf(request.getNews()),
+        request.getIgnorechangesList(),
+      );
       const { DIFF_NONE, DIFF_SOME, DIFF_UNKNOWN } = provider.DiffResponse.DiffChanges;
       if (outdated)
         return new provider.DiffResponse().setChanges(DIFF_SOME).setDiffsList([outdated]);
@@ -133,10 +145,14 @@ export function serve(plugin: Plugin): void {
       const found = plugin.read ? await plugin.read(typeOf(request.getUrn()), id) : known;
       if (!found) return new provider.ReadResponse();
       const isRefresh = Object.keys(known).length > 0;
+      const refreshed = {
+        ...valuesOf(request.getProperties()),
+        ...plugin.refreshed?.(typeOf(request.getUrn()), found),
+      };
       return new provider.ReadResponse()
         .setId(id)
         .setInputs(asStruct(isRefresh ? known : found))
-        .setProperties(isRefresh ? request.getProperties() : asStruct(found));
+        .setProperties(asStruct(isRefresh ? refreshed : found));
     },
     delete(request: InstanceType<typeof provider.DeleteRequest>) {
       plugin.remove?.(request.getUrn());

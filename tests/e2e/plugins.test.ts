@@ -110,6 +110,19 @@ test("commands, objects and releases", async () => {
     expect(await dataOf("r", "greeting")).toBe("hello");
   });
 
+  await step("a refresh reverts a release's values despite ignoreChanges", async () => {
+    const chart = join(folder, "simple.tgz");
+    await lab.run("helm", "upgrade", "r", chart, "--namespace=plug", "--set=greeting=outside");
+    await pulumi("refresh", "--yes", "--skip-preview");
+    const kept = map({ a: "2" }, { "pulumi.com/patchForce": "true" });
+    const ignoring = release({ greeting: "hello" }).replace(
+      "options",
+      '{ ...options, ignoreChanges: ["values"] }',
+    );
+    expect(await up(kept + ignoring)).toMatch(/^0: /);
+    expect(await dataOf("r", "greeting")).toBe("hello");
+  });
+
   await step("a refresh notices what is gone", async () => {
     await lab.kubectl("delete", "configmap", "map", "--namespace=plug");
     expect((await pulumi("refresh", "--yes", "--skip-preview")).all).toMatch(/1 deleted/);
