@@ -38,4 +38,14 @@ test("a cluster waits for the machines that its owner's program makes", async ()
     await lab.writeCredentials();
     expect(await lab.nodes()).toEqual({ "vm-c1": "Ready", "vm-w1": "Ready", "vm-w2": "Ready" });
   });
+
+  await step("a machine is replaced or deleted only after it is unprotected", async () => {
+    const urn = /urn:\S+:Command::vm-w2/.exec(await lab.run("pulumi", "stack", "--show-urns"))?.[0];
+    const replace = await lab.begin("pulumi", ["preview", `--replace=${urn}`]);
+    expect(replace.all).toMatch(/unable to replace resource .*vm-w2/);
+    lab.write("machines.ts", machines(lab, ["vm-c1", "vm-w1"]));
+    expect(await lab.fails()).toMatch(/vm-w2.* cannot be deleted\s+because it is protected/);
+    await lab.run("pulumi", "state", "unprotect", `${urn}`, "--yes");
+    expect((await lab.up()).changes).toMatchObject({ deleted: 1 });
+  });
 });
