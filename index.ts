@@ -29,7 +29,7 @@ const stack = await readStack(root, `Pulumi.${pulumi.getStack()}.yaml`, values)
   .catch(told);
 const newMachines = stack.machines ? await makeMachines(root, stack.machines).catch(told) : [];
 const running = {
-  ...(await findRunning(root, stack, pulumi.runtime.isDryRun()).catch(told)),
+  ...(await findRunning(stack, pulumi.runtime.isDryRun()).catch(told)),
   newMachines,
 };
 for (const warning of [...misplaced, ...stack.warnings, ...running.warnings])

@@ -11,6 +11,8 @@ export interface ProgramOptions {
   /** Seconds until it is killed. */
   readonly timeout?: number;
   readonly signal?: AbortSignal;
+  /** Its whole environment. Defaults to that of this process. */
+  readonly env?: NodeJS.ProcessEnv;
   /** Called with each line that it prints, as it goes. */
   readonly onLine?: (line: string) => void;
 }
@@ -23,6 +25,7 @@ export const talosctlReleases = "https://github.com/siderolabs/talos/releases";
 const installation: Record<string, string> = {
   talosctl: `${talosctlReleases}, of the Talos version that you declare or newer`,
   kubectl: "https://kubernetes.io/docs/tasks/tools",
+  helm: "https://helm.sh/docs/intro/install, version 3.13 or newer",
   pulumi: "https://www.pulumi.com/docs/install",
   sops: "https://getsops.io/docs",
 };
@@ -40,6 +43,7 @@ export function runProgram(
   const ends = signal ? AbortSignal.any([signal, limit]) : limit;
   const child = spawn(program, args, {
     stdio: [stdin, "pipe", "pipe", ...files],
+    env: options.env,
     killSignal: "SIGKILL",
     signal: ends,
   });

@@ -14,7 +14,6 @@ import {
   membersBy,
   newestSnapshot,
 } from "../operations/etcd.ts";
-import { forgottenApps } from "../operations/forgotten-apps.ts";
 import { controlPlaneOf } from "../operations/inputs.ts";
 import {
   apiServerOf,
@@ -25,6 +24,7 @@ import {
 import { wasLeftCordoned } from "../operations/marks.ts";
 import { differences } from "../operations/restart-node.ts";
 import { Talos } from "../operations/talos.ts";
+import { forgottenApps } from "../rollout/apps/forgotten.ts";
 import { command, openSelectedStack } from "./stack.ts";
 
 /** One thing that was looked at. */

@@ -4,15 +4,24 @@ import type { Credentials } from "../config/credentials.ts";
 import type { Bundle } from "../config/secrets.ts";
 import { Component } from "./component.ts";
 
-/** The client certificates of the Talos API, for this stack and for people. */
+export interface ClusterSecretsArgs {
+  /** The cluster's secrets bundle. Its Talos CA signs the client certificates. */
+  readonly bundle: Bundle;
+}
+
+/** Talos API client credentials. */
 export class ClusterSecrets extends Component {
-  /** For the stack's own resources and scripts. It never changes. */
+  /** For the stack's resources and steps. They change only with the CA. */
   readonly stack: pulumi.Output<Credentials>;
-  /** For people: it is renewed twice a year. */
+  /** For users. They are renewed twice a year. */
   readonly people: pulumi.Output<Credentials>;
 
-  constructor(name: string, bundle: Bundle, options?: pulumi.ComponentResourceOptions) {
-    super("ClusterSecrets", name, options);
+  constructor(
+    name: string,
+    { bundle }: ClusterSecretsArgs,
+    opts?: pulumi.ComponentResourceOptions,
+  ) {
+    super("ClusterSecrets", name, opts);
     this.stack = pulumi.secret(talosCredentials(bundle));
     this.people = pulumi.secret(peoplesCredentials(bundle));
     this.registerOutputs({ clusterId: bundle.cluster.id });

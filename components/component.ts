@@ -1,11 +1,11 @@
 import * as pulumi from "@pulumi/pulumi";
 
 /**
- * A component whose `dependsOn` and `provider` bind its resources. Bound itself, it would be registered late
- * and hold up the rest of the program.
+ * A component that passes `dependsOn` and `provider` on to its children. If it waited for them
+ * itself, it would be registered late and delay the rest of the program.
  */
 export abstract class Component extends pulumi.ComponentResource {
-  /** Options of every resource in it. */
+  /** The options for its children. */
   protected readonly child: pulumi.CustomResourceOptions;
 
   constructor(
@@ -13,7 +13,7 @@ export abstract class Component extends pulumi.ComponentResource {
     name: string,
     { dependsOn, provider, ...options }: pulumi.ComponentResourceOptions = {},
   ) {
-    super(`phoebe:${type}`, name, {}, options);
+    super(`phoebe:index:${type}`, name, {}, options);
     this.child = { parent: this, dependsOn, provider };
   }
 }

@@ -1,42 +1,71 @@
 import { Release } from "@pulumi/kubernetes/helm/v3/release.js";
-import type * as pulumi from "@pulumi/pulumi";
-import { type Release as Declared, keyOf } from "../config/apps.ts";
-import { chartPath } from "../config/charts.ts";
+import * as pulumi from "@pulumi/pulumi";
+import { type Release as DeclaredRelease, keyOf } from "../config/apps.ts";
+import { connect } from "../rollout/apps/connect.ts";
+import type { ObservedRelease } from "../rollout/apps/observe.ts";
+import { prepareManagedRelease } from "../rollout/apps/releases.ts";
+import { AppStep } from "./app-step.ts";
 import { Component } from "./component.ts";
 
-/** A Helm release. Removed here, it stays in the cluster; one that runs there already is taken over. */
+export interface HelmReleaseArgs {
+  /** The content of `release.yaml` and `values.yaml`. */
+  readonly release: DeclaredRelease;
+  /** The path of the chart archive, relative to the project. */
+  readonly chart: string;
+  /** An administrator's kubeconfig. */
+  readonly kubeconfig: pulumi.Input<string>;
+  /** What the cluster has of this release. Undefined if the cluster is unreachable. */
+  readonly observed?: ObservedRelease;
+}
+
+/**
+ * A Helm release. A managed release follows its declaration, and a bootstrap release is only
+ * installed if it is absent. Deleting the component leaves either in the cluster.
+ */
 export class HelmRelease extends Component {
-  constructor(
-    declared: Declared,
-    {
-      clusterName,
-      isRunning,
-      beforeCreate,
-    }: { clusterName: string; isRunning: boolean; beforeCreate: pulumi.ResourceHook[] },
-    options?: pulumi.ComponentResourceOptions,
-  ) {
-    super("HelmRelease", keyOf(declared), options);
-    const { name, namespace, version, values, timeout, lifecycle } = declared;
+  constructor(name: string, args: HelmReleaseArgs, opts?: pulumi.ComponentResourceOptions) {
+    super("HelmRelease", name, opts);
+    if (args.release.lifecycle === "bootstrap") this.#installIfAbsent(name, args);
+    else this.#manage(name, args);
+    this.registerOutputs();
+  }
+
+  /** A `Release` would revert Flux's upgrades after a refresh, even with `ignoreChanges`. */
+  #installIfAbsent(resourceName: string, args: HelmReleaseArgs): void {
+    const { chart, kubeconfig, observed } = args;
+    const { namespace, name, values, timeout = 300 } = args.release;
+    const release = { namespace, name, chart, values, timeoutSeconds: timeout };
+    const hasWork = observed?.lifecycle === "bootstrap" && observed.needsInstall;
+    new AppStep(
+      `${resourceName}-install`,
+      { task: { kind: "release", release }, kubeconfig, hasWork },
+      { parent: this, dependsOn: this.child.dependsOn },
+    );
+  }
+
+  #manage(resourceName: string, args: HelmReleaseArgs): void {
+    const { release, chart, observed } = args;
+    // An imported release has the timeout 0, which stands for Helm's default.
+    const { namespace, name, version, values, timeout = 0 } = release;
+    const isImportable = observed?.lifecycle === "managed" && observed.importable;
     new Release(
-      keyOf(declared),
-      // Helm takes 0 for its own 300 seconds, and an import has it.
-      {
-        name,
-        namespace,
-        chart: chartPath(clusterName, declared),
-        version,
-        values,
-        timeout: timeout ?? 0,
-      },
+      resourceName,
+      { namespace, name, chart, version, values, timeout },
       {
         ...this.child,
         retainOnDelete: true,
-        hooks: { beforeCreate },
-        import: isRunning ? keyOf(declared) : undefined,
-        // Of lifecycle bootstrap it is Flux's affair what becomes of it.
-        ignoreChanges: lifecycle === "bootstrap" ? ["chart", "version", "values", "timeout"] : [],
+        import: isImportable ? keyOf(release) : undefined,
+        hooks: pulumi.runtime.isDryRun() ? undefined : createHooks(resourceName, args),
       },
     );
-    this.registerOutputs();
   }
+}
+
+function createHooks(name: string, { release, kubeconfig }: HelmReleaseArgs) {
+  const createHook = (operation: "create" | "update") =>
+    new pulumi.ResourceHook(`${name}-before-${operation}`, async () => {
+      const text = await new Promise<string>((resolve) => pulumi.output(kubeconfig).apply(resolve));
+      await prepareManagedRelease(connect(text), release, operation);
+    });
+  return { beforeCreate: [createHook("create")], beforeUpdate: [createHook("update")] };
 }

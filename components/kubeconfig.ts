@@ -1,51 +1,54 @@
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
-import { kubeconfigFor } from "../config/credentials.ts";
-import { apiServer } from "../operations/kubernetes.ts";
-import type { ClusterSecrets } from "./cluster-secrets.ts";
+import { apiServerPort, type Credentials, kubeconfigFor } from "../config/credentials.ts";
 import { Component } from "./component.ts";
 
 export interface KubeconfigArgs {
-  clusterName: string;
-  endpoint: string;
-  secrets: ClusterSecrets;
-  /** The control plane node that makes the client's certificate. */
-  node: string;
-  /** The control plane node whose API server the stack itself speaks to. */
-  apiServer: string;
+  /** The name of the cluster in the kubeconfig. */
+  readonly clusterName: string;
+  /** The URL of the cluster's Kubernetes endpoint. */
+  readonly endpoint: string;
+  /** Talos API client credentials. */
+  readonly credentials: pulumi.Input<Credentials>;
+  /** The address of the control plane node that issues the client certificate. */
+  readonly node: pulumi.Input<string>;
+  /** The address of the control plane node whose API server the stack uses. */
+  readonly apiServer: string;
 }
 
-/** Kubeconfigs with an administrator's certificate, which the provider renews in time. */
+/** Kubeconfigs with an administrator's certificate, which the provider renews before it expires. */
 export class Kubeconfig extends Component {
-  /** For people: it names the cluster's endpoint. */
+  /** For users. It names the cluster's endpoint. */
   readonly people: pulumi.Output<string>;
-  /** For the stack: it names a node, since the endpoint may need what is yet to be installed. */
+  /** For the stack. It names a node, because the endpoint may depend on the CNI. */
   readonly stack: pulumi.Output<string>;
 
-  constructor(name: string, args: KubeconfigArgs, options?: pulumi.ComponentResourceOptions) {
-    super("Kubeconfig", name, options);
-    const { kubernetesClientConfiguration: client } = new talos.cluster.Kubeconfig(
+  constructor(name: string, args: KubeconfigArgs, opts?: pulumi.ComponentResourceOptions) {
+    super("Kubeconfig", name, opts);
+    const credentials = pulumi.secret(this.#issueCredentials(name, args));
+    const forServer = (server: string) =>
+      credentials.apply((issued) => kubeconfigFor(args.clusterName, server, issued));
+    this.people = forServer(args.endpoint);
+    this.stack = forServer(`https://${args.apiServer}:${apiServerPort}`);
+    this.registerOutputs();
+  }
+
+  #issueCredentials(name: string, { node, credentials }: KubeconfigArgs) {
+    const clientConfiguration = pulumi.output(credentials).apply(({ ca, crt, key }) => ({
+      caCertificate: ca,
+      clientCertificate: crt,
+      clientKey: key,
+    }));
+    const { kubernetesClientConfiguration } = new talos.cluster.Kubeconfig(
       name,
-      {
-        node: args.node,
-        endpoint: args.node,
-        clientConfiguration: args.secrets.stack.apply(({ ca, crt, key }) => ({
-          caCertificate: ca,
-          clientCertificate: crt,
-          clientKey: key,
-        })),
-      },
-      // The provider keeps a certificate until it is about to expire, also when another authority signs.
+      { node, endpoint: node, clientConfiguration },
+      // The provider keeps a certificate until it is about to expire, even after a CA rotation.
       { ...this.child, replaceOnChanges: ["clientConfiguration"] },
     );
-    const at = (server: string) =>
-      pulumi.secret(
-        client.apply(({ caCertificate: ca, clientCertificate: crt, clientKey: key }) =>
-          kubeconfigFor(args.clusterName, server, { ca, crt, key }),
-        ),
-      );
-    this.people = at(args.endpoint);
-    this.stack = at(apiServer(args.apiServer));
-    this.registerOutputs();
+    return kubernetesClientConfiguration.apply((issued) => ({
+      ca: issued.caCertificate,
+      crt: issued.clientCertificate,
+      key: issued.clientKey,
+    }));
   }
 }

@@ -1,61 +1,43 @@
 import * as pulumi from "@pulumi/pulumi";
 import { identityOf, type KubernetesObject } from "../config/apps.ts";
+import { isDefinition } from "../rollout/apps/objects.ts";
 import { Component } from "./component.ts";
 
 export interface KubernetesObjectsArgs {
-  objects: readonly KubernetesObject[];
-  /** Whether to wait until they are ready. Before the cluster has a network none ever would be. */
-  wait?: boolean;
-  /** They are made once and then left alone. `running` are the IDs of those that the cluster has already. */
-  once?: { running: ReadonlyMap<string, string>; beforeCreate: pulumi.ResourceHook[] };
+  /** The objects to apply. CRDs are applied first. */
+  readonly objects: readonly KubernetesObject[];
+  /** Whether to wait until they are ready, which requires the CNI. Defaults to false. */
+  readonly wait?: boolean;
 }
 
 /**
- * Objects in the cluster. They are named by what they are, so a manifest can move to another file.
- * Pulumi never deletes one.
+ * Kubernetes objects that Pulumi updates but never deletes. Each is named after its identity
+ * instead of its parent, so that a manifest can move to another folder.
  */
 export class KubernetesObjects extends Component {
-  constructor(
-    name: string,
-    { objects, wait = false, once }: KubernetesObjectsArgs,
-    options?: pulumi.ComponentResourceOptions,
-  ) {
-    super("KubernetesObjects", name, options);
-    const make = (
-      object: KubernetesObject,
-      dependsOn: pulumi.CustomResourceOptions["dependsOn"],
-    ) => {
-      const annotations = {
-        // Fields that somebody else set are taken over; otherwise the update fails with a conflict.
-        ...(once ? {} : { "pulumi.com/patchForce": "true" }),
-        ...(wait || isDefinition(object) ? {} : { "pulumi.com/skipAwait": "true" }),
-        ...object.metadata.annotations,
-      };
-      return new ApiObject(
-        { ...object, metadata: { ...object.metadata, annotations } },
-        {
-          ...this.child,
-          dependsOn,
-          retainOnDelete: true,
-          hooks: { beforeCreate: once?.beforeCreate ?? [] },
-          import: once?.running.get(identityOf(object)),
-          ignoreChanges: once
-            ? Object.keys(object).filter((key) => key !== "apiVersion" && key !== "kind")
-            : [],
-        },
-      );
-    };
-    // Definitions come before what they define.
+  constructor(name: string, args: KubernetesObjectsArgs, opts?: pulumi.ComponentResourceOptions) {
+    super("KubernetesObjects", name, opts);
+    const { objects, wait = false } = args;
     const definitions = objects
       .filter(isDefinition)
-      .map((object) => make(object, this.child.dependsOn));
-    const after = definitions.length > 0 ? definitions : this.child.dependsOn;
-    for (const object of objects.filter((each) => !isDefinition(each))) make(object, after);
+      .map((object) => new ApiObject(annotate(object, true), this.child));
+
+    const dependsOn = definitions.length > 0 ? definitions : this.child.dependsOn;
+    for (const object of objects.filter((each) => !isDefinition(each)))
+      new ApiObject(annotate(object, wait), { ...this.child, dependsOn });
     this.registerOutputs();
   }
 }
 
-const isDefinition = ({ kind }: KubernetesObject) => kind === "CustomResourceDefinition";
+function annotate(object: KubernetesObject, wait: boolean): KubernetesObject {
+  const annotations = {
+    // Otherwise an update conflicts with fields that another manager has set.
+    "pulumi.com/patchForce": "true",
+    ...(wait ? {} : { "pulumi.com/skipAwait": "true" }),
+    ...object.metadata.annotations,
+  };
+  return { ...object, metadata: { ...object.metadata, annotations } };
+}
 
 /** An object of any kind, by the type that the provider's SDK has for it. */
 class ApiObject extends pulumi.CustomResource {
@@ -68,6 +50,7 @@ class ApiObject extends pulumi.CustomResource {
     ]);
     super(`kubernetes:${group}:${object.kind}`, identityOf(object), Object.fromEntries(inputs), {
       ...options,
+      retainOnDelete: true,
       additionalSecretOutputs: secret,
     });
   }

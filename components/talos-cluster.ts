@@ -1,7 +1,5 @@
-import { Provider as KubernetesProvider } from "@pulumi/kubernetes/provider.js";
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
-import { keyOf } from "../config/apps.ts";
 import { talosconfigFor } from "../config/credentials.ts";
 import type { DeclaredNode, OpenedStack } from "../config/load.ts";
 import { newestSnapshot } from "../operations/etcd.ts";
@@ -13,12 +11,11 @@ import {
 } from "../operations/inputs.ts";
 import { planOf, refusalsOf } from "../operations/plan.ts";
 import type { ScriptInput } from "../operations/run.ts";
-import { compareWithNodes, helmRepositories, type Running } from "../operations/takeover.ts";
+import { compareWithNodes, type Running } from "../operations/takeover.ts";
 import { Bootstrap } from "./bootstrap.ts";
+import { ClusterApps } from "./cluster-apps.ts";
 import { ClusterSecrets } from "./cluster-secrets.ts";
-import { HelmRelease } from "./helm-release.ts";
 import { Kubeconfig } from "./kubeconfig.ts";
-import { KubernetesObjects } from "./kubernetes-objects.ts";
 import { Schematic } from "./schematic.ts";
 import { Script } from "./script.ts";
 import { TalosNode } from "./talos-node.ts";
@@ -45,7 +42,7 @@ export class TalosCluster extends pulumi.ComponentResource {
       { imageFactoryUrl: stack.imageFactoryUrl },
       { parent: this },
     );
-    const secrets = new ClusterSecrets("secrets", stack.bundle, { parent: this });
+    const secrets = new ClusterSecrets("secrets", { bundle: stack.bundle }, { parent: this });
     const credentials = secrets.stack.apply(JSON.stringify);
     const scripts: Script[] = [];
     const add = (script: Script) => {
@@ -64,7 +61,12 @@ export class TalosCluster extends pulumi.ComponentResource {
       ...new Map(stack.nodes.map(({ schematic }) => [schematic.id, schematic])).values(),
     ];
     const images = schematics.map(
-      (schematic) => new Schematic(schematic, { parent: this, provider }),
+      (schematic) =>
+        new Schematic(
+          `schematic-${schematic.id.slice(0, 12)}`,
+          { schematic },
+          { parent: this, provider },
+        ),
     );
     const nodes = new Map(
       stack.nodes.map((node) => {
@@ -114,7 +116,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     const access = {
       clusterName,
       endpoint,
-      secrets,
+      credentials: secrets.stack,
       node: first.address,
       apiServer: running.address,
     };
@@ -123,85 +125,18 @@ export class TalosCluster extends pulumi.ComponentResource {
       provider,
       dependsOn: bootstrap,
     });
-    const kubernetes = new KubernetesProvider(
-      "kubernetes",
+    const { cni } = new ClusterApps(
+      "apps",
       {
+        stack,
+        clusterId: stack.bundle.cluster.id,
         kubeconfig: kubeconfig.stack,
-        // Without it another kubeconfig would replace everything in the cluster.
-        clusterIdentifier: stack.bundle.cluster.id,
-        upsertExistingObjects: true,
-        enableSecretMutable: true,
-        enableConfigMapMutable: true,
-        helmReleaseSettings: helmRepositories(clusterName),
+        observed: running.apps,
+        nodeSteps: configured,
       },
       { parent: this, dependsOn: bootstrap },
     );
-
-    const inside = { parent: this, provider: kubernetes };
-    const namespaces = stack.namespaces.map(({ name: namespace, labels, annotations }) => ({
-      apiVersion: "v1",
-      kind: "Namespace",
-      metadata: { name: namespace, labels, annotations },
-    }));
-    const before: pulumi.Resource[] = [
-      new KubernetesObjects("namespaces", { objects: namespaces }, inside),
-    ];
-    const early = stack.manifests
-      .filter(({ release }) => !release)
-      .flatMap(({ objects }) => objects);
-    if (early.length > 0)
-      before.push(
-        new KubernetesObjects(
-          "manifests",
-          { objects: early },
-          { ...inside, dependsOn: [...before] },
-        ),
-      );
-
-    // What runs already is taken over, and never made again because nobody answered when this run began.
-    const { askAgain } = running;
-    const assertNew = async ({ name: resource }: pulumi.ResourceHookArgs) => {
-      const now = await askAgain?.();
-      if (now?.askAgain)
-        throw new Error(
-          `No API server says whether ${resource} runs already. Run pulumi up again.`,
-        );
-      if (now?.releases.has(resource) || now?.objects.has(resource))
-        throw new Error(
-          `${resource} runs already, and no API server said so when this run began. Run pulumi up again: it is taken over as it is.`,
-        );
-    };
-    const beforeCreate = askAgain ? [new pulumi.ResourceHook("is-new", assertNew)] : [];
-
-    // All other releases wait for the one that brings the network, if the stack has it.
-    const releases = new Map<string, pulumi.Resource>();
-    const network = [bootstrap, ...configured];
-    for (const release of stack.releases) {
-      const key = keyOf(release);
-      const dependsOn = [
-        ...before,
-        ...(release.cni ? [] : network),
-        ...release.after.map((other) => releases.get(other) as pulumi.Resource),
-      ];
-      const installed = new HelmRelease(
-        release,
-        { clusterName, isRunning: running.releases.has(key), beforeCreate },
-        { ...inside, dependsOn },
-      );
-      releases.set(key, installed);
-      if (release.cni) network.push(installed);
-      const objects = stack.manifests
-        .filter((folder) => folder.release === key)
-        .flatMap((folder) => folder.objects);
-      const once =
-        release.lifecycle === "bootstrap" ? { running: running.objects, beforeCreate } : undefined;
-      if (objects.length > 0)
-        new KubernetesObjects(
-          `after-${key}`,
-          { objects, wait: true, once },
-          { ...inside, dependsOn: installed },
-        );
-    }
+    const network = [bootstrap, ...configured, ...(cni ? [cni] : [])];
 
     const ready = script(
       "nodes-ready",
@@ -224,7 +159,12 @@ export class TalosCluster extends pulumi.ComponentResource {
         stack.nodes
           .find((node) => node.hostname === hostname)
           ?.patches.find(({ text }) => text.includes(value))?.file;
-      const refusals = await refusalsOf(planned, waitForNodesInput(stack), !askAgain, fileWith);
+      const refusals = await refusalsOf(
+        planned,
+        waitForNodesInput(stack),
+        running.kubernetesVersion !== undefined,
+        fileWith,
+      );
       if (refusals.length > 0) {
         const refused = new pulumi.RunError(
           `A running cluster cannot change this:\n${refusals.join("\n")}`,

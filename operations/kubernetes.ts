@@ -128,7 +128,9 @@ export class Kubernetes {
     const limit = AbortSignal.timeout(timeout);
     const signal = atTheEnd ? limit : AbortSignal.any([stopped, limit]);
     const type = `application/${method === "PATCH" ? patchType : "json"}`;
-    const headers = { accept, ...(body ? { "content-type": type } : {}) };
+    // Without a length, Node.js sends the body of a DELETE unframed and the server ignores it.
+    const length = body ? Buffer.byteLength(JSON.stringify(body)) : 0;
+    const headers = { accept, ...(body ? { "content-type": type, "content-length": length } : {}) };
     return new Promise((resolve, reject) => {
       const fail = (error: Error) =>
         reject(

@@ -36,6 +36,8 @@ jobs:
         run: |
           npx pulumi version
           echo "$HOME/.pulumi/versions/$(node -p 'require("pulumi/package.json").version')/bin" >> "$GITHUB_PATH"
+      - name: Check that the runner has Helm
+        run: helm version
       - name: talosctl, of the Talos that is declared
         run: |
           version=$(sed -n 's/^ *phoebe:talosVersion: *//p' Pulumi.lab.yaml)

@@ -1,5 +1,5 @@
 /** Objects and releases are changed in place, and stay when their files go. */
-import { rmSync } from "node:fs";
+import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { Lab, nodes, says, step } from "./lab.ts";
@@ -125,38 +125,36 @@ test("manifests and releases move, change and go", async () => {
       "--selector=owner=helm",
       "--output=name",
     );
-  await step(
-    "of Helm's records of what was never ended, those that Pulumi left are removed",
-    async () => {
-      const labels = { owner: "helm", name: "cilium", status: "pending-upgrade", version: "9" };
-      const record = {
-        apiVersion: "v1",
-        kind: "Secret",
-        metadata: { name: "sh.helm.release.v1.cilium.v9", namespace: "kube-system", labels },
-      };
-      lab.write("record.yaml", JSON.stringify(record));
-      const own = await records();
-      await lab.kubectl(
-        "create",
-        "--filename",
-        lab.path("record.yaml"),
-        "--field-manager=helm-controller",
-      );
-      expect((await lab.up()).text).toContain(
-        "kube-system/cilium: helm-controller has begun upgrade of this release, and not ended it",
-      );
-      expect(await records()).toContain("cilium.v9");
-      await lab.kubectl("delete", "--filename", lab.path("record.yaml"));
-      await lab.kubectl(
-        "create",
-        "--filename",
-        lab.path("record.yaml"),
-        "--field-manager=pulumi-kubernetes",
-      );
-      await lab.up();
-      expect(await records()).toBe(own);
-    },
-  );
+  await step("an upgrade removes the pending revision that Pulumi left", async () => {
+    const labels = { owner: "helm", name: "cilium", status: "pending-upgrade", version: "9" };
+    const record = {
+      apiVersion: "v1",
+      kind: "Secret",
+      metadata: { name: "sh.helm.release.v1.cilium.v9", namespace: "kube-system", labels },
+    };
+    lab.write("record.yaml", JSON.stringify(record));
+    await lab.kubectl(
+      "create",
+      "--filename",
+      lab.path("record.yaml"),
+      "--field-manager=helm-controller",
+    );
+    expect((await lab.up()).text).toContain(
+      "kube-system/cilium: revision 9 by helm-controller has the status pending-upgrade",
+    );
+    expect(await records()).toContain("cilium.v9");
+    await lab.kubectl("delete", "--filename", lab.path("record.yaml"));
+    await lab.kubectl(
+      "create",
+      "--filename",
+      lab.path("record.yaml"),
+      "--field-manager=pulumi-kubernetes",
+    );
+    appendFileSync(join(lab.folder, "files/apps/kube-system/cilium/values.yaml"), "unused: 1\n");
+    await lab.up();
+    expect(await records()).toContain("cilium.v2");
+    expect(await records()).not.toContain("cilium.v9");
+  });
 
   await step(
     "with its state lost and an API server that is silent, nothing is installed again",
@@ -171,7 +169,7 @@ test("manifests and releases move, change and go", async () => {
       const { exitCode, all } = await run;
       expect([exitCode === 0, all]).toEqual([
         false,
-        expect.stringMatching(/kube-system\/cilium runs already.*Run pulumi up again/),
+        expect.stringMatching(/kube-system\/cilium is already installed.*run pulumi up again/),
       ]);
       await lab.up();
       expect(await records()).toBe(before);

@@ -107,8 +107,7 @@ beforeAll(async () => {
 async function register(): Promise<void> {
   registrations.clear();
   const running = {
-    releases: new Set<string>(),
-    objects: new Map(),
+    apps: { releases: new Map(), warnings: [], refusals: [] },
     nodes: new Set<string>(),
     unfinished: new Map(),
     warnings: [],
@@ -127,6 +126,10 @@ function listen(): void {
   const monitor = settings.getMonitor() as unknown as {
     registerResource(request: RegisterResourceRequest, callback: Callback): void;
   };
+  // Pulumi's mocks do not support hooks.
+  Object.assign(monitor, {
+    registerResourceHook: (_: unknown, done: (error: null) => void) => done(null),
+  });
   const register = monitor.registerResource.bind(monitor);
   monitor.registerResource = (request, callback) =>
     register(request, (error, response) => {
@@ -186,7 +189,7 @@ describe("the order", () => {
   const chain = [
     ...["talos-c1", "talos-c2", "talos-c3", "kubernetes", "configuration-c1"],
     ...["configuration-c2", "configuration-c3", "bootstrap"],
-    ...["kubeconfig", "kubernetes (provider)", "kube-system/cilium", "web/site", "Secret/s"],
+    ...["kubeconfig", "apps-kubernetes (provider)", "kube-system/cilium", "web/site", "Secret/s"],
   ];
 
   test("control plane nodes are changed strictly one after the other, and Kubernetes comes after them", () => {
@@ -229,6 +232,21 @@ test("CA keys reach only the control plane's config steps, and are marked as sec
     expect(holders.sort(), path).toEqual(["c1", "c2", "c3"].map((name) => `configuration-${name}`));
     for (const [name, { inputs }] of registrations) expect(inputs.includes(key), name).toBe(false);
   }
+});
+
+test("a bootstrap release and its objects are steps, which a refresh cannot revert", async () => {
+  const releases = stack.releases.map((each) => ({ ...each, lifecycle: "bootstrap" as const }));
+  stack = { ...stack, releases };
+  await register();
+  const types = [...registrations.values()].map(({ type }) => type);
+  expect(types.filter((type) => type.startsWith("kubernetes:"))).toEqual([
+    "kubernetes:core/v1:Namespace",
+  ]);
+  expect(waitsFor("nodes-ready", "kube-system/cilium-install")).toBe(true);
+  expect(waitsFor("web/site-install", "kube-system/cilium-install")).toBe(true);
+  expect(waitsFor("web/site-after", "web/site-install")).toBe(true);
+  expect(get("web/site-after").all).toContain(planted);
+  expect(get("web/site-after").inputs).not.toContain(planted);
 });
 
 test("a stack without apps is done when its nodes are", async () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { secretValues } from "../../../operations/takeover.ts";
+import { secretValues } from "../../../../rollout/apps/values.ts";
 
 test("values of a running release that look secret are found, unless they are declared", () => {
   const running = {

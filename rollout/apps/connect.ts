@@ -1,0 +1,15 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { Helm } from "../../clients/helm.ts";
+import { readKubeconfig } from "../../config/credentials.ts";
+import { Kubernetes } from "../../operations/kubernetes.ts";
+import type { InstallClients } from "./releases.ts";
+
+/** Creates the real clients for a kubeconfig that names a control plane node. */
+export function connect(kubeconfig: string): InstallClients {
+  const { server, ...credentials } = readKubeconfig(kubeconfig);
+  return {
+    api: new Kubernetes(new URL(server).hostname, credentials),
+    helm: new Helm(server, credentials),
+    sleep,
+  };
+}

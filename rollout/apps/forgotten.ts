@@ -1,0 +1,52 @@
+import { type Apps, keyOf } from "../../config/apps.ts";
+import { isWrittenByPulumi, type ObjectMetadata } from "./api.ts";
+import { isOwnRevision } from "./revisions.ts";
+
+/** An entry in the list of all objects in the cluster. */
+export interface InventoryItem {
+  readonly plural: string;
+  readonly kind: string;
+  readonly metadata: ObjectMetadata;
+}
+
+/** Deleting a namespace or a CRD also deletes its content, so that is never suggested. */
+const skipped = ["namespaces", "customresourcedefinitions", "events"];
+
+/** Returns the commands that remove apps that are no longer declared. Pulumi deletes none. */
+export async function forgottenApps(
+  api: { inventory(): Promise<readonly InventoryItem[]> },
+  { releases, manifests }: Pick<Apps, "releases" | "manifests">,
+): Promise<string[]> {
+  const inventory = await api.inventory();
+  const declaredReleases = new Set(releases.map(keyOf));
+  const declaredObjects = new Set(
+    // The API server drops the namespace of a cluster-scoped custom resource.
+    manifests
+      .flatMap(({ objects }) => objects)
+      .flatMap(({ kind, metadata: { name, namespace } }) => [
+        `${kind} /${name}`,
+        `${kind} ${namespace}/${name}`,
+      ]),
+  );
+
+  const commands = inventory.flatMap(({ plural, kind, metadata }) => {
+    const { name, namespace = "", labels = {} } = metadata;
+    const scope = namespace && ` -n ${namespace}`;
+    if (labels.owner === "helm") {
+      const isOwn = labels.status === "deployed" && isOwnRevision(metadata);
+      const isDeclared = declaredReleases.has(`${namespace}/${labels.name}`);
+      return isOwn && !isDeclared ? [`helm uninstall${scope} ${labels.name}`] : [];
+    }
+    if (skipped.includes(plural) || declaredObjects.has(`${kind} ${namespace}/${name}`)) return [];
+    return isOwnObject(metadata) ? [`kubectl delete${scope} ${plural} ${name}`] : [];
+  });
+  return commands.sort();
+}
+
+function isOwnObject(metadata: ObjectMetadata): boolean {
+  return (
+    isWrittenByPulumi(metadata) &&
+    !metadata.annotations?.["meta.helm.sh/release-name"] &&
+    !metadata.labels?.["kustomize.toolkit.fluxcd.io/name"]
+  );
+}

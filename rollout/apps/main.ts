@@ -1,0 +1,12 @@
+/** The entry point of an app step. It reads its task and a kubeconfig from standard input. */
+import { json } from "node:stream/consumers";
+import { connect } from "./connect.ts";
+import { type AppTask, runAppTask } from "./step.ts";
+
+try {
+  const { kubeconfig, task } = (await json(process.stdin)) as { kubeconfig: string; task: AppTask };
+  process.stdout.write(`${await runAppTask(connect(kubeconfig), task)}\n`);
+} catch (error) {
+  process.stderr.write(`${(error as Error).message}\n`);
+  process.exitCode = 1;
+}

@@ -1,0 +1,66 @@
+/** Compares a release's declared values with those that it runs with. */
+import { isDeepStrictEqual } from "node:util";
+import { secretName } from "../../config/secrets.ts";
+import type { RevisionContent } from "./revisions.ts";
+
+/** Returns the paths of running values that are not declared and look like secrets. */
+export function secretValues(running: unknown, declared: unknown, path = ""): string[] {
+  if (isDeepStrictEqual(running, declared)) return [];
+  if (typeof running !== "object" || running === null) {
+    const hasSecretName = secretName.test(path) && !/name(space)?$/i.test(path);
+    return hasSecretName && running && running !== true ? [path] : [];
+  }
+  const known = (declared ?? {}) as Record<string, unknown>;
+  return Object.entries(running).flatMap(([key, value]) =>
+    secretValues(value, known[key], path ? `${path}.${key}` : key),
+  );
+}
+
+/** A change to a Cilium value that describes the pod network. */
+export interface PodNetworkChange {
+  readonly path: string;
+  readonly running: readonly string[];
+  readonly declared: readonly string[];
+  /** Whether it invalidates addresses that nodes and pods already have. */
+  readonly breaking: boolean;
+}
+
+/**
+ * Lists the changes to Cilium's pod network. Unset values count as the running chart's defaults.
+ *
+ * @see https://docs.cilium.io/en/stable/network/concepts/ipam/cluster-pool/
+ */
+export function podNetworkChanges(
+  { chart, config }: RevisionContent,
+  values: Record<string, unknown>,
+): PodNetworkChange[] {
+  if (chart.metadata.name !== "cilium") return [];
+
+  const read = (source: unknown, path: string) =>
+    [valueAt(source, path) ?? valueAt(chart.values, path) ?? []]
+      .flat()
+      .flatMap((value) => String(value).match(/\S+/g) ?? []);
+  const compare = (path: string, allocatesAddresses: boolean): PodNetworkChange[] => {
+    const [running, declared] = [read(config, path), read(values, path)];
+    if (isDeepStrictEqual(running, declared)) return [];
+    const breaking = allocatesAddresses && running.some((value) => !declared.includes(value));
+    return [{ path, running, declared, breaking }];
+  };
+
+  const usesPool = read(config, "ipam.mode").includes("cluster-pool");
+  const families = ["v4", "v6"].flatMap((family) => {
+    const isInUse = usesPool && !read(config, `ip${family}.enabled`).includes("false");
+    return [
+      ...compare(`ipam.operator.clusterPoolIP${family}PodCIDRList`, isInUse),
+      ...compare(`ipam.operator.clusterPoolIP${family}MaskSize`, isInUse),
+      ...compare(`ip${family}NativeRoutingCIDR`, false),
+    ];
+  });
+  return [...compare("ipam.mode", true), ...families];
+}
+
+function valueAt(values: unknown, path: string): unknown {
+  return path
+    .split(".")
+    .reduce((value, key) => (value as Record<string, unknown> | undefined)?.[key], values);
+}

@@ -1,0 +1,92 @@
+/** A release with `lifecycle: bootstrap` is installed if it is absent, and never changed. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { Lab, nodes, root, step } from "./lab.ts";
+
+const folder = "apps/flux-system/flux2";
+const inNamespace = "--namespace=flux-system";
+const releaseFile = (lifecycle: string) =>
+  readFileSync(join(root, folder, "release.yaml"), "utf8")
+    .replace(/^after:.*$/m, "")
+    .replace("lifecycle: bootstrap", `lifecycle: ${lifecycle}`);
+
+test("a bootstrap release belongs to whoever upgrades it", async () => {
+  const settings = {
+    endpoint: "https://10.177.0.11:6443",
+    nodes: nodes("once", "10.177.0", 1),
+    allowSchedulingOnControlPlanes: true,
+  };
+  const files = {
+    [`${folder}/release.yaml`]: releaseFile("bootstrap"),
+    [`${folder}/values.yaml`]: "notificationController: { create: false }\n",
+    [`${folder}/after/sync.yaml`]:
+      "{ apiVersion: v1, kind: ConfigMap, metadata: { name: sync }, data: { branch: main } }\n",
+  };
+  const lab = await Lab.start("once", settings, { files });
+  const pulumi = (...args: string[]) => lab.run("pulumi", ...args, "--non-interactive");
+  const kubectl = (...args: string[]) => lab.kubectl(...args, inNamespace);
+  const branch = () => kubectl("get", "configmap/sync", "--output=jsonpath={.data.branch}");
+  const definitions = () => kubectl("get", "crds", "--output=jsonpath={.items[*].metadata.uid}");
+  const history = () =>
+    kubectl(
+      "get",
+      "secrets",
+      "-l",
+      "owner=helm",
+      "-o",
+      "jsonpath={.items[*].metadata.labels.status}",
+    );
+  const upgradeOutside = () => {
+    const chart = join(lab.folder, ".charts/once/flux-system-flux2.tgz");
+    const values = "--set=notificationController.create=true";
+    return lab.run("helm", "upgrade", "flux2", chart, inNamespace, values);
+  };
+
+  await step("it is installed", () => lab.up());
+  await lab.writeCredentials();
+
+  await step("a killed install is finished, and a missing object is created", async () => {
+    const before = await definitions();
+    await kubectl("label", "secrets", "-l", "owner=helm", "--overwrite", "status=pending-install");
+    await kubectl("delete", "configmap/sync");
+    await lab.up();
+    expect([await history(), await branch(), await definitions()]).toEqual([
+      "deployed",
+      "main",
+      before,
+    ]);
+    await lab.isSettled();
+  });
+
+  await step("up --refresh keeps an upgrade that was made outside", async () => {
+    await upgradeOutside();
+    await kubectl("patch", "configmap/sync", '--patch={"data":{"branch":"next"}}');
+    const before = await definitions();
+    const output = await pulumi("up", "--refresh", "--yes", "--skip-preview");
+    expect(await definitions()).toBe(before);
+    expect([await history(), await branch()]).toEqual(["superseded deployed", "next"]);
+    expect(output).not.toMatch(/flux2\S* +(creat|updat|delet)/);
+  });
+
+  await step("a preview without access to the cluster shows no changes", async () => {
+    await lab.fault("once-c1", "drop");
+    await pulumi("preview", "--expect-no-changes");
+    await lab.fault("once-c1", "mend");
+    await expect.poll(() => kubectl("get", "--raw=/readyz"), { timeout: 120_000 }).toBe("ok");
+  });
+
+  await step("as a managed release, it is adopted and follows its files", async () => {
+    lab.write(`${folder}/release.yaml`, releaseFile("managed"));
+    await lab.up();
+    expect([await history(), await branch()]).toEqual(["superseded superseded deployed", "main"]);
+  });
+
+  await step("as a bootstrap release again, it is left alone", async () => {
+    await upgradeOutside();
+    const before = [await history(), await definitions()];
+    lab.write(`${folder}/release.yaml`, releaseFile("bootstrap"));
+    await pulumi("up", "--refresh", "--yes", "--skip-preview");
+    expect([await history(), await definitions()]).toEqual(before);
+  });
+});

@@ -1,0 +1,87 @@
+import { gzipSync } from "node:zlib";
+import { vi } from "vitest";
+import type { Release } from "../../../../config/apps.ts";
+import type { AppsApi } from "../../../../rollout/apps/api.ts";
+
+/** A declared release named `system/app`. */
+export const declare = (overrides: Partial<Release> = {}): Release => ({
+  namespace: "system",
+  name: "app",
+  folder: "apps/system/app",
+  chart: "cilium",
+  version: "1.0.0",
+  repository: "https://helm.example",
+  lifecycle: "managed",
+  cni: false,
+  after: [],
+  values: {},
+  ...overrides,
+});
+
+/** A running chart with Cilium's defaults. */
+const chart = {
+  metadata: { name: "cilium", version: "2.0.0" },
+  values: {
+    ipv6: { enabled: false },
+    ipam: {
+      mode: "cluster-pool",
+      operator: { clusterPoolIPv4PodCIDRList: ["10.0.0.0/8"], clusterPoolIPv4MaskSize: 24 },
+    },
+  },
+};
+
+/** Helm's Secret for one revision of `system/app`. */
+export function revision(
+  number: number,
+  status: string,
+  { manager = "helm", labels = {}, config = {}, storedIn = "system", namespace = "system" } = {},
+) {
+  const content = gzipSync(JSON.stringify({ namespace, config, chart }));
+  return {
+    metadata: {
+      name: `app.v${number}`,
+      namespace: storedIn,
+      uid: "uid",
+      resourceVersion: "7",
+      labels: { owner: "helm", name: "app", version: String(number), status, ...labels },
+      managedFields: [{ manager }],
+    },
+    data: { release: btoa(content.toString("base64")) },
+  };
+}
+
+export const byStep = { labels: { "installed-by-phoebe": "true" } };
+export const byProvider = { manager: "pulumi-resource-kubernetes" };
+/** Flux's upgrade inherits the labels of the first revision. */
+export const byFlux = { ...byStep, manager: "helm-controller" };
+
+export const httpError = (status: number, message = "refused") =>
+  Object.assign(new Error(message), { status });
+
+export const secret = {
+  apiVersion: "v1",
+  kind: "Secret",
+  metadata: { name: "git", namespace: "system" },
+};
+
+/** Clients for a cluster that has these revisions, and these answers by path. */
+export function fakeClients(
+  revisions: readonly ReturnType<typeof revision>[] = [],
+  answers: Record<string, object> = {},
+) {
+  const paths: Record<string, object> = {
+    "/api/v1": { resources: [{ name: "secrets", kind: "Secret", namespaced: true }] },
+    ...answers,
+  };
+  const api = {
+    get: vi.fn(async (path: string) => ({
+      items: revisions.filter(
+        ({ metadata }) =>
+          !path.includes("/namespaces/") || path.includes(`/${metadata.namespace}/`),
+      ),
+    })),
+    find: vi.fn(async (path: string) => paths[path]),
+    request: vi.fn(),
+  };
+  return { api: api as typeof api & AppsApi, helm: { install: vi.fn() }, sleep: vi.fn() };
+}

@@ -1,0 +1,144 @@
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { parse } from "yaml";
+import type { Release } from "../../../../config/apps.ts";
+import { chartFolder } from "../../../../config/charts.ts";
+import { writeChartIndex } from "../../../../rollout/apps/chart-index.ts";
+import { forgottenApps } from "../../../../rollout/apps/forgotten.ts";
+import { observeApps } from "../../../../rollout/apps/observe.ts";
+import {
+  byFlux,
+  byProvider,
+  byStep,
+  declare,
+  fakeClients,
+  httpError,
+  revision,
+  secret,
+} from "./fixtures.ts";
+
+const stackWith = (overrides?: Partial<Release>) => ({
+  clusterName: "home",
+  releases: [declare(overrides)],
+  manifests: [{ release: "system/app", objects: [secret] }],
+});
+const observe = (revisions: Parameters<typeof fakeClients>[0], overrides?: Partial<Release>) =>
+  observeApps(fakeClients(revisions).api, stackWith(overrides));
+const bootstrap = { lifecycle: "bootstrap" } as const;
+
+test("observing reports Helm's pending records and does not delete them", async () => {
+  const { api } = fakeClients([revision(1, "pending-install", byProvider)]);
+  const { warnings } = await observeApps(api, stackWith());
+  expect(warnings.join()).toContain("revision 1 by pulumi up has the status pending-install");
+  expect(api.request).not.toHaveBeenCalled();
+});
+
+test("without an API server, releases are unknown", async () => {
+  expect((await observeApps(undefined, stackWith(bootstrap))).releases.size).toBe(0);
+});
+
+test("an empty cluster needs a bootstrap release and its objects", async () => {
+  expect((await observe([], bootstrap)).releases.get("system/app")).toEqual({
+    ...bootstrap,
+    needsInstall: true,
+    missingObjects: ["Secret/system/git"],
+  });
+});
+
+test("an unreadable object does not count as missing", async () => {
+  const { api } = fakeClients([revision(1, "deployed")]);
+  api.find.mockRejectedValue(httpError(500));
+  const { releases, warnings } = await observeApps(api, stackWith(bootstrap));
+  expect(releases.get("system/app")).toMatchObject({ missingObjects: [] });
+  expect(warnings).toEqual([expect.stringContaining("cannot read Secret/system/git")]);
+});
+
+test("a bootstrap release that failed under Flux is only reported", async () => {
+  const { releases, warnings } = await observe([revision(4, "failed", byFlux)], bootstrap);
+  expect(releases.get("system/app")).toMatchObject({ needsInstall: false });
+  expect(warnings[0]).toContain("revision 4 by helm-controller has the status failed");
+});
+
+test("a managed release that Flux has upgraded gets a warning", async () => {
+  const { warnings } = await observe([revision(2, "deployed", byFlux)]);
+  expect(warnings.join()).toMatch(/Flux deployed version 2.0.0.*lifecycle: bootstrap/);
+});
+
+test("a release with undeclared secrets is neither imported nor quoted", async () => {
+  const { releases, warnings } = await observe([
+    revision(1, "deployed", { config: { password: "hunter2" } }),
+  ]);
+  expect(releases.get("system/app")).toEqual({ lifecycle: "managed" });
+  expect(warnings.join()).toContain("password");
+  expect(warnings.join()).not.toContain("hunter2");
+});
+
+test("the chart index maps a running chart to the declared archive", async () => {
+  const root = mkdtempSync(join(tmpdir(), "index-"));
+  onTestFinished(() => rmSync(root, { recursive: true }));
+  const read = () => parse(readFileSync(join(root, `${chartFolder("home")}-index.yaml`), "utf8"));
+  writeChartIndex(root, stackWith(), await observe([]));
+  expect(read).toThrow("ENOENT");
+  writeChartIndex(root, stackWith(), await observe([revision(1, "deployed")]));
+  expect(read().entries).toMatchObject({ cilium: [{ name: "system-app.tgz", version: "2.0.0" }] });
+});
+
+describe("Cilium's pod network", () => {
+  const operator = (values: object) => ({ ipam: { operator: values } });
+  const pool = (cidrs: unknown) => operator({ clusterPoolIPv4PodCIDRList: cidrs });
+  const fromNodes = (cidr: string) => ({ ipam: { ...pool([cidr]).ipam, mode: "kubernetes" } });
+  const [a, b] = ["10.42.0.0/16", "10.43.0.0/16"];
+
+  test.each([
+    ["refuses another pod CIDR", pool([a]), pool([b]), 1, 0],
+    ["refuses falling back to the default CIDR", pool([a]), {}, 1, 0],
+    ["refuses another mask size", {}, operator({ clusterPoolIPv4MaskSize: 25 }), 1, 0],
+    ["refuses another IPAM mode", {}, { ipam: { mode: "kubernetes" } }, 1, 0],
+    ["warns about an additional CIDR", pool([a]), pool([a, b]), 0, 1],
+    ["warns about a pool that is not in use", fromNodes(a), fromNodes(b), 0, 1],
+    ["warns about a native routing CIDR", {}, { ipv4NativeRoutingCIDR: b }, 0, 1],
+    ["accepts spelling out the default", {}, pool("10.0.0.0/8"), 0, 0],
+  ])("%s", async (_, config, values, refusals, warnings) => {
+    const observed = await observe([revision(1, "deployed", { config })], { values });
+    expect([observed.refusals.length, observed.warnings.length]).toEqual([refusals, warnings]);
+  });
+
+  test("is not compared for a bootstrap release, whose values are not applied", async () => {
+    const observed = await observe([revision(1, "deployed")], { ...bootstrap, values: pool([b]) });
+    expect(observed.refusals).toEqual([]);
+  });
+});
+
+describe("removal is suggested", () => {
+  const item = (metadata: object, plural = "secrets") => ({
+    plural,
+    kind: "Secret",
+    metadata: { ...secret.metadata, managedFields: [byProvider], ...metadata },
+  });
+  const nothing = { releases: [], manifests: [] };
+  const own = { inventory: async () => [item({}), item(revision(1, "deployed", byStep).metadata)] };
+
+  test("for undeclared apps that phoebe installed", async () => {
+    expect(await forgottenApps(own, nothing)).toEqual([
+      "helm uninstall -n system app",
+      "kubectl delete -n system secrets git",
+    ]);
+  });
+
+  test("never for declared apps", async () => {
+    expect(await forgottenApps(own, stackWith())).toEqual([]);
+  });
+
+  test("never for namespaces or for what others manage", async () => {
+    const inventory = async () => [
+      item({ namespace: undefined }, "namespaces"),
+      item({ managedFields: undefined }),
+      item({ annotations: { "meta.helm.sh/release-name": "app" } }),
+      item({ labels: { "kustomize.toolkit.fluxcd.io/name": "flux-system" } }),
+      item(revision(2, "deployed", byFlux).metadata),
+    ];
+    expect(await forgottenApps({ inventory }, nothing)).toEqual([]);
+  });
+});
