@@ -3,7 +3,7 @@ import { expect, it } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
 
 const pages = ["README.md", "CHANGELOG.md", "lab/README.md", ...globSync("docs/**/*.md")];
-const code = globSync("{config,components,operations,commands}/**/*.ts");
+const code = globSync("{config,components,operations,rollout,commands}/**/*.ts");
 const read = (file: string) => readFileSync(file, "utf8");
 const anchors = (page: string) =>
   [...read(page).matchAll(/^#+ (.+)$/gm)].map(([, title = ""]) =>
@@ -49,4 +49,13 @@ it("names commands that exist", () => {
 
 it("says what each version brings", () => {
   expect(read("CHANGELOG.md")).toContain(`\n## ${manifest.version}\n`);
+});
+
+it.each([
+  [/pulumi\s+stack\s+rm\b[^`]*/g, "--preserve-config"],
+  [/talosctl -n \S+ reset\b.*/g, "--system-labels-to-wipe"],
+])("recommends %s only with %s, because the default deletes more", (command, flag) => {
+  const uses = pages.flatMap((file) => read(file).match(command) ?? []);
+  expect(uses).not.toEqual([]);
+  for (const use of uses) expect(use).toContain(flag);
 });
