@@ -4,6 +4,8 @@
  */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { formatPlan, formatRefusals } from "../rollout/format.ts";
+import type { Plan } from "../rollout/plan-types.ts";
 
 const marker = "<!-- phoebe: preview -->";
 const notice =
@@ -12,35 +14,33 @@ const notice =
 /** GitHub takes 65,536 characters. */
 const most = 60_000;
 
+const planFile = "plan.json";
 const sections = [
+  { file: planFile, title: "Plan", language: "" },
   { file: "rehearsal.txt", title: "Rehearsal", language: "" },
   { file: "validation.txt", title: "Validation", language: "" },
   { file: "rendered.diff", title: "Machine configs", language: "diff" },
   { file: "preview.txt", title: "Preview", language: "diff" },
 ];
 
-/** What the preview says in words that `pulumi up` will do to the nodes. */
-export function planIn(preview = ""): string[] {
-  const [lines = ""] =
-    /^( *)What pulumi up will do to the nodes:\n(?:\1(?!Resources:)\S.*(?:\n|$))+/m.exec(preview) ??
-    [];
-  return lines.trimEnd() === ""
-    ? []
-    : lines
-        .trimEnd()
-        .split("\n")
-        .map((line) => line.trim());
+/** A pull request may change the plan's format, which the base branch's script then cannot read. */
+function describePlan(json: string): string {
+  try {
+    const plan = JSON.parse(json) as Plan;
+    if (plan.refusals.length > 0) return formatRefusals(plan.refusals);
+    return formatPlan(plan).join("\n") || "No node changes.";
+  } catch {
+    return "The plan cannot be read. See the preview below.";
+  }
 }
 
-/** What becomes of the change in a lab, in one line. */
-const rehearsalIn = (text = "") => /^(Rehearsed: |The rehearsal failed ).*$/m.exec(text)?.[0] ?? "";
-
-/** The comment. What a step left is shown as it is; a longer text is cut, and says so. */
+/** The comment. Each result is shown as it is, and says so if it had to be cut. */
 export function commentOf(results: Readonly<Record<string, string>>, runUrl: string): string {
-  const there = sections.filter(({ file }) => results[file] !== undefined);
-  const parts = there.map(({ file, title, language }) => {
-    const whole = (results[file] as string).trimEnd();
-    const limit = Math.floor(most / there.length);
+  const present = sections.filter(({ file }) => results[file] !== undefined);
+  const parts = present.map(({ file, title, language }) => {
+    const content = results[file] as string;
+    const whole = file === planFile ? describePlan(content) : content.trimEnd();
+    const limit = Math.floor(most / present.length);
     const text =
       whole.length > limit
         ? `${whole.slice(0, limit)}\n… cut here: the whole is in the run`
@@ -51,17 +51,7 @@ export function commentOf(results: Readonly<Record<string, string>>, runUrl: str
     );
     return `<details open><summary>${title}</summary>\n\n${fence}${language}\n${text}\n${fence}\n</details>\n`;
   });
-  const [title, ...plan] = planIn(results["preview.txt"]);
-  const planned = plan.length > 0 ? [`**${title}**\n\n\`\`\`\n${plan.join("\n")}\n\`\`\`\n`] : [];
-  const rehearsed = rehearsalIn(results["rehearsal.txt"]);
-  return [
-    marker,
-    notice,
-    ...(rehearsed ? [`${rehearsed}\n`] : []),
-    ...planned,
-    ...parts,
-    `[The run](${runUrl})`,
-  ].join("\n");
+  return [marker, notice, ...parts, `[The run](${runUrl})`].join("\n");
 }
 
 export interface PullRequest {

@@ -161,10 +161,13 @@ export class Kubernetes implements KubernetesClient {
 }
 
 async function send(url: string, options: HttpOptions, body: unknown) {
+  const content = body ? JSON.stringify(body) : "";
+  // Without a length, Node.js sends the body of a DELETE unframed, and the server ignores it.
+  const headers = { ...options.headers, "content-length": Buffer.byteLength(content) };
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    request(url, options, resolve)
+    request(url, { ...options, headers }, resolve)
       .on("error", reject)
-      .end(body && JSON.stringify(body));
+      .end(content);
   });
   return { status: response.statusCode ?? 0, content: await text(response) };
 }

@@ -19,17 +19,28 @@ import {
 } from "node:fs";
 import { Command } from "commander";
 import { parse, parseAllDocuments, stringify } from "yaml";
+import { RetryableError } from "../clients/errors.ts";
+import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { runProgram } from "../clients/process.ts";
+import { abortOnSignals, systemClock } from "../clients/system.ts";
+import { Talosctl } from "../clients/talosctl.ts";
+import { readTable } from "../clients/talosctl-output.ts";
 import { talosCredentials } from "../config/certificates.ts";
 import { Errors, UserError } from "../config/errors.ts";
 import { type OpenedStack, openStack, readStack, readStackFile } from "../config/load.ts";
+import { changesBetween, placesOf } from "../config/machine-config.ts";
 import { type Node, typed } from "../config/schema.ts";
 import { minorOf } from "../config/versions.ts";
-import type { KubernetesNode } from "../operations/kubernetes.ts";
-import { differences } from "../operations/restart-node.ts";
-import { readTable, Talos } from "../operations/talos.ts";
-import { Failure, NotYet, setPatience, stop, stopped, waitFor } from "../operations/wait.ts";
+import { waitFor } from "../rollout/wait.ts";
 import { command, pulumi, root } from "./stack.ts";
+
+const stopped = abortOnSignals();
+const waiting = {
+  clock: systemClock,
+  log: console.error,
+  signal: stopped,
+  cluster: { nodeTimeoutSeconds: 1800 },
+};
 
 interface Options {
   readonly disk?: readonly string[];
@@ -186,10 +197,9 @@ interface Progress {
 async function acceptance(addresses: readonly string[], options: Options): Promise<number> {
   process.chdir(root);
   process.umask(0o077); // the folder holds the cluster's secrets
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
-    process.on(signal, () => stop.abort(new Failure(`Ended by ${signal}.`)));
   const settings = readSettings(options.set);
-  setPatience(Number(settings.nodeTimeout) || 1800);
+  if (Number(settings.nodeTimeout))
+    waiting.cluster.nodeTimeoutSeconds = Number(settings.nodeTimeout);
 
   // 1.
   const folder = options.continue
@@ -252,7 +262,7 @@ async function acceptance(addresses: readonly string[], options: Options): Promi
       ];
       up.push("--non-interactive", "--color=never", "--suppress-outputs");
       const took = await logged(log, pulumi, up);
-      await waitFor(step.name, async () => step.also?.(log));
+      await waitFor(waiting, step.name, async () => step.also?.(log));
       const again = await logged(log, pulumi, [...up, "--expect-no-changes"]);
       console.log(`  pulumi up took ${took}, and again ${again}, without a change`);
       // Pulumi has waited until all was well, so little time is left for what is not.
@@ -263,6 +273,7 @@ async function acceptance(addresses: readonly string[], options: Options): Promi
         { charts: false },
       );
       progress.boots = await waitFor(
+        waiting,
         "what was declared",
         () => look(opened, step, progress.boots, folder),
         options,
@@ -398,7 +409,7 @@ type Disk = {
 
 /** Waits until a machine is in maintenance mode, in which it answers everybody. A node does not. */
 function disksOf(address: string): Promise<Disk[]> {
-  return waitFor(`the machine at ${address}`, async () => {
+  return waitFor(waiting, `the machine at ${address}`, async () => {
     const asked = runProgram(
       "talosctl",
       ["get", "disks", "--insecure", "--nodes", address, "--output=yaml"],
@@ -406,7 +417,7 @@ function disksOf(address: string): Promise<Disk[]> {
     );
     const answer = await asked.catch((error: Error) => {
       if (!/certificate|tls:/i.test(error.message)) throw error;
-      throw new Failure(
+      throw new UserError(
         `${address} is a node of a cluster, and does not wait in maintenance mode.`,
       );
     });
@@ -500,7 +511,7 @@ function writeStackFile(folder: string, values: Record<string, unknown>): void {
   writeFileSync(file, stringify({ ...parse(readFileSync(file, "utf8")), config }));
 }
 
-/** Throws NotYet with everything that is not as declared. Returns the boot ID of each node. */
+/** Throws RetryableError with everything that is not as declared. Returns the boot ID of each node. */
 async function look(
   { nodes, talosVersion, kubernetesVersion, secretConfigs, bundle }: OpenedStack,
   { runs = nodes, reboots = false }: Step,
@@ -551,20 +562,23 @@ async function look(
   );
 
   const boots: Record<string, string> = {};
-  const talos = new Talos(await talosCredentials(bundle));
+  const talos = new Talosctl(await talosCredentials(bundle));
   for (const node of runs) {
     const { hostname } = node;
-    const differing = await differences(talos, node, {
-      talosVersion,
-      schematicId: schematic,
-      machineConfig: secretConfigs.get(hostname),
-    });
-    problems.push(...differing.map(({ text }) => `${hostname}: ${text}`));
+    for (const system of await talos.systemStates([node.address])) {
+      expect(`the Talos version of ${hostname}`, system.talosVersion, talosVersion);
+      expect(`the schematic of ${hostname}`, system.schematicId, schematic);
+      const places = placesOf(
+        changesBetween(system.active, secretConfigs.get(hostname) ?? system.active),
+      );
+      if (places.length > 0)
+        problems.push(`${hostname}: its config differs in ${places.join(", ")}`);
+    }
     boots[hostname] = await talos.bootId(node.address);
     if (before[hostname])
       expect(`whether ${hostname} has rebooted`, boots[hostname] !== before[hostname], reboots);
   }
-  if (problems.length > 0) throw new NotYet(problems.join("; "));
+  if (problems.length > 0) throw new RetryableError(problems.join("; "));
   const rebooted =
     Object.keys(before).length === 0 ? "" : `, ${reboots ? "every" : "no"} node rebooted`;
   console.log(
@@ -578,7 +592,7 @@ async function expectSwappiness(machines: readonly Machine[], expected: string):
   for (const { hostname, address } of machines) {
     const found = (await talosctl(address, "read", "/proc/sys/vm/swappiness")).trim();
     if (found !== expected)
-      throw new NotYet(`vm.swappiness on ${hostname} is ${found}, and not ${expected}`);
+      throw new RetryableError(`vm.swappiness on ${hostname} is ${found}, and not ${expected}`);
   }
 }
 
@@ -614,7 +628,7 @@ async function logged(log: string, program: string, args: readonly string[]): Pr
     stopped.throwIfAborted();
     const from = lines.indexOf("Diagnostics:") + 1;
     const reason = lines.slice(from, from ? lines.indexOf("Resources:", from) : undefined);
-    throw new Failure(
+    throw new UserError(
       reason
         .filter((line) => line.trim() && !/^\s*waiting for /.test(line))
         .slice(-12)

@@ -7,7 +7,10 @@ import { homedir } from "node:os";
 import { join, resolve } from "node:path";
 import { Command } from "commander";
 import type { Credentials } from "../clients/credentials.ts";
+import { Kubernetes } from "../clients/kubernetes.ts";
 import { inParallel, runProgram } from "../clients/process.ts";
+import type { SystemState } from "../clients/talos.ts";
+import { Talosctl } from "../clients/talosctl.ts";
 import { kubernetesCredentials } from "../config/certificates.ts";
 import { get } from "../config/charts.ts";
 import { UserError } from "../config/errors.ts";
@@ -18,8 +21,6 @@ import { writeStack } from "../config/import/write.ts";
 import { hostnamePattern, type Node } from "../config/schema.ts";
 import { valuesFile } from "../config/secrets.ts";
 import { isMapping, parseDocuments, parseYaml } from "../config/yaml.ts";
-import { Kubernetes } from "../operations/kubernetes.ts";
-import { Talos } from "../operations/talos.ts";
 import { command, root } from "./stack.ts";
 
 interface Options {
@@ -114,7 +115,7 @@ async function askNodes(
     contexts?: Record<string, Credentials>;
   };
   const { ca = "", crt = "", key = "" } = contexts[context] ?? {};
-  const talos = new Talos({ ca, crt, key });
+  const talos = new Talosctl({ ca, crt, key });
   const [first = ""] = given;
   const refused = (address: string) => (error: Error) => {
     if (!(error instanceof UserError)) throw error;
@@ -133,15 +134,14 @@ async function askNodes(
     return own.some((address) => given.includes(address)) ? [] : own.slice(0, 1);
   });
   const ask = async (address: string) => {
-    const [{ active }, { version, schematic }, [hostname], [platform], printed, extensions] =
-      await Promise.all([
-        talos.configs(address),
-        talos.running(address),
-        talos.get<{ hostname: string }>(address, "hostname"),
-        talos.get<{ platform?: string }>(address, "platformmetadata"),
-        talos.call(address, ["version"]),
-        talos.get<{ metadata: { name: string; extraInfo?: string } }>(address, "extensions"),
-      ]);
+    const [systems, [hostname], [platform], printed, extensions] = await Promise.all([
+      talos.systemStates([address]),
+      talos.get<{ hostname: string }>(address, "hostname"),
+      talos.get<{ platform?: string }>(address, "platformmetadata"),
+      talos.call(address, ["version"]),
+      talos.get<{ metadata: { name: string; extraInfo?: string } }>(address, "extensions"),
+    ]);
+    const { active, talosVersion: version, schematicId: schematic } = systems[0] as SystemState;
     const text = extensions.find(({ spec }) => spec.metadata.name === "schematic")?.spec.metadata
       .extraInfo;
     const arch: Node["arch"] = /OS\/Arch: +linux\/arm64/.test(printed.split(/^Server:$/m)[1] ?? "")

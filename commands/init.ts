@@ -8,7 +8,9 @@ import { dirname, join } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { Command } from "commander";
 import { parse, stringify } from "yaml";
+import { canConnect } from "../clients/network.ts";
 import { ProgramError } from "../clients/process.ts";
+import { Talosctl } from "../clients/talosctl.ts";
 import { copiesOfApps } from "../config/apps.ts";
 import { writeWhole } from "../config/charts.ts";
 import { Errors, UserError } from "../config/errors.ts";
@@ -30,8 +32,6 @@ import { generateSecrets } from "../config/render.ts";
 import { hostnamePattern } from "../config/schema.ts";
 import { readSecretsFile } from "../config/secrets.ts";
 import { isOlder, minorOf } from "../config/versions.ts";
-import { answers } from "../operations/endpoint.ts";
-import { Talos } from "../operations/talos.ts";
 import { command, root } from "./stack.ts";
 
 interface Options {
@@ -43,7 +43,7 @@ interface Options {
   secrets?: string;
 }
 
-const talos = new Talos({ ca: "", crt: "", key: "" }); // a machine in maintenance mode asks for none
+const talos = new Talosctl({ ca: "", crt: "", key: "" }); // a machine in maintenance mode asks for none
 
 await new Command("npm run init --")
   .showHelpAfterError()
@@ -117,7 +117,7 @@ async function find(targets: readonly string[]): Promise<string[]> {
   const found = new Set<string>();
   const lane = async () => {
     for (const address of queue)
-      if ((await answers(`https://${address}:50000`, 1000)) && (await isWaiting(address)))
+      if ((await canConnect(`https://${address}:50000`, 1000)) && (await isWaiting(address)))
         found.add(address);
   };
   await Promise.all(Array.from({ length: 128 }, lane));

@@ -8,8 +8,10 @@ import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { Command } from "commander";
-import { planIn } from "../.github/comment.ts";
+
 import { readKubeconfig } from "../clients/credentials.ts";
+import { Kubernetes } from "../clients/kubernetes.ts";
+import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { UserError } from "../config/errors.ts";
 import { removeWorktree } from "../config/git.ts";
 import { readStackFile } from "../config/load.ts";
@@ -17,7 +19,10 @@ import { removedKinds } from "../config/removed.ts";
 import { isRunning, type Machine, machinesOf } from "../lab/control.ts";
 import { environment } from "../lab/pulumi.ts";
 import { step } from "../lab/tools.ts";
-import { Kubernetes, type KubernetesNode } from "../operations/kubernetes.ts";
+import { formatPlan } from "../rollout/format.ts";
+import { listNodes } from "../rollout/kubernetes.ts";
+import { isKubernetesImagePath } from "../rollout/kubernetes-versions.ts";
+import type { Plan } from "../rollout/plan-types.ts";
 import { command, root, selectedStack } from "./stack.ts";
 
 interface Options {
@@ -89,7 +94,7 @@ async function rehearse(
     if (taken) rmSync(resolve(root, taken), { force: true });
     removeWorktree(root, checkout);
   };
-  let plan: string[] = [];
+  let planLines: string[] = [];
   const known: string[] = [];
   try {
     await cleanUp(); // after one that was killed
@@ -123,13 +128,10 @@ async function rehearse(
     // 1. By its own code, so that another phoebe is rehearsed as well.
     await prepare(checkout, from, folder);
     const restored = kept ? ["--snapshot", kept] : [];
-    const begun = await step(
-      `bringing up ${stack} as of ${from}`,
-      `brought up ${stack} as of ${from}`,
-      () => lab(checkout, ...restored),
+    await step(`bringing up ${stack} as of ${from}`, `brought up ${stack} as of ${from}`, () =>
+      lab(checkout, ...restored),
     );
-    const [came] = /^\d+ objects of .* came back/m.exec(begun) ?? [];
-    if (came) known.push(`${came} from the snapshot.`);
+    if (kept) known.push(await describeRestored(folder, stack));
     const before = await machinesOf(folder);
 
     // 2.
@@ -141,27 +143,18 @@ async function rehearse(
 
     // 3.
     await lab(root, "start");
-    plan = planIn(
-      await run("pulumi", ["preview", "--non-interactive", "--color=never"], {
-        env: environment(folder, stack),
-      }),
-    );
+    const plan = await preview(folder, stack);
+    planLines = formatPlan(plan);
     const changed = await step("making the change", "made the change", () => lab(root));
-    const unhealed = new Set(
-      [...changed.matchAll(/going on, although (.*)/g)].map(([, what]) => what),
-    );
-    known.push(
-      ...[...unhealed].map((what) => `${what}: the real pulumi up waits for that, or stops`),
-    );
-    const result = resultOf(before, await machinesOf(folder), older, declared, changed);
-    console.log(`${reportOf(plan, known)}\nRehearsed: ${result}. It took ${seconds()} s.`);
+    const result = resultOf(before, await machinesOf(folder), plan, changed);
+    console.log(`${reportOf(planLines, known)}\nRehearsed: ${result}. It took ${seconds()} s.`);
     return 0;
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     const lines = interrupted ? ["it was interrupted"] : error.message.split("\n");
     const reason = lines.pop()?.trim();
     console.log(
-      `${reportOf(plan, [...known, ...lines])}\nThe rehearsal failed after ${seconds()} s: ${reason}`.trim(),
+      `${reportOf(planLines, [...known, ...lines])}\nThe rehearsal failed after ${seconds()} s: ${reason}`.trim(),
     );
     return 1;
   } finally {
@@ -171,9 +164,29 @@ async function rehearse(
 }
 
 function reportOf(plan: readonly string[], more: readonly string[]): string {
-  const cut =
-    plan.length > 13 ? [...plan.slice(0, 12), `… and ${plan.length - 12} more lines`] : plan;
-  return [...cut, ...more].map((line) => `${line}\n`).join("");
+  return [...plan, ...more].map((line) => `${line}\n`).join("");
+}
+
+async function preview(folder: string, stack: string): Promise<Plan> {
+  const file = join(folder, "plan.json");
+  const env = { ...environment(folder, stack), PHOEBE_PLAN_FILE: file };
+  await run("pulumi", ["preview", "--non-interactive", "--color=never"], { env });
+  return JSON.parse(readFileSync(file, "utf8"));
+}
+
+function connectToLab(folder: string, stack: string): Kubernetes {
+  const { server, ...credentials } = readKubeconfig(
+    readFileSync(join(folder, `kubeconfig.${stack}`), "utf8"),
+  );
+  return new Kubernetes(new URL(server).hostname, credentials);
+}
+
+async function describeRestored(folder: string, stack: string): Promise<string> {
+  const objects = (await connectToLab(folder, stack).inventory()).filter(
+    ({ kind }) => kind !== "Event",
+  );
+  const kinds = new Set(objects.map(({ path }) => path));
+  return `The restored cluster has ${objects.length} objects of ${kinds.size} kinds.`;
 }
 
 /** Checks a commit out, with the packages, programs and ignored files that are here. */
@@ -219,10 +232,7 @@ async function findings(
   running: string,
   declared: string,
 ): Promise<string[]> {
-  const { server, ...credentials } = readKubeconfig(
-    readFileSync(join(folder, `kubeconfig.${stack}`), "utf8"),
-  );
-  const kubernetes = new Kubernetes(new URL(server).hostname, credentials);
+  const kubernetes = connectToLab(folder, stack);
   const removed = removedKinds(running, declared);
   const refused = (await kubernetes.inventory()).flatMap(
     ({ kind, metadata: { name, namespace, managedFields = [] } }) =>
@@ -246,7 +256,7 @@ async function findings(
   // Where no other node can take pods, none is drained.
   const takesPods = ({ spec }: KubernetesNode) =>
     !(spec.taints ?? []).some(({ effect }) => effect !== "PreferNoSchedule");
-  const isDrained = (await kubernetes.nodes()).filter(takesPods).length > 1;
+  const isDrained = (await listNodes(kubernetes)).filter(takesPods).length > 1;
   const blocking = items.filter(
     ({ status }) => isDrained && status.expectedPods > 0 && status.disruptionsAllowed === 0,
   );
@@ -263,8 +273,7 @@ async function findings(
 function resultOf(
   before: readonly Machine[],
   after: readonly Machine[],
-  running: string,
-  declared: string,
+  plan: Plan,
   output: string,
 ): string {
   const counts = new Map<string, number>();
@@ -278,10 +287,14 @@ function resultOf(
       : upgraded || (machine.boots > was.boots && "rebooted");
     if (what) counts.set(what, (counts.get(what) ?? 0) + 1);
   }
-  const reconfigured = [...output.matchAll(/(\S+) \(\S+\) was changed[^:]*: (.*)\.$/gm)].filter(
-    ([, , places = ""]) => places.split(", ").some((place) => !/\bimage$/.test(place)),
+  const reconfigured = plan.actions.filter(
+    (action) =>
+      action.type === "configure" &&
+      action.changes.some(
+        ({ path, effect }) => effect !== "version" && !isKubernetesImagePath(path),
+      ),
   );
-  const { size } = new Set(reconfigured.map(([, hostname]) => hostname));
+  const { size } = new Set(reconfigured.map(({ hostname }) => hostname));
   if (size > 0) counts.set(size === 1 ? "was reconfigured" : "were reconfigured", size);
   const nodes = [...counts].map(
     ([what, count]) => `${count} node${count === 1 ? "" : "s"} ${what}`,
@@ -292,9 +305,10 @@ function resultOf(
     ),
   ].map(([, name]) => name);
   const names = [...new Set(others)];
+  const upgrade = plan.kubernetesUpgrade;
   const changes = [
     ...nodes,
-    ...(running === declared ? [] : [`Kubernetes went from ${running} to ${declared}`]),
+    ...(upgrade ? [`Kubernetes went from ${upgrade.from} to ${upgrade.to}`] : []),
   ];
   const more = names.length > 4 ? ` and ${names.length - 4} more` : "";
   const rest =
@@ -312,12 +326,12 @@ function run(
 ): Promise<string> {
   if (interrupted) throw new UserError("interrupted");
   // The lab ends with this process, however that is.
-  // Nothing heals the storage there: it is asked once, and what it lacks is said.
+  // Nothing heals storage in a lab. The plan names what the real run would wait for.
   const all = {
     ...process.env,
     LAB_OWNER: String(process.pid),
     INIT_CWD: cwd,
-    STORAGE_TIMEOUT: "0",
+    PHOEBE_SKIP_GATES: "storage",
     ...env,
   };
   const child = spawn(program, args, { cwd, env: all, stdio: ["ignore", "pipe", "pipe"] });
@@ -333,7 +347,7 @@ function run(
       const reason =
         said.slice(diagnostics < 0 ? 0 : diagnostics + 13).split("\nResources:")[0] ?? "";
       const frame =
-        /^\s*(waiting for |warning: |pulumi:pulumi:Stack |command:local:Command |error: (update failed|exit status ))/;
+        /^\s*(warning: |pulumi:pulumi:Stack |command:local:Command |error: (update failed|exit status ))/;
       const lines = reason.split("\n").filter((line) => line.trim() && !frame.test(line));
       fail(
         new UserError(

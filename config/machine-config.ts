@@ -125,6 +125,7 @@ export function restartsNothing(changes: readonly Change[]): boolean {
 }
 
 function covers(place: string, path: readonly string[]): boolean {
+  if (!place.startsWith(path[0] ?? "")) return false;
   return place
     .split(".")
     .every((key, i) => (key === "*" ? path[i] !== undefined : key === path[i]));

@@ -12,6 +12,7 @@ export function minorOf(version: string): number {
 
 /** Whether `a` comes before `b`. A pre-release comes before its release. */
 export function isOlder(a: string, b: string): boolean {
+  if (a === b) return false;
   const parts = (version: string) => {
     const [numbers = "", ...rest] = version.replace(/^v/, "").split("-");
     return [...numbers.split(".").map(Number), rest.length === 0 ? 1 : 0];

@@ -7,60 +7,66 @@
  */
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
+import { ApiError, failedAs, RetryableError } from "../clients/errors.ts";
+import { Kubernetes } from "../clients/kubernetes.ts";
 import { command, openSelectedStack } from "../commands/stack.ts";
-import { kubernetesCredentials, talosCredentials } from "../config/certificates.ts";
+import { kubernetesCredentials } from "../config/certificates.ts";
 import { UserError } from "../config/errors.ts";
-import { controlPlaneOf } from "../operations/inputs.ts";
-import { Kubernetes, Refused } from "../operations/kubernetes.ts";
-import { applyConfig } from "../operations/restart-node.ts";
-import { Talos } from "../operations/talos.ts";
-import { Failure, NotYet, nameOf, waitFor } from "../operations/wait.ts";
+import { sendConfigOnce } from "../rollout/actions/send-config.ts";
+import { declare } from "../rollout/declare.ts";
+import { isControlPlane, nameOf } from "../rollout/declared.ts";
+import { listNodes } from "../rollout/kubernetes.ts";
+import { connectStack } from "../rollout/plan-stack.ts";
+import { waitFor } from "../rollout/wait.ts";
 
 await command(async () => {
   const snapshot = resolve(process.argv[2] ?? "");
   const stack = await openSelectedStack(undefined);
-  const talos = new Talos(await talosCredentials(stack.bundle));
-  const controlPlane = controlPlaneOf(stack);
+  const context = await connectStack(stack);
+  const { talos } = context;
+  const controlPlane = stack.nodes.filter(isControlPlane);
   const [first] = controlPlane;
   if (!first) throw new UserError("No control plane node is declared.");
 
   // 1.
   await Promise.all(
-    controlPlane.map(async (node) => {
-      await fetch(`${stack.imageFactoryUrl}/schematics`, {
-        method: "POST",
-        body: node.schematic.text,
-      });
-      await waitFor(`${nameOf(node)} to boot`, () =>
-        talos.maintenance(node.address, ["get", "machinestatus"]),
-      );
-      await applyConfig(talos, node, stack.secretConfigs.get(node.hostname) ?? "", "first");
-    }),
+    declare(stack)
+      .nodes.filter(isControlPlane)
+      .map(async (node, index) => {
+        await fetch(`${stack.imageFactoryUrl}/schematics`, {
+          method: "POST",
+          body: controlPlane[index]?.schematic.text,
+        });
+        await waitFor(context, `${nameOf(node)} to boot`, () =>
+          talos.maintenance(node.address, ["get", "machinestatus"]),
+        );
+        await sendConfigOnce(context, node, node.machineConfig, { mode: "maintenance" });
+      }),
   );
-  await waitFor(`${nameOf(first)} to boot with its configuration`, () =>
+  await waitFor(context, `${nameOf(first)} to boot with its configuration`, () =>
     talos.call(first.address, ["version"]).catch(() => {
-      throw new NotYet("it installs Talos");
+      throw new RetryableError("it installs Talos");
     }),
   );
   // A snapshot is whole pages and a checksum. A copy of the database has none.
   const unchecked = statSync(snapshot).size % 4096 === 0 ? ["--recover-skip-hash-check"] : [];
-  await waitFor("etcd to begin with the snapshot", () =>
+  await waitFor(context, "etcd to begin with the snapshot", () =>
     talos
       .call(first.address, ["bootstrap", `--recover-from=${snapshot}`, ...unchecked], {
         timeout: 600,
       })
       .catch((error: Error) => {
-        if (/FailedPrecondition|connection refused/.test(error.message)) throw error;
-        throw new Failure(`etcd cannot begin with ${snapshot}: ${error.message}`);
+        if (failedAs(error, "rejected") || /connection refused/.test(error.message)) throw error;
+        throw new UserError(`etcd cannot begin with ${snapshot}: ${error.message}`);
       }),
   );
 
   // 2. An API server that cannot is never ready, and says why before.
   const kubernetes = new Kubernetes(first.address, await kubernetesCredentials(stack.bundle));
-  await waitFor("the API server", async () => {
+  await waitFor(context, "the API server", async () => {
     await kubernetes.get("/api/v1/secrets?limit=1").catch((error) => {
-      if (!(error instanceof Refused) || !/transform|decrypt/.test(error.message)) throw error;
-      throw new Failure(
+      if (!(error instanceof ApiError) || !/transform|decrypt/.test(error.message)) throw error;
+      throw new UserError(
         `The Secrets in ${snapshot} are encrypted with another key than the one in phoebe:secrets. Is it a snapshot of this cluster?`,
       );
     });
@@ -69,7 +75,7 @@ await command(async () => {
 
   // 3. Webhooks that admit objects are off in every lab.
   const remove = (path: string) =>
-    waitFor(path, () => kubernetes.request(path, { method: "DELETE" }));
+    waitFor(context, path, () => kubernetes.request(path, { method: "DELETE" }));
   const listed = async <T>(path: string) => (await kubernetes.get<{ items: T[] }>(path)).items;
   const services = "/apis/apiregistration.k8s.io/v1/apiservices";
   for (const { metadata, spec } of await listed<{
@@ -88,7 +94,7 @@ await command(async () => {
         body: { spec: { conversion: { strategy: "None", webhook: null } } },
       });
   // Pods may need labels that were set by hand, and a worker cannot add taints to a Node that is there.
-  const nodes = await kubernetes.nodes();
+  const nodes = await listNodes(kubernetes);
   await remove("/api/v1/nodes");
   for (const { metadata, spec } of nodes.filter(({ metadata: { name } }) =>
     stack.nodes.some(({ hostname }) => hostname === name),

@@ -24,18 +24,20 @@ const detachTimeoutSeconds = 60;
  * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. Before a reboot, pods that
  * no other node could take are left running.
  *
+ * @returns Whether the node was drained.
  * @throws {RolloutError} Names the pods that remain. The caller removes the cordon.
  */
 export async function drainNode(
   context: Context,
   node: NodeRef,
   before: "reboot" | "reset",
-): Promise<void> {
+): Promise<boolean> {
   const nodes = await withApi(context, listNodes);
   const object = findNode(nodes, node);
-  if (!object) return context.log(`not draining ${node.hostname}: it has no Node`);
-  if (before === "reboot" && !nodes.some((other) => canTakePods(other, object))) {
-    return context.log(`not draining ${node.hostname}: no other node can take its pods`);
+  if (!object || (before === "reboot" && !nodes.some((other) => canTakePods(other, object)))) {
+    const reason = object ? "no other node can take its pods" : "it has no Node";
+    context.log(`not draining ${node.hostname}: ${reason}`);
+    return false;
   }
 
   await withApi(context, async (api) => {
@@ -60,6 +62,7 @@ export async function drainNode(
       if (attached) throw new RetryableError(`${attached} still attached`);
     },
   );
+  return true;
 }
 
 const blockedError = (node: NodeRef, cause: string) =>

@@ -1,7 +1,7 @@
 /** Compares the volumes, kernel modules and sysctls in a machine config with a node's status. */
 import { isDeepStrictEqual } from "node:util";
 import type { EffectKind, EffectStatus } from "../clients/talos-diagnostics.ts";
-import { contentsIn } from "../config/machine-config.ts";
+import { documentsIn } from "../config/machine-config.ts";
 import { valueAt } from "../config/yaml.ts";
 
 /** A setting that Talos accepted but has not carried out. */
@@ -39,13 +39,13 @@ const staticParameter = /^\/proc\/sys\/(vm|kernel|user|fs|fs\/inotify|net\/(core
 
 /** The kinds of status needed to verify a config. */
 export function effectKindsIn(machineConfig: string): EffectKind[] {
-  return [...new Set(settingsIn(contentsIn(machineConfig)).map(({ kind }) => kind))];
+  return [...new Set(settingsIn(documentsIn(machineConfig)).map(({ kind }) => kind))];
 }
 
 /** The IDs of the settings that are new or changed. */
 export function touchedEffects(beforeConfig: string, afterConfig: string): string[] {
-  const before = new Map(settingsIn(contentsIn(beforeConfig)).map(({ id, value }) => [id, value]));
-  return settingsIn(contentsIn(afterConfig))
+  const before = new Map(settingsIn(documentsIn(beforeConfig)).map(({ id, value }) => [id, value]));
+  return settingsIn(documentsIn(afterConfig))
     .filter(({ id, value }) => !isDeepStrictEqual(before.get(id), value))
     .map(({ id }) => id);
 }
@@ -55,7 +55,7 @@ export function findIneffectiveSettings(
   machineConfig: string,
   status: EffectStatus,
 ): IneffectiveSetting[] {
-  const documents = contentsIn(machineConfig);
+  const documents = documentsIn(machineConfig);
   return settingsIn(documents).flatMap((setting) => {
     const problem = findProblem(setting, status, documents);
     if (!problem) return [];

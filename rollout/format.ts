@@ -1,4 +1,4 @@
-/** Turns a plan into text. No code reads that text. */
+/** Turns a plan into text. It imports no package: the pull request comment runs without any. */
 import {
   type Action,
   type Finding,

@@ -44,6 +44,7 @@ export type Confirm = () => Promise<void>;
 interface Facts {
   readonly hasStorage: boolean;
   readonly isReportedNotReady: boolean;
+  readonly isDrained?: boolean;
 }
 
 /** Passes the gates of the request's row, and runs `act` while holding what they acquired. */
@@ -53,7 +54,7 @@ export async function withGates<T>(
   act: (confirm: Confirm) => Promise<T>,
 ): Promise<T> {
   const { node, disruption } = request;
-  const facts = await readFacts(context, request);
+  let facts = await readFacts(context, request);
   const required = selectGates(context, request, facts);
   const confirm = () => passTogether(context, checksFor(context, request, required, facts));
 
@@ -64,8 +65,10 @@ export async function withGates<T>(
       if (required.has("lease")) await removeStaleCordons(context, node);
       await waitForHealthyStorage(context, node);
     }
-    if (required.has("drain"))
-      await drainNode(context, node, disruption === "reset" ? "reset" : "reboot");
+    if (required.has("drain")) {
+      const isDrained = await drainNode(context, node, disruption === "reset" ? "reset" : "reboot");
+      facts = { ...facts, isDrained };
+    }
     return act(confirm);
   };
   const run = () =>
@@ -192,9 +195,11 @@ async function assertPremisesHold(
   if (disruption === "outage" && !(await areAllApiServersDown(context))) {
     throw new StalePlanError("An API server is running again. Run this again.");
   }
-  if (!facts.isReportedNotReady) return;
+  if (!facts.isReportedNotReady && !facts.isDrained) return;
   const object = await getNode(await anyApiServer(context), node);
-  if (object && !whyNotReady(object))
+  if (object && facts.isDrained && !object.spec.unschedulable)
+    throw new StalePlanError(`${nameOf(node)} was uncordoned after its drain. Run this again.`);
+  if (object && facts.isReportedNotReady && !whyNotReady(object))
     throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);
 }
 

@@ -24,6 +24,8 @@ export interface NodeDetails {
   readonly joined: boolean | undefined;
   /** What Talos or Kubernetes report as unhealthy. */
   readonly problems: readonly string[];
+  /** Read only from a control plane node that has problems. */
+  readonly isEtcdDown?: boolean;
   /** Present until Talos is installed. */
   readonly installation?: { readonly error?: string };
   /** Read only if the node needs another image. */
@@ -238,7 +240,21 @@ async function readDetails(
       .map(({ name, reason }) => `${name}: ${reason}`),
     object && whyNotReady(object),
   ].filter((problem) => typeof problem === "string");
-  return { hostname, bootId, joined, problems, installation, secureBoot, newEndpointAnswers };
+  const services =
+    isControlPlane(node) && joined !== false && problems.length > 0
+      ? await orUnknown(talos.services(address))
+      : undefined;
+  const isEtcdDown = services?.every(({ name, state }) => name !== "etcd" || state !== "Running");
+  return {
+    hostname,
+    bootId,
+    joined,
+    problems,
+    isEtcdDown,
+    installation,
+    secureBoot,
+    newEndpointAnswers,
+  };
 }
 
 async function askIfJoined(
@@ -248,10 +264,18 @@ async function askIfJoined(
   object: KubernetesNode | undefined,
 ) {
   if (object) return true;
-  const isWorker = roleIn(found.active) === "worker";
-  return orUnknown(
-    isWorker ? context.talos.hasKubeletCertificate(node.address) : holdsEtcdData(context, node),
-  );
+  return orUnknown(hasJoined(context, { ...node, role: roleIn(found.active) }));
+}
+
+/**
+ * Asks Talos whether a node is part of a bootstrapped cluster.
+ *
+ * @throws {RetryableError} If that cannot be told yet.
+ */
+export function hasJoined(context: ReadContext, node: NodeRef): Promise<boolean> {
+  return isControlPlane(node)
+    ? holdsEtcdData(context, node)
+    : context.talos.hasKubeletCertificate(node.address);
 }
 
 function probeNewEndpoint(

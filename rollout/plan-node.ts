@@ -3,7 +3,13 @@ import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { changesBetween, placesOf } from "../config/machine-config.ts";
 import { endpointIn, keepsRole, roleIn, unchangeable } from "../config/unchangeable.ts";
 import { isOlder, minorOf, pairProblem, talosPathProblem } from "../config/versions.ts";
-import { configHashesOf, generationOf, isUnverified, pendingChangeOf } from "./annotations.ts";
+import {
+  configHashesOf,
+  generationOf,
+  hasRebooted,
+  isUnverified,
+  pendingChangeOf,
+} from "./annotations.ts";
 import {
   effectiveChanges,
   hashProtectedSettings,
@@ -194,8 +200,14 @@ function planRepair(
   const unverified = isUnverified(object);
   if (!unverified && !isRepairable(node, found, situation.observed)) return undefined;
 
+  // An upgrade that never got to its reboot is not what made the node unhealthy.
+  const suspectsConfig =
+    Boolean(found.details?.problems.length) && !(object && hasRebooted(object));
   const resumesUpgrade =
-    upgrade !== undefined && unverified && pendingChangeOf(object)?.kind !== "config";
+    upgrade !== undefined &&
+    unverified &&
+    !suspectsConfig &&
+    pendingChangeOf(object)?.kind !== "config";
   const config = repairConfig(node, found.active, situation);
   if (!resumesUpgrade && effectiveChanges(found.active, config).length > 0) {
     return {
@@ -210,7 +222,7 @@ function planRepair(
 }
 
 function isRepairable(node: NodeSpec, { details }: ConfiguredNode, { api }: Observed): boolean {
-  if (!details?.joined) return false;
+  if (!details || details.joined === false) return false;
   if (api.state === "ready") return details.problems.length > 0;
   // Without the API every worker looks unhealthy, and the cause is on the control plane.
   return isControlPlane(node) && (api.state === "down" || details.problems.length > 0);

@@ -68,6 +68,9 @@ function findAwaited(
 async function addStorageProblems(context: ReadContext, run: PlannedRun): Promise<PlannedRun> {
   const { api } = run.observed;
   if (api.state !== "ready" || api.nodes.length < 2 || !run.plan.actions.some(reboots)) return run;
-  const storageProblems = await describeStorageProblems(context, context.kubernetes(api.address));
+  const hostnames = new Set(run.plan.actions.filter(reboots).map(({ hostname }) => hostname));
+  const storageProblems = await describeStorageProblems(context, context.kubernetes(api.address), [
+    ...hostnames,
+  ]);
   return { ...run, plan: { ...run.plan, storageProblems } };
 }

@@ -160,11 +160,13 @@ function orderActions(planned: readonly Planned[], observed: Observed): Action[]
 
 /** Lower comes first. A repair must not wait behind one that needs it to have succeeded. */
 function urgencyOf({ phase, type, hostname }: Action, observed: Observed): number {
-  if (phase !== "repair") return phase === "talos" ? 4 : 5;
+  if (phase !== "repair") return phase === "talos" ? 5 : 6;
   if (type === "install" || type === "finish-install") return 1;
-  if (type === "verify") return 2;
+  if (type === "verify") return 3;
   const { details } = observed.nodes.get(hostname) as ConfiguredNode;
-  return details?.problems.length ? 0 : 3;
+  // A reinstalled node joins only a healthy etcd, and the other repairs need all of its members.
+  if (details?.isEtcdDown) return 0;
+  return details?.problems.length ? 2 : 4;
 }
 
 /** A node gets its config hash once it has been seen Ready. */

@@ -1,5 +1,6 @@
-import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { chmodSync, existsSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { prepareBackupDir } from "../config/backup-dir.ts";
 import type { SnapshotStore } from "./context.ts";
 
 /** Keeps snapshots as `<folder>/<cluster>-<UTC time>-<label>.db`, and never deletes one. */
@@ -26,7 +27,7 @@ export function snapshotsIn(folder: string, clusterName: string): SnapshotStore 
     },
 
     async save(label, write) {
-      mkdirSync(folder, { recursive: true, mode: 0o700 });
+      prepareBackupDir(folder);
       const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
       const path = join(folder, `${clusterName}-${time}-${label}.db`);
       // Workers are upgraded in parallel.

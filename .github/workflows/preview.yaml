@@ -150,6 +150,7 @@ jobs:
           PULUMI_CONFIG_PASSPHRASE: ${{ secrets.PULUMI_CONFIG_PASSPHRASE }}
           OP_SERVICE_ACCOUNT_TOKEN: ${{ secrets.OP_SERVICE_ACCOUNT_TOKEN }}
           PHOEBE_ALLOWED_SECRETS_COMMAND: ${{ vars.PREVIEW_SECRETS_COMMAND || '[]' }}
+          PHOEBE_PLAN_FILE: results/plan.json
           SOPS_AGE_KEY: ${{ secrets.SOPS_AGE_KEY }}
           STACK: ${{ vars.PREVIEW_STACK }}
         run: npx pulumi preview --diff --non-interactive --color never --stack "$STACK" 2>&1 | tee results/preview.txt

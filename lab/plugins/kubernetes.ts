@@ -9,9 +9,10 @@ import { setTimeout as delay } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { gunzipSync } from "node:zlib";
 import { parse } from "yaml";
-import { runProgram } from "../../clients/process.ts";
 import { kubeconfigFor, readKubeconfig } from "../../clients/credentials.ts";
-import { Kubernetes, Refused } from "../../operations/kubernetes.ts";
+import { ApiError } from "../../clients/errors.ts";
+import { Kubernetes } from "../../clients/kubernetes.ts";
+import { runProgram } from "../../clients/process.ts";
 import { helmProgram } from "../tools.ts";
 import {
   type Change,
@@ -101,11 +102,11 @@ async function pathOf(
   const find = () => kinds.get(folder)?.find((one) => one.kind === kind && !one.name.includes("/"));
   if (!find()) kinds.set(folder, (await server.get<{ resources: Kind[] }>(folder)).resources);
   const found = find();
-  if (!found) throw new Refused(404, `${apiVersion} has no kind ${kind}`);
+  if (!found) throw new ApiError(404, `${apiVersion} has no kind ${kind}`);
   return `${folder}/${found.namespaced ? `namespaces/${namespace || "default"}/` : ""}${found.name}/${name}`;
 }
 
-const isMissing = (error: unknown) => error instanceof Refused && error.status === 404;
+const isMissing = (error: unknown) => error instanceof ApiError && error.status === 404;
 
 /** One server-side apply. Each create is a field manager of its own, so that what an earlier one set is foreign. */
 async function applyObject({

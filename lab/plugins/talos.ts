@@ -2,7 +2,7 @@
 import { X509Certificate } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { parse } from "yaml";
-import { Talos } from "../../operations/talos.ts";
+import { Talosctl } from "../../clients/talosctl.ts";
 import { secret, serve, signal, type Values } from "./plugin.ts";
 
 const [schematic, kubeconfig] = [
@@ -42,7 +42,7 @@ async function fetchKubeconfig({
   ...others
 }: Values): Promise<{ id: string; outputs: Values }> {
   const { caCertificate: ca, clientCertificate: crt, clientKey: key } = clientConfiguration;
-  const talos = new Talos({ ca, crt, key });
+  const talos = new Talosctl({ ca, crt, key });
   for (const start = Date.now(); ; await delay(500, undefined, { signal })) {
     try {
       const text = await talos.call(node, ["kubeconfig", "--merge=false", "-"]);

@@ -1,6 +1,7 @@
 /** What every change to a running node has in common: gates, and the record on its Node. */
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import { changesBetween } from "../../config/machine-config.ts";
+import { talosPathProblem } from "../../config/versions.ts";
 import {
   type AnnotationUpdate,
   annotate,
@@ -17,8 +18,8 @@ import { isUp } from "../etcd.ts";
 import { type Confirm, type GateRequest, StalePlanError, withGates } from "../gates.ts";
 import { anyApiServer, getNode, whyNotReady, withApi } from "../kubernetes.ts";
 import { takeInventory } from "../node-health.ts";
-import { type ConfiguredNode, mayHaveJoined, type ObservedApi } from "../observe.ts";
-import { orUnknown, RolloutError } from "../wait.ts";
+import { type ConfiguredNode, hasJoined, mayHaveJoined, type ObservedApi } from "../observe.ts";
+import { orUnknown, RolloutError, waitFor } from "../wait.ts";
 
 /** A node as it was when its task was planned. */
 export interface Target {
@@ -48,14 +49,17 @@ export async function changeNode(
   request: ChangeRequest,
   act: (confirm: Confirm) => Promise<void>,
 ): Promise<void> {
-  if (!mayHaveJoined(target.found)) return act(async () => {});
+  if (!mayHaveJoined(target.found)) return act(() => assertStillOutside(context, target));
 
   const { node, peers, runId } = target;
   const progress: Progress = { isRecorded: false, hasBegun: false };
   const assertUnchanged = () => assertStillPlanned(context, target, request, progress);
   const run = async (confirm: Confirm) => {
-    // These two have to work without the API.
-    const isOffline = target.api !== "ready" && ["live", "outage"].includes(request.disruption);
+    // These have to work without the API. So does a repair for which the user skips the lease.
+    const needsNoApi =
+      ["live", "outage"].includes(request.disruption) ||
+      context.overrides.skipGates.includes("lease");
+    const isOffline = target.api !== "ready" && needsNoApi;
     if (!isOffline) await recordPendingChange(context, target, request, progress);
     await act(async () => {
       await confirm();
@@ -65,6 +69,14 @@ export async function changeNode(
 
   const cleanUp = (error: unknown) => cleanUpAfter(context, node, progress, error);
   await withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
+}
+
+/** A configured node joins by itself, for example while it pulls an image. Then the gates apply. */
+async function assertStillOutside(context: Context, { node, found }: Target): Promise<void> {
+  // A used worker may skip a Talos version, which a new plan would refuse.
+  if (node.role === "worker" && talosPathProblem(found.talosVersion, node.talosVersion)) return;
+  if (await waitFor(context, nameOf(node), () => hasJoined(context, node)))
+    throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
 }
 
 interface Progress {
@@ -158,9 +170,11 @@ async function cleanUpAfter(context: Context, node: NodeRef, progress: Progress,
     }
     const earlier = isOurs ? progress.inherited : pending;
     if (!earlier) return { unverified: null, cordoned: null };
+    // The run that began the earlier change may still be relying on the cordon.
+    const isAbandoned = !earlier.runId || context.operator.hasExited(earlier.operatorId);
     return {
       unverified: JSON.stringify(earlier),
-      cordoned: isOurs && !hasRebooted(object) ? null : undefined,
+      cordoned: isOurs && isAbandoned && !hasRebooted(object) ? null : undefined,
     };
   });
 }

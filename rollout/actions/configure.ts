@@ -8,7 +8,7 @@ import { touchedEffects } from "../effects.ts";
 import { type Confirm, withGates } from "../gates.ts";
 import { versionIn } from "../kubernetes-versions.ts";
 import { assertLeaseNotTaken } from "../lease.ts";
-import { mayHaveJoined } from "../observe.ts";
+import { hasJoined, mayHaveJoined } from "../observe.ts";
 import type { ConfigMode } from "../plan-types.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../wait.ts";
 import { changeNode, type Target, tryAnnotate } from "./change.ts";
@@ -126,7 +126,11 @@ async function verify(
   { node, found, mode, api, wasUnverified }: ConfigChange,
   expected: Expectation,
 ) {
-  if (!mayHaveJoined(found)) return verifyConfig(context, node, expected);
+  // A node whose boot had halted could not say whether there is a cluster to be healthy in.
+  const joined =
+    found.details?.joined ??
+    (await waitFor(context, nameOf(node), () => hasJoined(context, node), { see: "unhealthy" }));
+  if (!joined) return verifyConfig(context, node, expected);
 
   const problems = found.details?.problems ?? [];
   if (mode !== "live" || wasUnverified || (api === "ready" && problems.length === 0)) {

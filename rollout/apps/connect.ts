@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { Helm } from "../../clients/helm.ts";
 import { readKubeconfig } from "../../clients/credentials.ts";
-import { Kubernetes } from "../../operations/kubernetes.ts";
+import { Helm } from "../../clients/helm.ts";
+import { Kubernetes } from "../../clients/kubernetes.ts";
 import type { InstallClients } from "./releases.ts";
 
 /** Creates the real clients for a kubeconfig that names a control plane node. */

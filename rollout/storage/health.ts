@@ -2,8 +2,9 @@
 import { RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { Pod } from "../../clients/kubernetes-types.ts";
+import { inParallel } from "../../clients/process.ts";
 import type { ReadContext } from "../context.ts";
-import { listItems } from "../kubernetes.ts";
+import { listItems, listPodsOn } from "../kubernetes.ts";
 import { attempt } from "../wait.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
@@ -58,14 +59,27 @@ export async function readStorage(
   };
 }
 
-/** What a reboot would have to wait for now. */
+/** What the reboots of these nodes would have to wait for now, and what would block their drains. */
 export async function describeStorageProblems(
   context: ReadContext,
   api: KubernetesClient,
+  hostnames: readonly string[],
 ): Promise<string[]> {
-  const report = await attempt(readStorage(context, api));
-  if (report instanceof RetryableError) return [report.message];
-  return report.problems.filter(({ outlook }) => outlook !== "lost").map(({ message }) => message);
+  const blockersOf = async (hostname: string) => {
+    const blockers = await findDrainBlockers(api, hostname, await listPodsOn(api, hostname));
+    return blockers.map((blocker) => `${hostname} cannot be drained. ${blocker}`);
+  };
+  const describe = async () => {
+    if ((await findStorageSystems(api)).length === 0) return [];
+    const { problems } = await readStorage(context, api);
+    const blockers = await inParallel(hostnames, 4, blockersOf);
+    return [
+      ...problems.filter(({ outlook }) => outlook !== "lost").map(({ message }) => message),
+      ...blockers.flat(),
+    ];
+  };
+  const result = await attempt(describe());
+  return result instanceof RetryableError ? [result.message] : result;
 }
 
 async function askAll(

@@ -146,7 +146,7 @@ test("an upgrade, and one that fails", async () => {
           /Rehearsed: 2 nodes went from Talos v1\.14\.0 to v1\.14\.1, 2 nodes were reconfigured, Kubernetes went from v1\.36\.3 to v1\.37\.3, nothing else changed/,
         ),
       ]);
-      expect(all).toMatch(/\d{3} objects of \d+ kinds came back from the snapshot/);
+      expect(all).toMatch(/The restored cluster has \d{3} objects of \d+ kinds/);
       expect(all).toContain(
         "VolumeAttributesClass fast: kubectl-client-side-apply writes it as storage.k8s.io/v1beta1, which Kubernetes 1.37 removed",
       );

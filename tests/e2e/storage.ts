@@ -3,8 +3,9 @@ import { setTimeout as delay } from "node:timers/promises";
 import { onTestFinished } from "vitest";
 import { stringify } from "yaml";
 import { readKubeconfig } from "../../clients/credentials.ts";
-import { Kubernetes } from "../../operations/kubernetes.ts";
-import { NotYet } from "../../operations/wait.ts";
+import { RetryableError } from "../../clients/errors.ts";
+import { Kubernetes } from "../../clients/kubernetes.ts";
+import { listNodes } from "../../rollout/kubernetes.ts";
 import type { Lab } from "./lab.ts";
 
 const namespace = "default";
@@ -78,8 +79,7 @@ const simulated = {
     status: (isWhole: boolean, isCopied: boolean) => {
       const message = `Degraded data redundancy: ${isCopied ? Date.now() % 10_000 : "10000"}/10000 objects degraded`;
       const details = { PG_DEGRADED: isWhole ? null : { severity: "HEALTH_WARN", message } };
-      // Later than now, since nobody writes it any more once another storage is installed.
-      const lastChecked = new Date(Date.now() + 3_600_000).toISOString();
+      const lastChecked = new Date().toISOString();
       return { "ceph.rook.io/v1/%/cephclusters/rook-ceph": { ceph: { lastChecked, details } } };
     },
   },
@@ -143,7 +143,7 @@ export class Storage {
         await this.#look()
           .then((now) => write(...now))
           .catch((error) => {
-            if (!(error instanceof NotYet)) throw error; // the API server is away with its node
+            if (!(error instanceof RetryableError)) throw error; // the API server is away with its node
           });
         await delay(300, undefined, { signal: ended.signal }).catch(() => {});
       }
@@ -160,7 +160,7 @@ export class Storage {
   /** Whether all data is there, and whether what is not is being copied. A cordon keeps copies from starting. */
   async #look(): Promise<[isWhole: boolean, isCopied: boolean]> {
     const machines = await this.#lab.machines();
-    const cordoned = (await this.#kubernetes.nodes()).some(({ spec }) => spec.unschedulable);
+    const cordoned = (await listNodes(this.#kubernetes)).some(({ spec }) => spec.unschedulable);
     const absences = machines.flatMap((machine) => machine.absences);
     const isAway = cordoned || this.isHeld || absences.some(({ until }) => !until);
     if (isAway) this.#stopped = Date.now();
