@@ -12,6 +12,7 @@ import { type Member, memberName, memberProblems, membersBy } from "./etcd.ts";
 import { apiServerOf, type Kubernetes, type KubernetesNode, whyNotReady } from "./kubernetes.ts";
 import { reset, whenSpared } from "./restart-node.ts";
 import { run, type ScriptInput } from "./run.ts";
+import { assertNoLastReplica } from "./storage.ts";
 import type { NodeInput, Talos } from "./talos.ts";
 import { Failure, NotYet, nameOf, say, waitFor } from "./wait.ts";
 
@@ -66,7 +67,15 @@ run<RemoveNodeInput>(async (input, talos) => {
       // One whose role was changed runs as a worker, and has left a member in etcd.
       const { active } = await waitFor(nameOf(node), () => talos.configs(address));
       const change = { ...input, node: { ...node, role: roleIn(active) }, allowQuorumLoss: true };
-      await whenSpared(talos, change, () => reset(talos, node), { forGood: true });
+      const checkReplicas = () =>
+        waitFor("the volumes' replicas", () => assertNoLastReplica(kubernetes, node));
+      // Only the drain of a Ready node can still move replicas away.
+      if (!own || whyNotReady(own)) await checkReplicas();
+      const wipe = async () => {
+        await checkReplicas();
+        await reset(talos, node);
+      };
+      await whenSpared(talos, change, wipe, { forGood: true });
     }
   }
 

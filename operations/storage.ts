@@ -425,6 +425,29 @@ export async function assertNothingBlocks(
   say(`going on, although this keeps pods on it: ${blocks.join(". ")}`);
 }
 
+/**
+ * Refuses to wipe a node that has data of a Longhorn volume with no healthy replica elsewhere.
+ * A failed replica counts: Longhorn marks those of a NotReady node as failed, and can salvage them.
+ */
+export async function assertNoLastReplica(kubernetes: Kubernetes, node: NodeInput): Promise<void> {
+  const longhorn = (await findStorage(kubernetes)).find(({ name }) => name === "Longhorn");
+  if (!longhorn) return;
+  const list = listOf(kubernetes, longhorn);
+  const replicas = (await list<LonghornReplica>("replicas")).map(({ spec }) => spec);
+  // Without a Node object, it is unknown whether the node registered with its domain.
+  const isLocal = ({ nodeID }: LonghornReplica["spec"]) => nodeID?.split(".")[0] === node.hostname;
+
+  const atRisk = (await list<LonghornVolume>("volumes")).filter(({ metadata }) => {
+    const withData = replicas.filter((spec) => spec.volumeName === metadata.name && spec.healthyAt);
+    return withData.some(isLocal) && withData.every((spec) => isLocal(spec) || spec.failedAt);
+  });
+  if (atRisk.length === 0) return;
+  throw new Failure(
+    `${nameOf(node)} was not reset: it holds the last replica of ${few(atRisk.map(volumeName))}. ` +
+      "Add a replica on another node in Longhorn, or delete the volume.",
+  );
+}
+
 /** Disruption budgets of these pods that let none leave, although all are healthy. */
 async function closedBudgets(kubernetes: Kubernetes, pods: readonly Pod[]): Promise<string[]> {
   interface Budget extends StorageObject {

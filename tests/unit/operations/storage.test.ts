@@ -6,6 +6,7 @@ import {
   Refused,
 } from "../../../operations/kubernetes.ts";
 import {
+  assertNoLastReplica,
   assertNothingBlocks,
   describeMissing,
   storageThatMisses,
@@ -233,6 +234,20 @@ test("the only copy of a volume keeps its node, until a setting permits a reboot
   await expect(blocked(kubernetes, true)).rejects.toThrow(/Its data would be lost/);
   objects.replicas?.push(replica("a-2", "w2"));
   await blocked(kubernetes, true);
+});
+
+test.each([
+  ["is NotReady", [nodeOf("w1", "Unknown"), nodeOf("w2")]],
+  ["has no Node object", [nodeOf("w2")]],
+])("the last replica is not wiped on a node that %s", async (_, nodes) => {
+  const replica = (nodeID: string, failedAt: string) =>
+    named(nodeID, { spec: { volumeName: "a", nodeID, healthyAt: now(), failedAt } });
+  const objects = { volumes: [named("a", {})], replicas: [replica("w1", now())] };
+  const { kubernetes } = api(["longhorn.io"], objects, [], nodes);
+  await expect(assertNoLastReplica(kubernetes, node)).rejects.toThrow(/last replica of a/);
+
+  objects.replicas.push(replica("w2", ""));
+  await assertNoLastReplica(kubernetes, node);
 });
 
 test("a database of one instance keeps its node; other closed budgets are only named", async () => {
