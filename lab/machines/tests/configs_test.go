@@ -15,6 +15,7 @@ const configNode, configWorker = "127.201.7.1", "127.201.7.2"
 // TestFailingConfigs applies configs that Talos rejects, reverts or cannot carry out.
 func TestFailingConfigs(t *testing.T) {
 	l := newLab(t)
+	l.medium = newTalos
 	l.ok("gen", "config", "test", "https://"+configNode+":6443", "-o", ".", "--talos-version", "v1.13",
 		"--install-image", installer+":"+newTalos, "--kubernetes-version", newKubernetes)
 	l.ok("config", "endpoint", configNode)
