@@ -2,7 +2,6 @@
  * Reads what became of a config that Talos accepted. Each function takes one look and never waits.
  * Error texts come from the node and may quote config values, so redact them before showing them.
  */
-import type { Role } from "../config/schema.ts";
 import { findBootError, findConfigError, findControllerError } from "./talos-logs.ts";
 
 /** The read-only part of a Talos client. A call that fails rejects. */
@@ -128,7 +127,7 @@ async function readSysctls(talos: TalosReader, address: string, log: string) {
 export async function readComponentFailures(
   talos: TalosReader,
   address: string,
-  role: Role,
+  role: "controlplane" | "worker",
 ): Promise<ComponentFailure[]> {
   const machine = await readMachineStatus(talos, address);
   const isBooting = machine?.stage === "booting";

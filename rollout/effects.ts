@@ -1,7 +1,7 @@
 /** Compares the volumes, kernel modules and sysctls in a machine config with a node's status. */
 import { isDeepStrictEqual } from "node:util";
 import type { EffectKind, EffectStatus } from "../clients/talos-diagnostics.ts";
-import { documentsIn } from "../config/machine-config.ts";
+import { type Documents, documentsIn } from "../config/machine-config.ts";
 import { valueAt } from "../config/yaml.ts";
 
 /** A setting that Talos accepted but has not carried out. */
@@ -20,7 +20,6 @@ type Setting = { readonly id: string; readonly key: string; readonly value: unkn
 );
 
 type Problem = { readonly reason: string; readonly final: boolean } | undefined;
-type Documents = ReadonlyMap<string, unknown>;
 
 const volumePrefixes = {
   UserVolumeConfig: "u-",

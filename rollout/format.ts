@@ -165,7 +165,9 @@ function formatKubernetesUpgrade({
 }: NonNullable<Plan["kubernetesUpgrade"]>): string[] {
   return [
     `Kubernetes ${from.slice(1)} → ${to.slice(1)}: API servers one by one`,
-    `  re-applies manifests over others' changes: ${manifests.join(", ")}`,
+    ...(manifests.length > 0
+      ? [`  re-applies manifests over others' changes: ${manifests.join(", ")}`]
+      : []),
   ];
 }
 
