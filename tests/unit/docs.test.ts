@@ -3,7 +3,7 @@ import { expect, it } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
 
 const pages = ["README.md", "CHANGELOG.md", "lab/README.md", ...globSync("docs/**/*.md")];
-const code = globSync("{config,components,operations,rollout,commands}/**/*.ts");
+const code = globSync("{config,components,rollout,clients,rollout,commands}/**/*.ts");
 const read = (file: string) => readFileSync(file, "utf8");
 const anchors = (page: string) =>
   [...read(page).matchAll(/^#+ (.+)$/gm)].map(([, title = ""]) =>

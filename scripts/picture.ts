@@ -1,34 +1,33 @@
-/** Makes docs/lab.svg out of what `npm run lab` and a preview print: `node docs/picture.ts`. */
-import { readFileSync, writeFileSync } from "node:fs";
+/** Makes docs/lab.svg out of what `npm run lab` and a preview print: `node scripts/picture.ts`. */
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
+import { formatPlan } from "../rollout/format.ts";
 
 const root = join(import.meta.dirname, "..");
 const run = (command: string) =>
   execa("bash", ["-c", command], { cwd: root, all: true, env: { COLUMNS: "80" } });
 
 const stackFile = join(root, "Pulumi.lab.yaml");
+const planFile = join(root, "node_modules/.cache/plan.json");
 const written = readFileSync(stackFile);
 await run("npm run --silent lab -- reset");
 const { all: up } = await run("npm run --silent lab");
-const preview = await run(
-  `eval "$(npm run --silent lab -- env)" && pulumi config set phoebe:talosVersion v1.14.8 && pulumi preview --non-interactive --color=never`,
+await run(
+  `eval "$(npm run --silent lab -- env)" && pulumi config set phoebe:talosVersion v1.14.8 && PHOEBE_PLAN_FILE="${planFile}" pulumi preview --non-interactive --color=never`,
 );
 await run("npm run --silent lab -- reset");
 writeFileSync(stackFile, written);
 
-const [plan = ""] =
-  /^ {4}What pulumi up will do to the nodes:\n(?: {4}\S.*\n)+/m.exec(preview.all) ?? [];
+const plan = formatPlan(JSON.parse(readFileSync(planFile, "utf8")));
+rmSync(planFile);
 const shown = [
   "$ npm run lab",
   ...(up.slice(up.indexOf("The stack lab is up.")).split("\n\nTo use")[0]?.split("\n") ?? []),
   "",
   "$ pulumi config set phoebe:talosVersion v1.14.8 && pulumi preview",
   "…",
-  ...plan
-    .trimEnd()
-    .split("\n")
-    .map((line) => line.slice(4)),
+  ...plan,
 ];
 const escaped = (text: string) => text.replaceAll("&", "&amp;").replaceAll("<", "&lt;");
 const lines = shown.map((line, index) => {
