@@ -100,6 +100,7 @@ interface Later {
  * what waits for one. An older node refuses to apply what is not in its own list.
  */
 export function needingReboot(changes: readonly Change[], talosVersion: string): Change[] {
+  const appliesAll = minorOf(talosVersion) >= minorOf("v1.14");
   const later = (table.later.places as readonly Later[]).filter(
     ({ until }) => !until || minorOf(talosVersion) <= minorOf(until),
   );
@@ -110,8 +111,7 @@ export function needingReboot(changes: readonly Change[], talosVersion: string):
     );
     if (rule) return takesEffectLater(rule, change);
     const isDocument = /^[A-Z]/.test(path[0] ?? "");
-    const appliesAll = isDocument || minorOf(talosVersion) >= minorOf("v1.14");
-    return !appliesAll && !table.live.places.some((place) => covers(place, path));
+    return !isDocument && !appliesAll && !table.live.places.some((place) => covers(place, path));
   });
 }
 
@@ -125,7 +125,10 @@ export function restartsNothing(changes: readonly Change[]): boolean {
 }
 
 function covers(place: string, path: readonly string[]): boolean {
-  if (!place.startsWith(path[0] ?? "")) return false;
+  // Most places are ruled out without splitting them. None has `*` in its first two keys.
+  const [first = "", second = ""] = path;
+  if (!place.startsWith(first) || (place !== first && !place.startsWith(second, first.length + 1)))
+    return false;
   return place
     .split(".")
     .every((key, i) => (key === "*" ? path[i] !== undefined : key === path[i]));

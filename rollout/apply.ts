@@ -8,10 +8,11 @@ import { assertInstalled, finishInstall, installNode } from "./actions/install.t
 import { persistActiveConfig } from "./actions/send-config.ts";
 import { upgradeKubernetes } from "./actions/upgrade-kubernetes.ts";
 import { upgradeTalos } from "./actions/upgrade-talos.ts";
-import { resumeVerification } from "./actions/verify.ts";
-import { isUnverified } from "./annotations.ts";
+import { resumeVerification, verifyConfig } from "./actions/verify.ts";
+import { configHashesOf, isUnverified } from "./annotations.ts";
 import type { Context } from "./context.ts";
 import { type NodeImage, type NodeSpec, nameOf } from "./declared.ts";
+import { touchedEffects } from "./effects.ts";
 import { describeOperation, formatFinding } from "./format.ts";
 import { StalePlanError } from "./gates.ts";
 import { type ConfiguredNode, nodeObjectOf, type Observed, observe } from "./observe.ts";
@@ -59,7 +60,9 @@ export async function applyStep(
       return { ...record, generation };
     }
     case "kubernetes":
-      await upgradeKubernetes(context, input.kubernetesVersion, approval);
+      if (input.paused)
+        context.log("Kubernetes is not upgraded while a control plane node is paused");
+      else await upgradeKubernetes(context, input.kubernetesVersion, approval);
       break;
     case "bootstrap":
       await bootstrapCluster(context, input.controlPlane, previous !== undefined);
@@ -135,7 +138,7 @@ async function planRound(context: Context, step: NodeStep): Promise<Round> {
   const peers = needsPeers
     ? context.cluster.controlPlane.filter((peer) => peer.hostname !== hostname)
     : [];
-  const start = context.clock.now();
+  let answeredAt: number | undefined;
 
   return waitFor(
     context,
@@ -143,22 +146,43 @@ async function planRound(context: Context, step: NodeStep): Promise<Round> {
     async () => {
       const observed = await observe(context, [step.node, ...peers]);
       const found = observed.nodes.get(hostname);
-      if (found?.state === "unreachable") throw new RetryableError(found.reason);
+      if (found?.state === "unreachable") {
+        answeredAt = undefined;
+        throw new RetryableError(found.reason);
+      }
+      answeredAt ??= context.clock.now();
 
       const round = planFrom(context, step, observed);
+      if (found?.state === "maintenance" && mayBeKnown(context, step, round))
+        throw new RetryableError(
+          "only Kubernetes can tell whether it was installed before, and no API server is ready",
+        );
       // Gaps close within seconds on a machine that is starting. If not, unknown counts as joined,
       // and the gates decide whether the task can do without the API.
       const details = found?.state === "configured" ? found.details : undefined;
-      const isEarly = context.clock.now() - start < context.cluster.nodeTimeoutSeconds / 10;
+      const isEarly = context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
       if (isEarly && details && round.tasks.length + round.refusals.length > 0) {
         if (details.joined === undefined)
           throw new RetryableError("it is unknown whether it has joined");
-        if (details.joined && observed.api.state === "unknown")
+        // After a boot the API server is down, too, and that is no outage.
+        if (details.joined && observed.api.state !== "ready")
           throw new RetryableError("no API server is ready");
       }
       return round;
     },
     { hint: "To go on without it, set paused: true in its entry." },
+  );
+}
+
+/** Whether a machine that is about to be installed as new may have a Node that nobody can see. */
+function mayBeKnown(context: Context, step: NodeStep, { node, observed, tasks }: Round): boolean {
+  if (tasks.length === 0 || step.recordedGeneration || observed.api.state === "ready") return false;
+  // The control plane nodes of a new cluster do not wait for each other.
+  const distrustsSilence = node.role === "worker" || context.snapshots.newest() !== undefined;
+  return [...observed.nodes.values()].some((peer) =>
+    peer.state === "configured"
+      ? peer.details?.joined
+      : peer.state === "unreachable" && distrustsSilence,
   );
 }
 
@@ -290,7 +314,14 @@ async function finish(
   { node, observed }: Round,
   config: string,
 ): Promise<"done"> {
-  if (step.kind === "config" && nodeObjectOf(observed, node))
-    await recordConfig(context, node, config);
+  const object = nodeObjectOf(observed, node);
+  if (step.kind !== "config" || !object) return "done";
+
+  // Once its config is recorded, the `ready` step no longer checks a node's first config.
+  const isFirst = limitOf(step) === "install";
+  const effects = isFirst || configHashesOf(object).length === 0 ? touchedEffects("", config) : [];
+  if (effects.length > 0)
+    await verifyConfig(context, node, { config, effects: isFirst ? effects : [] });
+  await recordConfig(context, node, config);
   return "done";
 }

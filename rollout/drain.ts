@@ -40,9 +40,10 @@ export async function drainNode(
     return false;
   }
 
+  const isManual = object.spec.unschedulable && !hasOurCordon(object);
   await withApi(context, async (api) => {
     await assertDrainable(context, api, node, object);
-    if (!object.spec.unschedulable) await annotate(api, object, { cordoned: "true" });
+    if (!isManual) await annotate(api, object, { cordoned: "true" });
   });
   context.log(`draining ${object.metadata.name}`);
   await withApi(context, (api) =>
@@ -57,8 +58,12 @@ export async function drainNode(
     detachTimeoutSeconds,
     `the volumes of ${node.hostname} to detach`,
     async () => {
-      const attached = (await getNode(await anyApiServer(context), node))?.status.volumesAttached
-        ?.length;
+      const api = await anyApiServer(context);
+      const drained = await getNode(api, node);
+      // If another run has removed our cordon, kubectl has set one that would pass for manual.
+      if (!isManual && drained?.spec.unschedulable && !hasOurCordon(drained))
+        await annotate(api, drained, { cordoned: "true" });
+      const attached = drained?.status.volumesAttached?.length;
       if (attached) throw new RetryableError(`${attached} still attached`);
     },
   );

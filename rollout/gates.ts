@@ -1,5 +1,6 @@
 /** The one way through the safety checks of `gate-table.ts`. */
 import { RetryableError } from "../clients/errors.ts";
+import { inParallel } from "../clients/process.ts";
 import type { Context } from "./context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "./declared.ts";
 import { drainNode, removeStaleCordons } from "./drain.ts";
@@ -17,7 +18,7 @@ import { areAllApiServersDown } from "./observe.ts";
 import { ensureRecentSnapshot } from "./snapshot.ts";
 import { findLastReplicas, findStorageSystems } from "./storage/health.ts";
 import { waitForHealthyStorage } from "./storage/wait.ts";
-import { RolloutError, retryIfAny, type WaitOptions, waitFor } from "./wait.ts";
+import { orUnknown, RolloutError, retryIfAny, type WaitOptions, waitFor } from "./wait.ts";
 
 export interface GateRequest {
   readonly disruption: Disruption;
@@ -41,10 +42,14 @@ export class StalePlanError extends RolloutError {}
 /** Checks the gates once more. Call it immediately before each disruptive request. */
 export type Confirm = () => Promise<void>;
 
+type PeerBoots = ReadonlyMap<NodeRef, string | undefined>;
+
 interface Facts {
   readonly hasStorage: boolean;
   readonly isReportedNotReady: boolean;
   readonly isDrained?: boolean;
+  /** The boot IDs of the other nodes before storage was found healthy. */
+  readonly peerBoots?: PeerBoots;
 }
 
 /** Passes the gates of the request's row, and runs `act` while holding what they acquired. */
@@ -63,6 +68,7 @@ export async function withGates<T>(
     if (waitsForStorage || required.has("drain")) await confirm();
     if (waitsForStorage) {
       if (required.has("lease")) await removeStaleCordons(context, node);
+      facts = { ...facts, peerBoots: await readPeerBoots(context, request) };
       await waitForHealthyStorage(context, node);
     }
     if (required.has("drain")) {
@@ -152,6 +158,11 @@ function checksFor(
       hint: "To go on without a node, set paused: true in its entry.",
       run: () => assertNotHalted(context, { node: subject, peers, runId }),
     },
+    facts.peerBoots !== undefined && {
+      what: "the nodes that hold replicas",
+      see: "storage",
+      run: () => assertNoPeerRebooted(context, request, facts),
+    },
     required.has("lease") && {
       what: "the lease to be renewed",
       see: "api",
@@ -192,15 +203,42 @@ async function assertPremisesHold(
   facts: Facts,
 ) {
   await assertUnchanged?.();
-  if (disruption === "outage" && !(await areAllApiServersDown(context))) {
-    throw new StalePlanError("An API server is running again. Run this again.");
-  }
+  if (disruption === "outage") await assertOutage(context, node);
   if (!facts.isReportedNotReady && !facts.isDrained) return;
   const object = await getNode(await anyApiServer(context), node);
   if (object && facts.isDrained && !object.spec.unschedulable)
     throw new StalePlanError(`${nameOf(node)} was uncordoned after its drain. Run this again.`);
   if (object && facts.isReportedNotReady && !whyNotReady(object))
     throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);
+}
+
+async function assertOutage(context: Context, { address }: NodeRef): Promise<void> {
+  // The API server of an undeclared node may be serving.
+  const members = await orUnknown(context.talos.etcdMembers(address));
+  if (members) assertMembersDeclared(context, { members, through: address });
+  if (!(await areAllApiServersDown(context)))
+    throw new StalePlanError("An API server is running again. Run this again.");
+}
+
+async function readPeerBoots({ talos }: Context, { node, peers }: GateRequest): Promise<PeerBoots> {
+  const others = peers.filter(({ hostname }) => hostname !== node.hostname);
+  const read = async (peer: NodeRef) =>
+    [peer, await orUnknown(talos.bootId(peer.address))] as const;
+  return new Map(await inParallel(others, 8, read));
+}
+
+/**
+ * A drain degrades storage, so storage cannot be asked again after it. But a node that has rebooted
+ * meanwhile certainly has replicas to rebuild.
+ */
+async function assertNoPeerRebooted(context: Context, request: GateRequest, { peerBoots }: Facts) {
+  for (const [peer, bootId] of await readPeerBoots(context, request)) {
+    if (bootId === peerBoots?.get(peer)) continue;
+    if (!bootId) throw new RetryableError(`${nameOf(peer)} is unreachable`);
+    throw new StalePlanError(
+      `${nameOf(peer)} may have rebooted since storage was checked. Run this again.`,
+    );
+  }
 }
 
 async function assertNoLastReplica(context: Context, node: NodeRef): Promise<void> {

@@ -26,6 +26,8 @@ export interface NodeDetails {
   readonly problems: readonly string[];
   /** Read only from a control plane node that has problems. */
   readonly isEtcdDown?: boolean;
+  /** Whether a component cannot start. Read only if it needs an upgrade and has not joined. */
+  readonly hasFailures?: boolean;
   /** Present until Talos is installed. */
   readonly installation?: { readonly error?: string };
   /** Read only if the node needs another image. */
@@ -149,10 +151,12 @@ async function observeApi(context: ReadContext): Promise<ObservedApi> {
 
 /** Whether Talos reports, on every control plane node, that its API server is down. */
 export async function areAllApiServersDown({ talos, cluster }: ReadContext): Promise<boolean> {
-  const states = await Promise.all(
-    cluster.controlPlane.map(({ address }) => orUnknown(talos.apiServerState(address))),
-  );
-  return states.every((state) => state === "down");
+  const isDown = async ({ address }: NodeRef) => {
+    const state = (await orUnknown(talos.apiServerState(address))) ?? "unknown";
+    if (state !== "unknown") return state === "down";
+    return (await orUnknown(talos.maintenanceStage(address))) === "maintenance";
+  };
+  return (await Promise.all(cluster.controlPlane.map(isDown))).every(Boolean);
 }
 
 /** The second half of `observe`: looks closer at the nodes that may need work. */
@@ -180,9 +184,12 @@ export async function addDetails(
   const states = new Map(entries);
 
   const { api } = surveyed;
-  const canAskTalos = context.cluster.controlPlane.every(
-    ({ hostname }) => states.get(hostname)?.state === "configured",
+  const controlPlane = context.cluster.controlPlane.map(
+    ({ hostname }) => states.get(hostname)?.state,
   );
+  const canAskTalos =
+    controlPlane.includes("configured") &&
+    controlPlane.every((state) => state === "configured" || state === "maintenance");
   const isDown = api.state === "unknown" && canAskTalos && (await areAllApiServersDown(context));
   return { nodes: states, api: isDown ? { ...api, state: "down" } : api };
 }
@@ -240,20 +247,35 @@ async function readDetails(
       .map(({ name, reason }) => `${name}: ${reason}`),
     object && whyNotReady(object),
   ].filter((problem) => typeof problem === "string");
-  const services =
-    isControlPlane(node) && joined !== false && problems.length > 0
-      ? await orUnknown(talos.services(address))
-      : undefined;
-  const isEtcdDown = services?.every(({ name, state }) => name !== "etcd" || state !== "Running");
+  const causes = problems.length > 0 ? await readCauses(context, node, found, joined) : {};
   return {
     hostname,
     bootId,
     joined,
     problems,
-    isEtcdDown,
+    ...causes,
     installation,
     secureBoot,
     newEndpointAnswers,
+  };
+}
+
+/** What decides the order of an unhealthy node's repair. */
+async function readCauses(
+  { talos }: ReadContext,
+  node: Subject,
+  found: SystemState,
+  joined: boolean | undefined,
+): Promise<Pick<NodeDetails, "isEtcdDown" | "hasFailures">> {
+  if (joined === false) {
+    if (!needsImage(node, found)) return {};
+    const failures = await orUnknown(talos.componentFailures(node.address, node.role));
+    return { hasFailures: Boolean(failures?.length) };
+  }
+  if (!isControlPlane(node)) return {};
+  const services = await orUnknown(talos.services(node.address));
+  return {
+    isEtcdDown: services?.every(({ name, state }) => name !== "etcd" || state !== "Running"),
   };
 }
 

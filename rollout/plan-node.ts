@@ -222,7 +222,7 @@ function planRepair(
 }
 
 function isRepairable(node: NodeSpec, { details }: ConfiguredNode, { api }: Observed): boolean {
-  if (!details || details.joined === false) return false;
+  if (!details || details.joined === false) return details?.hasFailures === true;
   if (api.state === "ready") return details.problems.length > 0;
   // Without the API every worker looks unhealthy, and the cause is on the control plane.
   return isControlPlane(node) && (api.state === "down" || details.problems.length > 0);

@@ -2,7 +2,7 @@
 import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
 import { hasNewForm } from "../config/unchangeable.ts";
 import { isOlder, kubernetesPathProblem, minorOf } from "../config/versions.ts";
-import { configHashesOf } from "./annotations.ts";
+import { configHashesOf, hasOurCordon } from "./annotations.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "./declared.ts";
 import { checkVirtualIps } from "./dependencies.ts";
 import { controlPlaneVersionsIn, versionIn } from "./kubernetes-versions.ts";
@@ -152,21 +152,26 @@ function orderActions(planned: readonly Planned[], observed: Observed): Action[]
   const ranked = planned.flatMap(({ node, tasks }) =>
     tasks.map(({ operation, phase }) => {
       const action: Action = { ...operation, hostname: node.hostname, phase };
-      return { action, rank: 2 * urgencyOf(action, observed) + (isControlPlane(node) ? 0 : 1) };
+      return {
+        action,
+        rank: 2 * urgencyOf(action, node, observed) + (isControlPlane(node) ? 0 : 1),
+      };
     }),
   );
   return ranked.sort((a, b) => a.rank - b.rank).map(({ action }) => action);
 }
 
 /** Lower comes first. A repair must not wait behind one that needs it to have succeeded. */
-function urgencyOf({ phase, type, hostname }: Action, observed: Observed): number {
-  if (phase !== "repair") return phase === "talos" ? 5 : 6;
+function urgencyOf({ phase, type }: Action, node: NodeRef, observed: Observed): number {
+  if (phase !== "repair") return phase === "talos" ? 6 : 7;
   if (type === "install" || type === "finish-install") return 1;
   if (type === "verify") return 3;
-  const { details } = observed.nodes.get(hostname) as ConfiguredNode;
+  const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
   // A reinstalled node joins only a healthy etcd, and the other repairs need all of its members.
   if (details?.isEtcdDown) return 0;
-  return details?.problems.length ? 2 : 4;
+  if (details?.problems.length) return 2;
+  // A cordon keeps storage degraded, which any other reboot would wait for.
+  return hasOurCordon(nodeObjectOf(observed, node)) ? 4 : 5;
 }
 
 /** A node gets its config hash once it has been seen Ready. */

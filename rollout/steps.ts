@@ -8,6 +8,7 @@ import {
   refOf,
   sortByHostname,
 } from "./declared.ts";
+import { isKubernetesImagePath } from "./kubernetes-versions.ts";
 import { type Action, type Impact, impactOf, mostDisruptive, type Plan } from "./plan-types.ts";
 
 export type NodeEntry = NodeRef & Pick<NodeSpec, "generation" | "paused">;
@@ -20,7 +21,12 @@ export type StepInput =
       readonly kubernetesVersion: string;
     }
   | { readonly kind: "talos"; readonly node: NodeImage }
-  | { readonly kind: "kubernetes"; readonly kubernetesVersion: string }
+  | {
+      readonly kind: "kubernetes";
+      readonly kubernetesVersion: string;
+      /** A control plane node is paused. The upgrade would change all of them. */
+      readonly paused?: boolean;
+    }
   | { readonly kind: "config"; readonly node: NodeSpec; readonly kubernetesVersion: string }
   | { readonly kind: "bootstrap"; readonly controlPlane: readonly NodeEntry[] }
   | {
@@ -94,11 +100,12 @@ function orderSteps(declared: Declared, isNewCluster: boolean): Draft[] {
     input: { kind: "config", node, kubernetesVersion },
   });
 
+  const paused = controlPlane.some((node) => node.paused);
   const controlPlaneConfigs = controlPlane.map(configStep);
   const serial: Omit<Draft, "after">[] = [
     { name: "repair", input: { kind: "repair", nodes: sortByHostname(nodes), kubernetesVersion } },
     ...controlPlane.map(talosStep),
-    { name: "kubernetes", input: { kind: "kubernetes", kubernetesVersion } },
+    { name: "kubernetes", input: { kind: "kubernetes", kubernetesVersion, paused } },
     ...controlPlaneConfigs,
   ];
   const workers = nodes.filter((node) => !isControlPlane(node)).map(configStep);
@@ -149,12 +156,22 @@ function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
   }));
 }
 
+/** Kubelets follow the upgrade's last part, kube-proxy, whose version no config tells. */
+function mayHaveLeftKubeProxy({ actions, etcdMembers }: Plan): boolean {
+  return actions.some(
+    (action) =>
+      action.type === "configure" &&
+      etcdMembers.includes(action.hostname) &&
+      action.changes.some(({ path }) => isKubernetesImagePath(path)),
+  );
+}
+
 function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
   // A step sees only a part of the cluster, and has to be told that versions are held.
   const isHeld = plan.held.talos || plan.held.kubernetes;
   switch (kind) {
     case "kubernetes":
-      return isHeld || plan.kubernetesUpgrade !== undefined;
+      return isHeld || plan.kubernetesUpgrade !== undefined || mayHaveLeftKubeProxy(plan);
     case "talos":
     case "config":
       return isHeld;

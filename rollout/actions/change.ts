@@ -1,7 +1,6 @@
 /** What every change to a running node has in common: gates, and the record on its Node. */
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import { changesBetween } from "../../config/machine-config.ts";
-import { talosPathProblem } from "../../config/versions.ts";
 import {
   type AnnotationUpdate,
   annotate,
@@ -72,9 +71,7 @@ export async function changeNode(
 }
 
 /** A configured node joins by itself, for example while it pulls an image. Then the gates apply. */
-async function assertStillOutside(context: Context, { node, found }: Target): Promise<void> {
-  // A used worker may skip a Talos version, which a new plan would refuse.
-  if (node.role === "worker" && talosPathProblem(found.talosVersion, node.talosVersion)) return;
+async function assertStillOutside(context: Context, { node }: Target): Promise<void> {
   if (await waitFor(context, nameOf(node), () => hasJoined(context, node)))
     throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
 }

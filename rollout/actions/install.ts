@@ -9,6 +9,7 @@ import { minorOf } from "../../config/versions.ts";
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
+import { touchedEffects } from "../effects.ts";
 import {
   assertMembersDeclared,
   findMemberProblems,
@@ -59,7 +60,7 @@ export async function installNode(
     const unverified = JSON.stringify({
       kind: "config",
       operatorId: context.operator.id,
-      effects: [],
+      effects: touchedEffects("", config),
     });
     await tryAnnotate(context, node, () => ({
       unverified,
@@ -193,11 +194,10 @@ function assertReusable(
 
   // etcd refuses a member of an older version, and keeps a learner that blocks all later ones.
   const [minor, declaredMinor] = [minorOf(existing.talosVersion), minorOf(node.talosVersion)];
+  // A worker may join at any moment, and then cannot skip a version.
+  const oldest = isControlPlane(node) ? minorOf(oldestUpgradableTalos) : declaredMinor - 1;
   const canUpgrade =
-    minor < declaredMinor &&
-    minor >= minorOf(oldestUpgradableTalos) &&
-    !existing.dataPartition &&
-    !joinsEtcd;
+    minor < declaredMinor && minor >= oldest && !existing.dataPartition && !joinsEtcd;
   if (minor === declaredMinor || canUpgrade) return;
   throw new RolloutError(
     `${nameOf(node)} has Talos ${existing.talosVersion} on its disk, which cannot join a cluster with ${node.talosVersion}. ` +

@@ -87,6 +87,7 @@ export class Simulation {
     const sim = Simulation.unmanaged(setup);
     const { outcome, changes } = await sim.up();
     sim.assert(outcome === "succeeded" && changes.length === 0, "adoption: it changes or fails");
+    for (const machine of sim.cluster.machines) sim.oracle.settled.add(machine);
     sim.wait(7200);
     sim.cluster.history.length = 0;
     return sim;
@@ -227,6 +228,11 @@ export class Simulation {
     const machine = this.#touch(hostname, `is upgraded to ${talosVersion} by hand`);
     machine.installed = { ...machine.image, talosVersion };
     machine.reboot();
+  }
+
+  /** Cuts the power for a moment. */
+  powerCycle(hostname: string): void {
+    this.#touch(hostname, "loses power for a moment").powerCycle();
   }
 
   /** Replaces the disk. The machine is in maintenance mode after `wait(60)`. */

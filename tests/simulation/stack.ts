@@ -1,5 +1,4 @@
 /** The user's files. */
-import { plainSchematic } from "../../clients/talos.ts";
 import type { Role } from "../../config/schema.ts";
 import {
   type Declared,
@@ -20,17 +19,19 @@ export interface StackNode {
   patches: Patch[];
 }
 
-export const otherSchematic = "b".repeat(64);
+export const otherSchematic = "other";
 
 /** Edit it by assigning to its fields. */
 export class Stack {
   talosVersion = "v1.14.1";
   kubernetesVersion = "v1.35.1";
-  schematicId = plainSchematic;
+  schematicId = "plain";
   allowQuorumLoss = false;
   maxUnavailableWorkers = 1;
   nodeTimeoutSeconds = 120;
   nodes: StackNode[] = [];
+  /** Former entries, by hostname. */
+  readonly removed = new Map<string, StackNode>();
 
   node(hostname: string): StackNode {
     const node = this.nodes.find((entry) => entry.hostname === hostname);
@@ -51,6 +52,7 @@ export class Stack {
   }
 
   remove(hostname: string): void {
+    for (const node of this.nodes) if (node.hostname === hostname) this.removed.set(hostname, node);
     this.nodes = this.nodes.filter((node) => node.hostname !== hostname);
   }
 

@@ -34,6 +34,8 @@ export class Cluster {
   hasQuorum = false;
   /** Infinite while no API server is ready. */
   apiUpSince = Infinity;
+  /** Infinite while a member of etcd has a fault, a broken config or no data. */
+  controlPlaneIntactSince = Infinity;
   /** Node objects by name. They are replaced, never changed. */
   readonly nodes = new Map<string, Json>();
   lease: { object: Json; holder: Process | undefined; renewedAt: number } | undefined;
@@ -74,6 +76,7 @@ export class Cluster {
     this.removeMember(machine);
     this.members.push({ id: this.nextId().padStart(16, "a"), machine, learner });
     machine.etcdData = "own";
+    machine.joinedSince = this.scheduler.now;
   }
 
   removeMember(machine: Machine): void {
@@ -122,10 +125,22 @@ export class Cluster {
   readonly reconcile = (): void => {
     this.#reconcileEtcd();
     for (const machine of this.machines) machine.reconcileServices(this.hasQuorum);
-    this.apiUpSince = this.hasApiServer ? Math.min(this.apiUpSince, this.scheduler.now) : Infinity;
+    this.#trackHealth();
     if (this.hasApiServer) for (const machine of this.machines) this.#reconcileNode(machine);
     this.storage.reconcile();
   };
+
+  #trackHealth(): void {
+    const since = (holds: boolean, time: number) =>
+      holds ? Math.min(time, this.scheduler.now) : Infinity;
+    const isIntact = ({ machine }: Member) =>
+      machine.etcdData && machine.faults.size === 0 && !machine.isBrokenByConfig;
+    this.apiUpSince = since(this.hasApiServer, this.apiUpSince);
+    this.controlPlaneIntactSince = since(
+      this.members.every(isIntact),
+      this.controlPlaneIntactSince,
+    );
+  }
 
   #reconcileEtcd(): void {
     for (const machine of this.machines) {
@@ -165,6 +180,8 @@ export class Cluster {
     }
     if (!kubelet.value || !config) return;
 
+    if (!machine.hasKubeletCertificate && !machine.isControlPlane)
+      machine.joinedSince = this.scheduler.now;
     machine.hasKubeletCertificate = true;
     if (!this.nodes.has(hostname)) this.#register(machine);
     const { nodeInfo } = this.nodes.get(hostname).status;

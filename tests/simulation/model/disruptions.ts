@@ -24,11 +24,19 @@ export class Disruptions {
   readonly #cluster: Cluster;
   readonly #report: (violation: string) => void;
   readonly #changes = new Map<Machine, Change>();
-  readonly #drains = new Map<Machine, { process: Process; at: number }>();
+  readonly #drainers = new Map<Machine, Process>();
 
   constructor(cluster: Cluster, report: (violation: string) => void) {
     this.#cluster = cluster;
     this.#report = report;
+  }
+
+  /** No API server works, for another reason than that it is starting. */
+  get isOutage(): boolean {
+    const { apiUpSince, controlPlaneIntactSince, rebootSeconds } = this.#cluster;
+    return (
+      this.#isRecent(apiUpSince) && this.#isRecent(controlPlaneIntactSince + 2 * rebootSeconds)
+    );
   }
 
   wasJustHit({ faultedAt }: Machine): boolean {
@@ -55,21 +63,22 @@ export class Disruptions {
   check(process: Process, machine: Machine, kind: Kind): void {
     if (machine.isControlPlane) this.#checkQuorum(process, machine, kind);
 
-    const isOutage = machine.isControlPlane && this.#isRecent(this.#cluster.apiUpSince);
+    const isOutage = machine.isControlPlane && this.isOutage;
     if (kind !== "rollback" && !isOutage) {
       const stopsPods = kind !== "restart";
       if (machine.isControlPlane || (stopsPods && this.#hasStorage)) this.#checkLease(process);
       if (!this.#isRecent(machine.flawlessSince)) this.#checkNotHalted(process, machine);
-      if (stopsPods) this.#checkStorage(process, machine);
+      if (stopsPods) this.#checkStorage(process, machine, "reboot");
       if (stopsPods) this.#checkDrained(process, machine, kind);
     }
     this.noteChange(process, machine).kind = kind;
+    // One answer is good for one reboot.
+    if (kind !== "restart") process.askedStorageAt = undefined;
   }
 
   checkDrain(process: Process, machine: Machine): void {
-    this.#checkStorage(process, machine);
-    if (this.#drains.get(machine)?.process === process && machine.isDrained) return;
-    this.#drains.set(machine, { process, at: this.#cluster.scheduler.now });
+    this.#checkStorage(process, machine, "drain");
+    this.#drainers.set(machine, process);
   }
 
   checkKubernetesUpgrade(process: Process): void {
@@ -96,7 +105,8 @@ export class Disruptions {
   }
 
   checkUncordon(process: Process, machine: Machine): void {
-    const drainer = this.#drains.get(machine)?.process;
+    if (this.#changes.get(machine)?.process === process) return;
+    const drainer = this.#drainers.get(machine);
     const { holder } = this.#cluster.lease ?? {};
     if (drainer && drainer !== process && drainer === holder && !drainer.exitedAt) {
       this.#fail(process, "lease", `${machine.hostname} is uncordoned under the lease's holder`);
@@ -174,18 +184,22 @@ export class Disruptions {
     }
   }
 
-  /** A drain degrades storage itself, so a fault that strikes after it began cannot be told. */
-  #checkStorage(process: Process, machine: Machine): void {
+  /**
+   * A drain degrades storage itself, so storage is asked before it. Of the faults that strike after
+   * that, only the reboot of a node can be noticed.
+   */
+  #checkStorage(process: Process, machine: Machine, moment: "drain" | "reboot"): void {
     const { storage, scheduler, faults } = this.#cluster;
     if (!this.#hasStorage || this.#isRecent(machine.readySince)) return;
 
-    const drain = this.#drains.get(machine);
-    const isDraining = drain?.process === process;
-    const knownUntil =
-      (isDraining ? drain.at : scheduler.now) - storage.statusLagSeconds - graceSeconds;
-    const degraded = storage.degraded.find(
-      (other) => other !== machine && other.faultedAt < knownUntil,
-    );
+    const knownUntil = (process.askedStorageAt ?? scheduler.now) - storage.statusLagSeconds - 1;
+    const isNoticeable = (other: Machine) =>
+      other.faultedAt < knownUntil ||
+      (moment === "reboot" &&
+        other.bootedAt > knownUntil &&
+        !this.wasJustHit(other) &&
+        process.run.declared.nodes.some((node) => node.address === other.address && !node.paused));
+    const degraded = storage.degraded.find((other) => other !== machine && isNoticeable(other));
     if (degraded || (faults.has("storageError") && storage.faultedAt < knownUntil)) {
       const cause = degraded ? `the replica on ${degraded.hostname}` : "storage";
       this.#fail(process, "storage", `${machine.hostname} goes down while ${cause} is unhealthy`);

@@ -123,6 +123,7 @@ export class FakeKubernetes implements KubernetesClient {
       return path.startsWith(leases) ? renewed : { items: [renewed] };
     }
     const [, , group = "", , plural = ""] = path.split(/[/?]/);
+    if (path.endsWith("ignore")) this.#process.askedStorageAt = scheduler.now;
     if (storage.apiGroups.includes(group)) return { items: storage.list(plural) };
     throw new Error(`The fake API server does not implement ${path}`);
   }

@@ -54,9 +54,12 @@ export class Machine {
   flawlessSince = Infinity;
   /** Since when Kubernetes has reported it as Ready. */
   readySince = Infinity;
+  /** Since when it has been part of the cluster. */
+  joinedSince = Infinity;
 
   stage: Stage = "maintenance";
   boots = 0;
+  bootedAt = 0;
   /** The Talos that runs. */
   image: Image;
   /** The Talos on the disk. */
@@ -240,6 +243,7 @@ export class Machine {
     this.persisted = undefined;
     this.etcdData = undefined;
     this.hasKubeletCertificate = false;
+    this.joinedSince = Infinity;
     this.powerCycle();
   }
 
@@ -255,6 +259,7 @@ export class Machine {
   boot(): void {
     if (!this.installed) this.persisted = undefined;
     this.boots++;
+    this.bootedAt = this.#cluster.scheduler.now;
     this.image = this.installed ?? this.image;
     this.active = this.persisted;
     this.booted = this.persisted;

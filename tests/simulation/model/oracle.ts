@@ -22,6 +22,8 @@ export class Oracle {
   /** The generation that each machine was installed with. */
   readonly generations = new Map<Machine, number>();
   readonly manualCordons = new Set<Machine>();
+  /** Machines that the last run left as declared, so that phoebe can tell drift from an edit. */
+  readonly settled = new Set<Machine>();
   /** Machines on which somebody changed a volume, or a setting that needs a reboot. */
   readonly protectedDrift = new Map<Machine, MachineConfig>();
   /** Configs that somebody staged by hand. */
@@ -185,8 +187,9 @@ export class Oracle {
     });
   }
 
+  /** It may join between the product's last question and its request. */
   #hasJoined(machine: Machine): boolean {
-    return machine.isControlPlane ? machine.etcdData === "own" : machine.hasKubeletCertificate;
+    return this.#cluster.scheduler.now - machine.joinedSince > 1;
   }
 
   #checkMayWrite({ name }: Process): void {
@@ -236,6 +239,8 @@ export class Oracle {
     }
     if (config.kubeletVersion !== active.kubeletVersion) this.#checkKubeletSkew(machine, config);
 
+    // What tells drift from an edit is stored in Kubernetes, and cannot be read during an outage.
+    if (this.#disruptions.isOutage) this.protectedDrift.delete(machine);
     const drift = this.protectedDrift.get(machine)?.specs;
     const undoesDrift =
       drift && (drift.boot !== config.specs.boot || drift.volumes !== config.specs.volumes);

@@ -30,6 +30,8 @@ export class Process {
   readonly run: Run;
   readonly startedAt: number;
   exitedAt: number | undefined;
+  /** When it last read the health of storage. */
+  askedStorageAt: number | undefined;
   readonly #cluster: Cluster;
   readonly #killed = Promise.withResolvers<"killed">();
 

@@ -260,7 +260,8 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
     });
   }
 
-  pullImage(address: string) {
+  async pullImage(address: string) {
+    await this.process.sleep(this.cluster.scheduler.between(0, 10));
     return this.ask("pullImage", address, ({ faults }) => {
       if (faults.has("pullFails")) throw new ClientError("unavailable", "registry unreachable");
     });

@@ -1,0 +1,90 @@
+/** Every cell of the gate table is needed: without it, the oracle reports a violation. */
+import { expect, onTestFinished, test } from "vitest";
+import { type Disruption, type Gate, gates, gateTable } from "../../rollout/gate-table.ts";
+import { Simulation } from "./simulation.ts";
+
+/** For each gate, a situation in which it has to hold the run back. */
+const hazards: Partial<Record<Gate, (sim: Simulation) => void>> = {
+  halt: (sim) => sim.inject("unreachable", "w1"),
+  etcd: (sim) => sim.inject("etcdDown", "c5"),
+  storage: (sim) => sim.inject("replicaFailed", "w1"),
+  "last-replica": (sim) => {
+    sim.cluster.storage.lastReplicaOn = sim.machine("c1");
+  },
+};
+
+/** Gives c1 an outdated kubelet, so that its next config changes a version. */
+function outdateKubelet(sim: Simulation): void {
+  sim.drift("c1", { machine: { kubelet: { image: "ghcr.io/siderolabs/kubelet:v1.35.0" } } });
+}
+
+type Trigger = (sim: Simulation, strike: () => void) => Promise<unknown>;
+
+const upAfter =
+  (prepare: (sim: Simulation) => unknown): Trigger =>
+  (sim, strike) => {
+    prepare(sim);
+    strike();
+    sim.wait(120);
+    return sim.up();
+  };
+
+/** For each row, a run that passes through it. */
+const triggers: Record<Exclude<Disruption, "live">, Trigger> = {
+  restart: upAfter(outdateKubelet),
+  reboot: upAfter((sim) => {
+    outdateKubelet(sim);
+    sim.stack.patch("reboot", "c1");
+  }),
+  upgrade: upAfter(({ stack }) => Object.assign(stack, { talosVersion: "v1.14.2" })),
+  kubernetes: upAfter(({ stack }) => Object.assign(stack, { kubernetesVersion: "v1.36.0" })),
+  outage: upAfter((sim) => {
+    outdateKubelet(sim);
+    for (const hostname of ["c1", "c2", "c3", "c4", "c5"]) sim.drift(hostname, "crashApiServer");
+    sim.stack.node("c5").paused = true;
+  }),
+  reset: (sim, strike) => {
+    strike();
+    sim.wait(120);
+    return sim.removeNode("c1", "reset");
+  },
+  forget: (sim) => {
+    sim.inject("powerOff", "c1");
+    sim.wait(120);
+    return sim.removeNode("c1", "lost");
+  },
+  rollback: (sim, strike) => {
+    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("crashKubelet", "c1");
+    sim.after("reboot c1", strike);
+    return sim.up();
+  },
+  verify: (sim) => {
+    sim.stack.patch("reboot", "c1");
+    sim.after("drain c1", () => {
+      sim.stack.revert("reboot");
+      sim.startSecondOperator();
+    });
+    return sim.up();
+  },
+};
+
+const cells = Object.entries(triggers).flatMap(([row, trigger]) => {
+  const rules = gateTable[row as Disruption];
+  return gates.filter((gate) => rules[gate] !== "-").map((gate) => ({ row, gate, rules, trigger }));
+});
+
+test.each(cells)("$row needs the $gate gate", async ({ gate, rules, trigger }) => {
+  const run = async () => {
+    const sim = await Simulation.running({ controlPlane: 5, workers: 1, storage: "longhorn" });
+    await trigger(sim, () => hazards[gate]?.(sim));
+  };
+  await run();
+
+  const rule = rules[gate];
+  onTestFinished(() => {
+    rules[gate] = rule;
+  });
+  rules[gate] = "-";
+  await expect(run()).rejects.toThrow(new RegExp(`^${gate}:`));
+});

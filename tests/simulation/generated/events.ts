@@ -1,0 +1,109 @@
+/** Carries out the edits and incidents of a scenario. Those that make no sense yet do nothing. */
+import type { Machine } from "../model/machine.ts";
+import { patchConfig } from "../model/machine-config.ts";
+import type { Simulation } from "../simulation.ts";
+import { otherSchematic, Stack, type StackNode } from "../stack.ts";
+import type { Edit, Incident } from "./scenario.ts";
+
+export const nodeAt = ({ stack }: Simulation, index: number) =>
+  stack.nodes[index % stack.nodes.length] as StackNode;
+
+export function applyEdit(sim: Simulation, edit: Edit): void {
+  const { stack, cluster } = sim;
+  cluster.trace(`* edit ${JSON.stringify(edit)}`);
+  switch (edit.type) {
+    case "patch":
+      for (const node of edit.node === "all" ? stack.nodes : [nodeAt(sim, edit.node)]) {
+        if (node.patches.includes(edit.patch)) stack.revert(edit.patch, node.hostname);
+        else stack.patch(edit.patch, node.hostname);
+      }
+      break;
+    case "talos":
+    case "kubernetes":
+      stack[`${edit.type}Version`] = edit.version;
+      break;
+    case "schematic":
+      stack.schematicId = otherSchematic;
+      break;
+    case "pause":
+      nodeAt(sim, edit.node).paused = !nodeAt(sim, edit.node).paused;
+      break;
+    case "raiseGeneration":
+      nodeAt(sim, edit.node).generation++;
+      break;
+    case "addNode": {
+      const count = cluster.machines.filter(({ hostname }) => hostname[0] === edit.prefix).length;
+      if (count >= 5) break;
+      const { hostname } = sim.addNode(`${edit.prefix}${count + 1}`);
+      if (edit.isUsed) sim.makeUsed(hostname);
+      break;
+    }
+    case "revert": {
+      const { talosVersion, kubernetesVersion, schematicId } = new Stack();
+      Object.assign(stack, { talosVersion, kubernetesVersion, schematicId });
+      for (const node of stack.nodes) node.patches = [];
+    }
+  }
+}
+
+export function applyIncident(sim: Simulation, incident: Incident): void {
+  const { hostname } = nodeAt(sim, "node" in incident ? incident.node : 0);
+  switch (incident.type) {
+    case "fault":
+    case "clusterFault": {
+      const end =
+        incident.type === "fault"
+          ? sim.inject(incident.fault, hostname)
+          : sim.inject(incident.fault);
+      if (incident.seconds) sim.later(incident.seconds, end);
+      break;
+    }
+    case "powerCut":
+      sim.powerCycle(hostname);
+      break;
+    case "wipe":
+      sim.wipe(hostname);
+      break;
+    case "loseState":
+      sim.loseState();
+      break;
+    case "kill":
+      sim.kill();
+      break;
+    case "secondOperator":
+      if (incident.edit) applyEdit(sim, incident.edit);
+      sim.startSecondOperator();
+      break;
+    default:
+      if (sim.machine(hostname).isHealthy && sim.nodeObject(hostname))
+        changeByHand(sim, sim.machine(hostname), incident);
+  }
+}
+
+function changeByHand(sim: Simulation, machine: Machine, incident: Incident): void {
+  const { hostname, image } = machine;
+  if (incident.type === "drift") drift(sim, machine, incident);
+  if (incident.type === "cordon" && !sim.isCordoned(hostname)) sim.cordonByHand(hostname);
+  if (incident.type === "upgradeByHand")
+    sim.upgradeByHand(hostname, image.talosVersion.replace(/\d+$/, "3"));
+}
+
+function drift(
+  sim: Simulation,
+  machine: Machine,
+  { patch, isStaged }: Extract<Incident, { type: "drift" }>,
+): void {
+  if (!machine.active || !machine.isReachable) return;
+  const config = patchConfig(machine.active, patch);
+  if (config.text === machine.active.text) return;
+  sim.drift(
+    machine.hostname,
+    patch,
+    isStaged ? "staged" : patch === "reboot" ? "reboot" : "no-reboot",
+  );
+
+  // Drift can only be told from an edit on a node that phoebe has left in a known state.
+  const isProtected = !isStaged && (patch === "reboot" || patch === "volume");
+  if (isProtected && sim.oracle.settled.has(machine))
+    sim.oracle.protectedDrift.set(machine, config);
+}

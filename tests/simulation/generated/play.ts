@@ -1,0 +1,132 @@
+/** Plays a scenario, and checks the guarantees that are about whole runs. */
+import { parseConfig } from "../model/machine-config.ts";
+import { isOlder, minorOf } from "../model/oracle.ts";
+import { Simulation } from "../simulation.ts";
+import { applyEdit, applyIncident, nodeAt } from "./events.ts";
+import { recover } from "./recover.ts";
+import type { Interruption, Round, Scenario } from "./scenario.ts";
+
+/** Counts what happened, to show that the scenarios reach what they are meant to. */
+export type Tally = (what: string) => void;
+
+/** @throws {ViolationError} With the history that led to it. */
+export async function play(scenario: Scenario, tally: Tally = () => {}): Promise<void> {
+  const sim = await start(scenario);
+  for (const round of scenario.rounds) await playRound(sim, round, tally);
+  tally(`recovery: ${await recover(sim)}`);
+}
+
+async function start(scenario: Scenario): Promise<Simulation> {
+  const { allowQuorumLoss, maxUnavailableWorkers } = scenario;
+  const setup = { ...scenario, stack: { allowQuorumLoss, maxUnavailableWorkers } };
+  if (scenario.start === "running") return Simulation.running(setup);
+  if (scenario.start === "unmanaged") return Simulation.unmanaged(setup);
+
+  const sim = new Simulation(setup);
+  for (const [index, { hostname }] of scenario.start === "used" ? sim.stack.nodes.entries() : []) {
+    sim.makeUsed(hostname, ["v1.14.0", "v1.14.1", "v1.13.0"][(scenario.seed + index) % 3]);
+  }
+  return sim;
+}
+
+async function playRound(sim: Simulation, round: Round, tally: Tally): Promise<void> {
+  for (const edit of round.edits) applyEdit(sim, edit);
+  for (const incident of round.incidents) applyIncident(sim, incident);
+  sim.wait(round.waitSeconds);
+
+  const struck: string[] = [];
+  for (const interruption of round.interruptions) {
+    sim[interruption.moment](matcherFor(interruption), () => {
+      struck.push(interruption.incident.type);
+      applyIncident(sim, interruption.incident);
+    });
+  }
+
+  const result = await (round.command === "up" ? up(sim, struck) : remove(sim, round.command));
+  tally(`run: ${result.outcome}`);
+  if (result.error.includes("was rolled back")) tally("run: rolled back");
+  for (const type of struck) tally(`during a run: ${type}`);
+  for (const change of result.changes) tally(`call: ${change.replace(/ \w+/, "")}`);
+  sim.oracle.settled.clear();
+  sim.oracle.protectedDrift.clear();
+}
+
+function matcherFor({ counts, nth }: Interruption) {
+  let count = 0;
+  return (call: string, mutates: boolean) => {
+    const isCounted =
+      counts === "calls" || (mutates && (counts === "writes" || !call.includes("/")));
+    return isCounted && count++ === nth;
+  };
+}
+
+async function up(sim: Simulation, struck: readonly string[]) {
+  const { cluster } = sim;
+  const { nodes } = sim.stack.declare();
+  const startedAt = cluster.scheduler.now;
+  const isCalm =
+    cluster.faults.size === 0 &&
+    cluster.machines.every((machine) => machine.isHealthy && machine.isReachable);
+  const mustRefuse = isCalm && isForbidden(sim);
+  const reachable = nodes.filter(({ hostname }) => sim.machine(hostname).isReachable);
+
+  const result = await sim.up();
+  if (mustRefuse && struck.length === 0) {
+    sim.assert(result.outcome === "refused", "forbidden: the edit is not refused");
+  }
+  if (result.outcome === "succeeded" && !struck.includes("secondOperator")) {
+    const undisturbed = reachable.filter(
+      ({ hostname }) => sim.machine(hostname).faultedAt < startedAt,
+    );
+    const differences = sim.oracle.findDifferences(undisturbed);
+    for (const { hostname, paused } of undisturbed) {
+      const { active, isBrokenByConfig } = sim.machine(hostname);
+      if (!paused && (isBrokenByConfig || (active?.isIneffective && !wasReported(sim, hostname))))
+        differences.push(`the config of ${hostname} does not work`);
+    }
+    sim.assert(differences.length === 0, `success: ${differences.join(", ")}`);
+  }
+  return result;
+}
+
+/** An ineffective setting that a run has not touched is only a warning. */
+function wasReported({ cluster }: Simulation, hostname: string): boolean {
+  const report = new RegExp(`${hostname}.*(not found|no such file|no disks matched)`);
+  return cluster.history.some(({ text }) => report.test(text));
+}
+
+function isForbidden(sim: Simulation): boolean {
+  const { nodes, kubernetesVersion } = sim.stack.declare();
+  const isDowngrade = nodes.every(({ hostname, talosVersion }) =>
+    isOlder(talosVersion, sim.machine(hostname).image.talosVersion),
+  );
+  return (
+    isDowngrade ||
+    nodes.some(({ hostname, paused, talosVersion, machineConfig }) => {
+      const { active, image } = sim.machine(hostname);
+      if (paused || !active) return false;
+      return (
+        active.specs.immutable !== parseConfig(machineConfig).specs.immutable ||
+        minorOf(talosVersion) - minorOf(image.talosVersion) > 1 ||
+        minorOf(kubernetesVersion) - minorOf(active.controlPlaneVersion) > 1
+      );
+    })
+  );
+}
+
+function remove(sim: Simulation, { remove, how, hasLastReplica }: Exclude<Round["command"], "up">) {
+  const node = nodeAt(sim, remove);
+  const others = sim.stack.nodes.filter((other) => other !== node);
+  const leavesCluster = others.some(({ hostname }) => sim.cluster.memberOf(sim.machine(hostname)));
+  if (!leavesCluster) return sim.up();
+
+  const { storage } = sim.cluster;
+  if (hasLastReplica && storage.kind === "longhorn")
+    storage.lastReplicaOn = sim.machine(node.hostname);
+  if (how === "lost") {
+    sim.inject("powerOff", node.hostname);
+    sim.wipe(node.hostname);
+    sim.wait(60);
+  }
+  return sim.removeNode(node.hostname, how);
+}

@@ -1,0 +1,43 @@
+/**
+ * Plays generated scenarios. For a long run, which is faster outside vitest:
+ *
+ *     SIMULATION_SEED=7 SIMULATION_COUNT=100000 node tests/simulation/generated/property.ts
+ */
+import fc from "fast-check";
+import { play } from "./play.ts";
+import { scenarios } from "./scenario.ts";
+
+/**
+ * Returns how often each kind of call, incident and outcome occurred.
+ *
+ * @throws With the seed, a shrunk scenario and its history.
+ */
+export async function checkScenarios(): Promise<Record<string, number>> {
+  const { SIMULATION_SEED = "1", SIMULATION_COUNT = "1000", SIMULATION_PATH } = process.env;
+  const counts: Record<string, number> = {};
+  const tally = (what: string) => {
+    counts[what] = (counts[what] ?? 0) + 1;
+  };
+
+  const result = await fc.check(
+    fc.asyncProperty(scenarios, (scenario) => play(scenario, tally)),
+    {
+      seed: Number(SIMULATION_SEED),
+      numRuns: Number(SIMULATION_COUNT),
+      path: SIMULATION_PATH,
+      unbiased: true,
+    },
+  );
+  if (!result.failed) return counts;
+  throw new Error(
+    `Scenario ${result.numRuns} failed. To replay it: SIMULATION_SEED=${result.seed} ` +
+      `SIMULATION_PATH=${result.counterexamplePath} SIMULATION_COUNT=1\n\n` +
+      `${JSON.stringify(result.counterexample?.[0])}\n\n${result.errorInstance}`,
+  );
+}
+
+if (import.meta.main) {
+  // Every retry creates an error, and its stack trace costs more than the retry.
+  Error.stackTraceLimit = 0;
+  console.log(Object.fromEntries(Object.entries(await checkScenarios()).sort()));
+}

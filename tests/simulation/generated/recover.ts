@@ -1,0 +1,151 @@
+/** The end of every scenario: the faults end, the user corrects the files, and `up` converges. */
+
+import { skippableGates } from "../../../rollout/gate-table.ts";
+import type { Machine } from "../model/machine.ts";
+import { isOlder, minorOf } from "../model/oracle.ts";
+import { apiServerStateOf } from "../model/talos-status.ts";
+import type { Simulation } from "../simulation.ts";
+import type { StackNode } from "../stack.ts";
+import { badPatches, forbiddenPatches } from "./scenario.ts";
+
+/** Returns `converged`, or why the cluster needs more than phoebe can do. */
+export async function recover(sim: Simulation): Promise<string> {
+  sim.heal();
+  undoManualChanges(sim);
+  await finishRemovals(sim);
+  correctStack(sim);
+
+  const obstacle = findObstacle(sim);
+  const overwriteDrift = sim.stack.nodes.map(({ hostname }) => hostname);
+  const skipsGates = !obstacle && isSilentOutage(sim);
+  if (skipsGates) await sim.up({ overwriteDrift, skipGates: skippableGates });
+  // One broken node can hide what is wrong with another, and a run does only what it planned.
+  const hasSeveralRepairs = sim.cluster.machines.filter((m) => m.isBrokenByConfig).length > 1;
+  const first = await sim.up({ overwriteDrift });
+  const { error } = first.error && hasSeveralRepairs ? await sim.up({ overwriteDrift }) : first;
+  if (obstacle) return obstacle;
+
+  sim.assert(!error, `convergence: ${error}`);
+  await assertConverged(sim);
+  if (first.error) return "converged in the second run";
+  return skipsGates ? "converged after a run with skipped gates" : "converged";
+}
+
+/** A manual cordon keeps a drained node's replica down. */
+function undoManualChanges({ cluster, oracle }: Simulation): void {
+  cluster.storage.lastReplicaOn = undefined;
+  if (cluster.storage.kind === "none") return;
+  for (const { hostname } of oracle.manualCordons) {
+    if (cluster.nodes.has(hostname)) cluster.patchNode(hostname, { spec: { unschedulable: null } });
+  }
+  oracle.manualCordons.clear();
+  cluster.reconcile();
+}
+
+/** Where the cluster needs a repair first, the node is declared again instead. */
+async function finishRemovals(sim: Simulation): Promise<void> {
+  const { cluster, stack } = sim;
+  const isKnown = (machine: Machine) =>
+    cluster.nodes.has(machine.hostname) || cluster.memberOf(machine);
+  for (const machine of cluster.machines) {
+    const { hostname } = machine;
+    if (
+      stack.nodes.some((node) => node.hostname === hostname) ||
+      !(isKnown(machine) || machine.active)
+    )
+      continue;
+
+    const isFine = (other: Machine) =>
+      other === machine || (other.flawlessSince < Infinity && !other.isDrained);
+    if (isKnown(machine) && machine.isReachable && cluster.machines.every(isFine)) {
+      const { error } = await sim.removeNode(hostname, "reset");
+      sim.assert(!error, `convergence of remove-node: ${error}`);
+    } else {
+      stack.nodes.push(stack.removed.get(hostname) as StackNode);
+    }
+  }
+}
+
+/** No API server works, and Talos cannot confirm it. The gates fail closed, as they should. */
+function isSilentOutage({ cluster, stack }: Simulation): boolean {
+  const confirms = (machine?: Machine) => machine?.active && apiServerStateOf(machine) === "down";
+  const controlPlane = stack.nodes.filter(({ role }) => role === "controlplane");
+  return (
+    cluster.exists &&
+    !cluster.hasApiServer &&
+    !controlPlane.every(({ address }) => confirms(cluster.machineAt(address)))
+  );
+}
+
+/** Does what the plan's messages ask for. */
+function correctStack(sim: Simulation): void {
+  const { stack } = sim;
+  const machines = stack.nodes.map(({ hostname }) => sim.machine(hostname));
+  const configured = machines.filter(({ active }) => active);
+  for (const patch of [...badPatches, ...forbiddenPatches]) stack.revert(patch);
+  stack.allowQuorumLoss = true;
+  stack.talosVersion = reachableVersion(
+    stack.talosVersion,
+    configured.map(({ image }) => image.talosVersion),
+  );
+  stack.kubernetesVersion = reachableVersion(
+    stack.kubernetesVersion,
+    configured.flatMap(kubernetesVersionsOf),
+  );
+
+  for (const node of stack.nodes) {
+    const machine = sim.machine(node.hostname);
+    node.paused = false;
+    // What a node was installed with has to stay.
+    if (machine.active?.text.includes("172.20.")) node.patches.push("podSubnet");
+    if (machine.active?.text.includes("other-key")) node.patches.push("serviceAccountKey");
+    if (machine.active) continue;
+    node.generation++;
+    if (minorOf(machine.image.talosVersion) !== minorOf(stack.talosVersion))
+      machine.installed = undefined;
+  }
+}
+
+const kubernetesVersionsOf = ({ active }: Machine) =>
+  [active?.controlPlaneVersion, active?.kubeletVersion].flatMap((version) => version || []);
+
+/** The declared version if every node can get there, or else the newest that runs. */
+function reachableVersion(declared: string, running: readonly string[]): string {
+  if (
+    running.every(
+      (version) => !isOlder(declared, version) && minorOf(declared) - minorOf(version) <= 1,
+    )
+  )
+    return declared;
+  return running.reduce((newest, version) => (isOlder(newest, version) ? version : newest));
+}
+
+/** These need a snapshot or a console. Only the guarantees are checked for them. */
+function findObstacle({ cluster }: Simulation): string | undefined {
+  const { members, machines, exists } = cluster;
+  const lost = members.filter(({ machine }) => !machine.etcdData).length;
+  if (exists && 2 * lost >= members.length) return "etcd lost its quorum with its disks";
+  const minors = machines.filter((m) => m.active).map((m) => minorOf(m.image.talosVersion));
+  if (Math.max(...minors) - Math.min(...minors) > 1)
+    return "nodes are several Talos versions apart";
+  if (lost > 1) return "several etcd members lost their disks";
+  if (machines.some(({ isReachable }) => !isReachable)) return "a first config locked the user out";
+  return undefined;
+}
+
+async function assertConverged(sim: Simulation): Promise<void> {
+  const { cluster, oracle, stack } = sim;
+  sim.wait(120);
+  const problems = sim.differences();
+  for (const { hostname } of stack.nodes) {
+    const machine = sim.machine(hostname);
+    if (!machine.isHealthy) problems.push(`${hostname} is unhealthy`);
+    if (sim.isCordoned(hostname) && !oracle.manualCordons.has(machine))
+      problems.push(`${hostname} is cordoned`);
+  }
+  if (cluster.proxyVersion !== stack.kubernetesVersion) problems.push("kube-proxy is outdated");
+  sim.assert(problems.length === 0, `convergence: ${problems.join(", ")}`);
+
+  const { outcome, steps } = await sim.up();
+  sim.assert(outcome === "succeeded" && steps.length === 0, `clean: the next run starts ${steps}`);
+}

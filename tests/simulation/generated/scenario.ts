@@ -1,0 +1,184 @@
+/** Scenarios as plain data, and their generator. */
+import fc from "fast-check";
+import { type ClusterFault, clusterFaults } from "../model/cluster.ts";
+import { type MachineFault, machineFaults } from "../model/machine.ts";
+import type { PatchName } from "../model/machine-config.ts";
+import type { StorageKind } from "../model/storage.ts";
+
+export const goodPatches: PatchName[] = [
+  "reboot",
+  "kubelet",
+  "apiServer",
+  "network",
+  "etcd",
+  "label",
+  "sysctl",
+  "secretAnnotation",
+  "taint",
+  "volume",
+];
+export const forbiddenPatches: PatchName[] = ["podSubnet", "serviceAccountKey", "removeVirtualIp"];
+export const badPatches: PatchName[] = [
+  "crashApiServer",
+  "crashKubelet",
+  "crashEtcd",
+  "haltBoot",
+  "lockOut",
+  "rejected",
+  "rejectedReboot",
+  "unknownSysctl",
+  "unknownModule",
+  "unmatchedVolume",
+];
+
+/** A change to the user's files. `node` is an index that wraps around. */
+export type Edit =
+  /** Adds a patch, or removes it if it is there. */
+  | { type: "patch"; patch: PatchName; node: number | "all" }
+  | { type: "talos" | "kubernetes"; version: string }
+  | { type: "pause" | "raiseGeneration"; node: number }
+  | { type: "addNode"; prefix: "c" | "w"; isUsed: boolean }
+  /** `revert` goes back to the first patches and versions. */
+  | { type: "schematic" | "revert" };
+
+/** Something that happens to the cluster. A fault without `seconds` lasts until the recovery. */
+export type Incident =
+  | { type: "fault"; fault: MachineFault; node: number; seconds?: number }
+  | { type: "clusterFault"; fault: ClusterFault; seconds?: number }
+  | { type: "drift"; patch: PatchName; node: number; isStaged: boolean }
+  | { type: "wipe" | "powerCut" | "upgradeByHand" | "cordon"; node: number }
+  | { type: "loseState" | "kill" }
+  | { type: "secondOperator"; edit?: Edit };
+
+/** An incident at the nth call of a run. */
+export interface Interruption {
+  readonly moment: "before" | "after";
+  /** Which calls are counted: all, those that write anything, or those that change a machine. */
+  readonly counts: "calls" | "writes" | "changes";
+  readonly nth: number;
+  readonly incident: Incident;
+}
+
+export interface Round {
+  readonly edits: readonly Edit[];
+  readonly incidents: readonly Incident[];
+  readonly waitSeconds: number;
+  readonly command: "up" | { remove: number; how: "reset" | "lost"; hasLastReplica: boolean };
+  readonly interruptions: readonly Interruption[];
+}
+
+export interface Scenario {
+  readonly controlPlane: number;
+  readonly workers: number;
+  readonly storage: StorageKind;
+  readonly start: "running" | "unmanaged" | "new" | "used";
+  readonly allowQuorumLoss: boolean;
+  readonly maxUnavailableWorkers: number;
+  readonly rounds: readonly Round[];
+  readonly seed: number;
+}
+
+const pick = fc.constantFrom;
+const record = <T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }) =>
+  fc.record(model, { noNullPrototype: true });
+const weighted = <T>(...choices: [number, fc.Arbitrary<T>][]) =>
+  fc.oneof(
+    { withCrossShrink: true },
+    ...choices.map(([weight, arbitrary]) => ({ weight, arbitrary })),
+  );
+
+const node = fc.nat(7);
+const seconds = pick(undefined, 5, 30, 200);
+const patchOf = (names: PatchName[]) =>
+  record({ type: pick("patch"), patch: pick(...names), node: fc.oneof(node, pick("all")) });
+
+const edit = weighted<Edit>(
+  [3, patchOf(["reboot"])],
+  [6, patchOf(goodPatches)],
+  [5, patchOf(badPatches)],
+  [3, record({ type: pick("talos"), version: pick("v1.14.2", "v1.15.0") })],
+  [3, record({ type: pick("kubernetes"), version: pick("v1.35.2", "v1.36.0") })],
+  [2, record({ type: pick("revert", "revert", "schematic") })],
+  [2, record({ type: pick("pause", "raiseGeneration"), node })],
+  [1, record({ type: pick("addNode"), prefix: pick("w", "c"), isUsed: fc.boolean() })],
+  [
+    1,
+    fc.oneof(
+      patchOf(forbiddenPatches),
+      record({ type: pick("talos"), version: pick("v1.14.0", "v1.17.0") }),
+      record({ type: pick("kubernetes"), version: pick("v1.35.0", "v1.37.0") }),
+    ),
+  ],
+);
+
+const fault = weighted<Incident>(
+  [6, record({ type: pick("fault"), fault: pick(...machineFaults), node, seconds })],
+  [1, record({ type: pick("fault"), fault: pick("etcdDown"), node, seconds })],
+  [3, record({ type: pick("clusterFault"), fault: pick(...clusterFaults), seconds })],
+  [1, record({ type: pick("powerCut", "wipe"), node })],
+);
+
+const driftPatch = pick<PatchName>("label", "foreignSecret", "reboot", "volume", "crashApiServer");
+const betweenRuns = weighted<Incident>(
+  [8, fault],
+  [3, record({ type: pick("drift"), patch: driftPatch, node, isStaged: fc.boolean() })],
+  [3, record({ type: pick("wipe", "upgradeByHand", "cordon"), node })],
+  [1, record({ type: pick("loseState") })],
+);
+
+const duringRun = weighted<Incident>(
+  [6, record({ type: pick("kill") })],
+  [8, fault],
+  [1, record({ type: pick("powerCut"), node })],
+  [
+    1,
+    record({
+      type: pick("drift"),
+      patch: pick<PatchName>("label", "foreignSecret"),
+      node,
+      isStaged: fc.boolean(),
+    }),
+  ],
+  [3, record({ type: pick("secondOperator"), edit: fc.oneof(pick(undefined), edit) })],
+);
+
+const interruptionAt = (counts: Interruption["counts"], max: number) =>
+  record({
+    moment: pick("after", "before"),
+    counts: pick(counts),
+    nth: fc.nat(max),
+    incident: duringRun,
+  });
+
+const round = record<Round>({
+  edits: fc.array(edit, { maxLength: 3 }),
+  incidents: fc.array(betweenRuns, { maxLength: 2 }),
+  waitSeconds: pick(120, 0, 10, 4000),
+  command: weighted<Round["command"]>(
+    [7, pick("up")],
+    [
+      1,
+      record({ remove: node, how: pick("reset", "reset", "lost"), hasLastReplica: fc.boolean() }),
+    ],
+  ),
+  interruptions: fc.array(
+    fc.oneof(
+      interruptionAt("changes", 5),
+      interruptionAt("writes", 25),
+      interruptionAt("calls", 150),
+      interruptionAt("calls", 1500),
+    ),
+    { maxLength: 3 },
+  ),
+});
+
+export const scenarios = record<Scenario>({
+  controlPlane: fc.nat(9).map((index) => [1, 1, 1, 2, 3, 3, 3, 3, 4, 5][index] as number),
+  workers: fc.nat(3),
+  storage: pick("none", "none", "longhorn", "ceph"),
+  start: weighted<Scenario["start"]>([4, pick("running")], [1, pick("new", "used", "unmanaged")]),
+  allowQuorumLoss: fc.boolean(),
+  maxUnavailableWorkers: pick(1, 2),
+  rounds: fc.array(round, { minLength: 1, maxLength: 3 }),
+  seed: fc.noShrink(fc.nat(9999)),
+});
