@@ -17,7 +17,8 @@ export const bringsProxy = (config: Documents) =>
   valueAt(config, ["KubeProxyConfig.enabled"]) !== false &&
   valueAt(config, ["cluster.proxy.disabled"]) !== true;
 
-const bringsDns = (config: Documents) =>
+/** Whether Talos deploys CoreDNS. */
+export const bringsDns = (config: Documents) =>
   valueAt(config, ["KubeCoreDNSConfig.enabled"]) !== false &&
   valueAt(config, ["cluster.coreDNS.disabled"]) !== true;
 

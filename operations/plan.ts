@@ -1,3 +1,4 @@
+import { bootstrapManifests, isManifestChange } from "../config/bootstrap-manifests.ts";
 import {
   type Change,
   changesBetween,
@@ -74,6 +75,7 @@ export function planOf(
         return kubernetes(
           before as UpgradeKubernetesInput | undefined,
           after as UpgradeKubernetesInput,
+          scripts,
         );
       if (verb === "wait-for-nodes") return forgotten(before as WaitForNodesInput | undefined, all);
       return [];
@@ -183,12 +185,25 @@ function upgrade(
 function kubernetes(
   before: UpgradeKubernetesInput | undefined,
   after: UpgradeKubernetesInput,
+  scripts: readonly (PlannedScript | undefined)[],
 ): Line[] {
   if (!before || before.kubernetesVersion === after.kubernetesVersion) return [];
   const versions = `${before.kubernetesVersion.slice(1)} → ${after.kubernetesVersion.slice(1)}`;
   return [
     { subject: `Kubernetes ${versions}: API servers one by one`, does: "", changesVersions: true },
+    ...reappliedManifests(scripts),
   ];
+}
+
+/** The upgrade precedes config changes, so it applies the manifests of the previous configs. */
+function reappliedManifests(scripts: readonly (PlannedScript | undefined)[]): Line[] {
+  const names = scripts.flatMap((script) => {
+    const before = script?.verb === "reconfigure" ? (script.before as ReconfigureInput) : undefined;
+    return before?.node.role === "controlplane" ? bootstrapManifests(before.machineConfig) : [];
+  });
+  if (names.length === 0) return [];
+  const list = [...new Set(names)].join(", ");
+  return [{ subject: `The upgrade re-applies manifests over others' changes: ${list}`, does: "" }];
 }
 
 function reconfiguration(
@@ -218,7 +233,12 @@ function reconfiguration(
     later.length > 0
       ? [{ subject, does: `${named(later)}: no effect before Talos is installed anew` }]
       : [];
-  const now = changes.filter((change) => !later.includes(change));
+  const manifests = after.node.role === "controlplane" ? changes.filter(isManifestChange) : [];
+  if (manifests.length > 0) {
+    const effect = "adds objects now, updates them at the next Kubernetes upgrade, deletes none";
+    lines.push({ subject, does: `${named(manifests)}: ${effect}` });
+  }
+  const now = changes.filter((change) => !later.includes(change) && !manifests.includes(change));
   const isLeft =
     now.length === 0 && after.unfinished !== undefined && before.unfinished !== after.unfinished;
   if (isLeft)

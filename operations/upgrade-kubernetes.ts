@@ -69,6 +69,8 @@ run<UpgradeKubernetesInput>(async (input, talos) => {
       "--upgrade-kubelet=false",
     ],
     ...["--with-docs=false", "--with-examples=false"],
+    // By default, talosctl deletes the objects of manifests that have left the machine config.
+    "--manifests-no-prune",
     // A registry of the owner's own stays.
     ...new Set(
       before.map(

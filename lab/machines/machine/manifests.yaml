@@ -20,7 +20,7 @@ spec:
       serviceAccountName: "{{.User}}"
       tolerations: [{effect: NoSchedule, operator: Exists}, {effect: NoExecute, operator: Exists}]
       containers: [{name: "{{.Name}}", image: "{{.Image}}"}]
-      volumes: [{{.Volumes}}]
+      volumes: [{{or .Volumes ""}}]
 {{end}}
 {{define "flannel"}}
 apiVersion: rbac.authorization.k8s.io/v1

@@ -202,6 +202,7 @@ test("is short, and in the order of the rollout", () => {
     c2   then the same
     c3   then the same
     Kubernetes 1.37.0 → 1.37.1: API servers one by one
+    The upgrade re-applies manifests over others' changes: kube-proxy, CoreDNS
     c1   the kubelet's version: applied live
     c2   then the same
     c3   then the same

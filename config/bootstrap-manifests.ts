@@ -1,0 +1,61 @@
+/**
+ * Bootstrap manifests are the Kubernetes objects in a control plane node's machine config. Talos
+ * creates each object once. Only `talosctl upgrade-k8s` applies it again, and then overwrites the
+ * fields that the manifest sets, whoever manages them.
+ */
+import { type Change, documentsIn } from "./machine-config.ts";
+import { bringsDns, bringsNetwork, bringsProxy } from "./talos-apps.ts";
+import { valueAt } from "./yaml.ts";
+
+const manifestPaths = [
+  "cluster.inlineManifests",
+  "cluster.extraManifests",
+  "cluster.extraManifestHeaders",
+  "cluster.network.cni",
+  "cluster.proxy",
+  "cluster.coreDNS",
+  "KubeInlineManifestConfig",
+  "KubeExternalManifestConfig",
+  "KubeFlannelCNIConfig",
+  "KubeProxyConfig",
+  "KubeCoreDNSConfig",
+];
+
+/**
+ * Names the manifests that a Kubernetes upgrade re-applies, except for the RBAC rules and the
+ * bootstrap token that every Talos cluster has.
+ *
+ * @param machineConfig - The config that a control plane node runs at the time of the upgrade.
+ */
+export function bootstrapManifests(machineConfig: string): string[] {
+  const documents = documentsIn(machineConfig);
+  const cluster = valueAt(documents.get(""), "cluster");
+  const listAt = (...keys: string[]) => [valueAt(cluster, ...keys) ?? []].flat();
+  const hasCustomCni = valueAt(cluster, "network", "cni", "name") === "custom";
+  const manifestDocuments = [...documents.values()].filter((document) =>
+    /^Kube(Inline|External)ManifestConfig$/.test(String(valueAt(document, "kind"))),
+  );
+
+  return [
+    ...(bringsNetwork(documents) && !hasCustomCni ? ["Flannel"] : []),
+    ...(bringsProxy(documents) ? ["kube-proxy"] : []),
+    ...(bringsDns(documents) ? ["CoreDNS"] : []),
+    ...[...listAt("network", "cni", "urls"), ...listAt("extraManifests")].map(shortenUrl),
+    ...[...listAt("inlineManifests"), ...manifestDocuments].map((manifest) =>
+      String(valueAt(manifest, "name")),
+    ),
+  ];
+}
+
+/** Whether a change reaches objects that already exist only with the next Kubernetes upgrade. */
+export function isManifestChange({ path }: Change): boolean {
+  return manifestPaths.some((prefix) => `${path.join(".")}.`.startsWith(`${prefix}.`));
+}
+
+/** Keeps the host and the file name, because the rest of a URL may hold credentials. */
+function shortenUrl(text: unknown): string {
+  const url = URL.parse(String(text));
+  if (!url) return "an external manifest";
+  const file = /[^/]+\.(ya?ml|json)$/.exec(url.pathname)?.[0];
+  return `${file ?? "a manifest"} from ${url.host}`;
+}

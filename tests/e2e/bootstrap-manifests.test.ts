@@ -1,0 +1,41 @@
+import { expect, test } from "vitest";
+import { Lab, nodes, step } from "./lab.ts";
+
+const patchFile = "patches/controller/manifests.yaml";
+
+function inlineNamespaces(...names: string[]): string {
+  const inlineManifests = names.map((name) => ({
+    name,
+    contents: JSON.stringify({ apiVersion: "v1", kind: "Namespace", metadata: { name } }),
+  }));
+  return JSON.stringify({ cluster: { inlineManifests } });
+}
+
+test("a Kubernetes upgrade keeps the objects of a removed inline manifest", async () => {
+  const settings = {
+    endpoint: "https://10.163.0.11:6443",
+    nodes: nodes("inline", "10.163.0", 1, 0),
+    allowSchedulingOnControlPlanes: true,
+    kubernetesVersion: "v1.36.3",
+  };
+  const lab = await Lab.start("bootstrap-manifests", settings);
+  const preview = () => lab.run("pulumi", "preview", "--non-interactive", "--color=never");
+  const phase = () => lab.kubectl("get", "namespace/moved", "--output=jsonpath={.status.phase}");
+  lab.write(patchFile, inlineNamespaces("kept", "moved"));
+  await step("one node with two inline manifests", () => lab.up());
+  await lab.writeCredentials();
+  await expect.poll(phase, { timeout: 60_000 }).toBe("Active");
+
+  await step("one manifest is removed", async () => {
+    lab.write(patchFile, inlineNamespaces("kept"));
+    expect(await preview()).toMatch(/inlineManifests.*next Kubernetes upgrade/);
+    await lab.up();
+  });
+
+  await step("the upgrade deletes nothing", async () => {
+    await lab.declare({ kubernetesVersion: "v1.37.3" });
+    expect(await preview()).toMatch(/re-applies.*: kept$/im);
+    await lab.up();
+    expect(await phase()).toBe("Active");
+  });
+});
