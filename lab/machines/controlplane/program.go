@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +21,7 @@ type State string
 // Talos's states that services have here.
 const (
 	Preparing State = "Preparing"
+	Waiting   State = "Waiting"
 	Running   State = "Running"
 	Finished  State = "Finished"
 	Failed    State = "Failed"
@@ -46,6 +48,9 @@ type Status struct {
 	Message string
 	// Pod is the static pod that the running process was started for.
 	Pod Pod
+	// PodStarted is when that pod first ran, and Restarts how often it was started again since.
+	PodStarted time.Time
+	Restarts   int
 }
 
 // PodReady is the kubelet's view. Talos's API server has no probes: it is ready while it runs.
@@ -86,7 +91,8 @@ func (p *program) set(state State, message string) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 
-	p.status = Status{Name: p.name, State: state, Message: message, Pod: p.status.Pod}
+	p.status.Name, p.status.State, p.status.Message = p.name, state, message
+	p.status.Healthy, p.status.Unknown = false, false
 }
 
 func (p *program) run(ctx context.Context) {
@@ -174,7 +180,13 @@ func (p *program) started(c command, process *os.Process, restart context.Cancel
 		return
 	}
 
+	since, restarts := p.status.PodStarted, p.status.Restarts+1
+	if !maps.Equal(p.status.Pod.Annotations, c.pod.Annotations) {
+		since, restarts = time.Now(), 0
+	}
+
 	p.status = Status{Name: p.name, State: Running, Unknown: true, Message: fmt.Sprintf("Started with PID %d", process.Pid), Pod: c.pod}
+	p.status.PodStarted, p.status.Restarts = since, restarts
 	p.signalPause()
 }
 

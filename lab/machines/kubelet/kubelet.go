@@ -5,10 +5,8 @@ package kubelet
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/netip"
 	"os"
@@ -19,7 +17,6 @@ import (
 	"time"
 
 	"github.com/siderolabs/talos/pkg/machinery/config/config"
-	"github.com/siderolabs/talos/pkg/machinery/constants"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -100,6 +97,15 @@ func (k *Kubelet) Run(ctx context.Context) {
 	}
 	defer log.Close()
 
+	if err := k.CheckFlags(); err != nil {
+		stamp := time.Now().Format("0102 15:04:05.000000")
+		fmt.Fprintf(log, "E%s       1 run.go:72] \"command failed\" err=%q\n", stamp, err)
+		k.set(controlplane.Failed, false, "exit status 1")
+
+		return
+	}
+
+	fmt.Fprintf(log, `{"ts":%d,"msg":"Started kubelet"}`+"\n", time.Now().UnixMilli())
 	k.set(controlplane.Running, false, "Waiting for an API server")
 
 	last := ""
@@ -120,6 +126,17 @@ func (k *Kubelet) Run(ctx context.Context) {
 	k.set(controlplane.Finished, false, "Service finished successfully")
 }
 
+// CheckFlags fails if the kubelet cannot start. It knows all flags except those named no-such-*.
+func (k *Kubelet) CheckFlags() error {
+	for flag := range k.Config.K8sKubeletConfig().ExtraArgs() {
+		if strings.HasPrefix(flag, "no-such") {
+			return fmt.Errorf("failed to parse kubelet flag: unknown flag: --%s", flag)
+		}
+	}
+
+	return nil
+}
+
 // sync brings everything a step further.
 func (k *Kubelet) sync(ctx context.Context) error {
 	if k.client == nil {
@@ -136,7 +153,7 @@ func (k *Kubelet) sync(ctx context.Context) error {
 	k.set(controlplane.Running, true, "Health check successful")
 
 	if len(nodes) == 0 {
-		err := k.client.Do(ctx, "POST", "/api/v1/nodes", k.declared(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: k.Hostname}}), nil)
+		err := k.client.Do(ctx, "POST", "/api/v1/nodes", k.registration(), nil)
 		if controlplane.IsRefused(err, http.StatusConflict) {
 			return nil // the watch will tell
 		}
@@ -193,82 +210,18 @@ func (k *Kubelet) renewLease(ctx context.Context, node *corev1.Node) error {
 
 // syncNode writes what differs of the Node's labels and taints, and of its status.
 func (k *Kubelet) syncNode(ctx context.Context, node *corev1.Node) error {
+	var refused error // does not keep the kubelet from reporting its status
+
 	if next := k.declared(node); !equality.Semantic.DeepEqual(node, next) {
-		return k.client.Do(ctx, "PUT", "/api/v1/nodes/"+k.Hostname, next, nil)
+		refused = k.client.Do(ctx, "PUT", "/api/v1/nodes/"+k.Hostname, next, nil)
 	}
 
 	status := k.nodeStatus(node)
 	if equality.Semantic.DeepEqual(node.Status, status) {
-		return nil
+		return refused
 	}
 
 	return k.client.Do(ctx, "PATCH", "/api/v1/nodes/"+k.Hostname+"/status", map[string]any{"status": status}, nil)
-}
-
-// owned is what Talos has set on a Node, and takes back when the machine config no longer has it.
-type owned struct{ Labels, Annotations, Taints []string }
-
-// declared is the Node with the labels, annotations and taints of the machine config.
-func (k *Kubelet) declared(node *corev1.Node) *corev1.Node {
-	cfg := (*k.config.Load())
-	labels := map[string]string{
-		corev1.LabelHostname: k.Hostname, corev1.LabelOSStable: "linux", corev1.LabelArchStable: k.Arch,
-		"beta.kubernetes.io/os": "linux", "beta.kubernetes.io/arch": k.Arch,
-	}
-	maps.Copy(labels, cfg.K8sNodeConfig().Labels())
-
-	taints := cfg.K8sNodeConfig().Taints()
-	next := node.DeepCopy()
-
-	var before owned
-
-	_ = json.Unmarshal([]byte(node.Annotations[constants.AnnotationOwnedLabels]), &before) // there is none at first
-
-	next.Labels = replaced(node.Labels, before.Labels, labels)
-	next.Annotations = replaced(node.Annotations, before.Annotations, cfg.K8sNodeConfig().Annotations())
-	now, _ := json.Marshal(owned{keys(labels), keys(cfg.K8sNodeConfig().Annotations()), keys(taints)}) // strings alone
-	next.Annotations[constants.AnnotationOwnedLabels] = string(now)
-
-	declared := []corev1.Taint{}
-
-	for _, key := range keys(taints) {
-		value, effect, found := strings.Cut(taints[key], ":")
-		if !found {
-			value, effect = "", taints[key]
-		}
-
-		declared = append(declared, corev1.Taint{Key: key, Value: value, Effect: corev1.TaintEffect(effect)})
-	}
-
-	// What is there stays where it is: a worker's kubelet may not change taints.
-	next.Spec.Taints = slices.DeleteFunc(next.Spec.Taints, func(t corev1.Taint) bool {
-		_, isDeclared := taints[t.Key]
-
-		return (isDeclared || slices.Contains(before.Taints, t.Key)) && !hasTaint(declared, t)
-	})
-
-	for _, taint := range declared {
-		if !hasTaint(next.Spec.Taints, taint) {
-			next.Spec.Taints = append(next.Spec.Taints, taint)
-		}
-	}
-
-	return next
-}
-
-func hasTaint(taints []corev1.Taint, taint corev1.Taint) bool {
-	return slices.ContainsFunc(taints, func(t corev1.Taint) bool { return t.MatchTaint(&taint) && t.Value == taint.Value })
-}
-
-func keys(of map[string]string) []string { return slices.Sorted(maps.Keys(of)) }
-
-func replaced(current map[string]string, before []string, declared map[string]string) map[string]string {
-	next := map[string]string{}
-	maps.Copy(next, current)
-	maps.DeleteFunc(next, func(key, _ string) bool { return slices.Contains(before, key) })
-	maps.Copy(next, declared)
-
-	return next
 }
 
 func (k *Kubelet) nodeStatus(node *corev1.Node) corev1.NodeStatus {

@@ -86,7 +86,7 @@ func (b *boot) serveAPI(ctx context.Context) {
 			grpc.ForceServerCodecV2(proxy.Codec()), grpc.MaxRecvMsgSize(constants.GRPCMaxMessageSize),
 			grpc.UnknownServiceHandler(proxy.TransparentHandler(b.route, proxy.WithStreamedDetector(b.answersStream))),
 		)
-		go func() { _ = outer.Serve(listener) }() // it ends with Stop
+		go func() { _ = outer.Serve(firewall{listener, b}) }() // it ends with Stop
 
 		for controlplane.Sleep(ctx, pollPeriod/4) && b.isReachable() {
 		}
@@ -215,6 +215,12 @@ func (t target) GetConnection(ctx context.Context, _ string) (context.Context, *
 		other := m.booted()
 		if other == nil || m.Address.String() != t.address || !other.isReachable() {
 			continue
+		}
+
+		if !other.admits(t.from.Address) {
+			return ctx, nil, status.Errorf(codes.Unavailable,
+				`connection error: desc = "transport: Error while dialing: dial tcp %s:%d: i/o timeout"`,
+				t.address, constants.ApidPort)
 		}
 
 		if !sameCluster(t.from.config(), other.config()) {

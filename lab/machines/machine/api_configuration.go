@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
-	"slices"
 
 	"github.com/siderolabs/talos/pkg/machinery/api/machine"
 	"github.com/siderolabs/talos/pkg/machinery/cel"
@@ -16,6 +15,7 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/config/configdiff"
 	"github.com/siderolabs/talos/pkg/machinery/config/configloader"
 	"github.com/siderolabs/talos/pkg/machinery/config/types/block/blockhelpers"
+	"github.com/siderolabs/talos/pkg/machinery/constants"
 	configres "github.com/siderolabs/talos/pkg/machinery/resources/config"
 	"github.com/siderolabs/talos/pkg/machinery/resources/runtime"
 	"go.yaml.in/yaml/v4"
@@ -27,10 +27,19 @@ const (
 	modeNoReboot = machine.ApplyConfigurationRequest_NO_REBOOT
 	modeReboot   = machine.ApplyConfigurationRequest_REBOOT
 	modeStaged   = machine.ApplyConfigurationRequest_STAGED
+	modeTry      = machine.ApplyConfigurationRequest_TRY
 )
 
 // ApplyConfiguration takes a machine config. The first one ends maintenance mode.
 func (s *server) ApplyConfiguration(ctx context.Context, in *machine.ApplyConfigurationRequest) (*machine.ApplyConfigurationResponse, error) {
+	s.configuring.Lock()
+	defer s.configuring.Unlock()
+
+	// Up to Talos 1.13, even a dry run or a rejected config cancels the revert of a tried one.
+	if !s.since("v1.14") && in.GetMode() != modeTry {
+		s.cancelRevert()
+	}
+
 	cfg, warnings, err := s.load(ctx, in.GetData())
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
@@ -44,7 +53,7 @@ func (s *server) ApplyConfiguration(ctx context.Context, in *machine.ApplyConfig
 	// From 1.14 on Talos never reboots for a config, and does not tell what waits for the next boot.
 	if current := s.config(); current != nil && !s.since("v1.14") {
 		switch err := canApplyImmediate(current, cfg); {
-		case err != nil && (in.GetMode() == modeNoReboot || in.GetMode() == machine.ApplyConfigurationRequest_TRY):
+		case err != nil && (in.GetMode() == modeNoReboot || in.GetMode() == modeTry):
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		case err != nil, in.GetMode() == modeReboot:
 			mode, details = modeReboot, "Applied configuration with a reboot"
@@ -66,6 +75,19 @@ func (s *server) ApplyConfiguration(ctx context.Context, in *machine.ApplyConfig
 		}
 
 		details = fmt.Sprintf("Dry run summary:\n%s (skipped in dry-run).\nConfig diff:\n\n%s", details, diff)
+	} else if in.GetMode() == modeTry && s.config() != nil {
+		timeout := constants.ConfigTryTimeout
+		if in.GetTryModeTimeout() != nil {
+			timeout = in.GetTryModeTimeout().AsDuration()
+		}
+
+		mode = modeTry
+		details += "\nThe config is applied in 'try' mode and will be automatically reverted back in " +
+			timeout.String()
+
+		if err := s.try(cfg, timeout); err != nil {
+			return nil, err
+		}
 	} else if err := s.apply(cfg, mode); err != nil {
 		return nil, err
 	}
@@ -147,19 +169,20 @@ func (b *boot) load(ctx context.Context, data []byte) (config.Provider, []string
 		return nil, nil, errors.New("the machine config is not complete: did you mean to patch it?")
 	}
 
-	mode := metal{installed: b.device != ""}
+	warnings, err := cfg.ValidateAtRuntime(ctx, b.state, metal{installed: b.device != ""})
 
-	warnings, err := cfg.Validate(mode)
-	if err = errors.Join(err, b.supportsKubernetes(cfg)); err != nil {
-		return nil, nil, err
-	}
+	return cfg, warnings, errors.Join(err, b.supportsKubernetes(cfg))
+}
 
-	atRuntime, err := cfg.RuntimeValidate(ctx, b.state, mode)
+// persist shows a config as the one for the next boot.
+func (b *boot) persist(cfg config.Provider) error {
+	_, err := b.put(configres.NewMachineConfigWithID(cfg, configres.PersistentID))
 
-	return cfg, slices.Concat(warnings, atRuntime), err
+	return err
 }
 
 func (b *boot) apply(cfg config.Provider, mode machine.ApplyConfigurationRequest_Mode) error {
+	b.cancelRevert()
 	b.logf("apply config request: mode %s", mode)
 
 	if b.config() == nil || b.device == "" {
@@ -172,12 +195,12 @@ func (b *boot) apply(cfg config.Provider, mode machine.ApplyConfigurationRequest
 
 	b.log("config applied, mode %s", mode)
 
-	if mode == modeNoReboot {
-		return b.applyLive(cfg)
+	if err := b.persist(cfg); err != nil {
+		return err
 	}
 
-	if _, err := b.put(configres.NewMachineConfigWithID(cfg, configres.PersistentID)); err != nil {
-		return err
+	if mode == modeNoReboot {
+		return b.applyLive(cfg)
 	}
 
 	if mode == modeReboot {
@@ -257,7 +280,7 @@ func (b *boot) keep(cfg config.Provider, noDisk error) error {
 	_, failed := b.put(status)
 	b.setStage(runtime.MachineStageBooting)
 
-	return errors.Join(err, failed)
+	return errors.Join(err, failed, b.persist(cfg))
 }
 
 func installerImage(cfg config.Provider) string {

@@ -80,6 +80,10 @@ func (s *server) Bootstrap(ctx context.Context, in *machine.BootstrapRequest) (*
 
 // askEtcd calls the node's own member.
 func askEtcd[T any](ctx context.Context, s *server, call func(context.Context, *clientv3.Client) (*T, error)) (*T, error) {
+	if s.bootHalted.Load() && s.isControlPlane() {
+		return nil, status.Error(codes.Unavailable, "dial tcp 127.0.0.1:2379: connect: connection refused")
+	}
+
 	plane, _ := s.running()
 	if plane == nil {
 		return nil, errNoEtcd

@@ -18,6 +18,7 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/api/cluster"
 	"github.com/siderolabs/talos/pkg/machinery/api/common"
 	"github.com/siderolabs/talos/pkg/machinery/api/machine"
+	"github.com/siderolabs/talos/pkg/machinery/constants"
 	"github.com/siderolabs/talos/pkg/machinery/resources/runtime"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -71,7 +72,16 @@ func (s *server) Dmesg(in *machine.DmesgRequest, stream machine.MachineService_D
 }
 
 func (s *server) Logs(in *machine.LogsRequest, stream machine.MachineService_LogsServer) error {
-	return s.sendLog(in.GetId(), int(in.GetTailLines()), in.GetFollow(), stream)
+	name := in.GetId()
+
+	if in.GetNamespace() == constants.K8sContainerdNamespace && name != "kubelet" {
+		var err error
+		if name, err = s.containerLog(name); err != nil {
+			return err
+		}
+	}
+
+	return s.sendLog(name, int(in.GetTailLines()), in.GetFollow(), stream)
 }
 
 // sendLog sends the last lines of a log; all of them where lines is negative.
@@ -145,6 +155,10 @@ func (b *boot) open(name string) (*os.File, error) {
 func (s *server) Read(in *machine.ReadRequest, stream machine.MachineService_ReadServer) error {
 	if in.GetPath() == "/proc/sys/kernel/random/boot_id" {
 		return stream.Send(&common.Data{Bytes: []byte(s.id + "\n")})
+	}
+
+	if in.GetPath() == "/proc/modules" {
+		return send(bytes.NewReader(s.procModules()), stream)
 	}
 
 	if key, ok := strings.CutPrefix(in.GetPath(), "/proc/sys/"); ok {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cosi-project/runtime/pkg/state"
@@ -45,6 +46,11 @@ type boot struct {
 	sequences chan *sequence
 	kexec     bool // the next boot goes past the firmware
 
+	// configuring is held while a config is applied or reverted, and is taken before applying.
+	configuring sync.Mutex
+	revertTimer *time.Timer
+	bootHalted  atomic.Bool
+
 	// applying is held while services are started, stopped or changed.
 	applying               sync.Mutex
 	stopPlane, stopKubelet func()
@@ -57,6 +63,7 @@ type boot struct {
 	plane   *controlplane.ControlPlane // nil on a worker
 	kubelet *kubelet.Kubelet
 	started time.Time // when the services began to start
+	modules map[string]bool
 
 	installing sync.Mutex
 }
@@ -70,7 +77,7 @@ func newBoot(m *Machine, installed installation) (*boot, error) {
 		Machine: m, faults: faults, id: uuid.NewString(), device: installed.Device, runDir: filepath.Join(m.disk.dir, "run"),
 		system:  m.medium,
 		applied: make(chan config.Provider, 1), sequences: make(chan *sequence, 1), stage: runtime.MachineStageBooting,
-		stopPlane: func() {}, stopKubelet: func() {},
+		stopPlane: func() {}, stopKubelet: func() {}, modules: map[string]bool{},
 	}
 	if installed.Active != nil {
 		b.system = *installed.Active
@@ -149,6 +156,9 @@ func (b *boot) run(ctx context.Context) error {
 	background.Go(func() { b.followManifests(ctx) })
 
 	defer func() {
+		b.configuring.Lock()
+		b.cancelRevert()
+		b.configuring.Unlock()
 		b.stopServices()
 		cancel()
 		background.Wait()
@@ -197,11 +207,15 @@ func (b *boot) startServices(cfg config.Provider) error {
 	b.applying.Lock()
 	defer b.applying.Unlock()
 
-	if err := errors.Join(b.disk.setConfig(cfg), os.MkdirAll(b.disk.ephemeral(), 0o700)); err != nil {
+	if err := errors.Join(b.disk.setConfig(cfg), b.persist(cfg), os.MkdirAll(b.disk.ephemeral(), 0o700)); err != nil {
 		return err
 	}
 
-	if _, err := b.setConfig(cfg); err != nil {
+	if err := checkUserFiles(cfg); err != nil {
+		b.haltBoot(err)
+	}
+
+	if _, err := b.setConfig(cfg); err != nil || b.bootHalted.Load() {
 		return err
 	}
 
@@ -255,6 +269,12 @@ func (b *boot) startKubelet() {
 	b.mutex.Unlock()
 
 	stop := background(started.Run)
+	if started.CheckFlags() != nil {
+		b.stopKubelet = stop
+
+		return
+	}
+
 	service := v1alpha1.NewService("kubelet") // talosctl rotate-ca waits until it has started again
 	service.TypedSpec().Running, service.TypedSpec().Healthy = true, true
 
@@ -265,7 +285,7 @@ func (b *boot) startKubelet() {
 	b.stopKubelet = func() {
 		stop()
 
-		if err := b.putAll(service.Metadata(), nil); err != nil {
+		if err := b.remove(service); err != nil {
 			b.logf("kubelet: %v", err)
 		}
 	}
@@ -312,6 +332,10 @@ func (b *boot) applyLive(cfg config.Provider) error {
 	}
 
 	plane, started := b.running()
+	if started == nil { // the boot has not reached the services
+		return nil
+	}
+
 	if plane != nil {
 		if err := plane.Update(cfg); err != nil {
 			return fmt.Errorf("control plane: %w", err)
@@ -443,13 +467,18 @@ func (b *boot) revert() error {
 
 // logf writes a line into what `talosctl dmesg` shows.
 func (b *boot) logf(format string, args ...any) {
-	file, err := os.OpenFile(filepath.Join(b.logDir(), "machined.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	now, text := time.Now().Format(time.RFC3339Nano), fmt.Sprintf(format, args...)
+	b.appendLog("machined", fmt.Sprintf("user: warning: [%s]: [talos] %s", now, text))
+}
+
+func (b *boot) appendLog(name, line string) {
+	file, err := os.OpenFile(filepath.Join(b.logDir(), name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return
 	}
 	defer file.Close()
 
-	fmt.Fprintf(file, "user: warning: [%s]: [talos] %s\n", time.Now().Format(time.RFC3339Nano), fmt.Sprintf(format, args...))
+	fmt.Fprintln(file, line)
 }
 
 func (b *boot) configVersion(staticPod string) string {

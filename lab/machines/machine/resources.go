@@ -39,7 +39,7 @@ var resourceTypes = []meta.ResourceWithRD{
 	&block.Disk{}, &block.DiscoveredVolume{}, &block.SystemDisk{}, &block.VolumeStatus{},
 	&cluster.Member{}, &configres.MachineConfig{}, &network.HostnameStatus{},
 	&k8s.APIServerConfig{}, &k8s.ControllerManagerConfig{}, &k8s.SchedulerConfig{}, &k8s.Endpoint{}, &k8s.KubeletSpec{}, &k8s.Manifest{},
-	&k8s.Nodename{}, &k8s.NodeStatus{}, &k8s.StaticPod{},
+	&k8s.Nodename{}, &k8s.NodeStatus{}, &k8s.StaticPod{}, &k8s.StaticPodStatus{}, &runtime.KernelParamStatus{},
 	&runtime.ExtensionStatus{}, &runtime.MachineStatus{}, &runtime.PlatformMetadata{}, &runtime.SecurityState{}, &runtime.UnattendedInstallStatus{}, &runtime.Version{},
 	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{},
 	&hardware.MemoryModule{}, &hardware.PCIDevice{}, &hardware.Processor{}, &hardware.SystemInformation{}, &network.AddressStatus{}, &network.LinkStatus{},
@@ -83,6 +83,15 @@ func (b *boot) put(all ...resource.Resource) (changed bool, err error) {
 	}
 
 	return changed, nil
+}
+
+// remove destroys a resource if it exists.
+func (b *boot) remove(r resource.Resource) error {
+	if err := b.state.Destroy(context.Background(), r.Metadata()); !state.IsNotFoundError(err) {
+		return err
+	}
+
+	return nil
 }
 
 // putAll makes the resources of one type exactly these.
@@ -249,6 +258,8 @@ func (b *boot) describeDisk() error {
 		}
 	}
 
+	volumes = append(volumes, b.declaredVolumes()...)
+
 	var system []resource.Resource
 
 	if installed.Device != "" {
@@ -278,7 +289,7 @@ func (b *boot) setConfig(cfg config.Provider) (changesKubelet bool, err error) {
 	nodename.TypedSpec().Nodename = strings.ToLower(b.hostname())
 
 	all := []resource.Resource{
-		configres.NewMachineConfigWithID(cfg, configres.ActiveID), configres.NewMachineConfigWithID(cfg, configres.PersistentID), hostname, nodename,
+		configres.NewMachineConfigWithID(cfg, configres.ActiveID), hostname, nodename,
 	}
 
 	if cfg.UnattendedInstallConfig() != nil {
@@ -315,8 +326,9 @@ func (b *boot) setConfig(cfg config.Provider) (changesKubelet bool, err error) {
 	}
 
 	changesKubelet, err = b.put(spec)
+	b.loadModules(cfg)
 
-	return changesKubelet || changesCA, errors.Join(err, b.describeDisk())
+	return changesKubelet || changesCA, errors.Join(err, b.describeDisk(), b.setKernelParams(cfg))
 }
 
 func installationIs(phase runtime.UnattendedInstallPhase) *runtime.UnattendedInstallStatus {

@@ -17,6 +17,7 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/resources/cluster"
 	"github.com/siderolabs/talos/pkg/machinery/resources/k8s"
 	"github.com/siderolabs/talos/pkg/machinery/resources/runtime"
+	"github.com/siderolabs/talos/pkg/machinery/resources/v1alpha1"
 	corev1 "k8s.io/api/core/v1"
 
 	"phoebe.dev/lab/machines/controlplane"
@@ -35,7 +36,7 @@ func (b *boot) followServices(ctx context.Context) {
 		b.cutNetwork(b.has("drop"))
 
 		if b.config() != nil {
-			if err := errors.Join(b.followCluster(), b.followPods()); err != nil {
+			if err := errors.Join(b.followCluster(), b.followPods(), b.describeServices(), b.describeStaticPods()); err != nil {
 				b.log("failed: %v", err)
 			}
 		}
@@ -108,7 +109,41 @@ func (b *boot) services() []controlplane.Status {
 		all = append(all, b.cri(), kubelet.Status())
 	}
 
+	if b.bootHalted.Load() {
+		all = append(all, controlplane.Status{
+			Name: "kubelet", State: controlplane.Waiting, Message: `Waiting for service "cri" to be registered`,
+		})
+	}
+
+	for i, service := range all {
+		if service.State == controlplane.Failed { // Talos restarts a service that exits
+			all[i].State = controlplane.Waiting
+			all[i].Message = fmt.Sprintf("Error running Containerd(%s), going to restart forever: %s",
+				service.Name, service.Message)
+		}
+	}
+
 	return all
+}
+
+// describeServices keeps a resource for each running service. startKubelet does so for its own.
+func (b *boot) describeServices() (err error) {
+	for _, status := range b.services() {
+		service := v1alpha1.NewService(status.Name)
+		spec := service.TypedSpec()
+		spec.Running, spec.Healthy, spec.Unknown = true, status.Healthy, status.Unknown
+
+		switch {
+		case status.Name == "kubelet":
+		case status.State == controlplane.Running:
+			_, putErr := b.put(service)
+			err = errors.Join(err, putErr)
+		default:
+			err = errors.Join(err, b.remove(service))
+		}
+	}
+
+	return err
 }
 
 // cri is the service by which images are pulled: a node has it a moment after its configuration.

@@ -3,6 +3,7 @@ package tests
 import (
 	"context"
 	"net/netip"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -38,7 +39,7 @@ func TestNodes(t *testing.T) {
 		cfg.MachineConfig.MachineNodeLabels = map[string]string{"example.org/rack": "7"}
 		cfg.MachineConfig.MachineNodeTaints = map[string]string{"example.org/slow": "true:PreferNoSchedule"} // its kubelet may not write it again
 	})
-	_, stop := start(t, c1, "w1", "127.202.2.21", worker, "boot 1")
+	second, stop := start(t, c1, "w1", "127.202.2.21", worker, "boot 1")
 	client := c1.Client()
 
 	t.Run("nodes register, and are not ready without a network", func(t *testing.T) {
@@ -48,6 +49,34 @@ func TestNodes(t *testing.T) {
 		require.Equal(t, "Talos (v1.14.1)", node.Status.NodeInfo.OSImage)
 		node = awaitNode(t, client, "w1", func(n *corev1.Node) bool { return n.Labels["example.org/rack"] == "7" })
 		require.False(t, isTainted(node))
+	})
+
+	t.Run("a restricted label blocks a worker's update until an administrator sets it", func(t *testing.T) {
+		const role = "node-role.kubernetes.io/storage"
+
+		setRole := func(value any) {
+			patch := map[string]any{"metadata": map[string]any{"labels": map[string]any{role: value}}}
+			require.NoError(t, client.Do(t.Context(), "PATCH", "/api/v1/nodes/w1", patch, nil))
+		}
+
+		second.Update(cluster.Config(machine.TypeWorker, func(cfg *v1alpha1.Config) {
+			cfg.MachineConfig.MachineNodeLabels = map[string]string{"example.org/rack": "8", role: ""}
+			cfg.MachineConfig.MachineNodeTaints = worker.K8sNodeConfig().Taints()
+		}))
+		require.Eventually(t, func() bool {
+			log, _ := os.ReadFile(second.LogDir + "/kubelet.log")
+
+			return strings.Contains(string(log), "not allowed to modify labels")
+		}, patience, interval)
+		require.Equal(t, "7", second.Node().Labels["example.org/rack"])
+
+		setRole("")
+		node := awaitNode(t, client, "w1", func(n *corev1.Node) bool { return n.Labels["example.org/rack"] == "8" })
+		require.Equal(t, `["example.org/rack","`+role+`"]`, node.Annotations["talos.dev/owned-labels"])
+		require.Equal(t, `["example.org/slow"]`, node.Annotations["talos.dev/owned-taints"])
+
+		second.Update(worker)
+		setRole(nil)
 	})
 
 	t.Run("static pods are shown", func(t *testing.T) {

@@ -33,12 +33,13 @@ type lab struct {
 	t        *testing.T
 	dir      string
 	machines *machine.Lab
+	medium   string // the Talos version that new machines boot
 }
 
 func newLab(t *testing.T) *lab {
 	t.Helper()
 
-	l := &lab{t: t, dir: t.TempDir()}
+	l := &lab{t: t, dir: t.TempDir(), medium: oldTalos}
 
 	l.machines = machine.NewLab(machine.LabOptions{
 		Dir: t.TempDir(), Log: t.Logf,
@@ -54,7 +55,7 @@ func newLab(t *testing.T) *lab {
 func (l *lab) add(name, address, role string) *machine.Machine {
 	l.t.Helper()
 
-	m, err := l.machines.Add(machine.Options{Name: name, Address: netip.MustParseAddr(address), Arch: "amd64", Talos: oldTalos})
+	m, err := l.machines.Add(machine.Options{Name: name, Address: netip.MustParseAddr(address), Arch: "amd64", Talos: l.medium})
 	require.NoError(l.t, err)
 	l.ok("machineconfig", "patch", role+".yaml", "-o", name+".yaml",
 		"--patch", `{"apiVersion":"v1alpha1","kind":"HostnameConfig","hostname":"`+name+`","auto":"off"}`)
