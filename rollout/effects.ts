@@ -1,0 +1,148 @@
+/** Compares the volumes, kernel modules and sysctls in a machine config with a node's status. */
+import { isDeepStrictEqual } from "node:util";
+import type { EffectKind, EffectStatus } from "../clients/talos-diagnostics.ts";
+import { type Documents, documentsIn } from "../config/machine-config.ts";
+import { valueAt } from "../config/yaml.ts";
+
+/** A setting that Talos accepted but has not carried out. */
+export interface IneffectiveSetting {
+  /** Stable across runs and config contracts, such as "sysctl vm.swappiness". */
+  readonly id: string;
+  /** Names the setting and Talos's reason. */
+  readonly message: string;
+  /** False if the setting may still take effect. */
+  readonly final: boolean;
+}
+
+type Setting = { readonly id: string; readonly key: string; readonly value: unknown } & (
+  | { readonly kind: "volume" | "module" }
+  | { readonly kind: "sysctl"; readonly file: string }
+);
+
+type Problem = { readonly reason: string; readonly final: boolean } | undefined;
+
+const volumePrefixes = {
+  UserVolumeConfig: "u-",
+  RawVolumeConfig: "r-",
+  SwapVolumeConfig: "s-",
+  ExistingVolumeConfig: "e-",
+};
+
+const parameterSources = [
+  { label: "sysctl", field: "sysctls", document: "SysctlConfig", root: "proc.sys" },
+  { label: "sysfs", field: "sysfs", document: "SysfsConfig", root: "sys" },
+];
+
+/** Files that exist from boot or never. Others may appear with a module, device or interface. */
+const staticParameter = /^\/proc\/sys\/(vm|kernel|user|fs|fs\/inotify|net\/(core|ipv4))\/[^/]+$/;
+
+/** The kinds of status needed to verify a config. */
+export function effectKindsIn(machineConfig: string): EffectKind[] {
+  return [...new Set(settingsIn(documentsIn(machineConfig)).map(({ kind }) => kind))];
+}
+
+/** The IDs of the settings that are new or changed. */
+export function touchedEffects(beforeConfig: string, afterConfig: string): string[] {
+  const before = new Map(settingsIn(documentsIn(beforeConfig)).map(({ id, value }) => [id, value]));
+  return settingsIn(documentsIn(afterConfig))
+    .filter(({ id, value }) => !isDeepStrictEqual(before.get(id), value))
+    .map(({ id }) => id);
+}
+
+/** Lists the settings that are not in effect. Kinds that `status` lacks are not judged. */
+export function findIneffectiveSettings(
+  machineConfig: string,
+  status: EffectStatus,
+): IneffectiveSetting[] {
+  const documents = documentsIn(machineConfig);
+  return settingsIn(documents).flatMap((setting) => {
+    const problem = findProblem(setting, status, documents);
+    if (!problem) return [];
+    return [{ id: setting.id, message: `${setting.id}: ${problem.reason}`, final: problem.final }];
+  });
+}
+
+function findProblem(setting: Setting, status: EffectStatus, documents: Documents): Problem {
+  if (setting.kind === "sysctl") return parameterProblem(setting, status);
+  if (setting.kind === "module") return moduleProblem(setting, status);
+  return volumeProblem(setting, status, documents);
+}
+
+function volumeProblem({ key }: Setting, { volumes }: EffectStatus, documents: Documents): Problem {
+  if (!volumes) return undefined;
+  const { phase, error = "" } = volumes[key] ?? { phase: "not reported yet" };
+  if (phase === "ready") return undefined;
+
+  // Talos retries other errors, and an array or logical volume appears as a disk later.
+  const createsDisks = [...documents.keys()].some((name) => /^(LVM|RAID)/.test(name));
+  const final = phase === "failed" && error.includes("no disks matched selector") && !createsDisks;
+  return { reason: error || `it is ${phase}`, final };
+}
+
+/** Only an error counts: a built-in module or an alias works without being listed as loaded. */
+function moduleProblem({ key }: Setting, { modules }: EffectStatus): Problem {
+  const reason = modules?.errors[key];
+  if (!reason || modules.loaded.includes(key.replaceAll("-", "_"))) return undefined;
+  return { reason, final: reason.includes("module not found") };
+}
+
+/** Talos reports the text that it wrote, so the kernel's own formatting does not matter. */
+function parameterProblem(
+  { key, value, file }: Extract<Setting, { kind: "sysctl" }>,
+  { sysctls }: EffectStatus,
+): Problem {
+  if (!sysctls || sysctls.applied[key]?.trim() === value) return undefined;
+  const reason = sysctls.errors[file] ?? "Talos has not set it";
+  // A failed write may stem from the previous value, while the controller backs off.
+  return { reason, final: /^open .*no such file/.test(reason) && staticParameter.test(file) };
+}
+
+function settingsIn(documents: Documents): Setting[] {
+  const all = [...volumesIn(documents), ...modulesIn(documents), ...parametersIn(documents)];
+  // As in Talos, a document overrides the same setting under `machine`.
+  return [...new Map(all.map((setting) => [setting.id, setting])).values()];
+}
+
+function volumesIn(documents: Documents): Setting[] {
+  return Object.entries(volumePrefixes).flatMap(([kind, prefix]) =>
+    documentsOfKind(documents, kind).map((value): Setting => {
+      const key = `${prefix}${valueAt(value, "name")}`;
+      return { kind: "volume", id: `volume ${key}`, key, value };
+    }),
+  );
+}
+
+function modulesIn(documents: Documents): Setting[] {
+  const listed = valueAt(documents.get(""), "machine", "kernel", "modules") ?? [];
+  return [listed, documentsOfKind(documents, "KernelModuleConfig")].flat().map((module) => {
+    const key = String(valueAt(module, "name"));
+    const value = valueAt(module, "parameters") ?? [];
+    return { kind: "module", id: `module ${key.replaceAll("-", "_")}`, key, value };
+  });
+}
+
+function parametersIn(documents: Documents): Setting[] {
+  return parameterSources.flatMap(({ label, field, document, root }) =>
+    [valueAt(documents.get(""), "machine", field), valueAt(documents.get(document), "params")]
+      .flatMap((parameters) => Object.entries(parameters ?? {}))
+      .map(
+        ([name, value]): Setting => ({
+          kind: "sysctl",
+          id: `${label} ${name}`,
+          key: `${root}.${name}`,
+          value: String(value).trim(),
+          file: `/${toPath(root)}/${toPath(name)}`,
+        }),
+      ),
+  );
+}
+
+/** As in sysctl.d(5): if the first separator is a dot, dots and slashes are swapped. */
+function toPath(name: string): string {
+  if (/^[^.]*\//.test(name)) return name;
+  return name.replace(/[./]/g, (separator) => (separator === "." ? "/" : "."));
+}
+
+function documentsOfKind(documents: Documents, kind: string): unknown[] {
+  return [...documents.values()].filter((document) => valueAt(document, "kind") === kind);
+}

@@ -1,0 +1,174 @@
+import { expect, test } from "vitest";
+import {
+  readApiServerState,
+  readComponentFailures,
+  readEffects,
+  type TalosReader,
+} from "../../../clients/talos-diagnostics.ts";
+import { findConfigError } from "../../../clients/talos-logs.ts";
+
+type Answers = Record<string, string | object>;
+
+/** Answers with specs by resource type and ID, and with text by command. Anything else fails. */
+function talosWith(answers: Answers): TalosReader {
+  const answer = async (key: string) => answers[key] ?? Promise.reject(new Error(`no ${key}`));
+  return {
+    get: async (_, type) =>
+      Object.entries(await answer(type)).map(([id, spec]) => ({
+        metadata: { id, version: 1 },
+        spec,
+      })),
+    call: async (_, args) => String(await answer(args.join(" ").replace(/ --tail.*/, ""))),
+  };
+}
+
+const address = "192.0.2.1";
+const log = (...lines: string[]) => lines.map((line) => `${address}: ${line}\n`).join("");
+const fatal = (error: string) =>
+  `E0101 10:00:00.000000       1 run.go:72] "command failed" err=${JSON.stringify(error)}`;
+const machine = (stage: string, ready = false) => ({ machine: { stage, status: { ready } } });
+const running = { running: true };
+const bootId = "read /proc/sys/kernel/random/boot_id";
+const pod = "kube-system/kube-apiserver-c1";
+const podLog = `logs --kubernetes ${pod}:kube-apiserver:0123456789ab`;
+const exited = { terminated: { exitCode: 1, containerID: "containerd://0123456789abcdef" } };
+const podWith = (state: object, startTime = "10:00") => ({
+  staticpodstatuses: {
+    [pod]: { startTime, containerStatuses: [{ name: "kube-apiserver", state, lastState: exited }] },
+    "kube-system/kube-scheduler-c1": { phase: "Pending" },
+  },
+});
+const crashing = {
+  machinestatus: machine("running"),
+  services: { cri: running, etcd: running, kubelet: running },
+  [bootId]: "first\n",
+  [podLog]: log("2026-01-01T10:00:00.1Z stderr F Error: unknown flag: --x"),
+  ...podWith({ waiting: { reason: "CrashLoopBackOff" } }),
+};
+const booting = { machinestatus: machine("booting"), services: {}, staticpodstatuses: {} };
+const failuresWith = (answers: Answers) =>
+  readComponentFailures(talosWith({ ...crashing, ...answers }), address, "controlplane");
+
+function controllerLine(name: string, error?: string): string {
+  const fields = `"component": "controller-runtime", "controller": "runtime.${name}SpecController"`;
+  return error
+    ? `2026-01-01T10:00:00.000Z ERROR controller failed {${fields}, "error": ${JSON.stringify(error)}}`
+    : `2026-01-01T10:00:00.000Z DEBUG controller starting {${fields}}`;
+}
+const moduleFailure = controllerLine("KernelModule", 'error loading module "a": module not found');
+
+test("reads statuses, and errors from the controllers' log", async () => {
+  const error = "open /proc/sys/vm/x: no such file or directory";
+  const talos = talosWith({
+    volumestatuses: { "u-data": { phase: "failed", errorMessage: "no disks" } },
+    kernelparamstatuses: { "proc.sys.vm.y": { current: "1", default: "0", unsupported: false } },
+    "read /proc/modules": "nvme_tcp 16384 0 - Live 0x0\n",
+    "logs controller-runtime": log(
+      moduleFailure,
+      controllerLine("KernelParam", `1 error occurred:\n\t* ${error}\n\n`),
+    ),
+  });
+  expect(await readEffects(talos, address, ["volume", "module", "sysctl"])).toEqual({
+    volumes: { "u-data": { phase: "failed", error: "no disks" } },
+    modules: { loaded: ["nvme_tcp"], errors: { a: "module not found" } },
+    sysctls: { applied: { "proc.sys.vm.y": "1" }, errors: { "/proc/sys/vm/x": error } },
+  });
+});
+
+test.each([
+  ["has recovered", log(moduleFailure, controllerLine("KernelModule"))],
+  ["has logged nothing", ""],
+])("a controller that %s has no errors", async (_, text) => {
+  const talos = talosWith({ "read /proc/modules": "", "logs controller-runtime": text });
+  expect((await readEffects(talos, address, ["module"])).modules?.errors).toEqual({});
+});
+
+test("reads only the requested kinds, and rejects without an answer", async () => {
+  expect(await readEffects(talosWith({}), address, [])).toEqual({});
+  await expect(readEffects(talosWith({}), address, ["volume"])).rejects.toThrow();
+});
+
+test("a ready or rebooting node costs one call", async () => {
+  for (const machinestatus of [machine("running", true), machine("rebooting")])
+    expect(await readComponentFailures(talosWith({ machinestatus }), address, "worker")).toEqual(
+      [],
+    );
+});
+
+test("quotes a crash-looping pod's error", async () => {
+  expect(await failuresWith({})).toMatchObject([
+    { component: "kube-apiserver", error: "unknown flag: --x" },
+  ]);
+});
+
+test("an instance lasts for one pod in one boot", async () => {
+  const first = await failuresWith({});
+  expect(await failuresWith(podWith(exited))).toEqual(first);
+  expect(await failuresWith(podWith(exited, "11:00"))).not.toEqual(first);
+  expect(await failuresWith({ [bootId]: "second" })).not.toEqual(first);
+});
+
+test.each([
+  ["a pod that runs again", podWith({ running: {} })],
+  ["a refused connection", { [podLog]: log(fatal("dial tcp 127.0.0.1:7445: connection refused")) }],
+  ["an ordinary boot", { ...booting, dmesg: "" }],
+])("%s is not a failure", async (_, answers) => {
+  expect(await failuresWith(answers)).toEqual([]);
+});
+
+test("quotes the error of a worker's kubelet", async () => {
+  const error = "failed to parse kubelet flag: unknown flag: --x";
+  const talos = talosWith({ ...crashing, services: {}, "logs kubelet": log(fatal(error)) });
+  expect(await readComponentFailures(talos, address, "worker")).toMatchObject([
+    { component: "kubelet", error },
+  ]);
+});
+
+test.each([
+  [['create operation not allowed outside of /var: "/etc/x"']],
+  [["1 error occurred:", '* file must exist: "/etc/x"']],
+])("quotes why the boot halted: %j", async (cause) => {
+  const halt = "[talos] task writeUserFiles (1/1): writeUserFiles failed, rebooting in 35 minutes.";
+  const lines = [`${halt} You can use talosctl apply-config, error:`, ...cause, "[talos] other"];
+  const dmesg = log(...lines.map((line) => `user: warning: [2026-01-01T10:00:00.1Z]: ${line}`));
+  expect(await failuresWith({ ...booting, dmesg })).toMatchObject([
+    { component: "boot", error: `writeUserFiles failed: ${cause.join(" ")}` },
+  ]);
+});
+
+test.each([
+  [["flag provided but not defined: -x", "Usage:"], "flag provided but not defined: -x"],
+  [['{"level":"warn","msg":"failed to verify flags","error":"too short"}'], "too short"],
+  [
+    ['{"ts":1,"msg":"command failed","err":"unrecognized feature gate: X"}'],
+    "unrecognized feature gate: X",
+  ],
+  [[fatal("unknown flag: --x"), '{"ts":1,"msg":"Started kubelet"}'], undefined],
+  [[fatal("invalid configuration: no configuration has been provided")], undefined],
+])("only a config error that ends the log counts: %j", (lines, error) => {
+  expect(findConfigError(log(...lines))).toBe(error);
+});
+
+const containers = (...states: string[]) => ({
+  "containers --kubernetes": [
+    "NODE   NAMESPACE   ID   IMAGE   PID   STATUS",
+    `${address}   k8s.io   ${pod}   pause   1   SANDBOX_READY`,
+    ...states.map(
+      (state) => `${address}   k8s.io   └─ ${pod}:kube-apiserver:01   a   0   ${state}`,
+    ),
+  ].join("\n"),
+});
+
+test.each([
+  ["running", "the kubelet says so", podWith({ running: {} })],
+  ["running", "the pod status lags", containers("CONTAINER_EXITED", "CONTAINER_RUNNING")],
+  ["down", "its container exited", containers("CONTAINER_EXITED")],
+  ["down", "it has no container", containers()],
+  ["down", "the boot has not reached the runtime", booting],
+  ["unknown", "the runtime restarts", { services: {} }],
+  ["unknown", "the runtime does not know", containers("CONTAINER_UNKNOWN")],
+  ["unknown", "the output is unreadable", { "containers --kubernetes": "" }],
+  ["unknown", "a call fails", {}],
+])("the API server is %s if %s", async (state, _, answers) => {
+  expect(await readApiServerState(talosWith({ ...crashing, ...answers }), address)).toBe(state);
+});

@@ -1,0 +1,94 @@
+import { expect, test } from "vitest";
+import {
+  effectKindsIn,
+  findIneffectiveSettings,
+  touchedEffects,
+} from "../../../rollout/effects.ts";
+
+const volume = "{ kind: UserVolumeConfig, name: data }";
+const fields = `machine:
+  sysctls: { net.ipv4.tcp_rmem: "1  2 3" }
+  sysfs: { kernel.mm.transparent_hugepage.enabled: never }
+  kernel: { modules: [{ name: nvme-tcp }] }
+---
+${volume}`;
+const documents = [
+  "machine: { sysctls: { net.ipv4.tcp_rmem: overridden } }",
+  '{ kind: SysctlConfig, params: { net.ipv4.tcp_rmem: "1  2 3" } }',
+  "{ kind: SysfsConfig, params: { kernel.mm.transparent_hugepage.enabled: never } }",
+  "{ kind: KernelModuleConfig, name: nvme_tcp }",
+  volume,
+].join("\n---\n");
+const noDisk = { phase: "failed", error: "no disks matched selector for volume" };
+
+test("asks only for the kinds that a config has", () => {
+  expect(effectKindsIn("machine: {}")).toEqual([]);
+  expect(effectKindsIn(fields)).toEqual(["volume", "module", "sysctl"]);
+});
+
+test.each([fields, documents])("accepts settings in effect and built-in modules (%#)", (config) => {
+  const applied = {
+    "proc.sys.net.ipv4.tcp_rmem": "1  2 3",
+    "sys.kernel.mm.transparent_hugepage.enabled": "never",
+  };
+  const status = {
+    volumes: { "u-data": { phase: "ready" } },
+    modules: { loaded: [], errors: {} },
+    sysctls: { applied, errors: {} },
+  };
+  expect(findIneffectiveSettings(config, status)).toEqual([]);
+});
+
+test("does not judge kinds that were not read", () => {
+  expect(findIneffectiveSettings(fields, {})).toEqual([]);
+});
+
+test("only new and changed settings are touched", () => {
+  expect(touchedEffects(fields, documents)).toEqual([]);
+  expect(touchedEffects(fields, volume)).toEqual([]);
+  expect(touchedEffects("", volume)).toEqual(["volume u-data"]);
+  const edited = fields.replace("2 3", "2 4").replace("-tcp", "-tcp, parameters: [a]");
+  expect(touchedEffects(fields, edited)).toEqual(["module nvme_tcp", "sysctl net.ipv4.tcp_rmem"]);
+});
+
+test("a volume that matches no disk has failed", () => {
+  expect(findIneffectiveSettings(volume, { volumes: { "u-data": noDisk } })).toEqual([
+    { id: "volume u-data", message: `volume u-data: ${noDisk.error}`, final: true },
+  ]);
+});
+
+test.each([
+  ["has no status", volume, {}],
+  ["is retried", volume, { "u-data": { phase: "failed", error: "device is busy" } }],
+  ["awaits an array", `${volume}\n---\nkind: RAIDArrayConfig`, { "u-data": noDisk }],
+])("a volume that %s is pending", (_, config, volumes) => {
+  expect(findIneffectiveSettings(config, { volumes })).toMatchObject([{ final: false }]);
+});
+
+test.each([
+  ["module not found", [], [{ final: true }]],
+  ["no such device", [], [{ final: false }]],
+  ["no such device", ["nvme_tcp"], []],
+])("judges a module by its error %j and the loaded modules %j", (error, loaded, expected) => {
+  const modules = { loaded, errors: { "nvme-tcp": error } };
+  expect(findIneffectiveSettings(fields, { modules })).toMatchObject(expected);
+});
+
+test.each([
+  ["vm.swapiness", "open", "vm/swapiness", true],
+  ["net.ipv4.tcp_congestion_control", "write", "net/ipv4/tcp_congestion_control", false],
+  ["net.ipv4.conf.eth0/2.forwarding", "open", "net/ipv4/conf/eth0.2/forwarding", false],
+  ["net/ipv4/conf/eth0.2/forwarding", "open", "net/ipv4/conf/eth0.2/forwarding", false],
+])("quotes why %s failed, and waits if that may pass", (name, operation, path, final) => {
+  const error = `${operation} /proc/sys/${path}: no such file or directory`;
+  const sysctls = { applied: {}, errors: { [`/proc/sys/${path}`]: error } };
+  expect(findIneffectiveSettings(`machine: { sysctls: { ${name}: a } }`, { sysctls })).toEqual([
+    { id: `sysctl ${name}`, message: `sysctl ${name}: ${error}`, final },
+  ]);
+});
+
+test("a sysctl that still has its old value is pending", () => {
+  const sysctls = { applied: { "proc.sys.vm.a": "1" }, errors: {} };
+  const found = findIneffectiveSettings('machine: { sysctls: { vm.a: "2" } }', { sysctls });
+  expect(found).toMatchObject([{ final: false }]);
+});

@@ -1,0 +1,87 @@
+import { expect, test } from "vitest";
+import { type NodeObject, nodeMetadataPatch } from "../../../rollout/node-metadata.ts";
+
+const role = "node-role.kubernetes.io/storage";
+const extension = "extensions.talos.dev/iscsi-tools";
+const ours = { key: "storage", value: "true", effect: "NoSchedule" };
+const theirs = { key: "node.kubernetes.io/unschedulable", effect: "NoSchedule" };
+const empty = "machine:\n    type: worker\n";
+const declared = `version: v1alpha1
+machine:
+    files:
+        - content: |
+            nodeLabels:
+
+              decoy: KubeNodeConfig
+    nodeLabels:
+        ${role}: ""
+    # A comment.
+    nodeTaints:
+        storage: true:NoSchedule
+cluster:
+    id: a
+`;
+const owned = (labels: string | null, taints: string | null) => ({
+  "talos.dev/owned-labels": labels,
+  "talos.dev/owned-taints": taints,
+});
+const nodeWith = (labels = {}, taints: object[] = [], annotations = {}) =>
+  ({ metadata: { resourceVersion: "7", labels, annotations }, spec: { taints } }) as NodeObject;
+
+test.each([
+  ["the main document", declared],
+  ["flow style", `machine: { nodeLabels: { ${role} }, nodeTaints: { storage: true:NoSchedule } }`],
+  [
+    "a KubeNodeConfig",
+    `${empty}---\nkind: KubeNodeConfig\nlabels: { ${role} }\ntaints: { storage: true:NoSchedule }`,
+  ],
+])("adds and records the labels and taints of %s", (_, config) => {
+  expect(nodeMetadataPatch(config, nodeWith({ other: "x" }, [theirs]))).toEqual({
+    metadata: {
+      resourceVersion: "7",
+      labels: { [role]: "" },
+      annotations: owned(`["${role}"]`, '["storage"]'),
+    },
+    spec: { taints: [theirs, ours] },
+  });
+});
+
+test("a matching Node needs no patch, even before Talos has annotated it", () => {
+  expect(nodeMetadataPatch(declared, nodeWith({ [role]: "" }, [ours, theirs]))).toBeUndefined();
+  expect(nodeMetadataPatch(empty, { metadata: {} })).toBeUndefined();
+});
+
+test("removes only what was declared before", () => {
+  const annotations = owned(JSON.stringify([extension, role, "gone"]), '["storage"]');
+  const node = nodeWith({ [role]: "", [extension]: "v1", other: "x" }, [ours, theirs], annotations);
+  expect(nodeMetadataPatch(empty, node)).toEqual({
+    metadata: {
+      resourceVersion: "7",
+      labels: { [role]: null },
+      annotations: owned(`["${extension}"]`, null),
+    },
+    spec: { taints: [theirs] },
+  });
+});
+
+test("a patch of labels alone cannot conflict", () => {
+  expect(nodeMetadataPatch(declared, nodeWith({}, [ours]))).toEqual({
+    metadata: { labels: { [role]: "" }, annotations: expect.anything() },
+  });
+});
+
+test.each([
+  ["replaces an owned taint's effect", "NoExecute", '["storage"]', []],
+  ["keeps another's taint with the same key", "NoExecute", "[]", [ours]],
+  ["never repeats a key and effect", "NoSchedule", "[]", []],
+])("%s", (_, effect, keys, kept) => {
+  const config = `machine: { nodeTaints: { storage: ${effect} } }`;
+  const taints = [...kept, { key: "storage", effect }];
+  const patch = nodeMetadataPatch(config, nodeWith({}, [ours], owned("[]", keys)));
+  expect(patch).toHaveProperty("spec.taints", taints);
+  expect(nodeMetadataPatch(config, nodeWith({}, taints))).toBeUndefined();
+});
+
+test("unreadable annotations remove nothing", () => {
+  expect(nodeMetadataPatch(empty, nodeWith({ a: "" }, [ours], owned("[a", "{}")))).toBeUndefined();
+});
