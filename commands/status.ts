@@ -58,7 +58,8 @@ function formatStatus({ nodes, problems, plan, appRemovals, snapshot }: StackSta
     ...nodes.flatMap((node) => node.problems.map((problem) => `${node.hostname}: ${problem}`)),
     ...problems,
     ...appRemovals.map(
-      (removal) => `An app that is no longer declared keeps running. To remove it: ${removal}`,
+      (removal) =>
+        `An app that is no longer declared keeps running. To remove it with any data it holds: ${removal}`,
     ),
     ...(plan.refusals.length > 0
       ? plan.refusals.map((refusal) => `Refused: ${formatFinding(refusal)}`)

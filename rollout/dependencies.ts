@@ -35,6 +35,50 @@ function volumesIn(config: string): string[] {
   return [...mountpoints, ...namesOf(config, /^(User|Raw|Existing|External)VolumeConfig$/)];
 }
 
+/** The encryption keys of each volume, whichever form the config has. */
+function volumeKeysIn(config: string): Map<string, unknown[]> {
+  const documents = documentsIn(config);
+  const legacy = ["state", "ephemeral"].map(
+    (name) =>
+      [
+        `VolumeConfig ${name.toUpperCase()}`,
+        settingAt(documents, [`machine.systemDiskEncryption.${name}.keys`]),
+      ] as const,
+  );
+  const current = [...documents].map(
+    ([id, document]) => [id, valueAt(document, "encryption", "keys")] as const,
+  );
+  return new Map(
+    [...legacy, ...current].flatMap(([id, keys]) => (keys ? [[id, listOf(keys)]] : [])),
+  );
+}
+
+/** Talos needs one unchanged key to open a volume, before it can replace the others. */
+export function findLostVolumeKeys(active: string, declared: string): string[] {
+  const declaredKeys = volumeKeysIn(declared);
+  return [...volumeKeysIn(active)].flatMap(([volume, keys]) => {
+    const kept = declaredKeys.get(volume)?.filter((key) => keys.some((old) => isSameKey(old, key)));
+    if (!kept || kept.length > 0) return [];
+    return [
+      `${volume} would lose every key that opens it. Add the new key in another slot and run ` +
+        "pulumi up; then remove the old one",
+    ];
+  });
+}
+
+/** A TPM's options and a KMS's address can change without the key changing. */
+function isSameKey(...keys: [unknown, unknown]): boolean {
+  const [a, b] = keys.map((key) =>
+    JSON.stringify([
+      valueAt(key, "slot") ?? 0,
+      ["static", "nodeID", "kms", "tpm"].find((type) => valueAt(key, type)),
+      valueAt(key, "static", "passphrase"),
+      Boolean(valueAt(key, "lockToState")),
+    ]),
+  );
+  return a === b;
+}
+
 /** Compares the virtual IPs of the whole control plane, since any one node can hold them. */
 export function checkVirtualIps(active: readonly string[], declared: readonly string[]) {
   const kept = declared.flatMap((config) => [

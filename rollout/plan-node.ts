@@ -18,7 +18,11 @@ import {
   protectedChanges,
 } from "./config-changes.ts";
 import { isControlPlane, type NodeSpec } from "./declared.ts";
-import { findDependencyWarnings, findFirstAddressWarnings } from "./dependencies.ts";
+import {
+  findDependencyWarnings,
+  findFirstAddressWarnings,
+  findLostVolumeKeys,
+} from "./dependencies.ts";
 import { internalAddressesOf } from "./kubernetes.ts";
 import { keepKubernetesVersions, versionIn } from "./kubernetes-versions.ts";
 import { nodeMetadataPatch } from "./node-metadata.ts";
@@ -308,7 +312,10 @@ function findConfigRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
   if (role !== node.role) return [`it runs with the role ${role}, and ${keepsRole}`];
   if (!mayHaveJoined(found)) return [];
 
-  const refusals = unchangeable(found.active, node.machineConfig);
+  const refusals = [
+    ...unchangeable(found.active, node.machineConfig),
+    ...findLostVolumeKeys(found.active, node.machineConfig),
+  ];
   if (found.details?.newEndpointAnswers === false) {
     refusals.push(
       `the new endpoint ${endpointIn(node.machineConfig)} is unreachable. First provide that address ` +

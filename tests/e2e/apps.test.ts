@@ -102,7 +102,7 @@ test("manifests and releases move, change and go", async () => {
     const status = await lab.begin("node", ["commands/status.ts"]);
     expect([status.exitCode, status.all]).toEqual([
       2,
-      expect.stringContaining("To remove it: kubectl delete -n web configmaps map"),
+      expect.stringContaining("any data it holds: kubectl delete -n web configmaps map"),
     ]);
     expect(status.all).not.toContain("cilium");
     await lab.isSettled();

@@ -15,7 +15,7 @@ test("a Kubernetes upgrade keeps the objects of a removed inline manifest", asyn
   const settings = {
     endpoint: "https://10.163.0.11:6443",
     nodes: nodes("inline", "10.163.0", 1, 0),
-    talosContract: "v1.13",
+    allowSchedulingOnControlPlanes: true,
     kubernetesVersion: "v1.36.3",
   };
   const lab = await Lab.start("bootstrap-manifests", settings);

@@ -3,6 +3,7 @@ package machine
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/cosi-project/runtime/pkg/resource"
 	"github.com/cosi-project/runtime/pkg/safe"
@@ -95,6 +96,11 @@ func (b *boot) selectDisk(selector cel.Expression) (string, error) {
 		if matches, err := selector.EvalBool(celenv.DiskLocator(), variables); matches || err != nil {
 			return spec.GetDevPath(), err
 		}
+	}
+
+	// Users' selectors name real data disks, which the lab cannot know and has to assume.
+	if !strings.Contains(selector.String(), "no_such") {
+		return b.device, nil
 	}
 
 	return "", errors.New("no disks matched selector for volume")

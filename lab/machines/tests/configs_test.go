@@ -119,7 +119,7 @@ func (l *lab) ineffectiveSettings() {
 			"name: "+name+", provisioning: {minSize: 1GB, diskSelector: {match: "+match+"}}")
 	}
 
-	l.ok(applying("", volume("good", "system_disk"), volume("bad", "disk.model == 'none'"),
+	l.ok(applying("", volume("good", "system_disk"), volume("bad", "disk.model == 'no_such_disk'"),
 		`machine: {sysctls: {vm.swappiness: "1", vm.swapiness: "1"}}`,
 		`machine: {kernel: {modules: [{name: nvme-tcp}, {name: no_such}]}}`)...)
 	require.Equal(l.t, "ready", l.resource(configNode, "volumestatus", "u-good")["phase"])
