@@ -2,7 +2,7 @@
  * `npm run bench`: what a run of the stack spends its time on. Machines differ, so each figure stands beside
  * another one of the same run.
  */
-import { mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { execa } from "execa";
@@ -85,6 +85,27 @@ test("a preview of phoebe", async () => {
   );
 });
 
+async function medianPreview(lab: Lab): Promise<number> {
+  const times: number[] = [];
+  for (let round = 0; round < 5; round++)
+    times.push(await seconds(() => lab.run("pulumi", "preview", "--non-interactive")));
+  return median(times);
+}
+
+/** The peak resident memory of the process that evaluates the program in a preview. */
+async function peakMegabytes(lab: Lab): Promise<number> {
+  const [probe, result] = [join(lab.folder, "memory.cjs"), join(lab.folder, "memory.txt")];
+  writeFileSync(
+    probe,
+    `if (process.argv.includes("--monitor")) process.on("exit", () =>
+      require("fs").writeFileSync(${JSON.stringify(result)}, String(process.resourceUsage().maxRSS)));`,
+  );
+  await lab.begin("pulumi", ["preview", "--non-interactive"], {
+    env: { NODE_OPTIONS: `--require=${probe}` },
+  });
+  return Number(readFileSync(result, "utf8")) / 1024;
+}
+
 test("one more node in a preview", async () => {
   const medians: number[] = [];
   for (const count of [1, 50]) {
@@ -95,11 +116,18 @@ test("one more node in a preview", async () => {
     };
     const lab = await Lab.start(`bench-${count}`, set);
     await lab.up();
-    const times: number[] = [];
-    for (let round = 0; round < 5; round++)
-      times.push(await seconds(() => lab.run("pulumi", "preview", "--non-interactive")));
-    print(`pulumi preview, unchanged, ${count} nodes`, `${median(times).toFixed(2)} s`);
-    medians.push(median(times));
+    const unchanged = await medianPreview(lab);
+    print(`pulumi preview, unchanged, ${count} nodes`, `${unchanged.toFixed(2)} s`);
+    medians.push(unchanged);
+    print("  peak memory of the program", `${(await peakMegabytes(lab)).toFixed(0)} MB`);
+    if (count > 1) {
+      // Packets to these nodes are dropped, so that only a timeout ends the wait for them.
+      for (const { hostname } of set.nodes.slice(-10)) await lab.fault(hostname, "drop");
+      print(
+        "  what 10 unreachable nodes add",
+        `${((await medianPreview(lab)) - unchanged).toFixed(2)} s`,
+      );
+    }
     await lab.stop();
   }
   const [one = 0, fifty = 0] = medians;
