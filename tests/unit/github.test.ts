@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { commentOf } from "../../.github/comment.ts";
 import { project } from "../project.ts";
+import { planWith, upgrade } from "./rollout/plans.ts";
 
 interface Step {
   uses?: string;
@@ -92,25 +93,29 @@ describe("a job that holds credentials", () => {
   });
 });
 
-test("the comment begins with what happens to the nodes", () => {
-  const preview =
-    "    ~ stdin: x\nWhat pulumi up will do to the nodes:\netcd snapshot\nc1   Talos 1 → 2: reboots\nResources:\n    ~ 1 to update\n";
-  expect(
-    commentOf({ "preview.txt": preview }, "https://run").split("\n\n").slice(1, 3).join("\n"),
-  ).toBe(
-    "**What pulumi up will do to the nodes:**\n```\netcd snapshot\nc1   Talos 1 → 2: reboots\n```",
-  );
-});
+describe("the comment", () => {
+  const commentOn = (json: string) =>
+    commentOf(
+      { "preview.txt": "~ 1 to update", "rehearsal.txt": "Rehearsed", "plan.json": json },
+      "https://run",
+    );
 
-test("the comment says first how the rehearsal went", () => {
-  const comment = (text: string) =>
-    commentOf({ "rehearsal.txt": text, "validation.txt": "well" }, "https://run").split("\n")[3];
-  expect(comment("etcd snapshot\n\nRehearsed: 4 nodes rebooted. It took 61 s.\n")).toBe(
-    "Rehearsed: 4 nodes rebooted. It took 61 s.",
-  );
-  expect(comment("The rehearsal failed after 57 s: c1 does not answer.\n  A detail\n")).toMatch(
-    /^The rehearsal failed .*: c1 does not answer/,
-  );
+  test("begins with the plan, followed by the rehearsal", () => {
+    const plan = planWith({ actions: [{ ...upgrade, hostname: "c1", phase: "talos" }] });
+    expect(commentOn(JSON.stringify(plan))).toMatch(
+      /etcd snapshot\nc1 +Talos 1.14.1 → 1.14.2: reboots.*Rehearsed.*1 to update/s,
+    );
+  });
+
+  test("shows a plan's refusals", () => {
+    const plan = planWith({ refusals: [{ hostnames: ["c1"], message: "a node keeps its role" }] });
+    expect(commentOn(JSON.stringify(plan))).toMatch(/Refused.*\n- c1: a node keeps its role/);
+  });
+
+  test("says that no node changes only if it can read the plan", () => {
+    expect(commentOn(JSON.stringify(planWith({})))).toContain("No node changes.");
+    for (const json of ["{", "{}"]) expect(commentOn(json)).toContain("The plan cannot be read.");
+  });
 });
 
 test("the comment shows what there is, cannot be ended by it, and is never longer than GitHub takes", () => {

@@ -12,6 +12,9 @@ import { fillConfig, generateSecrets, renderConfigs } from "../../../config/rend
 import { parseCluster } from "../../../config/schema.ts";
 import { parseSchematic } from "../../../config/schematic.ts";
 import { type Bundle, bundleValues } from "../../../config/secrets.ts";
+import { declare } from "../../../rollout/declare.ts";
+import type { Observed } from "../../../rollout/observe.ts";
+import { plan } from "../../../rollout/plan.ts";
 import { values } from "../../project.ts";
 
 interface Registration {
@@ -20,6 +23,7 @@ interface Registration {
   readonly parent: string;
   readonly custom: boolean;
   readonly dependencies: readonly string[];
+  readonly ignoreChanges: readonly string[];
   readonly protect: boolean;
   readonly retainOnDelete: boolean;
   /** Without what is marked as secret. */
@@ -32,12 +36,10 @@ const signature = "4dabf18193072939515e22adb298388d";
 
 const registrations = new Map<string, Registration>();
 const nodes = ["c1", "c2", "c3", "w1", "w2", "w3"].map((hostname, index) => ({
-  ...{
-    hostname,
-    role: hostname.startsWith("c") ? "controlplane" : "worker",
-    address: `10.0.0.${index + 1}`,
-    installDisk: "/dev/sda",
-  },
+  hostname,
+  role: hostname.startsWith("c") ? "controlplane" : "worker",
+  address: `10.0.0.${index + 1}`,
+  installDisk: "/dev/sda",
 }));
 const planted = "a-secret-of-the-machine-config";
 let bundle: Bundle;
@@ -97,22 +99,34 @@ beforeAll(async () => {
     references: [],
     configs: new Map(),
     secretConfigs,
+    secretValues: [planted],
     bundle,
     warnings: [],
   };
   await register();
 });
 
+/** A running cluster that matches the stack, except for the config of one node. */
+function observedCluster(drifted?: string): Observed {
+  const states = declare(stack).nodes.map(
+    ({ hostname, machineConfig, talosVersion, schematicId }) => {
+      const active =
+        hostname === drifted ? machineConfig.replace(planted, "by-hand") : machineConfig;
+      return [
+        hostname,
+        { state: "configured", talosVersion, schematicId, active, persisted: active },
+      ] as const;
+    },
+  );
+  return { nodes: new Map(states), api: { state: "ready", address: "10.0.0.1", nodes: [] } };
+}
+
 /** Runs the program until the engine knows all resources. */
-async function register(): Promise<void> {
+async function register(observed = observedCluster()): Promise<void> {
   registrations.clear();
-  const running = {
-    apps: { releases: new Map(), warnings: [], refusals: [] },
-    nodes: new Set<string>(),
-    unfinished: new Map(),
-    warnings: [],
-  };
-  new TalosCluster("home", stack, { address: "10.0.0.1", ...running });
+  const declared = declare(stack);
+  const apps = { releases: new Map(), warnings: [], refusals: [] };
+  new TalosCluster("home", { stack, declared, observed, apps, plan: plan(declared, observed) });
   let seen = -1;
   while (seen !== registrations.size) {
     seen = registrations.size;
@@ -140,6 +154,7 @@ function listen(): void {
         custom,
         provider,
         dependenciesList,
+        ignorechangesList: ignoreChanges,
         protect = false,
         retainondelete = false,
       } = request.toObject();
@@ -154,6 +169,7 @@ function listen(): void {
         parent,
         custom,
         dependencies,
+        ignoreChanges,
         protect,
         retainOnDelete: retainondelete,
         inputs,
@@ -163,7 +179,10 @@ function listen(): void {
         : custom
           ? ""
           : " (component)";
-      registrations.set(name + kind, { ...registration, all: JSON.stringify(object) });
+      registrations.set(name.replace(/^home-/, "") + kind, {
+        ...registration,
+        all: JSON.stringify(object),
+      });
       callback(error, response);
     });
 }
@@ -187,24 +206,28 @@ function waitsFor(later: string, earlier: string): boolean {
 
 describe("the order", () => {
   const chain = [
-    ...["talos-c1", "talos-c2", "talos-c3", "kubernetes", "configuration-c1"],
-    ...["configuration-c2", "configuration-c3", "bootstrap"],
+    ...["repair", "c1-talos", "c2-talos", "c3-talos", "kubernetes", "c1-config"],
+    ...["c2-config", "c3-config", "bootstrap"],
     ...["kubeconfig", "apps-kubernetes (provider)", "kube-system/cilium", "web/site", "Secret/s"],
   ];
 
-  test("control plane nodes are changed strictly one after the other, and Kubernetes comes after them", () => {
+  test("repairs come first, and control plane nodes are changed one at a time", () => {
     for (const [index, name] of chain.slice(1).entries())
       expect(waitsFor(name, chain[index] as string), `${name} after ${chain[index]}`).toBe(true);
   });
 
+  test("the bootstrap does not wait for workers", () => {
+    for (const name of ["w1", "w2", "w3"])
+      expect(waitsFor("bootstrap", `${name}-config`)).toBe(false);
+  });
+
   test("workers come after the control plane, in as many chains as are declared", () => {
-    expect(waitsFor("configuration-w1", "configuration-c3")).toBe(true);
-    expect(waitsFor("configuration-w2", "configuration-c3")).toBe(true);
-    expect(waitsFor("configuration-w2", "configuration-w1")).toBe(false);
-    expect(waitsFor("configuration-w3", "configuration-w1")).toBe(true);
-    for (const name of ["nodes-ready", "web/site"])
-      expect(waitsFor(name, "configuration-w3"), name).toBe(true);
-    expect(waitsFor("nodes-ready", "kube-system/cilium")).toBe(true);
+    expect(waitsFor("w1-config", "c3-config")).toBe(true);
+    expect(waitsFor("w2-config", "c3-config")).toBe(true);
+    expect(waitsFor("w2-config", "w1-config")).toBe(false);
+    expect(waitsFor("w3-config", "w1-config")).toBe(true);
+    for (const name of ["ready", "web/site"]) expect(waitsFor(name, "w3-config"), name).toBe(true);
+    expect(waitsFor("ready", "kube-system/cilium")).toBe(true);
   });
 });
 
@@ -221,17 +244,47 @@ test("secrets are marked wherever they go", () => {
   const holders = [...registrations]
     .filter(([, { all }]) => all.includes(planted))
     .map(([name]) => name);
-  expect(holders).toEqual(expect.arrayContaining(["configuration-c1", "Secret/s"]));
+  expect(holders).toEqual(expect.arrayContaining(["c1-config", "Secret/s"]));
   for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(planted);
 });
 
-test("CA keys reach only the control plane's config steps, and are marked as secret", () => {
+test("CA keys reach only the steps that configure the control plane, as secrets", () => {
   const steps = [...registrations].filter(([, { type }]) => type === "command:local:Command");
   for (const [path, key] of bundleValues(bundle).filter(([path]) => path.endsWith(".key"))) {
     const holders = steps.filter(([, { all }]) => all.includes(key)).map(([name]) => name);
-    expect(holders.sort(), path).toEqual(["c1", "c2", "c3"].map((name) => `configuration-${name}`));
+    expect(holders.sort(), path).toEqual(["c1-config", "c2-config", "c3-config", "repair"]);
     for (const [name, { inputs }] of registrations) expect(inputs.includes(key), name).toBe(false);
   }
+});
+
+describe("the run token", () => {
+  const tokenOf = (name: string) => JSON.parse(get(name).all).environment.RUN;
+  const stdinOf = (name: string) => JSON.parse(get(name).all).stdin;
+
+  test("is empty, and the only ignored input, while a step has no work", () => {
+    for (const name of ["repair", "c1-talos", "kubernetes", "c1-config", "bootstrap"]) {
+      expect([tokenOf(name), get(name).ignoreChanges], name).toEqual(["", ["environment.RUN"]]);
+    }
+  });
+
+  test("runs only a drifted node's step, and again for the same drift", async () => {
+    const stdin = stdinOf("w2-config");
+    await register(observedCluster("w2"));
+    const first = tokenOf("w2-config");
+    expect(JSON.parse(first).limits).toEqual([{ hostname: "w2", impact: "reboot" }]);
+    expect(get("w2-config").ignoreChanges).toEqual([]);
+    expect(get("w2-config").inputs).not.toMatch(new RegExp(`${planted}|by-hand`));
+    expect(stdinOf("w2-config")).toEqual(stdin);
+    expect(tokenOf("w1-config")).toBe("");
+
+    await register(observedCluster("w2"));
+    expect(tokenOf("w2-config")).not.toBe(first);
+  });
+});
+
+test("no input holds the project's absolute path", () => {
+  for (const [name, { all }] of registrations)
+    expect(all.includes(`${process.cwd()}/`), name).toBe(false);
 });
 
 test("a bootstrap release and its objects are steps, which a refresh cannot revert", async () => {
@@ -242,7 +295,7 @@ test("a bootstrap release and its objects are steps, which a refresh cannot reve
   expect(types.filter((type) => type.startsWith("kubernetes:"))).toEqual([
     "kubernetes:core/v1:Namespace",
   ]);
-  expect(waitsFor("nodes-ready", "kube-system/cilium-install")).toBe(true);
+  expect(waitsFor("ready", "kube-system/cilium-install")).toBe(true);
   expect(waitsFor("web/site-install", "kube-system/cilium-install")).toBe(true);
   expect(waitsFor("web/site-after", "web/site-install")).toBe(true);
   expect(get("web/site-after").all).toContain(planted);
@@ -255,6 +308,6 @@ test("a stack without apps is done when its nodes are", async () => {
   expect([...registrations.values()].filter(({ type }) => type.startsWith("kubernetes:"))).toEqual(
     [],
   );
-  for (const name of ["bootstrap", "configuration-c3", "configuration-w3"])
-    expect(waitsFor("nodes-ready", name), name).toBe(true);
+  for (const name of ["bootstrap", "c3-config", "w3-config"])
+    expect(waitsFor("ready", name), name).toBe(true);
 });
