@@ -61,7 +61,10 @@ test("from a label to a configuration that stops etcd", async () => {
 
   await step("taken back, there is nothing to do", async () => {
     lab.remove("patches/controller/etcd.yaml");
-    await lab.isSettled();
+    const machines = await lab.machines();
+    // Only the repair step, which precedes the one that failed, has recorded the edit.
+    expect((await lab.up()).changes).toEqual({ updated: 1, unchanged: expect.any(Number) });
+    expect(await lab.machines()).toEqual(machines);
   });
 
   await step(
