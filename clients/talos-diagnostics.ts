@@ -16,10 +16,17 @@ export interface TalosReader {
 /** Settings that Talos accepts even if it cannot carry them out. "sysctl" includes sysfs. */
 export type EffectKind = "volume" | "module" | "sysctl";
 
+interface VolumeStatus {
+  readonly phase: string;
+  readonly error?: string;
+  /** The keys that Talos could not add, update or remove. The volume is ready nevertheless. */
+  readonly failedKeySyncs?: readonly string[];
+}
+
 /** What a node reports about such settings. A kind that was not read is absent. */
 export interface EffectStatus {
   /** By volume ID, such as "u-data". */
-  readonly volumes?: Readonly<Record<string, { readonly phase: string; readonly error?: string }>>;
+  readonly volumes?: Readonly<Record<string, VolumeStatus>>;
   readonly modules?: {
     /** Names with underscores. Built-in modules are not listed. */
     readonly loaded: readonly string[];
@@ -88,14 +95,12 @@ export async function readEffects(
 }
 
 async function readVolumes(talos: TalosReader, address: string) {
-  const volumes = await talos.get<{ phase: string; errorMessage?: string }>(
-    address,
-    "volumestatuses",
-  );
+  type Spec = { phase: string; errorMessage?: string; encryptionFailedSyncs?: string[] };
+  const volumes = await talos.get<Spec>(address, "volumestatuses");
   return Object.fromEntries(
     volumes.map(({ metadata, spec }) => [
       metadata.id,
-      { phase: spec.phase, error: spec.errorMessage },
+      { phase: spec.phase, error: spec.errorMessage, failedKeySyncs: spec.encryptionFailedSyncs },
     ]),
   );
 }

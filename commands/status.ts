@@ -40,8 +40,10 @@ async function readStackStatus(stack: OpenedStack): Promise<StackStatus> {
     readStatus(context, planned.declared, planned),
     api.state === "ready" ? forgottenApps(context.kubernetes(api.address), stack) : [],
   ]);
-  const verdict =
-    status.verdict === "as declared" && appRemovals.length > 0 ? "different" : status.verdict;
+  let { verdict } = status;
+  if (verdict === "as declared" && appRemovals.length > 0) verdict = "different";
+  if (api.state === "ready" && planned.apps.releases.size < stack.releases.length)
+    verdict = "unknown";
   return {
     clusterName: stack.clusterName,
     ...status,

@@ -32,7 +32,7 @@ export class AppStep extends Command {
       {
         ...opts,
         ignoreChanges: hasWork ? [] : ["environment.RUN"],
-        additionalSecretOutputs: ["stdin"],
+        additionalSecretOutputs: ["stdin", "stderr"],
       },
     );
   }

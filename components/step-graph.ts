@@ -71,7 +71,7 @@ export class StepGraph {
       ]),
       // A Command cannot read drift. A new approval runs it, and the lack of one is no change.
       ignoreChanges: step.approval ? ignoreChanges : ["environment.RUN", ...ignoreChanges],
-      additionalSecretOutputs: ["stdin"],
+      additionalSecretOutputs: ["stdin", "stderr"],
       hooks: { beforeCreate: this.#hooks, beforeUpdate: this.#hooks },
     });
     this.#commands.set(stepName, resource);

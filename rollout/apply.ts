@@ -303,6 +303,7 @@ function targetOf({ approval }: NodeStep, { node, observed }: Round): Target {
     found: observed.nodes.get(node.hostname) as ConfiguredNode,
     api: observed.api.state,
     wasUnverified: isUnverified(nodeObjectOf(observed, node)),
+    isConfiguredAfterUpgrade: approval?.configuredAfterUpgrade?.includes(node.hostname),
     peers: approval?.peers ?? [],
     runId: approval?.runId,
   };

@@ -60,8 +60,8 @@ export function findLostVolumeKeys(active: string, declared: string): string[] {
     const kept = declaredKeys.get(volume)?.filter((key) => keys.some((old) => isSameKey(old, key)));
     if (!kept || kept.length > 0) return [];
     return [
-      `${volume} would lose every key that opens it. Add the new key in another slot and run ` +
-        "pulumi up; then remove the old one",
+      `${volume} would lose every key that opens it. Add the new key in another slot first. ` +
+        "See docs/runbook.md#rotating-a-disk-encryption-key",
     ];
   });
 }

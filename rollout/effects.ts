@@ -16,6 +16,7 @@ export interface IneffectiveSetting {
 
 type Setting = { readonly id: string; readonly key: string; readonly value: unknown } & (
   | { readonly kind: "volume" | "module" }
+  | { readonly kind: "volume"; readonly slots: readonly number[] }
   | { readonly kind: "sysctl"; readonly file: string }
 );
 
@@ -65,7 +66,21 @@ export function findIneffectiveSettings(
 function findProblem(setting: Setting, status: EffectStatus, documents: Documents): Problem {
   if (setting.kind === "sysctl") return parameterProblem(setting, status);
   if (setting.kind === "module") return moduleProblem(setting, status);
+  if ("slots" in setting) return keyProblem(setting, status);
   return volumeProblem(setting, status, documents);
+}
+
+/** Talos syncs keys only while it opens a volume, so waiting does not help. */
+function keyProblem(
+  { key, slots }: Extract<Setting, { slots: unknown }>,
+  { volumes }: EffectStatus,
+): Problem {
+  // STATE is opened with the previous boot's keys, so it still reports one that was just removed.
+  const failures = (volumes?.[key]?.failedKeySyncs ?? []).filter((failure) => {
+    const slot = /^error (?:adding|updating) key slot (\d+)/.exec(failure)?.[1];
+    return slot === undefined || slots.includes(Number(slot));
+  });
+  return failures.length > 0 ? { reason: failures.join("; "), final: true } : undefined;
 }
 
 function volumeProblem({ key }: Setting, { volumes }: EffectStatus, documents: Documents): Problem {
@@ -98,7 +113,12 @@ function parameterProblem(
 }
 
 function settingsIn(documents: Documents): Setting[] {
-  const all = [...volumesIn(documents), ...modulesIn(documents), ...parametersIn(documents)];
+  const all = [
+    ...volumesIn(documents),
+    ...keysIn(documents),
+    ...modulesIn(documents),
+    ...parametersIn(documents),
+  ];
   // As in Talos, a document overrides the same setting under `machine`.
   return [...new Map(all.map((setting) => [setting.id, setting])).values()];
 }
@@ -110,6 +130,28 @@ function volumesIn(documents: Documents): Setting[] {
       return { kind: "volume", id: `volume ${key}`, key, value };
     }),
   );
+}
+
+/** The ID of the setting that holds a volume's encryption keys. */
+export const keysEffectOf = (volume: string) => `encryption keys of ${volume}`;
+
+function keysIn(documents: Documents): Setting[] {
+  const legacy = ["state", "ephemeral"].map((name) => ({
+    key: name.toUpperCase(),
+    value: valueAt(documents.get(""), "machine", "systemDiskEncryption", name, "keys"),
+  }));
+  const current = Object.entries({ ...volumePrefixes, VolumeConfig: "" }).flatMap(
+    ([kind, prefix]) =>
+      documentsOfKind(documents, kind).map((document) => ({
+        key: `${prefix}${valueAt(document, "name")}`,
+        value: valueAt(document, "encryption", "keys"),
+      })),
+  );
+  return [...legacy, ...current].flatMap(({ key, value }): Setting[] => {
+    if (!Array.isArray(value)) return [];
+    const slots = value.map((entry) => Number(valueAt(entry, "slot") ?? 0));
+    return [{ kind: "volume", id: keysEffectOf(key), key, value, slots }];
+  });
 }
 
 function modulesIn(documents: Documents): Setting[] {

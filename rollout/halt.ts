@@ -1,7 +1,7 @@
 /** Keeps a halted rollout halted. `dependsOn` cannot, because Pulumi skips finished steps. */
 import { ClientError, RetryableError } from "../clients/errors.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
-import { isUnverified, pendingChangeOf } from "./annotations.ts";
+import { hasRebooted, isUnverified, pendingChangeOf } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "./declared.ts";
 import { anyApiServer, findNode, listNodes } from "./kubernetes.ts";
@@ -34,7 +34,12 @@ export async function assertNotHalted(
     others.map((peer) => findPeerProblems(context, peer, findNode(objects, peer))),
   );
   const problems = found.flat();
-  if (problems.length > 0 && node && (await isKnownUnhealthy(context, node))) return;
+  if (
+    problems.length > 0 &&
+    node &&
+    (await isKnownUnhealthy(context, node, findNode(objects, node)))
+  )
+    return;
   retryIfAny(problems);
 }
 
@@ -54,7 +59,13 @@ async function findPeerProblems(
 }
 
 /** A request without an answer does not make a node unhealthy. */
-async function isKnownUnhealthy(context: ReadContext, node: NodeRef): Promise<boolean> {
-  const failure = await attempt(assertVerifiable(context, node));
+async function isKnownUnhealthy(
+  context: ReadContext,
+  node: NodeRef,
+  object: KubernetesNode | undefined,
+): Promise<boolean> {
+  // Between its upgrade and its config a node serves pods, although its extensions still wait.
+  const ignoreExtensions = !object || !hasRebooted(object);
+  const failure = await attempt(assertVerifiable(context, node, { ignoreExtensions }));
   return failure instanceof RetryableError && !(failure instanceof ClientError);
 }

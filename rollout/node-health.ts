@@ -2,6 +2,7 @@
 import { RetryableError } from "../clients/errors.ts";
 import type { KubernetesClient } from "../clients/kubernetes.ts";
 import type { KubernetesNode, Pod } from "../clients/kubernetes-types.ts";
+import type { Service } from "../clients/talos.ts";
 import { annotations, hasRebooted, type Inventory, pendingChangeOf } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeRef } from "./declared.ts";
@@ -17,12 +18,22 @@ import {
 } from "./kubernetes.ts";
 import { retryIfAny } from "./wait.ts";
 
+/** What a health check tolerates. */
+export interface HealthOptions {
+  /** Talos stays in the stage `booting` while an extension service waits for its config. */
+  readonly ignoreExtensions?: boolean;
+}
+
 /**
  * Checks Talos, the services, the static pods, the Node, and what the node had before a reboot.
  * `MachineStatus` alone is not enough: it is "ready" during a shutdown and before static pods exist.
  */
-export async function assertHealthy(context: ReadContext, node: NodeRef) {
-  await assertTalosHealthy(context, node);
+export async function assertHealthy(
+  context: ReadContext,
+  node: NodeRef,
+  options: HealthOptions = {},
+) {
+  await assertTalosHealthy(context, node, options);
 
   const api = isControlPlane(node)
     ? await readyApiServer(context, node.address)
@@ -42,13 +53,22 @@ export async function assertHealthy(context: ReadContext, node: NodeRef) {
   return { api, object };
 }
 
-async function assertTalosHealthy({ talos }: ReadContext, node: NodeRef): Promise<void> {
+async function assertTalosHealthy(
+  { talos }: ReadContext,
+  node: NodeRef,
+  { ignoreExtensions }: HealthOptions,
+): Promise<void> {
   for (const { stage, unmetConditions } of await talos.machineStatuses([node.address])) {
     // Readiness is judged through Kubernetes: without a CNI no Node can be Ready.
     const unmet = unmetConditions
       .filter(({ name }) => name !== "nodeReady")
+      .filter(({ reason }) => !(ignoreExtensions && reason.split(", ").every(isExtension)))
       .map(({ name, reason }) => `${name}: ${reason}`);
-    retryIfAny(stage === "running" ? unmet : [`it is ${stage}`, ...unmet]);
+    const isExcused =
+      ignoreExtensions &&
+      stage === "booting" &&
+      awaitsOnlyExtensions(await talos.services(node.address));
+    retryIfAny(stage === "running" || isExcused ? unmet : [`it is ${stage}`, ...unmet]);
   }
 
   const services = await talos.services(node.address);
@@ -58,6 +78,15 @@ async function assertTalosHealthy({ talos }: ReadContext, node: NodeRef): Promis
     if (state !== "Running" || !healthy)
       throw new RetryableError(`its ${name} is unhealthy (${state})`);
   }
+}
+
+const isExtension = (service: string) => service.startsWith("ext-");
+
+function awaitsOnlyExtensions(services: readonly Service[]): boolean {
+  const awaited = services.filter(
+    ({ state }) => !["Running", "Finished", "Skipped"].includes(state),
+  );
+  return awaited.length > 0 && awaited.every(({ name }) => isExtension(name));
 }
 
 async function assertStaticPodsCurrent(
@@ -158,8 +187,12 @@ export async function readIneffectiveSettings(
 }
 
 /** Checks what an earlier run would have verified, going by the Node's annotation. */
-export async function assertVerifiable(context: ReadContext, node: NodeRef): Promise<void> {
-  const { object } = await assertHealthy(context, node);
+export async function assertVerifiable(
+  context: ReadContext,
+  node: NodeRef,
+  options?: HealthOptions,
+): Promise<void> {
+  const { object } = await assertHealthy(context, node, options);
   const touched = pendingChangeOf(object)?.effects ?? [];
   if (touched.length === 0) return;
 

@@ -149,7 +149,16 @@ function planConfigured(node: NodeSpec, found: ConfiguredNode, situation: Situat
     found.active === node.machineConfig
       ? []
       : findDependencyWarnings(node, found.active, addresses);
-  return { ...nothing, tasks: planTasks(node, found, situation), warnings };
+  const tasks = planTasks(node, found, situation);
+  return { ...nothing, tasks, warnings: [...warnings, ...findOrderWarnings(tasks)] };
+}
+
+function findOrderWarnings([first, second]: readonly Task[]): string[] {
+  if (first?.operation.type !== "configure" || second?.operation.type !== "upgrade") return [];
+  return [
+    "it is repaired before its upgrade, so the new config goes onto the old Talos and schematic. " +
+      "If the config needs the new ones, apply the upgrade alone first",
+  ];
 }
 
 /** Each task is planned against what the earlier ones leave. */

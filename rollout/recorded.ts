@@ -33,7 +33,8 @@ export function planWithRecord(
     ),
   );
   const observed = isOffline ? observeRecord(declared, steps, generations) : run.observed;
-  const result = plan(declared, observed, { ...options, generations });
+  const existedBefore = run.hasSnapshot || steps.some(({ input }) => input.kind === "bootstrap");
+  const result = plan(withRecordedSecrets(declared, steps), observed, { ...options, generations, existedBefore });
 
   const mentioned = [...result.actions, ...result.paused].map(({ hostname }) => hostname);
   mentioned.push(...result.blocked.flatMap(({ hostnames }) => hostnames));
@@ -49,6 +50,21 @@ export function planWithRecord(
     adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
     unmanaged: findUnmanaged(declared, steps),
   };
+}
+
+/** A node still has the value of a reference that is no longer declared. */
+function withRecordedSecrets(declared: Declared, steps: readonly RecordedStep[]): Declared {
+  const recorded = steps
+    .flatMap(({ input }) => {
+      if (input.kind === "repair") return input.nodes;
+      return input.kind === "config" ? [input.node] : [];
+    })
+    .flatMap(({ secretValues }) => secretValues);
+  const nodes = declared.nodes.map((node) => ({
+    ...node,
+    secretValues: [...new Set([...node.secretValues, ...recorded])],
+  }));
+  return { ...declared, nodes };
 }
 
 function observeRecord(

@@ -45,6 +45,8 @@ export interface Approval {
   readonly limits: readonly { readonly hostname: string; readonly impact: Impact }[];
   /** The nodes that are not paused. Empty for a new cluster. */
   readonly peers: readonly NodeRef[];
+  /** The nodes that get a config change after their upgrade, which new extensions may need. */
+  readonly configuredAfterUpgrade?: readonly string[];
   readonly held: Plan["held"];
   /** Why the run has to fail once everything else is done. */
   readonly blocked: Plan["blocked"];
@@ -83,10 +85,15 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
     const { input } = draft;
     const limits = limitsOf(input, plan);
     const blocked = input.kind === "ready" ? plan.blocked : [];
+    const configuredAfterUpgrade = limits
+      .map(({ hostname }) => hostname)
+      .filter((hostname) => isConfiguredAfterUpgrade(hostname, plan));
     const hasWork = limits.length > 0 || hasClusterWork(input, plan);
     return {
       ...draft,
-      approval: hasWork ? { runId, limits, peers, held: plan.held, blocked } : undefined,
+      approval: hasWork
+        ? { runId, limits, peers, configuredAfterUpgrade, held: plan.held, blocked }
+        : undefined,
       skipCreate: !hasWork && onlyRunsPlannedWork(input),
     };
   });
@@ -154,6 +161,17 @@ function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
     hostname,
     impact: mostDisruptive(actions.map(impactOf)),
   }));
+}
+
+/** Images that only follow a declared version do not count as a change. */
+function isConfiguredAfterUpgrade(hostname: string, { actions }: Plan): boolean {
+  const own = actions.filter((action) => action.hostname === hostname);
+  const last = own.at(-1);
+  return (
+    own.some(({ type }) => type === "upgrade") &&
+    last?.type === "configure" &&
+    last.changes.some(({ path, effect }) => effect === "now" && !isKubernetesImagePath(path))
+  );
 }
 
 /** Kubelets follow the upgrade's last part, kube-proxy, whose version no config tells. */

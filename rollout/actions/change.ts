@@ -15,7 +15,7 @@ import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
 import { touchedEffects } from "../effects.ts";
 import { isUp } from "../etcd.ts";
 import { type Confirm, type GateRequest, StalePlanError, withGates } from "../gates.ts";
-import { anyApiServer, getNode, whyNotReady, withApi } from "../kubernetes.ts";
+import { anyApiServer, getNode, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
 import { takeInventory } from "../node-health.ts";
 import { type ConfiguredNode, hasJoined, mayHaveJoined, type ObservedApi } from "../observe.ts";
 import { orUnknown, RolloutError, waitFor } from "../wait.ts";
@@ -26,6 +26,8 @@ export interface Target {
   readonly found: ConfiguredNode;
   readonly api: ObservedApi["state"];
   readonly wasUnverified: boolean;
+  /** Its extension services are verified after its config change, not after its upgrade. */
+  readonly isConfiguredAfterUpgrade?: boolean;
   readonly peers: readonly NodeRef[];
   readonly runId: string | undefined;
 }
@@ -52,13 +54,22 @@ export async function changeNode(
 
   const { node, peers, runId } = target;
   const progress: Progress = { isRecorded: false, hasBegun: false };
-  const assertUnchanged = () => assertStillPlanned(context, target, request, progress);
+  const isOffline = target.api !== "ready";
+  // These have to work without the API. So does a repair for which the user skips the lease.
+  const needsNoApi =
+    ["live", "outage"].includes(request.disruption) ||
+    context.overrides.skipGates.includes("lease");
+  if (isOffline && !needsNoApi) {
+    await withApi(context, listNodes);
+    throw apiIsBack();
+  }
+
+  const assertUnchanged = async () => {
+    const mayBeBack = isOffline && !progress.hasBegun;
+    if (mayBeBack && (await orUnknown(anyApiServer(context).then(listNodes)))) throw apiIsBack();
+    await assertStillPlanned(context, target, request, progress);
+  };
   const run = async (confirm: Confirm) => {
-    // These have to work without the API. So does a repair for which the user skips the lease.
-    const needsNoApi =
-      ["live", "outage"].includes(request.disruption) ||
-      context.overrides.skipGates.includes("lease");
-    const isOffline = target.api !== "ready" && needsNoApi;
     if (!isOffline) await recordPendingChange(context, target, request, progress);
     await act(async () => {
       await confirm();
@@ -69,6 +80,10 @@ export async function changeNode(
   const cleanUp = (error: unknown) => cleanUpAfter(context, node, progress, error);
   await withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
 }
+
+/** A plan made without the API saw no annotations: neither drift nor an unverified change. */
+const apiIsBack = () =>
+  new StalePlanError("The Kubernetes API is available again. Run this again.");
 
 /** A configured node joins by itself, for example while it pulls an image. Then the gates apply. */
 async function assertStillOutside(context: Context, { node }: Target): Promise<void> {

@@ -4,11 +4,11 @@ import { pendingChangeOf } from "../annotations.ts";
 import { effectiveChanges, hashProtectedSettings, livePartOf } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, nameOf } from "../declared.ts";
-import { touchedEffects } from "../effects.ts";
+import { keysEffectOf, touchedEffects } from "../effects.ts";
 import { type Confirm, withGates } from "../gates.ts";
 import { versionIn } from "../kubernetes-versions.ts";
 import { assertLeaseNotTaken } from "../lease.ts";
-import { hasJoined, mayHaveJoined } from "../observe.ts";
+import { hasJoined, mayHaveJoined, needsImage } from "../observe.ts";
 import type { ConfigMode } from "../plan-types.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../wait.ts";
 import { changeNode, type Target, tryAnnotate } from "./change.ts";
@@ -79,18 +79,23 @@ async function applyAndVerify(
       ? undefined
       : await orUnknown(context.talos.componentFailures(node.address, node.role));
   const wasBroken = Boolean(knownFailures?.length) || change.api === "down";
+  // One sample can miss a crash loop, and the old pod's next crash would then count as new.
+  const mayBeCrashLooping =
+    change.wasUnverified ||
+    change.api !== "ready" ||
+    (isControlPlane(node) && Boolean(found.details?.problems.length));
+  const backOffSeconds = wasBroken || mayBeCrashLooping ? maxBackOffSeconds : 0;
 
   const previousBootId = await apply(context, change, confirm);
   // A node that does not come back cannot be rolled back.
   if (previousBootId) await waitForReboot(context, node, previousBootId);
 
   try {
-    const timeoutSeconds = context.cluster.nodeTimeoutSeconds + (wasBroken ? maxBackOffSeconds : 0);
     await verify(context, change, {
       config,
       effects: touchedEffects(found.active, config),
-      knownFailures,
-      timeoutSeconds,
+      knownFailures: mayBeCrashLooping && !previousBootId ? undefined : knownFailures,
+      timeoutSeconds: context.cluster.nodeTimeoutSeconds + backOffSeconds,
     });
   } catch (error) {
     // Going back to a config that is known not to work helps nobody.
@@ -123,7 +128,7 @@ async function apply(
 
 async function verify(
   context: Context,
-  { node, found, mode, api, wasUnverified }: ConfigChange,
+  { node, found, mode, api, wasUnverified, isConfiguredAfterUpgrade }: ConfigChange,
   expected: Expectation,
 ) {
   // A node whose boot had halted could not say whether there is a cluster to be healthy in.
@@ -133,7 +138,8 @@ async function verify(
   if (!joined) return verifyConfig(context, node, expected);
 
   const problems = found.details?.problems ?? [];
-  if (mode !== "live" || wasUnverified || (api === "ready" && problems.length === 0)) {
+  const isVerificationDue = wasUnverified || (isConfiguredAfterUpgrade && !needsImage(node, found));
+  if (mode !== "live" || isVerificationDue || (api === "ready" && problems.length === 0)) {
     return verifyNode(context, node, expected);
   }
   // A change that restarts nothing is not to blame for what was wrong before it.
@@ -177,6 +183,8 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
     throw new RolloutError("It does not run the config that this run applied.");
   }
 
+  // A boot opens STATE with the keys of the last active config, not those of the staged one.
+  const restoresStateKeys = touchedEffects(config, previous).includes(keysEffectOf("STATE"));
   if (change.mode === "reboot") {
     const request = {
       disruption: "rollback" as const,
@@ -185,7 +193,13 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
       reboots: true,
       assertUnchanged: isControlPlane(node) ? () => assertLeaseNotTaken(context) : undefined,
     };
-    const reboot = (confirm: Confirm) => stageAndReboot(context, node, previous, confirm);
+    const reboot = async (confirm: Confirm) => {
+      if (restoresStateKeys) {
+        await applyLive(context, node, previous, confirm);
+        await sleep(context, settleSeconds);
+      }
+      return stageAndReboot(context, node, previous, confirm);
+    };
     const bootId = await (mayHaveJoined(found)
       ? withGates(context, request, reboot)
       : reboot(async () => {}));

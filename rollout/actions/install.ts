@@ -5,7 +5,9 @@
 import { RetryableError } from "../../clients/errors.ts";
 import { apiServerUrl } from "../../clients/kubernetes.ts";
 import type { ExistingInstallation } from "../../clients/talos.ts";
+import { documentsIn } from "../../config/machine-config.ts";
 import { minorOf } from "../../config/versions.ts";
+import { valueAt } from "../../config/yaml.ts";
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
@@ -194,15 +196,31 @@ function assertReusable(
 
   // etcd refuses a member of an older version, and keeps a learner that blocks all later ones.
   const [minor, declaredMinor] = [minorOf(existing.talosVersion), minorOf(node.talosVersion)];
-  // A worker may join at any moment, and then cannot skip a version.
-  const oldest = isControlPlane(node) ? minorOf(oldestUpgradableTalos) : declaredMinor - 1;
+  const oldest = minorOf(oldestUpgradableTalos);
   const canUpgrade =
     minor < declaredMinor && minor >= oldest && !existing.dataPartition && !joinsEtcd;
-  if (minor === declaredMinor || canUpgrade) return;
+  if (minor === declaredMinor) return;
+  const obstacle = canUpgrade
+    ? whyPlainConfigFails(node, isOwnData)
+    : `cannot join a cluster with ${node.talosVersion}`;
+  if (!obstacle) return;
   throw new RolloutError(
-    `${nameOf(node)} has Talos ${existing.talosVersion} on its disk, which cannot join a cluster with ${node.talosVersion}. ` +
+    `${nameOf(node)} has Talos ${existing.talosVersion} on its disk, which ${obstacle}. ` +
       `Delete it: ${wipeCommand(address, existing.disk)}. Then power-cycle the machine with the ISO image of ${node.talosVersion}, and run pulumi up again.`,
   );
+}
+
+/** An older Talos starts without the user's patches, and a worker with a throwaway CA. */
+function whyPlainConfigFails({ machineConfig }: NodeSpec, isKnown: boolean): string | undefined {
+  if (isKnown) return "is too old to rejoin the cluster as this node";
+  const declaresSystemVolumes = [...documentsIn(machineConfig).values()].some((document) =>
+    valueAt(document, "kind") === "VolumeConfig"
+      ? valueAt(document, "encryption") || valueAt(document, "provisioning")
+      : valueAt(document, "machine", "systemDiskEncryption"),
+  );
+  return declaresSystemVolumes
+    ? "would create the system volumes without the declared encryption or provisioning"
+    : undefined;
 }
 
 function sendFirstConfig(context: Context, node: NodeSpec, config: string): Promise<void> {

@@ -72,7 +72,8 @@ async function installAndReboot(
   );
 }
 
-async function verifyUpgrade(context: Context, { node, found }: Target): Promise<void> {
+async function verifyUpgrade(context: Context, target: Target): Promise<void> {
+  const { node, found, isConfiguredAfterUpgrade: ignoreExtensions } = target;
   await waitForReboot(context, node, found.details?.bootId, {
     // Servers spend minutes in their firmware.
     timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
@@ -83,7 +84,8 @@ async function verifyUpgrade(context: Context, { node, found }: Target): Promise
   )) as [SystemState];
 
   // A node that fell back is verified too, so that it takes pods again.
-  if (mayHaveJoined(found)) await verifyNode(context, node, { config: found.active });
+  if (mayHaveJoined(found))
+    await verifyNode(context, node, { config: found.active, ignoreExtensions });
   if (!needsImage(node, system)) return;
   throw new RolloutError(
     `${nameOf(node)} came back with its previous system: Talos ${system.talosVersion}, schematic ` +

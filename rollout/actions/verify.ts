@@ -11,7 +11,7 @@ import { findControlPlaneProblems } from "../control-plane-health.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
 import { withGates } from "../gates.ts";
 import { versionIn } from "../kubernetes-versions.ts";
-import { assertHealthy, readIneffectiveSettings } from "../node-health.ts";
+import { assertHealthy, type HealthOptions, readIneffectiveSettings } from "../node-health.ts";
 import { nodeMetadataPatch } from "../node-metadata.ts";
 import { identify } from "../observe.ts";
 import { reinstallAdvice, wrongMachine } from "../plan-node.ts";
@@ -28,7 +28,7 @@ import {
 
 type Subject = NodeRef & Partial<Pick<NodeSpec, "secretValues">>;
 
-export interface Expectation {
+export interface Expectation extends HealthOptions {
   readonly config: string;
   /** The IDs of settings that have to take effect, besides those in the Node's annotation. */
   readonly effects?: readonly string[];
@@ -72,7 +72,7 @@ export async function verifyNode(
 ): Promise<void> {
   const explain = failureExplainer(context, node, expected);
   const check = async () => {
-    const health = await attempt(assertHealthy(context, node));
+    const health = await attempt(assertHealthy(context, node, expected));
     if (health instanceof RetryableError) throw await explain(health);
 
     const { api, object } = health;

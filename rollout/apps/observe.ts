@@ -1,5 +1,5 @@
 import { type Apps, identityOf, keyOf, type Release } from "../../config/apps.ts";
-import type { ApiReader } from "./api.ts";
+import { type ApiReader, statusOf } from "./api.ts";
 import { objectExists } from "./objects.ts";
 import { needsInstall } from "./releases.ts";
 import {
@@ -10,7 +10,7 @@ import {
   listRevisionsAnywhere,
   type Revision,
 } from "./revisions.ts";
-import { type PodNetworkChange, podNetworkChanges, secretValues } from "./values.ts";
+import { describeChange, podNetworkChanges, secretValues } from "./values.ts";
 
 /** What the cluster has of one declared release. It holds no Helm values. */
 export type ObservedRelease =
@@ -39,7 +39,7 @@ type DeclaredApps = Pick<Apps, "releases" | "manifests">;
 
 interface Observation {
   readonly key: string;
-  readonly observed: ObservedRelease;
+  readonly observed?: ObservedRelease;
   readonly warnings: readonly string[];
   readonly refusals: readonly string[];
 }
@@ -48,7 +48,6 @@ interface Observation {
  * Reads the state of the declared apps. It changes nothing, in the cluster or on disk.
  *
  * @param api - Undefined if no API server is reachable.
- * @throws If a request for Helm's records fails, because a refusal could otherwise be missed.
  */
 export async function observeApps(
   api: ApiReader | undefined,
@@ -58,13 +57,16 @@ export async function observeApps(
 
   const observations = await Promise.all(
     stack.releases.map((release) =>
-      release.lifecycle === "bootstrap"
+      (release.lifecycle === "bootstrap"
         ? observeBootstrap(api, release, stack)
-        : observeManaged(api, release),
+        : observeManaged(api, release)
+      ).catch((error) => unknownRelease(release, error)),
     ),
   );
   return {
-    releases: new Map(observations.map(({ key, observed }) => [key, observed])),
+    releases: new Map(
+      observations.flatMap(({ key, observed }) => (observed ? [[key, observed]] : [])),
+    ),
     warnings: observations.flatMap(({ key, warnings }) => warnings.map((w) => `${key}: ${w}`)),
     refusals: observations.flatMap(({ key, refusals }) => refusals.map((r) => `${key}: ${r}`)),
   };
@@ -73,6 +75,16 @@ export async function observeApps(
 /** Returns the `after/` objects of a release, or without a key those that precede all releases. */
 export function objectsOf({ manifests }: DeclaredApps, key?: string) {
   return manifests.filter(({ release }) => release === key).flatMap(({ objects }) => objects);
+}
+
+/** This must not block the repair of a node. A release is checked again before it is changed. */
+function unknownRelease(release: Release, error: unknown): Observation {
+  // A decoding error may quote the release's values, so only the status is shown.
+  const status = statusOf(error);
+  const warning =
+    `cannot read Helm's records${status ? ` (HTTP ${status})` : ""}, so its state is unknown. ` +
+    `Check it with helm history -n ${release.namespace} ${release.name}.`;
+  return { key: keyOf(release), warnings: [warning], refusals: [] };
 }
 
 async function observeBootstrap(
@@ -140,11 +152,3 @@ const fluxWarning = ({ folder, version }: Release, running: string) =>
 const secretsWarning = (paths: readonly string[]) =>
   `runs with undeclared values that look like secrets: ${paths.join(", ")}. It cannot be ` +
   "adopted, because previews would show them. See docs/takeover.md#secrets-in-helm-values";
-
-function describeChange({ path, running, declared, breaking }: PodNetworkChange): string {
-  const [from, to] = [running, declared].map((values) => values.join(", ") || "unset");
-  const advice = breaking
-    ? "Running pods would lose their network. Restore the value in values.yaml."
-    : "Running pods keep their addresses. Check that the new value still covers them.";
-  return `${path} changes from ${from} to ${to}. ${advice} See docs/runbook.md#the-pod-network`;
-}

@@ -2,6 +2,7 @@ import type { HelmInstall } from "../../clients/helm.ts";
 import { UserError } from "../../config/errors.ts";
 import { type ApiReader, type AppsApi, type Sleep, withRetries } from "./api.ts";
 import {
+  decodeRevision,
   deleteRevision,
   installLabel,
   isDeployed,
@@ -12,6 +13,7 @@ import {
   type ReleaseRef,
   type Revision,
 } from "./revisions.ts";
+import { describeChange, podNetworkChanges } from "./values.ts";
 
 /** A release with `lifecycle: bootstrap`, as the install step receives it. */
 export type BootstrapRelease = Omit<HelmInstall, "labels">;
@@ -64,14 +66,26 @@ async function isInstalled(api: ApiReader, release: ReleaseRef): Promise<boolean
   return (await listRevisions(api, release)).some(isDeployed);
 }
 
+type ManagedRelease = ReleaseRef & { readonly values: Record<string, unknown> };
+
+/** The plan has the same check, but may have been made while the release could not be read. */
+function assertPodNetworkKept(release: ManagedRelease, revisions: readonly Revision[]): void {
+  const deployed = revisions.find(isDeployed);
+  const changes = deployed ? podNetworkChanges(decodeRevision(deployed), release.values) : [];
+  const refusals = changes.filter(({ breaking }) => breaking).map(describeChange);
+  if (refusals.length > 0)
+    throw new UserError(`${release.namespace}/${release.name}: ${refusals.join("\n")}`);
+}
+
 /**
  * Prepares a managed release for the provider's operation.
  *
- * @throws {UserError} If the provider is about to create a release that has to be imported.
+ * @throws {UserError} If the provider is about to create a release that has to be imported, or to
+ * break the pod network.
  */
 export async function prepareManagedRelease(
   { api, sleep }: Omit<InstallClients, "helm">,
-  release: ReleaseRef,
+  release: ManagedRelease,
   operation: "create" | "update",
 ): Promise<void> {
   if (operation === "create" && (await withRetries(sleep, () => isInstalled(api, release)))) {
@@ -80,5 +94,7 @@ export async function prepareManagedRelease(
         "this run started. Resolve any warning about it, then run pulumi up again.",
     );
   }
+  if (operation === "update")
+    assertPodNetworkKept(release, await withRetries(sleep, () => listRevisions(api, release)));
   await withRetries(sleep, () => clearPendingRevisions(api, release));
 }

@@ -59,6 +59,15 @@ export function podNetworkChanges(
   return [...compare("ipam.mode", true), ...families];
 }
 
+/** Says what changes, and what to do about it. */
+export function describeChange({ path, running, declared, breaking }: PodNetworkChange): string {
+  const [from, to] = [running, declared].map((values) => values.join(", ") || "unset");
+  const advice = breaking
+    ? "Running pods would lose their network. Restore the value in values.yaml."
+    : "Running pods keep their addresses. Check that the new value still covers them.";
+  return `${path} changes from ${from} to ${to}. ${advice} See docs/runbook.md#the-pod-network`;
+}
+
 function valueAt(values: unknown, path: string): unknown {
   return path
     .split(".")

@@ -46,17 +46,23 @@ export const cloudNativePg: StorageSystem = {
     const instances = await pods("cnpg.io/podRole=instance");
     // An instance with a local volume on a NotReady or drained node is assigned to no node.
     const mayBeLocal = ({ spec }: Pod) => hostnameOf(spec.nodeName ?? hostname) === hostname;
-    return (await list<Cluster>("clusters"))
-      .filter((cluster) => {
-        const own = podsOf(cluster, instances);
-        return own.some(mayBeLocal) && own.every((pod) => mayBeLocal(pod) || !isPodReady(pod));
-      })
-      .map(
-        (cluster) =>
-          `${qualifiedName(cluster)} has no ready instance on another node. Add or move one`,
-      );
+    return (await list<Cluster>("clusters")).flatMap((cluster) => {
+      if (isHibernated(cluster)) return [describeHibernated(cluster)];
+      const own = podsOf(cluster, instances);
+      return own.some(mayBeLocal) && own.every((pod) => mayBeLocal(pod) || !isPodReady(pod))
+        ? [`${qualifiedName(cluster)} has no ready instance on another node. Add or move one`]
+        : [];
+    });
   },
 };
+
+const isHibernated = ({ metadata }: Cluster) =>
+  metadata.annotations?.["cnpg.io/hibernation"] === "on";
+
+const describeHibernated = ({ metadata: { namespace, name } }: Cluster) =>
+  `${namespace}/${name} is hibernated, so it is unknown which nodes hold its data. Resume it ` +
+  `(kubectl -n ${namespace} annotate --overwrite clusters.postgresql.cnpg.io ${name} ` +
+  "cnpg.io/hibernation=off) and wait until its instances are ready";
 
 const podsOf = (cluster: Cluster, pods: readonly Pod[]) =>
   pods.filter(
@@ -68,7 +74,7 @@ const podsOf = (cluster: Cluster, pods: readonly Pod[]) =>
 function findProblems(object: Cluster): StorageProblem[] {
   const { annotations = {} } = object.metadata;
   const ready = object.status?.readyInstances ?? 0;
-  if (ready >= object.spec.instances || annotations["cnpg.io/hibernation"] === "on") return [];
+  if (ready >= object.spec.instances || isHibernated(object)) return [];
 
   const message = `${qualifiedName(object)}: ${ready} of ${object.spec.instances} instances ready`;
   // Fenced instances never become ready.

@@ -4,7 +4,7 @@ import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { Pod } from "../../clients/kubernetes-types.ts";
 import { inParallel } from "../../clients/process.ts";
 import type { ReadContext } from "../context.ts";
-import { listItems, listPodsOn } from "../kubernetes.ts";
+import { listItems, listNodes, listPodsOn } from "../kubernetes.ts";
 import { attempt } from "../wait.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
@@ -99,5 +99,6 @@ export const findDrainBlockers = (api: KubernetesClient, hostname: string, pods:
 export function findLastReplicas(api: KubernetesClient, hostname: string): Promise<string[]> {
   const pods = (selector: string) =>
     listItems<Pod>(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);
-  return askAll(api, (system, list) => system.findLastReplicas(list, hostname, pods));
+  const nodes = () => listNodes(api);
+  return askAll(api, (system, list) => system.findLastReplicas(list, hostname, pods, nodes));
 }

@@ -1,4 +1,4 @@
-import { hostnameOf } from "../kubernetes.ts";
+import { hostnameOf, whyNotReady } from "../kubernetes.ts";
 import {
   abbreviate,
   type List,
@@ -66,9 +66,13 @@ export const longhorn: StorageSystem = {
     );
   },
 
-  async findLastReplicas(list, hostname) {
+  async findLastReplicas(list, hostname, _, nodes) {
+    // The replicas of a detached volume are not marked as failed when their node is lost.
+    const ready = (await nodes()).filter((node) => !whyNotReady(node));
+    const isOnReadyNode = ({ spec }: Replica) =>
+      ready.some(({ metadata }) => metadata.name === spec.nodeID);
     return describeLastReplicas(
-      await findVolumesOnlyOn(list, hostname),
+      await findVolumesOnlyOn(list, hostname, isOnReadyNode),
       "Add a replica on another node, or delete the volume",
     );
   },
@@ -124,7 +128,11 @@ function bytesLeft({ metadata, status }: Volume, engines: readonly Engine[]): nu
  * The volumes that have data on this node and no healthy replica elsewhere. A failed replica counts
  * as data: Longhorn marks those of a NotReady node as failed, and can salvage them.
  */
-async function findVolumesOnlyOn(list: List, hostname: string): Promise<Volume[]> {
+async function findVolumesOnlyOn(
+  list: List,
+  hostname: string,
+  isAvailable: (replica: Replica) => boolean = () => true,
+): Promise<Volume[]> {
   const [volumes, replicas] = await Promise.all([
     list<Volume>("volumes"),
     list<Replica>("replicas"),
@@ -136,7 +144,9 @@ async function findVolumesOnlyOn(list: List, hostname: string): Promise<Volume[]
     );
     return (
       withData.some(isLocal) &&
-      withData.every((replica) => isLocal(replica) || replica.spec.failedAt)
+      withData.every(
+        (replica) => isLocal(replica) || replica.spec.failedAt || !isAvailable(replica),
+      )
     );
   });
 }

@@ -1,5 +1,5 @@
 /** A storage system that replicates data across nodes. Another one is a file and a list entry. */
-import type { Pod } from "../../clients/kubernetes-types.ts";
+import type { KubernetesNode, Pod } from "../../clients/kubernetes-types.ts";
 
 export interface StorageObject {
   readonly metadata: {
@@ -43,6 +43,7 @@ export interface StorageSystem {
     list: List,
     hostname: string,
     pods: (selector: string) => Promise<Pod[]>,
+    nodes: () => Promise<KubernetesNode[]>,
   ): Promise<string[]>;
 }
 

@@ -26,6 +26,7 @@ interface Registration {
   readonly ignoreChanges: readonly string[];
   readonly protect: boolean;
   readonly retainOnDelete: boolean;
+  readonly secretOutputs: readonly string[];
   /** Without what is marked as secret. */
   readonly inputs: string;
   readonly all: string;
@@ -155,6 +156,7 @@ function listen(): void {
         provider,
         dependenciesList,
         ignorechangesList: ignoreChanges,
+        additionalsecretoutputsList: secretOutputs,
         protect = false,
         retainondelete = false,
       } = request.toObject();
@@ -172,6 +174,7 @@ function listen(): void {
         ignoreChanges,
         protect,
         retainOnDelete: retainondelete,
+        secretOutputs,
         inputs,
       };
       const kind = type.startsWith("pulumi:providers:")
@@ -246,6 +249,10 @@ test("secrets are marked wherever they go", () => {
     .map(([name]) => name);
   expect(holders).toEqual(expect.arrayContaining(["c1-config", "Secret/s"]));
   for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(planted);
+});
+
+test("a step's log is encrypted in the state", () => {
+  expect(get("c1-config").secretOutputs).toContain("stderr");
 });
 
 test("CA keys reach only the steps that configure the control plane, as secrets", () => {

@@ -1,5 +1,7 @@
 import { describe, expect, test } from "vitest";
+import { readEffects, type TalosReader } from "../../../clients/talos-diagnostics.ts";
 import { findLostVolumeKeys } from "../../../rollout/dependencies.ts";
+import { findIneffectiveSettings, touchedEffects } from "../../../rollout/effects.ts";
 
 const forms = {
   document: (keys: string) =>
@@ -17,6 +19,19 @@ describe.each(Object.entries(forms))("as %s", (_, config) => {
     expect(findLostVolumeKeys(config(before), config(after))).toEqual([
       expect.stringContaining("STATE would lose every key"),
     ]);
+  });
+
+  test("a failed key sync counts against an edit, unless that key was removed", async () => {
+    const spec = {
+      phase: "ready",
+      encryptionFailedSyncs: ["error adding key slot 1 *keys.TPM: none"],
+    };
+    const talos = { get: async () => [{ metadata: { id: "STATE" }, spec }] };
+    const status = await readEffects(talos as unknown as TalosReader, "", ["volume"]);
+    const both = config(`${nodeId}, ${tpm}`);
+    const [id] = touchedEffects(config(nodeId), both);
+    expect(findIneffectiveSettings(both, status)).toMatchObject([{ id, final: true }]);
+    expect(findIneffectiveSettings(config(nodeId), status)).toEqual([]);
   });
 
   test("a key can be rotated in two runs", () => {

@@ -8,6 +8,7 @@ import { chartFolder } from "../../../../config/charts.ts";
 import { writeChartIndex } from "../../../../rollout/apps/chart-index.ts";
 import { forgottenApps } from "../../../../rollout/apps/forgotten.ts";
 import { observeApps } from "../../../../rollout/apps/observe.ts";
+import { prepareManagedRelease } from "../../../../rollout/apps/releases.ts";
 import {
   byFlux,
   byProvider,
@@ -38,6 +39,19 @@ test("observing reports Helm's pending records and does not delete them", async 
 test("without an API server, releases are unknown", async () => {
   expect((await observeApps(undefined, stackWith(bootstrap))).releases.size).toBe(0);
 });
+
+test.each(["managed", "bootstrap"] as const)(
+  "an unreadable %s release is unknown",
+  async (lifecycle) => {
+    const { api } = fakeClients();
+    api.get.mockRejectedValue(httpError(429));
+    expect(await observeApps(api, stackWith({ lifecycle }))).toEqual({
+      releases: new Map(),
+      warnings: [expect.stringContaining("system/app: cannot read Helm's records (HTTP 429)")],
+      refusals: [],
+    });
+  },
+);
 
 test("an empty cluster needs a bootstrap release and its objects", async () => {
   expect((await observe([], bootstrap)).releases.get("system/app")).toEqual({
@@ -103,6 +117,14 @@ describe("Cilium's pod network", () => {
   ])("%s", async (_, config, values, refusals, warnings) => {
     const observed = await observe([revision(1, "deployed", { config })], { values });
     expect([observed.refusals.length, observed.warnings.length]).toEqual([refusals, warnings]);
+  });
+
+  test("is checked again before an update", async () => {
+    const clients = fakeClients([revision(1, "deployed", { config: pool([a]) })]);
+    const update = (cidrs: string[]) =>
+      prepareManagedRelease(clients, declare({ values: pool(cidrs) }), "update");
+    await update([a, b]);
+    await expect(update([b])).rejects.toThrow("Running pods would lose their network");
   });
 
   test("is not compared for a bootstrap release, whose values are not applied", async () => {

@@ -1,0 +1,178 @@
+/** Situations in which what a cluster reports at one moment is incomplete or misleading. */
+import { afterEach, describe, expect, test, vi } from "vitest";
+import {
+  converge,
+  expectStopped,
+  previewText,
+  rewriteApi,
+  rewriteTalos,
+  smallCluster,
+} from "./helpers.ts";
+import type { Machine } from "./model/machine.ts";
+import { referencedSecret } from "./model/machine-config.ts";
+import * as status from "./model/talos-status.ts";
+import { Simulation } from "./simulation.ts";
+import { otherSchematic } from "./stack.ts";
+
+afterEach(() => vi.restoreAllMocks());
+
+const systemVolume = (name: string, content: object) => ({
+  apiVersion: "v1alpha1",
+  kind: "VolumeConfig",
+  name,
+  ...content,
+});
+const stateKeys = (...keys: object[]) =>
+  systemVolume("STATE", { encryption: { provider: "luks2", keys } });
+const nodeId = { slot: 0, nodeID: {} };
+const tpm = { slot: 1, tpm: {} };
+
+test("after a failed key sync, STATE gets its old keys back before it reboots", async () => {
+  const sim = await smallCluster({ patches: [stateKeys(nodeId, tpm)] });
+  const STATE = { phase: "ready", failedKeySyncs: ["error adding key slot 1: no TPM"] };
+  rewriteTalos("effects", () => ({ volumes: { STATE } }));
+  sim.stack.patch(stateKeys(tpm), "w1");
+
+  const { error, changes } = await sim.up();
+  expect(error).toContain("encryption keys of STATE: error adding key slot 1");
+  expect(changes.slice(-3)).toEqual([
+    "applyConfig w1 no-reboot",
+    "applyConfig w1 staged",
+    "reboot w1",
+  ]);
+});
+
+describe("a reset is refused", () => {
+  test.each(["w2", "deleted"])(
+    "if the other Longhorn replica is on the lost node %s",
+    async (other) => {
+      const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+      sim.stack.node("w2").paused = true;
+      sim.inject("kubeletDown", "w2");
+      sim.wait(120);
+      const items = ["w1", other].map((nodeID) => ({
+        spec: { volumeName: "shared", nodeID, healthyAt: "2001" },
+      }));
+      rewriteApi(/\/replicas/, () => ({ items }));
+      expectStopped(await sim.removeNode("w1", "reset"), "last replica of shared");
+    },
+  );
+
+  test("while a CloudNativePG cluster is hibernated", async () => {
+    const sim = await smallCluster();
+    const metadata = { name: "db", namespace: "app", annotations: { "cnpg.io/hibernation": "on" } };
+    vi.spyOn(sim.cluster.storage, "apiGroups", "get").mockReturnValue(["postgresql.cnpg.io"]);
+    vi.spyOn(sim.cluster.storage, "list").mockReturnValue([{ metadata, spec: { instances: 1 } }]);
+    expectStopped(await sim.removeNode("w1", "reset"), /app\/db is hibernated.*hibernation=off/);
+  });
+});
+
+describe("a new schematic whose service waits for its config", () => {
+  const serviceConfig = { apiVersion: "v1alpha1", kind: "ExtensionServiceConfig", name: "nut" };
+  const waits = ({ stage, image, active }: Machine) =>
+    stage === "running" &&
+    image.schematicId === otherSchematic &&
+    active?.ofKind(serviceConfig.kind).length === 0;
+
+  async function withService(name: string) {
+    const sim = await Simulation.running({ workers: 1 });
+    const { machineStatusOf, servicesOf } = status;
+    vi.spyOn(status, "machineStatusOf").mockImplementation((machine) => ({
+      ...machineStatusOf(machine),
+      ...(waits(machine) && { stage: "booting" }),
+    }));
+    vi.spyOn(status, "servicesOf").mockImplementation((machine, hasQuorum) => [
+      ...servicesOf(machine, hasQuorum),
+      ...(waits(machine) ? [{ name, state: "Waiting", healthy: false }] : []),
+    ]);
+    sim.stack.schematicId = otherSchematic;
+    return sim;
+  }
+
+  test("is rolled out together with that config", async () => {
+    const sim = await withService("ext-nut");
+    sim.stack.patch(serviceConfig);
+    await converge(sim);
+  });
+
+  test("fails on the first node if only versions follow", async () => {
+    const sim = await withService("ext-nut");
+    sim.stack.kubernetesVersion = "v1.35.2";
+    expect((await sim.up()).changes).toEqual(["drain c1", "upgrade c1"]);
+  });
+
+  test("fails on the first node if the service is no extension", async () => {
+    const sim = await withService("udevd");
+    sim.stack.patch(serviceConfig);
+    expect((await sim.up()).changes).toEqual(["drain c1", "upgrade c1"]);
+  });
+
+  test("fails after a config that does not start the service", async () => {
+    const sim = await withService("ext-nut");
+    sim.stack.patch("label");
+    expect((await sim.up()).error).toMatch(/c1 .* failed verification .* it is booting/);
+  });
+});
+
+test("the plan warns if a repair's config precedes the node's upgrade", async () => {
+  const sim = await smallCluster();
+  sim.stack.schematicId = otherSchematic;
+  sim.stack.patch("kubelet");
+  expect(await previewText(sim)).not.toContain("upgrade alone first");
+  sim.inject("kubeletDown", "w1");
+  expect(await previewText(sim)).toMatch(/w1.*old Talos and schematic.*upgrade alone first/);
+});
+
+test("drift that a silent API hid is protected once the API is back", async () => {
+  const sim = await smallCluster();
+  sim.drift("w1", "volume");
+  sim.later(60, sim.inject("apiUnreachable"));
+  expectStopped(await sim.up(), "changed outside phoebe");
+});
+
+describe("an older Talos on the disk has to be wiped", () => {
+  test("before a reinstallation", async () => {
+    const sim = await smallCluster();
+    sim.wipe("w1");
+    sim.wait(60);
+    sim.makeUsed("w1", "v1.13.3");
+    sim.stack.node("w1").generation++;
+    expectStopped(await sim.up(), /too old to rejoin.*wipe disk sda/);
+  });
+
+  test.each([
+    stateKeys(nodeId),
+    systemVolume("EPHEMERAL", { provisioning: { maxSize: "40GiB" } }),
+    { machine: { systemDiskEncryption: { state: { provider: "luks2", keys: [nodeId] } } } },
+  ])("if system volumes are declared (%#)", async (patch) => {
+    const sim = new Simulation({ controlPlane: 1, patches: [patch] });
+    sim.makeUsed("c1", "v1.13.3");
+    expectStopped(await sim.up(), /system volumes.*wipe disk sda/);
+  });
+});
+
+test("the old pod's crash does not roll back the fix of an unverified node", async () => {
+  const sim = await Simulation.running();
+  sim.stack.patch("crashApiServer", "c1");
+  sim.after("applyConfig c1", () => sim.kill());
+  await sim.up();
+  sim.wait(300);
+  sim.stack.revert("crashApiServer");
+
+  // The old pod looks healthy until the fix is sent, and then fails for longer than nodeTimeout.
+  let failures: ReturnType<typeof status.failuresOf> = [];
+  rewriteTalos("componentFailures", () => failures);
+  rewriteTalos("staticPods", (pods) => (failures.length > 0 ? [] : pods));
+  sim.after("applyConfig c1", () => {
+    failures = status.failuresOf(sim.machine("c1"));
+    sim.later(200, () => failures.pop());
+  });
+  expect((await converge(sim)).changes).toEqual(["applyConfig c1 no-reboot"]);
+});
+
+test("a preview hides the value of a removed reference under a public path", async () => {
+  const patch = { machine: { nodeLabels: { site: referencedSecret } } };
+  const sim = await smallCluster({ patches: [patch] });
+  sim.stack.revert(patch);
+  expect(JSON.stringify(await sim.preview())).not.toContain(referencedSecret);
+});
