@@ -149,13 +149,20 @@ const effectNotes = {
 
 /** For example `machine.sysctls.vm.swappiness: "60" → "10"`. */
 export function formatChange({ path, before, after, effect }: ShownChange): string {
-  const shorten = (value = "(unset)") => {
-    const text = value
-      .replace(/([0-9a-f]{8})[0-9a-f]{56}/g, "$1…")
-      .replaceAll('"(redacted)"', "(redacted)");
-    return text.length > maxValueLength ? `${text.slice(0, maxValueLength)}…` : text;
-  };
-  return `${path}: ${shorten(before)} → ${shorten(after)}${effectNotes[effect]}`;
+  const [from, to] = [abbreviateValue(before), abbreviateValue(after)];
+  return `${path}: ${excerpt(from, to)} → ${excerpt(to, from)}${effectNotes[effect]}`;
+}
+
+const abbreviateValue = (value = "(unset)") =>
+  value.replace(/([0-9a-f]{8})[0-9a-f]{56}/g, "$1…").replaceAll('"(redacted)"', "(redacted)");
+
+/** Cuts a long value down to the part where it first differs from the other. */
+function excerpt(text: string, other: string): string {
+  if (text.length <= maxValueLength) return text;
+  const difference = text.split("").findIndex((character, index) => character !== other[index]);
+  const start = Math.max(0, difference - maxValueLength / 4);
+  const end = start + maxValueLength;
+  return `${start > 0 ? "…" : ""}${text.slice(start, end)}${end < text.length ? "…" : ""}`;
 }
 
 function formatKubernetesUpgrade({

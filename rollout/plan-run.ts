@@ -11,6 +11,8 @@ import { retryIfAny, waitUpTo } from "./wait.ts";
 export interface PlannedRun {
   readonly plan: Plan;
   readonly observed: Observed;
+  /** Whether there is an etcd snapshot of a cluster with this name. */
+  readonly hasSnapshot?: boolean;
 }
 
 /**
@@ -25,9 +27,11 @@ export async function planRun(
   mode: "up" | "preview",
   surveyed: Promise<Observed> = survey(context, declared.nodes),
 ): Promise<PlannedRun> {
+  const hasSnapshot = context.snapshots.newest() !== undefined;
   const planFor = (observed: Observed) => ({
     observed,
-    plan: plan(declared, observed, context.overrides),
+    hasSnapshot,
+    plan: plan(declared, observed, { ...context.overrides, existedBefore: hasSnapshot }),
   });
   let run = planFor(await addDetails(context, declared.nodes, await surveyed));
   if (mode === "preview") return addStorageProblems(context, run);

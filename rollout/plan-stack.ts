@@ -38,11 +38,11 @@ export async function planStack(
   ]);
   const context = connect(declared.cluster, { ...options, talos, kubernetes });
 
-  const { plan, observed } = await planRun(context, declared, mode);
+  const { plan, observed, hasSnapshot } = await planRun(context, declared, mode);
   const { api } = observed;
   const apps = await observeApps(
     api.state === "ready" ? context.kubernetes(api.address) : undefined,
     stack,
   );
-  return { stack, declared, observed, apps, plan: addAppFindings(plan, apps) };
+  return { stack, declared, observed, hasSnapshot, apps, plan: addAppFindings(plan, apps) };
 }

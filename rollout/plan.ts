@@ -15,11 +15,14 @@ import {
 } from "./observe.ts";
 import { findNewerVersions, type NodePlan, planNode } from "./plan-node.ts";
 import { type Action, aboutCluster, type Finding, type Plan, reboots } from "./plan-types.ts";
+import { runbook } from "./wait.ts";
 
 export interface PlanOptions {
   readonly overwriteDrift?: readonly string[];
   /** The generations that Pulumi recorded, by hostname. */
   readonly generations?: ReadonlyMap<string, number>;
+  /** Whether a snapshot or Pulumi's state shows that the cluster was once bootstrapped. */
+  readonly existedBefore?: boolean;
 }
 
 interface Running {
@@ -60,6 +63,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
   const active = all.filter(({ node }) => !node.paused);
   const actions = orderActions(active, observed);
   const checks = checkCluster(declared, observed, running, actions);
+  if (options.existedBefore && hasLostEtcd(declared, observed)) checks.warnings.push(lostCluster);
 
   return {
     comparedWith: "cluster",
@@ -86,6 +90,18 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     blocked: [...reasons, ...groupFindings(active, "blocked")],
     warnings: [...checks.warnings.map(aboutCluster), ...groupFindings(active, "warnings")],
   };
+}
+
+/** No refusal, because a snapshot can only be restored on configured nodes. */
+const lostCluster =
+  "this cluster existed before, and no control plane node has its data. It is not bootstrapped " +
+  `again, so pulumi up will fail. See ${runbook.lostCluster}`;
+
+function hasLostEtcd({ cluster }: Declared, { nodes }: Observed): boolean {
+  return cluster.controlPlane.every(({ hostname }) => {
+    const found = nodes.get(hostname);
+    return found?.state === "configured" ? !mayHaveJoined(found) : found?.state === "maintenance";
+  });
 }
 
 function runningNodes(declared: Declared, observed: Observed): Running[] {
@@ -165,8 +181,9 @@ function orderActions(planned: readonly Planned[], observed: Observed): Action[]
 function urgencyOf({ phase, type }: Action, node: NodeRef, observed: Observed): number {
   if (phase !== "repair") return phase === "talos" ? 6 : 7;
   if (type === "install" || type === "finish-install") return 1;
-  if (type === "verify") return 3;
   const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
+  // Verifying a healthy node needs nothing else, and removes its cordon.
+  if (type === "verify") return details?.problems.length ? 3 : -1;
   // A reinstalled node joins only a healthy etcd, and the other repairs need all of its members.
   if (details?.isEtcdDown) return 0;
   if (details?.problems.length) return 2;

@@ -11,7 +11,7 @@ import type { ShownChange } from "./plan-types.ts";
 const redacted = "(redacted)";
 
 const secretPath =
-  /pass(word|phrase)|secret|token|credential|key$|\bauth\b|\bcontents?$|\b(env|environment|variables)\b|\bpin$/i;
+  /pass(word|phrase)|secret|token|credential|key$|\bauth\b|headers\.|\b(contents?|manifest)$|\b(env|environment|variables)\b|\bpin$/i;
 const secretText =
   /\n|[\w+/]{40,}=|^[\w+/]{40,}$|:\/\/[^/]*@|[?&]\w+=|(pass\w*|secret|token|key)=/i;
 
