@@ -103,6 +103,10 @@ export class Operator {
     );
   }
 
+  command(declared: Declared, work: (context: Context) => Promise<void>): Promise<RunResult> {
+    return this.#run("a command", declared, {}, (run) => this.#spawn(run, "command", work));
+  }
+
   async #run(
     command: string,
     declared: Declared,

@@ -11,7 +11,7 @@
  * Nodes are named c1, c2, … and w1, w2, …. Any run rejects if it breaks a guarantee. To see what
  * happened, print `sim.history()`.
  */
-import type { Overrides } from "../../rollout/context.ts";
+import type { Context, Overrides } from "../../rollout/context.ts";
 import type { Plan } from "../../rollout/plan-types.ts";
 import { Cluster, type ClusterFault } from "./model/cluster.ts";
 import { Machine, type MachineFault } from "./model/machine.ts";
@@ -100,6 +100,11 @@ export class Simulation {
   async preview(overrides: Partial<Overrides> = {}): Promise<Plan> {
     const { plan } = await this.#finish(this.operator.preview(this.stack.declare(), overrides));
     return plan as Plan;
+  }
+
+  /** Runs any other entry point, such as `status`, as one process. */
+  command(work: (context: Context) => Promise<void>): Promise<RunResult> {
+    return this.#finish(this.operator.command(this.stack.declare(), work));
   }
 
   /** Takes the node out of the stack, and runs `remove-node`. */

@@ -18,6 +18,9 @@ export function configsOf({ active, persisted, reportsPersisted }: Machine): Mac
 /** A machine that is shutting down has no unmet conditions. */
 export function machineStatusOf(machine: Machine): MachineStatus {
   const { stage, isControlPlane, etcd, kubelet, apiServer } = machine;
+  // Talos 1.14 retries a failed installation as a part of its boot.
+  if (stage === "installing" && machine.faults.has("installFails"))
+    return { stage: "booting", unmetConditions: [] };
   if (stage !== "running" || machine.isHealthy) return { stage, unmetConditions: [] };
 
   const unmetConditions = [

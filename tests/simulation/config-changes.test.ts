@@ -1,0 +1,213 @@
+/** Applying a config: dry run, try mode, verification and rollback. */
+import { describe, expect, test } from "vitest";
+import { converge, disruptionsOf, expectStopped, smallCluster, throwing } from "./helpers.ts";
+import { noAnswer } from "./model/process.ts";
+import { Simulation } from "./simulation.ts";
+
+describe("a config that Talos rejects", () => {
+  test.each(["rejected", "rejectedReboot"] as const)(
+    "causes no drain, rollback or reboot (%s)",
+    async (patch) => {
+      const sim = await smallCluster();
+      sim.stack.patch(patch);
+      expectStopped(await sim.up(), "rejects the config");
+      expect(sim.isCordoned("c1")).toBe(false);
+    },
+  );
+
+  test("is explained with Talos's whole reason, without secrets", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("rejected");
+    expect((await sim.up()).error).toContain(
+      'the key "invalid" is not allowed near "(redacted)": remove it',
+    );
+  });
+});
+
+describe("try mode", () => {
+  test("a firewall edit gets a dry run, a try and a confirmation", async () => {
+    const sim = await smallCluster();
+    const { active } = sim.machine("w1");
+    let atDryRun: unknown;
+    sim.stack.patch("network", "w1");
+    sim.before("dryRun w1", () => {
+      atDryRun = sim.machine("w1").active;
+    });
+    const { changes } = await converge(sim);
+    expect(atDryRun).toBe(active);
+    expect(changes.slice(-2)).toEqual(["applyConfig w1 try", "applyConfig w1 no-reboot"]);
+  });
+
+  test.each([["lockOut"], ["lockOut", "reboot"]] as const)(
+    "an edit that cuts the connection leaves the old config (%#)",
+    async (...patches) => {
+      const sim = await smallCluster();
+      for (const patch of patches) sim.stack.patch(patch);
+      const { error, changes } = await sim.up();
+      expect(error).toMatch(/c1 .* has reverted/);
+      expect(changes.at(-1)).toBe("applyConfig c1 try");
+      expect(sim.machine("c1").isReachable).toBe(true);
+      expect(sim.isCordoned("c1")).toBe(false);
+    },
+  );
+
+  test("a locked-out node reverts although the run is killed", async () => {
+    const sim = await smallCluster();
+    const { active } = sim.machine("c1");
+    sim.stack.patch("lockOut");
+    sim.after("applyConfig c1 try", () => sim.kill());
+    expect((await sim.up()).outcome).toBe("killed");
+    sim.wait(61);
+    expect(sim.machine("c1")).toMatchObject({ active, persisted: active });
+  });
+
+  test("only the live part is tried, and is confirmed before the rest is staged", async () => {
+    const sim = await smallCluster();
+    let tried: string | undefined;
+    sim.stack.patch("network", "w1");
+    sim.stack.patch("reboot", "w1");
+    sim.after("applyConfig w1 try", () => {
+      tried = sim.machine("w1").active?.text;
+    });
+    const { changes } = await converge(sim);
+    expect(tried).toContain("NetworkRuleConfig");
+    expect(tried).not.toContain("GRPC_GO");
+    expect(changes.slice(-4)).toEqual([
+      "applyConfig w1 try",
+      "applyConfig w1 no-reboot",
+      "applyConfig w1 staged",
+      "reboot w1",
+    ]);
+  });
+
+  test("a try whose acknowledgement is lost is not sent again", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("network", "w1");
+    sim.after("applyConfig w1 try", throwing(noAnswer));
+    expect((await converge(sim)).changes.filter((change) => change.endsWith("try"))).toHaveLength(
+      1,
+    );
+  });
+
+  test.each(["kept", "reverted"])(
+    "a killed run's pending try is ended when the edit is %s",
+    async (edit) => {
+      const sim = await smallCluster();
+      sim.stack.patch("network", "w1");
+      sim.after("applyConfig w1 try", () => sim.kill());
+      await sim.up();
+      if (edit === "reverted") sim.stack.revert("network");
+      await converge(sim);
+      sim.wait(120);
+      expect(sim.differences()).toEqual([]);
+    },
+  );
+});
+
+test("a reboot whose acknowledgement is lost is not repeated", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("reboot", "w1");
+  sim.after("reboot w1", throwing(noAnswer));
+  expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "reboot w1"]);
+});
+
+describe("a rollback", () => {
+  test.each([
+    ["crashApiServer", "kube-apiserver failed: unknown flag: --unknown-flag"],
+    ["haltBoot", "create operation not allowed outside of /var"],
+    ["crashKubelet", "kubelet failed: unknown flag"],
+    ["crashEtcd", "etcd failed: unknown flag"],
+  ] as const)("begins at once, and quotes the component's error (%s)", async (patch, cause) => {
+    const sim = await Simulation.running({ stack: { nodeTimeoutSeconds: 600 } });
+    sim.stack.patch(patch);
+    const { error, seconds } = await sim.up();
+    expect(error).toContain("was rolled back");
+    expect(error).toContain(cause);
+    expect(seconds).toBeLessThan(150);
+    sim.stack.revert(patch);
+    expect(sim.differences()).toEqual([]);
+  });
+
+  test("allows for five minutes of the kubelet's back-off", async () => {
+    const sim = await smallCluster();
+    const { pods } = sim.machine("c1");
+    sim.stack.patch("crashApiServer");
+    sim.before(
+      (call) => call.startsWith("applyConfig") && pods.value?.breaks.apiServer === true,
+      () => sim.later(300, sim.inject("kubeletDown", "c1")),
+    );
+    const { error, seconds } = await sim.up();
+    expect(error).toContain("was rolled back");
+    expect(seconds).toBeGreaterThan(300);
+  });
+
+  test("does not reboot if etcd cannot spare the node, and leaves it cordoned", async () => {
+    const sim = await Simulation.running();
+    sim.stack.patch("reboot");
+    sim.stack.patch("crashKubelet");
+    sim.after("reboot c1", () => sim.inject("etcdDown", "c2"));
+    const run = await sim.up();
+    expect(disruptionsOf(run)).toEqual(["drain c1", "reboot c1"]);
+    expect(run.error).toMatch(/quorum without c1: c2.*cordoned/s);
+    expect(sim.isCordoned("c1")).toBe(true);
+  });
+
+  test("needs no lease renewal when the config has stopped the only API server", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("haltBoot");
+    const run = await sim.up();
+    expect(run.error).toContain("was rolled back");
+    expect(disruptionsOf(run)).toEqual(["drain c1", "reboot c1", "reboot c1"]);
+    expect(sim.isCordoned("c1")).toBe(false);
+  });
+});
+
+describe.each([
+  ["unmatchedVolume", "no disks matched selector"],
+  ["unknownModule", "module not found"],
+  ["unknownSysctl", "no such file or directory"],
+] as const)("a setting without effect (%s)", (patch, cause) => {
+  test("fails the edit that adds it, also after a kill", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch(patch, "w1");
+    expect((await sim.up()).error).toContain(cause);
+
+    sim.after(
+      () => sim.machine("w1").active?.isIneffective === true,
+      () => sim.kill(),
+    );
+    expect((await sim.up()).outcome).toBe("killed");
+    expect((await sim.up()).error).toContain(cause);
+  });
+
+  test("fails a first install", async () => {
+    expect((await new Simulation({ controlPlane: 1, patches: [patch] }).up()).error).toContain(
+      cause,
+    );
+  });
+
+  test("is only a warning for an unrelated edit", async () => {
+    const sim = await smallCluster({ patches: [patch] });
+    sim.stack.patch("sysctl", "w1");
+    expect((await converge(sim)).log.join("\n")).toMatch(new RegExp(`warning: w1.*${cause}`));
+  });
+});
+
+test("a worker's restricted labels and taints are set, repaired and removed", async () => {
+  const sim = await smallCluster();
+  const labels = { "node-role.kubernetes.io/worker": "" };
+  const taints = [{ key: "dedicated", value: "db", effect: "NoSchedule" }];
+  const patch = { machine: { nodeLabels: labels, nodeTaints: { dedicated: "db:NoSchedule" } } };
+  const metadata = () => [sim.nodeObject("w1").metadata.labels, sim.nodeObject("w1").spec.taints];
+  sim.stack.patch(patch, "w1");
+  await converge(sim);
+  expect(metadata()).toEqual([labels, taints]);
+
+  sim.cluster.patchNode("w1", { spec: { taints: null } });
+  await converge(sim);
+  expect(metadata()).toEqual([labels, taints]);
+
+  sim.stack.revert(patch);
+  await converge(sim);
+  expect(metadata()).toEqual([{}, []]);
+});

@@ -1,0 +1,372 @@
+/** What holds a disruption back, and the exceptions. */
+import { describe, expect, test } from "vitest";
+import { ApiError, ClientError } from "../../clients/errors.ts";
+import { gates } from "../../rollout/gate-table.ts";
+import { reconfigure } from "../../rollout/reconfigure.ts";
+import { runbook } from "../../rollout/wait.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectStopped,
+  previewText,
+  rewriteApi,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
+import { Simulation } from "./simulation.ts";
+
+describe("without the Kubernetes API", () => {
+  test.each([
+    ["reboot", "apiUnreachable"],
+    ["reboot", "apiUnauthorized"],
+    ["apiServer", "apiUnreachable"],
+  ] as const)("a control plane node gets no %s edit on %s", async (patch, fault) => {
+    const sim = await smallCluster();
+    sim.stack.patch(patch, "c1");
+    sim.inject(fault);
+    expectStopped(await sim.up(), runbook.api);
+  });
+
+  test("a refused connection is no report that the API servers are down", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("reboot", "c1");
+    rewriteApi(/./, throwing(new ClientError("unavailable", "connection refused")));
+    expectStopped(await sim.up(), "connection refused");
+  });
+
+  test("silence does not count as a NotReady report", async () => {
+    const sim = await smallCluster();
+    sim.inject("kubeletDown", "w1");
+    sim.inject("apiUnreachable");
+    sim.wait(120);
+    sim.stack.patch("reboot", "w1");
+    expectStopped(await sim.up(), runbook.api);
+  });
+
+  test("an edit that restarts nothing is still applied", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("sysctl");
+    sim.inject("apiUnreachable");
+    await sim.up();
+    expect(sim.differences()).toEqual([]);
+  });
+
+  test("versions are read through Talos", async () => {
+    const sim = await smallCluster();
+    sim.stack.kubernetesVersion = "v1.37.0";
+    sim.inject("apiUnreachable");
+    expectStopped(await sim.up(), "one minor version at a time, and v1.35.1 runs");
+  });
+
+  test.each([1, 3])(
+    "an edit that stopped all %i API servers can be reverted",
+    async (controlPlane) => {
+      const sim = await Simulation.running({ controlPlane });
+      for (const { hostname } of sim.stack.nodes) sim.drift(hostname, "crashApiServer");
+      sim.wait(60);
+      await converge(sim);
+    },
+  );
+
+  test("the etcd gate holds while every API server is down", async () => {
+    const sim = await Simulation.running();
+    for (const { hostname } of sim.stack.nodes) sim.drift(hostname, "crashApiServer");
+    sim.inject("etcdDown", "c3");
+    sim.stack.node("c3").paused = true;
+    sim.wait(60);
+    expectStopped(await sim.up(), runbook.etcd);
+  });
+});
+
+describe("the lease", () => {
+  test.each([
+    ["c1", "none", true],
+    ["w1", "longhorn", true],
+    ["w1", "none", false],
+  ] as const)("is held to reboot %s with storage %s: %s", async (hostname, storage, expected) => {
+    const sim = await smallCluster({ storage });
+    let isHeld: boolean | undefined;
+    sim.stack.patch("reboot", hostname);
+    sim.before("reboot", () => {
+      isHeld = sim.cluster.lease?.holder !== undefined;
+    });
+    await converge(sim);
+    expect(isHeld).toBe(expected);
+  });
+
+  test("makes a second run wait, which then does not repeat the reboot", async () => {
+    const sim = await smallCluster({ storage: "longhorn" });
+    sim.stack.patch("reboot", "w1");
+    const second = sim.startSecondOperator();
+    const runs = [await sim.up(), await second];
+    expect(runs.map(({ error }) => error)).toEqual(["", ""]);
+    expect(runs.flatMap(disruptionsOf)).toEqual(["drain w1", "reboot w1"]);
+  });
+
+  test("is free two minutes after its holder died on another computer", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("apiServer");
+    sim.after("POST /apis/coordination", () => sim.kill());
+    await sim.up();
+    const second = sim.startSecondOperator();
+    await sim.preview();
+    const { outcome, seconds } = await second;
+    expect(outcome).toBe("succeeded");
+    expect(seconds).toSatisfy((value: number) => value > 120 && value < 180);
+  });
+
+  test("stops a run that has lost it", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("reboot", "c1");
+    sim.after("drain c1", () =>
+      Object.assign(sim.cluster.lease?.object.spec, { holderIdentity: "bob" }),
+    );
+    const run = await sim.up();
+    expect(run.error).toContain("Another run has taken the lease");
+    expect(disruptionsOf(run)).toEqual(["drain c1"]);
+  });
+});
+
+describe("etcd", () => {
+  test("is asked before the drain", async () => {
+    const sim = await Simulation.running();
+    sim.stack.patch("reboot", "c1");
+    sim.inject("etcdDown", "c2");
+    expectStopped(await sim.up(), /quorum without c1: c2/);
+  });
+
+  test("is asked again right before the reboot", async () => {
+    const sim = await Simulation.running();
+    sim.stack.patch("reboot", "c1");
+    sim.after("applyConfig c1 staged", () => sim.inject("etcdDown", "c2"));
+    expect(disruptionsOf(await sim.up())).toEqual(["drain c1"]);
+    expect(sim.isCordoned("c1")).toBe(false);
+    expect(sim.machine("c1").persisted).toBe(sim.machine("c1").active);
+  });
+
+  test("lets a node reboot whose own member is down", async () => {
+    const sim = await Simulation.running({ controlPlane: 5 });
+    sim.inject("etcdDown", "c5");
+    sim.after("reboot c1", sim.inject("etcdDown", "c1"));
+    sim.stack.patch("reboot", "c1");
+    await converge(sim);
+  });
+
+  test("loses the quorum of two members only with allowQuorumLoss", async () => {
+    const sim = await Simulation.running({ controlPlane: 2 });
+    sim.stack.patch("reboot", "c1");
+    expectStopped(await sim.up(), "allowQuorumLoss");
+    sim.stack.allowQuorumLoss = true;
+    await converge(sim);
+  });
+});
+
+describe("storage", () => {
+  async function pendingReboot(storage: "ceph" | "longhorn") {
+    const sim = await smallCluster({ storage });
+    sim.stack.patch("reboot", "w1");
+    return sim;
+  }
+
+  test("Ceph in HEALTH_ERR holds a reboot back, as the preview says", async () => {
+    const sim = await pendingReboot("ceph");
+    sim.inject("storageError");
+    sim.wait(120);
+    expect(await previewText(sim)).toContain("Ceph: Possible data damage");
+    expectStopped(
+      await sim.up(),
+      /Possible data damage.*kubectl label -n storage cephclusters.ceph.rook.io\/rook-ceph/,
+    );
+  });
+
+  test("a Ceph status from before the previous node returned does not count", async () => {
+    const sim = await smallCluster({ workers: 2, storage: "ceph" });
+    sim.stack.patch("reboot", "w1", "w2");
+    sim.before("reboot w1", () => {
+      const items = sim.cluster.storage.list("cephclusters");
+      Object.assign(items[0].status.ceph, { health: "HEALTH_OK", details: {} });
+      rewriteApi(/cephclusters/, () => ({ items }));
+    });
+    const run = await sim.up();
+    expect(run.error).toContain(runbook.storage);
+    expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
+  });
+
+  test.each([1, 2])("a 429 on read %i costs seconds, not a minute", async (failing) => {
+    const sim = await pendingReboot("longhorn");
+    const times: number[] = [];
+    rewriteApi(/volumes\?.*ignore/, (answer) => {
+      if (times.push(sim.cluster.scheduler.now) === failing) throw new ApiError(429, "slow down");
+      return answer;
+    });
+    await converge(sim);
+    expect(times).toHaveLength(3);
+    expect(Math.max(...times) - Math.min(...times)).toBeLessThan(70);
+  });
+
+  test("an error never counts as healthy", async () => {
+    const sim = await pendingReboot("longhorn");
+    rewriteApi(/longhorn/, throwing(new ApiError(500, "webhook failed")));
+    expectStopped(await sim.up(), "webhook failed");
+  });
+
+  test("a volume that is not rebuilding is given up early", async () => {
+    const sim = await pendingReboot("longhorn");
+    sim.inject("storageError");
+    const run = await sim.up();
+    expectStopped(run, "volumes.longhorn.io/shared phoebe.dev/ignore=true");
+    expect(run.seconds).toBeLessThan(600);
+  });
+
+  test("a long rebuild is waited for", async () => {
+    const sim = await pendingReboot("longhorn");
+    sim.cluster.storage.rebuildSeconds = 2000;
+    sim.inject("replicaFailed", "c1")();
+    expect((await converge(sim)).seconds).toBeGreaterThan(1000);
+  });
+
+  test("a node reported as NotReady reboots without storage check or drain", async () => {
+    const sim = await pendingReboot("longhorn");
+    sim.inject("storageError");
+    sim.after("reboot w1", sim.inject("kubeletDown", "w1"));
+    sim.wait(120);
+    expect(disruptionsOf(await converge(sim))).toEqual(["reboot w1"]);
+  });
+
+  test("the only node reboots without storage check or drain", async () => {
+    const sim = await smallCluster({ workers: 0, storage: "longhorn" });
+    sim.inject("storageError");
+    sim.stack.patch("reboot");
+    expect(disruptionsOf(await converge(sim))).toEqual(["reboot c1"]);
+  });
+
+  test("a drain that storage would block forever is not started", async () => {
+    const sim = await pendingReboot("longhorn");
+    sim.cluster.storage.lastReplicaOn = sim.machine("w1");
+    rewriteApi(/settings/, () => ({ items: [] }));
+    expect(await previewText(sim)).toContain("w1 cannot be drained");
+    expectStopped(await sim.up(), "allow-if-replica-is-stopped");
+  });
+
+  test("a resumed run removes its own cordon, and no manual one", async () => {
+    const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+    sim.cordonByHand("w2");
+    sim.stack.patch("reboot", "w1", "w2");
+    sim.after("drained w1", () => sim.kill());
+    await sim.up();
+    await converge(sim);
+    expect([sim.isCordoned("w1"), sim.isCordoned("w2")]).toEqual([false, true]);
+  });
+});
+
+test("a drain names the closed budgets of the node's pods, except those of storage", async () => {
+  const sim = await smallCluster();
+  const labels = { app: "web", "cnpg.io/cluster": "pg" };
+  const budget = (name: string, matchLabels?: object) => ({
+    metadata: { name, namespace: "ns" },
+    spec: { selector: matchLabels && { matchLabels } },
+    status: { disruptionsAllowed: 0, currentHealthy: 1, expectedPods: 1 },
+  });
+  const items = [
+    budget("web", { app: "web" }),
+    budget("other", { app: "other" }),
+    budget("pg", labels),
+    budget("none"),
+  ];
+  rewriteApi(/budgets/, () => ({ items }));
+  rewriteApi(/nodeName%3Dw1/, () => ({ items: [{ metadata: { namespace: "ns", labels } }] }));
+  sim.stack.patch("reboot", "w1");
+  expect((await converge(sim)).log.join().match(/budget \S+/g)).toEqual(["budget ns/web"]);
+});
+
+describe("a halted rollout", () => {
+  test("disrupts no healthy node while another is unreachable, until that is paused", async () => {
+    const sim = await smallCluster();
+    sim.inject("powerOff", "w1");
+    sim.stack.patch("reboot", "c1");
+    expectStopped(await sim.up(), /w1 .* is unreachable.*paused: true/);
+    sim.stack.node("w1").paused = true;
+    await converge(sim);
+  });
+
+  test("stays halted while a failed step's node is unverified", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    const restoreDisk = sim.inject("losesDiskOnReboot", "w1");
+    sim.stack.talosVersion = "v1.14.2";
+    expect((await sim.up()).error).toContain("lacks the disk /dev/sdb");
+
+    sim.stack.patch("reboot", "c1");
+    expectStopped(await sim.up(), "lacks the disk /dev/sdb");
+    expectStopped(
+      await sim.command((context) => reconfigure(context, sim.stack.declare(), "c1")),
+      runbook.halted,
+    );
+    expect(sim.isCordoned("w1")).toBe(true);
+    restoreDisk();
+    await converge(sim);
+  });
+});
+
+describe("skipping gates", () => {
+  test("skips a named gate for one run, and says so", async () => {
+    const sim = await smallCluster({ storage: "longhorn" });
+    sim.inject("storageError");
+    sim.stack.patch("reboot", "w1");
+    const run = await converge(sim, { skipGates: ["storage"] });
+    expect(run.log.join()).toMatch(/skipping the storage gate for w1.*PHOEBE_SKIP_GATES/);
+    expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
+
+    sim.stack.revert("reboot");
+    expectStopped(await sim.up(), runbook.storage);
+  });
+
+  test("lets the edit through that restores access to the API", async () => {
+    const sim = await smallCluster();
+    sim.after("applyConfig c1 try", sim.inject("apiUnreachable"));
+    sim.stack.patch("network", "c1");
+    await converge(sim, { skipGates: ["lease", "halt"] });
+  });
+
+  test("never skips the last replica", async () => {
+    const sim = await smallCluster({ storage: "longhorn" });
+    sim.cluster.storage.lastReplicaOn = sim.machine("w1");
+    expectStopped(await sim.removeNode("w1", "reset", { skipGates: gates }), "last replica");
+  });
+});
+
+describe("every wait ends with its cause and a runbook section", () => {
+  const holdLease = (sim: Simulation) => {
+    sim.cluster.lease = { object: {}, holder: undefined, renewedAt: 0 };
+    rewriteApi(/leases\/phoebe/, () => ({
+      metadata: { resourceVersion: sim.cluster.nextId() },
+      spec: { holderIdentity: "bob" },
+    }));
+  };
+  const rebuildForever = (sim: Simulation) => {
+    sim.cluster.storage.rebuildSeconds = 1e7;
+    sim.inject("replicaFailed", "w1")();
+  };
+  const loseCpu = (sim: Simulation) =>
+    sim.cluster.patchNode("c1", { status: { allocatable: { cpu: "0" } } });
+
+  test.each<[string, keyof typeof runbook, (sim: Simulation) => unknown]>([
+    ["held by bob", "lease", holdLease],
+    ["1 volume is rebuilding", "storage", rebuildForever],
+    ["default/app: Cannot evict", "drain", (sim) => sim.inject("drainBlocked", "c1")],
+    ["checksum is wrong", "etcd", (sim) => sim.inject("snapshotFails")],
+    ["to come back: no answer", "unreachable", (sim) => sim.inject("hangsOnReboot", "c1")],
+    ["its previous system", "unhealthy", (sim) => sim.inject("upgradeFallsBack", "c1")],
+    ["lacks the resource cpu", "unhealthy", (sim) => sim.after("upgrade c1", () => loseCpu(sim))],
+    ["Unauthorized", "api", (sim) => sim.after("drained", () => sim.inject("apiUnauthorized"))],
+    ["is unreachable", "halted", (sim) => sim.inject("unreachable", "w1")],
+  ])("%s", async (cause, section, strike) => {
+    const sim = await smallCluster({ storage: "longhorn" });
+    sim.stack.talosVersion = "v1.14.2";
+    strike(sim);
+    const { error, seconds, changes } = await sim.up({ storageTimeoutSeconds: 600 });
+    expect(error).toContain(cause);
+    expect(error).toContain(runbook[section]);
+    expect(seconds).toBeLessThan(1800);
+    expect(changes).not.toContain("drain w1");
+  });
+});

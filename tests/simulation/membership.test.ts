@@ -1,0 +1,196 @@
+/** Installing, adopting and removing nodes. */
+import { describe, expect, test } from "vitest";
+import { identify } from "../../rollout/observe.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectStopped,
+  previewText,
+  rewriteTalos,
+  smallCluster,
+} from "./helpers.ts";
+import { parseConfig } from "./model/machine-config.ts";
+import { Simulation } from "./simulation.ts";
+
+describe("a new cluster", () => {
+  test("is previewed with the disks that will be erased", async () => {
+    expect(await previewText(new Simulation())).toMatch(
+      /c1 +new: installs Talos, erasing \/dev\/sda/,
+    );
+  });
+
+  test("is bootstrapped although a worker cannot install Talos", async () => {
+    const sim = new Simulation({ controlPlane: 1, workers: 1 });
+    const fix = sim.inject("installFails", "w1");
+    const { error, changes } = await sim.up();
+    expect(error).toMatch(/w1 .*cannot install Talos: no disk matched/);
+    expect(changes).toContain("bootstrap c1");
+    sim.after("applyConfig w1", fix);
+    await converge(sim);
+  });
+
+  test("passes no gate before it exists", async () => {
+    const sim = new Simulation({ controlPlane: 2 });
+    for (const hostname of ["c1", "c2"]) sim.makeUsed(hostname, "v1.12.4");
+    expect(disruptionsOf(await converge(sim)).sort()).toEqual(["upgrade c1", "upgrade c2"]);
+    expect(sim.cluster.lease).toBeUndefined();
+  });
+
+  test.each([0, 1])("comes up on four used machines (timing %i)", async (seed) => {
+    const sim = new Simulation({ workers: 1, seed });
+    for (const { hostname } of sim.stack.nodes) sim.makeUsed(hostname);
+    expect((await converge(sim)).log.join()).not.toContain("another cluster");
+  });
+
+  test.each([1, 2, 3])(
+    "a machine that gets its first config before call %i is not foreign",
+    async (position) => {
+      const sim = new Simulation({ controlPlane: 1 });
+      const machine = sim.machine("c1");
+      const active = parseConfig(sim.stack.declare().nodes[0]?.machineConfig ?? "");
+      const states: string[] = [];
+      let calls = 0;
+      sim.before(
+        () => ++calls === position,
+        () => Object.assign(machine, { active }),
+      );
+      await sim.command(async (context) => {
+        states.push(
+          (await identify(context, machine)).state,
+          (await identify(context, machine)).state,
+        );
+      });
+      expect(states).toEqual([expect.stringMatching(/maintenance|configured/), "configured"]);
+    },
+  );
+
+  test.each([
+    [{ dataPartition: "sda6" }, "wipe disk sda6"],
+    [{ bootable: false }, "was interrupted"],
+    [{ talosVersion: "v1.9.0" }, "has Talos v1.9.0 on its disk"],
+  ])("sends nothing to a used machine with %o", async (found, advice) => {
+    rewriteTalos("existingInstallation", () => ({
+      talosVersion: "v1.14.1",
+      disk: "sda",
+      bootable: true,
+      ...found,
+    }));
+    expectStopped(await new Simulation({ controlPlane: 1 }).up(), advice);
+  });
+});
+
+test("an empty state adopts a matching cluster without changing it", async () => {
+  const sim = Simulation.unmanaged();
+  expect((await sim.preview()).adopted).toEqual(["c1", "c2", "c3"]);
+  expect((await converge(sim)).changes).toEqual([]);
+});
+
+describe("a known node in maintenance mode", () => {
+  test.each(["the state", "its Node"])(
+    "is reinstalled once per generation, even without %s",
+    async (lost) => {
+      const sim = await smallCluster();
+      for (const generation of [2, 3]) {
+        sim.wipe("w1");
+        sim.wait(120);
+        if (lost === "the state") sim.loseState();
+        else sim.cluster.nodes.delete("w1");
+        const advice = `generation in the stack file to ${generation}`;
+        expect(await previewText(sim)).toContain(advice);
+        expectStopped(await sim.up(), advice);
+        sim.stack.node("w1").generation = generation;
+        await converge(sim);
+      }
+    },
+  );
+
+  test("halts the run if it got there by a reboot", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("reboot");
+    sim.after("reboot c1", () => sim.wipe("c1"));
+    const { error, changes } = await sim.up();
+    expect(error).toContain("came back in maintenance mode");
+    expect(changes.at(-1)).toBe("reboot c1");
+  });
+});
+
+describe("a wiped cluster", () => {
+  async function wipedCluster() {
+    const sim = await smallCluster();
+    for (const { hostname } of sim.stack.nodes) sim.wipe(hostname);
+    sim.wait(120);
+    return sim;
+  }
+
+  test("is not taken for a new one", async () => {
+    const sim = await wipedCluster();
+    expect((await sim.preview()).actions).toEqual([]);
+    expectStopped(await sim.up(), "it was installed before");
+  });
+
+  test.each(["the state", "a snapshot"])(
+    "is not bootstrapped again if only %s remembers it",
+    async (memory) => {
+      const sim = await wipedCluster();
+      for (const node of sim.stack.nodes) node.generation = 2;
+      if (memory === "a snapshot") sim.loseState();
+      else sim.cluster.snapshots.length = 0;
+      const advice = /not bootstrapped again.*a-lost-cluster/;
+      expect(await previewText(sim)).toMatch(advice);
+      const { error, changes } = await sim.up();
+      expect(error).toMatch(advice);
+      expect(changes).not.toContain("bootstrap c1");
+    },
+  );
+});
+
+test("no second cluster is bootstrapped beside an undeclared control plane node", async () => {
+  const sim = Simulation.unmanaged({ controlPlane: 1 });
+  sim.inject("etcdDown", "c1");
+  sim.stack.remove("c1");
+  sim.addNode("c2");
+  expect((await sim.up()).error).toContain("nodes that are not declared: c1");
+});
+
+describe("remove-node", () => {
+  test.each(["Ready", "NotReady", "unregistered"])(
+    "does not wipe the last replica on a %s node",
+    async (state) => {
+      const sim = await smallCluster({ storage: "longhorn" });
+      sim.cluster.storage.lastReplicaOn = sim.machine("w1");
+      if (state !== "Ready") sim.inject("kubeletDown", "w1");
+      sim.wait(120);
+      if (state === "unregistered") sim.after("hostname w1", () => sim.cluster.nodes.delete("w1"));
+      expectStopped(await sim.removeNode("w1", "reset"), "last replica of single");
+    },
+  );
+
+  test("does not cost etcd its quorum", async () => {
+    const sim = await Simulation.running();
+    sim.inject("etcdDown", "c2");
+    expectStopped(await sim.removeNode("c3", "reset"), "would lose its quorum");
+  });
+
+  test("does not wipe another machine at the node's address", async () => {
+    const sim = await smallCluster();
+    rewriteTalos("hostname", () => "w9");
+    expectStopped(await sim.removeNode("w1", "reset"), "is the node w9");
+    sim.machine("w1").isForeign = true;
+    expectStopped(await sim.removeNode("w1", "reset"), "another cluster");
+  });
+
+  test("asks for the address of an unknown node", async () => {
+    expectStopped(await (await smallCluster()).removeNode("w9", "reset"), "--address");
+  });
+
+  test("forgets a node only once the cluster cannot reach it either", async () => {
+    const sim = await Simulation.running();
+    sim.inject("unreachable", "c3");
+    expectStopped(await sim.removeNode("c3", "lost"), "is not lost");
+    sim.inject("powerOff", "c3");
+    expectStopped(await sim.removeNode("c3", "lost"), "its Node is Ready");
+    sim.wait(120);
+    expect((await sim.removeNode("c3", "lost")).error).toBe("");
+    expect([sim.cluster.members.length, sim.cluster.nodes.size]).toEqual([2, 2]);
+  });
+});

@@ -1,0 +1,354 @@
+/** Drift, refusals and the order of a run, through each entry point. */
+import { describe, expect, test } from "vitest";
+import { formatRefusals } from "../../rollout/format.ts";
+import { reconfigure } from "../../rollout/reconfigure.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectStopped,
+  previewText,
+  rewriteTalos,
+  smallCluster,
+} from "./helpers.ts";
+import { controlPlaneImages, kubeletImage, type Patch, patches } from "./model/machine-config.ts";
+import { Simulation } from "./simulation.ts";
+import type { Stack } from "./stack.ts";
+
+const reconfigureNode = (sim: Simulation, hostname: string) =>
+  sim.command((context) => reconfigure(context, sim.stack.declare(), hostname));
+
+describe("drift", () => {
+  test("is previewed, repaired and then gone, each time it occurs", async () => {
+    const sim = await smallCluster({ patches: ["sysctl"] });
+    for (let count = 0; count < 2; count++) {
+      sim.drift("w1", { machine: { sysctls: { "vm.swappiness": "60" } } });
+      expect(await previewText(sim)).toMatch(
+        /with the cluster:\nw1 .*\n.*vm.swappiness: "60" → "10"$/,
+      );
+      expect((await converge(sim)).steps).toEqual(["w1-config"]);
+      expect(await previewText(sim)).toBe("");
+      expect((await sim.up()).steps).toEqual([]);
+    }
+  });
+
+  test("shows neither declared secrets nor those added by hand", async () => {
+    const sim = await smallCluster();
+    sim.drift("w1", "foreignSecret");
+    sim.stack.patch("secretAnnotation", "w1");
+    const text = await previewText(sim);
+    expect(text).toContain("extraArgs.note: (redacted) → (unset)");
+    expect(text).toContain("nodeAnnotations.note: (unset) → (redacted)");
+    await converge(sim);
+  });
+
+  test("a newer Talos blocks its node, and the line that the plan names unblocks it", async () => {
+    const sim = await smallCluster();
+    sim.upgradeByHand("c1", "v1.14.2");
+    sim.wait(120);
+    const advice = /c1: .*set phoebe:talosVersion to v1.14.2/;
+    expect(await previewText(sim)).toMatch(advice);
+    expectStopped(await sim.up(), advice);
+    expectStopped(await reconfigureNode(sim, "c1"), advice);
+
+    sim.stack.talosVersion = "v1.14.2";
+    expect((await previewText(sim)).match(/^\w+(?=.*reboots)/gm)).toEqual(["w1"]);
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "upgrade w1"]);
+  });
+
+  test("a newer Talos holds version rollouts, but no other repair", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.upgradeByHand("w1", "v1.14.3");
+    sim.wait(120);
+    sim.drift("w2", "sysctl");
+    Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });
+    const run = await sim.up();
+    expect(run.outcome).toBe("failed");
+    expect(disruptionsOf(run)).toEqual([]);
+    expect(sim.machine("w2").active?.machine.sysctls).toBeUndefined();
+    expect(sim.machine("w2").active?.kubeletVersion).toBe("v1.35.1");
+  });
+
+  test("a newer kubelet is not downgraded", async () => {
+    const sim = await smallCluster();
+    sim.drift("w1", kubeletImage("v1.35.2"));
+    expectStopped(await sim.up(), "set phoebe:kubernetesVersion to v1.35.2");
+  });
+
+  test.each<[string, Patch]>([
+    ["a volume", "volume"],
+    ["a key", { cluster: { secret: "s3cr3t-by-hand" } }],
+    ["a CA", { machine: { acceptedCAs: [{ crt: "other" }] } }],
+    ["what needs a reboot", "reboot"],
+  ])("a manual change to %s is undone only with consent by node name", async (_, patch) => {
+    const sim = await smallCluster();
+    sim.drift("w1", patch);
+    expectStopped(await sim.up({ overwriteDrift: ["c1"] }), "PHOEBE_OVERWRITE_DRIFT=w1");
+    await converge(sim, { overwriteDrift: ["w1"] });
+  });
+
+  test("a manual change can be declared instead, and then removed as an edit", async () => {
+    const sim = await smallCluster();
+    sim.drift("w1", "volume");
+    sim.stack.patch("volume", "w1");
+    expect((await converge(sim)).changes).toEqual([]);
+    sim.stack.revert("volume");
+    await converge(sim);
+  });
+
+  test("an edit that was killed half way and then reverted needs no consent", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("reboot", "w1");
+    sim.after("reboot w1", () => sim.kill());
+    await sim.up();
+    sim.stack.revert("reboot");
+    await converge(sim);
+  });
+
+  test("a node that matches but was never verified is verified", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("reboot", "w1");
+    sim.after("reboot w1", () => sim.kill());
+    await sim.up();
+    sim.wait(120);
+    expect((await sim.preview()).actions).toMatchObject([{ type: "verify", hostname: "w1" }]);
+    expect((await converge(sim)).changes).toEqual([]);
+    expect(sim.isCordoned("w1")).toBe(false);
+  });
+});
+
+describe("preview, up and reconfigure refuse alike, before any upgrade", () => {
+  const set = (fields: Partial<Stack>) => (sim: Simulation) => Object.assign(sim.stack, fields);
+  const edit =
+    (patch: Patch, hostname = "c1") =>
+    (sim: Simulation) =>
+      sim.stack.patch(patch, hostname);
+
+  test.each<[string, (sim: Simulation) => unknown, string]>([
+    ["a Talos downgrade", set({ talosVersion: "v1.14.0" }), "older than v1.14.1"],
+    ["a skipped Talos version", set({ talosVersion: "v1.16.0" }), "first v1.15.x"],
+    ["a Kubernetes downgrade", set({ kubernetesVersion: "v1.32.0" }), "cannot go back"],
+    ["a pinned API server image", edit(controlPlaneImages("v1.32.0")), "a patch pins"],
+    ["a new service account key", edit("serviceAccountKey"), "key of service accounts"],
+    ["a new pod subnet on the last node", edit("podSubnet", "w1"), "pods keep their subnet"],
+    ["removing the endpoint's virtual IP", edit("removeVirtualIp"), "is the cluster's endpoint"],
+    [
+      "an unreachable endpoint",
+      edit({ cluster: { controlPlane: { endpoint: "https://192.0.2.9:6443" } } }),
+      "new endpoint",
+    ],
+    [
+      "a new role",
+      (sim) => Object.assign(sim.stack.node("w1"), { role: "controlplane" }),
+      "keeps its role",
+    ],
+    [
+      "a new hostname",
+      (sim) => Object.assign(sim.stack.node("w1"), { hostname: "w9" }),
+      "keeps its name",
+    ],
+    [
+      "another cluster's machine",
+      (sim) => Object.assign(sim.machine("w1"), { isForeign: true }),
+      "another cluster",
+    ],
+    ["dropping SecureBoot", () => rewriteTalos("usesSecureBoot", () => true), "with SecureBoot"],
+  ])("%s", async (_, change, reason) => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    change(sim);
+    const run = await sim.up();
+    expectStopped(run, reason);
+    expect(run.steps).toEqual([]);
+    expect(formatRefusals((await sim.preview()).refusals)).toBe(run.error);
+    expectStopped(await reconfigureNode(sim, "c1"), run.error);
+  });
+});
+
+test("a refusal is named once, with all of its nodes", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("podSubnet");
+  expect((await sim.preview()).refusals).toMatchObject([{ hostnames: ["c1", "w1"] }]);
+});
+
+test("renaming a user volume gets a warning from the preview and from reconfigure", async () => {
+  const sim = await smallCluster({ patches: ["volume"] });
+  sim.stack.revert("volume", "w1");
+  sim.stack.patch({ ...patches.volume, name: "media" }, "w1");
+  const warning = "Warning: w1: the volume data is removed or renamed";
+  expect(await previewText(sim)).toContain(warning);
+  expect((await reconfigureNode(sim, "w1")).log.join()).toContain(warning);
+});
+
+test("a Kubernetes upgrade's plan names the manifests that it re-applies", async () => {
+  const manifest = { cluster: { inlineManifests: [{ name: "media", contents: "s3cr3t" }] } };
+  const sim = await smallCluster({ patches: [manifest] });
+  sim.stack.revert(manifest);
+  sim.stack.kubernetesVersion = "v1.36.0";
+  expect(await previewText(sim)).toMatch(/re-applies manifests.*CoreDNS, media/);
+});
+
+describe("reconfigure", () => {
+  test.each(["c1", "w1"])("does not change the Kubernetes version of %s", async (hostname) => {
+    const sim = await smallCluster();
+    sim.stack.kubernetesVersion = "v1.36.0";
+    expectStopped(await reconfigureNode(sim, hostname), "Run pulumi up");
+  });
+
+  test("takes a snapshot before it upgrades Talos, on that node only", async () => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    expect(disruptionsOf(await reconfigureNode(sim, "c1"))).toEqual(["drain c1", "upgrade c1"]);
+    expect(sim.cluster.snapshots.at(-1)?.label).toBe("before-talos-v1.14.2");
+  });
+
+  test("takes only a declared node that is installed", async () => {
+    const sim = new Simulation();
+    expectStopped(await reconfigureNode(sim, "c1"), "Only pulumi up installs");
+    expectStopped(await reconfigureNode(sim, "c9"), "c1, c2, c3");
+  });
+});
+
+describe("the order of a run", () => {
+  test("a reinstall precedes version steps", async () => {
+    const sim = await Simulation.running();
+    sim.wipe("c3");
+    sim.wait(120);
+    sim.stack.node("c3").generation = 2;
+    Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });
+    expect((await converge(sim)).changes[0]).toBe("applyConfig c3 maintenance");
+  });
+
+  test("an unhealthy node's config precedes version steps and healthy nodes", async () => {
+    const sim = await smallCluster();
+    sim.drift("w1", "crashKubelet");
+    sim.wait(120);
+    sim.stack.patch("kubelet");
+    Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });
+    expect((await converge(sim)).changes[0]).toBe("applyConfig w1 no-reboot");
+  });
+
+  test("a config is planned against the Talos version that the upgrade leaves", async () => {
+    const sim = await smallCluster({ workers: 0, stack: { talosVersion: "v1.13.3" } });
+    sim.stack.patch({ kind: "RegistryAuthConfig", apiVersion: "v1alpha1", name: "example.org" });
+    expect((await sim.preview()).actions).toMatchObject([{ mode: "reboot" }]);
+    sim.stack.talosVersion = "v1.14.1";
+    expect((await sim.preview()).actions).toMatchObject([{ type: "upgrade" }, { mode: "restart" }]);
+    expect(disruptionsOf(await converge(sim))).toEqual(["upgrade c1"]);
+  });
+
+  test("a step stops if its node needs more than the run planned", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("sysctl");
+    sim.after("applyConfig c1", () => sim.drift("w1", "kubelet"));
+    const { error, changes } = await sim.up();
+    expect(error).toMatch(/w1 .* more than this run planned/);
+    expect(changes).toEqual(["applyConfig c1 no-reboot"]);
+    await converge(sim);
+  });
+
+  test.each(["v1.14.1", "v1.14.2"])(
+    "an undeclared staged config is replaced before any reboot (%s)",
+    async (version) => {
+      const sim = await smallCluster();
+      sim.drift("c1", "haltBoot", "staged");
+      sim.stack.talosVersion = version;
+      expect((await converge(sim)).changes).not.toContain("reboot c1");
+    },
+  );
+
+  test("a half-finished upgrade is previewed as the nodes that remain", async () => {
+    const sim = await Simulation.running();
+    sim.stack.talosVersion = "v1.14.2";
+    sim.inject("pullFails", "c2");
+    expect(disruptionsOf(await sim.up())).toEqual(["drain c1", "upgrade c1"]);
+    expect((await previewText(sim)).match(/^c\d/gm)).toEqual(["c2", "c3"]);
+  });
+
+  test("a Kubernetes upgrade that was killed before kube-proxy is finished", async () => {
+    const sim = await smallCluster();
+    sim.stack.kubernetesVersion = "v1.36.0";
+    sim.before("upgradeProxy", () => sim.kill());
+    await sim.up();
+    await converge(sim);
+    expect(sim.cluster.proxyVersion).toBe("v1.36.0");
+  });
+});
+
+describe("a paused node", () => {
+  test("is not changed by a step that runs with an earlier run's token", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("reboot", "w1");
+    await converge(sim);
+    sim.stack.revert("reboot");
+    sim.stack.node("w1").paused = true;
+    expect(await previewText(sim)).toMatch(/w1 +paused; pending: config: reboots/);
+    expect(await converge(sim)).toMatchObject({
+      steps: expect.arrayContaining(["w1-config"]),
+      changes: [],
+    });
+    sim.stack.node("w1").paused = false;
+    await converge(sim);
+  });
+
+  test("in the control plane blocks a Kubernetes upgrade", async () => {
+    const sim = await Simulation.running({ workers: 1 });
+    sim.stack.node("c3").paused = true;
+    sim.stack.kubernetesVersion = "v1.36.0";
+    expectStopped(await sim.up(), /c3: .*holds the Kubernetes upgrade back/);
+  });
+
+  test.each(["running", "off"])("counts for version skew while it is %s", async (state) => {
+    const sim = await smallCluster();
+    sim.drift("w1", kubeletImage("v1.32.0"));
+    sim.wait(60);
+    if (state === "off") sim.inject("powerOff", "w1");
+    sim.stack.node("w1").paused = true;
+    sim.stack.kubernetesVersion = "v1.36.0";
+    expectStopped(await sim.up(), "the kubelet of w1 runs v1.32.0");
+  });
+});
+
+describe("a preview without access to the cluster", () => {
+  async function offlineCluster() {
+    const sim = await smallCluster();
+    for (const hostname of ["c1", "w1"]) sim.inject("unreachable", hostname);
+    return sim;
+  }
+
+  test("compares with the record, and says so", async () => {
+    expect(await previewText(await offlineCluster())).toMatch(/last recorded run.*\nNo changes.$/);
+  });
+
+  test("plans the same actions as one with access", async () => {
+    const sim = await offlineCluster();
+    Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });
+    sim.stack.patch("reboot");
+    const { actions, kubernetesUpgrade } = await sim.preview();
+    sim.heal();
+    expect(await sim.preview()).toMatchObject({
+      comparedWith: "cluster",
+      actions,
+      kubernetesUpgrade,
+    });
+  });
+
+  test("refuses a downgrade, a new service account key and a new hostname", async () => {
+    const sim = await offlineCluster();
+    sim.stack.talosVersion = "v1.14.0";
+    expect(formatRefusals((await sim.preview()).refusals)).toContain("older than v1.14.1");
+    sim.stack.patch("serviceAccountKey");
+    sim.stack.node("w1").hostname = "w9";
+    expect(formatRefusals((await sim.preview()).refusals)).toMatch(
+      /service accounts.*is the node w1/s,
+    );
+  });
+
+  test("names new, reinstalled and removed nodes", async () => {
+    const sim = await offlineCluster();
+    sim.stack.node("c1").generation = 2;
+    sim.stack.remove("w1");
+    sim.addNode("w2");
+    sim.inject("unreachable", "w2");
+    expect(await previewText(sim)).toMatch(/c1 +reinstalls.*\nw2 +new.*\nw1 +no longer managed/);
+  });
+});

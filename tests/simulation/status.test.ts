@@ -1,0 +1,107 @@
+import { expect, test } from "vitest";
+import { planRun } from "../../rollout/plan-run.ts";
+import { type ClusterStatus, readStatus } from "../../rollout/status.ts";
+import { rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
+import { timestamp } from "./model/storage.ts";
+import { Simulation } from "./simulation.ts";
+
+async function statusOf(sim: Simulation): Promise<ClusterStatus> {
+  const declared = sim.stack.declare();
+  let status: ClusterStatus | undefined;
+  const { error, changes } = await sim.command(async (context) => {
+    status = await readStatus(context, declared, await planRun(context, declared, "preview"));
+  });
+  expect(changes).toEqual([]);
+  expect(JSON.stringify(status)).not.toContain("s3cr3t");
+  return status ?? expect.unreachable(error);
+}
+
+test("a healthy cluster is as declared, whatever a paused node does", async () => {
+  const sim = await smallCluster();
+  sim.inject("powerOff", "w1");
+  sim.stack.node("w1").paused = true;
+  expect(await statusOf(sim)).toMatchObject({
+    verdict: "as declared",
+    nodes: [{ config: "same", etcd: "healthy", kubernetes: "Ready" }, { state: "unreachable" }],
+  });
+});
+
+test("status has the preview's plan", async () => {
+  const sim = await smallCluster();
+  sim.drift("w1", "foreignSecret");
+  sim.wait(60);
+  const { verdict, nodes, plan } = await statusOf(sim);
+  expect([verdict, nodes[1]?.config]).toEqual(["different", "differs"]);
+  expect(plan).toEqual(await sim.preview());
+});
+
+test.each([
+  ["kube-controller-manager", "True", 5, "as declared"],
+  ["kube-controller-manager", "False", 5, "different"],
+  ["kube-apiserver", "True", 5, "different"],
+  ["kube-apiserver", "True", 120, "as declared"],
+])("a restarted %s with Ready=%s for %i s is %s", async (name, ready, age, verdict) => {
+  const sim = await smallCluster();
+  const state = { running: { startedAt: timestamp(sim.cluster.scheduler.now - age) } };
+  const status = {
+    conditions: [{ type: "Ready", status: ready }],
+    containerStatuses: [{ restartCount: 4, state }],
+  };
+  rewriteApi(/k8s-app/, () => ({
+    items: [{ metadata: { name, labels: { "k8s-app": name } }, status }],
+  }));
+  expect((await statusOf(sim)).verdict).toBe(verdict);
+});
+
+test("status says why a worker cannot install Talos", async () => {
+  const sim = new Simulation({ controlPlane: 1, workers: 1 });
+  sim.inject("installFails", "w1");
+  await sim.up();
+  expect(await statusOf(sim)).toMatchObject({
+    verdict: "different",
+    nodes: [{}, { state: "installing", problems: ["it cannot install Talos: no disk matched"] }],
+  });
+});
+
+const etcdReports = (fields: object) => () =>
+  rewriteTalos("etcdStatuses", (statuses) => statuses.map((status) => ({ ...status, ...fields })));
+const membersAre = (fields: object) => () =>
+  rewriteTalos("etcdMembers", (members) => members.map((member) => ({ ...member, ...fields })));
+
+test.each<[string, (sim: Simulation) => unknown]>([
+  ["kubectl uncordon w1", (sim) => sim.cordonByHand("w1")],
+  ["its Node is NotReady", (sim) => sim.inject("kubeletDown", "w1")],
+  ["no Kubernetes Node", (sim) => sim.cluster.nodes.delete("w1")],
+  ["w1 is in the cluster and not declared", (sim) => sim.stack.remove("w1")],
+  ["reports: NOSPACE", etcdReports({ errors: "NOSPACE" })],
+  ["has no leader", etcdReports({ leaderId: undefined })],
+  ["is not the member", etcdReports({ memberId: "other" })],
+  ["is still a learner", membersAre({ hostname: "", learner: true })],
+  ["not a member of etcd", membersAre({ hostname: "predecessor-at-the-same-address" })],
+  [
+    "kube-scheduler has no leader",
+    () => rewriteApi(/leases\/kube-scheduler/, () => ({ spec: {} })),
+  ],
+  ["refuses the tokens of pods", () => rewriteApi(/tokenreviews/, () => ({ status: {} }))],
+  [
+    "certificate lacks 172.18.0.1",
+    () => rewriteApi(/services/, () => ({ spec: { clusterIP: "172.18.0.1" } })),
+  ],
+])("status reports: %s", async (problem, strike) => {
+  const sim = await smallCluster();
+  strike(sim);
+  sim.wait(60);
+  const { verdict, nodes, problems } = await statusOf(sim);
+  expect([...problems, ...nodes.flatMap((node) => node.problems)].join()).toContain(problem);
+  expect(verdict).toBe("different");
+});
+
+test.each<Parameters<Simulation["inject"]>>([
+  ["apiUnreachable"],
+  ["unreachable", "w1"],
+  ["etcdDown", "c1"],
+])("an unanswered question makes the verdict unknown (%s)", async (...fault) => {
+  const sim = await smallCluster();
+  sim.inject(...fault);
+  expect((await statusOf(sim)).verdict).toBe("unknown");
+});

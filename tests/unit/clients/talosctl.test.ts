@@ -1,0 +1,230 @@
+/** The arguments that talosctl gets, and how answers in its formats are read. */
+import { describe, expect, test, vi } from "vitest";
+import { ProgramError, runProgram } from "../../../clients/process.ts";
+import { type ApplyOptions, plainSchematic } from "../../../clients/talos.ts";
+import { Talosctl } from "../../../clients/talosctl.ts";
+
+vi.mock("../../../clients/process.ts", async (original) => ({
+  ...(await original<object>()),
+  runProgram: vi.fn(),
+}));
+
+const talos = new Talosctl({ ca: "ca", crt: "crt", key: "s3cr3t-key" });
+const [c1, c2] = ["192.0.2.1", "192.0.2.2"];
+
+/** Answers each command by the first prefix that matches, and otherwise with nothing. */
+function answer(answers: Record<string, string | Error> = {}): void {
+  vi.mocked(runProgram).mockImplementation(async (_, args, options) => {
+    const [, output = ""] =
+      Object.entries(answers).find(([prefix]) => args.join(" ").startsWith(prefix)) ?? [];
+    if (output instanceof Error) throw output;
+    for (const line of output.split("\n")) options?.onLine?.(line);
+    return output;
+  });
+}
+
+const failWith = (message: string) => answer({ "": new ProgramError(message) });
+const lastCommand = () => vi.mocked(runProgram).mock.lastCall?.[1].join(" ");
+const resources = (specs: Record<string, unknown>, node = c1) =>
+  Object.entries(specs)
+    .map(([id, spec]) => `${JSON.stringify({ metadata: { id }, node, spec }, null, 4)}\n`)
+    .join("");
+
+describe("changes", () => {
+  const upgrade = {
+    from: "v1.35.1",
+    to: "v1.36.0",
+    repositories: { "kube-apiserver": "mirror/api" },
+  };
+
+  test("a Kubernetes upgrade prunes no manifest, and keeps kubelets and registries", async () => {
+    answer();
+    await talos.upgradeKubernetes(c1, { ...upgrade, onProgress() {} });
+    for (const flag of [
+      "--manifests-no-prune",
+      "--upgrade-kubelet=false",
+      "--apiserver-image=mirror/api",
+    ])
+      expect(lastCommand()?.split(" ")).toContain(flag);
+  });
+
+  test("a Kubernetes upgrade logs its progress, but no manifest", async () => {
+    const onProgress = vi.fn();
+    answer({ "": "updating manifests\n < configured Secret/bootstrap-token-abc\n data:\n+  a: b" });
+    await talos.upgradeKubernetes(c1, { ...upgrade, onProgress });
+    expect(onProgress.mock.calls).toEqual([["updating manifests"]]);
+  });
+
+  test.each<[string, ApplyOptions]>([
+    ["--insecure", { mode: "maintenance" }],
+    ["--dry-run --mode=staged", { mode: "staged", dryRun: true }],
+    ["--timeout=60s --mode=try", { mode: "try", timeoutSeconds: 60 }],
+    ["/dev/stdin --mode=no-reboot", { mode: "no-reboot" }],
+  ])("a config is applied with %s, and no secret is an argument", async (flags, options) => {
+    answer({ "": "a diff with secrets" });
+    expect(await talos.applyConfig(c1, "s3cr3t-config", options)).toBeUndefined();
+    expect(lastCommand()).toContain(flags);
+    expect(lastCommand()).not.toContain("s3cr3t");
+    expect(vi.mocked(runProgram).mock.lastCall?.[2]?.inputs?.[0]).toBe("s3cr3t-config");
+  });
+
+  test.each([true, false])(
+    "an upgrade goes through the firmware unless kexec is set (%s)",
+    async (kexec) => {
+      answer();
+      await talos.upgrade(c1, "image", { kexec, force: false });
+      expect(lastCommand()?.includes("--reboot-mode=powercycle")).toBe(!kexec);
+      expect(lastCommand()).not.toContain("--force");
+    },
+  );
+
+  test("a reset wipes only system partitions", async () => {
+    const partition = { location: "/dev/sda1" };
+    answer({
+      get: resources({ STATE: partition, EPHEMERAL: partition, ETCD: {}, "u-data": partition }),
+    });
+    await talos.reset(c1);
+    expect(lastCommand()?.match(/(?<=wipe=)\S+/g)).toEqual(["STATE", "EPHEMERAL"]);
+  });
+
+  test.each([
+    ["connection refused", "rejected"],
+    ["context deadline exceeded", "unavailable"],
+  ])("a bootstrap that ends with %s is %s", async (message, kind) => {
+    failWith(message);
+    await expect(talos.bootstrap(c1)).rejects.toMatchObject({ kind });
+  });
+});
+
+describe("errors", () => {
+  test("a rejection keeps Talos's whole reason", async () => {
+    const message =
+      '1 error occurred: * VolumeConfig/LOG: the backing of the "LOG" system volume cannot be ' +
+      "changed after creation (current: directory, requested: partition)";
+    failWith(`rpc error: code = InvalidArgument desc = ${message}`);
+    await expect(talos.applyConfig(c1, "", { mode: "staged" })).rejects.toMatchObject({
+      kind: "rejected",
+      message,
+    });
+  });
+
+  test.each([
+    ["x509: certificate signed by unknown authority", "untrusted"],
+    ["remote error: tls: certificate required", "untrusted"],
+    ["x509: certificate has expired or is not yet valid", "certificate"],
+    ["rpc error: code = FailedPrecondition desc = already in progress", "unavailable"],
+  ])("%s is %s", async (message, kind) => {
+    failWith(message);
+    await expect(talos.reboot(c1)).rejects.toMatchObject({ kind });
+  });
+
+  test.each([
+    "configs",
+    "hostname",
+    "bootId",
+    "services",
+    "hasEtcdData",
+    "etcdMembers",
+    "maintenanceStage",
+    "existingInstallation",
+    "reset",
+  ] as const)("%s fails on an empty answer", async (method) => {
+    answer();
+    await expect(talos[method](c1)).rejects.toMatchObject({ kind: "unavailable" });
+  });
+
+  test.each([
+    ["pendingInstallation", "is not registered"],
+    ["hasKubeletCertificate", "no such file"],
+  ] as const)("%s takes only %j for a negative answer", async (method, message) => {
+    failWith(message);
+    expect(await talos[method](c1)).toBeFalsy();
+    failWith("connection refused");
+    await expect(talos[method](c1)).rejects.toThrow("connection refused");
+  });
+});
+
+describe("answers", () => {
+  test("a batch is split by node, and fails if a node is missing", async () => {
+    answer({
+      "get machineconfig":
+        resources({ v1alpha1: "b" }, c2) + resources({ persistent: "staged", v1alpha1: "a" }),
+      "get extensions": resources({ 0: { metadata: { name: "schematic", version: "abc" } } }),
+      version:
+        `Client:\n\tTag:         v1.14.9\nServer:\n\tNODE:        ${c2}\n\tTag:         v1.14.0\n` +
+        `\tNODE:        ${c1}\n\tTag:         v1.14.1\n`,
+    });
+    expect(await talos.systemStates([c1, c2])).toEqual([
+      { active: "a", persisted: "staged", schematicId: "abc", talosVersion: "v1.14.1" },
+      { active: "b", persisted: "b", schematicId: plainSchematic, talosVersion: "v1.14.0" },
+    ]);
+    await expect(talos.systemStates([c1, "192.0.2.3"])).rejects.toThrow("has not reported");
+  });
+
+  test("a table's cells may be empty or hold spaces", async () => {
+    answer({
+      "etcd members": `
+NODE        ID                 HOSTNAME   PEER URLS                CLIENT URLS              LEARNER
+192.0.2.1   aaaaaaaaaaaaaaaa   c1         https://192.0.2.1:2380   https://192.0.2.1:2379   false
+192.0.2.1   bbbbbbbbbbbbbbbb              https://192.0.2.2:2380                            true`,
+      "etcd status": `
+NODE        MEMBER             DB SIZE   IN USE            LEADER             RAFT INDEX   ERRORS
+192.0.2.2   bbbbbbbbbbbbbbbb   2.4 MB    1.1 MB (45.95%)   0000000000000000   93           NOSPACE
+192.0.2.1   aaaaaaaaaaaaaaaa   2.4 MB    1.1 MB (45.95%)   aaaaaaaaaaaaaaaa   93`,
+    });
+    const [a, b] = ["a".repeat(16), "b".repeat(16)];
+    expect(await talos.etcdMembers(c1)).toEqual([
+      { id: a, hostname: "c1", address: c1, learner: false },
+      { id: b, hostname: "", address: c2, learner: true },
+    ]);
+    expect(await talos.etcdStatuses([c1, c2], c1)).toEqual([
+      { memberId: a, leaderId: a, errors: "" },
+      { memberId: b, leaderId: undefined, errors: "NOSPACE" },
+    ]);
+  });
+
+  test("etcd has data if its directory has any entry", async () => {
+    const list = `NODE        NAME\n${c1}   .\n`;
+    answer({ list });
+    expect(await talos.hasEtcdData(c1)).toBe(false);
+    answer({ list: `${list}${c1}   member\n` });
+    expect(await talos.hasEtcdData(c1)).toBe(true);
+  });
+
+  test("network volumes and optical drives are not among a node's disks", async () => {
+    answer({
+      get: resources({
+        sda: { wwid: "a" },
+        sdb: { serial: "b", bus_path: "/platform/host2/session1" },
+        sr0: { serial: "c", cdrom: true },
+        loop0: {},
+      }),
+    });
+    expect(Object.keys(await talos.disks(c1))).toEqual(["a"]);
+  });
+
+  test("a failed installation has its error", async () => {
+    answer({ get: resources({ install: { phase: "failed", error: "no disk matched" } }) });
+    expect(await talos.pendingInstallation(c1)).toEqual({ error: "no disk matched" });
+  });
+
+  test.each([
+    ["vfat", true],
+    ["", false],
+  ])("a used disk with the boot filesystem %j is bootable: %s", async (name, bootable) => {
+    answer({
+      "get volumestatus": resources({ META: { phase: "ready" } }),
+      "get version": resources({ version: { version: "v1.13.3" } }),
+      "get discoveredvolumes": resources({
+        sda1: { partition_label: "EFI", parent: "sda", name },
+        sda4: { partitionLabel: "EPHEMERAL" },
+      }),
+    });
+    expect(await talos.existingInstallation(c1)).toEqual({
+      talosVersion: "v1.13.3",
+      disk: "sda",
+      dataPartition: "sda4",
+      bootable,
+    });
+  });
+});

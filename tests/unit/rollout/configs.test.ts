@@ -1,0 +1,173 @@
+/** How the rollout reads and rewrites machine configs. */
+import { beforeAll, describe, expect, test } from "vitest";
+import { stringify } from "yaml";
+import { runProgram } from "../../../clients/process.ts";
+import { changesBetween } from "../../../config/machine-config.ts";
+import { generateSecrets } from "../../../config/render.ts";
+import { parseCluster } from "../../../config/schema.ts";
+import { type Bundle, bundleValues } from "../../../config/secrets.ts";
+import { hashProtectedSettings, livePartOf, needsTry } from "../../../rollout/config-changes.ts";
+import type { NodeSpec } from "../../../rollout/declared.ts";
+import {
+  checkVirtualIps,
+  findDependencyWarnings,
+  findFirstAddressWarnings,
+} from "../../../rollout/dependencies.ts";
+import {
+  controlPlaneVersionsIn,
+  keepKubernetesVersions,
+} from "../../../rollout/kubernetes-versions.ts";
+import { showChanges } from "../../../rollout/redact.ts";
+import { values } from "../../project.ts";
+import { documents, generated } from "../../talosctl.ts";
+
+const yaml = (...contents: object[]) => contents.map((content) => stringify(content)).join("---\n");
+
+let bundle: Bundle;
+beforeAll(async () => {
+  // This version's keys are quick to generate.
+  bundle = await generateSecrets("v1.6");
+});
+
+describe.each(["v1.13", "v1.14"])(
+  "a config that talosctl renders for contract %s",
+  (talosContract) => {
+    const document = (kind: string, content: object) =>
+      `---\n${yaml({ apiVersion: "v1alpha1", kind, ...content })}`;
+    const firewall = document("NetworkDefaultActionConfig", { ingress: "block" });
+    const environment = document("EnvironmentConfig", { variables: { A: "1" } });
+    let active: string;
+
+    beforeAll(async () => {
+      const patch = yaml({
+        machine: {
+          files: [{ path: "/var/old", op: "create", permissions: 0o644, content: "a\n b\n" }],
+        },
+        cluster: { etcd: { extraArgs: { "election-timeout": "5000" } } },
+      });
+      active = await generated(
+        parseCluster({ ...values, talosContract }),
+        "controlplane",
+        [patch],
+        bundle,
+      );
+    });
+
+    test("has a valid live part, without the changes that need a reboot", async () => {
+      const edited = active
+        .replace("/var/old", "/var/new")
+        .replace('"5000"', '"6000"')
+        .replace("machine:\n", "machine:\n    env: { B: b }\n");
+      const live = livePartOf(active, edited + environment + firewall, `${talosContract}.1`);
+      expect(documents(live)).toEqual(documents(active + firewall));
+      await runProgram("talosctl", ["validate", "--mode=metal", "--config=/dev/stdin"], {
+        inputs: [live],
+      });
+    });
+
+    test("keeps a document in its live part if removing that needs a reboot", () => {
+      const live = livePartOf(active + environment, active + firewall, `${talosContract}.1`);
+      expect(documents(live)).toEqual(documents(active + firewall + environment));
+    });
+
+    test("keeps each component's running Kubernetes version in a repair", () => {
+      const old = active.replaceAll("v1.37.3", "v1.36.1");
+      const halfUpgraded = old.replace("kube-apiserver:v1.36.1", "kube-apiserver:v1.37.3");
+      expect(controlPlaneVersionsIn([halfUpgraded])).toEqual(["v1.36.1", "v1.37.3"]);
+      expect(keepKubernetesVersions(active, halfUpgraded, "v1.36.1")).toBe(halfUpgraded);
+      expect(keepKubernetesVersions(active, "", "v1.36.1")).toBe(old);
+    });
+
+    test("shows none of its keys and tokens in a plan", () => {
+      const shown = JSON.stringify(
+        showChanges([...changesBetween("", active), ...changesBetween(active, "")], []),
+      );
+      for (const [path, secret] of bundleValues(bundle))
+        expect(shown.includes(secret), path).toBe(false);
+      expect(shown).not.toContain("PRIVATE KEY");
+    });
+
+    test("has a hash that only protected settings change", () => {
+      const hash = hashProtectedSettings(active);
+      expect(hashProtectedSettings(active.replaceAll("v1.37.3", "v1.36.1") + firewall)).toBe(hash);
+      expect(hashProtectedSettings(active + environment)).not.toBe(hash);
+    });
+  },
+);
+
+test.each([
+  ["machine.network.interfaces", true],
+  ["machine.sysctls.net.ipv4.conf.all.rp_filter", true],
+  ["FutureConfig", true],
+  ["machine.sysctls.vm.swappiness", false],
+  ["cluster.apiServer.extraArgs", false],
+])("a change to %s needs try mode: %s", (path, expected) => {
+  expect(needsTry([{ path: path.split("."), before: "0", after: "1" }], "v1.14.1")).toBe(expected);
+});
+
+describe("what the cluster relies on", () => {
+  const address = "192.0.2.11";
+  const nodeWith = (content: object) => ({ address, machineConfig: yaml(content) }) as NodeSpec;
+  const device = (content: object) => ({ machine: { network: { interfaces: [content] } } });
+  const link = (ip: string) => ({
+    kind: "LinkConfig",
+    name: "eth0",
+    addresses: [{ address: `${ip}/24` }],
+  });
+  const subnets = (...validSubnets: string[]) => ({
+    kind: "KubeNodeConfig",
+    nodeIP: { validSubnets },
+  });
+  const warningsFor = (before: object, after: object) =>
+    findDependencyWarnings(nodeWith(after), yaml(before), [address, "2001:db8::1"]);
+
+  test.each([
+    ["a document", { kind: "Layer2VIPConfig", name: "192.0.2.100" }],
+    ["a VLAN", device({ vlans: [{ vip: { ip: "192.0.2.100" } }] })],
+  ])("the endpoint's virtual IP in %s has to stay on some node", (_, vip) => {
+    const check = (host: string, ...remaining: object[]) => {
+      const cluster = { kind: "KubeClusterConfig", endpoint: `https://${host}:6443` };
+      return checkVirtualIps([yaml(cluster, vip)], [yaml(cluster), yaml(cluster, ...remaining)]);
+    };
+    expect(check("192.0.2.100").refusals).toHaveLength(1);
+    expect(check("192.0.2.100", vip)).toEqual({ refusals: [], warnings: [] });
+    expect(check("example.org")).toEqual({
+      refusals: [],
+      warnings: [expect.stringContaining("DNS")],
+    });
+  });
+
+  test.each([
+    ["no longer assigns 192.0.2.11", link(address), link("192.0.2.12")],
+    [
+      "volume /var/a is removed",
+      { machine: { disks: [{ partitions: [{ mountpoint: "/var/a" }] }] } },
+      {},
+    ],
+    ["validSubnets matches none", {}, subnets("192.0.2.0/24", `!${address}`)],
+    [
+      "advertisedSubnets matches none",
+      {},
+      { cluster: { etcd: { advertisedSubnets: ["198.51.100.0/24"] } } },
+    ],
+  ])("gets a warning: %s", (warning, before, after) => {
+    expect(warningsFor(before, after)).toEqual([expect.stringContaining(warning)]);
+  });
+
+  test.each([
+    [
+      "an address that moves to a document",
+      device({ addresses: [`${address}/24`] }),
+      link(address),
+    ],
+    ["a matching subnet", {}, subnets("2001:db8::/32")],
+    ["an exclusion of other addresses", {}, subnets("!198.51.100.0/24")],
+  ])("gets no warning for %s", (_, before, after) => {
+    expect(warningsFor(before, after)).toEqual([]);
+  });
+
+  test("a first config that moves a machine away from its address gets a warning", () => {
+    expect(findFirstAddressWarnings(nodeWith(link("192.0.2.12")))).toHaveLength(1);
+    expect(findFirstAddressWarnings(nodeWith(link(address)))).toEqual([]);
+  });
+});

@@ -1,0 +1,156 @@
+import { describe, expect, test } from "vitest";
+import type { KubernetesClient } from "../../../clients/kubernetes.ts";
+import type { Pod } from "../../../clients/kubernetes-types.ts";
+import type { ReadContext } from "../../../rollout/context.ts";
+import {
+  describeStorageProblems,
+  findDrainBlockers,
+  findLastReplicas,
+  storageSystems,
+} from "../../../rollout/storage/health.ts";
+
+/** By the last part of their path. */
+type Objects = Record<string, object[]>;
+
+const now = "2026-01-01T12:00:00Z";
+const context = { clock: { now: () => Date.parse(now) / 1000 } } as ReadContext;
+
+function apiWith(objects: Objects, paths: string[] = []): KubernetesClient {
+  const installed = storageSystems.filter(({ plural }) => plural in objects);
+  const get = async (path: string) => {
+    paths.push(decodeURIComponent(path));
+    if (path === "/apis") return { groups: installed.map(({ group }) => ({ name: group })) };
+    if (path === "/api/v1/nodes") return { items: [named("w2", { status: pod().status })] };
+    return { items: objects[/(\w+)\?/.exec(path)?.[1] ?? ""] ?? [] };
+  };
+  return { get } as KubernetesClient;
+}
+
+const named = (name: string, content: object, metadata = {}) => ({
+  metadata: { name, namespace: "ns", ...metadata },
+  ...content,
+});
+const volume = (name: string, robustness: string, status = {}) =>
+  named(name, { status: { robustness, ...status } });
+const replica = (nodeID: string, spec = {}) => ({
+  spec: { volumeName: "a", nodeID, healthyAt: now, ...spec },
+});
+const ceph = (status: object) => ({
+  cephclusters: [named("ceph", { spec: {}, status: { ceph: { lastChecked: now, ...status } } })],
+});
+const cephCheck = (name: string) => ceph({ details: { [name]: { message: name } } });
+const postgres = (instances: number, readyInstances: number, spec = {}, annotations = {}) => ({
+  clusters: [
+    named("pg", { spec: { instances, ...spec }, status: { readyInstances } }, { annotations }),
+  ],
+});
+const pod = (nodeName?: string, status = "True"): Pod => ({
+  metadata: { name: "pod", namespace: "ns", labels: { "cnpg.io/cluster": "pg" } },
+  spec: { nodeName, containers: [] },
+  status: { conditions: [{ type: "Ready", status }] },
+});
+
+test("a cluster without storage is only asked for its API groups", async () => {
+  const paths: string[] = [];
+  expect(await describeStorageProblems(context, apiWith({}, paths), ["w1"])).toEqual([]);
+  expect(paths).toEqual(["/apis"]);
+});
+
+describe("a reboot", () => {
+  const rebuilding = {
+    volumes: ["a", "b"].map((name) => volume(name, "degraded", { actualSize: 10 * 2 ** 30 })),
+    engines: [
+      {
+        spec: { volumeName: "a" },
+        status: {
+          replicaModeMap: { x: "WO" },
+          rebuildStatus: { x: { isRebuilding: true, progress: 50 } },
+        },
+      },
+    ],
+  };
+  const unschedulable = volume("a", "degraded", {
+    kubernetesStatus: { namespace: "media", pvcName: "photos" },
+    conditions: [{ type: "Scheduled", status: "False", message: "no space" }],
+  });
+
+  test.each<[string, Objects]>([
+    ["Longhorn: 2 volumes are rebuilding, 15 GiB left", rebuilding],
+    [
+      "Longhorn: media/photos is degraded and not rebuilding: no space",
+      { ...rebuilding, volumes: [unschedulable] },
+    ],
+    ["Ceph: PG_DEGRADED", cephCheck("PG_DEGRADED")],
+    ["Ceph: MON_DOWN", cephCheck("MON_DOWN")],
+    ["Ceph: its health is HEALTH_ERR", ceph({ health: "HEALTH_ERR" })],
+    ["Ceph: Rook has not checked it since 2026-01-01", ceph({ lastChecked: "2026-01-01" })],
+    [
+      "Ceph: Rook has not checked it since it was created",
+      { cephclusters: [named("a", { spec: {} })] },
+    ],
+    ["CloudNativePG: ns/pg: 2 of 3 instances ready", postgres(3, 2)],
+  ])("waits for %s", async (problem, objects) => {
+    expect(await describeStorageProblems(context, apiWith(objects), [])).toEqual([problem]);
+  });
+
+  test.each<[string, Objects]>([
+    ["detached or faulted volumes", { volumes: [volume("a", "unknown"), volume("b", "faulted")] }],
+    ["Ceph's clock skew", cephCheck("MON_CLOCK_SKEW")],
+    ["an external Ceph", { cephclusters: [named("a", { spec: { external: { enable: true } } })] }],
+    ["a complete database", postgres(3, 3)],
+    ["a hibernated database", postgres(3, 0, {}, { "cnpg.io/hibernation": "on" })],
+  ])("does not wait for %s", async (_, objects) => {
+    expect(await describeStorageProblems(context, apiWith(objects), [])).toEqual([]);
+  });
+});
+
+test("a database with one instance blocks a drain, unless it has no budget", async () => {
+  const blockers = (objects: Objects) => findDrainBlockers(apiWith(objects), "w1", [pod("w1")]);
+  expect((await blockers(postgres(1, 1))).join()).toContain(
+    "Set instances: 2, or enablePDB: false",
+  );
+  expect(await blockers(postgres(1, 1, { enablePDB: false }))).toEqual([]);
+  expect(await blockers(postgres(2, 2))).toEqual([]);
+});
+
+describe("the last replica", () => {
+  const longhorn = (...replicas: object[]) => ({ volumes: [volume("a", "unknown")], replicas });
+
+  test.each<[string, boolean, Objects]>([
+    ["a failed replica that can be salvaged", true, longhorn(replica("w1", { failedAt: now }))],
+    [
+      "a replica whose peer has failed",
+      true,
+      longhorn(replica("w1"), replica("w2", { failedAt: now })),
+    ],
+    [
+      "a replica whose peer is being built",
+      true,
+      longhorn(replica("w1"), replica("w2", { healthyAt: "" })),
+    ],
+    ["a replica with a healthy peer", false, longhorn(replica("w1"), replica("w2"))],
+    [
+      "a pending OSD while data is unavailable",
+      true,
+      { ...cephCheck("PG_AVAILABILITY"), pods: [pod()] },
+    ],
+    ["another node's OSD", false, { ...cephCheck("PG_AVAILABILITY"), pods: [pod("w2")] }],
+    ["an OSD of a healthy Ceph", false, { ...ceph({}), pods: [pod("w1")] }],
+    [
+      "a database without a ready peer",
+      true,
+      { ...postgres(2, 0), pods: [pod(), pod("w2", "False")] },
+    ],
+    ["a database with a ready peer", false, { ...postgres(2, 2), pods: [pod("w1"), pod("w2")] }],
+  ])("may be %s: %s", async (_, expected, objects) => {
+    expect((await findLastReplicas(apiWith(objects), "w1")).length > 0).toBe(expected);
+  });
+
+  test("counts although its volume is labelled to be ignored", async () => {
+    const paths: string[] = [];
+    await findLastReplicas(apiWith(longhorn(), paths), "w1");
+    expect(paths.join()).not.toContain("ignore");
+    await describeStorageProblems(context, apiWith(longhorn(), paths), []);
+    expect(paths.at(-1)).toContain("!phoebe.dev/ignore");
+  });
+});
