@@ -266,7 +266,7 @@ async function acceptance(addresses: readonly string[], options: Options): Promi
       const again = await logged(log, pulumi, [...up, "--expect-no-changes"]);
       console.log(`  pulumi up took ${took}, and again ${again}, without a change`);
       // Pulumi has waited until all was well, so little time is left for what is not.
-      const options = { timeout: 300 };
+      const options = { timeoutSeconds: 300 };
       const opened = await openStack(
         root,
         await readStack(root, "Pulumi.acceptance.yaml", values),

@@ -83,6 +83,8 @@ export class StepGraph {
     return {
       create: onlyRunsPlannedWork(input) ? `[ -z "$RUN" ] || ${command}` : command,
       update: command,
+      // Standard output is the record, which is not meant for people.
+      logging: "stderr" as const,
       stdin: pulumi
         .secret(this.#args.credentials)
         .apply((credentials) =>

@@ -109,19 +109,14 @@ const textOf = (value: unknown) => (value === undefined ? "none" : [value].flat(
 /**
  * Why a running node cannot get another machine config, one sentence for each setting.
  * `fileWith` names the file that a value stands in, where that is known.
- * `isOwn` says that the cluster has the new secrets already, as after `talosctl rotate-ca`.
  */
 export function unchangeable(
   before: string,
   after: string,
-  {
-    fileWith = () => undefined,
-    isOwn = false,
-  }: { fileWith?: (value: string) => string | undefined; isOwn?: boolean } = {},
+  { fileWith = () => undefined }: { fileWith?: (value: string) => string | undefined } = {},
 ): string[] {
   const [old, wanted] = [documentsIn(before), documentsIn(after)];
   const problems = settings.flatMap(({ at, why, secret, orNone }) => {
-    if (secret && isOwn) return [];
     const [is, declared] = [valueAt(old, at), valueAt(wanted, at)];
     if (
       isDeepStrictEqual(is, declared) ||

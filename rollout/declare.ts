@@ -34,6 +34,10 @@ export function declare(stack: OpenedStack): Declared {
     cluster: settingsOf(stack),
     kubernetesVersion: stack.kubernetesVersion,
     nodes,
+    findPatch: (hostname, value) =>
+      stack.nodes
+        .find((node) => node.hostname === hostname)
+        ?.patches.find(({ text }) => text.includes(value))?.file,
     maxUnavailableWorkers: stack.workerLanes,
     // Any release needs a network, whoever provides it.
     expectsCni: stack.releases.length > 0 || nodes.some(hasTalosCni),

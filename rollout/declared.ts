@@ -49,6 +49,8 @@ export interface Declared {
   readonly expectsCni: boolean;
   /** Names of the releases and objects, so that a plan can name those that were removed. */
   readonly apps: readonly string[];
+  /** Names the patch of a node that contains a value, for messages. */
+  readonly findPatch?: (hostname: string, value: string) => string | undefined;
 }
 
 export const isControlPlane = ({ role }: Pick<NodeRef, "role">) => role === "controlplane";

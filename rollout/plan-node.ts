@@ -17,7 +17,7 @@ import {
   needsTry,
   protectedChanges,
 } from "./config-changes.ts";
-import { isControlPlane, type NodeSpec } from "./declared.ts";
+import { type Declared, isControlPlane, type NodeSpec } from "./declared.ts";
 import {
   findDependencyWarnings,
   findFirstAddressWarnings,
@@ -39,7 +39,7 @@ import { showChanges } from "./redact.ts";
 import { runbook } from "./wait.ts";
 
 /** What a node's plan depends on besides its declaration. */
-export interface Situation {
+export interface Situation extends Pick<Declared, "findPatch"> {
   readonly observed: Observed;
   /** The control plane's oldest Kubernetes version, while it is not yet at the declared one. */
   readonly outdatedKubernetes: string | undefined;
@@ -125,7 +125,7 @@ function firstConfigTasks(node: NodeSpec, operation: Operation, situation: Situa
 
 function planConfigured(node: NodeSpec, found: ConfiguredNode, situation: Situation): NodePlan {
   const object = nodeObjectOf(situation.observed, node);
-  const refusals = findRefusals(node, found);
+  const refusals = findRefusals(node, found, situation);
   if (refusals.length > 0) return { ...nothing, refusals };
 
   const installation = found.details?.installation;
@@ -277,11 +277,11 @@ function configure(
   };
 }
 
-function findRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
+function findRefusals(node: NodeSpec, found: ConfiguredNode, situation: Situation): string[] {
   const hostname = found.details?.hostname ?? node.hostname;
   if (hostname !== node.hostname) return [wrongMachine(node.address, hostname)];
   if (found.details?.installation) return [];
-  return [...findImageRefusals(node, found), ...findConfigRefusals(node, found)];
+  return [...findImageRefusals(node, found), ...findConfigRefusals(node, found, situation)];
 }
 
 export const wrongMachine = (address: string, hostname: string) =>
@@ -315,14 +315,20 @@ function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
   return refusals.filter((refusal) => refusal !== undefined);
 }
 
-function findConfigRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
+function findConfigRefusals(
+  node: NodeSpec,
+  found: ConfiguredNode,
+  { findPatch }: Situation,
+): string[] {
   if (found.active === node.machineConfig) return [];
   const role = roleIn(found.active);
   if (role !== node.role) return [`it runs with the role ${role}, and ${keepsRole}`];
   if (!mayHaveJoined(found)) return [];
 
   const refusals = [
-    ...unchangeable(found.active, node.machineConfig),
+    ...unchangeable(found.active, node.machineConfig, {
+      fileWith: (value) => findPatch?.(node.hostname, value),
+    }),
     ...findLostVolumeKeys(found.active, node.machineConfig),
   ];
   if (found.details?.newEndpointAnswers === false) {

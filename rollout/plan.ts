@@ -46,6 +46,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
   const { held, reasons } = findHolds(declared, running, outdatedKubernetes);
 
   const situation = {
+    findPatch: declared.findPatch,
     observed,
     outdatedKubernetes,
     held,

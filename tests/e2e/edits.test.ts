@@ -32,7 +32,8 @@ const edits: readonly Edit[] = [
   {
     what: "another subnet for pods",
     files: patch("cluster: { network: { podSubnets: [10.42.0.0/16] } }"),
-    refused: /pods keep their subnet.* It is 10\.244\.0\.0\/16, and 10\.42\.0\.0\/16 is declared/,
+    refused:
+      /pods keep their subnet.* It is 10\.244\.0\.0\/16, and 10\.42\.0\.0\/16 is declared in \S+edit\.yaml/,
   },
   {
     what: "another subnet for Services",
