@@ -42,10 +42,7 @@ export async function applyStep(
 
   switch (input.kind) {
     case "repair":
-      for (const { hostname } of approval?.limits ?? []) {
-        const node = input.nodes.find((declared) => declared.hostname === hostname);
-        if (node) await reconcileNode(context, { ...input, node, approval });
-      }
+      await repairNodes(context, input, approval);
       break;
     case "talos":
       await reconcileNode(context, { ...input, approval });
@@ -87,6 +84,8 @@ interface NodeStep {
   readonly kubernetesVersion?: string;
   readonly approval: Approval | undefined;
   readonly recordedGeneration?: number;
+  /** Runs once the node has been installed, before its other tasks. */
+  readonly afterInstall?: () => Promise<void>;
 }
 
 /** One observation of a node, and the tasks in its plan that belong to this step. */
@@ -98,6 +97,24 @@ interface Round extends NodePlan {
 
 const limitOf = ({ approval, node }: NodeStep) =>
   approval?.limits.find(({ hostname }) => hostname === node.hostname)?.impact;
+
+async function repairNodes(
+  context: Context,
+  input: Extract<StepInput, { kind: "repair" }>,
+  approval: Approval | undefined,
+): Promise<void> {
+  const queue = [...(approval?.limits ?? [])];
+  // A used machine still needs its upgrade, which a peer in maintenance mode would halt.
+  const afterInstall = async () => {
+    if (queue[0]?.impact === "install") await repairNext();
+  };
+  const repairNext = async () => {
+    const hostname = queue.shift()?.hostname;
+    const node = input.nodes.find((declared) => declared.hostname === hostname);
+    if (node) await reconcileNode(context, { ...input, node, approval, afterInstall });
+  };
+  while (queue.length > 0) await repairNext();
+}
 
 async function reconcileNode(context: Context, step: NodeStep): Promise<"done" | "skipped"> {
   if (step.node.paused) {
@@ -125,6 +142,7 @@ async function reconcileNode(context: Context, step: NodeStep): Promise<"done" |
       return "replan" as const;
     });
     if (outcome === "installing") return "done";
+    if (task.operation.type === "install") await step.afterInstall?.();
     if (outcome === "done" && round.tasks.length === 1)
       return finish(context, step, round, task.config);
   }

@@ -13,6 +13,7 @@ import {
   getNode,
   hasCni,
   listNodes,
+  readyApiServer,
   whyNotReady,
   withApi,
 } from "../kubernetes.ts";
@@ -70,6 +71,10 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
     (node) => isControlPlane(node) && !voters.some((member) => isMemberOf(node, member)),
   );
   retryIfAny(withoutVote.map((node) => `${nameOf(node)}: it has no vote in etcd yet`));
+  // A Node is Ready even while its API server crashes.
+  await Promise.all(
+    nodes.filter(isControlPlane).map(({ address }) => readyApiServer(context, address)),
+  );
   return { objects, canBeReady };
 }
 

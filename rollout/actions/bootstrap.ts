@@ -4,7 +4,7 @@
  */
 import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { Context } from "../context.ts";
-import { type NodeRef, nameOf } from "../declared.ts";
+import { type NodeRef, nameOf, sortByHostname } from "../declared.ts";
 import { assertMembersDeclared, holdsEtcdData, readMembership } from "../etcd.ts";
 import { readyApiServer } from "../kubernetes.ts";
 import type { NodeEntry } from "../steps.ts";
@@ -28,12 +28,14 @@ export async function bootstrapCluster(
     );
   }
 
-  const node = member ?? controlPlane.find(({ paused }) => !paused);
-  if (!node)
-    throw new RolloutError(
-      "The cluster cannot be bootstrapped: every control plane node is paused.",
-    );
+  // Every run picks the same node, because an etcd that is still starting has no data to find.
+  const first = sortByHostname(controlPlane)[0] as NodeEntry;
+  const node = member ?? first;
   if (!member) {
+    if (first.paused)
+      throw new RolloutError(
+        `The cluster is bootstrapped on ${nameOf(first)}, which is paused. Remove paused: true.`,
+      );
     await assertNeverExisted(context, node, existedBefore);
     await startEtcd(context, node);
   }

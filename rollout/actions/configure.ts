@@ -182,6 +182,12 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
   if (!(await waitFor(context, nameOf(node), () => isActive(context, node, config)))) {
     throw new RolloutError("It does not run the config that this run applied.");
   }
+  // It passed no gates, and its previous config may be one with which it cannot join.
+  if (
+    !mayHaveJoined(found) &&
+    (await waitFor(context, nameOf(node), () => hasJoined(context, node)))
+  )
+    throw new RolloutError("It has joined the cluster with this config.");
 
   // A boot opens STATE with the keys of the last active config, not those of the staged one.
   const restoresStateKeys = touchedEffects(config, previous).includes(keysEffectOf("STATE"));

@@ -68,7 +68,9 @@ async function up(sim: Simulation, struck: readonly string[]) {
     cluster.faults.size === 0 &&
     cluster.machines.every((machine) => machine.isHealthy && machine.isReachable);
   const mustRefuse = isCalm && isForbidden(sim);
-  const reachable = nodes.filter(({ hostname }) => sim.machine(hostname).isReachable);
+  const reachable = nodes.filter(
+    ({ hostname }) => sim.machine(hostname).isReachable && !sim.machine(hostname).isShuttingDown,
+  );
 
   const result = await sim.up();
   if (mustRefuse && struck.length === 0) {

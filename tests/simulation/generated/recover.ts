@@ -19,8 +19,11 @@ export async function recover(sim: Simulation): Promise<string> {
   const overwriteDrift = sim.stack.nodes.map(({ hostname }) => hostname);
   const skipsGates = !obstacle && isSilentOutage(sim);
   if (skipsGates) await sim.up({ overwriteDrift, skipGates: skippableGates });
-  // One broken node can hide what is wrong with another, and a run does only what it planned.
-  const hasSeveralRepairs = sim.cluster.machines.filter((m) => m.isBrokenByConfig).length > 1;
+  // An outage hides what other nodes need, and a run does only what it planned.
+  const { machines, hasApiServer } = sim.cluster;
+  const broken = machines.filter((m) => m.isBrokenByConfig || !m.active || m.isDrained);
+  const hasSeveralRepairs =
+    !hasApiServer && broken.length > 1 && broken.some((m) => m.isBrokenByConfig);
   const first = await sim.up({ overwriteDrift });
   const { error } = first.error && hasSeveralRepairs ? await sim.up({ overwriteDrift }) : first;
   if (obstacle) return obstacle;
@@ -101,7 +104,8 @@ function correctStack(sim: Simulation): void {
     if (machine.active?.text.includes("other-key")) node.patches.push("serviceAccountKey");
     if (machine.active) continue;
     node.generation++;
-    if (minorOf(machine.image.talosVersion) !== minorOf(stack.talosVersion))
+    const onDisk = machine.image.talosVersion;
+    if (minorOf(onDisk) !== minorOf(stack.talosVersion) || isOlder(stack.talosVersion, onDisk))
       machine.installed = undefined;
   }
 }
@@ -120,7 +124,7 @@ function reachableVersion(declared: string, running: readonly string[]): string 
   return running.reduce((newest, version) => (isOlder(newest, version) ? version : newest));
 }
 
-/** These need a snapshot or a console. Only the guarantees are checked for them. */
+/** These need a runbook. Only the guarantees are checked for them. */
 function findObstacle({ cluster }: Simulation): string | undefined {
   const { members, machines, exists } = cluster;
   const lost = members.filter(({ machine }) => !machine.etcdData).length;
@@ -128,7 +132,13 @@ function findObstacle({ cluster }: Simulation): string | undefined {
   const minors = machines.filter((m) => m.active).map((m) => minorOf(m.image.talosVersion));
   if (Math.max(...minors) - Math.min(...minors) > 1)
     return "nodes are several Talos versions apart";
-  if (lost > 1) return "several etcd members lost their disks";
+  const empty = machines.filter(
+    (m) =>
+      m.hostname[0] === "c" &&
+      !m.etcdData &&
+      (cluster.nodes.has(m.hostname) || cluster.memberOf(m)),
+  );
+  if (lost > 0 && empty.length > 1) return "several control plane nodes lost their disks";
   if (machines.some(({ isReachable }) => !isReachable)) return "a first config locked the user out";
   return undefined;
 }

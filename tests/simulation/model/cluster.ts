@@ -178,7 +178,7 @@ export class Cluster {
     if (machine.isDrained && !this.nodes.get(hostname)?.spec.unschedulable) {
       machine.isDrained = false;
     }
-    if (!kubelet.value || !config) return;
+    if (!kubelet.value || !config || config.documents[0].cluster.ca?.crt === "throwaway") return;
 
     if (!machine.hasKubeletCertificate && !machine.isControlPlane)
       machine.joinedSince = this.scheduler.now;

@@ -3,7 +3,7 @@ import type { Context, SnapshotStore } from "../../../rollout/context.ts";
 import type { Cluster } from "./cluster.ts";
 import { FakeKubernetes } from "./kubernetes-api.ts";
 import type { Machine } from "./machine.ts";
-import { virtualIp } from "./machine-config.ts";
+import { plainConfig, virtualIp } from "./machine-config.ts";
 import type { Oracle } from "./oracle.ts";
 import type { Process } from "./process.ts";
 import { FakeTalos } from "./talos-api.ts";
@@ -38,7 +38,8 @@ export function contextFor(
       run.log.push(line);
       process.trace(line);
     },
-    renderForOlderTalos: async (_, machineConfig) => machineConfig,
+    renderForOlderTalos: async ({ hostname }, machineConfig) =>
+      plainConfig(hostname, machineConfig),
   };
 }
 

@@ -13,17 +13,19 @@ type Kind = "restart" | "reboot" | "rollback" | "reset";
 /** The last change that the product made to a machine. */
 interface Change {
   readonly process: Process;
-  /** The configs that the process replaced, which it may roll back to. */
-  readonly replaced: string[];
   readonly hadDataDisk: boolean;
   at: number;
   kind?: Kind;
 }
 
 export class Disruptions {
+  /** The process that last changed each machine's Node. */
+  readonly lastWriters = new Map<Machine, Process>();
   readonly #cluster: Cluster;
   readonly #report: (violation: string) => void;
   readonly #changes = new Map<Machine, Change>();
+  /** The configs that processes replaced, and may roll back to. */
+  readonly #replaced: { process: Process; machine: Machine; text?: string }[] = [];
   readonly #drainers = new Map<Machine, Process>();
 
   constructor(cluster: Cluster, report: (violation: string) => void) {
@@ -44,18 +46,17 @@ export class Disruptions {
   }
 
   isRollback(process: Process, machine: Machine, { text }: MachineConfig): boolean {
-    const change = this.#changes.get(machine);
-    return change?.process === process && change.replaced.includes(text);
+    return this.#replaced.some(
+      (old) => old.process === process && old.machine === machine && old.text === text,
+    );
   }
 
   noteChange(process: Process, machine: Machine): Change {
     const last = this.#changes.get(machine);
     const change: Change =
-      last?.process === process
-        ? last
-        : { process, replaced: [], hadDataDisk: machine.hasDataDisk, at: 0 };
+      last?.process === process ? last : { process, hadDataDisk: machine.hasDataDisk, at: 0 };
     change.at = this.#cluster.scheduler.now;
-    change.replaced.push(machine.active?.text ?? "");
+    this.#replaced.push({ process, machine, text: machine.active?.text });
     this.#changes.set(machine, change);
     return change;
   }
@@ -175,9 +176,13 @@ export class Disruptions {
 
       // Workers may be changed side by side, as long as none of them has failed.
       const change = this.#changes.get(peer);
-      const isInProgress = change && this.#isRecent(change.process.exitedAt ?? Infinity);
+      const isInProgress = [change?.process, this.lastWriters.get(peer)].some(
+        (other) => other && other !== process && this.#isRecent(other.exitedAt ?? Infinity),
+      );
       if (isInProgress || this.wasJustHit(peer)) continue;
-      if (!peer.isReachable || !peer.active || (change?.kind && this.#isBroken(peer, change))) {
+      const wasLeftBroken =
+        change?.kind && peer.faultedAt < change.at && this.#isBroken(peer, change);
+      if (!peer.isReachable || !peer.active || wasLeftBroken) {
         const subject = machine?.hostname ?? "the control plane";
         this.#fail(process, "halt", `${subject} is disrupted while ${hostname} is down or broken`);
       }

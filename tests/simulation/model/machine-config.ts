@@ -120,6 +120,13 @@ export function baseConfig(hostname: string, role: Role, image: string, kubernet
   });
 }
 
+/** For an older Talos: no patches, and for a worker a CA with which it cannot join. */
+export function plainConfig(hostname: string, declared: string): string {
+  const { role, machine, kubeletVersion } = parseConfig(declared);
+  const base = baseConfig(hostname, role, machine.install.image, kubeletVersion);
+  return patchConfig(base, role === "worker" ? { cluster: { ca: { crt: "throwaway" } } } : {}).text;
+}
+
 /** Applies a patch. A worker ignores the settings of the control plane. */
 export function patchConfig(config: MachineConfig, patch: Patch): MachineConfig {
   const known = typeof patch === "string" && config.patched.get(patch);

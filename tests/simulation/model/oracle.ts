@@ -73,14 +73,15 @@ export class Oracle {
 
     const isRollback = this.#disruptions.isRollback(process, machine, config);
     if (!isRollback) this.#checkSurvivable(process, machine, active, config);
-    if (mode === "staged" || isRollback) return;
+    if (isRollback) return;
+    this.#disruptions.noteChange(process, machine);
+    if (mode === "staged") return;
 
     const parts = ["kubelet", "pods", "network"] as const;
     if (parts.some((part) => config.specs[part] !== active.specs[part])) {
       this.#disruptions.check(process, machine, "restart");
     }
     if (config.kubeletVersion !== active.kubeletVersion) this.#disruptions.checkSnapshot(process);
-    this.#disruptions.noteChange(process, machine);
   }
 
   onReboot(process: Process, machine: Machine): void {
@@ -152,6 +153,7 @@ export class Oracle {
   /** @param patch - Undefined if the Node is deleted. */
   onNodeWrite(process: Process, machine: Machine, patch: Json): void {
     this.#checkMayWrite(process);
+    this.#disruptions.lastWriters.set(machine, process);
     if (!patch) this.#checkRemovalRequested(process, machine);
     if (patch?.spec?.unschedulable !== null) return;
     if (this.manualCordons.has(machine))

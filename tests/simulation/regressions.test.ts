@@ -1,0 +1,214 @@
+/** Defects that generated scenarios found. The oracle fails a test whose run breaks a guarantee. */
+import { describe, expect, test } from "vitest";
+import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";
+import { Simulation } from "./simulation.ts";
+
+async function upUntil(sim: Simulation, call: string): Promise<void> {
+  sim.after(call, () => sim.kill());
+  expect((await sim.up()).outcome).toBe("killed");
+  sim.wait(120);
+}
+
+describe("between the plan and the reboot", () => {
+  test("storage is asked again if another node rebooted during the drain", async () => {
+    const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+    sim.stack.patch("reboot", "w1");
+    sim.after("drain w1", () => sim.powerCycle("w2"));
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "drain w1", "reboot w1"]);
+  });
+
+  test("a node that was uncordoned after its drain is drained again", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("reboot", "w1");
+    sim.after("drained w1", () => sim.cluster.patchNode("w1", { spec: { unschedulable: null } }));
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "drain w1", "reboot w1"]);
+  });
+
+  test("the cordon that kubectl drain sets is not mistaken for a manual one", async () => {
+    const sim = await smallCluster();
+    const uncordon = {
+      metadata: { annotations: { "phoebe.dev/cordoned": null } },
+      spec: { unschedulable: null },
+    };
+    sim.stack.patch("reboot", "w1");
+    sim.before("drain w1", () => sim.cluster.patchNode("w1", uncordon));
+    await converge(sim);
+    expect(sim.isCordoned("w1")).toBe(false);
+  });
+
+  test("a used machine that joins while it pulls its image passes the gates", async () => {
+    const sim = await smallCluster({ workers: 0 });
+    sim.addNode("w1");
+    sim.makeUsed("w1");
+    const startKubelet = sim.inject("kubeletDown", "w1");
+    sim.before("pullImage w1", () => {
+      startKubelet();
+      sim.wait(30);
+    });
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "upgrade w1"]);
+  });
+});
+
+describe("without the Kubernetes API", () => {
+  test("an API server that is starting after a boot is no outage", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("reboot", "c1");
+    sim.powerCycle("c1");
+    sim.later(20, sim.inject("kubeletDown", "c1"));
+    sim.stack.nodeTimeoutSeconds = 150;
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain c1", "reboot c1"]);
+  });
+
+  test("there is no outage while an undeclared node may be serving", async () => {
+    const sim = await Simulation.running({ controlPlane: 2 });
+    sim.drift("c2", "crashApiServer");
+    sim.stack.remove("c1");
+    sim.wait(60);
+    expectStopped(await sim.up(), "not declared here: c1");
+  });
+
+  test("skipping gates repairs an outage that Talos cannot confirm", async () => {
+    const sim = await Simulation.running({ controlPlane: 2 });
+    sim.drift("c1", "crashEtcd", "reboot");
+    sim.wait(60);
+    await converge(sim, { skipGates: ["lease", "halt", "storage", "drain"] });
+  });
+
+  test("a wiped node is not taken for a new one after the state was lost", async () => {
+    const sim = await smallCluster();
+    sim.wipe("w1");
+    sim.wait(60);
+    sim.loseState();
+    sim.inject("apiUnauthorized");
+    expectStopped(await sim.up(), "whether it was installed before");
+  });
+});
+
+describe("a first config", () => {
+  test.each([
+    { hostname: "c1", isUsed: false },
+    { hostname: "c1", isUsed: true },
+    { hostname: "w1", isUsed: true },
+  ])(
+    "that halts the boot of $hostname can be corrected (used: $isUsed)",
+    async ({ hostname, isUsed }) => {
+      const sim = new Simulation({ controlPlane: 1, workers: 1 });
+      if (isUsed) sim.makeUsed(hostname);
+      sim.stack.patch("haltBoot", hostname);
+      await sim.up();
+      sim.stack.revert("haltBoot");
+      await converge(sim);
+    },
+  );
+
+  test("that halts the boot can be corrected while a peer is in maintenance mode", async () => {
+    const sim = new Simulation({ patches: ["haltBoot"] });
+    sim.stack.patch("rejected", "c2");
+    await sim.up();
+    sim.wait(60);
+    sim.stack.revert("haltBoot");
+    sim.stack.revert("rejected");
+    await converge(sim);
+  });
+
+  test("with which a used worker has joined is not rolled back to the plain one", async () => {
+    const sim = await smallCluster({ workers: 0 });
+    sim.addNode("w1");
+    sim.makeUsed("w1", "v1.13.0");
+    sim.stack.patch("unknownSysctl", "w1");
+    expect((await sim.up()).error).toContain("It has joined the cluster");
+  });
+
+  test("that crashes one of the API servers fails the run", async () => {
+    const sim = new Simulation();
+    sim.stack.patch("crashApiServer", "c3");
+    expect((await sim.up()).outcome).toBe("failed");
+  });
+
+  test("that has no effect on a reinstalled node fails the run", async () => {
+    const sim = await smallCluster();
+    sim.wipe("w1");
+    sim.wait(60);
+    sim.stack.node("w1").generation++;
+    sim.stack.patch("unmatchedVolume", "w1");
+    expect((await sim.up()).error).toContain("no disks matched");
+  });
+});
+
+test("pausing a node whose etcd is starting bootstraps no other node", async () => {
+  const sim = new Simulation();
+  sim.before("bootstrap c1", () => sim.kill());
+  await sim.up();
+  sim.machine("c1").isBootstrapping = true;
+  sim.stack.node("c1").paused = true;
+  expectStopped(await sim.up(), "which is paused");
+});
+
+describe("a Kubernetes upgrade that was killed before kube-proxy", () => {
+  test("is finished although the state is lost", async () => {
+    const sim = await smallCluster();
+    sim.stack.kubernetesVersion = "v1.36.0";
+    await upUntil(sim, "upgradeComponents c1");
+    sim.loseState();
+    await converge(sim);
+    expect(sim.cluster.proxyVersion).toBe("v1.36.0");
+  });
+
+  test("waits while a control plane node is paused", async () => {
+    const sim = await Simulation.running();
+    sim.stack.kubernetesVersion = "v1.36.0";
+    await upUntil(sim, "upgradeComponents c3");
+    sim.stack.node("c3").paused = true;
+    expect(disruptionsOf(await sim.up())).toEqual([]);
+  });
+});
+
+describe("repairs do not wait for each other:", () => {
+  test("a lost etcd member is reinstalled before another node restarts", async () => {
+    const sim = await Simulation.running();
+    sim.drift("c1", "crashApiServer");
+    sim.wipe("c3");
+    sim.wait(60);
+    sim.stack.node("c3").generation++;
+    await converge(sim);
+  });
+
+  test("all wiped nodes are reinstalled before a used one is upgraded", async () => {
+    const sim = await Simulation.running({ workers: 1 });
+    for (const hostname of ["c3", "w1"]) {
+      sim.wipe(hostname);
+      sim.stack.node(hostname).generation++;
+    }
+    sim.wait(60);
+    sim.makeUsed("c3");
+    sim.before("pullImage c3", () => sim.wait(60));
+    await converge(sim);
+  });
+
+  test("a broken config is replaced before an upgrade that had only drained", async () => {
+    const sim = await Simulation.running();
+    sim.stack.talosVersion = "v1.14.2";
+    await upUntil(sim, "drain c1");
+    sim.drift("c1", "crashApiServer");
+    sim.wait(60);
+    await converge(sim);
+  });
+
+  test("a healthy node is uncordoned before an unhealthy one needs storage", async () => {
+    const sim = await Simulation.running({ storage: "longhorn" });
+    sim.stack.patch("reboot");
+    await upUntil(sim, "reboot c2");
+    sim.drift("c3", "crashApiServer");
+    sim.wait(60);
+    await converge(sim);
+  });
+
+  test("of two unverified nodes, the cordoned one comes first", async () => {
+    const sim = await Simulation.running({ storage: "longhorn" });
+    sim.stack.patch("reboot", "c3");
+    await upUntil(sim, "reboot c3");
+    sim.cluster.patchNode("c2", { metadata: { annotations: { "phoebe.dev/unverified": "{}" } } });
+    sim.stack.patch("etcd", "c2", "c3");
+    await converge(sim);
+  });
+});
