@@ -20,6 +20,8 @@ export interface SystemState extends MachineConfigs {
   readonly schematicId: string;
 }
 
+export type Probe = "trusted" | "untrusted" | "unreachable";
+
 export interface MachineStatus {
   /** For example `booting`, `running`, `installing` or `rebooting`. */
   readonly stage: string;
@@ -86,7 +88,7 @@ export interface KubernetesUpgrade {
  */
 export interface TalosQueries {
   /** A TLS handshake of at most two seconds: is the certificate from our CA? Never rejects. */
-  probe(address: string): Promise<"trusted" | "untrusted" | "unreachable">;
+  probe(address: string): Promise<Probe>;
   /** In the order of `addresses`; the first forwards to the others. Fails if any node fails. */
   systemStates(addresses: readonly string[]): Promise<SystemState[]>;
   configs(address: string): Promise<MachineConfigs>;

@@ -1,9 +1,10 @@
 /** What the program does before it registers the cluster: load, observe and plan. */
 import * as pulumi from "@pulumi/pulumi";
 import { UserError } from "../clients/errors.ts";
-import { type OpenedStack, openStack, readStack } from "../config/load.ts";
+import { openStack, readStack, type Stack } from "../config/load.ts";
 import { isKey, typed } from "../config/schema.ts";
-import { type PlannedStack, planStack } from "../rollout/plan-stack.ts";
+import type { Bundle } from "../config/secrets.ts";
+import { type PlannedStack, planStack, type Survey, startSurvey } from "../rollout/plan-stack.ts";
 import { makeMachines } from "./machines.ts";
 import { reportPlan } from "./report.ts";
 
@@ -18,12 +19,9 @@ const prefix = "phoebe:";
  */
 export async function observeStack(root: string): Promise<PlannedStack> {
   try {
-    const stack = await loadStack(root);
-    const newMachines = stack.machines ? await makeMachines(root, stack.machines) : [];
+    const { stack, survey, newMachines } = await openAndSurvey(root, await loadStack(root));
     const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
-    const planned = await planStack(stack, mode, {
-      log: (line) => void pulumi.log.info(line, undefined, undefined, true),
-    });
+    const planned = await planStack(stack, mode, survey);
 
     const plan = { ...planned.plan, newMachines };
     // Otherwise a preview reports later, when Pulumi has shown what it recorded.
@@ -35,7 +33,7 @@ export async function observeStack(root: string): Promise<PlannedStack> {
   }
 }
 
-async function loadStack(root: string): Promise<OpenedStack> {
+async function loadStack(root: string): Promise<Stack> {
   const config = Object.entries(pulumi.runtime.allConfig());
   const values = config
     .filter(([key]) => key.startsWith(prefix))
@@ -49,10 +47,20 @@ async function loadStack(root: string): Promise<OpenedStack> {
     );
   }
 
-  const stack = await openStack(
-    root,
-    await readStack(root, `Pulumi.${pulumi.getStack()}.yaml`, Object.fromEntries(values)),
-  );
+  return readStack(root, `Pulumi.${pulumi.getStack()}.yaml`, Object.fromEntries(values));
+}
+
+async function openAndSurvey(root: string, declared: Stack) {
+  const log = (line: string) => void pulumi.log.info(line, undefined, undefined, true);
+  let survey: Survey | undefined;
+  const onSecrets = async (bundle: Bundle) => {
+    // Machines that this program creates cannot be observed yet.
+    if (!declared.machines) survey = await startSurvey(declared, bundle, { log });
+  };
+  const stack = await openStack(root, declared, { onSecrets });
   for (const warning of stack.warnings) pulumi.log.warn(warning);
-  return stack;
+
+  const newMachines = stack.machines ? await makeMachines(root, stack.machines) : [];
+  survey ??= await startSurvey(stack, stack.bundle, { log });
+  return { stack, survey, newMachines };
 }

@@ -1,5 +1,7 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
+import { setImmediate } from "node:timers/promises";
+import { inParallel } from "../clients/process.ts";
 import { type Apps, fillManifests, readApps } from "./apps.ts";
 import { fetchCharts } from "./charts.ts";
 import { ConfigError, didYouMean, Errors, type Problem, UserError } from "./errors.ts";
@@ -114,11 +116,18 @@ function kernelArgumentWarnings(
   return [{ path: `machine.install.extraKernelArgs of ${losing.join(", ")}`, repair }];
 }
 
+export interface OpenOptions {
+  /** Whether to fetch the charts and check the extensions. The default is true. */
+  readonly charts?: boolean;
+  /** Called as soon as the secrets are known, so that the cluster can be observed meanwhile. */
+  readonly onSecrets?: (bundle: Bundle) => Promise<void>;
+}
+
 /** Opens the secrets, by one call to 1Password, and fetches the charts. */
 export async function openStack(
   root: string,
   stack: Stack,
-  { charts = true }: { charts?: boolean } = {},
+  { charts = true, onSecrets }: OpenOptions = {},
 ): Promise<OpenedStack> {
   const patches = new Map(stack.nodes.map((node) => [node.hostname, node.patches]));
   const schematics = new Map(stack.nodes.map(({ schematic }) => [schematic.id, schematic]));
@@ -127,17 +136,17 @@ export async function openStack(
     charts ? extensionWarnings(root, stack, schematics.values()) : [],
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
   ]);
-  const filled = stack.nodes.map(
-    async (node) =>
-      [
-        node.hostname,
-        await fillConfig(node, stack.configs.get(node.hostname) ?? "", bundle, values),
-      ] as const,
-  );
+  await onSecrets?.(bundle);
+  const filled = inParallel(stack.nodes, 2, async (node) => {
+    // Parsing blocks the event loop, which requests that are under way need.
+    await setImmediate();
+    const rendered = stack.configs.get(node.hostname) ?? "";
+    return [node.hostname, await fillConfig(node, rendered, bundle, values)] as const;
+  });
   return {
     ...stack,
     bundle,
-    secretConfigs: new Map(await Promise.all(filled)),
+    secretConfigs: new Map(await filled),
     secretValues: inPatches(patches, referencesIn).flatMap(
       ({ reference }) => values.get(reference) ?? [],
     ),

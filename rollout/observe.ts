@@ -1,8 +1,8 @@
-/** Reads the state of a cluster. It changes nothing, never retries, and is bounded in time. */
+/** Reads the state of a cluster. It changes nothing, waits for nothing, and is bounded in time. */
 import { ClientError, failedAs, RetryableError } from "../clients/errors.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { inParallel } from "../clients/process.ts";
-import type { SystemState } from "../clients/talos.ts";
+import type { Probe, SystemState } from "../clients/talos.ts";
 import { changesBetween } from "../config/machine-config.ts";
 import { endpointIn, roleIn } from "../config/unchangeable.ts";
 import { isUnverified } from "./annotations.ts";
@@ -14,7 +14,7 @@ import { attempt, orUnknown } from "./wait.ts";
 
 /** How many nodes are asked at a time where a call cannot be batched. */
 const concurrency = 8;
-const readinessTimeoutMs = 2500;
+const readinessTimeoutMs = 2000;
 
 /** Facts that are only read from nodes that may need work. */
 export interface NodeDetails {
@@ -75,13 +75,19 @@ export async function observe(context: ReadContext, nodes: readonly Subject[]): 
 
 /** The first half of `observe`. It needs no machine config, so it can run while they render. */
 export async function survey(context: ReadContext, nodes: readonly NodeRef[]): Promise<Observed> {
-  const [states, api] = await Promise.all([surveyNodes(context, nodes), observeApi(context)]);
+  const probes = new Map(nodes.map(({ address }) => [address, context.talos.probe(address)]));
+  const [states, api] = await Promise.all([
+    Promise.all(probes.values()).then((results) => surveyNodes(context, nodes, results)),
+    observeApi(context, probes),
+  ]);
   return { nodes: states, api };
 }
 
-async function surveyNodes(context: ReadContext, nodes: readonly NodeRef[]) {
-  const probes = await Promise.all(nodes.map(({ address }) => context.talos.probe(address)));
-
+async function surveyNodes(
+  context: ReadContext,
+  nodes: readonly NodeRef[],
+  probes: readonly Probe[],
+) {
   // Starting talosctl takes longer than its answers, so one control plane node asks for all.
   const trusted = nodes.filter((_, index) => probes[index] === "trusted");
   const gateway = trusted.find(isControlPlane);
@@ -109,7 +115,7 @@ async function surveyNodes(context: ReadContext, nodes: readonly NodeRef[]) {
 export async function identify(
   { talos }: ReadContext,
   { address }: Pick<NodeRef, "address">,
-  knownProbe?: "trusted" | "untrusted" | "unreachable",
+  knownProbe?: Probe,
 ): Promise<ObservedNode> {
   const probe = knownProbe ?? (await talos.probe(address));
   if (probe === "unreachable") return unreachable("no answer on port 50000");
@@ -131,13 +137,18 @@ export async function identify(
 
 const unreachable = (reason: string): ObservedNode => ({ state: "unreachable", reason });
 
-async function observeApi(context: ReadContext): Promise<ObservedApi> {
+async function observeApi(
+  context: ReadContext,
+  probes: ReadonlyMap<string, Promise<Probe>>,
+): Promise<ObservedApi> {
   const { controlPlane } = context.cluster;
-  const servers = await Promise.all(
-    controlPlane.map(({ address }) =>
-      attempt(readyApiServer(context, address, readinessTimeoutMs)),
-    ),
-  );
+  // The short timeout is for nodes that are down. A busy one gets a second, longer chance.
+  const connect = ({ address }: NodeRef) =>
+    readyApiServer(context, address, readinessTimeoutMs).catch(async (error) => {
+      if ((await probes.get(address)) !== "trusted") throw error;
+      return readyApiServer(context, address);
+    });
+  const servers = await Promise.all(controlPlane.map((node) => attempt(connect(node))));
 
   const causes: string[] = [];
   for (const [index, api] of servers.entries()) {

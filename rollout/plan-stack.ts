@@ -1,10 +1,12 @@
 /** Plans a whole stack, nodes and apps, against the real cluster. */
 import { kubernetesCredentials, talosCredentials } from "../config/certificates.ts";
-import type { OpenedStack } from "../config/load.ts";
+import type { OpenedStack, Stack } from "../config/load.ts";
+import type { Bundle } from "../config/secrets.ts";
 import { type ObservedApps, observeApps } from "./apps/observe.ts";
 import { type Connection, connect, type RealContext } from "./connect.ts";
 import { declare, settingsOf } from "./declare.ts";
 import type { Declared } from "./declared.ts";
+import { type Observed, survey } from "./observe.ts";
 import { type PlannedRun, planRun } from "./plan-run.ts";
 import { addAppFindings } from "./plan-types.ts";
 
@@ -25,20 +27,38 @@ export async function connectStack(
   return connect(settingsOf(stack), { ...options, talos: await talosCredentials(stack.bundle) });
 }
 
+/** An observation that is under way. */
+export interface Survey {
+  readonly context: RealContext;
+  readonly result: Promise<Observed>;
+}
+
+/** Starts to read the cluster. That takes the secrets, but no machine config. */
+export async function startSurvey(
+  stack: Stack,
+  bundle: Bundle,
+  options: Options = {},
+): Promise<Survey> {
+  const [talos, kubernetes] = await Promise.all([
+    talosCredentials(bundle),
+    kubernetesCredentials(bundle),
+  ]);
+  const context = connect(settingsOf(stack), { ...options, talos, kubernetes });
+  const result = survey(context, stack.nodes);
+  // `planStack` reports a failure, which must not count as unhandled until then.
+  result.catch(() => {});
+  return { context, result };
+}
+
 /** Changes nothing. The caller has to stop if the plan has refusals. */
 export async function planStack(
   stack: OpenedStack,
   mode: "up" | "preview",
-  options: Options = {},
+  started?: Survey,
 ): Promise<PlannedStack> {
+  const { context, result } = started ?? (await startSurvey(stack, stack.bundle));
   const declared = declare(stack);
-  const [talos, kubernetes] = await Promise.all([
-    talosCredentials(stack.bundle),
-    kubernetesCredentials(stack.bundle),
-  ]);
-  const context = connect(declared.cluster, { ...options, talos, kubernetes });
-
-  const { plan, observed, hasSnapshot } = await planRun(context, declared, mode);
+  const { plan, observed } = await planRun(context, declared, mode, result);
   const { api } = observed;
   const apps = await observeApps(
     api.state === "ready" ? context.kubernetes(api.address) : undefined,

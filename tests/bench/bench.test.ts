@@ -38,8 +38,13 @@ const provider = new Provider("kubernetes", { kubeconfig: readFileSync(process.e
 new Namespace("namespace", { metadata: { name: "bench" } }, { provider, retainOnDelete: true });
 `;
 
-test("a preview of phoebe", async () => {
-  const lab = await Lab.start("bench-phoebe", {}, { stack: "phoebe" });
+// The stack phoebe has one node, and lab has four.
+test.each(["phoebe", "lab"])("a preview of %s", async (stack) => {
+  const files = virtualIp("10.90.0.10");
+  const lab = await Lab.start(`bench-${stack}`, stack === "lab" ? { apps: "apps" } : {}, {
+    stack,
+    files,
+  });
   await lab.up();
   await lab.writeCredentials();
   const folder = join(lab.folder, "small");
@@ -55,7 +60,7 @@ test("a preview of phoebe", async () => {
   writeFileSync(join(folder, "index.ts"), small);
   const { imageFactoryUrl: FACTORY = "" } = readStackFile(
     root,
-    ".lab/tests/bench-phoebe/Pulumi.phoebe.yaml",
+    `.lab/tests/bench-${stack}/Pulumi.${stack}.yaml`,
   ) as Record<string, string>;
   const inFolder = {
     cwd: folder,
@@ -78,7 +83,7 @@ test("a preview of phoebe", async () => {
     "pulumi preview, a small program with the same plugins",
     `${median(times.small).toFixed(2)} s`,
   );
-  print("pulumi preview, phoebe unchanged", `${median(times.phoebe).toFixed(2)} s`);
+  print(`pulumi preview, ${stack} unchanged`, `${median(times.phoebe).toFixed(2)} s`);
   print(
     "  against the small program",
     `${(median(times.phoebe) / median(times.small)).toFixed(2)} times`,
