@@ -213,9 +213,10 @@ function planRepair(
   const unverified = isUnverified(object);
   if (!unverified && !isRepairable(node, found, situation.observed)) return undefined;
 
-  // An upgrade that never got to its reboot is not what made the node unhealthy.
+  // An upgrade makes no setting ineffective, and no node unhealthy before its reboot.
   const suspectsConfig =
-    Boolean(found.details?.problems.length) && !(object && hasRebooted(object));
+    Boolean(pendingChangeOf(object)?.effects.length) ||
+    (Boolean(found.details?.problems.length) && !(object && hasRebooted(object)));
   const resumesUpgrade =
     upgrade !== undefined &&
     unverified &&

@@ -2,7 +2,7 @@
 import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
 import { hasNewForm } from "../config/unchangeable.ts";
 import { isOlder, kubernetesPathProblem, minorOf } from "../config/versions.ts";
-import { configHashesOf, hasOurCordon } from "./annotations.ts";
+import { configHashesOf, hasOurCordon, isUnverified, pendingChangeOf } from "./annotations.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "./declared.ts";
 import { checkVirtualIps } from "./dependencies.ts";
 import { controlPlaneVersionsIn, versionIn } from "./kubernetes-versions.ts";
@@ -180,16 +180,19 @@ function orderActions(planned: readonly Planned[], observed: Observed): Action[]
 
 /** Lower comes first. A repair must not wait behind one that needs it to have succeeded. */
 function urgencyOf({ phase, type }: Action, node: NodeRef, observed: Observed): number {
-  if (phase !== "repair") return phase === "talos" ? 6 : 7;
+  if (phase !== "repair") return phase === "talos" ? 8 : 9;
   if (type === "install" || type === "finish-install") return 1;
   const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
   // Verifying a healthy node needs nothing else, and removes its cordon.
-  if (type === "verify") return details?.problems.length ? 3 : -1;
+  if (type === "verify") return details?.problems.length ? 6 : -1;
   // A reinstalled node joins only a healthy etcd, and the other repairs need all of its members.
   if (details?.isEtcdDown) return 0;
-  if (details?.problems.length) return 2;
-  // A cordon keeps storage degraded, which any other reboot would wait for.
-  return hasOurCordon(nodeObjectOf(observed, node)) ? 4 : 5;
+  // A node that fails verification halts the others, and a cordon keeps storage degraded.
+  const object = nodeObjectOf(observed, node);
+  const mayFail = details?.problems.length || pendingChangeOf(object)?.effects.length;
+  if (hasOurCordon(object)) return mayFail ? 2 : 4;
+  if (!mayFail) return 7;
+  return isUnverified(object) ? 3 : 5;
 }
 
 /** A node gets its config hash once it has been seen Ready. */

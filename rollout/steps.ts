@@ -175,12 +175,10 @@ function isConfiguredAfterUpgrade(hostname: string, { actions }: Plan): boolean 
 }
 
 /** Kubelets follow the upgrade's last part, kube-proxy, whose version no config tells. */
-function mayHaveLeftKubeProxy({ actions, etcdMembers }: Plan): boolean {
+function mayHaveLeftKubeProxy({ actions }: Plan): boolean {
   return actions.some(
     (action) =>
-      action.type === "configure" &&
-      etcdMembers.includes(action.hostname) &&
-      action.changes.some(({ path }) => isKubernetesImagePath(path)),
+      action.type === "configure" && action.changes.some(({ path }) => isKubernetesImagePath(path)),
   );
 }
 

@@ -12,7 +12,7 @@ import {
   findNode,
   getNode,
   hasCni,
-  listNodes, readyApiServer,
+  listNodes,
   readyApiServer,
   whyNotReady,
   withApi,
@@ -75,9 +75,7 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
   await Promise.all(
     nodes.filter(isControlPlane).map(({ address }) => readyApiServer(context, address)),
   );
-  // A new node is Ready before its API server is.
-await Promise.all(nodes.filter(isControlPlane).map(({ address }) => readyApiServer(context, address)));
-return { objects, canBeReady };
+  return { objects, canBeReady };
 }
 
 /** A first config is sent without waiting, so this is where it has to have taken effect. */

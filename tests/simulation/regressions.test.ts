@@ -1,6 +1,7 @@
 /** Defects that generated scenarios found. The oracle fails a test whose run breaks a guarantee. */
 import { describe, expect, test } from "vitest";
 import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";
+import { kubeletImage } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 
 async function upUntil(sim: Simulation, call: string): Promise<void> {
@@ -154,6 +155,15 @@ describe("a Kubernetes upgrade that was killed before kube-proxy", () => {
     expect(sim.cluster.proxyVersion).toBe("v1.36.0");
   });
 
+  test("is finished without a state although only a worker's kubelet is left", async () => {
+    const sim = Simulation.unmanaged({ controlPlane: 1, workers: 1 });
+    sim.drift("w1", kubeletImage("v1.35.0"));
+    sim.wait(60);
+    sim.cluster.proxyVersion = "v1.35.0";
+    await converge(sim);
+    expect(sim.cluster.proxyVersion).toBe("v1.35.1");
+  });
+
   test("waits while a control plane node is paused", async () => {
     const sim = await Simulation.running();
     sim.stack.kubernetesVersion = "v1.36.0";
@@ -200,6 +210,27 @@ describe("repairs do not wait for each other:", () => {
     await upUntil(sim, "reboot c2");
     sim.drift("c3", "crashApiServer");
     sim.wait(60);
+    await converge(sim);
+  });
+
+  test("a cordoned node is repaired before an unhealthy one needs storage", async () => {
+    const sim = await Simulation.running({ storage: "longhorn" });
+    sim.stack.patch("reboot");
+    await upUntil(sim, "reboot c1");
+    sim.stack.patch("etcd");
+    sim.drift("c2", "crashApiServer");
+    sim.wait(60);
+    await converge(sim);
+  });
+
+  test("an ineffective setting is reverted before an interrupted upgrade resumes", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("unknownSysctl", "w1");
+    await upUntil(sim, "applyConfig w1");
+    sim.stack.talosVersion = "v1.14.2";
+    sim.before("upgrade w1", () => sim.kill());
+    await sim.up();
+    sim.stack.revert("unknownSysctl");
     await converge(sim);
   });
 

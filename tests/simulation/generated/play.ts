@@ -83,7 +83,7 @@ async function up(sim: Simulation, struck: readonly string[]) {
     const differences = sim.oracle.findDifferences(undisturbed);
     for (const { hostname, paused } of undisturbed) {
       const { active, isBrokenByConfig } = sim.machine(hostname);
-      if (!paused && (isBrokenByConfig || (active?.isIneffective && !wasReported(sim, hostname))))
+      if (!paused && (isBrokenByConfig || active?.isIneffective) && !isOldFault(sim, hostname))
         differences.push(`the config of ${hostname} does not work`);
     }
     sim.assert(differences.length === 0, `success: ${differences.join(", ")}`);
@@ -91,9 +91,11 @@ async function up(sim: Simulation, struck: readonly string[]) {
   return result;
 }
 
-/** An ineffective setting that a run has not touched is only a warning. */
-function wasReported({ cluster }: Simulation, hostname: string): boolean {
-  const report = new RegExp(`${hostname}.*(not found|no such file|no disks matched)`);
+/** A run answers for what it changed, not for what was done by hand or was already reported. */
+function isOldFault({ cluster }: Simulation, hostname: string): boolean {
+  const report = new RegExp(
+    `${hostname}.*(not found|no such file|no disks matched|crash.* by hand)`,
+  );
   return cluster.history.some(({ text }) => report.test(text));
 }
 

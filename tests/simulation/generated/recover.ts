@@ -1,7 +1,7 @@
 /** The end of every scenario: the faults end, the user corrects the files, and `up` converges. */
 
 import { skippableGates } from "../../../rollout/gate-table.ts";
-import type { Machine } from "../model/machine.ts";
+import { installerOf, type Machine } from "../model/machine.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";
 import { apiServerStateOf } from "../model/talos-status.ts";
 import type { Simulation } from "../simulation.ts";
@@ -19,19 +19,27 @@ export async function recover(sim: Simulation): Promise<string> {
   const overwriteDrift = sim.stack.nodes.map(({ hostname }) => hostname);
   const skipsGates = !obstacle && isSilentOutage(sim);
   if (skipsGates) await sim.up({ overwriteDrift, skipGates: skippableGates });
-  // An outage hides what other nodes need, and a run does only what it planned.
-  const { machines, hasApiServer } = sim.cluster;
-  const broken = machines.filter((m) => m.isBrokenByConfig || !m.active || m.isDrained);
-  const hasSeveralRepairs =
-    !hasApiServer && broken.length > 1 && broken.some((m) => m.isBrokenByConfig);
+  const mayNeedTwoRuns = hidesRepair(sim);
   const first = await sim.up({ overwriteDrift });
-  const { error } = first.error && hasSeveralRepairs ? await sim.up({ overwriteDrift }) : first;
+  const { error } = first.error && mayNeedTwoRuns ? await sim.up({ overwriteDrift }) : first;
   if (obstacle) return obstacle;
 
   sim.assert(!error, `convergence: ${error}`);
   await assertConverged(sim);
   if (first.error) return "converged in the second run";
   return skipsGates ? "converged after a run with skipped gates" : "converged";
+}
+
+/**
+ * A run does only what it planned. An outage hides what other nodes need, and after a failed
+ * upgrade the plan cannot tell that the config is to blame.
+ */
+function hidesRepair({ cluster, stack }: Simulation): boolean {
+  const { machines, hasApiServer } = cluster;
+  const broken = machines.filter((machine) => machine.isBrokenByConfig);
+  const isOutdated = ({ image }: Machine) => installerOf(image) !== installerOf(stack);
+  if (hasApiServer) return broken.some((machine) => machine.isDrained && isOutdated(machine));
+  return broken.length > 0 && machines.length > 1;
 }
 
 /** A manual cordon keeps a drained node's replica down. */
@@ -59,7 +67,8 @@ async function finishRemovals(sim: Simulation): Promise<void> {
       continue;
 
     const isFine = (other: Machine) =>
-      other === machine || (other.flawlessSince < Infinity && !other.isDrained);
+      other === machine ||
+      (other.flawlessSince < Infinity && other.isReachable && !other.isDrained);
     if (isKnown(machine) && machine.isReachable && cluster.machines.every(isFine)) {
       const { error } = await sim.removeNode(hostname, "reset");
       sim.assert(!error, `convergence of remove-node: ${error}`);
@@ -126,19 +135,27 @@ function reachableVersion(declared: string, running: readonly string[]): string 
 
 /** These need a runbook. Only the guarantees are checked for them. */
 function findObstacle({ cluster }: Simulation): string | undefined {
-  const { members, machines, exists } = cluster;
-  const lost = members.filter(({ machine }) => !machine.etcdData).length;
-  if (exists && 2 * lost >= members.length) return "etcd lost its quorum with its disks";
-  const minors = machines.filter((m) => m.active).map((m) => minorOf(m.image.talosVersion));
-  if (Math.max(...minors) - Math.min(...minors) > 1)
-    return "nodes are several Talos versions apart";
+  const { members, machines, nodes, exists } = cluster;
+  const voters = members.filter(({ learner }) => !learner);
+  if (exists && 2 * voters.filter(({ machine }) => machine.etcdData).length <= voters.length)
+    return "etcd lost its quorum with its disks";
+
+  const lost = members.map(({ machine }) => machine).filter(({ etcdData }) => !etcdData);
   const empty = machines.filter(
-    (m) =>
-      m.hostname[0] === "c" &&
-      !m.etcdData &&
-      (cluster.nodes.has(m.hostname) || cluster.memberOf(m)),
+    ({ hostname, etcdData }) => hostname[0] === "c" && !etcdData && nodes.has(hostname),
   );
-  if (lost > 0 && empty.length > 1) return "several control plane nodes lost their disks";
+  if (lost.some(({ hostname }) => !nodes.has(hostname)))
+    return "a member of etcd lost its disk before it had a Node";
+  if (lost.length > 0 && empty.length > 1) return "several control plane nodes lost their disks";
+
+  const configured = machines.filter(({ active }) => active);
+  const versions = [
+    configured.map(({ image }) => image.talosVersion),
+    configured.flatMap(kubernetesVersionsOf),
+  ];
+  const spreadOf = (minors: number[]) => Math.max(...minors) - Math.min(...minors);
+  if (versions.some((list) => spreadOf(list.map(minorOf)) > 1))
+    return "nodes are several versions apart";
   if (machines.some(({ isReachable }) => !isReachable)) return "a first config locked the user out";
   return undefined;
 }

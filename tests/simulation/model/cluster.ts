@@ -174,11 +174,12 @@ export class Cluster {
   #reconcileNode(machine: Machine): void {
     const { hostname, kubelet, reportedReady } = machine;
     const config = machine.rendered.value;
-    reportedReady.follow(kubelet.value, kubelet.value ? 1 : 50);
+    const reports = kubelet.value && config?.documents[0].cluster.ca?.crt !== "throwaway";
+    reportedReady.follow(reports, reports ? 1 : 50);
     if (machine.isDrained && !this.nodes.get(hostname)?.spec.unschedulable) {
       machine.isDrained = false;
     }
-    if (!kubelet.value || !config || config.documents[0].cluster.ca?.crt === "throwaway") return;
+    if (!reports || !config) return;
 
     if (!machine.hasKubeletCertificate && !machine.isControlPlane)
       machine.joinedSince = this.scheduler.now;

@@ -19,7 +19,7 @@ interface Change {
 }
 
 export class Disruptions {
-  /** The process that last changed each machine's Node. */
+  /** The process that last rebooted each machine, or changed its Node. */
   readonly lastWriters = new Map<Machine, Process>();
   readonly #cluster: Cluster;
   readonly #report: (violation: string) => void;
@@ -51,10 +51,19 @@ export class Disruptions {
     );
   }
 
+  /** Workers have no lease, so another run may have changed one since this run's last check. */
+  isRace(process: Process, machine: Machine): boolean {
+    const change = this.#changes.get(machine);
+    if (!change || machine.isControlPlane) return false;
+    return change.process.run !== process.run && this.#cluster.scheduler.now - change.at < 2;
+  }
+
   noteChange(process: Process, machine: Machine): Change {
+    // What a node had is recorded on its Node, and only while it is Ready and can be drained.
+    const hadDataDisk =
+      machine.hasDataDisk && !this.isOutage && !this.#isRecent(machine.readySince);
     const last = this.#changes.get(machine);
-    const change: Change =
-      last?.process === process ? last : { process, hadDataDisk: machine.hasDataDisk, at: 0 };
+    const change: Change = last?.process === process ? last : { process, hadDataDisk, at: 0 };
     change.at = this.#cluster.scheduler.now;
     this.#replaced.push({ process, machine, text: machine.active?.text });
     this.#changes.set(machine, change);

@@ -72,7 +72,8 @@ export class Oracle {
     if (!this.#hasJoined(machine) || config.text === active.text) return;
 
     const isRollback = this.#disruptions.isRollback(process, machine, config);
-    if (!isRollback) this.#checkSurvivable(process, machine, active, config);
+    if (!isRollback && !this.#disruptions.isRace(process, machine))
+      this.#checkSurvivable(process, machine, active, config);
     if (isRollback) return;
     this.#disruptions.noteChange(process, machine);
     if (mode === "staged") return;
@@ -213,6 +214,7 @@ export class Oracle {
 
   #checkNextBoot(process: Process, machine: Machine): void {
     this.#checkManaged(process, machine);
+    this.#disruptions.lastWriters.set(machine, process);
     const isStaged = machine.persisted?.text !== machine.active?.text;
     if (isStaged && this.stagedByHand.has(machine) && !this.#disruptions.wasJustHit(machine)) {
       this.report(`staged: ${machine.hostname} boots into a config that nobody declared`);
