@@ -58,7 +58,7 @@ export async function planStack(
 ): Promise<PlannedStack> {
   const { context, result } = started ?? (await startSurvey(stack, stack.bundle));
   const declared = declare(stack);
-  const { plan, observed } = await planRun(context, declared, mode, result);
+  const { plan, observed, hasSnapshot } = await planRun(context, declared, mode, result);
   const { api } = observed;
   const apps = await observeApps(
     api.state === "ready" ? context.kubernetes(api.address) : undefined,
