@@ -8,10 +8,10 @@ import { assertInstalled, finishInstall, installNode } from "./actions/install.t
 import { persistActiveConfig } from "./actions/send-config.ts";
 import { upgradeKubernetes } from "./actions/upgrade-kubernetes.ts";
 import { upgradeTalos } from "./actions/upgrade-talos.ts";
-import { resumeVerification, verifyConfig } from "./actions/verify.ts";
+import { assertComponentsStart, resumeVerification, verifyConfig } from "./actions/verify.ts";
 import { configHashesOf, isUnverified } from "./annotations.ts";
 import type { Context } from "./context.ts";
-import { type NodeImage, type NodeSpec, nameOf } from "./declared.ts";
+import { isControlPlane, type NodeImage, type NodeSpec, nameOf } from "./declared.ts";
 import { touchedEffects } from "./effects.ts";
 import { describeOperation, formatFinding } from "./format.ts";
 import { StalePlanError } from "./gates.ts";
@@ -127,7 +127,15 @@ async function reconcileNode(context: Context, step: NodeStep): Promise<"done" |
     const round = await planRound(context, step);
     if (!mayProceed(context, step, round)) return "skipped";
     const [task] = round.tasks;
-    if (!task) return finish(context, step, round, round.node.machineConfig);
+    if (!task) {
+      if (
+        step.kind === "config" &&
+        isControlPlane(step.node) &&
+        nodeObjectOf(round.observed, step.node)
+      )
+        await assertComponentsStart(context, round.node);
+      return finish(context, step, round, round.node.machineConfig);
+    }
 
     // One consent erases one disk once.
     if (hasInstalled && task.operation.type === "install")

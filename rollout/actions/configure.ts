@@ -5,7 +5,7 @@ import { effectiveChanges, hashProtectedSettings, livePartOf } from "../config-c
 import type { Context } from "../context.ts";
 import { isControlPlane, nameOf } from "../declared.ts";
 import { keysEffectOf, touchedEffects } from "../effects.ts";
-import { type Confirm, withGates } from "../gates.ts";
+import { type Confirm, StalePlanError, withGates } from "../gates.ts";
 import { versionIn } from "../kubernetes-versions.ts";
 import { assertLeaseNotTaken } from "../lease.ts";
 import { hasJoined, mayHaveJoined, needsImage } from "../observe.ts";
@@ -45,7 +45,7 @@ export async function configureNode(
   );
   // Only the next installation reads these settings, so there is nothing to verify.
   if (effectiveChanges(found.active, config).length === 0)
-    return sendConfig(context, node, config, { mode: "no-reboot" });
+    return applyLive(context, node, config, () => assertConfigUnchanged(context, target));
 
   const reboots = mode === "reboot";
   const livePart =
@@ -66,6 +66,11 @@ export async function configureNode(
   await changeNode(context, target, request, (confirm) => applyAndVerify(context, change, confirm));
   if (isOutage)
     await tryAnnotate(context, node, () => ({ configHashes: hashProtectedSettings(config) }));
+}
+
+async function assertConfigUnchanged(context: Context, { node, found }: Target): Promise<void> {
+  if (!(await isActive(context, node, found.active)))
+    throw new StalePlanError(`${nameOf(node)} has changed since it was planned. Run this again.`);
 }
 
 async function applyAndVerify(

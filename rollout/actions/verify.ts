@@ -105,6 +105,18 @@ export function verifyConfig(
   });
 }
 
+/** A change during an outage leaves no annotation, so a kill would skip its verification. */
+export async function assertComponentsStart(context: Context, node: NodeSpec): Promise<void> {
+  const [failure] = await waitFor(context, nameOf(node), () =>
+    context.talos.componentFailures(node.address, node.role),
+  );
+  if (!failure) return;
+  const reason = redactMessage(failure.error, [node.machineConfig], node.secretValues);
+  throw new RolloutError(
+    `On ${node.hostname}, ${failure.component} cannot start with the declared config: ${reason}. See ${runbook.unhealthy}.`,
+  );
+}
+
 /** Verifies a node that an earlier run left unverified, with whatever config it has. */
 export function resumeVerification(context: Context, node: Subject): Promise<void> {
   return withGates(context, { disruption: "verify", node, peers: [] }, async () => {

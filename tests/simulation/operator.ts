@@ -119,6 +119,7 @@ export class Operator {
       declared,
       overrides: { skipGates: [], overwriteDrift: [], storageTimeoutSeconds: 3600, ...overrides },
       recordedSteps: new Set(this.state.keys()),
+      isBringUp: !this.#cluster.exists,
       onCall: this.#onCall,
       outcome: "succeeded",
       error: "",

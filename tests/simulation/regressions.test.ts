@@ -37,6 +37,14 @@ describe("between the plan and the reboot", () => {
     expect(sim.isCordoned("w1")).toBe(false);
   });
 
+  test("an edit for the next installation is not resent to a node that has changed", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch({ machine: { install: { wipe: true } } }, "c1");
+    sim.drift("c1", "kubelet", "staged");
+    sim.before("applyConfig c1", () => sim.powerCycle("c1"));
+    expectStopped(await sim.up(), "needs more than this run planned");
+  });
+
   test("a used machine that joins while it pulls its image passes the gates", async () => {
     const sim = await smallCluster({ workers: 0 });
     sim.addNode("w1");
@@ -73,6 +81,15 @@ describe("without the Kubernetes API", () => {
     sim.drift("c1", "crashEtcd", "reboot");
     sim.wait(60);
     await converge(sim, { skipGates: ["lease", "halt", "storage", "drain"] });
+  });
+
+  test("a change that was killed during an outage is still checked", async () => {
+    const sim = await smallCluster();
+    const endOutage = sim.inject("etcdDown", "c1");
+    sim.stack.patch("crashKubelet", "c1");
+    await upUntil(sim, "applyConfig c1");
+    endOutage();
+    expect((await sim.up()).error).toContain("unknown flag");
   });
 
   test("a wiped node is not taken for a new one after the state was lost", async () => {

@@ -104,6 +104,7 @@ function drift(
 
   // Drift can only be told from an edit on a node that phoebe has left in a known state.
   const isProtected = !isStaged && (patch === "reboot" || patch === "volume");
-  if (isProtected && sim.oracle.settled.has(machine))
+  const isDeclared = sim.stack.node(machine.hostname).patches.includes(patch);
+  if (isProtected && !isDeclared && sim.oracle.settled.has(machine))
     sim.oracle.protectedDrift.set(machine, config);
 }

@@ -66,7 +66,9 @@ async function up(sim: Simulation, struck: readonly string[]) {
   const startedAt = cluster.scheduler.now;
   const isCalm =
     cluster.faults.size === 0 &&
-    cluster.machines.every((machine) => machine.isHealthy && machine.isReachable);
+    cluster.machines.every(
+      (machine) => machine.isHealthy && machine.isReachable && machine.hasKubeletCertificate,
+    );
   const mustRefuse = isCalm && isForbidden(sim);
   const reachable = nodes.filter(
     ({ hostname }) => sim.machine(hostname).isReachable && !sim.machine(hostname).isShuttingDown,

@@ -14,8 +14,10 @@ type Kind = "restart" | "reboot" | "rollback" | "reset";
 interface Change {
   readonly process: Process;
   readonly hadDataDisk: boolean;
+  readonly wasBroken: boolean;
   at: number;
   kind?: Kind;
+  disruptedAt?: number;
 }
 
 export class Disruptions {
@@ -63,7 +65,10 @@ export class Disruptions {
     const hadDataDisk =
       machine.hasDataDisk && !this.isOutage && !this.#isRecent(machine.readySince);
     const last = this.#changes.get(machine);
-    const change: Change = last?.process === process ? last : { process, hadDataDisk, at: 0 };
+    const change: Change =
+      last?.process === process
+        ? last
+        : { process, hadDataDisk, wasBroken: machine.isBrokenByConfig, at: 0 };
     change.at = this.#cluster.scheduler.now;
     this.#replaced.push({ process, machine, text: machine.active?.text });
     this.#changes.set(machine, change);
@@ -81,7 +86,9 @@ export class Disruptions {
       if (stopsPods) this.#checkStorage(process, machine, "reboot");
       if (stopsPods) this.#checkDrained(process, machine, kind);
     }
-    this.noteChange(process, machine).kind = kind;
+    const change = this.noteChange(process, machine);
+    change.kind = kind;
+    change.disruptedAt = change.at;
     // One answer is good for one reboot.
     if (kind !== "restart") process.askedStorageAt = undefined;
   }
@@ -128,7 +135,7 @@ export class Disruptions {
     for (const [machine, change] of this.#changes) {
       if (change.process !== process) continue;
       this.#changes.delete(machine);
-      if (!change.kind || change.kind === "reset" || machine.faultedAt >= change.at) continue;
+      if (change.kind === "reset" || machine.faultedAt >= (change.disruptedAt ?? 0)) continue;
       if (machine.stage !== "running" || this.#isBroken(machine, change)) {
         this.#report(`verify: ${process.name} succeeds although ${machine.hostname} is broken`);
       }
@@ -179,6 +186,8 @@ export class Disruptions {
   }
 
   #checkNotHalted(process: Process, machine: Machine | undefined): void {
+    // The machines of a new cluster have nothing to lose, and do not wait for each other.
+    if (process.run.isBringUp) return;
     for (const { address, hostname, paused } of process.run.declared.nodes) {
       const peer = this.#cluster.machineAt(address);
       if (!peer || peer === machine || paused || !this.#cluster.nodes.has(hostname)) continue;
@@ -190,7 +199,10 @@ export class Disruptions {
       );
       if (isInProgress || this.wasJustHit(peer)) continue;
       const wasLeftBroken =
-        change?.kind && peer.faultedAt < change.at && this.#isBroken(peer, change);
+        change?.kind &&
+        !change.wasBroken &&
+        peer.faultedAt < change.at &&
+        this.#isBroken(peer, change);
       if (!peer.isReachable || !peer.active || wasLeftBroken) {
         const subject = machine?.hostname ?? "the control plane";
         this.#fail(process, "halt", `${subject} is disrupted while ${hostname} is down or broken`);

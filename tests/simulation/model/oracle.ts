@@ -30,6 +30,7 @@ export class Oracle {
   readonly stagedByHand = new Map<Machine, MachineConfig>();
   readonly #cluster: Cluster;
   readonly #disruptions: Disruptions;
+  readonly #tries = new Map<Machine, { process: Process; at: number }>();
   readonly #bootstrappers = new Set<Process>();
 
   constructor(cluster: Cluster) {
@@ -65,7 +66,7 @@ export class Oracle {
     const active = machine.active as MachineConfig;
     this.#checkManaged(process, machine);
     this.stagedByHand.delete(machine);
-    if (mode === "try" && machine.pendingTry) this.report(`try: a second one on ${hostname}`);
+    if (mode === "try") this.#checkSingleTry(process, machine);
     if (mode !== "try" && config.breaks.access && machine.booted) {
       this.report(`try: ${hostname} permanently gets a config that locks the operator out`);
     }
@@ -149,6 +150,7 @@ export class Oracle {
     }
     if (this.#bootstrappers.has(process)) this.report("bootstrap: sent twice");
     this.#bootstrappers.add(process);
+    this.manualCordons.clear();
   }
 
   /** @param patch - Undefined if the Node is deleted. */
@@ -193,6 +195,15 @@ export class Oracle {
   /** It may join between the product's last question and its request. */
   #hasJoined(machine: Machine): boolean {
     return this.#cluster.scheduler.now - machine.joinedSince > 1;
+  }
+
+  /** Where there is no lease, two runs can send their tries at the same instant. */
+  #checkSingleTry(process: Process, machine: Machine): void {
+    const { now } = this.#cluster.scheduler;
+    const last = this.#tries.get(machine);
+    const isRace = last && last.process.run !== process.run && now - last.at < 0.5;
+    if (machine.pendingTry && !isRace) this.report(`try: a second one on ${machine.hostname}`);
+    this.#tries.set(machine, { process, at: now });
   }
 
   #checkMayWrite({ name }: Process): void {

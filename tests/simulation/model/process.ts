@@ -14,6 +14,8 @@ export interface Run {
   readonly removes?: string;
   /** The names of the steps that Pulumi's state had when the run began. */
   readonly recordedSteps: ReadonlySet<string>;
+  /** It began before the cluster existed. */
+  readonly isBringUp: boolean;
   readonly log: string[];
   /** The requests that changed a machine or evicted pods, such as `reboot c1`. */
   readonly changes: string[];
