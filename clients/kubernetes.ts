@@ -2,6 +2,7 @@
 import type { IncomingMessage } from "node:http";
 import { type RequestOptions as HttpOptions, request } from "node:https";
 import { text } from "node:stream/consumers";
+import { setTimeout as delay } from "node:timers/promises";
 import { connect } from "node:tls";
 import { apiServerPort, type Credentials, kubeconfigFor } from "./credentials.ts";
 import { ApiError, ClientError } from "./errors.ts";
@@ -160,7 +161,22 @@ export class Kubernetes implements KubernetesClient {
   }
 }
 
+const maxThrottledRetries = 3;
+
+/**
+ * Like client-go, retries a 429 that has `Retry-After`. The API server sends one for the first
+ * request to a custom resource, while it fills its cache.
+ */
 async function send(url: string, options: HttpOptions, body: unknown) {
+  for (let retries = 0; ; retries++) {
+    const response = await sendOnce(url, options, body);
+    if (response.status !== 429 || !response.retryAfter || retries === maxThrottledRetries)
+      return response;
+    await delay(1000, undefined, { signal: options.signal });
+  }
+}
+
+async function sendOnce(url: string, options: HttpOptions, body: unknown) {
   const content = body ? JSON.stringify(body) : "";
   // Without a length, Node.js sends the body of a DELETE unframed, and the server ignores it.
   const headers = { ...options.headers, "content-length": Buffer.byteLength(content) };
@@ -169,7 +185,11 @@ async function send(url: string, options: HttpOptions, body: unknown) {
       .on("error", reject)
       .end(content);
   });
-  return { status: response.statusCode ?? 0, content: await text(response) };
+  return {
+    status: response.statusCode ?? 0,
+    retryAfter: response.headers["retry-after"],
+    content: await text(response),
+  };
 }
 
 function reasonIn(content: string): string {

@@ -34,13 +34,15 @@ test("an error quotes the API server, and only a 404 means that an object is abs
       403,
       JSON.stringify({ kind: "Status", message: 'nodes is forbidden: User "x" cannot list it' }),
     ],
+    "/cold": [429, "storage is (re)initializing"],
     "/readyz": [500, "[+]ping ok\n[-]etcd failed: reason withheld\nreadyz check failed\n"],
   };
   const server = createHttpsServer(
     { key, cert: certificate.toString("pem") },
     ({ url = "" }, response) => {
       const [status, text] = answers[url] ?? [404, "{}"];
-      response.writeHead(status).end(text);
+      if (status === 429) answers[url] = [200, "warm"];
+      response.writeHead(status, status === 429 ? { "retry-after": "1" } : {}).end(text);
     },
   ).listen(6443, "127.77.0.2");
   onTestFinished(() => void server.close());
@@ -55,4 +57,5 @@ test("an error quotes the API server, and only a 404 means that an object is abs
   );
   await expect(kubernetes.get("/readyz")).rejects.toThrow("/readyz answers 500: etcd fails");
   expect(await kubernetes.find("/api/v1/nowhere")).toBeUndefined();
+  expect(await kubernetes.get("/cold"), "a 429 is retried").toBe("warm");
 });
