@@ -1,4 +1,4 @@
-/** Small machine configs, and what the fake Talos makes of them. No product code reads them here. */
+/** Small machine configs, and what the fake Talos makes of them, without any product code. */
 import { parseAllDocuments } from "yaml";
 import type { Role } from "../../../config/schema.ts";
 
