@@ -206,8 +206,11 @@ export async function addDetails(
 }
 
 /** A node's Node object; undefined if there is none, or if the API did not answer. */
-export const nodeObjectOf = ({ api }: Observed, node: NodeRef) =>
-  api.state === "ready" ? findNode(api.nodes, node) : undefined;
+export function nodeObjectOf({ api }: Observed, node: NodeRef): KubernetesNode | undefined {
+  const object = api.state === "ready" ? findNode(api.nodes, node) : undefined;
+  // A Node that was created in advance, to carry labels and taints, says nothing about a machine.
+  return object?.status.nodeInfo.bootID ? object : undefined;
+}
 
 /** Whether a node is, or may be, part of a bootstrapped cluster. */
 export const mayHaveJoined = (node: ObservedNode | undefined): boolean =>

@@ -34,7 +34,11 @@ export function planWithRecord(
   );
   const observed = isOffline ? observeRecord(declared, steps, generations) : run.observed;
   const existedBefore = run.hasSnapshot || steps.some(({ input }) => input.kind === "bootstrap");
-  const result = plan(withRecordedSecrets(declared, steps), observed, { ...options, generations, existedBefore });
+  const result = plan(withRecordedSecrets(declared, steps), observed, {
+    ...options,
+    generations,
+    existedBefore,
+  });
 
   const mentioned = [...result.actions, ...result.paused].map(({ hostname }) => hostname);
   mentioned.push(...result.blocked.flatMap(({ hostnames }) => hostnames));

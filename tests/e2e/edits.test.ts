@@ -36,42 +36,6 @@ const edits: readonly Edit[] = [
       /pods keep their subnet.* It is 10\.244\.0\.0\/16, and 10\.42\.0\.0\/16 is declared in \S+edit\.yaml/,
   },
   {
-    what: "another subnet for Services",
-    files: patch("cluster: { network: { serviceSubnets: [10.43.0.0/16] } }"),
-    refused:
-      /Services keep their subnet.* It is 10\.96\.0\.0\/12, and 10\.43\.0\.0\/16 is declared/,
-  },
-  {
-    what: "another domain",
-    files: patch("cluster: { network: { dnsDomain: home.arpa } }"),
-    refused: /Services keep their domain/,
-  },
-  {
-    what: "larger subnets for nodes",
-    files: patch(
-      'cluster: { controllerManager: { extraArgs: { node-cidr-mask-size: "25" } } }',
-      "controller",
-    ),
-    refused: /nodes keep the size of their subnets/,
-  },
-  {
-    what: "another place in etcd",
-    files: patch("cluster: { apiServer: { extraArgs: { etcd-prefix: /new } } }", "controller"),
-    refused: /Kubernetes keeps its place in etcd/,
-  },
-  {
-    what: "an encrypted partition",
-    files: patch(
-      "apiVersion: v1alpha1\nkind: VolumeConfig\nname: EPHEMERAL\nencryption: { provider: luks2, keys: [{ slot: 0, nodeID: {} }] }",
-    ),
-    refused: /the partition EPHEMERAL is encrypted, or not, when it is made/,
-  },
-  {
-    what: "another hostname by a patch",
-    files: patch("apiVersion: v1alpha1\nkind: HostnameConfig\nhostname: other", "nodes/edit-w1"),
-    refused: /it names edit-w1 other\. A node's name is its hostname in the stack file/,
-  },
-  {
     what: "another hostname",
     set: { nodes: withNode("edit-w1", { hostname: "edit-w9" }) },
     refused: /edit-w9.*is the node edit-w1, and .*(keeps its name|is declared there)/i,

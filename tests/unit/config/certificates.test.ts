@@ -1,11 +1,11 @@
 import { X509Certificate } from "node:crypto";
 import { expect, test } from "vitest";
+import type { Credentials } from "../../../clients/credentials.ts";
 import {
   kubernetesCredentials,
   peoplesCredentials,
   talosCredentials,
 } from "../../../config/certificates.ts";
-import type { Credentials } from "../../../clients/credentials.ts";
 import { generateSecrets } from "../../../config/render.ts";
 
 const bundle = await generateSecrets("v1.13");

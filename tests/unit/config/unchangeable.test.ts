@@ -72,3 +72,35 @@ test("the key by which Secrets are encrypted may get a successor, and never goes
   expect(unchangeable(newer(), newer({ keys: ["b", "a"] }))).toEqual([]);
   expect(unchangeable(newer({ keys: ["b", "a"] }), newer({ keys: ["b"] }))).toEqual([]);
 });
+
+test.each([
+  [
+    "cluster: { network: { serviceSubnets: [%s] } }",
+    "10.96.0.0/12",
+    "10.43.0.0/16",
+    /Services keep their subnet/,
+  ],
+  [
+    "cluster: { network: { dnsDomain: %s } }",
+    "cluster.local",
+    "home.arpa",
+    /Services keep their domain/,
+  ],
+  [
+    "cluster: { controllerManager: { extraArgs: { %s } } }",
+    "",
+    "node-cidr-mask-size: '25'",
+    /size of their subnets/,
+  ],
+  ["cluster: { apiServer: { extraArgs: { %s } } }", "", "etcd-prefix: /new", /its place in etcd/],
+  [
+    "{ kind: VolumeConfig, name: EPHEMERAL, %s }",
+    "",
+    "encryption: { provider: luks2 }",
+    /EPHEMERAL is encrypted, or not/,
+  ],
+])("%s is immutable", (template, before, after, reason) => {
+  expect(unchangeable(template.replace("%s", before), template.replace("%s", after))).toEqual([
+    expect.stringMatching(reason),
+  ]);
+});
