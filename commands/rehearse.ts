@@ -348,7 +348,11 @@ function run(
         said.slice(diagnostics < 0 ? 0 : diagnostics + 13).split("\nResources:")[0] ?? "";
       const frame =
         /^\s*(warning: |pulumi:pulumi:Stack |command:local:Command |error: (update failed|exit status ))/;
-      const lines = reason.split("\n").filter((line) => line.trim() && !frame.test(line));
+      // The stack's own diagnostics come last, and hold only warnings if a resource has failed.
+      const [ofResources = ""] = reason.split(/^ {2}pulumi:pulumi:Stack /m);
+      const lines = (ofResources.includes("error: ") ? ofResources : reason)
+        .split("\n")
+        .filter((line) => line.trim() && !frame.test(line));
       fail(
         new UserError(
           lines.slice(-12).join("\n").trim() || `${program} ${args[0]} ended with ${code}`,

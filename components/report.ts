@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import * as pulumi from "@pulumi/pulumi";
-import { formatPlan, formatRefusals } from "../rollout/format.ts";
+import { formatNotices, formatPlan, formatRefusals } from "../rollout/format.ts";
 import type { Plan } from "../rollout/plan-types.ts";
 
 /**
@@ -18,7 +18,8 @@ export function reportPlan(plan: Plan): void {
     error.stack = error.message;
     throw error;
   }
-  const lines = formatPlan(plan);
+  // In an update, Pulumi would print the steps last, below the error of the one that failed.
+  const lines = pulumi.runtime.isDryRun() ? formatPlan(plan) : formatNotices(plan);
   const needsAttention = plan.blocked.length + plan.warnings.length > 0;
   if (lines.length > 0) pulumi.log[needsAttention ? "warn" : "info"](lines.join("\n"));
 }

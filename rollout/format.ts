@@ -21,6 +21,13 @@ export function formatPlan(plan: Plan): string[] {
 
   return [
     ...(steps.length > 0 ? [`Plan for the nodes, compared with ${source}:`, ...steps] : []),
+    ...formatNotices(plan),
+  ];
+}
+
+/** What needs the user's attention: waits, warnings and blocked nodes. */
+export function formatNotices(plan: Plan): string[] {
+  return [
     ...plan.storageProblems.map((problem) => `Reboots wait for healthy storage. ${problem}`),
     ...plan.warnings.map((warning) => `Warning: ${formatFinding(warning)}`),
     ...plan.blocked.map((block) => `Blocked: ${formatFinding(block)}`),
@@ -89,6 +96,15 @@ function onlyFollowsUpgrade(action: Action, all: readonly Action[]): boolean {
   );
 }
 
+/** The plan already has a line for the upgrade that changes these images. */
+function isImpliedByUpgrade({ path, before, after, effect }: ShownChange, plan: Plan): boolean {
+  if (effect === "version") return plan.actions.some(({ type }) => type === "upgrade");
+  const upgrade = plan.kubernetesUpgrade;
+  if (!upgrade || !/(apiServer|controllerManager|scheduler|proxy)(Config)?\.image$/i.test(path))
+    return false;
+  return before?.replace(upgrade.from, upgrade.to) === after;
+}
+
 function formatActions(
   actions: readonly Action[],
   plan: Plan,
@@ -99,7 +115,9 @@ function formatActions(
     const summary = describeOperation(action) + quorumNote(action, plan);
     if (action.type !== "configure") return [row(action.hostname, summary)];
 
-    const changes = action.changes.map((change) => `  ${formatChange(change)}`);
+    const changes = action.changes
+      .filter((change) => !isImpliedByUpgrade(change, plan))
+      .map((change) => `  ${formatChange(change)}`);
     const first = firstWithChanges.get(changes.join());
     if (first) return [row(action.hostname, `${summary}; same as ${first}`)];
     firstWithChanges.set(changes.join(), action.hostname);

@@ -26,7 +26,7 @@ async function publisher(
 ): Promise<{ folder: string; ensure: () => Promise<{ exitCode?: number; all: string }> }> {
   const folder = mkdtempSync(join(tmpdir(), "tools-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
-  for (const part of ["lab", "config", "package.json"])
+  for (const part of ["lab", "config", "clients", "package.json"])
     cpSync(join(root, part), join(folder, part), { recursive: true });
   symlinkSync(join(root, "node_modules"), join(folder, "node_modules"));
   mkdirSync(join(folder, "etcd-x"));
