@@ -167,11 +167,7 @@ test("manifests and releases move, change and go", async () => {
       await says(run, /waiting for .*apps-c1/);
       await lab.fault("apps-c1", "mend");
       const { exitCode, all } = await run;
-      expect([exitCode === 0, all]).toEqual([
-        false,
-        expect.stringMatching(/kube-system\/cilium is already installed.*run pulumi up again/),
-      ]);
-      await lab.up();
+      expect(exitCode, all).toBe(0);
       expect(await records()).toBe(before);
     },
   );

@@ -10,7 +10,7 @@ test("a stack without any release comes up and is upgraded", async () => {
     apps: [],
   });
   await step("a new cluster waits for no network that nobody declares", async () => {
-    expect((await lab.up()).text).toContain("will be Ready once you install a network");
+    expect((await lab.up()).text).toContain("will be Ready once you install a CNI");
     await lab.writeCredentials();
     expect(await lab.nodes()).toEqual({ "own-c1": "NotReady", "own-w1": "NotReady" });
   });
