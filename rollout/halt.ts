@@ -4,7 +4,7 @@ import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { hasRebooted, isUnverified, pendingChangeOf } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "./declared.ts";
-import { anyApiServer, findNode, listNodes } from "./kubernetes.ts";
+import { anyApiServer, findNode, hasRegistered, listNodes } from "./kubernetes.ts";
 import { assertVerifiable } from "./node-health.ts";
 import { identify } from "./observe.ts";
 import { attempt, retryIfAny } from "./wait.ts";
@@ -50,7 +50,8 @@ async function findPeerProblems(
 ): Promise<string[]> {
   const probe = await context.talos.probe(peer.address);
   const state = probe === "trusted" ? "configured" : (await identify(context, peer, probe)).state;
-  if (state === "maintenance") return object ? [`${nameOf(peer)} is in maintenance mode`] : [];
+  if (state === "maintenance")
+    return hasRegistered(object) ? [`${nameOf(peer)} is in maintenance mode`] : [];
   if (state !== "configured") return [`${nameOf(peer)} is ${state}`];
   if (!isUnverified(object)) return [];
 

@@ -95,3 +95,7 @@ export async function hasCni(api: KubernetesClient): Promise<boolean> {
     spec.template.spec.volumes?.some(({ hostPath }) => hostPath?.path.startsWith("/etc/cni")),
   );
 }
+
+/** A Node that was created in advance, to carry labels and taints, says nothing about a machine. */
+export const hasRegistered = (node: KubernetesNode | undefined) =>
+  Boolean(node?.status.nodeInfo.bootID);

@@ -9,7 +9,7 @@ import { isUnverified } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "./declared.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
-import { findNode, listNodes, readyApiServer, whyNotReady } from "./kubernetes.ts";
+import { findNode, hasRegistered, listNodes, readyApiServer, whyNotReady } from "./kubernetes.ts";
 import { attempt, orUnknown } from "./wait.ts";
 
 /** How many nodes are asked at a time where a call cannot be batched. */
@@ -208,8 +208,7 @@ export async function addDetails(
 /** A node's Node object; undefined if there is none, or if the API did not answer. */
 export function nodeObjectOf({ api }: Observed, node: NodeRef): KubernetesNode | undefined {
   const object = api.state === "ready" ? findNode(api.nodes, node) : undefined;
-  // A Node that was created in advance, to carry labels and taints, says nothing about a machine.
-  return object?.status.nodeInfo.bootID ? object : undefined;
+  return hasRegistered(object) ? object : undefined;
 }
 
 /** Whether a node is, or may be, part of a bootstrapped cluster. */

@@ -1,12 +1,12 @@
 /** Decides whether an import may write to a stack. */
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { join, normalize } from "node:path";
 import { UserError } from "../errors.ts";
-import { readStackFile } from "../load.ts";
+import { readStackFile, stackFiles } from "../load.ts";
 import { secretsSourceOf } from "../schema.ts";
 import { openSecrets } from "../secrets.ts";
-import { isMapping, parseYaml, valueAt } from "../yaml.ts";
+import { isMapping, parseYaml, textsIn, valueAt } from "../yaml.ts";
 
 /** What an import finds under the stack's name. */
 export type Target = "new" | "example" | "same-cluster";
@@ -40,6 +40,7 @@ export async function inspectTarget(
   name: string,
   clusterId: string,
 ): Promise<Target> {
+  assertFolderUnshared(root, name);
   const file = `Pulumi.${name}.yaml`;
   const path = join(root, file);
   const content = existsSync(path) ? parseYaml(file, readFileSync(path, "utf8")) : undefined;
@@ -53,6 +54,17 @@ export async function inspectTarget(
   throw new UserError(
     `${file} is the stack of another cluster. Choose another name: --stack <name>`,
   );
+}
+
+/** An import rewrites `stacks/<name>/`, which a renamed or copied stack may still use. */
+function assertFolderUnshared(root: string, name: string): void {
+  const folder = `stacks/${name}/`;
+  for (const [other, file] of stackFiles(root)) {
+    const values =
+      other === name ? [] : textsIn(parseYaml(file, readFileSync(join(root, file), "utf8")));
+    if (values.some((value) => `${normalize(value)}/`.startsWith(folder)))
+      throw new UserError(`${file} uses files in ${folder}. Choose another name: --stack <name>`);
+  }
 }
 
 async function readIdentity(root: string, name: string): Promise<string> {

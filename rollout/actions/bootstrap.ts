@@ -45,6 +45,7 @@ export async function bootstrapCluster(
     () => readyApiServer(context, node.address),
     { see: "api" },
   );
+  context.log("the API server is ready");
 }
 
 /** Undefined only if every node has said that it has no data. */

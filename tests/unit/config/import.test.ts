@@ -347,6 +347,15 @@ describe.each(["homelab", "phoebe"])("a cluster named like the example %s", (nam
     expect(git(root, "ls-files", "stacks")).not.toMatch(/talsecret|references|apps|ryzen/);
   });
 
+  test("does not replace files that another stack uses", async () => {
+    const root = projectWithExample();
+    writeFileSync(
+      join(root, "Pulumi.prod.yaml"),
+      `config: { phoebe:patches: ./stacks/${name}/patches }`,
+    );
+    await expect(inspectTarget(root, name, "id")).rejects.toThrow("Pulumi.prod.yaml uses files");
+  });
+
   test("does not replace an example that was edited", async () => {
     const root = projectWithExample();
     appendFileSync(join(root, file), "  phoebe:drainTimeout: 60\n");
