@@ -8,9 +8,9 @@ const snapshotPatterns = ["*.db", "*.db.*"];
  * Creates the folder for etcd snapshots, and makes git ignore them because they hold every Secret.
  * Other files in the folder are not affected. Call this before writing a snapshot.
  */
-export function prepareBackupDir(folder: string): void {
+export function prepareBackupDir(folder: string, fileName = "sample.db"): void {
   mkdirSync(folder, { recursive: true, mode: 0o700 });
-  const samples = snapshotPatterns.map((pattern) => pattern.replaceAll("*", "sample"));
+  const samples = [fileName, `${fileName}.part`];
   if (samples.every((sample) => isIgnored(folder, sample))) return;
 
   // In a new folder the file also ignores itself, so that a snapshot leaves the checkout clean.

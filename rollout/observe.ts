@@ -211,6 +211,10 @@ export function nodeObjectOf({ api }: Observed, node: NodeRef): KubernetesNode |
   return hasRegistered(object) ? object : undefined;
 }
 
+/** Whether no node answered, as in a pull request without access to the cluster. */
+export const isOffline = ({ nodes }: Observed) =>
+  [...nodes.values()].every(({ state }) => state === "unreachable");
+
 /** Whether a node is, or may be, part of a bootstrapped cluster. */
 export const mayHaveJoined = (node: ObservedNode | undefined): boolean =>
   node?.state === "configured" && node.details?.joined !== false;

@@ -2,7 +2,7 @@
 import { isUnverified } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { type Declared, nameOf } from "./declared.ts";
-import { addDetails, nodeObjectOf, type Observed, observe, survey } from "./observe.ts";
+import { addDetails, isOffline, nodeObjectOf, type Observed, observe, survey } from "./observe.ts";
 import { plan } from "./plan.ts";
 import { type Plan, reboots } from "./plan-types.ts";
 import { describeStorageProblems } from "./storage/health.ts";
@@ -34,7 +34,8 @@ export async function planRun(
     plan: plan(declared, observed, { ...context.overrides, existedBefore: hasSnapshot }),
   });
   let run = planFor(await addDetails(context, declared.nodes, await surveyed));
-  if (mode === "preview") return addStorageProblems(context, run);
+  if (mode === "preview")
+    return isOffline(run.observed) ? withoutChecks(run) : addStorageProblems(context, run);
 
   const start = context.clock.now();
   const { nodeTimeoutSeconds } = context.cluster;
@@ -67,6 +68,11 @@ function findAwaited(
   // Only the API knows which nodes an earlier run left unverified.
   const awaitsApi = isEarly && api.state !== "ready" && plan.etcdMembers.length > 0;
   return awaitsApi ? [...awaited, `no API server is ready (${api.reason})`] : awaited;
+}
+
+/** `up` has to check a silent cluster. In a pull request, silence must not show as a change. */
+function withoutChecks(run: PlannedRun): PlannedRun {
+  return { ...run, plan: { ...run.plan, needsBootstrap: false, needsReadinessCheck: false } };
 }
 
 async function addStorageProblems(context: ReadContext, run: PlannedRun): Promise<PlannedRun> {

@@ -1,6 +1,6 @@
 /** Completes a preview's plan with what Pulumi recorded, which only resource hooks can read. */
 import type { Declared, NodeSpec } from "./declared.ts";
-import type { ConfiguredNode, Observed, ObservedNode } from "./observe.ts";
+import { type ConfiguredNode, isOffline, type Observed, type ObservedNode } from "./observe.ts";
 import { type PlanOptions, plan } from "./plan.ts";
 import type { PlannedRun } from "./plan-run.ts";
 import type { Plan } from "./plan-types.ts";
@@ -19,7 +19,7 @@ export function planWithRecord(
   steps: readonly RecordedStep[],
   options: PlanOptions,
 ): Plan {
-  const isOffline = [...run.observed.nodes.values()].every(({ state }) => state === "unreachable");
+  const usesRecord = isOffline(run.observed);
   const generations = new Map(
     steps.flatMap(({ input, record }) =>
       input.kind === "config"
@@ -32,7 +32,7 @@ export function planWithRecord(
         : [],
     ),
   );
-  const observed = isOffline ? observeRecord(declared, steps, generations) : run.observed;
+  const observed = usesRecord ? observeRecord(declared, steps, generations) : run.observed;
   const existedBefore = run.hasSnapshot || steps.some(({ input }) => input.kind === "bootstrap");
   const result = plan(withRecordedSecrets(declared, steps), observed, {
     ...options,
@@ -48,7 +48,7 @@ export function planWithRecord(
     !mentioned.includes(hostname);
   return {
     ...result,
-    comparedWith: isOffline ? "record" : "cluster",
+    comparedWith: usesRecord ? "record" : "cluster",
     newMachines: run.plan.newMachines,
     storageProblems: run.plan.storageProblems,
     adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),

@@ -1,5 +1,5 @@
 import { chmodSync, existsSync, readdirSync, renameSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { prepareBackupDir } from "../config/backup-dir.ts";
 import type { SnapshotStore } from "./context.ts";
 
@@ -27,9 +27,9 @@ export function snapshotsIn(folder: string, clusterName: string): SnapshotStore 
     },
 
     async save(label, write) {
-      prepareBackupDir(folder);
       const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
       const path = join(folder, `${clusterName}-${time}-${label}.db`);
+      prepareBackupDir(folder, basename(path));
       // Workers are upgraded in parallel.
       const temporary = `${path}.${process.pid}`;
       try {

@@ -37,3 +37,10 @@ test("snapshots that the runbook writes by hand are ignored in any folder", () =
   expect(names).not.toEqual([]);
   expect(names.filter((name) => !isIgnored(root, `elsewhere/${name}`))).toEqual([]);
 });
+
+test("a snapshot is ignored although a negation matches its name", () => {
+  const root = project({ ".gitignore": "*.db\n*.db.*\n!home-*\n" });
+  execFileSync("git", ["init", "--quiet"], { cwd: root });
+  prepareBackupDir(root, "home-1.db");
+  expect(isIgnored(root, "home-1.db")).toBe(true);
+});
