@@ -126,7 +126,7 @@ test("one more node in a preview", async () => {
     medians.push(unchanged);
     print("  peak memory of the program", `${(await peakMegabytes(lab)).toFixed(0)} MB`);
     if (count > 1) {
-      // Packets to these nodes are dropped, so that only a timeout ends the wait for them.
+      // Nodes that time out instead of failing at once add up to the probe's limit of two seconds.
       for (const { hostname } of set.nodes.slice(-10)) await lab.fault(hostname, "drop");
       print(
         "  what 10 unreachable nodes add",
