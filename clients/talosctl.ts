@@ -10,6 +10,7 @@ import type {
   KubernetesUpgrade,
   MachineConfigs,
   MachineStatus,
+  Probe,
   TalosClient,
 } from "./talos.ts";
 import {
@@ -122,7 +123,7 @@ export class Talosctl implements TalosClient {
       rejectUnauthorized: false,
       timeout: 2000,
     });
-    return new Promise<"trusted" | "untrusted" | "unreachable">((resolve) => {
+    return new Promise<Probe>((resolve) => {
       socket.once("secureConnect", () => resolve(socket.authorized ? "trusted" : "untrusted"));
       socket.once("timeout", () => resolve("unreachable"));
       socket.on("error", ({ code }: NodeJS.ErrnoException) =>

@@ -8,12 +8,10 @@ import { command, openSelectedStack } from "./stack.ts";
 
 await new Command("npm run remove-node --")
   .showHelpAfterError()
-  .description(
-    "Takes a node out of the cluster for good, after its entry was taken out of the stack file.",
-  )
+  .description("Permanently removes a node that is no longer in the stack file.")
   .argument("<hostname>")
   .option("--reset", "drains it, and wipes its configuration and data")
-  .option("--lost", "its machine is gone for good: cleans up after it")
+  .option("--lost", "cleans up after a machine that is permanently gone")
   .option("--address <ip>", "where it is, if neither etcd nor Kubernetes knows it")
   .option("--stack <stack>", "the stack; the selected one, if none is named")
   .action(
@@ -29,7 +27,7 @@ await new Command("npm run remove-node --")
       command(async () => {
         if (Boolean(reset) === Boolean(lost)) {
           throw new UserError(
-            "Say --reset to wipe the machine, or --lost if it is gone for good and will never come back with its disk.",
+            "Use --reset to wipe the machine, or --lost if it and its disk are permanently gone.",
           );
         }
         const stack = await openSelectedStack(named);

@@ -89,7 +89,7 @@ export function protectedChanges(changes: readonly Change[], talosVersion: strin
 
 /**
  * Hashes the protected settings of a config. If a node's hash is one that phoebe recorded, any
- * difference in them is the user's edit; otherwise somebody changed the node. The cluster's random
+ * difference in them is the user's edit; otherwise the node has drifted. The cluster's random
  * tokens are among the settings, so the hash does not help in guessing a weak secret.
  */
 export function hashProtectedSettings(config: string): string {

@@ -4,6 +4,7 @@ import type { ApplyOptions } from "../../clients/talos.ts";
 import { changesBetween } from "../../config/machine-config.ts";
 import type { Context } from "../context.ts";
 import { type NodeSpec, nameOf } from "../declared.ts";
+import { isUp } from "../etcd.ts";
 import type { Confirm } from "../gates.ts";
 import { redactMessage } from "../redact.ts";
 import { attempt, orUnknown, sleep, waitFor, waitUpTo } from "../wait.ts";
@@ -182,10 +183,7 @@ export async function isRebooting(
   bootId: string | undefined,
 ) {
   const [machine] = await talos.machineStatuses([address]);
-  return (
-    !["running", "booting"].includes(machine?.stage as string) ||
-    (await talos.bootId(address)) !== bootId
-  );
+  return !isUp(machine?.stage) || (await talos.bootId(address)) !== bootId;
 }
 
 /** Takes a staged config back if the node answers, so that no later reboot applies it unverified. */

@@ -82,7 +82,7 @@ export async function verifyNode(
     await assertConfigEffective(context, node, { ...expected, effects });
     await applyNodeMetadata(api, node, object, expected.config);
 
-    // An unknown hash is somebody else's change, which verifying must not turn into ours.
+    // An unknown hash is drift, which verification must not record as applied by phoebe.
     const hash = hashProtectedSettings(expected.config);
     const configHashes = configHashesOf(object).includes(hash) ? hash : undefined;
     await annotate(api, object, { unverified: null, cordoned: null, configHashes });
