@@ -5,11 +5,11 @@ import { apiServerPort } from "../clients/credentials.ts";
 import { inParallel, runProgram, talosctlReleases } from "../clients/process.ts";
 import { writeWhole } from "./charts.ts";
 import { parseWith, UserError } from "./errors.ts";
+import { valueAt } from "./immutable.ts";
 import { documentsIn } from "./machine-config.ts";
 import type { Patch } from "./patches.ts";
 import type { Cluster, Node } from "./schema.ts";
 import { type Bundle, bundleSchema, bundleValues, isReference, type Values } from "./secrets.ts";
-import { valueAt } from "./unchangeable.ts";
 import { minorOf } from "./versions.ts";
 import { parseYaml, replaceScalars } from "./yaml.ts";
 

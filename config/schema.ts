@@ -118,7 +118,9 @@ const clusterSchema = z.strictObject({
     .default(false)
     .describe("Installs the SecureBoot variant of Talos. Decided when a machine is installed"),
   allowSchedulingOnControlPlanes: flag().default(false),
-  workerLanes: count().default(1).describe("How many workers may be changed side by side"),
+  maxUnavailableWorkers: count()
+    .default(1)
+    .describe("How many workers may be changed side by side"),
   patches: path().default("patches").describe("The folder of Talos patches"),
   apps: z
     .union([path(), z.array(path())], {

@@ -1,9 +1,9 @@
 /** What Talos runs in a cluster by itself, unless a release takes its place. */
 import type { Release } from "./apps.ts";
 import { ConfigError, type Problem } from "./errors.ts";
+import { valueAt } from "./immutable.ts";
 import { documentsIn } from "./machine-config.ts";
 import type { Patch } from "./patches.ts";
-import { valueAt } from "./unchangeable.ts";
 
 type Documents = ReadonlyMap<string, unknown>;
 

@@ -6,7 +6,7 @@ import { connect, createServer } from "node:net";
 import { join, relative, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { Command } from "commander";
-import { command } from "../commands/stack.ts";
+import { command } from "../cli/stack.ts";
 import { writeWhole } from "../config/charts.ts";
 import { UserError } from "../config/errors.ts";
 import { isRunning, machinesOf, order, startMachines } from "./control.ts";
@@ -124,7 +124,7 @@ program
           writeSecret(join(folder(), `${name}.${stack}`), value);
       await awaitEndpoint(endpoint);
       console.log(`\nThe stack ${stack} is up.\n${restored}`);
-      const { status } = spawnSync("node", ["commands/status.ts"], {
+      const { status } = spawnSync("node", ["cli/status.ts"], {
         cwd: root,
         env: { ...process.env, ...environment(folder(), stack) },
         stdio: "inherit",

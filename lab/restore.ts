@@ -7,9 +7,9 @@
  */
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
+import { command, openSelectedStack } from "../cli/stack.ts";
 import { ApiError, failedAs, RetryableError } from "../clients/errors.ts";
 import { Kubernetes } from "../clients/kubernetes.ts";
-import { command, openSelectedStack } from "../commands/stack.ts";
 import { kubernetesCredentials } from "../config/certificates.ts";
 import { UserError } from "../config/errors.ts";
 import { sendConfigOnce } from "../rollout/actions/send-config.ts";

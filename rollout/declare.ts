@@ -38,7 +38,7 @@ export function declare(stack: OpenedStack): Declared {
       stack.nodes
         .find((node) => node.hostname === hostname)
         ?.patches.find(({ text }) => text.includes(value))?.file,
-    maxUnavailableWorkers: stack.workerLanes,
+    maxUnavailableWorkers: stack.maxUnavailableWorkers,
     // Any release needs a network, whoever provides it.
     expectsCni: stack.releases.length > 0 || nodes.some(hasTalosCni),
     apps: [

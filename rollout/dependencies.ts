@@ -1,7 +1,7 @@
 /** Finds edits that take away an address, a subnet or a volume that the cluster relies on. */
 import { BlockList, isIP } from "node:net";
+import { endpointIn, valueAt as settingAt } from "../config/immutable.ts";
 import { documentsIn } from "../config/machine-config.ts";
-import { endpointIn, valueAt as settingAt } from "../config/unchangeable.ts";
 import { valueAt } from "../config/yaml.ts";
 import type { NodeSpec } from "./declared.ts";
 

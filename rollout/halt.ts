@@ -22,7 +22,7 @@ export async function assertNotHalted(
   { node, peers, runId }: Scope,
 ): Promise<void> {
   const objects = await listNodes(await anyApiServer(context));
-  // The workers of one run go down together, as far as workerLanes allows.
+  // The workers of one run go down together, as far as maxUnavailableWorkers allows.
   const isInOtherLane = (peer: NodeRef) =>
     runId !== undefined &&
     node?.role === "worker" &&

@@ -1,6 +1,7 @@
 /** Kubernetes versions as machine configs state them, so that they are known without the API. */
+
+import { valueAt } from "../config/immutable.ts";
 import { documentsIn } from "../config/machine-config.ts";
-import { valueAt } from "../config/unchangeable.ts";
 import { isOlder } from "../config/versions.ts";
 
 /** Where each image is: up to contract v1.13, and from v1.14 on. */

@@ -1,7 +1,7 @@
 /** Plans one node. The program calls this for every node, and each step again for its own. */
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
+import { endpointIn, keepsRole, roleIn, unchangeable } from "../config/immutable.ts";
 import { changesBetween, placesOf } from "../config/machine-config.ts";
-import { endpointIn, keepsRole, roleIn, unchangeable } from "../config/unchangeable.ts";
 import { isOlder, minorOf, pairProblem, talosPathProblem } from "../config/versions.ts";
 import {
   configHashesOf,

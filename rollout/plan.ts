@@ -1,6 +1,6 @@
 /** Decides what a run does. Pure: the same declaration and observation give the same plan. */
 import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
-import { hasNewForm } from "../config/unchangeable.ts";
+import { hasNewForm } from "../config/immutable.ts";
 import { isOlder, kubernetesPathProblem, minorOf } from "../config/versions.ts";
 import { configHashesOf, hasOurCordon, isUnverified, pendingChangeOf } from "./annotations.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "./declared.ts";

@@ -1,7 +1,7 @@
 /** Removes a node permanently. Only an explicit command runs this, never Pulumi. */
 import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { EtcdMember } from "../../clients/talos.ts";
-import { roleIn } from "../../config/unchangeable.ts";
+import { roleIn } from "../../config/immutable.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, nameOf } from "../declared.ts";
 import { findMemberProblems, memberName, readMembership } from "../etcd.ts";

@@ -20,7 +20,7 @@ test("two machines live a cluster's life, with an interruption, and are given ba
   );
   const args = [...machines.map(({ address }) => inLab(address)), "--to-talos", newer, ...settings];
   const begin = (...more: string[]) =>
-    lab.begin("node", ["commands/acceptance.ts", ...args, ...more]);
+    lab.begin("node", ["tests/acceptance/run.ts", ...args, ...more]);
 
   const { exitCode, all } = await begin();
   expect([exitCode, all]).toEqual([

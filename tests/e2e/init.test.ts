@@ -25,7 +25,7 @@ test("new machines become a cluster", async () => {
     hardware: { "table-1": "nuc", "table-2": "ryzen", "table-3": "rpi" },
   });
   const init = (...args: string[]) =>
-    lab.begin("node", ["commands/init.ts", "127.142.0.0/24", "--name", "table", ...args]);
+    lab.begin("node", ["cli/init.ts", "127.142.0.0/24", "--name", "table", ...args]);
   const answers = ["--disk", "127.142.0.12=50026B76856F1A9C", "--vip", "127.142.0.8"];
 
   await step("without a terminal it says what nobody can propose, and writes nothing", async () => {

@@ -5,7 +5,7 @@ import { Lab, nodes, step, virtualIp } from "./lab.ts";
 const [c1, c2, c3, c4, w1, w2] = nodes("node", "10.110.0", 4, 2);
 const ready = (...names: string[]) => Object.fromEntries(names.map((name) => [name, "Ready"]));
 const removeNode = (lab: Lab, ...args: string[]) =>
-  lab.begin("node", ["commands/remove-node.ts", ...args]);
+  lab.begin("node", ["cli/remove-node.ts", ...args]);
 
 test("a cluster loses, gains and replaces nodes", async () => {
   const set = {
@@ -36,7 +36,7 @@ test("a cluster loses, gains and replaces nodes", async () => {
     await lab.declare({ nodes: [c1, c2, c3, w1] });
     await lab.up();
     expect(await lab.nodes()).toMatchObject(ready("node-w2"));
-    const status = await lab.begin("node", ["commands/status.ts"]);
+    const status = await lab.begin("node", ["cli/status.ts"]);
     expect([status.exitCode, status.all]).toEqual([
       2,
       expect.stringContaining("node-w2 is in the cluster and not declared"),

@@ -49,7 +49,7 @@ test("an upgrade, and one that fails", async () => {
   const snapshot = await step(
     "a cluster whose owner still uses what the next Kubernetes drops",
     async () => {
-      await lab.run("node", "commands/init.ts", "127.157.0.11", "127.157.0.21", "--name", "home");
+      await lab.run("node", "cli/init.ts", "127.157.0.11", "127.157.0.21", "--name", "home");
       edit(/talosVersion: .*/, "talosVersion: v1.14.0");
       edit(/kubernetesVersion: .*/, "kubernetesVersion: v1.36.3");
       const extraArgs = { "runtime-config": "storage.k8s.io/v1beta1=true" };
@@ -105,11 +105,11 @@ test("an upgrade, and one that fails", async () => {
           "--output=jsonpath={.data.version}",
         ),
       ).toBe("1.0.0");
-      return join(fork, (await lab.run("node", "commands/operation.ts", "snapshot-etcd")).trim());
+      return join(fork, (await lab.run("node", "cli/operation.ts", "snapshot-etcd")).trim());
     },
   );
   const rehearse = (...args: string[]) =>
-    execa("node", ["commands/rehearse.ts", "home", ...args], {
+    execa("node", ["cli/rehearse.ts", "home", ...args], {
       cwd: fork,
       reject: false,
       all: true,

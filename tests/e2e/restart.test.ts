@@ -58,7 +58,7 @@ test("what a node had before it has again, or the rollout stops there", async ()
       }
       expect(await lab.fails()).toMatch(lacks);
       expect(await upgraded(), "no further node was touched").toEqual(["back-c1"]);
-      expect((await lab.begin("node", ["commands/status.ts"])).all).toContain(
+      expect((await lab.begin("node", ["cli/status.ts"])).all).toContain(
         "back-c1: an unfinished run cordoned it",
       );
       await lab.fault("back-c1", "mend");
@@ -116,7 +116,7 @@ test("two runs at once never take two control plane nodes away", async () => {
 
   await step("two upgrades by hand", async () => {
     const runs = ["race-c1", "race-c2"].map((name) =>
-      lab.begin("node", ["commands/operation.ts", "reconfigure", name]),
+      lab.begin("node", ["cli/operation.ts", "reconfigure", name]),
     );
     const ended = await Promise.all(runs);
     expect(

@@ -14,7 +14,7 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
   const lab = await Lab.start("storage", {
     endpoint: "https://10.116.0.11:6443",
     nodes: declared,
-    workerLanes: 3,
+    maxUnavailableWorkers: 3,
     ...versions,
   });
   lab.write(
@@ -115,9 +115,9 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
       "--namespace=default",
       "--timeout=60s",
     );
-    await lab.declare({ workerLanes: 1 }); // so that the last one has its turn after data-w2
+    await lab.declare({ maxUnavailableWorkers: 1 }); // so that the last one has its turn after data-w2
     await killed(/budget default\/slow allows no eviction from data-w2 now[\s\S]*draining data-w2/);
-    await lab.declare({ workerLanes: 3 });
+    await lab.declare({ maxUnavailableWorkers: 3 });
     expect(await lab.nodes()).toMatchObject({ "data-w2": "Ready, cordoned" });
     await lab.kubectl("delete", "poddisruptionbudget", "slow", "--namespace=default");
   });
@@ -171,7 +171,7 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
     storage.isHeld = true;
     await lab.declare({ nodes: declared.slice(0, 3) });
     const remove = (env: Record<string, string>) =>
-      lab.begin("node", ["commands/remove-node.ts", "data-w3", "--reset"], {
+      lab.begin("node", ["cli/remove-node.ts", "data-w3", "--reset"], {
         env,
       });
     expect((await remove({ STORAGE_TIMEOUT: "6" })).all).toMatch(

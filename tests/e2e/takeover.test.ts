@@ -117,7 +117,7 @@ test("a cluster made by hand keeps its configuration, its boots and its data", a
     const talosconfig = join(lab.folder, "talosconfig.lab");
     const said = await lab.run(
       "node",
-      "commands/import.ts",
+      "cli/import.ts",
       inLab("10.150.0.11"),
       "--talosconfig",
       talosconfig,

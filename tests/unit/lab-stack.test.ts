@@ -23,12 +23,12 @@ test("addresses move to this computer, and all else stays", () => {
   writeFileSync(join(here, "Pulumi.homelab.yaml"), "encryptionsalt: v1:salt\nconfig: {}\n");
   const { cluster, text } = deriveStack(
     here,
-    lab("homelab", { kubernetesVersion: "v1.36.3", workerLanes: "2" }),
+    lab("homelab", { kubernetesVersion: "v1.36.3", maxUnavailableWorkers: "2" }),
   );
   expect(cluster).toMatchObject({
     endpoint: "https://127.168.1.100:6443",
     kubernetesVersion: "v1.36.3",
-    workerLanes: 2,
+    maxUnavailableWorkers: 2,
   });
   expect(cluster.nodes.map(({ address }) => address)).toEqual([
     "127.168.1.101",

@@ -3,7 +3,7 @@
  *
  *     SIMULATION_SEED=7 SIMULATION_COUNT=100000 node tests/simulation/generated/property.ts
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { play } from "./play.ts";
 import { scenarios } from "./scenario.ts";
 

@@ -1,5 +1,5 @@
 /** Scenarios as plain data, and their generator. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type ClusterFault, clusterFaults } from "../model/cluster.ts";
 import { type MachineFault, machineFaults } from "../model/machine.ts";
 import type { PatchName } from "../model/machine-config.ts";

@@ -5,13 +5,7 @@ import { Lagging, type Timer } from "./scheduler.ts";
 
 /** The Talos API answers in every stage but `down`. */
 export type Stage =
-  | "down"
-  | "maintenance"
-  | "installing"
-  | "booting"
-  | "running"
-  | "rebooting"
-  | "resetting";
+  "down" | "maintenance" | "installing" | "booting" | "running" | "rebooting" | "resetting";
 
 export const machineFaults = [
   "powerOff",

@@ -60,7 +60,7 @@ beforeAll(async () => {
   );
   listen();
   bundle = await generateSecrets("v1.6");
-  const cluster = parseCluster({ ...values, nodes, workerLanes: 2 });
+  const cluster = parseCluster({ ...values, nodes, maxUnavailableWorkers: 2 });
   const patch = { file: "env.yaml", text: `machine: { env: { PLANTED: ${planted} } }` };
   const rendered = await renderConfigs(
     cluster,

@@ -273,7 +273,7 @@ describe("run again", () => {
     const file = join(root, "Pulumi.home.yaml");
     writeFileSync(
       file,
-      `${readFileSync(file, "utf8").replace("  phoebe:nodes", "  # in the cellar\n  phoebe:nodes")}  phoebe:workerLanes: 2\nencryptionsalt: v1:abc\n`,
+      `${readFileSync(file, "utf8").replace("  phoebe:nodes", "  # in the cellar\n  phoebe:nodes")}  phoebe:maxUnavailableWorkers: 2\nencryptionsalt: v1:abc\n`,
     );
     await expect(imported(cluster, root)).rejects.toThrow(
       "git does not have them as they are: git add Pulumi.home.yaml stacks/home",

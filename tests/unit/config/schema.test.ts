@@ -58,13 +58,13 @@ describe("a mistake in a stack file is told with its place and what to do", () =
 
   test("all of them at once", () => {
     expect(() =>
-      parseCluster({ ...values, endpoint: "x", workerLanes: 0, secureBoot: "no" }),
+      parseCluster({ ...values, endpoint: "x", maxUnavailableWorkers: 0, secureBoot: "no" }),
     ).toThrow(/3 problems/);
   });
 });
 
 test("Pulumi hands values over as text", () => {
-  expect(typed("workerLanes", "2")).toBe(2);
+  expect(typed("maxUnavailableWorkers", "2")).toBe(2);
   expect(typed("secureBoot", "true")).toBe(true);
   expect(typed("nodes", JSON.stringify(values.nodes))).toEqual(values.nodes);
   expect(typed("clusterName", "123")).toBe("123");

@@ -3,7 +3,7 @@ import { chmodSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { stringify } from "yaml";
-import { openSelectedStack } from "../../../commands/stack.ts";
+import { openSelectedStack } from "../../../cli/stack.ts";
 import { openStack, readStack } from "../../../config/load.ts";
 import { generateSecrets } from "../../../config/render.ts";
 import type { SecretsSource } from "../../../config/schema.ts";

@@ -108,10 +108,10 @@ async function rehearse(
       );
     await step("getting the lab's programs", "got the lab's programs", () => lab(root, "build"));
     const { PATH = "" } = environment(folder, stack); // its talosctl is there now
-    await run("node", ["commands/validate.ts", stack], { env: { PATH } });
+    await run("node", ["cli/validate.ts", stack], { env: { PATH } });
     if (data && !snapshot) {
       const take = () =>
-        run("node", ["commands/operation.ts", "snapshot-etcd", "--stack", stack], {
+        run("node", ["cli/operation.ts", "snapshot-etcd", "--stack", stack], {
           env: { PATH },
         });
       taken = (

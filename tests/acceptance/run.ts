@@ -19,20 +19,20 @@ import {
 } from "node:fs";
 import { Command } from "commander";
 import { parse, parseAllDocuments, stringify } from "yaml";
-import { RetryableError } from "../clients/errors.ts";
-import type { KubernetesNode } from "../clients/kubernetes-types.ts";
-import { runProgram } from "../clients/process.ts";
-import { abortOnSignals, systemClock } from "../clients/system.ts";
-import { Talosctl } from "../clients/talosctl.ts";
-import { readTable } from "../clients/talosctl-output.ts";
-import { talosCredentials } from "../config/certificates.ts";
-import { Errors, UserError } from "../config/errors.ts";
-import { type OpenedStack, openStack, readStack, readStackFile } from "../config/load.ts";
-import { changesBetween, placesOf } from "../config/machine-config.ts";
-import { type Node, typed } from "../config/schema.ts";
-import { minorOf } from "../config/versions.ts";
-import { waitFor } from "../rollout/wait.ts";
-import { command, pulumi, root } from "./stack.ts";
+import { command, pulumi, root } from "../../cli/stack.ts";
+import { RetryableError } from "../../clients/errors.ts";
+import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
+import { runProgram } from "../../clients/process.ts";
+import { abortOnSignals, systemClock } from "../../clients/system.ts";
+import { Talosctl } from "../../clients/talosctl.ts";
+import { readTable } from "../../clients/talosctl-output.ts";
+import { talosCredentials } from "../../config/certificates.ts";
+import { Errors, UserError } from "../../config/errors.ts";
+import { type OpenedStack, openStack, readStack, readStackFile } from "../../config/load.ts";
+import { changesBetween, placesOf } from "../../config/machine-config.ts";
+import { type Node, typed } from "../../config/schema.ts";
+import { minorOf } from "../../config/versions.ts";
+import { waitFor } from "../../rollout/wait.ts";
 
 const stopped = abortOnSignals();
 const waiting = {
@@ -173,11 +173,7 @@ function stepsFor(
       also: async (log) => {
         // A run that was interrupted may have removed it.
         if (await kubectl("get", "node", last.hostname, "--ignore-not-found", "--output=name"))
-          await logged(log, process.execPath, [
-            "commands/remove-node.ts",
-            last.hostname,
-            "--reset",
-          ]);
+          await logged(log, process.execPath, ["cli/remove-node.ts", last.hostname, "--reset"]);
         await disksOf(last.address);
       },
     },

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
-import { unchangeable } from "../../../config/unchangeable.ts";
+import { unchangeable } from "../../../config/immutable.ts";
 
 const endpoint = "https://10.0.0.8:6443";
 const yaml = (...documents: object[]) =>
