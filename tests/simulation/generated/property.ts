@@ -10,7 +10,8 @@ import { scenarios } from "./scenario.ts";
 /**
  * Returns how often each kind of call, incident and outcome occurred.
  *
- * @throws With the seed, a shrunk scenario and its history.
+ * @throws With a shrunk scenario, its seed and its path; the cause is its history. To replay it,
+ *   set SIMULATION_SEED, SIMULATION_PATH and SIMULATION_COUNT=1.
  */
 export async function checkScenarios(): Promise<Record<string, number>> {
   const { SIMULATION_SEED = "1", SIMULATION_COUNT = "1000", SIMULATION_PATH } = process.env;
@@ -19,21 +20,16 @@ export async function checkScenarios(): Promise<Record<string, number>> {
     counts[what] = (counts[what] ?? 0) + 1;
   };
 
-  const result = await fc.check(
-    fc.asyncProperty(scenarios, (scenario) => play(scenario, tally)),
+  await fc.assert(
+    fc.property(scenarios, (scenario) => play(scenario, tally)),
     {
       seed: Number(SIMULATION_SEED),
       numRuns: Number(SIMULATION_COUNT),
       path: SIMULATION_PATH,
-      unbiased: true,
+      plugins: [fc.unbiased()],
     },
   );
-  if (!result.failed) return counts;
-  throw new Error(
-    `Scenario ${result.numRuns} failed. To replay it: SIMULATION_SEED=${result.seed} ` +
-      `SIMULATION_PATH=${result.counterexamplePath} SIMULATION_COUNT=1\n\n` +
-      `${JSON.stringify(result.counterexample?.[0])}\n\n${result.errorInstance}`,
-  );
+  return counts;
 }
 
 if (import.meta.main) {

@@ -63,11 +63,11 @@ describe("the disk for Talos", () => {
   });
 });
 
-test("an expression matches the chosen disk, and no other", () => {
+test("an expression matches the chosen disk, and no other", async () => {
   // Few different values, so that disks have them in common.
   const text = fc.constantFrom("a", "b", "", undefined);
   const spec = fc.record({ serial: text, wwid: text, bus_path: text });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(spec, { minLength: 1, maxLength: 5 }), (specs) => {
       const disks = specs.map((one, index) => ({ ...disk(`sd${index}`), ...one }) as Disk);
       for (const chosen of disks) {
