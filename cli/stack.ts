@@ -3,9 +3,10 @@ import { existsSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { UserError } from "../config/errors.ts";
 import { type OpenedStack, openStack, readStack, readStackFile } from "../config/load.ts";
+import { projectRoot } from "../config/paths.ts";
 
 /** The project's folder. */
-export const root = resolve(import.meta.dirname, "..");
+export const root = projectRoot;
 
 // npm puts a pulumi of its own first on PATH, which would download itself now.
 const folders = (process.env.PATH ?? "")

@@ -8,6 +8,7 @@ import { parseWith, UserError } from "./errors.ts";
 import { valueAt } from "./immutable.ts";
 import { documentsIn } from "./machine-config.ts";
 import type { Patch } from "./patches.ts";
+import { projectRoot } from "./paths.ts";
 import type { Cluster, Node } from "./schema.ts";
 import { type Bundle, bundleSchema, bundleValues, isReference, type Values } from "./secrets.ts";
 import { minorOf } from "./versions.ts";
@@ -60,8 +61,8 @@ async function cached(key: readonly string[], render: () => Promise<string>): Pr
     ...key,
   ];
   const file = join(
-    import.meta.dirname,
-    "../node_modules/.cache/configs",
+    projectRoot,
+    "node_modules/.cache/configs",
     createHash("sha256").update(JSON.stringify(made)).digest("hex"),
   );
   if (!existsSync(file)) writeWhole(file, await render());

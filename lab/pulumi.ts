@@ -9,10 +9,12 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { dirname, join, relative } from "node:path";
+import { createRequire } from "node:module";
+import { dirname, join, relative, resolve } from "node:path";
 import { text } from "node:stream/consumers";
 import { parse } from "yaml";
 import { UserError } from "../config/errors.ts";
+import { packageScript } from "../config/paths.ts";
 import { writeSecret } from "./stack.ts";
 import {
   cache,
@@ -51,6 +53,7 @@ export function environment(folder: string, stack: string): Record<string, strin
     KUBECONFIG: join(folder, `kubeconfig.${stack}`),
     KUBECACHEDIR: join(folder, "kubectl"),
     TALOSCONFIG: join(folder, `talosconfig.${stack}`),
+    LAB_TOOLS: cache,
     PHOEBE_LAB: relative(root, folder),
   };
 }
@@ -83,10 +86,7 @@ export async function preparePrograms(folder: string, kubernetesVersion: string)
     symlinkSync(target, join(commands, name));
   }
   const program = programOf(pulumi());
-  // `npx pulumi` looks here.
-  const versions = join(home, "versions", pulumi().version.slice(1));
-  mkdirSync(versions, { recursive: true });
-  if (!existsSync(join(versions, "bin"))) symlinkSync(dirname(program), join(versions, "bin"));
+  writePluginRunner(commands);
   // A Pulumi that was downloaded has its language host beside it.
   const host = join(dirname(program), "pulumi-language-nodejs");
   if (!existsSync(host)) writeLauncher(host, "nodejs");
@@ -96,7 +96,7 @@ export async function preparePrograms(folder: string, kubernetesVersion: string)
 async function preparePlugins(): Promise<boolean> {
   const plugins = ["@pulumiverse/talos", "@pulumi/kubernetes", "@pulumi/command"].map((name) => {
     const description = JSON.parse(
-      readFileSync(join(root, "node_modules", name, "package.json"), "utf8"),
+      readFileSync(createRequire(import.meta.url).resolve(`${name}/package.json`), "utf8"),
     ) as {
       pulumi: { name: string; version: string };
     };
@@ -116,10 +116,20 @@ async function preparePlugins(): Promise<boolean> {
 /** An official plugin is a large program. */
 const isLauncher = (path: string) => existsSync(path) && statSync(path).size < 1000;
 
+/** Projects share the launchers, so each finds its project's plugin through the lab's PATH. */
 function writeLauncher(path: string, plugin: string): void {
   mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-  const script = `NODE_COMPILE_CACHE="${root}/node_modules/.cache/node" exec node "${root}/lab/plugins/${plugin}.ts" "$@"`;
-  writeFileSync(path, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  writeFileSync(path, `#!/bin/sh\nexec phoebe-lab-plugin ${plugin} "$@"\n`, { mode: 0o755 });
+}
+
+function writePluginRunner(commands: string): void {
+  const script = `#!/bin/sh
+plugin=$1
+shift
+export NODE_COMPILE_CACHE="${root}/node_modules/.cache/node"
+exec node "${packageScript("lab/plugins/$plugin.ts")}" "$@"
+`;
+  writeFileSync(join(commands, "phoebe-lab-plugin"), script, { mode: 0o755 });
 }
 
 /**
@@ -133,8 +143,8 @@ export function writeCommand(
   evalLine: string,
 ): void {
   const own = join(folder, `Pulumi.${stack}.yaml`);
-  const files = sources.map((file) => `"${join(root, file)}"`).join(" ");
-  const follow = `node "${root}/lab/commands.ts" follow --dir "${folder}" --stack ${stack}`;
+  const files = sources.map((file) => `"${resolve(root, file)}"`).join(" ");
+  const follow = `node "${packageScript("lab/commands.ts")}" follow --dir "${folder}" --stack ${stack}`;
   const script = `#!/bin/sh
 case "$PULUMI_OPTION_CONFIG_FILE $1" in
 "${own} "up | "${own} "update | "${own} "preview | "${own} "refresh)

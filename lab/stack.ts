@@ -17,6 +17,7 @@ import { readApps } from "../config/apps.ts";
 import { archiveOf, writeWhole } from "../config/charts.ts";
 import { ConfigError, type Problem } from "../config/errors.ts";
 import { readStackFile } from "../config/load.ts";
+import { packageRoot } from "../config/paths.ts";
 import { type Cluster, parseCluster, secretsSourceOf } from "../config/schema.ts";
 import {
   type Bundle,
@@ -159,7 +160,7 @@ export async function packCharts(stack: string, { apps, chartMirror }: Cluster):
   const { chartMirror: own } = readStackFile(root, `Pulumi.${stack}.yaml`);
   for (const release of readApps(root, apps).releases) {
     const { chart, version } = release;
-    const source = join(root, "lab/charts", chart);
+    const source = join(packageRoot, "lab/charts", chart);
     const archive = join(root, charts, `${chart}-${version}.tgz`);
     if (!existsSync(source)) {
       writeWhole(archive, await archiveOf(root, String(own ?? release.repository), release));

@@ -20,10 +20,19 @@ import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { UserError } from "../config/errors.ts";
+import { packageRoot, projectRoot, userCacheDir } from "../config/paths.ts";
 
-export const root = resolve(import.meta.dirname, "..");
-/** All labs of this clone share it, and a reset keeps it. */
-export const cache = join(root, ".lab/tools");
+export const root = projectRoot;
+
+/**
+ * Where tools are kept: in `LAB_TOOLS`, else in the project's `.lab/tools` if the user has created
+ * that folder, else in the user's cache directory. Nothing in it may refer to a project.
+ */
+export const cache = resolve(
+  process.env.LAB_TOOLS ||
+    [join(projectRoot, ".lab/tools")].find(existsSync) ||
+    join(userCacheDir(), "tools"),
+);
 
 /** Programs that are released together, in one folder. */
 interface Tool {
@@ -45,7 +54,7 @@ export const programOf = (tool: Tool, program: string = tool.name) => join(folde
 
 /** The version of a Go package's module, in the one place that states it. */
 function pinned(module: string, path: string): string {
-  const file = join(root, "lab/tools", module, "go.mod");
+  const file = join(packageRoot, "lab/tools", module, "go.mod");
   const [, version = ""] =
     new RegExp(`${path} (v\\S+)`).exec(existsSync(file) ? readFileSync(file, "utf8") : "") ?? [];
   return version;
@@ -128,7 +137,7 @@ export function kubernetes(version: string): Tool {
 
 /** The versions of Kubernetes that can be built here. */
 export const kubernetesVersions = () =>
-  globSync(join(root, "lab/tools/kubernetes-*"))
+  globSync(join(packageRoot, "lab/tools/kubernetes-*"))
     .map((folder) => pinned(basename(folder), "k8s.io/kubernetes"))
     .sort();
 
@@ -161,7 +170,7 @@ export async function ensure(tools: readonly Tool[]): Promise<void> {
   const missing = () => tools.filter((tool) => !existsSync(folderOf(tool)));
   if (missing().length === 0) return;
   mkdirSync(cache, { recursive: true, mode: 0o700 });
-  const release = await lock("tools", "waiting until another lab has got its programs");
+  const release = await lock(cache, "waiting until another lab has got its programs");
   try {
     const published = missing().filter(({ releases }) => releases.length > 0);
     if (published.length > 0 && (await isOnline())) {
@@ -185,7 +194,7 @@ export async function ensure(tools: readonly Tool[]): Promise<void> {
 }
 
 const isInWorkspace = ({ module }: Tool) =>
-  readFileSync(join(root, "lab/go.work"), "utf8").includes(`./tools/${module}\n`);
+  readFileSync(join(packageRoot, "lab/go.work"), "utf8").includes(`./tools/${module}\n`);
 
 /** Everything for Go that all builds have in common: with other flags it would compile the same libraries again. */
 export const goEnvironment = {
@@ -224,7 +233,7 @@ async function build(tool: Tool): Promise<void> {
       ...Object.values(packages),
     ];
     const options = {
-      cwd: join(root, "lab/tools", module ?? ""),
+      cwd: join(packageRoot, "lab/tools", module ?? ""),
       env: isInWorkspace(tool) ? {} : { GOWORK: "off" },
     };
     await step(`building ${what}`, `built ${what}`, () => go(args, options));
@@ -237,16 +246,18 @@ async function build(tool: Tool): Promise<void> {
 }
 
 /** The program that simulates machines; built anew when its source has changed. */
-export const machines = join(root, ".lab/bin/machines");
+export const machines = join(packageRoot, ".lab/bin/machines");
 
 export async function buildMachines(): Promise<void> {
-  const sources = globSync(join(root, "lab/{go.work,machines/**/*.{go,mod,sum,yaml}}"));
+  const sources = globSync(join(packageRoot, "lab/{go.work,machines/**/*.{go,mod,sum,yaml}}"));
   const since = existsSync(machines) ? statSync(machines).mtimeMs : 0;
   if (!sources.some((file) => statSync(file).mtimeMs > since)) return;
   mkdirSync(join(machines, ".."), { recursive: true });
   const unfinished = `${machines}.${process.pid}`;
   const run = () =>
-    go(["build", "-ldflags", "-s -w", "-o", unfinished, "."], { cwd: join(root, "lab/machines") });
+    go(["build", "-ldflags", "-s -w", "-o", unfinished, "."], {
+      cwd: join(packageRoot, "lab/machines"),
+    });
   await inTurn(() => step("building the simulated machines", "built the simulated machines", run));
   renameSync(unfinished, machines);
 }
@@ -368,7 +379,7 @@ function run(program: string, args: readonly string[]): Promise<void> {
 /** Keeps others out until the function that it returns is called, or this process ends in any way. */
 export async function lock(name: string, waiting: string): Promise<() => void> {
   // A socket without a file: the kernel takes it back.
-  const address = `\0lab-${createHash("sha256").update(join(root, name)).digest("hex").slice(0, 40)}`;
+  const address = `\0lab-${createHash("sha256").update(name).digest("hex").slice(0, 40)}`;
   for (let tries = 0; ; tries++) {
     const server = createServer().unref();
     const isTaken = await new Promise<boolean>((done, fail) => {

@@ -29,7 +29,7 @@ export async function makeFork(): Promise<{ phoebe: string; fork: string }> {
   await commit(phoebe);
   await git(folder, "clone", "--quiet", phoebe, fork);
   mkdirSync(join(fork, ".lab"));
-  for (const built of ["node_modules", ".lab/bin", ".lab/tools"])
+  for (const built of ["node_modules", ".lab/bin"])
     symlinkSync(join(root, built), join(fork, built));
   return { phoebe, fork };
 }

@@ -44,7 +44,10 @@ async function publisher(
   });
   await new Promise<void>((listening) => server.listen(0, "127.0.0.1", listening));
   onTestFinished(() => void server.close());
-  const env = { LAB_PUBLISHERS: `http://127.0.0.1:${(server.address() as AddressInfo).port}` };
+  const env = {
+    LAB_TOOLS: join(folder, ".lab/tools"),
+    LAB_PUBLISHERS: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+  };
   const script = `import { ensure, etcd, kubernetes } from "./lab/tools.ts";
     await ensure([etcd(), kubernetes("v1.37.99")]).catch(({ message }) => { console.error(message); process.exitCode = 1; });`;
   const run = () =>
