@@ -1,5 +1,5 @@
 # phoebe's secrets, as `talosctl gen secrets` writes them. Each value is kept in 1Password under its reference.
-# `npm run secrets -- check phoebe` says whether they can be read.
+# `phoebe secrets check --stack phoebe` says whether they can be read.
 cluster:
   id: op://homelab/phoebe-talos/cluster.id
   secret: op://homelab/phoebe-talos/cluster.secret

@@ -1,11 +1,10 @@
 /**
- * `npm run import`: makes a stack from the machine configs of a running cluster. It changes nothing on the nodes.
+ * `phoebe import`: makes a stack from the machine configs of a running cluster. It changes nothing on the nodes.
  * 1. Read the configs, from nodes or files  2. Make a stack of them, and compare  3. Write it  4. Say what is left to do
  */
 import { existsSync, globSync, readFileSync, statSync } from "node:fs";
 import { homedir } from "node:os";
 import { join, resolve } from "node:path";
-import { Command } from "commander";
 import type { Credentials } from "../clients/credentials.ts";
 import { Kubernetes } from "../clients/kubernetes.ts";
 import { inParallel, runProgram } from "../clients/process.ts";
@@ -21,7 +20,7 @@ import { writeStack } from "../config/import/write.ts";
 import { hostnamePattern, type Node } from "../config/schema.ts";
 import { valuesFile } from "../config/secrets.ts";
 import { isMapping, parseDocuments, parseYaml } from "../config/yaml.ts";
-import { command, root } from "./stack.ts";
+import { root } from "./stack.ts";
 
 interface Options {
   stack?: string;
@@ -30,60 +29,36 @@ interface Options {
   encrypted?: string;
 }
 
-await new Command("npm run import --")
-  .showHelpAfterError()
-  .description(
-    "Makes a stack from the machine configs of a running cluster, and compares both. It changes nothing on the nodes.",
-  )
-  .argument(
-    "<nodes or files...>",
-    "the address of a control plane node, which knows the others; or machine configs, or folders of them",
-  )
-  .option("--stack <name>", "the stack's name; the cluster's, if none is given")
-  .option("--talosconfig <file>", "by which the nodes let you in; talosctl's own, if none is given")
-  .option(
-    "--address <hostname=ip>",
-    "a node's address, where a file does not say it",
-    (one, all: Map<string, string> = new Map()) =>
-      all.set(...(one.split("=", 2) as [string, string])),
-  )
-  .option(
-    "--encrypted <file>",
-    "a file of SOPS, such as talenv.sops.yaml, whose values are secret wherever they stand",
-  )
-  .action((targets: string[], options: Options) =>
-    command(async () => {
-      const paths = targets.map((target) => resolve(process.env.INIT_CWD ?? "", target));
-      const areFiles = paths.some((path) => existsSync(path));
-      const found = areFiles ? readFiles(paths) : await askNodes(targets, options.talosconfig);
-      const name =
-        options.stack ??
-        clusterNameIn(/^ *clusterName: "?([^\s"]+)/m.exec(found[0]?.text ?? "")?.[1] ?? "");
-      if (!hostnamePattern.test(name))
-        throw new UserError("What is the stack to be called? Add --stack <name>");
-      const secrets = options.encrypted
-        ? await valuesIn(resolve(process.env.INIT_CWD ?? "", options.encrypted))
-        : [];
-      const imported = await importStack(name, found, {
-        addresses: options.address,
-        secrets,
-        findSchematic,
-      });
-      const target = await inspectTarget(root, name, imported.bundle.cluster.id);
-      const isNew = target !== "same-cluster";
-      // Files do not say who has the network, and what is not declared is left alone.
-      const release =
-        isNew && !areFiles && !imported.hasOwnNetwork ? await findCilium(imported) : undefined;
-      writeStack(root, name, imported, target, release);
-      if (target === "example") console.log(`Replaced the example stack ${name}.`);
-      const unsure =
-        "has the Talos version and the schematic of the installer that the files name, and arm64 nowhere. Correct them to what runs";
-      if (areFiles) imported.toDo.push({ path: `Pulumi.${name}.yaml`, repair: unsure });
-      report(name, imported, isNew, release);
-      return imported.differences.size > 0 ? 2 : 0;
-    }),
-  )
-  .parseAsync();
+export async function importCluster(targets: string[], options: Options): Promise<number> {
+  const paths = targets.map((target) => resolve(process.env.INIT_CWD ?? "", target));
+  const areFiles = paths.some((path) => existsSync(path));
+  const found = areFiles ? readFiles(paths) : await askNodes(targets, options.talosconfig);
+  const name =
+    options.stack ??
+    clusterNameIn(/^ *clusterName: "?([^\s"]+)/m.exec(found[0]?.text ?? "")?.[1] ?? "");
+  if (!hostnamePattern.test(name))
+    throw new UserError("What is the stack to be called? Add --stack <name>");
+  const secrets = options.encrypted
+    ? await valuesIn(resolve(process.env.INIT_CWD ?? "", options.encrypted))
+    : [];
+  const imported = await importStack(name, found, {
+    addresses: options.address,
+    secrets,
+    findSchematic,
+  });
+  const target = await inspectTarget(root, name, imported.bundle.cluster.id);
+  const isNew = target !== "same-cluster";
+  // Files do not say who has the network, and what is not declared is left alone.
+  const release =
+    isNew && !areFiles && !imported.hasOwnNetwork ? await findCilium(imported) : undefined;
+  writeStack(root, name, imported, target, release);
+  if (target === "example") console.log(`Replaced the example stack ${name}.`);
+  const unsure =
+    "has the Talos version and the schematic of the installer that the files name, and arm64 nowhere. Correct them to what runs";
+  if (areFiles) imported.toDo.push({ path: `Pulumi.${name}.yaml`, repair: unsure });
+  report(name, imported, isNew, release);
+  return imported.differences.size > 0 ? 2 : 0;
+}
 
 function readFiles(paths: readonly string[]): FoundConfig[] {
   const missing = paths.find((path) => !existsSync(path));
@@ -247,5 +222,5 @@ function report(
   console.log(
     `\n${count} ${count === 1 ? "node" : "nodes"}, ${places} ${places === 1 ? "difference" : "differences"}: ${meaning}`,
   );
-  console.log(`Next: npm run validate -- Pulumi.${name}.yaml`);
+  console.log(`Next: phoebe validate --stack ${name}`);
 }

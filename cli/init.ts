@@ -1,12 +1,11 @@
 /**
- * `npm run init`: looks at new machines, and writes a stack for them. It changes nothing on them.
+ * `phoebe init`: looks at new machines, and writes a stack for them. It changes nothing on them.
  * 1. Find machines in maintenance mode  2. Look at their hardware  3. Propose, and ask  4. Write the stack
  */
 import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { BlockList, isIPv4 } from "node:net";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline/promises";
-import { Command } from "commander";
 import { parse, stringify } from "yaml";
 import { canConnect } from "../clients/network.ts";
 import { ProgramError } from "../clients/process.ts";
@@ -32,52 +31,30 @@ import { generateSecrets } from "../config/render.ts";
 import { hostnamePattern } from "../config/schema.ts";
 import { readSecretsFile } from "../config/secrets.ts";
 import { isOlder, minorOf } from "../config/versions.ts";
-import { command, root } from "./stack.ts";
+import { root } from "./stack.ts";
 
 interface Options {
-  name?: string;
+  stack?: string;
   controlPlane?: string;
   hostnames?: string;
-  disk?: string[];
+  disk?: Map<string, string>;
   vip?: string;
   secrets?: string;
 }
 
 const talos = new Talosctl({ ca: "", crt: "", key: "" }); // a machine in maintenance mode asks for none
 
-await new Command("npm run init --")
-  .showHelpAfterError()
-  .description(
-    "Looks at machines in Talos's maintenance mode and writes a stack for them. What it cannot know it asks, or an option says it.",
-  )
-  .argument(
-    "<addresses...>",
-    "the machines, or a network to look for them in, such as 192.168.1.0/24",
-  )
-  .option("--name <name>", "of the stack and the cluster")
-  .option("--control-plane <addresses>", "the machines that run the control plane")
-  .option("--hostnames <names>", "of the machines, in the order of their addresses")
-  .option(
-    "--disk <address=disk>",
-    "where Talos is installed on one machine: a serial number, a WWID or a device",
-    (one, all: string[] = []) => [...all, one],
-  )
-  .option("--vip <address>", "a free address that the control plane nodes share")
-  .option("--secrets <file>", "the cluster's secrets, instead of new ones")
-  .action((targets: string[], options: Options) =>
-    command(async () => {
-      if (options.name) assertFree(options.name);
-      if (options.secrets) readSecretsFile(root, options.secrets);
-      const versions = newestVersions();
-      const machines: Machine[] = [];
-      for (const address of await find(targets))
-        machines.push(await look(address, versions.talosContract));
-      for (const [index, machine] of machines.entries()) show(index + 1, machine);
-      await write({ ...(await decide(machines, options)), versions, secrets: options.secrets });
-      return 0;
-    }),
-  )
-  .parseAsync();
+export async function init(targets: string[], options: Options): Promise<number> {
+  if (options.stack) assertFree(options.stack);
+  if (options.secrets) readSecretsFile(root, options.secrets);
+  const versions = newestVersions();
+  const machines: Machine[] = [];
+  for (const address of await find(targets))
+    machines.push(await look(address, versions.talosContract));
+  for (const [index, machine] of machines.entries()) show(index + 1, machine);
+  await write({ ...(await decide(machines, options)), versions, secrets: options.secrets });
+  return 0;
+}
 
 /** Nothing that exists is overwritten. */
 function assertFree(name: string): string {
@@ -326,8 +303,8 @@ async function decide(
 
   try {
     const name = await ask(
-      "--name",
-      options.name,
+      "--stack",
+      options.stack,
       "What is the cluster's name?",
       "home",
       assertFree,
@@ -368,9 +345,7 @@ async function decide(
       },
     );
 
-    const saidDisks = new Map(
-      options.disk?.map((said) => said.split(/=(.*)/s, 2) as [string, string]),
-    );
+    const saidDisks = new Map(options.disk);
     for (const address of saidDisks.keys())
       if (!machines.some((machine) => machine.address === address))
         throw new UserError(`--disk ${address}: no such machine was found.`);

@@ -1,5 +1,5 @@
 /**
- * `npm run rehearse`: the change that is declared here happens in a lab first.
+ * `phoebe rehearse`: the change that is declared here happens in a lab first.
  *   1. The cluster as a commit declares it, with a snapshot of the real one's data
  *   2. What in there would the declared Kubernetes refuse, and what would block a drain?
  *   3. `pulumi preview` and `pulumi up` of what is declared now
@@ -7,7 +7,6 @@
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { Command } from "commander";
 
 import { readKubeconfig } from "../clients/credentials.ts";
 import { Kubernetes } from "../clients/kubernetes.ts";
@@ -23,9 +22,10 @@ import { formatPlan } from "../rollout/format.ts";
 import { listNodes } from "../rollout/kubernetes.ts";
 import { isKubernetesImagePath } from "../rollout/kubernetes-versions.ts";
 import type { Plan } from "../rollout/plan-types.ts";
-import { command, root, selectedStack } from "./stack.ts";
+import { root, selectedStack } from "./stack.ts";
 
 interface Options {
+  readonly stack?: string;
   readonly from: string;
   readonly data: boolean;
   readonly snapshot?: string;
@@ -44,28 +44,13 @@ for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
     if (signal !== "SIGINT") running?.kill(signal);
   });
 
-await new Command("npm run rehearse --")
-  .description(
-    "Makes the change that is declared here in a lab first, on a copy of the cluster. No real machine notices, and nothing is left on this computer.",
-  )
-  .argument("[stack]", "the stack; the selected one, if none is named")
-  .option("--from <commit>", "what runs now: a commit, branch or tag", "HEAD")
-  .option("--snapshot <file>", "the cluster's data; if none is named, a snapshot is taken now")
-  .option("--no-data", "begins with an empty cluster, which needs nobody's credentials")
-  .option(
-    "--set <key=value>",
-    "configuration that both have, as of npm run lab",
-    (value, all: string[] = []) => [...all, value],
-  )
-  .action((named: string | undefined, options: Options) =>
-    command(() => rehearse(named ?? selectedStack(), options)),
-  )
-  .parseAsync();
-
-async function rehearse(
-  stack: string,
-  { from, data, snapshot, set = [] }: Options,
-): Promise<number> {
+export async function rehearse({
+  stack = selectedStack(),
+  from,
+  data,
+  snapshot,
+  set = [],
+}: Options): Promise<number> {
   if (await isRunning(join(root, ".lab")))
     throw new UserError(
       "A lab runs on this computer, where a rehearsal has its own: npm run lab:stop",
@@ -108,10 +93,10 @@ async function rehearse(
       );
     await step("getting the lab's programs", "got the lab's programs", () => lab(root, "build"));
     const { PATH = "" } = environment(folder, stack); // its talosctl is there now
-    await run("node", ["cli/validate.ts", stack], { env: { PATH } });
+    await run("node", ["cli/main.ts", "validate", "--stack", stack], { env: { PATH } });
     if (data && !snapshot) {
       const take = () =>
-        run("node", ["cli/operation.ts", "snapshot-etcd", "--stack", stack], {
+        run("node", ["cli/main.ts", "backup", "--stack", stack], {
           env: { PATH },
         });
       taken = (

@@ -1,45 +1,32 @@
-/** `npm run remove-node`: takes a node out of the cluster that is no longer declared. */
-import { Command } from "commander";
+/** `phoebe remove-node`: takes a node out of the cluster that is no longer declared. */
 import { abortOnSignals } from "../clients/system.ts";
 import { UserError } from "../config/errors.ts";
 import { removeNode } from "../rollout/actions/remove-node.ts";
 import { connectStack } from "../rollout/plan-stack.ts";
-import { command, openSelectedStack } from "./stack.ts";
+import { openSelectedStack } from "./stack.ts";
 
-await new Command("npm run remove-node --")
-  .showHelpAfterError()
-  .description("Permanently removes a node that is no longer in the stack file.")
-  .argument("<hostname>")
-  .option("--reset", "drains it, and wipes its configuration and data")
-  .option("--lost", "cleans up after a machine that is permanently gone")
-  .option("--address <ip>", "where it is, if neither etcd nor Kubernetes knows it")
-  .option("--stack <stack>", "the stack; the selected one, if none is named")
-  .action(
-    (
-      hostname: string,
-      {
-        reset,
-        lost,
-        address,
-        stack: named,
-      }: { reset?: boolean; lost?: boolean; address?: string; stack?: string },
-    ) =>
-      command(async () => {
-        if (Boolean(reset) === Boolean(lost)) {
-          throw new UserError(
-            "Use --reset to wipe the machine, or --lost if it and its disk are permanently gone.",
-          );
-        }
-        const stack = await openSelectedStack(named);
-        if (stack.nodes.some((node) => node.hostname === hostname)) {
-          throw new UserError(
-            `${hostname} is declared. Take its entry out of the stack file first, and run pulumi up: it keeps running until you remove it.`,
-          );
-        }
-        const context = await connectStack(stack, { signal: abortOnSignals() });
-        const peers = stack.nodes.filter(({ paused }) => !paused);
-        await removeNode(context, { hostname, how: reset ? "reset" : "lost", address, peers });
-        return 0;
-      }),
-  )
-  .parseAsync();
+export async function removeNodeCommand(
+  hostname: string,
+  {
+    reset,
+    lost,
+    address,
+    stack: named,
+  }: { reset?: boolean; lost?: boolean; address?: string; stack?: string },
+): Promise<number> {
+  if (Boolean(reset) === Boolean(lost)) {
+    throw new UserError(
+      "Use --reset to wipe the machine, or --lost if it and its disk are permanently gone.",
+    );
+  }
+  const stack = await openSelectedStack(named);
+  if (stack.nodes.some((node) => node.hostname === hostname)) {
+    throw new UserError(
+      `${hostname} is declared. Take its entry out of the stack file first, and run pulumi up: it keeps running until you remove it.`,
+    );
+  }
+  const context = await connectStack(stack, { signal: abortOnSignals() });
+  const peers = stack.nodes.filter(({ paused }) => !paused);
+  await removeNode(context, { hostname, how: reset ? "reset" : "lost", address, peers });
+  return 0;
+}

@@ -1,9 +1,8 @@
-/** `npm run render`: the machine configs of all nodes without their secrets, and what a change does to them. */
+/** `phoebe render`: the machine configs of all nodes without their secrets, and what a change does to them. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
-import { Command } from "commander";
 import { UserError } from "../config/errors.ts";
 import { removeWorktree } from "../config/git.ts";
 import {
@@ -14,30 +13,29 @@ import {
   stackFiles,
 } from "../config/load.ts";
 import { officialFactory } from "../config/schema.ts";
-import { command, root } from "./stack.ts";
+import { root } from "./stack.ts";
 
-await new Command("npm run render --")
-  .description(
-    "The machine configs of all nodes, and what their machines boot from. The names of secrets stand in their places, so no credentials are needed.",
-  )
-  .argument("[stacks...]", "the stacks; all of the project, if none is named")
-  .option("--out <folder>", "writes <folder>/<stack>/<hostname>.yaml instead of standard output")
-  .option("--diff <commit>", "shows only how they differ from those of a commit, branch or tag")
-  .action((stacks: string[], { out, diff }: { out?: string; diff?: string }) =>
-    command(async () => {
-      const configs = await render(stacks);
-      if (diff)
-        process.stdout.write(
-          difference(diff, stacks, configs) || `No machine config differs from ${diff}.\n`,
-        );
-      else if (out) write(resolve(process.env.INIT_CWD ?? "", out), configs);
-      else
-        for (const [path, { text, iso, pxe }] of configs)
-          process.stdout.write(`# ${path}\n# Boots from ${iso}\n# or ${pxe}\n${text}\n`);
-      return 0;
-    }),
-  )
-  .parseAsync();
+export async function render({
+  stack,
+  out,
+  diff,
+}: {
+  stack?: string;
+  out?: string;
+  diff?: string;
+}): Promise<number> {
+  const stacks = stack ? [stack] : [];
+  const configs = await renderStacks(stacks);
+  if (diff)
+    process.stdout.write(
+      difference(diff, stacks, configs) || `No machine config differs from ${diff}.\n`,
+    );
+  else if (out) write(resolve(process.env.INIT_CWD ?? "", out), configs);
+  else
+    for (const [path, { text, iso, pxe }] of configs)
+      process.stdout.write(`# ${path}\n# Boots from ${iso}\n# or ${pxe}\n${text}\n`);
+  return 0;
+}
 
 /** From what a machine boots that is yet to become this node: from a drive, or over the network. */
 function bootImages(
@@ -56,7 +54,7 @@ interface Rendered extends ReturnType<typeof bootImages> {
 }
 
 /** By `<stack>/<hostname>.yaml`. */
-async function render(named: readonly string[]): Promise<Map<string, Rendered>> {
+async function renderStacks(named: readonly string[]): Promise<Map<string, Rendered>> {
   const configs = new Map<string, Rendered>();
   for (const stack of named.length > 0 ? named : stackFiles(root).keys()) {
     const file = `Pulumi.${stack}.yaml`;
@@ -91,8 +89,14 @@ function difference(
     const there = stacks.filter((stack) => stackFiles(checkout).has(stack));
     if (stacks.length === 0 || there.length > 0)
       run(
-        "npm",
-        ["run", "--silent", "render", "--", "--out", join(folder, "before"), ...there],
+        process.execPath,
+        [
+          "cli/main.ts",
+          "render",
+          "--out",
+          join(folder, "before"),
+          ...there.flatMap((name) => ["--stack", name]),
+        ],
         checkout,
       );
     write(join(folder, "after"), configs);

@@ -1,8 +1,7 @@
-/** `npm run secrets`: keeps a cluster's secrets in 1Password. */
+/** `phoebe secrets`: keeps a cluster's secrets in 1Password. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import type { ItemCategory, ItemFieldType } from "@1password/sdk";
-import { Command } from "commander";
 import { Document } from "yaml";
 import { parseWith, UserError } from "../config/errors.ts";
 import { asking, connect } from "../config/onepassword.ts";
@@ -10,69 +9,45 @@ import { generateSecrets } from "../config/render.ts";
 import { type Bundle, bundleSchema, bundleValues } from "../config/secrets.ts";
 import { newestTalos } from "../config/versions.ts";
 import { parseYaml } from "../config/yaml.ts";
-import { command, openSelectedStack, root } from "./stack.ts";
+import { openSelectedStack, root } from "./stack.ts";
 
-const program = new Command("npm run secrets --")
-  .showHelpAfterError()
-  .description("Looks after the secrets of a cluster. Shows no value.");
-
-program
-  .command("check")
-  .description("says whether a stack's secrets can be read, and are whole")
-  .argument("[stack]", "the stack; the selected one, if none is named")
-  .action((named: string | undefined) =>
-    command(async () => {
-      const { clusterName } = await openSelectedStack(named);
-      console.log(
-        `The secrets of ${clusterName} are whole, and each has its place in the machine configs.`,
-      );
-      return 0;
-    }),
+export async function checkSecrets({ stack: named }: { stack?: string }) {
+  const { clusterName } = await openSelectedStack(named);
+  console.log(
+    `The secrets of ${clusterName} are whole, and each has its place in the machine configs.`,
   );
+  return 0;
+}
 
-program
-  .command("init")
-  .description(
-    "puts new secrets, or those of a file, into a new item in 1Password, and writes the file with references to them",
-  )
-  .argument("<file>", "the file that phoebe:secrets names, for example stacks/home/talsecret.yaml")
-  .requiredOption("--vault <vault>", "the vault")
-  .requiredOption("--item <item>", "the name of the new item")
-  .option(
-    "--from <file>",
-    "the secrets of a cluster that runs, as talosctl gen secrets or talhelper wrote them",
-  )
-  .option("--talos <version>", "the Talos version that a new cluster is made with", newestTalos)
-  .action(
-    (
-      file: string,
-      { vault, item, from, talos }: { vault: string; item: string; from?: string; talos: string },
-    ) =>
-      command(async () => {
-        const path = resolve(process.env.INIT_CWD ?? root, file);
-        if (existsSync(path))
-          throw new UserError(`${file} is there already, and is not overwritten.`);
-        if (/[/?]/.test(vault + item))
-          throw new UserError(
-            "A reference cannot name a vault or an item with / or ? in its name: use its ID.",
-          );
-        const bundle = from
-          ? readBundle(resolve(process.env.INIT_CWD ?? root, from))
-          : await generateSecrets(talos);
-        await createItem(vault, item, bundle);
-        const references = new Document({});
-        for (const [key] of bundleValues(bundle))
-          references.setIn(key.split("."), `op://${vault}/${item}/${key}`);
-        references.commentBefore =
-          " The cluster's secrets, as talosctl gen secrets writes them. Each value is kept in 1Password under its reference.";
-        mkdirSync(dirname(path), { recursive: true });
-        writeFileSync(path, String(references), { flag: "wx" });
-        console.log(
-          `op://${vault}/${item} holds the secrets, and ${file} refers to them: commit it.`,
-        );
-        return 0;
-      }),
-  );
+export async function initSecrets(
+  file: string,
+  {
+    vault,
+    item,
+    from,
+    talos = newestTalos,
+  }: { vault: string; item: string; from?: string; talos?: string },
+) {
+  const path = resolve(process.env.INIT_CWD ?? root, file);
+  if (existsSync(path)) throw new UserError(`${file} is there already, and is not overwritten.`);
+  if (/[/?]/.test(vault + item))
+    throw new UserError(
+      "A reference cannot name a vault or an item with / or ? in its name: use its ID.",
+    );
+  const bundle = from
+    ? readBundle(resolve(process.env.INIT_CWD ?? root, from))
+    : await generateSecrets(talos);
+  await createItem(vault, item, bundle);
+  const references = new Document({});
+  for (const [key] of bundleValues(bundle))
+    references.setIn(key.split("."), `op://${vault}/${item}/${key}`);
+  references.commentBefore =
+    " The cluster's secrets, as talosctl gen secrets writes them. Each value is kept in 1Password under its reference.";
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, String(references), { flag: "wx" });
+  console.log(`op://${vault}/${item} holds the secrets, and ${file} refers to them: commit it.`);
+  return 0;
+}
 
 function readBundle(file: string): Bundle {
   return parseWith(
@@ -110,5 +85,3 @@ async function createItem(vault: string, item: string, bundle: Bundle): Promise<
     client.items.create({ vaultId, title: item, category: "SecureNote" as ItemCategory, fields }),
   );
 }
-
-await program.parseAsync();

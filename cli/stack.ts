@@ -44,18 +44,3 @@ export function selectedStack(): string {
     );
   }
 }
-
-/** Runs a command. What its user can fix is printed without a stack trace. */
-export async function command(run: () => Promise<number | undefined>): Promise<void> {
-  // Who reads it may have seen enough, such as head.
-  process.stdout.on("error", ({ code }: NodeJS.ErrnoException) =>
-    process.exit(code === "EPIPE" ? 0 : 1),
-  );
-  try {
-    process.exitCode = await run();
-  } catch (error) {
-    if (!(error instanceof UserError)) throw error;
-    process.stderr.write(`${error.message}\n`);
-    process.exitCode = 1;
-  }
-}

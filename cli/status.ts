@@ -1,13 +1,12 @@
-/** `npm run status`: the health of each node, and the plan. It changes nothing. */
+/** `phoebe status`: the health of each node, and the plan. It changes nothing. */
 import { styleText } from "node:util";
-import { Command } from "commander";
 import type { OpenedStack } from "../config/load.ts";
 import { forgottenApps } from "../rollout/apps/forgotten.ts";
 import type { SnapshotStore } from "../rollout/context.ts";
 import { formatFinding, formatPlan } from "../rollout/format.ts";
 import { connectStack, planStack } from "../rollout/plan-stack.ts";
 import { type ClusterStatus, type NodeStatus, readStatus } from "../rollout/status.ts";
-import { command, openSelectedStack } from "./stack.ts";
+import { openSelectedStack } from "./stack.ts";
 
 interface StackStatus extends ClusterStatus {
   readonly clusterName: string;
@@ -18,20 +17,17 @@ interface StackStatus extends ClusterStatus {
 
 const exitCodes = { "as declared": 0, different: 2, unknown: 3 };
 
-await new Command("npm run status --")
-  .description(
-    "Compares the declaration with the cluster. Exit codes: 0 as declared, 2 different, 3 something is unknown, 1 error.",
-  )
-  .argument("[stack]", "the stack; the selected one, if none is named")
-  .option("--json", "print JSON")
-  .action((name: string | undefined, { json }: { json?: boolean }) =>
-    command(async () => {
-      const status = await readStackStatus(await openSelectedStack(name));
-      console.log(json ? JSON.stringify(status, undefined, 2) : formatStatus(status).join("\n"));
-      return exitCodes[status.verdict];
-    }),
-  )
-  .parseAsync();
+export async function status({
+  stack: name,
+  json,
+}: {
+  stack?: string;
+  json?: boolean;
+}): Promise<number> {
+  const status = await readStackStatus(await openSelectedStack(name));
+  console.log(json ? JSON.stringify(status, undefined, 2) : formatStatus(status).join("\n"));
+  return exitCodes[status.verdict];
+}
 
 async function readStackStatus(stack: OpenedStack): Promise<StackStatus> {
   const [context, planned] = await Promise.all([connectStack(stack), planStack(stack, "preview")]);
@@ -68,7 +64,7 @@ function formatStatus({ nodes, problems, plan, appRemovals, snapshot }: StackSta
       : formatPlan(plan)),
     snapshot
       ? `Last etcd snapshot: ${formatAge(snapshot.ageSeconds)} (${snapshot.path})`
-      : "There is no etcd snapshot. To take one: npm run operation -- snapshot-etcd",
+      : "There is no etcd snapshot. To take one: phoebe backup",
   ];
 }
 

@@ -29,7 +29,7 @@ const volumes = ["STATE", "EPHEMERAL"].map(
 );
 
 export const keepsRole =
-  "a node keeps its role. To give it another one, take its entry out of the stack file, run pulumi up, then npm run remove-node -- <hostname> --reset, and " +
+  "a node keeps its role. To give it another one, take its entry out of the stack file, run pulumi up, then phoebe remove-node <hostname> --reset, and " +
   "add it again";
 
 const settings: readonly Setting[] = [

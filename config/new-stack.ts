@@ -1,4 +1,4 @@
-/** What `npm run init` proposes for new machines, and the files of their stack. */
+/** What `phoebe init` proposes for new machines, and the files of their stack. */
 import { Document, stringify } from "yaml";
 import { apiServerPort } from "../clients/credentials.ts";
 import type { Extension } from "./extensions.ts";

@@ -85,7 +85,7 @@ export function readSecretsFile(root: string, setting: string): { file: string; 
   );
   if (plain.length > 0 && !isIgnoredByGit(root, path)) {
     const repair =
-      `holds secrets in plain text, and git does not ignore it. Add it to .gitignore, or keep the values in 1Password (npm run secrets -- init). ` +
+      `holds secrets in plain text, and git does not ignore it. Add it to .gitignore, or keep the values in 1Password (phoebe secrets init). ` +
       "If it was ever committed, they are known";
     throw new ConfigError(setting, [{ path: "the file", repair }]);
   }

@@ -6,7 +6,7 @@ import { connect, createServer } from "node:net";
 import { join, relative, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { Command } from "commander";
-import { command } from "../cli/stack.ts";
+import { runCommand } from "../cli/run-command.ts";
 import { writeWhole } from "../config/charts.ts";
 import { UserError } from "../config/errors.ts";
 import { isRunning, machinesOf, order, startMachines } from "./control.ts";
@@ -108,7 +108,7 @@ program
   .command("up", { isDefault: true })
   .description("starts the lab and runs `pulumi up`; so does no command at all")
   .action(() =>
-    command(async () => {
+    runCommand(async () => {
       const { release, restored, stack, endpoint } = await start();
       const code = await up(folder(), stack);
       release();
@@ -124,7 +124,7 @@ program
           writeSecret(join(folder(), `${name}.${stack}`), value);
       await awaitEndpoint(endpoint);
       console.log(`\nThe stack ${stack} is up.\n${restored}`);
-      const { status } = spawnSync("node", ["cli/status.ts"], {
+      const { status } = spawnSync("phoebe", ["status"], {
         cwd: root,
         env: { ...process.env, ...environment(folder(), stack) },
         stdio: "inherit",
@@ -145,7 +145,7 @@ program
   .command("start")
   .description("starts the lab without running Pulumi: new machines wait in maintenance mode")
   .action(() =>
-    command(async () => {
+    runCommand(async () => {
       const { release, restored, endpoint } = await start();
       release();
       const found = await machinesOf(folder());
@@ -160,7 +160,7 @@ program
       const vip = waiting.length > 2 && !waiting.includes(host) ? ["--vip", host] : [];
       console.log("Then, to write a stack of your own for its new machines, and to bring it up:");
       console.log(
-        `  npm run init -- ${[...waiting, ...vip].join(" ")}\n  npm run lab -- --stack <stack>`,
+        `  phoebe init ${[...waiting, ...vip].join(" ")}\n  npm run lab -- --stack <stack>`,
       );
       return 0;
     }),
@@ -169,7 +169,7 @@ program
 program
   .command("stop")
   .description("ends all that the lab started; machines keep their disks, and stacks their state")
-  .action(() => command(stop));
+  .action(() => runCommand(stop));
 
 program
   .command("reset")
@@ -177,7 +177,7 @@ program
     "stops the lab and forgets its machines, their snapshots and the state; what was built is kept",
   )
   .action(() =>
-    command(async () => {
+    runCommand(async () => {
       await stop();
       const kept = ["bin", "tools", "tests", "charts", "rehearsal-from"];
       if (existsSync(folder()))
@@ -196,7 +196,7 @@ program
   )
   .option("--all", "every version of Kubernetes that can be built here, too")
   .action((version: string | undefined, { all }: { all?: boolean }) =>
-    command(async () => {
+    runCommand(async () => {
       if (version) await ensure([kubernetes(version)]);
       else {
         const lab = remembered();
@@ -216,7 +216,7 @@ program
   .command("env")
   .description("prints the exports with which pulumi, talosctl and kubectl address the lab")
   .action(() =>
-    command(async () => {
+    runCommand(async () => {
       const stack = options().stack ?? read()?.stack;
       if (!stack || !existsSync(join(folder(), `Pulumi.${stack}.yaml`)))
         throw new UserError("No lab was started here: begin with `npm run lab`.");
@@ -233,7 +233,7 @@ program
   .description("has something go wrong with a machine, or mends it")
   .option("--list", "show all kinds")
   .action((hostname: string | undefined, kind: string | undefined, { list }: { list?: boolean }) =>
-    command(async () => {
+    runCommand(async () => {
       await buildMachines();
       const kinds = spawnSync(machines, { encoding: "utf8" }).stdout;
       if (list) return void process.stdout.write(kinds);
@@ -250,7 +250,7 @@ program
   );
 
 program.command("follow", { hidden: true }).action(() =>
-  command(async () => {
+  runCommand(async () => {
     if (await isRunning(folder())) (await start()).release();
     return 0;
   }),

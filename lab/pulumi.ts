@@ -76,6 +76,7 @@ export async function preparePrograms(folder: string, kubernetesVersion: string)
   const commands = join(folder, "commands");
   mkdirSync(commands, { recursive: true, mode: 0o700 });
   for (const [name, target] of [
+    ["phoebe", join(import.meta.dirname, "../cli/main.ts")],
     ["talosctl", programOf(talosctl())],
     ["helm", programOf(helmCli(), "helm")],
     ["etcd", programOf(etcd())],

@@ -7,7 +7,8 @@
  */
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
-import { command, openSelectedStack } from "../cli/stack.ts";
+import { runCommand } from "../cli/run-command.ts";
+import { openSelectedStack } from "../cli/stack.ts";
 import { ApiError, failedAs, RetryableError } from "../clients/errors.ts";
 import { Kubernetes } from "../clients/kubernetes.ts";
 import { kubernetesCredentials } from "../config/certificates.ts";
@@ -19,7 +20,7 @@ import { listNodes } from "../rollout/kubernetes.ts";
 import { connectStack } from "../rollout/plan-stack.ts";
 import { waitFor } from "../rollout/wait.ts";
 
-await command(async () => {
+await runCommand(async () => {
   const snapshot = resolve(process.argv[2] ?? "");
   const stack = await openSelectedStack(undefined);
   const context = await connectStack(stack);

@@ -124,7 +124,7 @@ export function buyMachines(
   hardware: Readonly<Record<string, string>>,
 ): void {
   for (const { hostname, address, arch, installDisk } of nodes) {
-    // `npm run init` names a disk by an expression, and older stacks by a mapping.
+    // `phoebe init` names a disk by an expression, and older stacks by a mapping.
     const [, key = "", value = ""] =
       /^disk\.(serial|wwid|bus_path) == ["'](.*)["']$/.exec(String(installDisk)) ?? [];
     const disk =

@@ -44,7 +44,7 @@ export function assertMembersDeclared({ cluster }: ReadContext, { members }: Mem
   throw new RolloutError(
     `etcd has members that are not declared here: ${undeclared.map(memberName).join(", ")}. ` +
       "They count towards its quorum, and may belong to another stack with the same secrets. " +
-      `Declare them, or run npm run remove-node -- ${undeclared[0]?.hostname || "<hostname>"} ` +
+      `Declare them, or run phoebe remove-node ${undeclared[0]?.hostname || "<hostname>"} ` +
       "with --reset, or with --lost if the machine is permanently gone.",
   );
 }

@@ -287,7 +287,7 @@ function findRefusals(node: NodeSpec, found: ConfiguredNode, situation: Situatio
 
 export const wrongMachine = (address: string, hostname: string) =>
   `the machine at ${address} is the node ${hostname}, and a node keeps its name. Correct the ` +
-  `hostname or the address, or wipe it first: npm run remove-node -- ${hostname} --reset`;
+  `hostname or the address, or wipe it first: phoebe remove-node ${hostname} --reset`;
 
 function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
   if (!needsImage(node, found) || isOlder(node.talosVersion, found.talosVersion)) return [];

@@ -193,6 +193,6 @@ function findUndeclared(
     ...objects.map(({ metadata }) => metadata.name),
   ]);
   return [...names].map(
-    (name) => `${name} is in the cluster and not declared: declare it, or run npm run remove-node`,
+    (name) => `${name} is in the cluster and not declared: declare it, or run phoebe remove-node`,
   );
 }

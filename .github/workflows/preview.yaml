@@ -45,11 +45,11 @@ jobs:
           echo "$PWD" >> "$GITHUB_PATH"
       - run: mkdir results
       - name: Validation
-        run: npm run --silent validate 2>&1 | tee results/validation.txt
+        run: npx phoebe validate 2>&1 | tee results/validation.txt
       - name: Machine configs
         env:
           BASE: ${{ github.event.pull_request.base.sha }}
-        run: npm run --silent render -- --diff "$BASE" 2>&1 | tee results/rendered.diff
+        run: npx phoebe render --diff "$BASE" 2>&1 | tee results/rendered.diff
       - name: Summary
         if: ${{ !cancelled() }}
         run: node .github/comment.ts results >> "$GITHUB_STEP_SUMMARY"
@@ -89,7 +89,7 @@ jobs:
           BASE: ${{ github.event.pull_request.base.sha }}
           STACK: ${{ vars.PREVIEW_STACK || 'lab' }}
           GITHUB_TOKEN: ${{ github.token }}
-        run: npm run --silent rehearse -- "$STACK" --no-data --from "$BASE" | tee results/rehearsal.txt
+        run: npx phoebe rehearse --stack "$STACK" --no-data --from "$BASE" | tee results/rehearsal.txt
       - name: Summary
         if: ${{ !cancelled() }}
         run: node .github/comment.ts results >> "$GITHUB_STEP_SUMMARY"

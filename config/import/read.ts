@@ -77,7 +77,7 @@ export async function readConfigs(
     // Several nodes have such a file of talosctl gen config.
     if (!hostname && /^(controlplane|worker)$/.test(fileName(one.source)))
       throw new UserError(
-        `${one.source} does not say which node it is of. Ask the nodes: npm run import -- <address of a control plane node>`,
+        `${one.source} does not say which node it is of. Ask the nodes: phoebe import <address of a control plane node>`,
       );
     return {
       ...one,

@@ -149,7 +149,7 @@ async function checkEtcdCanGrow(
     return others.length < membership.members.length ? "knows-node" : "running";
   };
   const hint =
-    "etcd takes no new member while one is down. Bring that one back, or remove it with npm run remove-node -- <hostname> --lost.";
+    "etcd takes no new member while one is down. Bring that one back, or remove it with phoebe remove-node <hostname> --lost.";
   return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { see: "etcd", hint });
 }
 

@@ -92,7 +92,7 @@ async function resetMachine(
   located: NodeRef,
   peers: readonly NodeRef[],
 ): Promise<void> {
-  const hint = `If its machine is permanently gone: npm run remove-node -- ${located.hostname} --lost.`;
+  const hint = `If its machine is permanently gone: phoebe remove-node ${located.hostname} --lost.`;
   const config = await waitFor(context, nameOf(located), () => readOwnConfig(context, located), {
     hint,
   });
@@ -140,7 +140,7 @@ async function assertLost(context: Context, node: NodeRef): Promise<void> {
     const sign = await findSignOfLife(context, node);
     if (sign) {
       throw new RolloutError(
-        `${nameOf(node)} is not lost: ${sign}. To remove it: npm run remove-node -- ${node.hostname} --reset. Nothing was changed.`,
+        `${nameOf(node)} is not lost: ${sign}. To remove it: phoebe remove-node ${node.hostname} --reset. Nothing was changed.`,
       );
     }
     if (context.clock.now() - start < seconds) throw new RetryableError("no sign of life so far");

@@ -1,5 +1,5 @@
 # The secrets of homelab, in the format of Talos's secrets.yaml: each value is kept in 1Password under its reference.
-# `npm run secrets -- check homelab` says whether they are whole.
+# `phoebe secrets check --stack homelab` says whether they are whole.
 cluster:
   id: op://homelab/homelab-talos/cluster.id
   secret: op://homelab/homelab-talos/cluster.secret

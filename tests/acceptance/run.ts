@@ -19,7 +19,8 @@ import {
 } from "node:fs";
 import { Command } from "commander";
 import { parse, parseAllDocuments, stringify } from "yaml";
-import { command, pulumi, root } from "../../cli/stack.ts";
+import { runCommand } from "../../cli/run-command.ts";
+import { pulumi, root } from "../../cli/stack.ts";
 import { RetryableError } from "../../clients/errors.ts";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import { runProgram } from "../../clients/process.ts";
@@ -79,7 +80,9 @@ await new Command("npm run acceptance --")
   .option("--to-talos <version>", "the Talos version that the nodes change to")
   .option("--skip <step>", "leaves a step out; can be repeated", repeated)
   .option("--continue", "goes on with the last run, after the last step that passed")
-  .action((addresses: string[], options: Options) => command(() => acceptance(addresses, options)))
+  .action((addresses: string[], options: Options) =>
+    runCommand(() => acceptance(addresses, options)),
+  )
   .parseAsync();
 
 type Machine = Pick<Node, "hostname" | "role" | "address" | "installDisk">;
@@ -167,13 +170,18 @@ function stepsFor(
     },
     {
       name: "remove-node",
-      what: `npm run remove-node -- ${last.hostname} --reset`,
+      what: `phoebe remove-node ${last.hostname} --reset`,
       skipped: alone,
       declares: { nodes: others },
       also: async (log) => {
         // A run that was interrupted may have removed it.
         if (await kubectl("get", "node", last.hostname, "--ignore-not-found", "--output=name"))
-          await logged(log, process.execPath, ["cli/remove-node.ts", last.hostname, "--reset"]);
+          await logged(log, process.execPath, [
+            "cli/main.ts",
+            "remove-node",
+            last.hostname,
+            "--reset",
+          ]);
         await disksOf(last.address);
       },
     },
@@ -448,7 +456,7 @@ async function makeStack(
   Object.assign(process.env, {
     PULUMI_BACKEND_URL: `file://${root}/${folder}/state?metadata=skip`,
     PULUMI_CONFIG_PASSPHRASE_FILE: `${root}/${folder}/passphrase`,
-    // By these npm run remove-node finds the stack.
+    // By these phoebe remove-node finds the stack.
     PULUMI_OPTION_STACK: "acceptance",
     PULUMI_OPTION_CONFIG_FILE: `${root}/${folder}/Pulumi.acceptance.yaml`,
     KUBECONFIG: `${root}/${folder}/kubeconfig`,

@@ -99,7 +99,7 @@ test("manifests and releases move, change and go", async () => {
     );
     await lab.up();
     expect(await uids()).toEqual(before);
-    const status = await lab.begin("node", ["cli/status.ts"]);
+    const status = await lab.begin("phoebe", ["status"]);
     expect([status.exitCode, status.all]).toEqual([
       2,
       expect.stringContaining("any data it holds: kubectl delete -n web configmaps map"),

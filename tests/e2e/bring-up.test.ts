@@ -43,7 +43,7 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
   ]);
 
   await step("a second run changes nothing", () => lab.isSettled());
-  const status = await lab.begin("node", ["cli/status.ts"]);
+  const status = await lab.begin("phoebe", ["status"]);
   expect([status.exitCode, status.all]).toEqual([0, expect.stringContaining("first-c1")]);
 
   await step("no secret is readable anywhere", async () => {
@@ -52,7 +52,7 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
     const printed = {
       up: text,
       preview: await lab.run("pulumi", "preview", "--diff", "--non-interactive"),
-      render: await lab.run("node", "cli/render.ts", "lab"),
+      render: await lab.run("phoebe", "render", "--stack", "lab"),
       outputs: await lab.run("pulumi", "stack", "output", "--json"),
       status: status.all,
       arguments: seen.join("\n"),

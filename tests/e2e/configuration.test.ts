@@ -93,7 +93,7 @@ test("from a label to a configuration that stops etcd", async () => {
     );
     await lab.up();
     expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
-    expect((await lab.begin("node", ["cli/status.ts"])).exitCode).toBe(0);
+    expect((await lab.begin("phoebe", ["status"])).exitCode).toBe(0);
     await lab.up(); // the stack speaks to the first API server again
     await lab.isSettled();
   });
@@ -109,7 +109,7 @@ test("from a label to a configuration that stops etcd", async () => {
         "--patch",
         "machine: { sysctls: { vm.swappiness: '10' } }",
       );
-      const status = await lab.begin("node", ["cli/status.ts"]);
+      const status = await lab.begin("phoebe", ["status"]);
       expect([status.exitCode, status.all]).toEqual([
         2,
         expect.stringContaining("machine.sysctls.vm.swappiness"),
@@ -120,7 +120,7 @@ test("from a label to a configuration that stops etcd", async () => {
         );
       }
       await lab.isSettled();
-      expect((await lab.begin("node", ["cli/status.ts"])).exitCode).toBe(0);
+      expect((await lab.begin("phoebe", ["status"])).exitCode).toBe(0);
     },
   );
 });

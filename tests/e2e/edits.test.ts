@@ -257,7 +257,7 @@ test("a control plane node that runs as a worker is repaired as the message says
     .poll(async () => (await lab.machine("role-c3")).bootID !== bootID, { timeout: 30_000 })
     .toBe(true);
 
-  const status = async () => (await lab.begin("node", ["cli/status.ts"])).all;
+  const status = async () => (await lab.begin("phoebe", ["status"])).all;
   await expect.poll(status, { timeout: 60_000 }).toMatch(/role-c3.*(worker|machine\.type)/);
   const repaired = await lab.begin("node", ["cli/operation.ts", "reconfigure", "role-c3"], {
     env: { NODE_TIMEOUT: "25" },
@@ -268,7 +268,7 @@ test("a control plane node that runs as a worker is repaired as the message says
 
   await lab.declare({ nodes: declared.filter(({ hostname }) => hostname !== "role-c3") });
   await lab.up();
-  await lab.run("node", "cli/remove-node.ts", "role-c3", "--reset");
+  await lab.run("phoebe", "remove-node", "role-c3", "--reset");
   await lab.declare({ nodes: declared });
   await lab.up();
   expect((await lab.talosctl("10.122.0.11", "etcd", "members")).match(/role-c\d/g)?.sort()).toEqual(

@@ -22,7 +22,7 @@ test("a newer phoebe changes nothing in an owner's cluster", async () => {
   await step("its owner has a stack", async () => {
     const project = join(fork, "Pulumi.yaml");
     writeFileSync(project, readFileSync(project, "utf8").replace("name: phoebe", "name: clusters")); // as `pulumi new` does
-    await lab.run("node", "cli/init.ts", "127.152.0.11", "--name", "home");
+    await lab.run("phoebe", "init", "127.152.0.11", "--stack", "home");
     await commit(fork);
     await lab.select("home");
     await lab.up();

@@ -1,4 +1,4 @@
-/** Three machines on the table: `npm run init` looks at them, and the stack that it writes comes up. */
+/** Three machines on the table: `phoebe init` looks at them, and the stack that it writes comes up. */
 import { existsSync, readFileSync, rmSync, statSync, watch } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
@@ -25,7 +25,7 @@ test("new machines become a cluster", async () => {
     hardware: { "table-1": "nuc", "table-2": "ryzen", "table-3": "rpi" },
   });
   const init = (...args: string[]) =>
-    lab.begin("node", ["cli/init.ts", "127.142.0.0/24", "--name", "table", ...args]);
+    lab.begin("phoebe", ["init", "127.142.0.0/24", "--stack", "table", ...args]);
   const answers = ["--disk", "127.142.0.12=50026B76856F1A9C", "--vip", "127.142.0.8"];
 
   await step("without a terminal it says what nobody can propose, and writes nothing", async () => {

@@ -1,11 +1,10 @@
-/** Nodes come and go. Nothing that Pulumi deletes or replaces touches one; only `npm run remove-node` does. */
+/** Nodes come and go. Nothing that Pulumi deletes or replaces touches one; only `phoebe remove-node` does. */
 import { expect, test } from "vitest";
 import { Lab, nodes, step, virtualIp } from "./lab.ts";
 
 const [c1, c2, c3, c4, w1, w2] = nodes("node", "10.110.0", 4, 2);
 const ready = (...names: string[]) => Object.fromEntries(names.map((name) => [name, "Ready"]));
-const removeNode = (lab: Lab, ...args: string[]) =>
-  lab.begin("node", ["cli/remove-node.ts", ...args]);
+const removeNode = (lab: Lab, ...args: string[]) => lab.begin("phoebe", ["remove-node", ...args]);
 
 test("a cluster loses, gains and replaces nodes", async () => {
   const set = {
@@ -36,7 +35,7 @@ test("a cluster loses, gains and replaces nodes", async () => {
     await lab.declare({ nodes: [c1, c2, c3, w1] });
     await lab.up();
     expect(await lab.nodes()).toMatchObject(ready("node-w2"));
-    const status = await lab.begin("node", ["cli/status.ts"]);
+    const status = await lab.begin("phoebe", ["status"]);
     expect([status.exitCode, status.all]).toEqual([
       2,
       expect.stringContaining("node-w2 is in the cluster and not declared"),
@@ -60,7 +59,7 @@ test("a cluster loses, gains and replaces nodes", async () => {
       expect(await lab.machine("node-c4")).toMatchObject({ configured: false });
       await lab.declare({ nodes: [c1, c2, c4, w1] });
       expect(await lab.fails(10)).toMatch(
-        /members that are not declared here: node-c3.*npm run remove-node -- node-c3/s,
+        /members that are not declared here: node-c3.*phoebe remove-node node-c3/s,
       );
       expect(await lab.machine("node-c4")).toMatchObject({ configured: false });
     },

@@ -47,7 +47,7 @@ test("a stack without any release comes up and is upgraded", async () => {
       "v1.14.2",
       "v1.14.2",
     ]);
-    const status = await lab.begin("node", ["cli/status.ts"]);
+    const status = await lab.begin("phoebe", ["status"]);
     expect(status.exitCode, status.all).toBe(0);
   });
 

@@ -1,4 +1,4 @@
-/** `npm run rehearse`: an owner sees an upgrade happen before it does, on the cluster's own data. */
+/** `phoebe rehearse`: an owner sees an upgrade happen before it does, on the cluster's own data. */
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -49,7 +49,7 @@ test("an upgrade, and one that fails", async () => {
   const snapshot = await step(
     "a cluster whose owner still uses what the next Kubernetes drops",
     async () => {
-      await lab.run("node", "cli/init.ts", "127.157.0.11", "127.157.0.21", "--name", "home");
+      await lab.run("phoebe", "init", "127.157.0.11", "127.157.0.21", "--stack", "home");
       edit(/talosVersion: .*/, "talosVersion: v1.14.0");
       edit(/kubernetesVersion: .*/, "kubernetesVersion: v1.36.3");
       const extraArgs = { "runtime-config": "storage.k8s.io/v1beta1=true" };
@@ -105,11 +105,11 @@ test("an upgrade, and one that fails", async () => {
           "--output=jsonpath={.data.version}",
         ),
       ).toBe("1.0.0");
-      return join(fork, (await lab.run("node", "cli/operation.ts", "snapshot-etcd")).trim());
+      return join(fork, (await lab.run("phoebe", "backup")).trim());
     },
   );
   const rehearse = (...args: string[]) =>
-    execa("node", ["cli/rehearse.ts", "home", ...args], {
+    execa("node", ["cli/main.ts", "rehearse", "--stack", "home", ...args], {
       cwd: fork,
       reject: false,
       all: true,

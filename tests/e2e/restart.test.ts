@@ -58,7 +58,7 @@ test("what a node had before it has again, or the rollout stops there", async ()
       }
       expect(await lab.fails()).toMatch(lacks);
       expect(await upgraded(), "no further node was touched").toEqual(["back-c1"]);
-      expect((await lab.begin("node", ["cli/status.ts"])).all).toContain(
+      expect((await lab.begin("phoebe", ["status"])).all).toContain(
         "back-c1: an unfinished run cordoned it",
       );
       await lab.fault("back-c1", "mend");

@@ -11,7 +11,7 @@ test("a lost cluster is restored from a snapshot", async () => {
   await step("a control plane node and a worker", () => lab.up());
   await lab.writeCredentials();
   await lab.kubectl("create", "configmap", "kept");
-  const snapshot = (await lab.run("node", "cli/operation.ts", "snapshot-etcd")).trim();
+  const snapshot = (await lab.run("phoebe", "backup")).trim();
   await lab.kubectl("create", "configmap", "later");
 
   const said = await step(
@@ -43,5 +43,5 @@ test("a backup is had when it is needed most: with one of three nodes off", asyn
   });
   await lab.up();
   await lab.power("back-c1", "off");
-  expect(await lab.run("node", "cli/operation.ts", "snapshot-etcd")).toMatch(/by-hand\.db/);
+  expect(await lab.run("phoebe", "backup")).toMatch(/by-hand\.db/);
 });

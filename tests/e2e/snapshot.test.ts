@@ -81,7 +81,7 @@ test("a snapshot is restored in a lab of another clone", async () => {
         }),
       );
       await apply(webhook);
-      const taken = join(root, (await own.run("node", "cli/operation.ts", "snapshot-etcd")).trim());
+      const taken = join(root, (await own.run("phoebe", "backup")).trim());
       await own.kubectl("delete", "validatingwebhookconfiguration", "strict");
       await own.kubectl("delete", "books.v1.example.org", "book-3", "--namespace=default");
       return taken;

@@ -116,8 +116,8 @@ test("a cluster made by hand keeps its configuration, its boots and its data", a
   await step("imported from the address of one node", async () => {
     const talosconfig = join(lab.folder, "talosconfig.lab");
     const said = await lab.run(
-      "node",
-      "cli/import.ts",
+      "phoebe",
+      "import",
       inLab("10.150.0.11"),
       "--talosconfig",
       talosconfig,

@@ -10,7 +10,7 @@ test("machines with another Talos, another schematic or another cluster's data o
   const set = { endpoint: "https://10.113.0.8:6443", nodes: [c1, c2, c3, w1], nodeTimeout: 100 };
   const lab = await Lab.start("used", set, { files: virtualIp("10.113.0.8") });
   const isAsDeclared = async () => {
-    const status = await lab.begin("node", ["cli/status.ts"]);
+    const status = await lab.begin("phoebe", ["status"]);
     expect(status.exitCode, status.all).toBe(0);
   };
 

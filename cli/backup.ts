@@ -1,0 +1,12 @@
+import { abortOnSignals } from "../clients/system.ts";
+import { connectStack } from "../rollout/plan-stack.ts";
+import { takeSnapshot } from "../rollout/snapshot.ts";
+import type { StackOptions } from "./command.ts";
+import { openSelectedStack } from "./stack.ts";
+
+/** `phoebe backup`: takes a verified etcd snapshot. Only its path goes to standard output. */
+export async function backup(options: StackOptions): Promise<void> {
+  const stack = await openSelectedStack(options.stack);
+  const context = await connectStack(stack, { signal: abortOnSignals() });
+  console.log(await takeSnapshot(context, "by-hand"));
+}

@@ -1,0 +1,60 @@
+/** The conventions that all subcommands share. */
+import { Command, InvalidArgumentError } from "commander";
+import { runCommand } from "./run-command.ts";
+
+/** The option that {@link PhoebeCommand.stackOption} adds. */
+export interface StackOptions {
+  readonly stack?: string;
+}
+
+/** Called with the arguments, then the options. Resolves to an exit code, or nothing on success. */
+type Implementation = (...args: never[]) => Promise<unknown>;
+
+/** A command with examples, whose implementation is loaded only when it runs. */
+export class PhoebeCommand extends Command {
+  /** Complete command lines, shown in `--help` and in the reference. */
+  readonly examples: string[] = [];
+
+  override createCommand(name?: string): PhoebeCommand {
+    return new PhoebeCommand(name);
+  }
+
+  override helpInformation(context?: { error: boolean }): string {
+    const examples = this.examples.map((line) => `  ${line}\n`).join("");
+    return `${super.helpInformation(context)}\nExamples:\n${examples}`;
+  }
+
+  example(commandLine: string): this {
+    this.examples.push(commandLine);
+    return this;
+  }
+
+  stackOption(description = "the stack (default: the one selected in Pulumi)"): this {
+    return this.option("-s, --stack <name>", description);
+  }
+
+  /** For commands that call `confirmWipe`. */
+  yesOption(): this {
+    return this.option("-y, --yes", "do not ask for confirmation; required without a terminal");
+  }
+
+  /** Sets the implementation. Importing it lazily keeps `--help` and usage errors fast. */
+  runs(load: () => Promise<Implementation>): this {
+    return this.action(() =>
+      runCommand(async () => {
+        const implementation = await load();
+        return implementation(...([...this.processedArgs, this.optsWithGlobals()] as never[]));
+      }),
+    );
+  }
+}
+
+/** Parses a repeatable option into a list. */
+export const collect = (value: string, previous: readonly string[] = []) => [...previous, value];
+
+/** Parses a repeatable `key=value` option into a map. */
+export function collectPairs(pair: string, previous?: ReadonlyMap<string, string>) {
+  const [, key, value = ""] = /^([^=]+)=(.*)$/s.exec(pair) ?? [];
+  if (!key) throw new InvalidArgumentError('Expected a name, "=" and a value.');
+  return new Map(previous).set(key, value);
+}

@@ -1,0 +1,17 @@
+/** The exit codes of every `phoebe` command. */
+export const exitCodes = {
+  success: 0,
+  error: 1,
+  different: 2,
+  unknown: 3,
+  interrupted: 130,
+} as const;
+
+/** What each exit code means, for `--help` and the reference. */
+export const exitCodeMeanings: Record<keyof typeof exitCodes, string> = {
+  success: "success",
+  error: "invalid usage or configuration, a refusal or a failure",
+  different: "the cluster differs from the stack (status, import)",
+  unknown: "part of the cluster could not be checked (status)",
+  interrupted: "interrupted by Ctrl-C (other signals: 128 plus the signal's number)",
+};

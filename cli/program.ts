@@ -1,0 +1,205 @@
+/**
+ * The subcommands of `phoebe`, with their options and help. Importing this module has no side
+ * effects. It must stay cheap, so implementations are imported only inside `runs`.
+ */
+import manifest from "../package.json" with { type: "json" };
+import { collect, collectPairs, PhoebeCommand } from "./command.ts";
+import { exitCodeMeanings, exitCodes } from "./exit-codes.ts";
+
+/** Builds the command tree without parsing anything. */
+export function createProgram(): PhoebeCommand {
+  const program = new PhoebeCommand("phoebe")
+    .description(
+      "Sets up, inspects and operates a Talos Linux cluster that Pulumi manages. To change the " +
+        "cluster, edit its stack file and run pulumi up.",
+    )
+    .version(manifest.version, "-V, --version", "print the version")
+    .helpOption("-h, --help", "show help")
+    .helpCommand(false)
+    .example("phoebe init 192.168.1.0/24")
+    .example("phoebe status --stack home")
+    .example("phoebe backup --help")
+    .addHelpText("after", formatExitCodes);
+
+  program.commandsGroup("Set up a stack:");
+  defineInit(program);
+  defineImport(program);
+  defineSecrets(program);
+
+  program.commandsGroup("Check a change:");
+  defineValidate(program);
+  defineRender(program);
+  defineRehearse(program);
+
+  program.commandsGroup("Operate a cluster:");
+  defineStatus(program);
+  defineBackup(program);
+  defineRemoveNode(program);
+  return program;
+}
+
+function formatExitCodes(): string {
+  const names = Object.keys(exitCodes) as (keyof typeof exitCodes)[];
+  const lines = names.map((name) => `  ${`${exitCodes[name]}`.padEnd(5)}${exitCodeMeanings[name]}`);
+  return ["", "Exit codes:", ...lines].join("\n");
+}
+
+function defineInit(program: PhoebeCommand): void {
+  program
+    .command("init")
+    .summary("write a stack for new machines")
+    .description(
+      "Inspects machines in Talos maintenance mode and writes a stack for them. It asks for " +
+        "anything that no option specifies. The machines do not change until you run pulumi up.",
+    )
+    .argument("<addresses...>", "the machines' IP addresses, or a network to scan")
+    .stackOption("the name of the new stack and its cluster")
+    .option("--control-plane <addresses>", "the control plane machines, separated by commas")
+    .option("--hostnames <names>", "the hostnames in the machines' order, separated by commas")
+    .option(
+      "--disk <address=disk>",
+      "a machine's install disk, which pulumi up erases: a serial number, WWID or device (repeatable)",
+      collectPairs,
+    )
+    .option("--vip <address>", "an unused IP address for the control plane nodes to share")
+    .option("--secrets <file>", "use this secrets file instead of generating one")
+    .example("phoebe init 192.168.1.0/24")
+    .example("phoebe init 192.168.1.11 --stack home --disk 192.168.1.11=/dev/nvme0n1")
+    .runs(async () => (await import("./init.ts")).init);
+}
+
+function defineImport(program: PhoebeCommand): void {
+  program
+    .command("import")
+    .summary("write a stack for a running cluster")
+    .description(
+      "Writes a stack from the machine configs of a running cluster, then compares the two. " +
+        "It does not change the nodes.",
+    )
+    .argument("<sources...>", "a control plane node's address, or machine config files or folders")
+    .stackOption("the name of the new stack (default: the cluster's name)")
+    .option("--talosconfig <file>", "the Talos API credentials (default: talosctl's)")
+    .option(
+      "--address <hostname=ip>",
+      "a node's address, if its file has none (repeatable)",
+      collectPairs,
+    )
+    .option(
+      "--encrypted <file>",
+      "a SOPS file, such as talenv.sops.yaml, whose values are treated as secrets",
+    )
+    .example("phoebe import 192.168.1.11")
+    .example("phoebe import clusterconfig/ --stack home")
+    .runs(async () => (await import("./import.ts")).importCluster);
+}
+
+function defineSecrets(program: PhoebeCommand): void {
+  const secrets = program
+    .command("secrets")
+    .summary("check the cluster's secrets, or store them in 1Password")
+    .description("Manages a cluster's secrets. It never prints their values.")
+    .helpCommand(false)
+    .example("phoebe secrets check");
+
+  secrets
+    .command("check")
+    .summary("check that the secrets are readable and complete")
+    .description("Checks that a stack's secrets are readable and complete.")
+    .stackOption()
+    .example("phoebe secrets check --stack home")
+    .runs(async () => (await import("./secrets.ts")).checkSecrets);
+
+  secrets
+    .command("init")
+    .summary("store secrets in a new 1Password item")
+    .description("Stores secrets in a new 1Password item, and writes a file of references to them.")
+    .argument("<file>", "the file to write, which phoebe:secrets should name")
+    .requiredOption("--vault <vault>", "the vault's name or ID")
+    .requiredOption("--item <item>", "the name of the new item")
+    .option("--from <file>", "existing secrets, as written by talosctl gen secrets or talhelper")
+    .option("--talos <version>", "the Talos version for new secrets (default: the newest known)")
+    .example("phoebe secrets init stacks/home/references.yaml --vault homelab --item talos")
+    .runs(async () => (await import("./secrets.ts")).initSecrets);
+}
+
+function defineValidate(program: PhoebeCommand): void {
+  program
+    .command("validate")
+    .summary("check stack files and everything that they refer to")
+    .description(
+      "Checks stack files with their patches, schematics, secrets files and apps. It needs no " +
+        "cluster and no Pulumi backend.",
+    )
+    .stackOption("the stack (default: all stacks)")
+    .example("phoebe validate")
+    .runs(async () => (await import("./validate.ts")).validate);
+}
+
+function defineRender(program: PhoebeCommand): void {
+  program
+    .command("render")
+    .summary("print the machine configs, without secrets")
+    .description(
+      "Prints each node's machine config and boot image URLs. Secrets are replaced by their " +
+        "names, so it needs no credentials.",
+    )
+    .stackOption("the stack (default: all stacks)")
+    .option("--out <folder>", "write <folder>/<stack>/<hostname>.yaml instead of printing")
+    .option("--diff <commit>", "print only the differences from a commit, branch or tag")
+    .example("phoebe render --stack home")
+    .example("phoebe render --diff main")
+    .runs(async () => (await import("./render.ts")).render);
+}
+
+function defineRehearse(program: PhoebeCommand): void {
+  program
+    .command("rehearse")
+    .summary("try a change on a simulated copy of the cluster")
+    .description(
+      "Applies the declared change to a simulated copy of the cluster on this computer, then " +
+        "removes the copy. The real cluster does not change.",
+    )
+    .stackOption()
+    .option("--from <commit>", "the commit, branch or tag that the cluster runs now", "HEAD")
+    .option("--snapshot <file>", "the etcd snapshot to start from (default: take one now)")
+    .option("--no-data", "start from an empty cluster, which needs no credentials")
+    .option("--set <key=value>", "override a stack setting in the copy (repeatable)", collect)
+    .example("phoebe rehearse --stack home")
+    .example("phoebe rehearse --from main --no-data")
+    .runs(async () => (await import("./rehearse.ts")).rehearse);
+}
+
+function defineStatus(program: PhoebeCommand): void {
+  program
+    .command("status")
+    .summary("show node health and what pulumi up would change")
+    .description("Compares the cluster with the stack. It changes nothing.")
+    .stackOption()
+    .option("--json", "print JSON")
+    .example("phoebe status --stack home")
+    .runs(async () => (await import("./status.ts")).status);
+}
+
+function defineBackup(program: PhoebeCommand): void {
+  program
+    .command("backup")
+    .summary("take an etcd snapshot")
+    .description("Takes an etcd snapshot, verifies it and prints its path.")
+    .stackOption()
+    .example("phoebe backup --stack home")
+    .runs(async () => (await import("./backup.ts")).backup);
+}
+
+function defineRemoveNode(program: PhoebeCommand): void {
+  program
+    .command("remove-node")
+    .summary("permanently remove a node")
+    .description("Permanently removes a node that is no longer in the stack file.")
+    .argument("<hostname>", "the node to remove")
+    .stackOption()
+    .option("--reset", "drain the node, then wipe its configuration and data")
+    .option("--lost", "clean up after a machine that is permanently gone")
+    .option("--address <ip>", "the node's address, if neither etcd nor Kubernetes knows it")
+    .example("phoebe remove-node worker-3 --reset")
+    .runs(async () => (await import("./remove-node.ts")).removeNodeCommand);
+}
