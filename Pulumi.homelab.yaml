@@ -27,3 +27,4 @@ config:
   phoebe:allowSchedulingOnControlPlanes: true
   phoebe:secrets: stacks/homelab/references.yaml
   phoebe:patches: stacks/homelab/patches
+  phoebe:apps: apps

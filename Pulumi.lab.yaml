@@ -15,3 +15,4 @@ config:
   phoebe:secrets: stacks/lab/talsecret.yaml
   phoebe:patches: stacks/lab/patches
   phoebe:schematic: stacks/lab/schematic.yaml
+  phoebe:apps: apps

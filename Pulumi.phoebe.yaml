@@ -12,4 +12,7 @@ config:
       address: 10.60.0.10
       installDisk: /dev/nvme0n1
   phoebe:allowSchedulingOnControlPlanes: true
+  phoebe:secrets: talsecret.yaml
+  phoebe:schematic: schematic.yaml
+  phoebe:patches: patches
   phoebe:apps: [apps, stacks/phoebe/apps]

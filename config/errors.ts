@@ -1,152 +1,180 @@
-import { distance, closest as nearest } from "fastest-levenshtein";
+/** Validation errors that say what is wrong, where, and how to fix it. */
+import { closest, distance } from "fastest-levenshtein";
 import type { z } from "zod";
 import { UserError } from "../clients/errors.ts";
 
 export { UserError };
 
-/** One thing that is wrong in a file: where, what it is, and what to do. */
+/** Longer values are truncated in messages. */
+const maxValueLength = 200;
+
+/** One validation error or warning. It is printed as `<path>: <value>: <repair>`. */
 export interface Problem {
+  /** A key such as `nodes[0].address`, or a file and line. */
   path: string;
+  /** The offending value. Omit it if it may be secret. */
   value?: unknown;
+  /** What is wrong, and how to fix it. */
   repair: string;
 }
 
-/** Everything that is wrong with one file or with the configuration. */
+/** All problems found in one subject, which is usually a file. */
 export class ConfigError extends UserError {
   readonly problems: readonly Problem[];
 
   constructor(subject: string, problems: readonly Problem[]) {
     const count = problems.length === 1 ? "one problem" : `${problems.length} problems`;
-    super(`${subject}: ${count}\n${problems.map(describe).join("\n")}`);
+    super(`${subject}: ${count}\n${problems.map(formatProblem).join("\n")}`);
     this.problems = problems;
   }
 }
 
-/** Reads several things and reports everything that is wrong with them at once. */
-export class Errors {
-  readonly #messages: string[] = [];
+function formatProblem({ path, value, repair }: Problem): string {
+  if (value === undefined) return `  ${path}: ${repair}`;
+  const json = JSON.stringify(value);
+  const shown = json.length > maxValueLength ? `${json.slice(0, maxValueLength)}…` : json;
+  return `  ${path}: ${shown}: ${repair}`;
+}
 
-  /** What was read; undefined where something is wrong with it. */
-  read<T>(read: () => T): T | undefined {
+/**
+ * Collects the UserErrors of independent checks, so that they are reported together.
+ * Any other error is a bug and is rethrown immediately.
+ */
+export class Errors {
+  readonly #messages = new Set<string>();
+
+  /** Returns the function's result, or records its UserError and returns undefined. */
+  read<T>(action: () => T): T | undefined {
     try {
-      return read();
+      return action();
     } catch (error) {
-      if (!(error instanceof UserError)) throw error;
-      this.#messages.push(error.message);
-      return undefined;
+      return this.#record(error);
     }
   }
 
-  /** The same for what takes a while. */
-  async wait<T>(answer: Promise<T>): Promise<T | undefined> {
-    const [result] = await Promise.allSettled([answer]);
-    return this.read(() => {
-      if (result.status === "rejected") throw result.reason;
-      return result.value;
-    });
+  /** Returns the promise's value, or records its UserError and returns undefined. */
+  wait<T>(promise: Promise<T>): Promise<T | undefined> {
+    return promise.catch((error) => this.#record(error));
   }
 
+  /** @throws {UserError} With every recorded message, if there is any. */
   throwIfAny(): void {
-    if (this.#messages.length > 0) throw new UserError([...new Set(this.#messages)].join("\n"));
+    if (this.#messages.size > 0) throw new UserError([...this.#messages].join("\n"));
+  }
+
+  #record(error: unknown): undefined {
+    if (!(error instanceof UserError)) throw error;
+    this.#messages.add(error.message);
   }
 }
 
-function describe({ path, value, repair }: Problem): string {
-  if (value === undefined) return `  ${path}: ${repair}`;
-  const text = JSON.stringify(value);
-  return `  ${path}: ${text.length > 200 ? `${text.slice(0, 200)}…` : text}: ${repair}`;
-}
-
-/** Parses a value by its schema. With `secret`, no problem shows a value. */
+/**
+ * Validates a value against a schema.
+ *
+ * @param file - Where the value came from, for the error message.
+ * @param options.secret - Keeps the input's values out of the error message.
+ * @throws {ConfigError} Lists every violation.
+ */
 export function parseWith<S extends z.ZodType>(
   schema: S,
   input: unknown,
   file: string,
   { secret = false }: { secret?: boolean } = {},
 ): z.output<S> {
-  const parsed = schema.safeParse(input);
-  if (parsed.success) return parsed.data;
-  throw new ConfigError(file, problemsOf(parsed.error, input, schema, secret));
+  const result = schema.safeParse(input);
+  if (result.success) return result.data;
+
+  const problems = result.error.issues
+    .flatMap(expandUnion)
+    .flatMap((issue) =>
+      issue.code === "unrecognized_keys"
+        ? describeUnknownKeys(issue, schema, secret)
+        : describeInvalidValue(issue, input, secret),
+    );
+  throw new ConfigError(file, problems);
 }
 
-/** A schema's objections, in words for a person. */
-function problemsOf(
-  error: z.ZodError,
-  input: unknown,
+/** Replaces "matches no alternative" with the issues of the alternative that matched in part. */
+function expandUnion(issue: z.core.$ZodIssue): z.core.$ZodIssue[] {
+  if (issue.code !== "invalid_union") return [issue];
+  const intended = issue.errors.find((branch) => branch.some(({ path }) => path.length > 0));
+  return intended?.map((inner) => ({ ...inner, path: [...issue.path, ...inner.path] })) ?? [issue];
+}
+
+function describeUnknownKeys(
+  { path, keys }: z.core.$ZodIssueUnrecognizedKeys,
   schema: z.ZodType,
-  secret = false,
+  secret: boolean,
 ): Problem[] {
-  return error.issues.flatMap((issue) => {
-    // Of several allowed forms, the one that was meant says more than "none of them".
-    const meant =
-      issue.code === "invalid_union"
-        ? issue.errors.find((branch) => branch.some(({ path }) => path.length > 0))
-        : undefined;
-    const issues = meant?.map((inner) => ({ ...inner, path: [...issue.path, ...inner.path] })) ?? [
-      issue,
-    ];
-    return issues.flatMap((found) => {
-      const path = pathOf(found.path) || "the file";
-      if (found.code === "unrecognized_keys") {
-        const known = keysAt(schema, found.path);
-        return found.keys.map((key) => ({
-          path: secret && !closest(key, known) ? path : pathOf([...found.path, key]),
-          repair: `is not a known key${didYouMean(key, known, `; known are ${known.join(", ")}`)}`,
-        }));
-      }
-      const value = found.path.reduce<unknown>(
-        (at, step) => (at as Record<PropertyKey, unknown> | null | undefined)?.[step],
-        input,
-      );
-      const expected = found.message
-        .replace(/^Invalid (input|option): /, "")
-        .replace(/, received undefined$/, "");
-      if (value === undefined) return { path, repair: `is missing: ${expected}` };
-      return secret ? { path, repair: expected } : { path, value, repair: expected };
-    });
+  const validKeys = keysAt(schema, path);
+  return keys.map((key) => {
+    // A missing colon can turn a secret value into a key, so only near misses are shown.
+    const mayBeSecret = secret && !findSimilar(key, validKeys);
+    const hint = didYouMean(key, validKeys, `; valid keys: ${validKeys.join(", ")}`);
+    return {
+      path: pathOf(mayBeSecret ? path : [...path, key]) || "the file",
+      repair: `is not a known key${hint}`,
+    };
   });
 }
 
-/** `nodes[0].address` of ["nodes", 0, "address"]. */
+function describeInvalidValue(issue: z.core.$ZodIssue, input: unknown, secret: boolean): Problem {
+  const path = pathOf(issue.path) || "the file";
+  const value = issue.path.reduce<unknown>(
+    (parent, key) => (parent as Record<PropertyKey, unknown> | null | undefined)?.[key],
+    input,
+  );
+  const repair = issue.message
+    .replace(/^Invalid (input|option): /, "")
+    .replace(/, received undefined$/, "");
+
+  if (value === undefined) return { path, repair: `is missing: ${repair}` };
+  return secret ? { path, repair } : { path, value, repair };
+}
+
+/** Formats `["nodes", 0, "address"]` as `nodes[0].address`. */
 export function pathOf(path: readonly PropertyKey[]): string {
-  return path.reduce<string>((text, step) => {
-    if (typeof step === "number") return `${text}[${step}]`;
-    return text ? `${text}.${String(step)}` : String(step);
+  return path.reduce<string>((text, key) => {
+    if (typeof key === "number") return `${text}[${key}]`;
+    return text ? `${text}.${String(key)}` : String(key);
   }, "");
 }
 
-/** The keys that a schema knows at a path. */
+/** The properties by which zod's object, array, union and wrapper schemas expose their children. */
+interface SchemaNode {
+  shape?: Record<string, SchemaNode>;
+  element?: SchemaNode;
+  options?: SchemaNode[];
+  unwrap?: () => SchemaNode;
+}
+
+/** Returns the keys that a schema allows in the object at a path. */
 function keysAt(schema: z.ZodType, path: readonly PropertyKey[]): string[] {
-  type Schema = {
-    shape?: Record<string, Schema>;
-    element?: Schema;
-    options?: Schema[];
-    unwrap?: () => Schema;
-  };
-  const formsOf = (one: Schema | undefined): Schema[] => {
-    if (!one) return [];
-    if (one.options && !one.shape) return one.options.flatMap(formsOf);
-    return one.shape || one.element || !one.unwrap ? [one] : formsOf(one.unwrap());
-  };
-  const at = path.reduce<Schema[]>(
-    (forms, step) =>
-      forms.flatMap((form) =>
-        formsOf(typeof step === "number" ? form.element : form.shape?.[String(step)]),
-      ),
-    formsOf(schema as unknown as Schema),
-  );
-  return at.flatMap(({ shape = {} }) => Object.keys(shape));
+  let candidates = alternativesOf(schema as SchemaNode);
+  for (const key of path) {
+    candidates = candidates.flatMap(({ element, shape }) =>
+      alternativesOf(typeof key === "number" ? element : shape?.[String(key)]),
+    );
+  }
+  return candidates.flatMap(({ shape = {} }) => Object.keys(shape));
 }
 
-/** Ends a sentence about an unknown word with the one that was probably meant, or else with `otherwise`. */
-export function didYouMean(word: string, known: readonly string[], otherwise = ""): string {
-  const meant = closest(word, known);
-  return meant ? `; did you mean ${meant}?` : otherwise;
+/** Flattens unions and strips wrappers such as `optional()`. */
+function alternativesOf(schema: SchemaNode | undefined): SchemaNode[] {
+  if (!schema) return [];
+  if (schema.shape || schema.element) return [schema];
+  return schema.options?.flatMap(alternativesOf) ?? alternativesOf(schema.unwrap?.());
 }
 
-function closest(word: string, known: readonly string[]): string | undefined {
-  const best = known.length > 0 ? nearest(word.toLowerCase(), known) : undefined;
-  return best && distance(word.toLowerCase(), best.toLowerCase()) <= Math.max(2, word.length / 3)
-    ? best
-    : undefined;
+/** Returns "; did you mean <candidate>?" if the word looks like a typo, and otherwise `fallback`. */
+export function didYouMean(word: string, candidates: readonly string[], fallback = ""): string {
+  const similar = findSimilar(word, candidates);
+  return similar ? `; did you mean ${similar}?` : fallback;
+}
+
+function findSimilar(word: string, candidates: readonly string[]): string | undefined {
+  if (candidates.length === 0) return undefined;
+  const best = closest(word.toLowerCase(), candidates);
+  const maxEdits = Math.max(2, word.length / 3);
+  return distance(word.toLowerCase(), best.toLowerCase()) <= maxEdits ? best : undefined;
 }

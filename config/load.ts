@@ -4,11 +4,12 @@ import { setImmediate } from "node:timers/promises";
 import { inParallel } from "../clients/process.ts";
 import { type Apps, fillManifests, readApps } from "./apps.ts";
 import { fetchCharts } from "./charts.ts";
+import { clusterWarnings } from "./cluster-checks.ts";
 import { ConfigError, didYouMean, Errors, type Problem, UserError } from "./errors.ts";
 import { type Patch, patchWarnings, readPatches } from "./patches.ts";
 import { checkObjects, checkSettings, versionWarnings } from "./removed.ts";
 import { fillConfig, renderConfigs } from "./render.ts";
-import { type Cluster, clusterWarnings, type Node, parseCluster, typed } from "./schema.ts";
+import { type Cluster, type Node, parseCluster, typed } from "./schema.ts";
 import { extensionWarnings, installerImage, readSchematics, type Schematic } from "./schematic.ts";
 import {
   assertOwnSecrets,
@@ -46,6 +47,13 @@ export interface OpenedStack extends Stack {
   /** The values of the references in patches, for redaction. */
   secretValues: readonly string[];
 }
+
+const noAppsWarning: Problem = {
+  path: "apps",
+  repair:
+    "is not set, so phoebe installs no CNI. Name a directory of apps, or set [] if the CNI is " +
+    "installed another way",
+};
 
 /** Reads a stack. Throws with everything that is wrong in its files. */
 export async function readStack(
@@ -85,6 +93,7 @@ export async function readStack(
   }));
   const problems = [
     ...clusterWarnings(cluster),
+    ...(values.apps === undefined ? [noAppsWarning] : []),
     ...patchWarnings(root, cluster),
     ...inPatches(patches, plainSecretsIn),
     ...kernelArgumentWarnings(cluster, configs),

@@ -26,13 +26,15 @@ export function readPatches(
   cluster: Cluster,
   installerImages: ReadonlyMap<string, string>,
 ): Map<string, Patch[]> {
-  const { patches: folder, nodes } = cluster;
+  const { patches: folder = "", nodes } = cluster;
   if (!existsSync(join(root, folder))) {
     throw new ConfigError("configuration", [
       { path: "patches", value: folder, repair: "there is no such folder" },
     ]);
   }
-  const files = readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
+  const files = (
+    folder ? readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }) : []
+  )
     .filter((file) => /\.(ya?ml|json)$/.test(file))
     .sort();
   const layers = [...new Set(nodes.flatMap(layersOf)), "worker"];
@@ -76,6 +78,7 @@ const layerOf = (file: string) => file.slice(0, Math.max(0, file.lastIndexOf("/"
 
 /** Folders of nodes that are not declared. */
 export function patchWarnings(root: string, { patches, nodes }: Cluster): Problem[] {
+  if (patches === undefined) return [];
   const folder = join(patches, "nodes");
   const hostnames = nodes.map(({ hostname }) => hostname);
   const unused = existsSync(join(root, folder))

@@ -1,168 +1,289 @@
+/**
+ * The keys of `Pulumi.<stack>.yaml`. The descriptions are user documentation: editors show them,
+ * and the reference is generated from them. After a change, run `npm run generate:schema`.
+ */
 import { z } from "zod";
-import { type Problem, parseWith } from "./errors.ts";
-import { minorOf, minorPattern, newestTalos, pairProblem, versionPattern } from "./versions.ts";
+import { findConflicts } from "./cluster-checks.ts";
+import { ConfigError, parseWith } from "./errors.ts";
+import { minorPattern, versionPattern } from "./versions.ts";
 
-/** The keys of `Pulumi.<stack>.yaml`: types, checks, and the JSON Schema for editors. */
-
+/** The Image Factory that Sidero Labs hosts. */
 export const officialFactory = "https://factory.talos.dev";
 
-const text = (form: RegExp, error: string) => z.string({ error }).regex(form, { error });
+/** A DNS label as defined in RFC 1123. */
 export const hostnamePattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
+
+const text = (pattern: RegExp, error: string) => z.string({ error }).regex(pattern, { error });
 const hostname = () =>
-  text(hostnamePattern, "expected lower-case letters, digits and dashes, 63 at most");
+  text(hostnamePattern, "expected at most 63 lowercase letters, digits and dashes");
 const path = () =>
   text(/^(?!\/)(?!.*\.\.).+$/, "expected a path inside the project, without .. and not absolute");
 const flag = () => z.boolean({ error: "expected true or false" });
-const count = () =>
-  z
-    .int({ error: "expected a whole number from 1 on" })
-    .min(1, { error: "expected a whole number from 1 on" });
+const count = () => z.int({ error: "expected a positive integer" }).min(1);
+const version = (example: string) => text(versionPattern, `expected a version such as ${example}`);
 
-const partition = /^\/dev\/((s|v|xv|h)d[a-z]+\d+|(nvme\d+n|mmcblk)\d+p\d+|disk\/.*-part\d+)$/;
+const partitionPattern =
+  /^\/dev\/((s|v|xv|h)d[a-z]+\d+|(nvme\d+n|mmcblk)\d+p\d+|disk\/.*-part\d+)$/;
 const diskError =
   "expected a device such as /dev/nvme0n1, or an expression such as disk.serial == 'S6B0NX0W'";
-const disk = text(/^\/dev\/\S+$|\bdisk\./, diskError).refine((device) => !partition.test(device), {
-  error: "expected a whole disk; this is a partition",
-});
+const disk = text(/^\/dev\/\S+$|\bdisk\./, diskError).refine(
+  (device) => !partitionPattern.test(device),
+  {
+    error: "expected a whole disk; this is a partition",
+  },
+);
+
+/** The same fields as Talos's `machine.install.diskSelector`. */
 const diskSelector = z.strictObject({
-  size: z.string().optional().describe("A size or a comparison, for example '>= 500GB'"),
-  name: z.string().optional(),
-  model: z.string().optional(),
-  serial: z.string().optional(),
-  modalias: z.string().optional(),
-  uuid: z.string().optional(),
-  wwid: z.string().optional(),
-  type: z.enum(["ssd", "hdd", "nvme", "sd"], { error: "expected ssd, hdd, nvme or sd" }).optional(),
-  busPath: z.string().optional(),
+  size: z.string().optional().describe("A size or a comparison, such as `>= 500GB`."),
+  name: z.string().optional().describe("The name in `/sys/block/<device>/device/name`."),
+  model: z.string().optional().describe("The model, as shown by `talosctl get disks`."),
+  serial: z.string().optional().describe("The serial number."),
+  modalias: z.string().optional().describe("The kernel module alias, such as `scsi:t-0x00`."),
+  uuid: z.string().optional().describe("The UUID in `/sys/block/<device>/uuid`."),
+  wwid: z.string().optional().describe("The World Wide Identifier."),
+  type: z
+    .enum(["ssd", "hdd", "nvme", "sd"], { error: "expected ssd, hdd, nvme or sd" })
+    .optional()
+    .describe("The kind of disk."),
+  busPath: z.string().optional().describe("The bus path, such as `/pci0000:00/0000:00:17.0/*`."),
 });
 
 const nodeSchema = z.strictObject(
   {
-    hostname: hostname().describe("The node's name in Talos and in Kubernetes"),
-    role: z.enum(["controlplane", "worker"], { error: "expected controlplane or worker" }),
+    hostname: hostname().describe("The node's name in Talos and Kubernetes. Must be unique."),
+    role: z
+      .enum(["controlplane", "worker"], { error: "expected controlplane or worker" })
+      .describe(
+        "Control plane nodes run etcd and the Kubernetes API server. To change a node's role, " +
+          "remove the node and add it again.",
+      ),
     address: z
       .ipv4({ error: "expected an IPv4 address, for example 10.60.0.10" })
-      .describe("Where the node answers, in maintenance mode and after"),
+      .describe("The address of the node's Talos API."),
     installDisk: z
       .union([disk, diskSelector], { error: diskError })
       .describe(
-        "The disk that Talos is installed on: a device, or an expression such as disk.serial == 'S6B0NX0W'. Before contract v1.14: a disk selector",
+        "The disk to install Talos on, which erases it. Either a device such as " +
+          "`/dev/nvme0n1`, or a CEL expression such as `disk.serial == 'S6B0NX0W'`. With a " +
+          "`talosContract` before v1.14, use a selector such as `{ serial: S6B0NX0W }` instead " +
+          "of an expression.",
       ),
     arch: z
       .enum(["amd64", "arm64"], { error: "expected amd64 or arm64" })
       .default("amd64")
-      .describe("Which installation medium the machine boots"),
+      .describe("The CPU architecture. Selects the installation image."),
     generation: count()
       .default(1)
-      .describe("Raise it to configure a node again that came back with an empty disk"),
+      .describe(
+        "Increase this number to reinstall a node that is back in maintenance mode, for " +
+          "example after a disk replacement. It is your consent to erase `installDisk`.",
+      ),
     paused: flag()
       .default(false)
-      .describe("Leave this node as it is, reachable or not, while the others are changed"),
+      .describe(
+        "Leaves this node unchanged, and lets rollouts continue while it is unreachable. A " +
+          "paused control plane node blocks Kubernetes upgrades.",
+      ),
     reboot: z
-      .enum(["kexec"], { error: "expected kexec, or nothing" })
+      .enum(["kexec"], { error: "expected kexec; omit the key to reboot through the firmware" })
       .optional()
       .describe(
-        "How it starts a new Talos: kexec passes over its firmware, for a machine that hangs there and that nobody can reach",
+        "Set to `kexec` to bypass the firmware when Talos is upgraded, for machines that hang " +
+          "in it. By default, the node is power-cycled.",
       ),
-    schematic: path().optional().describe("A schematic of this node's own"),
+    schematic: path()
+      .optional()
+      .describe("An Image Factory schematic file that replaces the cluster's for this node."),
   },
   { error: "expected a mapping with hostname, role, address and installDisk" },
 );
 
+const secretsCommand = z.strictObject({
+  command: z
+    .array(z.string().min(1))
+    .min(1)
+    .describe("A program and its arguments. It runs without a shell and prints the bundle."),
+});
+
 const clusterSchema = z.strictObject({
-  clusterName: hostname(),
+  clusterName: hostname().describe(
+    "The cluster's name in machine configs, the kubeconfig and snapshot file names.",
+  ),
   endpoint: text(
     /^https:\/\/[^/:@\s]+:\d{1,5}$/,
     "expected https://<host>:<port> without a path, for example https://10.80.0.8:6443",
-  ).describe(
-    "Where clients reach the Kubernetes API: a node's address, a virtual IP or a load balancer",
+  )
+    .refine((url) => URL.canParse(url), {
+      error: "expected a valid host and a port up to 65535",
+      when: ({ issues }) => issues.length === 0,
+    })
+    .describe(
+      "The URL of the Kubernetes API, as `https://<host>:<port>`. The host is the address " +
+        "or DNS name of a control plane node, a virtual IP or a load balancer.",
+    ),
+  talosVersion: version("v1.14.1").describe(
+    "The Talos version, such as `v1.14.1`. Change it to upgrade, by at most one minor " +
+      "version at a time.",
   ),
-  talosVersion: text(versionPattern, "expected a full version with its v, for example v1.14.1"),
-  talosContract: text(
-    minorPattern,
-    "expected a major and minor version with its v, for example v1.13",
-  ).describe("The Talos version that the cluster was made with. It stays when Talos is upgraded"),
-  kubernetesVersion: text(
-    versionPattern,
-    "expected a full version with its v, for example v1.37.3",
+  talosContract: text(minorPattern, "expected a major and minor version such as v1.13").describe(
+    "The Talos minor version that the cluster was created with, such as `v1.14`. It " +
+      "selects the format and defaults of machine configs, like `talosctl gen config " +
+      "--talos-version`. Leave it unchanged when you upgrade Talos.",
+  ),
+  kubernetesVersion: version("v1.37.3").describe(
+    "The Kubernetes version, such as `v1.37.3`. Change it to upgrade, by at most one " +
+      "minor version at a time. Downgrades are refused.",
   ),
   nodes: z
     .array(nodeSchema, { error: "expected a list of nodes" })
-    .min(1, { error: "expected at least one node" }),
-  secrets: z
-    .union([z.string().min(1), z.strictObject({ command: z.array(z.string().min(1)).min(1) })], {
-      error: "expected a file of `talosctl gen secrets`, or { command: [program, argument, …] }",
-    })
-    .default("talsecret.yaml")
+    .min(1, { error: "expected at least one node" })
     .describe(
-      "The cluster's secrets: a file as `talosctl gen secrets` makes it, which SOPS may have encrypted, or { command: [program, argument, …] } that prints one",
+      "The cluster's machines, including at least one control plane node. Deleting an entry " +
+        "never resets the machine.",
+    ),
+  secrets: z
+    .union([z.string().min(1), secretsCommand], {
+      error: "expected a file from `talosctl gen secrets`, or { command: [program, argument, …] }",
+    })
+    .optional()
+    .describe(
+      "The secrets bundle, in the format of `talosctl gen secrets`: a file, or a command " +
+        "that prints it. A file must hold 1Password references, be encrypted with SOPS, or be " +
+        "ignored by git. Defaults to `stacks/<clusterName>/talsecret.yaml`.",
     ),
   machines: path()
     .optional()
     .describe(
-      "A TypeScript file of yours that makes the machines, such as virtual ones. The cluster waits for all that it makes",
+      "A TypeScript module that creates the machines, such as virtual machines. Nodes are " +
+        "installed after all of its resources exist.",
     ),
   imageFactoryUrl: text(
     /^https?:\/\/[^/@\s]+$/,
     `expected a URL without a path, for example ${officialFactory}`,
-  ).default(officialFactory),
+  )
+    .default(officialFactory)
+    .describe("The Image Factory that stores the schematics and serves the installer images."),
   chartMirror: text(
     /^(https?:\/\/[^@\s]+[^/@\s]|[^:@\s]+)$/,
-    "expected the URL of a chart repository, without a slash at its end, or a folder of archives",
+    "expected a chart repository URL without a trailing slash, or a directory of chart archives",
   )
     .optional()
     .describe(
-      "A chart repository, or a folder of archives, that every chart is taken from in the place of the declared ones",
+      "A Helm repository URL, or a directory of `<chart>-<version>.tgz` archives. All " +
+        "charts are fetched from it instead of from their declared repositories.",
     ),
   secureBoot: flag()
     .default(false)
-    .describe("Installs the SecureBoot variant of Talos. Decided when a machine is installed"),
-  allowSchedulingOnControlPlanes: flag().default(false),
+    .describe("Installs the SecureBoot variant of Talos. Set it before the nodes are installed."),
+  allowSchedulingOnControlPlanes: flag()
+    .optional()
+    .describe(
+      "Lets ordinary pods run on control plane nodes. Defaults to `true` if the cluster has " +
+        "no workers, and otherwise to `false`. Set it to keep the behavior when you add the " +
+        "first worker.",
+    ),
   maxUnavailableWorkers: count()
     .default(1)
-    .describe("How many workers may be changed side by side"),
-  patches: path().default("patches").describe("The folder of Talos patches"),
+    .describe(
+      "How many workers may be updated at the same time. In a cluster with replicated " +
+        "storage, workers still reboot one at a time.",
+    ),
+  patches: path()
+    .optional()
+    .describe(
+      "The directory of machine config patches. A node gets the files in `global/`, then " +
+        "`controller/` or `worker/`, then `nodes/<hostname>/`, each in alphabetical order. By " +
+        "default, there are no patches.",
+    ),
   apps: z
     .union([path(), z.array(path())], {
-      error: "expected a folder inside the project, or a list of folders",
+      error: "expected a directory inside the project, or a list of directories",
     })
-    .default("apps")
+    .default([])
     .describe(
-      "The folder of namespaces and releases, or a list of folders, each of which adds to those before it. With [] others have what runs in the cluster",
+      "The directory of namespaces, Helm releases and manifests, or a list of directories " +
+        "that are combined in order. Use `[]` to manage no apps. Talos's own CNI, kube-proxy " +
+        "and CoreDNS are disabled unless a patch enables them.",
     ),
   schematic: path()
-    .default("schematic.yaml")
-    .describe("The Image Factory schematic of all nodes that name none"),
-  backupDir: path().default("backups").describe("The folder of etcd snapshots"),
+    .optional()
+    .describe(
+      "The Image Factory schematic file, which lists system extensions and kernel " +
+        "arguments. By default, nodes run the standard Talos image.",
+    ),
+  backupDir: path()
+    .default("backups")
+    .describe("The directory for etcd snapshots. They contain secrets, so git must ignore it."),
   drainTimeout: count()
     .default(300)
     .describe(
-      "For how many seconds a node is drained before it reboots. A disruption budget that blocks longer stops the change",
+      "How many seconds draining a node may take. If a PodDisruptionBudget blocks evictions " +
+        "for longer, the rollout stops without rebooting the node.",
     ),
   nodeTimeout: count()
     .default(600)
     .describe(
-      "For how many seconds a machine may boot, pull its images and become healthy. Slow hardware takes more",
+      "How many seconds a node may take to boot, pull images and become healthy. Increase " +
+        "it for slow hardware or networks.",
     ),
   allowQuorumLoss: flag()
     .default(false)
-    .describe("Lets one of two control plane nodes reboot, although etcd stops while it is away"),
+    .describe(
+      "Allows reboots in a control plane of two nodes. etcd and the Kubernetes API are " +
+        "unavailable while either node is down.",
+    ),
 });
 
-export type Cluster = z.output<typeof clusterSchema>;
-export type Node = Cluster["nodes"][number];
-export type Role = Node["role"];
+type Settings = z.output<typeof clusterSchema>;
 
-/** The values of configuration keys as a cluster. Throws a ConfigError with everything that is wrong. */
-export function parseCluster(values: Record<string, unknown>): Cluster {
-  return parseWith(clusterSchema.superRefine(crossChecks), values, "configuration");
+/** The validated settings of a stack file, with all defaults applied. */
+export interface Cluster extends Settings {
+  secrets: SecretsSource;
+  allowSchedulingOnControlPlanes: boolean;
 }
 
+/** An entry of `nodes`. */
+export type Node = Cluster["nodes"][number];
+
+/** `controlplane` or `worker`. */
+export type Role = Node["role"];
+
+/** A secrets file, or a command that prints one. */
+export type SecretsSource = NonNullable<Settings["secrets"]>;
+
+/**
+ * Validates the settings of a stack and applies the defaults.
+ *
+ * @param values - The settings by key, without the `phoebe:` prefix.
+ * @throws {ConfigError} Lists every invalid value, or else every conflict between values.
+ */
+export function parseCluster(values: Record<string, unknown>): Cluster {
+  const settings = parseWith(clusterSchema, values, "configuration");
+  const hasWorkers = settings.nodes.some(({ role }) => role === "worker");
+  const cluster = {
+    ...settings,
+    secrets: secretsSourceOf(settings),
+    allowSchedulingOnControlPlanes: settings.allowSchedulingOnControlPlanes ?? !hasWorkers,
+  };
+
+  const conflicts = findConflicts(cluster);
+  if (conflicts.length > 0) throw new ConfigError("configuration", conflicts);
+  return cluster;
+}
+
+/** Returns the secrets source of a stack's settings, without validating the other keys. */
+export function secretsSourceOf({ secrets, clusterName }: Record<string, unknown>): SecretsSource {
+  const source = parseWith(clusterSchema.shape.secrets, secrets, "phoebe:secrets");
+  return source ?? `stacks/${clusterName}/talsecret.yaml`;
+}
+
+/** Returns whether a stack file may contain `phoebe:<key>`. */
 export const isKey = (key: string) => key in clusterSchema.shape;
 
-/** The value of a configuration key. Pulumi hands lists, objects, numbers and booleans over as JSON. */
+/** Decodes a setting. Pulumi passes strings as they are, and all other types as JSON. */
 export function typed(key: string, value: string): unknown {
-  const schema = clusterSchema.shape[key as keyof Cluster] as z.ZodType | undefined;
+  const schema: z.ZodType | undefined = clusterSchema.shape[key as keyof Settings];
   if (!/^[[{]/.test(value) && schema?.safeParse(value).success) return value;
   try {
     return JSON.parse(value);
@@ -171,61 +292,7 @@ export function typed(key: string, value: string): unknown {
   }
 }
 
-/** What is wrong between values that are each well-formed. */
-function crossChecks(cluster: Cluster, context: z.RefinementCtx): void {
-  const wrong = (path: PropertyKey[], message: string) =>
-    context.addIssue({ code: "custom", path, message });
-  const { nodes, endpoint, talosVersion, talosContract, kubernetesVersion } = cluster;
-  for (const key of ["hostname", "address"] as const) {
-    for (const [index, node] of nodes.entries()) {
-      const first = nodes.findIndex((other) => other[key] === node[key]);
-      if (first < index)
-        wrong(["nodes", index, key], `is taken by nodes[${first}]; every node has its own`);
-    }
-  }
-  const controlPlane = nodes.filter(({ role }) => role === "controlplane");
-  if (controlPlane.length === 0)
-    wrong(["nodes"], "no node has the role controlplane; give it to at least one");
-  if (!cluster.allowSchedulingOnControlPlanes && controlPlane.length === nodes.length) {
-    wrong(
-      ["allowSchedulingOnControlPlanes"],
-      "no node may run pods; set it to true in the stack file, or add a node with the role worker",
-    );
-  }
-  if (!URL.canParse(endpoint))
-    wrong(["endpoint"], "expected a host name or an address, and a port up to 65535");
-  const worker = nodes.find(
-    ({ role, address }) => role === "worker" && endpoint.startsWith(`https://${address}:`),
-  );
-  if (worker)
-    wrong(
-      ["endpoint"],
-      `is the address of the worker ${worker.hostname}, which runs no API server`,
-    );
-  const pair = pairProblem(talosVersion, kubernetesVersion);
-  if (pair) wrong(["kubernetesVersion"], `${pair}; declared is Talos ${talosVersion}`);
-  const takesExpressions = minorOf(talosContract) >= minorOf("v1.14");
-  for (const [index, { installDisk }] of nodes.entries()) {
-    if (takesExpressions && typeof installDisk !== "string")
-      wrong(
-        ["nodes", index, "installDisk"],
-        "with contract v1.14 or newer it is an expression, for example disk.serial == 'S6B0NX0W'",
-      );
-    if (!takesExpressions && typeof installDisk === "string" && !installDisk.startsWith("/"))
-      wrong(
-        ["nodes", index, "installDisk"],
-        "with a contract before v1.14 it is a selector, for example { serial: S6B0NX0W }",
-      );
-  }
-  if (minorOf(talosContract) > minorOf(talosVersion)) {
-    wrong(
-      ["talosContract"],
-      `is newer than talosVersion ${talosVersion}; it is the version that the cluster was made with`,
-    );
-  }
-}
-
-/** The JSON Schema of `Pulumi.<stack>.yaml`, by which editors complete and check it. */
+/** Returns the JSON Schema of `Pulumi.<stack>.yaml`, for completion and validation in editors. */
 export function stackFileSchema(project: string): object {
   const { properties = {}, required = [] } = z.toJSONSchema(clusterSchema, {
     io: "input",
@@ -243,30 +310,10 @@ export function stackFileSchema(project: string): object {
           Object.entries(properties).map(([key, schema]) => [prefixed(key), schema]),
         ),
         required: required.map(prefixed),
-        // Keys of other projects and of providers are Pulumi's affair.
+        // Keys in other namespaces, such as a provider's, are not validated.
         patternProperties: { [`^(?!${project}:).+:`]: true },
         additionalProperties: false,
       },
     },
   };
 }
-
-/** Warnings about what is allowed, but probably not meant. */
-export function clusterWarnings({ nodes, talosVersion }: Cluster): Problem[] {
-  const members = nodes.filter(({ role }) => role === "controlplane").length;
-  const even = `${members} control plane nodes survive no more losses than ${members - 1}: declare ${members - 1} or ${members + 1}`;
-  const unknown = `${talosVersion} is newer than ${newestTalos}, which this program was tried with: see its release notes for what changed`;
-  return [
-    ...(members % 2 === 0 ? [{ path: "nodes", repair: even }] : []),
-    ...(minorOf(talosVersion) > minorOf(newestTalos)
-      ? [{ path: "talosVersion", repair: unknown }]
-      : []),
-  ];
-}
-
-/** A secrets file, or a command that prints one. */
-export type SecretsSource = Cluster["secrets"];
-
-/** Returns the secrets source of a stack file's values, without validating the other keys. */
-export const secretsSourceOf = ({ secrets }: Record<string, unknown>): SecretsSource =>
-  parseWith(clusterSchema.shape.secrets, secrets, "phoebe:secrets");

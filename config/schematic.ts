@@ -53,12 +53,13 @@ export function readSchematics(
   { nodes, schematic }: Cluster,
 ): Map<string, Schematic> {
   const errors = new Errors();
-  const read = new Map<string, Schematic | undefined>();
+  const read = new Map<string | undefined, Schematic | undefined>();
   for (const file of nodes.map((node) => node.schematic ?? schematic)) {
     if (read.has(file)) continue;
     read.set(
       file,
       errors.read(() => {
+        if (file === undefined) return parseSchematic("default", "");
         if (!existsSync(join(root, file)))
           throw new ConfigError("configuration", [
             { path: "schematic", value: file, repair: "there is no such file" },

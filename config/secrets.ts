@@ -6,7 +6,7 @@ import { z } from "zod";
 import { runProgram } from "../clients/process.ts";
 import { ConfigError, type Problem, parseWith, UserError } from "./errors.ts";
 import type { Answers } from "./onepassword.ts";
-import { type SecretsSource, typed } from "./schema.ts";
+import { type SecretsSource, secretsSourceOf, typed } from "./schema.ts";
 import { runSecretsCommand } from "./secrets-command.ts";
 import { isMapping, parseDocuments, parseYaml, replaceScalars } from "./yaml.ts";
 
@@ -118,7 +118,8 @@ export function assertOwnSecrets(root: string, stackFile: string, setting: Secre
       config?: Record<string, unknown>;
     };
     if (!isMapping(config)) continue;
-    const its = config["phoebe:secrets"] ?? "talsecret.yaml";
+    const its =
+      config["phoebe:secrets"] ?? secretsSourceOf({ clusterName: config["phoebe:clusterName"] });
     const source = typeof its === "string" ? typed("secrets", its) : its;
     if (!fingerprint(root, source).some((mark) => own.includes(mark))) continue;
     const repair =

@@ -337,7 +337,7 @@ async function start(): Promise<{
   writeCommand(
     folder(),
     stack,
-    [`Pulumi.${stack}.yaml`, "lab/charts", cluster.patches, ...[cluster.apps].flat()],
+    [`Pulumi.${stack}.yaml`, "lab/charts", ...[cluster.patches ?? [], cluster.apps].flat()],
     evalLine(),
   );
   writeWhole(join(folder(), "lab.json"), `${JSON.stringify(lab, undefined, 2)}\n`);

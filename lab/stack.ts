@@ -194,7 +194,7 @@ export async function makeSecrets(
   const values: Record<string, string> = existsSync(file)
     ? JSON.parse(readFileSync(file, "utf8"))
     : {};
-  const files = [patches, apps]
+  const files = [patches ?? [], apps]
     .flat()
     .flatMap((place) => globSync(join(place, "**/*.{yaml,yml}"), { cwd: root }))
     .map((path) => ({ path, text: withoutSopsMetadata(readFileSync(join(root, path), "utf8")) }));

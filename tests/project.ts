@@ -14,6 +14,10 @@ export const values = {
     { hostname: "c1", role: "controlplane", address: "10.0.0.11", installDisk: "/dev/sda" },
     { hostname: "w1", role: "worker", address: "10.0.0.21", installDisk: "/dev/sda" },
   ],
+  secrets: "talsecret.yaml",
+  schematic: "schematic.yaml",
+  patches: "patches",
+  apps: "apps",
 };
 
 const references = (keys: string[]) =>

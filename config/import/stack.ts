@@ -300,7 +300,7 @@ function stackOf(
     kubernetesVersion: /:(v[^@]+)/.exec(String(kubelet))?.[1] ?? "",
     nodes: declared,
     ...(mayRunPods || nodes.every(({ role }) => role === "controlplane")
-      ? { allowSchedulingOnControlPlanes: true }
+      ? { allowSchedulingOnControlPlanes: mayRunPods }
       : {}),
     ...(secure.length > 0 ? { secureBoot: true } : {}),
     ...{

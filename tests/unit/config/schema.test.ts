@@ -1,8 +1,11 @@
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { releaseSchema } from "../../../config/apps.ts";
-import { clusterWarnings, parseCluster, stackFileSchema, typed } from "../../../config/schema.ts";
-import { values } from "../../project.ts";
+import { clusterWarnings } from "../../../config/cluster-checks.ts";
+import { readStack } from "../../../config/load.ts";
+import { parseCluster, stackFileSchema, typed } from "../../../config/schema.ts";
+import { project, values } from "../../project.ts";
 
 const [c1, w1] = values.nodes as [(typeof values.nodes)[0], (typeof values.nodes)[0]];
 
@@ -35,7 +38,6 @@ describe("a mistake in a stack file is told with its place and what to do", () =
     ],
     ["an address twice", { nodes: [c1, { ...w1, address: c1.address }] }, "nodes[1].address: "],
     ["no control plane", { nodes: [w1] }, "no node has the role controlplane"],
-    ["nowhere for pods", { nodes: [c1] }, "no node may run pods"],
     [
       "a worker as endpoint",
       { endpoint: "https://10.0.0.21:6443" },
@@ -75,14 +77,14 @@ test("an even number of control plane nodes is warned of", () => {
     ...values,
     nodes: [c1, { ...c1, hostname: "c2", address: "10.0.0.12" }, w1],
   });
-  expect(clusterWarnings(two)[0]?.repair).toContain("survive no more losses than 1");
+  expect(clusterWarnings(two)[0]?.repair).toContain("tolerate no more failures than 1");
   expect(clusterWarnings(parseCluster(values))).toEqual([]);
 });
 
 test("a Talos that is newer than this program is warned of, and not refused", () => {
   const newer = parseCluster({ ...values, talosVersion: "v1.99.0", kubernetesVersion: "v1.99.0" });
   expect(clusterWarnings(newer)[0]?.repair).toMatch(
-    /^v1.99.0 is newer than v1.\d+, which this program was tried with/,
+    /^v1.99.0 is newer than v1.\d+, the newest version that phoebe is tested with/,
   );
 });
 
@@ -93,4 +95,30 @@ test("the committed JSON Schemas are up to date: npm run generate:schema", () =>
   expect(Object.keys(JSON.parse(readFileSync("release.schema.json", "utf8")).properties)).toEqual(
     Object.keys(releaseSchema.shape),
   );
+});
+
+test("a minimal stack is valid and uses none of another stack's files", async () => {
+  const { secrets, schematic, patches, apps, ...minimal } = values;
+  const root = project({
+    ".gitignore": readFileSync(".gitignore", "utf8"),
+    "Pulumi.other.yaml": "config: { phoebe:secrets: talsecret.yaml }",
+    "schematic.yaml": "customization: { extraKernelArgs: [quiet] }",
+  });
+  execFileSync("git", ["init", "--quiet"], { cwd: root });
+
+  const stack = await readStack(root, "Pulumi.home.yaml", { ...minimal, nodes: [c1] });
+
+  expect(stack).toMatchObject({ secrets: "stacks/home/talsecret.yaml", releases: [] });
+  expect(stack.nodes[0]?.schematic.text).toBe("customization: {}\n");
+  expect(stack.configs.get("c1")).not.toContain("time.example");
+  expect(stack.warnings).toContainEqual(expect.stringContaining("installs no CNI"));
+});
+
+test.each([
+  ["defaults to true without workers", [c1], undefined, true],
+  ["defaults to false with workers", [c1, w1], undefined, false],
+  ["can be false without workers", [c1], false, false],
+])("allowSchedulingOnControlPlanes %s", (_, nodes, allowSchedulingOnControlPlanes, expected) => {
+  const cluster = parseCluster({ ...values, nodes, allowSchedulingOnControlPlanes });
+  expect(cluster.allowSchedulingOnControlPlanes).toBe(expected);
 });

@@ -1,0 +1,96 @@
+/** Checks that involve several keys of a stack file. The schema checks each key by itself. */
+import type { Problem } from "./errors.ts";
+import type { Cluster } from "./schema.ts";
+import { minorOf, newestTalos, pairProblem } from "./versions.ts";
+
+/** Returns the conflicts between values that are each valid. */
+export function findConflicts(cluster: Cluster): Problem[] {
+  return [
+    ...checkUniqueness(cluster),
+    ...checkRoles(cluster),
+    ...checkEndpoint(cluster),
+    ...checkVersions(cluster),
+    ...checkInstallDisks(cluster),
+  ];
+}
+
+function* checkUniqueness({ nodes }: Cluster): Generator<Problem> {
+  for (const key of ["hostname", "address"] as const) {
+    for (const [index, node] of nodes.entries()) {
+      const first = nodes.findIndex((other) => other[key] === node[key]);
+      if (first === index) continue;
+      const repair = `is already used by nodes[${first}]`;
+      yield { path: `nodes[${index}].${key}`, value: node[key], repair };
+    }
+  }
+}
+
+function* checkRoles({ nodes }: Cluster): Generator<Problem> {
+  if (nodes.some(({ role }) => role === "controlplane")) return;
+  yield { path: "nodes", repair: "no node has the role controlplane; at least one is required" };
+}
+
+function* checkEndpoint({ endpoint, nodes }: Cluster): Generator<Problem> {
+  const worker = nodes.find(
+    ({ role, address }) => role === "worker" && endpoint.startsWith(`https://${address}:`),
+  );
+  if (!worker) return;
+  const repair = `is the address of the worker ${worker.hostname}, which runs no API server`;
+  yield { path: "endpoint", value: endpoint, repair };
+}
+
+function* checkVersions(cluster: Cluster): Generator<Problem> {
+  const { talosVersion, talosContract, kubernetesVersion } = cluster;
+  const unsupported = pairProblem(talosVersion, kubernetesVersion);
+  if (unsupported) {
+    const repair = `${unsupported}; talosVersion is ${talosVersion}`;
+    yield { path: "kubernetesVersion", value: kubernetesVersion, repair };
+  }
+  if (minorOf(talosContract) > minorOf(talosVersion)) {
+    const repair =
+      `is newer than talosVersion ${talosVersion}; ` +
+      "use the version that the cluster was created with";
+    yield { path: "talosContract", value: talosContract, repair };
+  }
+}
+
+function* checkInstallDisks({ nodes, talosContract }: Cluster): Generator<Problem> {
+  const usesExpressions = minorOf(talosContract) >= minorOf("v1.14");
+  const repair = usesExpressions
+    ? "with contract v1.14 or newer, use an expression such as disk.serial == 'S6B0NX0W'"
+    : "with a contract before v1.14, use a selector such as { serial: S6B0NX0W }";
+
+  for (const [index, { installDisk }] of nodes.entries()) {
+    const isSupported =
+      typeof installDisk === "string"
+        ? usesExpressions || installDisk.startsWith("/")
+        : !usesExpressions;
+    if (!isSupported) yield { path: `nodes[${index}].installDisk`, value: installDisk, repair };
+  }
+}
+
+/** Returns warnings about settings that are valid, but probably unintended. */
+export function clusterWarnings(cluster: Cluster): Problem[] {
+  const { nodes, talosVersion, allowSchedulingOnControlPlanes } = cluster;
+  const members = nodes.filter(({ role }) => role === "controlplane").length;
+  const warnings: Problem[] = [];
+
+  if (members % 2 === 0) {
+    const repair =
+      `${members} control plane nodes tolerate no more failures than ${members - 1}: ` +
+      `declare ${members - 1} or ${members + 1}`;
+    warnings.push({ path: "nodes", repair });
+  }
+  if (members === nodes.length && !allowSchedulingOnControlPlanes) {
+    const repair =
+      "is false and there are no workers, so only pods that tolerate the control plane taint run";
+    warnings.push({ path: "allowSchedulingOnControlPlanes", repair });
+  }
+  if (minorOf(talosVersion) > minorOf(newestTalos)) {
+    const repair =
+      `${talosVersion} is newer than ${newestTalos}, the newest version that phoebe is tested ` +
+      "with: read its release notes";
+    warnings.push({ path: "talosVersion", repair });
+  }
+  return warnings;
+}
