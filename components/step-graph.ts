@@ -32,7 +32,6 @@ type StepOptions = Pick<pulumi.CustomResourceOptions, "parent" | "protect" | "ig
  * Deleting a step does nothing.
  */
 export class StepGraph {
-  readonly #name: string;
   readonly #args: StepGraphArgs;
   readonly #steps: ReadonlyMap<string, Step>;
   readonly #commands = new Map<string, Command>();
@@ -41,7 +40,6 @@ export class StepGraph {
   readonly #hooks: pulumi.ResourceHook[];
 
   constructor(name: string, args: StepGraphArgs) {
-    this.#name = name;
     this.#args = args;
     this.#steps = new Map(
       stepsOf(args.declared, args.plan, randomUUID()).map((step) => [step.name, step]),
@@ -63,7 +61,7 @@ export class StepGraph {
         ? step.after.map((name) => this.#commands.get(name) as Command)
         : this.#args.prerequisites;
 
-    const resource = new Command(`${this.#name}-${stepName}`, this.#inputsOf(step), {
+    const resource = new Command(stepName, this.#inputsOf(step), {
       ...opts,
       dependsOn: Promise.resolve().then<pulumi.Resource[], never>(() => [
         ...predecessors(),
@@ -114,10 +112,7 @@ export class StepGraph {
   onRecorded(callback: (steps: RecordedStep[]) => void): void {
     pulumi.all([...this.#commands.values()].map(({ urn }) => urn)).apply(() => {
       const recorded = [...this.#steps.values()].flatMap(({ name, input }) => {
-        const resourceName = `${this.#name}-${name}`;
-        return this.#recorded.has(resourceName)
-          ? (this.#recorded.get(resourceName) ?? [])
-          : { input };
+        return this.#recorded.has(name) ? (this.#recorded.get(name) ?? []) : { input };
       });
       callback(recorded);
     });

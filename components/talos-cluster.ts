@@ -28,7 +28,6 @@ export class TalosCluster extends pulumi.ComponentResource {
   /** The path of the newest etcd snapshot, relative to the project. */
   readonly etcdSnapshot: pulumi.Output<string>;
 
-  readonly #name: string;
   readonly #args: TalosClusterArgs;
   readonly #provider: talos.Provider;
   readonly #secrets: ClusterSecrets;
@@ -36,10 +35,9 @@ export class TalosCluster extends pulumi.ComponentResource {
   constructor(name: string, args: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
     super("phoebe:index:TalosCluster", name, {}, opts);
     const { imageFactoryUrl, bundle, backupDir, clusterName } = args.stack;
-    this.#name = name;
     this.#args = args;
-    this.#provider = new talos.Provider(`${name}-talos`, { imageFactoryUrl }, { parent: this });
-    this.#secrets = new ClusterSecrets(`${name}-secrets`, { bundle }, { parent: this });
+    this.#provider = new talos.Provider("talos", { imageFactoryUrl }, { parent: this });
+    this.#secrets = new ClusterSecrets("secrets", { bundle }, { parent: this });
 
     const steps = new StepGraph(name, {
       ...args,
@@ -61,8 +59,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     );
     const opts = { parent: this, provider: this.#provider };
     return [...distinct].map(
-      ([id, schematic]) =>
-        new Schematic(`${this.#name}-schematic-${id.slice(0, 12)}`, { schematic }, opts),
+      ([id, schematic]) => new Schematic(id.slice(0, 12), { schematic }, opts),
     );
   }
 
@@ -72,13 +69,13 @@ export class TalosCluster extends pulumi.ComponentResource {
     steps.create("repair", opts);
     steps.create("kubernetes", opts);
     const nodeSteps = stack.nodes.map(
-      (node) => new TalosNode(`${this.#name}-${node.hostname}`, { node, steps }, opts).configured,
+      (node) => new TalosNode(node.hostname, { node, steps }, opts).configured,
     );
-    const bootstrap = new Bootstrap(`${this.#name}-bootstrap`, { steps }, opts).step;
+    const bootstrap = new Bootstrap("bootstrap", { steps }, opts).step;
 
     const kubeconfig = this.#createKubeconfig(bootstrap);
     const { cni } = new ClusterApps(
-      `${this.#name}-apps`,
+      "apps",
       {
         stack,
         clusterId: stack.bundle.cluster.id,
@@ -103,7 +100,7 @@ export class TalosCluster extends pulumi.ComponentResource {
       controlPlane[0]) as NodeRef;
     const apiServer = observed.api.state === "ready" ? observed.api.address : node;
     return new Kubeconfig(
-      `${this.#name}-kubeconfig`,
+      "kubeconfig",
       {
         clusterName: declared.cluster.name,
         endpoint: stack.endpoint,

@@ -182,7 +182,7 @@ function listen(): void {
         : custom
           ? ""
           : " (component)";
-      registrations.set(name.replace(/^home-/, "") + kind, {
+      registrations.set(name + kind, {
         ...registration,
         all: JSON.stringify(object),
       });
