@@ -73,7 +73,9 @@ export async function readStack(
   const patches = errors.read(() => readPatches(root, cluster, images));
   const apps = errors.read(() => readApps(root, cluster.apps));
   const { secrets } = cluster;
-  const withoutSecrets = typeof secrets === "string" && isElsewhere(root, secrets);
+  const withoutSecrets =
+    typeof secrets === "string" &&
+    (values.secrets ? isElsewhere(root, secrets) : !existsSync(join(root, secrets)));
   if (typeof secrets === "string" && !withoutSecrets)
     errors.read(() => readSecretsFile(root, secrets));
   errors.read(() => assertOwnSecrets(root, basename(stackFile), cluster.secrets));

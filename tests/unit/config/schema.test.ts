@@ -1,4 +1,3 @@
-import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { releaseSchema } from "../../../config/apps.ts";
@@ -100,11 +99,9 @@ test("the committed JSON Schemas are up to date: npm run generate:schema", () =>
 test("a minimal stack is valid and uses none of another stack's files", async () => {
   const { secrets, schematic, patches, apps, ...minimal } = values;
   const root = project({
-    ".gitignore": readFileSync(".gitignore", "utf8"),
     "Pulumi.other.yaml": "config: { phoebe:secrets: talsecret.yaml }",
     "schematic.yaml": "customization: { extraKernelArgs: [quiet] }",
   });
-  execFileSync("git", ["init", "--quiet"], { cwd: root });
 
   const stack = await readStack(root, "Pulumi.home.yaml", { ...minimal, nodes: [c1] });
 
