@@ -32,7 +32,7 @@ test("new machines become a cluster", async () => {
     const { exitCode, all } = await init();
     expect([exitCode, all]).toEqual([
       1,
-      expect.stringMatching(/has data.*Say it by --disk 127\.142\.0\.12=.*Say it by --vip/s),
+      expect.stringMatching(/has data.*Add --disk 127\.142\.0\.12=.*Add --vip/s),
     ]);
     expect([existsSync(stackFile), existsSync(folder)]).toEqual([false, false]);
   });
@@ -50,10 +50,7 @@ test("new machines become a cluster", async () => {
 
   await step("it proposes a disk and extensions for each", async () => {
     const { exitCode, all } = await init(...answers);
-    expect([exitCode, all]).toEqual([
-      0,
-      expect.stringContaining("Next: npm run lab -- --stack table"),
-    ]);
+    expect([exitCode, all]).toEqual([0, expect.stringContaining("Next: phoebe lab --stack table")]);
     const { config } = parse(readFileSync(stackFile, "utf8")) as {
       config: Record<string, { installDisk: string }[]>;
     };
@@ -76,9 +73,7 @@ test("new machines become a cluster", async () => {
       { overlay: { name: "rpi_generic" } },
     ]);
     expect(statSync(join(folder, "talsecret.yaml")).mode & 0o077).toBe(0);
-    expect((await init(...answers)).all).toContain(
-      "Pulumi.table.yaml is there already, and is not overwritten",
-    );
+    expect((await init(...answers)).all).toContain("Pulumi.table.yaml already exists");
   });
 
   await step("its stack comes up, and each machine runs from its disk", async () => {

@@ -1,0 +1,72 @@
+/** Gets each answer from an option, a prompt or a default. */
+import { isCancel, multiselect, select, text } from "@clack/prompts";
+import { Errors, UserError } from "../../config/errors.ts";
+import { canPrompt } from "../confirm.ts";
+import { CancelledError } from "../run-command.ts";
+
+/** Answers are text in the syntax of the option, so that one parser checks both. */
+export interface Question<T> {
+  readonly message: string;
+  /** The option that answers it, such as `--vip <address>`. */
+  readonly option: string;
+  /** The option's value. If there is one, the user is not asked. */
+  readonly given: string | undefined;
+  /** Preselected on a terminal, and used as the answer without one. */
+  readonly suggested?: string;
+  /** Offered as a list instead of a text field. Multiple answers are joined by commas. */
+  readonly choices?: {
+    readonly pick: "one" | "many";
+    readonly options: { value: string; label: string }[];
+  };
+  /** @throws {UserError} If the answer is invalid. */
+  readonly parse: (answer: string) => T;
+}
+
+/** Asks questions. Without a terminal it collects all missing and invalid answers. */
+export class Interview {
+  readonly #errors = new Errors();
+
+  /** Returns `undefined` for a missing or invalid answer, which {@link finish} then reports. */
+  async ask<T>(question: Question<T>): Promise<T | undefined> {
+    if (question.given === undefined && canPrompt()) {
+      this.#errors.throwIfAny();
+      const answer = await prompt(question);
+      if (isCancel(answer)) throw new CancelledError("Cancelled. Nothing was written.");
+      return question.parse([answer].flat().join(",").trim());
+    }
+    return this.#errors.read(() => {
+      const answer = question.given ?? question.suggested;
+      if (answer === undefined)
+        throw new UserError(`${question.message}\n  Add ${question.option}`);
+      return question.parse(answer);
+    });
+  }
+
+  /** @throws {UserError} Lists all missing and invalid answers. */
+  finish(): void {
+    this.#errors.throwIfAny();
+  }
+}
+
+function prompt({ message, suggested, choices, parse }: Question<unknown>) {
+  const common = { message, output: process.stderr };
+  if (choices?.pick === "one")
+    return select({ ...common, options: choices.options, initialValue: suggested });
+  if (choices?.pick === "many")
+    return multiselect({
+      ...common,
+      options: choices.options,
+      initialValues: suggested?.split(","),
+    });
+
+  const validate = (answer: string | undefined) => {
+    try {
+      parse((answer || suggested || "").trim());
+      return undefined;
+    } catch (error) {
+      if (error instanceof UserError) return error.message;
+      throw error;
+    }
+  };
+  return text({ ...common, placeholder: suggested, defaultValue: suggested, validate });
+}

@@ -1,0 +1,69 @@
+/** Finds machines in Talos maintenance mode. */
+import { isIPv4 } from "node:net";
+import ipaddr from "ipaddr.js";
+import pMap, { pMapSkip } from "p-map";
+import { UserError } from "../../clients/errors.ts";
+import { canConnect } from "../../clients/network.ts";
+import { ProgramError } from "../../clients/process.ts";
+import type { Talosctl } from "../../clients/talosctl.ts";
+
+/** Scanning a /20 takes about half a minute. */
+const shortestPrefix = 20;
+
+/**
+ * Returns the addresses of the machines in maintenance mode, in the order of `targets`.
+ *
+ * @param targets - IP addresses, each of which must answer, or networks in CIDR notation.
+ * @throws {UserError} If a named machine, or every machine, is missing.
+ */
+export async function discoverMachines(
+  talos: Talosctl,
+  targets: readonly string[],
+): Promise<string[]> {
+  const found = await pMap(
+    new Set(targets.flatMap(expandTarget)),
+    async (address) => ((await isInMaintenance(talos, address)) ? address : pMapSkip),
+    { concurrency: 128 },
+  );
+  const missing =
+    found.length === 0
+      ? targets
+      : targets.filter((target) => isIPv4(target) && !found.includes(target));
+  if (missing.length === 0) return found;
+  throw new UserError(
+    `Found no machine in maintenance mode at ${missing.join(", ")}.\n` +
+      "Boot it from the Talos ISO and use the address on its console. Port 50000 must be reachable.",
+  );
+}
+
+function expandTarget(target: string): string[] {
+  if (isIPv4(target)) return [target];
+  if (!ipaddr.IPv4.isValidCIDRFourPartDecimal(target))
+    throw new UserError(`${target} is not an IPv4 address or a network such as 192.168.1.0/24.`);
+
+  const [, prefix] = ipaddr.IPv4.parseCIDR(target);
+  if (prefix < shortestPrefix)
+    throw new UserError(
+      `${target} is too large to scan. Name the machines, or a /${shortestPrefix} at most.`,
+    );
+
+  const [a, b, c = 0, d = 0] = ipaddr.IPv4.networkAddressFromCIDR(target).octets;
+  return Array.from({ length: 2 ** (32 - prefix) }, (_, offset) =>
+    [a, b, c + Math.floor(offset / 256), d + (offset % 256)].join("."),
+  );
+}
+
+async function isInMaintenance(talos: Talosctl, address: string): Promise<boolean> {
+  if (!(await canConnect(`https://${address}:50000`, 1000))) return false;
+  try {
+    const [status] = await talos.getInMaintenance<{ stage?: string }>(address, "machinestatus");
+    return status?.spec.stage === "maintenance";
+  } catch (error) {
+    if (!(error instanceof ProgramError)) throw error;
+    const isConfigured = /certificate|tls:/i.test(error.message);
+    console.error(
+      `Skipping ${address}: ${isConfigured ? "it belongs to a cluster" : error.message}`,
+    );
+    return false;
+  }
+}

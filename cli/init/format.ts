@@ -1,0 +1,56 @@
+/** The text that `phoebe init` prints. */
+import {
+  type Disk,
+  dataOn,
+  describeDisk,
+  hasTalos,
+  type Machine,
+  type NewStack,
+} from "../../config/new-stack.ts";
+
+/** Describes a disk and its contents in one line. */
+export function formatDisk(disk: Disk): string {
+  const name = `${disk.dev_path}  ${describeDisk(disk)}, ${disk.serial ?? disk.wwid ?? "no serial number"}`;
+  if (hasTalos(disk)) return `${name} (has Talos)`;
+  const data = dataOn(disk).join(", ");
+  return data ? `${name} (has data: ${data})` : name;
+}
+
+/** Lists a machine's hardware and the extensions that it needs. */
+export function formatMachine(machine: Machine): string {
+  const details = [
+    `Talos ${machine.talosVersion}, MAC address ${machine.mac}`,
+    ...machine.disks.map(formatDisk),
+    ...formatLeftoverData(machine),
+    ...machine.extensions.map(({ name, why }) => `${name} (${why})`),
+  ];
+  return [`${machine.address}  ${machine.title}`, ...details].join("\n  ");
+}
+
+function formatLeftoverData({ address, disks }: Machine): string[] {
+  const ephemeral = disks
+    .flatMap(({ volumes }) => volumes)
+    .find((volume) => volume.partition_label === "EPHEMERAL");
+  if (!ephemeral) return [];
+  return [
+    "It still has data from a previous cluster. To erase that data:",
+    `  talosctl -n ${address} wipe disk ${ephemeral.id} --insecure --drop-partition`,
+  ];
+}
+
+/** Says what was written, and which disks the next step erases. */
+export function formatSummary({ name, nodes, secrets }: NewStack): string {
+  return [
+    `Wrote Pulumi.${name}.yaml and stacks/${name}/.`,
+    ...(secrets
+      ? []
+      : [
+          `Back up stacks/${name}/talsecret.yaml: it holds the cluster's keys, and git ignores it.`,
+        ]),
+    "",
+    "No machine has changed yet. These disks will be erased when pulumi up installs Talos:",
+    ...nodes.map(
+      ({ hostname, machine, disk }) => `  ${hostname} (${machine.address})  ${formatDisk(disk)}`,
+    ),
+  ].join("\n");
+}

@@ -1,0 +1,142 @@
+/** Reads the hardware of a machine in maintenance mode. */
+import { parse } from "yaml";
+import { UserError } from "../../clients/errors.ts";
+import type { Talosctl } from "../../clients/talosctl.ts";
+import { type Extension, extensionsFor } from "../../config/extensions.ts";
+import type { Disk, Machine, Volume } from "../../config/new-stack.ts";
+import { minorOf } from "../../config/versions.ts";
+
+/** The fields that are used of each Talos resource type. Boards without SMBIOS omit many. */
+interface Specs {
+  version: { version: string };
+  systeminformation: { manufacturer?: string; productName?: string };
+  processors: { manufacturer?: string; productName?: string; coreCount?: number };
+  memorymodules: { sizeMiB?: number };
+  disks: Omit<Disk, "volumes">;
+  discoveredvolumes: Volume;
+  links: { permanentAddr?: string; hardwareAddr: string; driver?: string; product?: string };
+  addresses: { address: string; linkName: string };
+  pcidevices: Record<"class_id" | "subclass_id" | "vendor_id" | "product_id", string> & {
+    product?: string;
+    driver?: string;
+  };
+  extensions: { metadata: { name: string; extraInfo?: string } };
+}
+
+type Resources = { [Type in keyof Specs]: (Specs[Type] & { id: string })[] };
+
+const resourceTypes: readonly (keyof Specs)[] = [
+  "version",
+  "systeminformation",
+  "processors",
+  "memorymodules",
+  "disks",
+  "discoveredvolumes",
+  "links",
+  "addresses",
+  "pcidevices",
+  "extensions",
+];
+
+/** A used machine boots the Talos on its disk, which `pulumi up` can upgrade from this version. */
+const oldestInstalledTalos = "v1.12";
+
+/**
+ * Describes a machine without changing it.
+ *
+ * @param talosContract - The new cluster's Talos minor version, such as `v1.14`.
+ * @throws {UserError} If the machine's Talos is too old, or it is reached through NAT.
+ */
+export async function inspectMachine(
+  talos: Talosctl,
+  address: string,
+  talosContract: string,
+): Promise<Machine> {
+  const [resources, arch] = await Promise.all([
+    readResources(talos, address),
+    readArch(talos, address),
+  ]);
+  const schematic = resources.extensions.find(({ metadata }) => metadata.name === "schematic");
+  return {
+    address,
+    arch,
+    talosVersion: checkVersion(resources, address, talosContract),
+    title: describeHardware(resources) || arch,
+    disks: physicalDisks(resources),
+    ...findInterface(resources, address),
+    image: parse(schematic?.metadata.extraInfo ?? "") ?? {},
+    extensions: suggestExtensions(resources),
+  };
+}
+
+async function readResources(talos: Talosctl, address: string): Promise<Resources> {
+  const entries = resourceTypes.map(async (type) => {
+    const items = await talos.getInMaintenance<object>(address, type);
+    return [type, items.map(({ metadata, spec }) => ({ ...spec, id: metadata.id }))];
+  });
+  return Object.fromEntries(await Promise.all(entries));
+}
+
+async function readArch(talos: Talosctl, address: string): Promise<Machine["arch"]> {
+  const [, server = ""] = (await talos.maintenance(address, ["version"])).split(/^Server:$/m);
+  return /OS\/Arch: +linux\/arm64/.test(server) ? "arm64" : "amd64";
+}
+
+function checkVersion(resources: Resources, address: string, talosContract: string): string {
+  const version = resources.version[0]?.version;
+  const isInstalled = resources.discoveredvolumes.some(
+    (volume) => volume.partition_label === "META",
+  );
+  const oldest = isInstalled ? oldestInstalledTalos : talosContract;
+  if (version && minorOf(version) >= minorOf(oldest)) return version;
+  throw new UserError(
+    `${address} runs Talos ${version ?? "of an unknown version"}. Boot it from a Talos ${talosContract} image.`,
+  );
+}
+
+function describeHardware({ systeminformation: [system], processors, memorymodules }: Resources) {
+  const cores = processors.reduce((sum, { coreCount = 0 }) => sum + coreCount, 0);
+  const mebibytes = memorymodules.reduce((sum, { sizeMiB = 0 }) => sum + sizeMiB, 0);
+  const parts = [
+    system?.manufacturer,
+    system?.productName,
+    processors[0]?.productName,
+    cores && `${cores} cores`,
+    mebibytes && `${Math.round(mebibytes / 1024)} GB`,
+  ];
+  return parts.filter(Boolean).join(", ");
+}
+
+/** Loop, RAM and device-mapper devices have no transport. */
+function physicalDisks({ disks, discoveredvolumes }: Resources): Disk[] {
+  return disks
+    .filter(({ transport }) => transport)
+    .map((disk) => ({
+      ...disk,
+      volumes: discoveredvolumes.filter(({ id, parent }) => id === disk.id || parent === disk.id),
+    }));
+}
+
+function findInterface({ addresses, links }: Resources, address: string) {
+  const assigned = addresses.find((candidate) => candidate.address.startsWith(`${address}/`));
+  const link = links.find(({ id }) => id === assigned?.linkName);
+  if (!assigned || !link)
+    throw new UserError(`${address} is not the machine's own address. Use the one on its console.`);
+  return { mac: link.permanentAddr || link.hardwareAddr, network: assigned.address };
+}
+
+function suggestExtensions({ processors, pcidevices, links }: Resources): Extension[] {
+  const hex = (id: string) => id.replace("0x", "");
+  return extensionsFor([
+    ...processors.map((cpu) => ({ id: `cpu ${cpu.manufacturer}`, name: cpu.productName ?? "" })),
+    ...pcidevices.map((device) => {
+      const deviceClass = hex(device.class_id) + hex(device.subclass_id);
+      const model = `${hex(device.vendor_id)}:${hex(device.product_id)}`;
+      return {
+        id: `pci ${deviceClass} ${model} ${device.driver ?? ""}`,
+        name: device.product || model,
+      };
+    }),
+    ...links.map(({ id, driver, product = id }) => ({ id: `link ${driver}`, name: product })),
+  ]);
+}

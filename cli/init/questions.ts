@@ -1,0 +1,184 @@
+/** The decisions that `phoebe init` leaves to the user. */
+import { isIPv4 } from "node:net";
+import ipaddr from "ipaddr.js";
+import { UserError } from "../../clients/errors.ts";
+import {
+  controlPlaneOf,
+  type Disk,
+  dataOn,
+  installDisks,
+  type Machine,
+  type NewStack,
+} from "../../config/new-stack.ts";
+import { hostnamePattern } from "../../config/schema.ts";
+import { Interview, type Question } from "./ask.ts";
+import { formatDisk } from "./format.ts";
+import { parseStackName } from "./write.ts";
+
+/** The options of `phoebe init`, as described in its help. */
+export interface InitOptions {
+  readonly stack?: string;
+  readonly controlPlane?: string;
+  readonly hostnames?: string;
+  /** By machine address. */
+  readonly disk?: ReadonlyMap<string, string>;
+  readonly vip?: string;
+  readonly secrets?: string;
+}
+
+const splitList = (answer: string) => answer.split(/[\s,]+/);
+
+/**
+ * Decides the cluster's layout. It prompts for whatever the options leave open.
+ *
+ * @throws {UserError} Without a terminal, lists every option that is missing or invalid.
+ */
+export async function askQuestions(
+  machines: readonly Machine[],
+  options: InitOptions,
+): Promise<Pick<NewStack, "name" | "nodes" | "vip">> {
+  for (const address of options.disk?.keys() ?? []) findMachine(machines, address, "--disk");
+
+  const interview = new Interview();
+  const name = (await interview.ask(nameQuestion(options))) ?? "home";
+  const controlPlane = (await interview.ask(controlPlaneQuestion(machines, options))) ?? [];
+  const hostnames = await interview.ask(hostnamesQuestion(machines, name, options));
+  const disks: (Disk | undefined)[] = [];
+  for (const machine of machines) disks.push(await interview.ask(diskQuestion(machine, options)));
+  const needsVip = options.vip !== undefined || controlPlane.length > 1;
+  const vip = needsVip
+    ? await interview.ask(vipQuestion(machines, controlPlane, options))
+    : undefined;
+  interview.finish();
+
+  const nodes = machines.map((machine, index) => ({
+    hostname: hostnames?.[index] as string,
+    role: controlPlane.includes(machine) ? ("controlplane" as const) : ("worker" as const),
+    machine,
+    disk: disks[index] as Disk,
+  }));
+  return { name, nodes, vip };
+}
+
+function findMachine(machines: readonly Machine[], address: string, option: string): Machine {
+  const machine = machines.find((candidate) => candidate.address === address);
+  if (machine) return machine;
+  const known = machines.map((candidate) => candidate.address).join(", ");
+  throw new UserError(`${option}: "${address}" is not one of the machines (${known}).`);
+}
+
+function nameQuestion(options: InitOptions): Question<string> {
+  return {
+    message: "What is the cluster's name?",
+    option: "--stack <name>",
+    given: options.stack,
+    suggested: "home",
+    parse: parseStackName,
+  };
+}
+
+function controlPlaneQuestion(
+  machines: readonly Machine[],
+  options: InitOptions,
+): Question<Machine[]> {
+  const suggested = controlPlaneOf(machines)
+    .map(({ address }) => address)
+    .join(",");
+  return {
+    message: "Which machines run the control plane? With three, it survives the loss of one.",
+    option: "--control-plane <addresses>",
+    given: options.controlPlane ?? (machines.length === 1 ? suggested : undefined),
+    suggested,
+    choices: {
+      pick: "many",
+      options: machines.map(({ address, title }) => ({
+        value: address,
+        label: `${address}  ${title}`,
+      })),
+    },
+    parse: (answer) =>
+      [...new Set(splitList(answer))].map((address) =>
+        findMachine(machines, address, "--control-plane"),
+      ),
+  };
+}
+
+function hostnamesQuestion(
+  machines: readonly Machine[],
+  clusterName: string,
+  options: InitOptions,
+): Question<string[]> {
+  return {
+    message: "What are the hostnames, in the order above? They cannot be changed later.",
+    option: "--hostnames <names>",
+    given: options.hostnames,
+    suggested: machines.map((_, index) => `${clusterName}-${index + 1}`).join(", "),
+    parse(answer) {
+      const hostnames = splitList(answer);
+      const invalid = hostnames.find((hostname) => !hostnamePattern.test(hostname));
+      if (invalid !== undefined)
+        throw new UserError(
+          `Invalid hostname "${invalid}": use lower-case letters, digits and dashes.`,
+        );
+      if (hostnames.length !== machines.length || new Set(hostnames).size !== hostnames.length)
+        throw new UserError(`Expected one unique hostname per machine, ${machines.length} in all.`);
+      return hostnames;
+    },
+  };
+}
+
+function diskQuestion({ address, disks }: Machine, options: InitOptions): Question<Disk> {
+  const candidates = installDisks(disks);
+  const [best] = candidates;
+  const suggested = best && dataOn(best).length === 0 ? best.id : undefined;
+  const question = `Which disk of ${address} should Talos be installed on? It will be erased.`;
+  const warning = best
+    ? `${best.dev_path} has data: ${dataOn(best).join(", ")}.`
+    : "No internal disk is suitable.";
+  const offered = candidates.map((disk) => ({ value: disk.id, label: formatDisk(disk) }));
+  return {
+    message: suggested ? question : `${question}\n${warning}`,
+    option: `--disk ${address}=<serial number or device>`,
+    given: options.disk?.get(address) ?? (candidates.length === 1 ? suggested : undefined),
+    suggested,
+    // If no disk is empty the user has to type one, so that Enter alone never selects data.
+    choices: suggested ? { pick: "one", options: offered } : undefined,
+    parse(answer) {
+      const [disk, ...others] = disks.filter(
+        ({ id, dev_path, serial, wwid }) => answer && [id, dev_path, serial, wwid].includes(answer),
+      );
+      if (disk && others.length === 0) return disk;
+      const devices = disks.map(({ dev_path }) => dev_path).join(", ") || "none";
+      throw new UserError(
+        `"${answer}" does not identify a disk of ${address}. Its disks: ${devices}.`,
+      );
+    },
+  };
+}
+
+function vipQuestion(
+  machines: readonly Machine[],
+  controlPlane: readonly Machine[],
+  options: InitOptions,
+): Question<string> {
+  return {
+    message:
+      "Which virtual IP should the control plane share? Use a free one outside the DHCP range.",
+    option: "--vip <address>",
+    given: options.vip,
+    parse(answer) {
+      if (!isIPv4(answer))
+        throw new UserError(`The virtual IP "${answer}" is not an IPv4 address.`);
+      const outside = controlPlane.find(
+        ({ network }) => !ipaddr.parse(answer).match(ipaddr.parseCIDR(network)),
+      );
+      if (outside)
+        throw new UserError(
+          `The virtual IP ${answer} is not in the network of ${outside.network}.`,
+        );
+      if (machines.some(({ address }) => address === answer))
+        throw new UserError(`The virtual IP ${answer} is already the address of a machine.`);
+      return answer;
+    },
+  };
+}

@@ -1,0 +1,46 @@
+/** Writes a new stack into the project. */
+import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { stringify } from "yaml";
+import { UserError } from "../../clients/errors.ts";
+import { copiesOfApps } from "../../config/apps.ts";
+import { writeWhole } from "../../config/charts.ts";
+import { filesOf, type NewStack } from "../../config/new-stack.ts";
+import { projectRoot } from "../../config/paths.ts";
+import { generateSecrets } from "../../config/render.ts";
+import { hostnamePattern } from "../../config/schema.ts";
+
+const secretsFile = "talsecret.yaml";
+
+/** @throws {UserError} If the name is invalid, or a stack of that name would overwrite files. */
+export function parseStackName(name: string): string {
+  if (!hostnamePattern.test(name))
+    throw new UserError(`Invalid stack name "${name}": use lower-case letters, digits and dashes.`);
+  const existing = [`Pulumi.${name}.yaml`, `stacks/${name}`].find((path) =>
+    existsSync(join(projectRoot, path)),
+  );
+  if (existing) throw new UserError(`${existing} already exists. Choose another stack name.`);
+  return name;
+}
+
+/** Writes `stacks/<name>/` and then the stack file. Each appears completely or not at all. */
+export async function writeNewStack(stack: NewStack): Promise<void> {
+  const { stackFile, files } = filesOf(stack);
+  // The ignore file is written first, so that git never sees the secrets.
+  const contents = new Map([
+    [".gitignore", `/${secretsFile}\n`],
+    ...files,
+    ...copiesOfApps(projectRoot),
+  ]);
+  if (!stack.secrets)
+    contents.set(secretsFile, stringify(await generateSecrets(stack.versions.talosContract)));
+
+  const staging = join(projectRoot, `stacks/.${stack.name}`);
+  rmSync(staging, { recursive: true, force: true });
+  for (const [path, text] of contents) {
+    mkdirSync(dirname(join(staging, path)), { recursive: true });
+    writeFileSync(join(staging, path), text, { mode: path === secretsFile ? 0o600 : 0o666 });
+  }
+  renameSync(staging, join(projectRoot, `stacks/${stack.name}`));
+  writeWhole(join(projectRoot, `Pulumi.${stack.name}.yaml`), stackFile);
+}
