@@ -17,7 +17,9 @@ export function createProgram(): PhoebeCommand {
     .helpOption("-h, --help", "show help")
     .helpCommand(false)
     .example("phoebe init 192.168.1.0/24")
+    .option("-w, --watch", "follow a rollout in a live table, until Ctrl-C")
     .example("phoebe status --stack home")
+    .example("phoebe status --watch")
     .example("phoebe backup --help")
     .addHelpText("after", formatExitCodes);
 

@@ -68,9 +68,14 @@ export class TalosCluster extends pulumi.ComponentResource {
     const opts = { parent: this };
     steps.create("repair", opts);
     steps.create("kubernetes", opts);
-    const nodeSteps = stack.nodes.map(
-      (node) => new TalosNode(node.hostname, { node, steps }, opts).configured,
+    const nodes = new Map(
+      stack.nodes.map((node) => [
+        node.hostname,
+        new TalosNode(node.hostname, { node, steps }, opts),
+      ]),
     );
+    const nodeSteps = [...nodes.values()].map(({ configured }) => configured);
+    if (!pulumi.runtime.isDryRun()) void this.#showProgress(nodes);
     const bootstrap = new Bootstrap("bootstrap", { steps }, opts).step;
 
     const kubeconfig = this.#createKubeconfig(bootstrap);
@@ -90,6 +95,12 @@ export class TalosCluster extends pulumi.ComponentResource {
     // Only the first snapshot: later ones are taken before versions change.
     steps.create("backup", { ...opts, ignoreChanges: ["stdin"] });
     return kubeconfig;
+  }
+
+  /** Loaded on demand, because a preview does not need it. */
+  async #showProgress(nodes: ReadonlyMap<string, TalosNode>): Promise<void> {
+    const { followRun } = await import("./progress.ts");
+    followRun(this.#args.declared, this.#args, { cluster: this, nodes });
   }
 
   #createKubeconfig(bootstrap: pulumi.Resource): Kubeconfig {

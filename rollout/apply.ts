@@ -1,4 +1,5 @@
 /** Runs one step. Minutes may have passed since the plan, so it observes and plans again. */
+
 import { RetryableError } from "../clients/errors.ts";
 import { awaitReadyNodes, recordConfig } from "./actions/await-ready.ts";
 import { bootstrapCluster } from "./actions/bootstrap.ts";
@@ -19,6 +20,7 @@ import { type ConfiguredNode, nodeObjectOf, type Observed, observe } from "./obs
 import { findOutdatedKubernetes } from "./plan.ts";
 import { type NodePlan, planNode, type Task } from "./plan-node.ts";
 import { exceeds, impactOf, type Phase } from "./plan-types.ts";
+import { trackNode } from "./progress/events.ts";
 import { takeSnapshot } from "./snapshot.ts";
 import type { Approval, StepInput, StepRecord } from "./steps.ts";
 import { RolloutError, waitFor } from "./wait.ts";
@@ -31,7 +33,19 @@ const maxRounds = 10;
  * @param previous - What this step returned when it last succeeded.
  * @throws {RolloutError} Says what is wrong and what to do. Running the step again resumes it.
  */
-export async function applyStep(
+export function applyStep(
+  context: Context,
+  input: StepInput,
+  offered: Approval | undefined,
+  previous: StepRecord | undefined,
+): Promise<StepRecord> {
+  const run = (tracked: Context) => runStep(tracked, input, offered, previous);
+  // A repair tracks each of its nodes separately.
+  if (input.kind === "repair") return run(context);
+  return trackNode(context, "node" in input ? input.node.hostname : undefined, run, input.kind);
+}
+
+async function runStep(
   context: Context,
   input: StepInput,
   offered: Approval | undefined,
@@ -70,6 +84,7 @@ export async function applyStep(
       await awaitReadyNodes(context, input.nodes, input.expectsCni);
       break;
     case "backup":
+      context.report({ type: "phase", phase: "backing up" });
       await waitFor(context, "an etcd snapshot", () => takeSnapshot(context, input.label), {
         see: "etcd",
       });
@@ -111,7 +126,9 @@ async function repairNodes(
   const repairNext = async () => {
     const hostname = queue.shift()?.hostname;
     const node = input.nodes.find((declared) => declared.hostname === hostname);
-    if (node) await reconcileNode(context, { ...input, node, approval, afterInstall });
+    if (!node) return;
+    const step = { ...input, node, approval, afterInstall };
+    await trackNode(context, hostname, (tracked) => reconcileNode(tracked, step), "repair");
   };
   while (queue.length > 0) await repairNext();
 }
@@ -263,6 +280,7 @@ function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
   if (round.refusals.length > 0 || (round.blocked.length > 0 && limit))
     throw stop([...round.refusals, ...round.blocked].join(". "));
   if (round.blocked.length > 0) {
+    context.report({ type: "skipped" });
     context.log(`skipping ${step.node.hostname}: ${round.blocked.join(". ")}`);
     return false;
   }
@@ -300,18 +318,25 @@ async function runTask(
       );
       return "replan";
     case "finish-install":
+      context.report({ type: "phase", phase: "installing" });
       await finishInstall(context, node, config);
       return "replan";
     case "upgrade":
       await upgradeTalos(context, targetOf(step, round));
+      context.report({
+        type: "changed",
+        change: { type: "talos", from: operation.from, to: operation.to },
+      });
       context.log(`${nameOf(node)} went from Talos ${operation.from} to ${operation.to}`);
       return "done";
     case "configure":
       await configureNode(context, targetOf(step, round), config, operation);
+      context.report({ type: "changed", change: { type: "config" } });
       context.log(`${nameOf(node)} has its new config`);
       return "done";
     case "verify":
       await resumeVerification(context, node);
+      context.report({ type: "changed", change: { type: "verify" } });
       await persistActiveConfig(context, node);
       return "replan";
     case "persist":

@@ -49,6 +49,8 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     clock: systemClock,
     operator: currentProcess(),
     log,
+    // `withJournal` replaces this for runs that change the cluster.
+    report: () => {},
     signal,
     // Rarely needed, and slow to load.
     renderForOlderTalos: async (node, config) =>

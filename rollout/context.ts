@@ -1,8 +1,10 @@
 /** Everything that the rollout takes from outside, so that a simulation can replace it. */
+
 import type { KubernetesClient } from "../clients/kubernetes.ts";
 import type { TalosClient, TalosQueries } from "../clients/talos.ts";
 import type { ClusterSettings, NodeRef } from "./declared.ts";
 import type { Gate } from "./gate-table.ts";
+import type { ProgressEvent } from "./progress/events.ts";
 
 export interface Clock {
   /** Seconds since the Unix epoch. It never goes back. */
@@ -49,6 +51,8 @@ export interface ReadContext {
   readonly clock: Clock;
   /** Prints one line of progress. */
   log(line: string): void;
+  /** Records progress as data. It neither throws nor waits. */
+  report(event: ProgressEvent): void;
   /** Aborted when the process has to exit. */
   readonly signal: AbortSignal;
 }

@@ -9,6 +9,7 @@ import {
   anyApiServer,
   findNode,
   getNode,
+  hostnameOf,
   listItems,
   listNodes,
   listPodsOn,
@@ -40,11 +41,16 @@ export async function drainNode(
     return false;
   }
 
+  context.report({ type: "phase", phase: "draining" });
   const isManual = object.spec.unschedulable && !hasOurCordon(object);
   await withApi(context, async (api) => {
     await assertDrainable(context, api, node, object);
-    if (!isManual) await annotate(api, object, { cordoned: "true" });
+    if (isManual) return;
+    context.report({ type: "cordon", hostname: node.hostname, cordoned: true });
+    await annotate(api, object, { cordoned: "true" });
   });
+  // Pulumi quotes the output of a step that it has killed.
+  if (!isManual) context.log(`cordoned ${node.hostname}; after an interruption, pulumi up resumes`);
   context.log(`draining ${object.metadata.name}`);
   await withApi(context, (api) =>
     api.drain(object.metadata.name, context.cluster.drainTimeoutSeconds).catch((error: Error) => {
@@ -68,6 +74,11 @@ export async function drainNode(
     },
   );
   return true;
+}
+
+/** Reports that our cordon was removed, if the Node had it before. */
+export function reportUncordoned(context: Context, hostname: string, before: KubernetesNode): void {
+  if (hasOurCordon(before)) context.report({ type: "cordon", hostname, cordoned: false });
 }
 
 const blockedError = (node: NodeRef, cause: string) =>
@@ -98,7 +109,9 @@ async function assertDrainable(
 ) {
   const pods = await listPodsOn(api, object.metadata.name);
   for (const budget of await findClosedBudgets(api, pods)) {
-    context.log(`the disruption budget ${budget} allows no eviction from ${node.hostname} now`);
+    const reason = `the disruption budget ${budget} allows no eviction`;
+    context.log(`${reason} from ${node.hostname} now`);
+    context.report({ type: "waiting", wait: { condition: "evictions", reason, topic: "drain" } });
   }
   if (context.overrides.skipGates.includes("storage")) return;
 
@@ -147,7 +160,9 @@ export function removeStaleCordons(context: Context, node: NodeRef): Promise<voi
     const nodes = await listNodes(api);
     const own = findNode(nodes, node);
     for (const object of nodes.filter(hasOurCordon)) {
-      if (object === own || !hasRebooted(object)) await annotate(api, object, { cordoned: null });
+      if (object !== own && hasRebooted(object)) continue;
+      await annotate(api, object, { cordoned: null });
+      reportUncordoned(context, hostnameOf(object.metadata.name), object);
     }
   });
 }

@@ -88,7 +88,7 @@ function formatSteps(plan: Plan): string[] {
 }
 
 /** After every upgrade the config gets the new installer image, which is not worth a line. */
-function onlyFollowsUpgrade(action: Action, all: readonly Action[]): boolean {
+export function onlyFollowsUpgrade(action: Action, all: readonly Action[]): boolean {
   return (
     action.type === "configure" &&
     action.changes.every(({ effect }) => effect === "version") &&

@@ -59,6 +59,7 @@ export async function withGates<T>(
   act: (confirm: Confirm) => Promise<T>,
 ): Promise<T> {
   const { node, disruption } = request;
+  if (disruption !== "rollback") context.report({ type: "phase", phase: "checking" });
   let facts = await readFacts(context, request);
   const required = selectGates(context, request, facts);
   const confirm = () => passTogether(context, checksFor(context, request, required, facts));
@@ -74,6 +75,7 @@ export async function withGates<T>(
     if (required.has("drain")) {
       const isDrained = await drainNode(context, node, disruption === "reset" ? "reset" : "reboot");
       facts = { ...facts, isDrained };
+      context.report({ type: "phase", phase: "checking" });
     }
     return act(confirm);
   };

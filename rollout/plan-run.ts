@@ -1,10 +1,12 @@
 /** Observes and plans, for every entry point. It changes nothing. */
+
 import { isUnverified } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { type Declared, nameOf } from "./declared.ts";
 import { addDetails, isOffline, nodeObjectOf, type Observed, observe, survey } from "./observe.ts";
 import { plan } from "./plan.ts";
 import { type Plan, reboots } from "./plan-types.ts";
+import { hideOldValues } from "./redact.ts";
 import { describeStorageProblems } from "./storage/health.ts";
 import { retryIfAny, waitUpTo } from "./wait.ts";
 
@@ -31,7 +33,9 @@ export async function planRun(
   const planFor = (observed: Observed) => ({
     observed,
     hasSnapshot,
-    plan: plan(declared, observed, { ...context.overrides, existedBefore: hasSnapshot }),
+    plan: hideOldValues(
+      plan(declared, observed, { ...context.overrides, existedBefore: hasSnapshot }),
+    ),
   });
   let run = planFor(await addDetails(context, declared.nodes, await surveyed));
   if (mode === "preview")

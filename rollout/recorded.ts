@@ -1,9 +1,11 @@
 /** Completes a preview's plan with what Pulumi recorded, which only resource hooks can read. */
+
 import type { Declared, NodeSpec } from "./declared.ts";
 import { type ConfiguredNode, isOffline, type Observed, type ObservedNode } from "./observe.ts";
 import { type PlanOptions, plan } from "./plan.ts";
 import type { PlannedRun } from "./plan-run.ts";
 import type { Plan } from "./plan-types.ts";
+import { hideOldValues } from "./redact.ts";
 import type { StepInput, StepRecord } from "./steps.ts";
 
 /** The input and the result of a step's last successful run. */
@@ -47,7 +49,7 @@ export function planWithRecord(
     !generations.has(hostname) &&
     !mentioned.includes(hostname);
   return {
-    ...result,
+    ...hideOldValues(result, [...generations.keys()]),
     comparedWith: usesRecord ? "record" : "cluster",
     newMachines: run.plan.newMachines,
     storageProblems: run.plan.storageProblems,

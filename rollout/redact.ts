@@ -6,7 +6,7 @@ import { isManifestChange } from "../config/bootstrap-manifests.ts";
 import { type Change, contentsIn, isForInstallation } from "../config/machine-config.ts";
 import { isMapping, textsIn } from "../config/yaml.ts";
 import { isKubernetesImagePath } from "./kubernetes-versions.ts";
-import type { ShownChange } from "./plan-types.ts";
+import type { Operation, Plan, ShownChange } from "./plan-types.ts";
 
 const redacted = "(redacted)";
 
@@ -53,6 +53,35 @@ export function showChanges(
       effect: effectOf(change),
     };
   });
+}
+
+/**
+ * Hides the text values that a plan replaces or removes. Any of them may have come from a secret
+ * reference that is no longer declared, which only Pulumi's record of the node can tell.
+ *
+ * @param recorded - The hostnames of the nodes that were planned with their recorded secrets.
+ */
+export function hideOldValues(plan: Plan, recorded: readonly string[] = []): Plan {
+  const hide = <T extends Operation>(hostname: string, operation: T): T =>
+    operation.type === "configure" && !recorded.includes(hostname)
+      ? { ...operation, changes: operation.changes.map(hideOldValue) }
+      : operation;
+  return {
+    ...plan,
+    actions: plan.actions.map((action) => hide(action.hostname, action)),
+    paused: plan.paused.map((node) => ({
+      ...node,
+      missing: node.missing.map((operation) => hide(node.hostname, operation)),
+    })),
+  };
+}
+
+function hideOldValue(change: ShownChange): ShownChange {
+  if (change.before === undefined) return change;
+  const withoutVersion = (image: string) => image.replace(/:v\d+\.\d+\.\d+$/, "");
+  const declared = textsIn(JSON.parse(change.after ?? "null")).map(withoutVersion);
+  const isSafe = (text: string) => declared.includes(withoutVersion(text));
+  return { ...change, before: JSON.stringify(mask(JSON.parse(change.before), "", isSafe)) };
 }
 
 const isPublic = (text: string, path: string) =>

@@ -2,13 +2,19 @@
  * The process that a step's `Command` starts. It reads a `StepRequest` from standard input and the
  * approval from `RUN`, logs to standard error, and prints its `StepRecord`.
  */
+
 import { json } from "node:stream/consumers";
 import type { Credentials } from "../clients/credentials.ts";
 import { UserError } from "../clients/errors.ts";
 import { abortOnSignals, abortWhenOrphaned } from "../clients/system.ts";
+import { projectRoot } from "../config/paths.ts";
 import { applyStep } from "./apply.ts";
 import { connect } from "./connect.ts";
+import type { Context } from "./context.ts";
 import type { ClusterSettings } from "./declared.ts";
+import { openSharedJournal } from "./progress/journal.ts";
+import { limitOutput } from "./progress/output-limit.ts";
+import { withJournal } from "./progress/run.ts";
 import type { StepInput } from "./steps.ts";
 
 export interface StepRequest {
@@ -25,13 +31,11 @@ const parse = (text: string | undefined) => (text ? JSON.parse(text) : undefined
 
 try {
   const { cluster, input, credentials } = (await json(process.stdin)) as StepRequest;
-  const context = connect(cluster, { talos: credentials, signal });
-  const record = await applyStep(
-    context,
-    input,
-    parse(process.env.RUN),
-    parse(process.env.PULUMI_COMMAND_STDOUT),
-  );
+  const context = connect(cluster, { talos: credentials, signal, log: limitOutput(console.error) });
+  const run = (stepContext: Context) =>
+    applyStep(stepContext, input, parse(process.env.RUN), parse(process.env.PULUMI_COMMAND_STDOUT));
+  const journal = openSharedJournal(projectRoot, cluster);
+  const record = await (journal ? withJournal(context, journal, run) : run(context));
   console.log(JSON.stringify(record));
 } catch (error) {
   const reason = signal.aborted ? signal.reason : error;

@@ -19,6 +19,7 @@ import type { PlannedRun } from "./plan-run.ts";
 import type { Plan } from "./plan-types.ts";
 import { attempt, orUnknown } from "./wait.ts";
 
+/** The versions and health of one node. Fields that could not be read are absent. */
 export interface NodeStatus {
   readonly hostname: string;
   readonly state: ObservedNode["state"] | "installing";
@@ -39,6 +40,7 @@ export interface ClusterStatus {
   readonly plan: Plan;
 }
 
+/** Adds health checks to a plan. Paused nodes do not affect the verdict. */
 export async function readStatus(
   context: ReadContext,
   declared: Declared,
@@ -78,6 +80,22 @@ export async function readStatus(
   };
 }
 
+/** The part of a node's status that a survey provides. */
+export type NodeOverview = Omit<NodeStatus, "config" | "etcd" | "problems">;
+
+/** Summarizes an observed node without further requests. */
+export function overviewOf(node: NodeSpec, observed: Observed): NodeOverview {
+  const found = observed.nodes.get(node.hostname) as ObservedNode;
+  const object = nodeObjectOf(observed, node);
+  return {
+    hostname: node.hostname,
+    state: found.state,
+    talosVersion: found.state === "configured" ? found.talosVersion : undefined,
+    kubernetes: observed.api.state === "ready" ? kubernetesStateOf(object) : "unknown",
+    kubeletVersion: object?.status.nodeInfo.kubeletVersion,
+  };
+}
+
 async function readNodeStatus(
   context: ReadContext,
   node: NodeSpec,
@@ -86,31 +104,25 @@ async function readNodeStatus(
 ): Promise<NodeStatus> {
   const found = observed.nodes.get(node.hostname) as ObservedNode;
   const object = nodeObjectOf(observed, node);
-  const kubernetes = observed.api.state === "ready" ? kubernetesStateOf(object) : "unknown";
-  const common = {
-    hostname: node.hostname,
-    kubernetes,
-    kubeletVersion: object?.status.nodeInfo.kubeletVersion,
-  };
-  if (found.state !== "configured") return { ...common, state: found.state, problems: [] };
+  const overview = overviewOf(node, observed);
+  if (found.state !== "configured") return { ...overview, problems: [] };
 
   const installation = found.details?.installation;
   if (installation) {
     return {
-      ...common,
+      ...overview,
       state: "installing",
+      talosVersion: undefined,
       problems: installation.error ? [`it cannot install Talos: ${installation.error}`] : [],
     };
   }
 
   const etcd = isControlPlane(node) ? await readEtcdState(context, node, membership) : undefined;
   return {
-    ...common,
-    state: "configured",
-    talosVersion: found.talosVersion,
+    ...overview,
     config: changesBetween(found.active, node.machineConfig).length > 0 ? "differs" : "same",
     etcd: etcd?.state,
-    problems: [...findNodeProblems(found, object, kubernetes), ...(etcd?.problems ?? [])],
+    problems: [...findNodeProblems(found, object, overview.kubernetes), ...(etcd?.problems ?? [])],
   };
 }
 

@@ -31,7 +31,7 @@ export interface WaitOptions {
   readonly hint?: string;
 }
 
-export type WaitContext = Pick<ReadContext, "log" | "signal"> & {
+export type WaitContext = Pick<ReadContext, "log" | "report" | "signal"> & {
   readonly clock: Clock;
   readonly cluster: { readonly nodeTimeoutSeconds: number };
 };
@@ -61,7 +61,10 @@ export async function waitFor<T>(
   for (;;) {
     context.signal.throwIfAborted();
     const result = await attempt(check());
-    if (!(result instanceof RetryableError)) return result;
+    if (!(result instanceof RetryableError)) {
+      if (loggedAt.size > 0) context.report({ type: "waiting" });
+      return result;
+    }
 
     context.signal.throwIfAborted();
     const cause = result.message;
@@ -72,12 +75,14 @@ export async function waitFor<T>(
         `Timed out after ${elapsed} s waiting for ${what}: ${cause}. ${advice}`,
       );
     }
+    const reason = cause.slice(0, 400);
+    context.report({ type: "waiting", wait: { condition: what, reason, topic: see } });
     // Long waits log less often: Pulumi keeps a step's output, and passes it to its next run.
     if (
       elapsed - (loggedAt.get(cause) ?? -Infinity) >=
       Math.max(logIntervalSeconds, elapsed / 20)
     ) {
-      context.log(`waiting for ${what}: ${cause.slice(0, 400)}`);
+      context.log(`waiting for ${what}: ${reason}`);
       loggedAt.set(cause, elapsed);
     }
     await sleep(context, Math.min(Math.max(0.5, elapsed / 20), 15));
@@ -95,8 +100,9 @@ export async function waitUpTo(
     await waitFor(context, what, check, { timeoutSeconds });
     return true;
   } catch (error) {
-    if (error instanceof TimeoutError) return false;
-    throw error;
+    if (!(error instanceof TimeoutError)) throw error;
+    context.report({ type: "waiting" });
+    return false;
   }
 }
 

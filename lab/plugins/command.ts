@@ -1,67 +1,83 @@
-/** The lab's plugin for the Pulumi package `command`: it runs local commands. */
+/** The lab's stand-in for the Pulumi `command` provider. It implements `local.Command`. */
 import { spawn } from "node:child_process";
-import { hasUnknown, randomId, serve, show, signal } from "./plugin.ts";
+import { createInterface } from "node:readline";
+import { hasUnknown, randomId, serve, show, signal, type Values } from "./plugin.ts";
 
-const known = ["create", "update", "stdin", "environment", "addPreviousOutputInEnv", "logging"];
-const longest = 64 * 1024;
+const supportedInputs = [
+  "create",
+  "update",
+  "stdin",
+  "environment",
+  "addPreviousOutputInEnv",
+  "logging",
+];
+/** The official provider stops reading at a longer line, and the command then blocks. */
+const maxLineLength = 64 * 1024;
 
 serve({
   version: "1.2.1",
   async apply({ urn, name, inputs, before, preview }) {
-    const unknown = Object.keys(inputs).filter((key) => !known.includes(key));
-    if (unknown.length > 0) throw new Error(`the lab's plugin does not take ${unknown.join(", ")}`);
+    const unsupported = Object.keys(inputs).filter((key) => !supportedInputs.includes(key));
+    if (unsupported.length > 0)
+      throw new Error(`the lab's plugin does not support ${unsupported.join(", ")}`);
+
     const id = randomId(name);
     if (preview || hasUnknown(inputs)) return { id };
-    const {
-      create,
-      update,
-      stdin = "",
-      environment = {},
-      addPreviousOutputInEnv = true,
-      logging = "stdoutAndStderr",
-    } = inputs;
-    const line = (before && update) || create;
-    const previous =
-      before && addPreviousOutputInEnv ? { PULUMI_COMMAND_STDOUT: before.stdout } : {};
-    const child = spawn("/bin/sh", ["-c", line], {
-      env: { ...process.env, ...environment, ...previous },
-      signal,
-      killSignal: "SIGKILL",
-    });
-    child.stdin.on("error", () => {}).end(stdin); // it need not read all of it
-    const printed = { stdout: "", stderr: "" };
-    let isTooLong = false;
-    for (const stream of ["stdout", "stderr"] as const) {
-      let rest = "";
-      child[stream].setEncoding("utf8").on("data", (text: string) => {
-        printed[stream] += text;
-        if (logging !== "stdoutAndStderr" && logging !== stream) return;
-        const lines = (rest + text).split("\n");
-        rest = lines.pop() ?? "";
-        isTooLong ||= [...lines, rest].some(({ length }) => length > longest);
-        if (isTooLong) child.kill("SIGKILL");
-        for (const one of lines) show(urn, one);
-      });
-    }
-    const how = await new Promise<string | undefined>((done) => {
-      child.once("error", ({ message }) => done(message));
-      child.once("close", (code, killed) =>
-        done(code === 0 ? undefined : killed ? `signal: ${killed}` : `exit status ${code}`),
-      );
-    });
-    if (isTooLong)
-      throw new Error("a line of more than 64 KiB was printed, at which the official plugin hangs");
-    if (how)
-      throw new Error(
-        `${how}: running ${JSON.stringify(line)}:\n${printed.stdout}${printed.stderr}`,
-      );
-    return {
-      id,
-      outputs: {
-        ...inputs,
-        stdout: printed.stdout.replace(/\n$/, ""),
-        stderr: printed.stderr.replace(/\n$/, ""),
-      },
-    };
+    return { id, outputs: { ...inputs, ...(await runCommand(urn, inputs, before)) } };
   },
 });
+
+/** Like the official provider, passes both previous streams whatever their length. */
+function environmentOf({ environment, addPreviousOutputInEnv = true }: Values, before?: Values) {
+  const previous = addPreviousOutputInEnv ? before : undefined;
+  return {
+    ...process.env,
+    ...environment,
+    ...(previous?.stdout && { PULUMI_COMMAND_STDOUT: previous.stdout }),
+    ...(previous?.stderr && { PULUMI_COMMAND_STDERR: previous.stderr }),
+  };
+}
+
+async function runCommand(urn: string, inputs: Values, before?: Values) {
+  const { create, update, stdin = "", logging = "stdoutAndStderr" } = inputs;
+  const command = (before && update) || create;
+  // On Ctrl-C the official provider gives a command no chance to clean up.
+  const child = spawn("/bin/sh", ["-c", command], {
+    env: environmentOf(inputs, before),
+    signal,
+    killSignal: "SIGKILL",
+  });
+  // The command may exit without reading its input.
+  child.stdin.on("error", () => {}).end(stdin);
+
+  const output = { stdout: "", stderr: "", combined: "" };
+  let hasLongLine = false;
+  for (const stream of ["stdout", "stderr"] as const) {
+    child[stream].setEncoding("utf8").on("data", (text: string) => {
+      output[stream] += text;
+      output.combined += text;
+    });
+    if (logging !== "stdoutAndStderr" && logging !== stream) continue;
+    createInterface(child[stream]).on("line", (line) => {
+      hasLongLine ||= line.length > maxLineLength;
+      if (hasLongLine) child.kill("SIGKILL");
+      else show(urn, line);
+    });
+  }
+
+  const failure = await new Promise<string | undefined>((resolve) => {
+    child.once("error", ({ message }) => signal.aborted || resolve(message));
+    child.once("close", (code, killedBy) => resolve(describeFailure(code, killedBy)));
+  });
+  if (hasLongLine)
+    throw new Error("a line of more than 64 KiB was printed, at which the official plugin hangs");
+  if (failure)
+    throw new Error(`${failure}: running ${JSON.stringify(command)}:\n${output.combined}`);
+  return { stdout: output.stdout.replace(/\n$/, ""), stderr: output.stderr.replace(/\n$/, "") };
+}
+
+/** Follows the wording of Go's `exec.ExitError`. Undefined for success. */
+function describeFailure(code: number | null, killedBy: string | null): string | undefined {
+  if (killedBy) return `signal: ${killedBy === "SIGKILL" ? "killed" : killedBy}`;
+  return code === 0 ? undefined : `exit status ${code}`;
+}

@@ -29,6 +29,7 @@ export async function awaitReadyNodes(
   expectsCni: boolean,
 ): Promise<void> {
   const nodes = declared.filter(({ paused }) => !paused);
+  context.report({ type: "phase", phase: "verifying" });
   const { objects, canBeReady } = await waitFor(
     context,
     "all nodes to be Ready",

@@ -112,6 +112,7 @@ async function findUndeclaredControlPlane({ talos, cluster }: Context): Promise<
 }
 
 async function startEtcd(context: Context, node: NodeRef): Promise<void> {
+  context.report({ type: "phase", phase: "bootstrapping" });
   context.log(`starting etcd on ${nameOf(node)}`);
   // Retried only if it certainly had no effect: a second request stops an etcd that is starting.
   await waitFor(context, `${nameOf(node)} to accept the bootstrap`, async () => {

@@ -1,4 +1,5 @@
 /** What every change to a running node has in common: gates, and the record on its Node. */
+
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import { changesBetween } from "../../config/machine-config.ts";
 import {
@@ -12,6 +13,7 @@ import {
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
+import { reportUncordoned } from "../drain.ts";
 import { touchedEffects } from "../effects.ts";
 import { isUp } from "../etcd.ts";
 import { type Confirm, type GateRequest, StalePlanError, withGates } from "../gates.ts";
@@ -200,7 +202,10 @@ export async function tryAnnotate(
   const send = async () => {
     const api = await anyApiServer(context);
     const object = await getNode(api, node);
-    if (object) await annotate(api, object, update(object));
+    if (!object) return;
+    const values = update(object);
+    await annotate(api, object, values);
+    if (values.cordoned === null) reportUncordoned(context, node.hostname, object);
   };
   await orUnknown(send());
 }

@@ -91,6 +91,7 @@ async function applyAndVerify(
     (isControlPlane(node) && Boolean(found.details?.problems.length));
   const backOffSeconds = wasBroken || mayBeCrashLooping ? maxBackOffSeconds : 0;
 
+  context.report({ type: "phase", phase: "configuring" });
   const previousBootId = await apply(context, change, confirm);
   // A node that does not come back cannot be rolled back.
   if (previousBootId) await waitForReboot(context, node, previousBootId);
@@ -165,10 +166,12 @@ async function rollBackAfter(
   const { node, found, config } = change;
   const places = placesOf(changesBetween(found.active, config)).join(", ");
   const summary = `${nameOf(node)} failed verification with its new config (${places})`;
+  context.report({ type: "phase", phase: "rolling back" });
   context.log(`${failure.message} Rolling back`);
 
   try {
     await rollBack(context, change);
+    context.report({ type: "changed", change: { type: "rollback" } });
     return new RolloutError(`${summary}, and was rolled back. ${failure.message}`);
   } catch (error) {
     if (!(error instanceof RolloutError) || context.signal.aborted) throw error;

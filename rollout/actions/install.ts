@@ -55,7 +55,9 @@ export async function installNode(
       ? `starting Talos ${existing.talosVersion} from the disk of ${node.hostname}`
       : `installing Talos on ${node.hostname}, erasing ${node.installDisk}`,
   );
+  context.report({ type: "phase", phase: "installing" });
   await sendFirstConfig(context, node, firstConfig);
+  context.report({ type: "changed", change: { type: "install" } });
 
   if (isReinstall) {
     // What its predecessor had is no measure for it.

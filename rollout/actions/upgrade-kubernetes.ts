@@ -57,6 +57,7 @@ export async function upgradeKubernetes(
       if (!pending) return;
 
       await confirm();
+      context.report({ type: "phase", phase: "upgrading" });
       const error = await attempt(
         context.talos.upgradeKubernetes(node.address, {
           ...pending,
@@ -70,7 +71,9 @@ export async function upgradeKubernetes(
           `The upgrade to Kubernetes ${version} is incomplete: ${reason}. Run pulumi up again to resume it.`,
         );
       }
+      context.report({ type: "phase", phase: "verifying" });
       await verifyUpgrade(context, current, version);
+      context.report({ type: "changed", change: { type: "kubernetes", to: version } });
     },
   );
   context.log(`the control plane runs Kubernetes ${version}`);

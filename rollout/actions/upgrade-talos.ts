@@ -38,6 +38,7 @@ export async function upgradeTalos(context: Context, target: Target): Promise<vo
 /** Pulls while the node still serves, so that a registry problem costs no drain. */
 async function pullImage(context: Context, node: NodeSpec): Promise<void> {
   const image = node.installerImage;
+  context.report({ type: "phase", phase: "pulling" });
   context.log(`pulling ${image}`);
   const error = await attempt(context.talos.pullImage(node.address, image));
   if (!error) return;
@@ -57,6 +58,7 @@ async function installAndReboot(
   await persistActiveConfig(context, node);
   await confirm();
 
+  context.report({ type: "phase", phase: "upgrading" });
   context.log(`installing Talos ${node.talosVersion} on ${node.hostname}, then rebooting`);
   // Never retried: a second installation without a reboot overwrites the fallback system.
   const error = await attempt(

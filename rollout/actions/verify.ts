@@ -1,4 +1,5 @@
 /** Verifies a node after a change, and releases it. */
+
 import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
@@ -9,6 +10,7 @@ import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { findControlPlaneProblems } from "../control-plane-health.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
+import { reportUncordoned } from "../drain.ts";
 import { withGates } from "../gates.ts";
 import { versionIn } from "../kubernetes-versions.ts";
 import { assertHealthy, type HealthOptions, readIneffectiveSettings } from "../node-health.ts";
@@ -57,7 +59,9 @@ export async function waitForReboot(
     const hostname = await context.talos.hostname(node.address);
     if (hostname !== node.hostname) throw new RetryableError(wrongMachine(node.address, hostname));
   };
+  context.report({ type: "phase", phase: "rebooting" });
   await waitFor(context, `${nameOf(node)} to come back`, check, options);
+  context.report({ type: "changed", change: { type: "reboot" } });
 }
 
 /**
@@ -70,6 +74,7 @@ export async function verifyNode(
   node: Subject,
   expected: Expectation,
 ): Promise<void> {
+  context.report({ type: "phase", phase: "verifying" });
   const explain = failureExplainer(context, node, expected);
   const check = async () => {
     const health = await attempt(assertHealthy(context, node, expected));
@@ -86,6 +91,7 @@ export async function verifyNode(
     const hash = hashProtectedSettings(expected.config);
     const configHashes = configHashesOf(object).includes(hash) ? hash : undefined;
     await annotate(api, object, { unverified: null, cordoned: null, configHashes });
+    reportUncordoned(context, node.hostname, object);
   };
   await waitFor(context, `${nameOf(node)} to be healthy`, check, {
     see: "unhealthy",

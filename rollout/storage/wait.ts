@@ -34,7 +34,7 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
     const problems = report.problems.filter(({ outlook }) => outlook !== "lost");
     if (problems.length === 0 && healthy) {
       const stale = findStale(healthy, report);
-      if (stale.length === 0) return;
+      if (stale.length === 0) return context.report({ type: "waiting" });
       assertProgress(stale);
       await sleep(context, retrySeconds);
       continue;
@@ -63,7 +63,7 @@ function findStale(earlier: StorageReport, later: StorageReport): Problems {
 }
 
 /** Returns a function that logs the current problems, and throws when it is time to give up. */
-function trackProgress({ clock, log, overrides }: ReadContext, node: NodeRef) {
+function trackProgress({ clock, log, report, overrides }: ReadContext, node: NodeRef) {
   const limit = overrides.storageTimeoutSeconds;
   const start = clock.now();
   let stuckSince = new Map<string, number>();
@@ -73,12 +73,15 @@ function trackProgress({ clock, log, overrides }: ReadContext, node: NodeRef) {
     const now = clock.now();
     const stuck = problems.filter(({ outlook }) => outlook === "stuck");
     stuckSince = new Map(stuck.map(({ message }) => [message, stuckSince.get(message) ?? now]));
-    if (problems.length === 0) return;
 
     const summary = abbreviate(
       problems.map(({ message }) => message),
       "; ",
     );
+    const reason = summary.slice(0, 400) || "healthy, checking once more";
+    report({ type: "waiting", wait: { condition: "healthy storage", reason, topic: "storage" } });
+    if (problems.length === 0) return;
+
     const isHopeless = [...stuckSince.values()].some(
       (since) => now - since >= Math.min(300, limit / 12),
     );

@@ -38,6 +38,7 @@ export function contextFor(
       run.log.push(line);
       process.trace(line);
     },
+    report: (event) => oracle.onOutput(JSON.stringify(event)),
     renderForOlderTalos: async ({ hostname }, machineConfig) =>
       plainConfig(hostname, machineConfig),
   };

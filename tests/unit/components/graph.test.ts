@@ -5,7 +5,7 @@ import type {
   RegisterResourceResponse,
 } from "@pulumi/pulumi/proto/resource_pb.js";
 import * as settings from "@pulumi/pulumi/runtime/settings.js";
-import { beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test, vi } from "vitest";
 import { TalosCluster } from "../../../components/talos-cluster.ts";
 import type { OpenedStack } from "../../../config/load.ts";
 import { fillConfig, generateSecrets, renderConfigs } from "../../../config/render.ts";
@@ -16,6 +16,8 @@ import { declare } from "../../../rollout/declare.ts";
 import type { Observed } from "../../../rollout/observe.ts";
 import { plan } from "../../../rollout/plan.ts";
 import { values } from "../../project.ts";
+
+vi.mock("../../../components/progress.ts", () => ({ followRun: () => {} }));
 
 interface Registration {
   readonly urn: string;

@@ -1,0 +1,63 @@
+/** Collects what `phoebe status` prints. */
+import type { OpenedStack } from "../../config/load.ts";
+import { forgottenApps } from "../../rollout/apps/forgotten.ts";
+import type { SnapshotStore } from "../../rollout/context.ts";
+import type { NodeImage } from "../../rollout/declared.ts";
+import { planStack, startSurvey } from "../../rollout/plan-stack.ts";
+import { judgeReport, type RolloutStatus, readReport } from "../../rollout/progress/published.ts";
+import { type ClusterStatus, type NodeStatus, readStatus } from "../../rollout/status.ts";
+import { orUnknown } from "../../rollout/wait.ts";
+
+/** What the stack file says about a node's part in a rollout. */
+export interface Steering {
+  readonly declaredTalosVersion: string;
+  readonly paused: boolean;
+  /** Whether its entry declares another Talos version than the stack. */
+  readonly canary: boolean;
+}
+
+/** The output of `phoebe status --json`. It holds no secrets. */
+export interface StackStatus extends ClusterStatus {
+  readonly clusterName: string;
+  readonly nodes: readonly (NodeStatus & Steering)[];
+  /** Commands that remove the apps that are no longer declared. */
+  readonly appRemovals: readonly string[];
+  readonly snapshot: ReturnType<SnapshotStore["newest"]>;
+  /** The current or most recent run that changed nodes. */
+  readonly rollout: RolloutStatus | undefined;
+}
+
+/** Compares a node's entry with the stack's Talos version. */
+export function steeringOf({ talosVersion, paused }: NodeImage, stackVersion: string): Steering {
+  return { declaredTalosVersion: talosVersion, paused, canary: talosVersion !== stackVersion };
+}
+
+/** Observes the cluster once. */
+export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> {
+  const survey = await startSurvey(stack, stack.bundle);
+  const planned = await planStack(stack, "preview", survey);
+  const { context } = survey;
+  const { declared, observed } = planned;
+  const api = observed.api.state === "ready" ? context.kubernetes(observed.api.address) : undefined;
+  const [status, appRemovals] = await Promise.all([
+    readStatus(context, declared, planned),
+    api ? forgottenApps(api, stack) : [],
+  ]);
+  const report = api && (await orUnknown(readReport(api)));
+
+  let { verdict } = status;
+  if (verdict === "as declared" && appRemovals.length > 0) verdict = "different";
+  if (api && planned.apps.releases.size < stack.releases.length) verdict = "unknown";
+  return {
+    clusterName: stack.clusterName,
+    ...status,
+    verdict,
+    nodes: declared.nodes.map((node, index) => ({
+      ...(status.nodes[index] as NodeStatus),
+      ...steeringOf(node, stack.talosVersion),
+    })),
+    appRemovals,
+    snapshot: context.snapshots.newest(),
+    rollout: report && judgeReport(report, context.clock.now()),
+  };
+}

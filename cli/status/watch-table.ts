@@ -1,0 +1,102 @@
+/** The table of `phoebe status --watch`. */
+import type { Wait } from "../../rollout/progress/events.ts";
+import { alignColumns, formatDuration } from "../../rollout/progress/format.ts";
+import type { RolloutStatus } from "../../rollout/progress/published.ts";
+import type { NodeOverview } from "../../rollout/status.ts";
+import { formatNodeState, formatRollout, formatTalos } from "./format.ts";
+import type { Steering } from "./read.ts";
+
+/** One state of the table, and one line of `phoebe status --watch --json`. */
+export interface WatchFrame {
+  readonly clusterName: string;
+  readonly nodes: readonly (NodeOverview & Steering)[];
+  readonly rollout: RolloutStatus | undefined;
+  /** If false, `rollout` is the last report that could be read. */
+  readonly isApiAvailable: boolean;
+}
+
+type Progress = RolloutStatus["cluster"];
+
+/** The lines above the table, the table, and the reasons for the waits below it. */
+export function formatFrame(frame: WatchFrame) {
+  const { clusterName, rollout, isApiAvailable } = frame;
+  const rows = rowsOf(frame);
+  const waitOf = (progress?: Progress) =>
+    rollout?.state === "running" ? progress?.activity?.waitingFor : undefined;
+
+  const [heading = "", ...lines] = alignColumns([
+    ["NODE", "TALOS", "KUBELET", "STATUS", "PHASE", "ELAPSED", "WAITING FOR"],
+    ...rows.map(({ cells, progress }) => [
+      ...cells,
+      ...progressCells(rollout, progress),
+      waitOf(progress)?.condition ?? "-",
+    ]),
+  ]);
+  return {
+    header: [
+      `Cluster ${clusterName}`,
+      isApiAvailable
+        ? formatRun(rollout)
+        : "The Kubernetes API is unavailable, so progress is unknown.",
+      "",
+      heading,
+    ],
+    rows: lines.map((text, index) => ({
+      text,
+      isActive: Boolean(rows[index]?.progress?.activity),
+    })),
+    reasons: rows.flatMap(({ cells: [name], progress }) => formatWait(name, waitOf(progress))),
+  };
+}
+
+const formatRun = (rollout: RolloutStatus | undefined) =>
+  rollout ? formatRollout(rollout) : "No rollout has been reported.";
+
+const formatWait = (name: string | undefined, wait: Wait | undefined) =>
+  wait ? [`${name} is waiting for ${wait.condition}: ${wait.reason}`] : [];
+
+function rowsOf({ nodes, rollout }: WatchFrame): { cells: string[]; progress?: Progress }[] {
+  const reported = new Map(rollout?.nodes.map((node) => [node.hostname, node]));
+  // A node that is being removed, or that only the other computer's checkout declares.
+  const others: [string, Progress][] = [...reported].filter(([name]) =>
+    nodes.every(({ hostname }) => hostname !== name),
+  );
+  if (rollout?.cluster.activity || rollout?.cluster.outcome === "failed")
+    others.push(["(cluster)", rollout.cluster]);
+
+  return [
+    ...nodes.map((node) => ({
+      cells: [node.hostname, formatTalos(node), node.kubeletVersion ?? "-", formatNodeState(node)],
+      progress: reported.get(node.hostname),
+    })),
+    ...others.map(([name, progress]) => ({ cells: [name, "-", "-", "-"], progress })),
+  ];
+}
+
+/** The phase, and the time that the run has spent on the node. */
+function progressCells(rollout?: RolloutStatus, progress?: Progress): string[] {
+  if (!rollout || !progress) return ["-", "-"];
+  const { activity, outcome, seconds } = progress;
+  if (!activity) return [outcome, seconds > 0 ? formatDuration(seconds) : "-"];
+  if (rollout.state === "stale") return [`was ${activity.phase}`, "-"];
+
+  const now = rollout.updatedAt + rollout.ageSeconds;
+  return [activity.phase, formatDuration(seconds + now - activity.since)];
+}
+
+/** Fits a frame on a screen. If not all nodes fit, the active ones come first. */
+export function formatScreen(frame: WatchFrame, columns: number, height: number): string[] {
+  const { header, rows, reasons } = formatFrame(frame);
+  const wrapped = new RegExp(`.{1,${columns}}(?= |$)|.{${columns}}`, "g");
+  const footer = ["", ...reasons.flatMap((line) => line.match(wrapped) ?? [])].slice(0, height / 3);
+
+  const room = Math.max(2, height - header.length - footer.length);
+  const activeFirst = rows.toSorted((a, b) => Number(b.isActive) - Number(a.isActive));
+  const shown =
+    rows.length <= room
+      ? rows
+      : [...activeFirst.slice(0, room - 1), { text: `… and ${rows.length - room + 1} more` }];
+  return [...header, ...shown.map(({ text }) => text), ...footer].map((line) =>
+    line.length > columns ? `${line.slice(0, columns - 1)}…` : line,
+  );
+}

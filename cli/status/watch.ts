@@ -1,0 +1,111 @@
+/** `phoebe status --watch`. It reads only the cluster, so it works on any computer. */
+import { RetryableError } from "../../clients/errors.ts";
+import { abortOnSignals } from "../../clients/system.ts";
+import type { OpenedStack } from "../../config/load.ts";
+import type { ReadContext } from "../../rollout/context.ts";
+import { declare } from "../../rollout/declare.ts";
+import { anyApiServer } from "../../rollout/kubernetes.ts";
+import { survey } from "../../rollout/observe.ts";
+import { startSurvey } from "../../rollout/plan-stack.ts";
+import { judgeReport, type Report, readReport } from "../../rollout/progress/published.ts";
+import { overviewOf } from "../../rollout/status.ts";
+import { attempt, sleep } from "../../rollout/wait.ts";
+import { steeringOf } from "./read.ts";
+import { formatFrame, formatScreen, type WatchFrame } from "./watch-table.ts";
+
+const intervalSeconds = { draw: 1, progress: 1, nodes: 3 };
+
+/** Runs until it is interrupted, and returns the exit code for that signal. */
+export async function watchStack(stack: OpenedStack, json: boolean): Promise<number> {
+  const interrupted = abortOnSignals();
+  const ended = new AbortController();
+  try {
+    await watch(stack, json, AbortSignal.any([interrupted, ended.signal]));
+  } catch (error) {
+    if (!interrupted.aborted) throw error;
+  } finally {
+    ended.abort();
+  }
+  return Number(process.exitCode);
+}
+
+async function watch(stack: OpenedStack, json: boolean, signal: AbortSignal): Promise<void> {
+  const { nodes } = declare(stack);
+  const { context, result } = await startSurvey(stack, stack.bundle, { signal });
+  const reports = followReports(context);
+  await reports.refresh();
+  let observed = await result;
+
+  const print = process.stdout.isTTY && !json ? drawScreen : printChanges(json);
+  const draw = () =>
+    print({
+      clusterName: stack.clusterName,
+      nodes: nodes.map((node) => ({
+        ...overviewOf(node, observed),
+        ...steeringOf(node, stack.talosVersion),
+      })),
+      ...reports.current(),
+    });
+  const repeat = async (seconds: number, task: () => unknown) => {
+    while (!signal.aborted) {
+      await task();
+      await sleep(context, seconds);
+    }
+  };
+  // A rebooting node delays the survey, which must not freeze the rest of the table.
+  await Promise.all([
+    repeat(intervalSeconds.draw, draw),
+    repeat(intervalSeconds.progress, reports.refresh),
+    repeat(intervalSeconds.nodes, async () => {
+      observed = await survey(context, nodes);
+    }),
+  ]);
+}
+
+/** Keeps the latest report, and measures its age with this computer's clock once it has changed. */
+export function followReports(context: ReadContext) {
+  let report: Report | undefined;
+  let renewedAt: number | undefined;
+  let isApiAvailable = false;
+
+  return {
+    async refresh(): Promise<void> {
+      const latest = await attempt(anyApiServer(context).then(readReport));
+      const wasAvailable = isApiAvailable;
+      isApiAvailable = !(latest instanceof RetryableError);
+      if (latest instanceof RetryableError || latest?.updatedAt === report?.updatedAt) return;
+      // After a gap, the report may have changed long ago.
+      renewedAt = wasAvailable ? context.clock.now() : undefined;
+      report = latest;
+    },
+    current: (): Pick<WatchFrame, "rollout" | "isApiAvailable"> => ({
+      rollout: report && judgeReport(report, context.clock.now(), renewedAt),
+      isApiAvailable,
+    }),
+  };
+}
+
+function drawScreen(frame: WatchFrame): void {
+  const [cursorHome, eraseLine, eraseBelow] = ["\x1b[H", "\x1b[2K", "\x1b[J"];
+  const { columns, rows } = process.stdout;
+  const lines = formatScreen(frame, columns || 100, (rows || 24) - 1);
+  const text = lines.map((line) => `${eraseLine}${line}\n`).join("");
+  process.stdout.write(cursorHome + text + eraseBelow);
+}
+
+/** For pipes: prints a frame only if more than the time has changed. */
+function printChanges(json: boolean): (frame: WatchFrame) => void {
+  let previous = "";
+  return (frame) => {
+    const content = JSON.stringify({
+      ...frame,
+      rollout: { ...frame.rollout, updatedAt: 0, ageSeconds: 0 },
+    });
+    if (content === previous) return;
+    previous = content;
+
+    const { header, rows, reasons } = formatFrame(frame);
+    const lines = [...header, ...rows.map(({ text }) => text), ...reasons, ""];
+    console.log(json ? JSON.stringify(frame) : lines.join("\n"));
+  };
+}

@@ -1,0 +1,100 @@
+/** Shows the progress of `pulumi up` in Pulumi's display, and ends the run with a summary. */
+import { writeSync } from "node:fs";
+import * as pulumi from "@pulumi/pulumi";
+import { currentProcess, systemClock } from "../clients/system.ts";
+import { projectRoot } from "../config/paths.ts";
+import type { Declared } from "../rollout/declared.ts";
+import { formatPlan } from "../rollout/format.ts";
+import type { PlannedRun } from "../rollout/plan-run.ts";
+import { formatActivity, formatCount } from "../rollout/progress/format.ts";
+import {
+  createJournal,
+  openSharedJournal,
+  removeSharedJournal,
+  shareJournal,
+} from "../rollout/progress/journal.ts";
+import { plannedProgress } from "../rollout/progress/planned.ts";
+import { summarize } from "../rollout/progress/run.ts";
+import { hasWork, type Progress, type RunProgress } from "../rollout/progress/state.ts";
+
+const refreshIntervalMs = 500;
+
+/** The components whose rows show progress. A step's own row is filled by `[diff: …]`. */
+export interface ProgressRows {
+  readonly cluster: pulumi.Resource;
+  /** By hostname. */
+  readonly nodes: ReadonlyMap<string, pulumi.Resource>;
+}
+
+/** Starts the run's log and follows its steps until the program exits. Call it before any runs. */
+export function followRun(declared: Declared, planned: PlannedRun, rows: ProgressRows): void {
+  const { cluster } = declared;
+  const created = createJournal(projectRoot, cluster.name, {
+    command: "pulumi up",
+    operator: currentProcess().name,
+    startedAt: systemClock.now(),
+    ...plannedProgress(declared, planned),
+  });
+  for (const line of formatPlan(planned.plan)) created.log(line);
+  shareJournal(projectRoot, cluster, created);
+
+  const journal = openSharedJournal(projectRoot, cluster);
+  if (journal?.read().id !== created.read().id) {
+    pulumi.log.warn("Cannot write to .phoebe/logs. This run has no log, progress or summary.");
+    return;
+  }
+
+  const display = createDisplay(rows);
+  setInterval(() => display(journal.read()), refreshIntervalMs).unref();
+  onExit(() => {
+    const summary = summarize(journal, systemClock.now());
+    removeSharedJournal(projectRoot, cluster);
+    if (hasWork(journal.read())) printNow(summary);
+  });
+}
+
+function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
+  const shown = new Map<pulumi.Resource | undefined, string>();
+  const show = (row: pulumi.Resource | undefined, text: string) => {
+    if (shown.get(row) !== text) void pulumi.log.info(text, row, undefined, true);
+    shown.set(row, text);
+  };
+  const showNode = (row: pulumi.Resource | undefined, { activity, outcome }: Progress) => {
+    // A message makes a hidden row visible, so nodes appear when their work starts.
+    if (row && (activity || shown.has(row)))
+      show(row, activity ? formatActivity(activity) : outcome);
+  };
+
+  return (run) => {
+    if (!hasWork(run)) return;
+    const { activity } = run.cluster;
+    show(rows.cluster, activity ? formatActivity(activity) : formatCount(run.nodes));
+    for (const node of run.nodes) showNode(rows.nodes.get(node.hostname), node);
+  };
+}
+
+/** After Ctrl-C, Pulumi ends the program with a signal, for which Node.js emits no `exit`. */
+function onExit(callback: () => void): void {
+  let wasCalled = false;
+  const callOnce = () => {
+    if (!wasCalled) callback();
+    wasCalled = true;
+  };
+  process.once("exit", callOnce);
+  for (const signal of ["SIGINT", "SIGTERM"] as const) {
+    process.on(signal, function handle() {
+      callOnce();
+      process.off(signal, handle);
+      if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+    });
+  }
+}
+
+/** `pulumi.log` is asynchronous, but the engine also shows the program's standard output. */
+function printNow(text: string): void {
+  try {
+    writeSync(1, `${text}\n`);
+  } catch {
+    // The engine has exited. The log has the summary.
+  }
+}

@@ -1,0 +1,130 @@
+/** Turns progress into text. */
+import type { CompletedChange, ProgressEvent } from "./events.ts";
+import {
+  type Activity,
+  countNodes,
+  type Progress,
+  type RunProgress,
+  secondsSpent,
+  stateOf,
+} from "./state.ts";
+
+/** For example `45s`, `3m05s` or `1h20m`. */
+export function formatDuration(seconds: number): string {
+  const whole = Math.max(0, Math.floor(seconds));
+  const minutes = Math.floor(whole / 60);
+  const remainder = (value: number) => String(value % 60).padStart(2, "0");
+  if (minutes === 0) return `${whole}s`;
+  if (minutes < 60) return `${minutes}m${remainder(whole)}s`;
+  return `${Math.floor(minutes / 60)}h${remainder(minutes)}m`;
+}
+
+/** For example `3 of 7 nodes done`. */
+export function formatCount(nodes: readonly Pick<Progress, "outcome">[]): string {
+  const { done, total } = countNodes(nodes);
+  return `${done} of ${total} ${total === 1 ? "node" : "nodes"} done`;
+}
+
+/** Pads every column to its widest cell. */
+export function alignColumns(rows: readonly (readonly string[])[]): string[] {
+  const widthOf = (column: number) => Math.max(...rows.map((row) => row[column]?.length ?? 0));
+  return rows.map((row) =>
+    row
+      .map((cell, column) => cell.padEnd(widthOf(column)))
+      .join("  ")
+      .trimEnd(),
+  );
+}
+
+const shortConditions: Readonly<Record<string, string>> = {
+  storage: "storage",
+  etcd: "etcd",
+  lease: "lease",
+  api: "API",
+  halted: "peers",
+};
+
+/** One line whose first 20 characters suffice, because Pulumi cuts it at the terminal's edge. */
+export function formatActivity({ phase, waitingFor }: Activity): string {
+  if (!waitingFor) return phase;
+  const condition = phase === "checking" && shortConditions[waitingFor.topic];
+  return `${condition ? `waiting for ${condition}` : phase}: ${waitingFor.reason}`;
+}
+
+const changeNames = {
+  install: "installation started",
+  config: "config applied",
+  reboot: "rebooted",
+  rollback: "rolled back",
+  verify: "verified",
+  reset: "reset",
+  remove: "removed",
+  restore: "etcd restored",
+};
+
+function formatChange(change: CompletedChange): string {
+  if (change.type === "kubernetes") return `Kubernetes upgraded to ${change.to}`;
+  if (change.type !== "talos") return changeNames[change.type];
+  return change.from === change.to ? "new schematic" : `Talos ${change.from} → ${change.to}`;
+}
+
+/** The log line of an event. Waits and skips have none, because they log their own. */
+export function formatEvent(event: ProgressEvent): string | undefined {
+  const subject = event.hostname ?? "cluster";
+  switch (event.type) {
+    case "phase":
+      return `${subject}: ${event.phase}`;
+    case "changed":
+      return `${subject}: ${formatChange(event.change)}`;
+    case "cordon":
+      return `${subject}: ${event.cordoned ? "cordoned" : "uncordoned"}`;
+    case "failed":
+      return `${subject}: failed: ${event.error}`;
+    default:
+      return undefined;
+  }
+}
+
+/** What happened to each node in a run that has ended, and what to do if it is incomplete. */
+export function formatSummary(run: RunProgress, now: number): string[] {
+  const { nodes, cluster, command } = run;
+  const rowOf = (name: string, progress: Progress) => {
+    const seconds = progress.outcome === "unchanged" ? 0 : secondsSpent(progress, now);
+    const duration = seconds > 0 ? formatDuration(seconds) : "";
+    return [`  ${name}`, formatOutcome(progress), duration, formatDetails(progress)];
+  };
+  const rows = nodes.map((node) => rowOf(node.hostname, node));
+  if (formatDetails(cluster)) rows.push(rowOf("cluster", cluster));
+
+  const state = stateOf(run);
+  const cordoned = nodes.filter((node) => node.cordoned).map(({ hostname }) => hostname);
+  return [
+    `Summary: ${formatCount(nodes)} in ${formatDuration(now - run.startedAt)}`,
+    ...alignColumns(rows),
+    ...(cordoned.length > 0
+      ? [`Still cordoned: ${cordoned.join(", ")}. pulumi up uncordons a node once it is verified.`]
+      : []),
+    ...(state === "running" ? [`To resume, run ${command} again.`] : []),
+    ...(state === "failed" ? [`To resume, fix the error and run ${command} again.`] : []),
+  ];
+}
+
+function formatOutcome({ outcome, activity, seconds }: Progress): string {
+  if (activity) return "interrupted";
+  if (outcome !== "pending") return outcome;
+  return seconds > 0 ? "unfinished" : "not started";
+}
+
+function formatDetails({ changes, activity, failedIn, outcome }: Progress): string {
+  const made = changes.map((change) =>
+    change.type === "install" && outcome === "done" ? "installed" : formatChange(change),
+  );
+  const phase = activity?.phase ?? failedIn;
+  return [
+    ...new Set(made),
+    phase && `stopped while ${phase}`,
+    activity?.waitingFor && `waiting for ${activity.waitingFor.condition}`,
+  ]
+    .filter(Boolean)
+    .join(", ");
+}

@@ -1,0 +1,92 @@
+/**
+ * Publishes a run's progress on the Lease kube-system/phoebe-progress, for `phoebe status`. It is
+ * separate from the lock, so that it cannot conflict with a renewal. No decision depends on it.
+ */
+import type { KubernetesClient } from "../../clients/kubernetes.ts";
+import type { ReadContext } from "../context.ts";
+import { anyApiServer } from "../kubernetes.ts";
+import { hasWork, type RunProgress, stateOf } from "./state.ts";
+
+const collection = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
+const name = "phoebe-progress";
+export const progressPath = `${collection}/${name}`;
+/** The annotation that holds the progress as JSON. */
+export const progressAnnotation = "phoebe.dev/progress";
+
+const intervalSeconds = 2;
+/** A report that has not been renewed for this long is not live. */
+export const staleAfterSeconds = 15;
+/** The longest that the last report may delay the end of a step. */
+const flushSeconds = 0.5;
+
+export interface ProgressLease {
+  readonly metadata: {
+    readonly resourceVersion?: string;
+    readonly annotations?: Record<string, string>;
+  };
+  readonly spec?: { readonly holderIdentity?: string; readonly renewTime?: string };
+}
+
+/** Publishes in the background while `work` runs, and once at its end. Failures are ignored. */
+export async function whilePublishing<T>(
+  context: ReadContext,
+  read: () => RunProgress,
+  work: () => Promise<T>,
+): Promise<T> {
+  // Adopting a cluster must not write to it.
+  if (!hasWork(read())) return work();
+
+  const done = new AbortController();
+  const flushed = new AbortController();
+  void keepPublishing(context, read, done.signal).then(() => flushed.abort());
+  try {
+    return await work();
+  } finally {
+    done.abort();
+    await context.clock.sleep(flushSeconds, flushed.signal);
+  }
+}
+
+async function keepPublishing(context: ReadContext, read: () => RunProgress, done: AbortSignal) {
+  let api: KubernetesClient | undefined;
+  const publish = async () => {
+    try {
+      api ??= await anyApiServer(context);
+      await writeLease(api, read, context.clock.now());
+    } catch {
+      api = undefined;
+    }
+  };
+
+  while (!done.aborted) {
+    await publish();
+    await context.clock.sleep(intervalSeconds, done);
+  }
+  await publish();
+  // The last report has no successor, and may have lost a conflict with a parallel step.
+  if (!api) await publish();
+}
+
+async function writeLease(api: KubernetesClient, read: () => RunProgress, now: number) {
+  const lease = await api.find<ProgressLease>(progressPath);
+  const run = read();
+  // Of two concurrent runs the first stays visible.
+  const { holderIdentity: holder, renewTime = "" } = lease?.spec ?? {};
+  const isRecent = Math.abs(now - Date.parse(renewTime) / 1000) < staleAfterSeconds;
+  if (holder && holder !== run.id && isRecent) return;
+
+  const state = stateOf(run);
+  const body = {
+    metadata: {
+      name,
+      resourceVersion: lease?.metadata.resourceVersion,
+      annotations: { [progressAnnotation]: JSON.stringify({ ...run, state, updatedAt: now }) },
+    },
+    spec: {
+      holderIdentity: state === "running" ? run.id : "",
+      leaseDurationSeconds: staleAfterSeconds,
+      renewTime: new Date(now * 1000).toISOString().replace("Z", "000Z"),
+    },
+  };
+  await api.request(lease ? progressPath : collection, { method: lease ? "PUT" : "POST", body });
+}

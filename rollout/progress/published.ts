@@ -1,0 +1,75 @@
+/** Reads the progress that a run has published, possibly from another computer. */
+import { z } from "zod";
+import type { KubernetesClient } from "../../clients/kubernetes.ts";
+import { progressPhases } from "./events.ts";
+import {
+  type ProgressLease,
+  progressAnnotation,
+  progressPath,
+  staleAfterSeconds,
+} from "./publish.ts";
+import { outcomes } from "./state.ts";
+
+/** Text from the cluster must not control the terminal. */
+const text = z.string().transform((value) => value.replace(/\p{Cc}+/gu, " "));
+
+const progressSchema = z.object({
+  outcome: z.enum(outcomes),
+  seconds: z.number(),
+  activity: z
+    .object({
+      phase: z.enum(progressPhases),
+      since: z.number(),
+      waitingFor: z.object({ condition: text, reason: text, topic: text }).optional(),
+    })
+    .optional(),
+});
+
+const reportSchema = z.object({
+  command: text,
+  operator: text,
+  state: z.enum(["running", "finished", "failed"]),
+  startedAt: z.number(),
+  updatedAt: z.number(),
+  nodes: z.array(progressSchema.extend({ hostname: text })),
+  cluster: progressSchema,
+});
+
+/** A published `RunProgress`. Its times are by the clock of the computer that runs it. */
+export type Report = z.infer<typeof reportSchema>;
+
+/** A report, judged by its age. A `stale` run was killed, or is not reporting. */
+export interface RolloutStatus extends Omit<Report, "state"> {
+  readonly state: Report["state"] | "stale";
+  readonly ageSeconds: number;
+}
+
+/**
+ * The latest report. Undefined if there is none, or if it is malformed.
+ *
+ * @throws {ClientError} If the API does not answer.
+ */
+export async function readReport(api: KubernetesClient): Promise<Report | undefined> {
+  const lease = await api.find<ProgressLease>(progressPath);
+  try {
+    return reportSchema.parse(JSON.parse(lease?.metadata.annotations?.[progressAnnotation] ?? ""));
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Decides whether a report is live.
+ *
+ * @param renewedAt - When the reader saw the report change. Without it, the two computers' clocks
+ *   have to agree, and a report from the future is stale too.
+ */
+export function judgeReport(
+  report: Report,
+  now: number,
+  renewedAt = report.updatedAt,
+): RolloutStatus {
+  const ageSeconds = Math.abs(now - renewedAt);
+  const isStale = report.state === "running" && ageSeconds >= staleAfterSeconds;
+  return { ...report, state: isStale ? "stale" : report.state, ageSeconds };
+}

@@ -1,0 +1,74 @@
+/** Connects a context to a run's log, published progress and summary. */
+import { projectRoot } from "../../config/paths.ts";
+import type { Context } from "../context.ts";
+import { type ProgressEvent, safeMessageOf } from "./events.ts";
+import { formatEvent, formatSummary } from "./format.ts";
+import { createJournal, type Journal } from "./journal.ts";
+import { whilePublishing } from "./publish.ts";
+import { initialProgress, stateOf } from "./state.ts";
+
+export interface CommandRun {
+  /** What the user would run to resume, such as `phoebe reboot`. */
+  readonly command: string;
+  /** The nodes that it will change. Each is done when its `trackNode` ends. */
+  readonly hostnames: readonly string[];
+  /** The project's folder. The default is the current project. */
+  readonly root?: string;
+}
+
+/** Runs a command that changes nodes: logs it, publishes its progress and prints its summary. */
+export async function withProgress<C extends Context, T>(
+  context: C,
+  { command, hostnames, root = projectRoot }: CommandRun,
+  work: (context: C) => Promise<T>,
+): Promise<T> {
+  const journal = createJournal(root, context.cluster.name, {
+    command,
+    operator: context.operator.name,
+    startedAt: context.clock.now(),
+    nodes: hostnames.map((hostname) => ({ hostname, ...initialProgress("pending") })),
+    cluster: initialProgress("unchanged"),
+  });
+  const run = (recording: C) =>
+    work(recording).catch((error) => {
+      if (!context.signal.aborted && stateOf(journal.read()) !== "failed")
+        recording.report({ type: "failed", error: safeMessageOf(error) });
+      throw error;
+    });
+
+  try {
+    return await withJournal(context, journal, run);
+  } finally {
+    context.log(summarize(journal, context.clock.now()));
+  }
+}
+
+/** Runs `work` with a context that writes to the journal, and publishes the journal meanwhile. */
+export function withJournal<C extends Context, T>(
+  context: C,
+  journal: Journal,
+  work: (context: C) => Promise<T>,
+): Promise<T> {
+  const log = (line: string) => {
+    journal.log(line);
+    context.log(line);
+  };
+
+  let previous = "";
+  const report = (event: ProgressEvent) => {
+    // A wait reports each of its attempts.
+    if (JSON.stringify(event) === previous) return;
+    previous = JSON.stringify(event);
+    journal.record({ ...event, at: context.clock.now() });
+    const line = formatEvent(event);
+    if (line) journal.log(line);
+  };
+  return whilePublishing(context, journal.read, () => work({ ...context, log, report }));
+}
+
+/** Ends the log with the run's summary. Returns the summary with the log's path. */
+export function summarize(journal: Journal, now: number): string {
+  const summary = formatSummary(journal.read(), now).join("\n");
+  journal.log(summary);
+  return `${summary}\nLog: ${journal.logFile ?? "could not be written"}`;
+}

@@ -1,0 +1,114 @@
+/** The progress of a run, computed from its events. Times are seconds since the Unix epoch. */
+import type { StepInput } from "../steps.ts";
+import type { CompletedChange, ProgressEvent, ProgressPhase, Wait } from "./events.ts";
+
+/** What is happening to a node, or to the whole cluster. */
+export interface Activity {
+  readonly phase: ProgressPhase;
+  /** When the phase began. */
+  readonly since: number;
+  readonly waitingFor?: Wait;
+}
+
+/** A node is `pending` until all of its planned work is done, and `unchanged` if it has none. */
+export const outcomes = ["pending", "done", "failed", "skipped", "paused", "unchanged"] as const;
+
+/** The progress of one node, or of the work on the whole cluster. */
+export interface Progress {
+  readonly outcome: (typeof outcomes)[number];
+  readonly activity?: Activity;
+  /** The time spent in phases that have ended. */
+  readonly seconds: number;
+  readonly changes: readonly CompletedChange[];
+  readonly failedIn?: ProgressPhase;
+  /** Whether phoebe has cordoned the node, in this run or an earlier one. */
+  readonly cordoned?: boolean;
+  /** The step of `pulumi up` that completes the planned work. */
+  readonly lastStep?: StepInput["kind"];
+}
+
+export interface NodeProgress extends Progress {
+  readonly hostname: string;
+}
+
+export interface RunProgress {
+  readonly id: string;
+  /** For example `pulumi up`. */
+  readonly command: string;
+  /** For example `ada@laptop`. */
+  readonly operator: string;
+  readonly startedAt: number;
+  readonly nodes: readonly NodeProgress[];
+  readonly cluster: Progress;
+}
+
+export type TimedEvent = ProgressEvent & { readonly at: number };
+
+/** The progress of something that has not been started. */
+export function initialProgress(outcome: Progress["outcome"]): Progress {
+  return { outcome, seconds: 0, changes: [] };
+}
+
+/** Returns the progress after an event. Events about nodes outside the run are ignored. */
+export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
+  const isAffected = (node: NodeProgress) =>
+    event.hostname === undefined
+      ? event.type === "finished" && event.step === "ready" && node.lastStep === "ready"
+      : event.hostname === node.hostname;
+  return {
+    ...run,
+    cluster: event.hostname === undefined ? advance(run.cluster, event) : run.cluster,
+    nodes: run.nodes.map((node) => (isAffected(node) ? advance(node, event) : node)),
+  };
+}
+
+function advance<T extends Progress>(progress: T, event: TimedEvent): T {
+  const { activity, outcome, lastStep } = progress;
+  const seconds = secondsSpent(progress, event.at);
+  const idle = { ...progress, seconds, activity: undefined };
+
+  switch (event.type) {
+    case "phase":
+      if (activity?.phase === event.phase) return progress;
+      return { ...idle, activity: { phase: event.phase, since: event.at } };
+    case "waiting":
+      return { ...progress, activity: activity && { ...activity, waitingFor: event.wait } };
+    case "changed":
+      return { ...progress, changes: [...progress.changes, event.change] };
+    case "cordon":
+      return { ...progress, cordoned: event.cordoned };
+    case "skipped":
+      return { ...progress, outcome: "skipped" };
+    case "finished":
+      return outcome === "pending" && event.step === lastStep ? { ...idle, outcome: "done" } : idle;
+    case "failed":
+      return { ...idle, outcome: "failed", failedIn: activity?.phase };
+  }
+}
+
+/** The time spent in all phases, including the current one. */
+export function secondsSpent({ seconds, activity }: Progress, now: number): number {
+  return seconds + (activity ? Math.max(0, now - activity.since) : 0);
+}
+
+/** Counts the nodes that the run has work for. */
+export function countNodes(nodes: readonly Pick<Progress, "outcome">[]) {
+  const planned = nodes.filter(({ outcome }) => ["pending", "done", "failed"].includes(outcome));
+  return {
+    done: planned.filter(({ outcome }) => outcome === "done").length,
+    total: planned.length,
+  };
+}
+
+/** What the events say. A run that was killed stays `running`. */
+export function stateOf({ nodes, cluster }: RunProgress): "running" | "finished" | "failed" {
+  const all = [...nodes, cluster];
+  if (all.some(({ activity }) => activity)) return "running";
+  if (all.some(({ outcome }) => outcome === "failed")) return "failed";
+  return all.some(({ outcome }) => outcome === "pending") ? "running" : "finished";
+}
+
+/** Whether the run was planned to change anything, or has failed. */
+export function hasWork({ nodes, cluster }: RunProgress): boolean {
+  return countNodes([...nodes, cluster]).total > 0;
+}
