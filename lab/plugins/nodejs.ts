@@ -1,10 +1,12 @@
 /** Runs Node.js programs for the Pulumi engine where Pulumi's own language host cannot be had. */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { LanguageRuntimeService } from "@pulumi/pulumi/proto/language_grpc_pb.js";
 import language from "@pulumi/pulumi/proto/language_pb.js";
 import info from "@pulumi/pulumi/proto/plugin_pb.js";
+import empty from "google-protobuf/google/protobuf/empty_pb.js";
 import { listen } from "./plugin.ts";
 
 /** The exit code with which @pulumi/pulumi says that the user has been told already what went wrong. */
@@ -23,6 +25,11 @@ listen(LanguageRuntimeService, {
   getPluginInfo: () => new info.PluginInfo().setVersion("0.0.0"),
   // The packages of a program say by themselves which plugins they need.
   getRequiredPackages: () => new language.GetRequiredPackagesResponse(),
+  // On Ctrl-C the official language host interrupts the program.
+  cancel() {
+    program?.kill("SIGINT");
+    return new empty.Empty();
+  },
   async run(request: InstanceType<typeof language.RunRequest>) {
     const said = new language.RunResponse();
     const code = await run(request).catch((error: Error) => error.message);

@@ -38,6 +38,7 @@ import { waitFor } from "../../rollout/wait.ts";
 const stopped = abortOnSignals();
 const waiting = {
   clock: systemClock,
+  report: () => {},
   log: console.error,
   signal: stopped,
   cluster: { nodeTimeoutSeconds: 1800 },
