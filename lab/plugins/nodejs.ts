@@ -1,65 +1,64 @@
-/** Runs Node.js programs for the Pulumi engine where Pulumi's own language host cannot be had. */
-
+/** The stand-in for Pulumi's Node.js language host, which runs the program for the engine. */
 import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { LanguageRuntimeService } from "@pulumi/pulumi/proto/language_grpc_pb.js";
 import language from "@pulumi/pulumi/proto/language_pb.js";
 import info from "@pulumi/pulumi/proto/plugin_pb.js";
 import empty from "google-protobuf/google/protobuf/empty_pb.js";
-import { listen } from "./plugin.ts";
+import { listen } from "./grpc.ts";
 
-/** The exit code with which @pulumi/pulumi says that the user has been told already what went wrong. */
-const reported = 32;
+/** @pulumi/pulumi exits with this code once it has reported the error itself. */
+const errorReportedCode = 32;
 
-let engine = process.argv.at(-1) ?? "";
+let engineAddress = process.argv.at(-1) ?? "";
 let program: ChildProcess | undefined;
-// A program must not go on without the engine.
+// The program must not outlive the engine.
 process.on("exit", () => program?.kill("SIGKILL"));
 
 listen(LanguageRuntimeService, {
-  handshake(request: InstanceType<typeof language.LanguageHandshakeRequest>) {
-    engine = request.getEngineAddress();
+  handshake(request: language.LanguageHandshakeRequest) {
+    engineAddress = request.getEngineAddress();
     return new language.LanguageHandshakeResponse();
   },
   getPluginInfo: () => new info.PluginInfo().setVersion("0.0.0"),
-  // The packages of a program say by themselves which plugins they need.
+  // Nothing has to be downloaded, and each resource names its plugin when it is registered.
   getRequiredPackages: () => new language.GetRequiredPackagesResponse(),
+  run: runProgram,
   // On Ctrl-C the official language host interrupts the program.
   cancel() {
     program?.kill("SIGINT");
     return new empty.Empty();
   },
-  async run(request: InstanceType<typeof language.RunRequest>) {
-    const said = new language.RunResponse();
-    const code = await run(request).catch((error: Error) => error.message);
-    if (code === reported) return said.setBail(true);
-    return code === 0
-      ? said
-      : said.setError(
-          typeof code === "number"
-            ? `Program exited with non-zero exit code: ${code}`
-            : String(code),
-        );
-  },
 });
 
-function run(request: InstanceType<typeof language.RunRequest>): Promise<number | string> {
+async function runProgram(request: language.RunRequest): Promise<language.RunResponse> {
+  program = spawn(process.execPath, argumentsOf(request), {
+    cwd: request.getInfo()?.getProgramDirectory(),
+    env: environmentOf(request),
+    stdio: ["ignore", "inherit", "inherit"],
+  });
+  
+
+  const [code, signal] = await once(program, "close");
+  const response = new language.RunResponse();
+  if (code === 0) return response;
+  if (code === errorReportedCode) return response.setBail(true);
+  return response.setError(`Program exited with non-zero exit code: ${code ?? signal}`);
+}
+
+/** Returns `runtime.options` of Pulumi.yaml. */
+function optionsOf(request: language.RunRequest): { typescript?: boolean; nodeargs?: string } {
+  return request.getInfo()?.getOptions()?.toJavaScript() ?? {};
+}
+
+function argumentsOf(request: language.RunRequest): string[] {
   const project = request.getInfo();
   const folder = project?.getProgramDirectory() ?? "";
-  const options = (project?.getOptions()?.toJavaScript() ?? {}) as {
-    typescript?: boolean;
-    nodeargs?: string;
-  };
-  const config = Object.fromEntries(
-    request
-      .getConfigMap()
-      .toObject()
-      .map(([key, value]) => [`${key.split(":")[0]}:config:${key.split(":").at(-1)}`, value]),
-  );
   const flags = {
     monitor: request.getMonitorAddress(),
-    engine,
+    engine: engineAddress,
     organization: request.getOrganization(),
     project: request.getProject(),
     "root-directory": project?.getRootDirectory(),
@@ -67,28 +66,25 @@ function run(request: InstanceType<typeof language.RunRequest>): Promise<number 
     pwd: folder,
     parallel: request.getParallel(),
   };
-  const args = [
-    ...(options.nodeargs?.split(" ") ?? []),
+  return [
+    ...(optionsOf(request).nodeargs?.split(" ") ?? []),
     createRequire(join(folder, "index.js")).resolve("@pulumi/pulumi/cmd/run/index.js"),
     ...Object.entries(flags).flatMap(([name, value]) => [`--${name}`, String(value)]),
     ...(request.getDryrun() ? ["--dry-run"] : []),
     project?.getEntryPoint() ?? ".",
     ...request.getArgsList(),
   ];
-  const env = {
+}
+
+function environmentOf(request: language.RunRequest): NodeJS.ProcessEnv {
+  const config = request
+    .getConfigMap()
+    .toObject()
+    .map(([key, value]) => [`${key.split(":")[0]}:config:${key.split(":").at(-1)}`, value]);
+  return {
     ...process.env,
-    PULUMI_CONFIG: JSON.stringify(config),
+    PULUMI_CONFIG: JSON.stringify(Object.fromEntries(config)),
     PULUMI_CONFIG_SECRET_KEYS: JSON.stringify(request.getConfigsecretkeysList()),
-    ...(options.typescript === false ? {} : { PULUMI_NODEJS_TYPESCRIPT: "true" }),
+    ...(optionsOf(request).typescript === false ? {} : { PULUMI_NODEJS_TYPESCRIPT: "true" }),
   };
-  const child = spawn(process.execPath, args, {
-    cwd: folder,
-    env,
-    stdio: ["ignore", "inherit", "inherit"],
-  });
-  program = child;
-  return new Promise((done, fail) => {
-    child.once("error", fail);
-    child.once("close", (code, killed) => done(code ?? `Program was ended by ${killed}`));
-  });
 }

@@ -1,6 +1,8 @@
 /**
- * What the lab's plugins for Pulumi share. They stand in for the official ones on computers that cannot download those, and do what this
- * project asks of them, and no more. The engine reports all else as unimplemented.
+ * Pulumi's resource provider protocol, for the stand-ins that replace the official plugins on a
+ * computer without internet. They implement only what phoebe uses.
+ *
+ * @see https://github.com/pulumi/pulumi/blob/master/proto/pulumi/provider.proto
  */
 import { randomBytes } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
@@ -14,217 +16,177 @@ import status from "@pulumi/pulumi/proto/status_pb.js";
 import any from "google-protobuf/google/protobuf/any_pb.js";
 import empty from "google-protobuf/google/protobuf/empty_pb.js";
 import struct from "google-protobuf/google/protobuf/struct_pb.js";
+import { ErrorWithMetadata, listen } from "./grpc.ts";
 
-// biome-ignore lint/suspicious/noExplicitAny: the values of any resource
+/** A resource's inputs or outputs. */
+// biome-ignore lint/suspicious/noExplicitAny: they have a different shape for each resource type
 export type Values = Record<string, any>;
 
-/** A create, or an update of what the state has. */
+/** A request to create or update a resource. */
 export interface Change {
   readonly urn: string;
+  /** The type token, such as `kubernetes:core/v1:Secret`. */
   readonly type: string;
   readonly name: string;
   readonly inputs: Values;
+  /** The outputs in the state. Undefined for a create. */
   readonly before?: Values;
   readonly preview: boolean;
 }
 
+/** Returns the path of a property that differs even if no input has changed. */
+type FindDifference = (
+  type: string,
+  outputs: Values,
+  inputs: Values,
+  ignoreChanges: readonly string[],
+) => string | undefined;
+
 interface Plugin {
-  /** That of the official plugin. */
+  /** The version of the official plugin that this one stands in for. */
   readonly version: string;
   readonly configure?: (settings: Readonly<Record<string, string>>) => Promise<void>;
-  /** The inputs as they are to be kept. */
+  /** Returns the inputs to store in the state. */
   readonly check?: (type: string, inputs: Values) => Values;
-  /** An output that has to be made anew although no input has changed. */
-  readonly outdated?: (
-    type: string,
-    outputs: Values,
-    inputs: Values,
-    ignoreChanges: readonly string[],
-  ) => string | undefined;
-  /** The outputs that a refresh takes from what `read` found. The others keep their values. */
-  readonly refreshed?: (type: string, found: Values) => Values;
+  /** Finds a difference that requires an update. */
+  readonly outdated?: FindDifference;
+  /** Finds a difference that requires a replacement. */
+  readonly replaced?: FindDifference;
+  /** Selects the outputs that a refresh takes from the result of `read`. */
+  readonly refreshed?: (type: string, live: Values) => Values;
+  /** Creates or updates a resource. The outputs default to the inputs. */
   readonly apply: (change: Change) => Promise<{ id?: string; outputs?: Values }>;
-  /** What a program would write to get what exists; undefined where nothing does. */
-  readonly read?: (type: string, id: string) => Promise<Values | undefined>;
+  /** Returns the inputs that describe a live resource, or undefined if it does not exist. */
+  readonly read?: (
+    type: string,
+    id: string,
+    purpose: "import" | "refresh",
+  ) => Promise<Values | undefined>;
   readonly remove?: (urn: string) => void;
 }
 
-/** Something exists and is not ready: it stays in the state, and the next run updates it. */
-export class NotReady extends Error {
-  readonly id: string;
-  readonly outputs: Values;
-
+/** A resource exists but is not ready. It stays in the state, and the next run updates it. */
+export class NotReadyError extends ErrorWithMetadata {
   constructor(id: string, outputs: Values, message: string) {
     super(message);
-    this.id = id;
-    this.outputs = outputs;
+    const failure = new provider.ErrorResourceInitFailed()
+      .setId(id)
+      .setProperties(toStruct(outputs))
+      .setReasonsList([message]);
+    const detail = new any.Any();
+    detail.pack(failure.serializeBinary(), "pulumirpc.ErrorResourceInitFailed");
+    const details = new status.Status()
+      .setCode(grpc.status.UNKNOWN)
+      .setMessage(message)
+      .setDetailsList([detail]);
+    this.metadata.set("grpc-status-details-bin", Buffer.from(details.serializeBinary()));
   }
 }
 
-const asStruct = (values: Values) =>
+const toStruct = (values: Values) =>
   struct.Struct.fromJavaScript(JSON.parse(JSON.stringify(values)));
-const valuesOf = (message?: { toJavaScript(): object }): Values => message?.toJavaScript() ?? {};
+const fromStruct = (message?: { toJavaScript(): object }): Values => message?.toJavaScript() ?? {};
+const typeOf = (urn: string) => urn.split("::")[2]?.split("$").at(-1) ?? "";
 
-/** Whether a preview does not know all of the values yet. */
+/** Whether values contain Pulumi's placeholder for what a preview does not know yet. */
 export const hasUnknown = (values: Values) =>
   JSON.stringify(values).includes("04da6b54-80e4-46f7-96ec-b56ff0331ba9");
 
-/** An output that no secret input explains. */
+/** Marks an output as secret, with the signature that Pulumi's protocol defines. */
 export const secret = (value: string) => ({
   "4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270",
   value,
 });
 
+/** Appends eight random hexadecimal digits, as Pulumi's automatic names do. */
 export const randomId = (prefix: string) => `${prefix}${randomBytes(4).toString("hex")}`;
 
-/** Ends with the run. */
-const cancelled = new AbortController();
-export const { signal } = cancelled;
+const cancellation = new AbortController();
+/** Aborted when the engine cancels the run. */
+export const { signal } = cancellation;
 
-/** Answers the engine until that has ended. */
+/** Serves a plugin until the engine exits. */
 export function serve(plugin: Plugin): void {
-  const typeOf = (urn: string) => urn.split("::")[2]?.split("$").at(-1) ?? "";
-  const apply = (urn: string, preview: boolean, inputs: Values, before?: Values) =>
-    plugin.apply({
-      urn,
-      type: typeOf(urn),
-      name: urn.split("::").at(-1) ?? "",
-      inputs,
-      before,
-      preview,
-    });
   listen(ResourceProviderService, {
     getPluginInfo: () => new info.PluginInfo().setVersion(plugin.version),
-    async configure(request: InstanceType<typeof provider.ConfigureRequest>) {
+    async configure(request: provider.ConfigureRequest) {
       await plugin.configure?.(Object.fromEntries(request.getVariablesMap().toObject()));
       return new provider.ConfigureResponse().setSupportspreview(true);
     },
-    check(request: InstanceType<typeof provider.CheckRequest>) {
-      const inputs = valuesOf(request.getNews());
-      return new provider.CheckResponse().setInputs(
-        asStruct(plugin.check?.(typeOf(request.getUrn()), inputs) ?? inputs),
-      );
+    check(request: provider.CheckRequest) {
+      const inputs = fromStruct(request.getNews());
+      const checked = plugin.check?.(typeOf(request.getUrn()), inputs) ?? inputs;
+      return new provider.CheckResponse().setInputs(toStruct(checked));
     },
-    diff(request: InstanceType<typeof provider.DiffRequest>) {
-      const outdated = plugin.outdated?.(
-        typeOf(request.getUrn()),
-        valuesOf(request.getOlds()),
-        valuesOf(request.getNews()),
-        request.getIgnorechangesList(),
-      );
-      const { DIFF_NONE, DIFF_SOME, DIFF_UNKNOWN } = provider.DiffResponse.DiffChanges;
-      if (outdated)
-        return new provider.DiffResponse().setChanges(DIFF_SOME).setDiffsList([outdated]);
-      const isSame = isDeepStrictEqual(
-        valuesOf(request.getOldInputs()),
-        valuesOf(request.getNews()),
-      );
-      return new provider.DiffResponse().setChanges(isSame ? DIFF_NONE : DIFF_UNKNOWN);
+    diff: (request: provider.DiffRequest) => diff(plugin, request),
+    async create(request: provider.CreateRequest) {
+      const inputs = fromStruct(request.getProperties());
+      const { id = "", outputs = inputs } = await plugin.apply({ ...targetOf(request), inputs });
+      return new provider.CreateResponse().setId(id).setProperties(toStruct(outputs));
     },
-    async create(request: InstanceType<typeof provider.CreateRequest>) {
-      const inputs = valuesOf(request.getProperties());
-      const { id = "", outputs = inputs } = await apply(
-        request.getUrn(),
-        request.getPreview(),
-        inputs,
-      );
-      return new provider.CreateResponse().setId(id).setProperties(asStruct(outputs));
+    async update(request: provider.UpdateRequest) {
+      const inputs = fromStruct(request.getNews());
+      const before = fromStruct(request.getOlds());
+      const { outputs = inputs } = await plugin.apply({ ...targetOf(request), inputs, before });
+      return new provider.UpdateResponse().setProperties(toStruct(outputs));
     },
-    async update(request: InstanceType<typeof provider.UpdateRequest>) {
-      const inputs = valuesOf(request.getNews());
-      const { outputs = inputs } = await apply(
-        request.getUrn(),
-        request.getPreview(),
-        inputs,
-        valuesOf(request.getOlds()),
-      );
-      return new provider.UpdateResponse().setProperties(asStruct(outputs));
-    },
-    async read(request: InstanceType<typeof provider.ReadRequest>) {
-      const [id, known] = [request.getId(), valuesOf(request.getInputs())];
-      const found = plugin.read ? await plugin.read(typeOf(request.getUrn()), id) : known;
-      if (!found) return new provider.ReadResponse();
-      const isRefresh = Object.keys(known).length > 0;
-      const refreshed = {
-        ...valuesOf(request.getProperties()),
-        ...plugin.refreshed?.(typeOf(request.getUrn()), found),
-      };
-      return new provider.ReadResponse()
-        .setId(id)
-        .setInputs(asStruct(isRefresh ? known : found))
-        .setProperties(asStruct(isRefresh ? refreshed : found));
-    },
-    delete(request: InstanceType<typeof provider.DeleteRequest>) {
+    read: (request: provider.ReadRequest) => read(plugin, request),
+    delete(request: provider.DeleteRequest) {
       plugin.remove?.(request.getUrn());
       return new empty.Empty();
     },
     cancel() {
-      cancelled.abort();
+      cancellation.abort();
       return new empty.Empty();
     },
   });
 }
 
-/** Serves some calls of a service. The engine reads the port from the first line of standard output. */
-export function listen(
-  service: grpc.ServiceDefinition,
-  // biome-ignore lint/suspicious/noExplicitAny: each call has types of its own
-  calls: Record<string, (request: any) => unknown>,
-): void {
-  const server = new grpc.Server({
-    "grpc.max_receive_message_length": -1,
-    "grpc.max_send_message_length": -1,
-  });
-  const handlers = Object.entries(calls).map(
-    ([name, answer]): [string, grpc.handleUnaryCall<unknown, unknown>] => [
-      name,
-      ({ request }, callback) =>
-        (async () => answer(request))().then(
-          (reply) => callback(null, reply),
-          (error: Error) =>
-            callback({
-              code: grpc.status.UNKNOWN,
-              details: error.message,
-              metadata: detailsOf(error),
-            }),
-        ),
-    ],
-  );
-  server.addService(service, Object.fromEntries(handlers));
-  server.bindAsync("127.0.0.1:0", grpc.ServerCredentials.createInsecure(), (error, port) => {
-    if (error) throw error;
-    process.stdout.write(`${port}\n`);
-  });
-  const parent = process.ppid;
-  setInterval(() => process.ppid === parent || process.exit(1), 200);
+function targetOf(request: provider.CreateRequest | provider.UpdateRequest) {
+  const urn = request.getUrn();
+  return { urn, type: typeOf(urn), name: request.getName(), preview: request.getPreview() };
 }
 
-function detailsOf(error: Error): grpc.Metadata {
-  const metadata = new grpc.Metadata();
-  if (!(error instanceof NotReady)) return metadata;
-  const failed = new provider.ErrorResourceInitFailed()
-    .setId(error.id)
-    .setProperties(asStruct(error.outputs))
-    .setReasonsList([error.message]);
-  const detail = new any.Any();
-  detail.pack(failed.serializeBinary(), "pulumirpc.ErrorResourceInitFailed");
-  const whole = new status.Status()
-    .setCode(grpc.status.UNKNOWN)
-    .setMessage(error.message)
-    .setDetailsList([detail]);
-  metadata.set("grpc-status-details-bin", Buffer.from(whole.serializeBinary()));
-  return metadata;
+function diff(plugin: Plugin, request: provider.DiffRequest): provider.DiffResponse {
+  const { DIFF_NONE, DIFF_SOME, DIFF_UNKNOWN } = provider.DiffResponse.DiffChanges;
+  const inputs = fromStruct(request.getNews());
+  const outputs = fromStruct(request.getOlds());
+  const args = [typeOf(request.getUrn()), outputs, inputs, request.getIgnorechangesList()] as const;
+  const response = new provider.DiffResponse();
+
+  const replaced = plugin.replaced?.(...args);
+  if (replaced) return response.setChanges(DIFF_SOME).setReplacesList([replaced]);
+  const outdated = plugin.outdated?.(...args);
+  if (outdated) return response.setChanges(DIFF_SOME).setDiffsList([outdated]);
+
+  // With DIFF_UNKNOWN, the engine works out which inputs differ.
+  const isSame = isDeepStrictEqual(fromStruct(request.getOldInputs()), inputs);
+  return response.setChanges(isSame ? DIFF_NONE : DIFF_UNKNOWN);
 }
 
-let log: EngineClient | undefined;
+async function read(plugin: Plugin, request: provider.ReadRequest) {
+  const type = typeOf(request.getUrn());
+  const inputs = fromStruct(request.getInputs());
+  const purpose = Object.keys(inputs).length > 0 ? "refresh" : "import";
+  const live = plugin.read ? await plugin.read(type, request.getId(), purpose) : inputs;
+  if (!live) return new provider.ReadResponse();
 
-/** Shows a line beside a resource while that is changed. */
+  const response = new provider.ReadResponse().setId(request.getId());
+  if (purpose === "import") return response.setInputs(toStruct(live)).setProperties(toStruct(live));
+  const outputs = { ...fromStruct(request.getProperties()), ...plugin.refreshed?.(type, live) };
+  return response.setInputs(toStruct(inputs)).setProperties(toStruct(outputs));
+}
+
+let engineClient: EngineClient | undefined;
+
+/** Shows a status line beside a resource in Pulumi's progress display. */
 export function show(urn: string, line: string): void {
-  log ??= new EngineClient(process.argv[2] ?? "", grpc.credentials.createInsecure());
+  engineClient ??= new EngineClient(process.argv[2] ?? "", grpc.credentials.createInsecure());
   const request = new engine.LogRequest()
     .setSeverity(engine.LogSeverity.INFO)
     .setMessage(line)
     .setUrn(urn)
     .setEphemeral(true);
-  log.log(request, () => {}); // the engine may be gone
+  // Errors are ignored, because the engine may have exited.
+  engineClient.log(request, () => {});
 }

@@ -1,0 +1,29 @@
+import { readKubeconfig } from "../../../clients/credentials.ts";
+import { Kubernetes } from "../../../clients/kubernetes.ts";
+
+/** A reachable cluster, with the provider's settings. */
+export interface Cluster {
+  readonly api: Kubernetes;
+  readonly kubeconfig: string;
+  readonly helm: { readonly repositoryConfigPath?: string; readonly repositoryCache?: string };
+}
+
+/** The default timeout of client-go's discovery client. */
+const discoveryTimeoutSeconds = 32;
+
+/**
+ * Connects as the official plugin does: it loads the OpenAPI schema once, without a retry.
+ *
+ * @param settings - The provider's inputs as `kubernetes:config:<name>`, with objects as JSON.
+ */
+export async function connect(settings: Readonly<Record<string, string>>): Promise<Cluster> {
+  const setting = (name: string) => settings[`kubernetes:config:${name}`] || "{}";
+  const kubeconfig = setting("kubeconfig");
+  const { server, ...credentials } = readKubeconfig(kubeconfig);
+  const api = new Kubernetes(new URL(server).hostname, credentials);
+
+  const { timeout = discoveryTimeoutSeconds } = JSON.parse(setting("kubeClientSettings"));
+  const accept = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
+  await api.request("/openapi/v2", { accept, timeout: timeout * 1000 });
+  return { api, kubeconfig, helm: JSON.parse(setting("helmReleaseSettings")) };
+}

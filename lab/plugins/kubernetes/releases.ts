@@ -1,0 +1,91 @@
+/** Helm releases, installed by the Go program in lab/tools/helm. */
+import { execFileSync } from "node:child_process";
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import { parse } from "yaml";
+import { runProgram } from "../../../clients/process.ts";
+import { decodeRevision, listRevisions, type ReleaseRef } from "../../../rollout/apps/revisions.ts";
+import { type Change, NotReadyError, signal, type Values } from "../plugin.ts";
+import type { Cluster } from "./connect.ts";
+
+/** Returns the inputs to store: with the archive's version, and without the SDK's `compat`. */
+export function checkRelease({ compat, ...inputs }: Values): Values {
+  return { ...inputs, version: readChartVersion(inputs.chart) };
+}
+
+/** Compares inputs with refreshed outputs. `ignoreChanges` is honoured only for the version. */
+export function diffRelease(outputs: Values, inputs: Values, ignoreChanges: readonly string[]) {
+  if (!contains(outputs.values, inputs.values)) return "values";
+  const isSame = ignoreChanges.includes("version") || outputs.version === inputs.version;
+  return isSame ? undefined : "version";
+}
+
+/** Installs or upgrades a release. @throws {NotReadyError} If Helm recorded a failed revision. */
+export async function applyRelease({ api, kubeconfig }: Cluster, { inputs, before }: Change) {
+  const { namespace, name } = inputs;
+  const id = `${namespace}/${name}`;
+  const exit = new AbortController();
+  process.once("exit", () => exit.abort());
+  // Loaded late, so that previews do not pay for it.
+  const { helmProgram } = await import("../../tools.ts");
+
+  try {
+    await runProgram(helmProgram(), ["release"], {
+      inputs: [JSON.stringify({ ...inputs, update: before !== undefined }), kubeconfig],
+      timeout: 86_400,
+      signal: AbortSignal.any([signal, exit.signal]),
+    });
+    return { id };
+  } catch (error) {
+    const message = `Helm release "${id}" failed: ${(error as Error).message}`;
+    const revisions = await listRevisions(api, { namespace, name }).catch(() => []);
+    throw revisions.length > 0 ? new NotReadyError(id, inputs, message) : new Error(message);
+  }
+}
+
+/** Reads a release's newest revision. An import takes the version from the archive it finds. */
+export async function readRelease(
+  cluster: Cluster,
+  release: ReleaseRef,
+  purpose: "import" | "refresh",
+) {
+  const [newest] = await listRevisions(cluster.api, release);
+  if (!newest) return undefined;
+
+  const { chart, config = {} } = decodeRevision(newest);
+  const { name, version } = chart.metadata;
+  const archive = purpose === "import" ? searchRepositories(cluster, name, version) : undefined;
+  return {
+    ...release,
+    chart: archive ?? name,
+    version: archive ? readChartVersion(archive) : version,
+    values: config,
+    timeout: 0,
+  };
+}
+
+/** Whether every declared value is live. A three-way merge ignores keys that others have added. */
+function contains(live: unknown, declared: unknown): boolean {
+  if (declared === undefined || declared === null) return true;
+  if (typeof declared !== "object" || Array.isArray(declared))
+    return isDeepStrictEqual(live, declared);
+  return Object.entries(declared).every(([key, value]) => contains((live as Values)?.[key], value));
+}
+
+function readChartVersion(archive: string): string {
+  const args = ["-xzOf", archive, "--wildcards", "--no-wildcards-match-slash", "*/Chart.yaml"];
+  return parse(execFileSync("tar", args, { encoding: "utf8" })).version;
+}
+
+/** Helm does not record where a chart came from. Returns `<repository>/<chart>` if one lists it. */
+function searchRepositories({ helm }: Cluster, chart: string, version: string) {
+  const { repositoryConfigPath = "", repositoryCache = "" } = helm;
+  const readYaml = (path: string) => (existsSync(path) ? parse(readFileSync(path, "utf8")) : {});
+  for (const { name } of readYaml(repositoryConfigPath).repositories ?? []) {
+    const index = readYaml(join(repositoryCache, `${name}-index.yaml`));
+    const entry = index.entries?.[chart]?.find((each: Values) => each.version === version);
+    if (entry) return `${name}/${entry.name}`;
+  }
+  return undefined;
+}

@@ -1,0 +1,54 @@
+/** Behaviour that depends on the quirks of the official Kubernetes plugin. */
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { Lab, nodes, step } from "./lab.ts";
+
+const secretWith = (data: string) =>
+  `{ apiVersion: v1, kind: Secret, metadata: { name: login }, stringData: { ${data} } }`;
+const secretFile = "apps/web/manifests/secret.yaml";
+const releaseFile = "apps/kube-system/cilium/release.yaml";
+
+test("an empty state adopts releases and objects, and then makes them match the files", async () => {
+  const settings = {
+    endpoint: "https://10.210.0.11:6443",
+    nodes: nodes("adopt", "10.210.0", 1),
+    allowSchedulingOnControlPlanes: true,
+  };
+  const files = {
+    [secretFile]: secretWith("kept: op://lab/web/kept, removed: op://lab/web/removed"),
+    "apps/kube-system/cilium/after/pool.yaml":
+      "{ apiVersion: cilium.io/v2, kind: CiliumLoadBalancerIPPool, metadata: { name: pool } }",
+  };
+  const lab = await Lab.start("adopt-apps", settings, { files });
+  const preview = () => lab.run("pulumi", "preview", "--non-interactive");
+  await lab.up();
+  await lab.writeCredentials();
+  rmSync(join(lab.folder, "state"), { recursive: true });
+  await lab.declare({});
+
+  await step("the preview imports a matching release without updating it", async () => {
+    const output = await preview();
+    expect.soft(output).toContain("1 to import");
+    expect.soft(output).not.toMatch(/to update|warning/);
+  });
+
+  await step("an adopted release is upgraded, and an adopted Secret loses a key", async () => {
+    const release = lab.read(`files/${releaseFile}`);
+    lab.write(releaseFile, release.replace(/^version: \S+/m, "version: 1.99.0"));
+    lab.write(secretFile, secretWith("kept: op://lab/web/kept"));
+    await lab.declare({});
+    await lab.up();
+
+    expect
+      .soft(await lab.run("helm", "list", "--namespace=kube-system"))
+      .toContain("cilium-1.99.0");
+    const secret = await lab.kubectl("get", "secret/login", "--namespace=web", "--output=json");
+    expect.soft(Object.keys(JSON.parse(secret).data)).toEqual(["kept"]);
+  });
+
+  await step("an offline preview replaces no cluster-scoped custom resource", async () => {
+    await lab.power("adopt-c1", "off");
+    expect(await preview()).not.toMatch(/to (replace|update)/);
+  });
+});
