@@ -50,6 +50,8 @@ export class ClusterApps extends Component {
       {
         kubeconfig,
         clusterIdentifier: clusterId,
+        // The provider loads the OpenAPI schema once, and by default gives up after 32 seconds.
+        kubeClientSettings: { timeout: 180 },
         upsertExistingObjects: true,
         enableSecretMutable: true,
         enableConfigMapMutable: true,

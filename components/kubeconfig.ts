@@ -14,6 +14,11 @@ export interface KubeconfigArgs {
   readonly node: pulumi.Input<string>;
   /** The address of the control plane node whose API server the stack uses. */
   readonly apiServer: string;
+  /**
+   * Issues Kubernetes credentials for a preview in which the node has not issued any yet. Without
+   * them, the Kubernetes provider cannot read the releases that it is about to import.
+   */
+  readonly previewCredentials?: () => Promise<Credentials>;
 }
 
 /** Kubeconfigs with an administrator's certificate, which the provider renews before it expires. */
@@ -33,22 +38,32 @@ export class Kubeconfig extends Component {
     this.registerOutputs();
   }
 
-  #issueCredentials(name: string, { node, credentials }: KubeconfigArgs) {
+  #issueCredentials(name: string, { node, credentials, previewCredentials }: KubeconfigArgs) {
     const clientConfiguration = pulumi.output(credentials).apply(({ ca, crt, key }) => ({
       caCertificate: ca,
       clientCertificate: crt,
       clientKey: key,
     }));
-    const { kubernetesClientConfiguration } = new talos.cluster.Kubeconfig(
+    let isNew = false;
+    const markNew = () => {
+      isNew = true;
+    };
+    const beforeCreate = previewCredentials
+      ? [new pulumi.ResourceHook(`${name}-create`, markNew, { onDryRun: true })]
+      : [];
+
+    const { urn, kubernetesClientConfiguration } = new talos.cluster.Kubeconfig(
       name,
       { node, endpoint: node, clientConfiguration },
       // The provider keeps a certificate until it is about to expire, even after a CA rotation.
-      { ...this.child, replaceOnChanges: ["clientConfiguration"] },
+      { ...this.child, replaceOnChanges: ["clientConfiguration"], hooks: { beforeCreate } },
     );
-    return kubernetesClientConfiguration.apply((issued) => ({
+    const fromNode = kubernetesClientConfiguration.apply((issued) => ({
       ca: issued.caCertificate,
       crt: issued.clientCertificate,
       key: issued.clientKey,
     }));
+    if (!previewCredentials) return fromNode;
+    return urn.apply(() => (isNew ? pulumi.output(previewCredentials()) : fromNode));
   }
 }

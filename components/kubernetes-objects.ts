@@ -33,6 +33,8 @@ function annotate(object: KubernetesObject, wait: boolean): KubernetesObject {
   const annotations = {
     // Otherwise an update conflicts with fields that another manager has set.
     "pulumi.com/patchForce": "true",
+    // The default is random, so after a lost state, fields that were set earlier would stay forever.
+    "pulumi.com/patchFieldManager": "pulumi-phoebe",
     ...(wait ? {} : { "pulumi.com/skipAwait": "true" }),
     ...object.metadata.annotations,
   };
@@ -51,6 +53,9 @@ class ApiObject extends pulumi.CustomResource {
     super(`kubernetes:${group}:${object.kind}`, identityOf(object), Object.fromEntries(inputs), {
       ...options,
       retainOnDelete: true,
+      // Offline, the provider cannot tell that a kind is cluster-scoped, and plans a replacement.
+      // A real change of the namespace changes the resource's name.
+      ignoreChanges: ["metadata.namespace"],
       additionalSecretOutputs: secret,
     });
   }

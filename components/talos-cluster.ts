@@ -1,6 +1,7 @@
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
 import { talosconfigFor } from "../clients/credentials.ts";
+import { kubernetesCredentials } from "../config/certificates.ts";
 import { readOverrides } from "../rollout/connect.ts";
 import { isControlPlane, type NodeRef, sortByHostname } from "../rollout/declared.ts";
 import type { PlannedStack } from "../rollout/plan-stack.ts";
@@ -110,6 +111,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     const { address: node } = (controlPlane.find(({ paused }) => !paused) ??
       controlPlane[0]) as NodeRef;
     const apiServer = observed.api.state === "ready" ? observed.api.address : node;
+    const isLivePreview = pulumi.runtime.isDryRun() && observed.api.state === "ready";
     return new Kubeconfig(
       "kubeconfig",
       {
@@ -118,6 +120,7 @@ export class TalosCluster extends pulumi.ComponentResource {
         credentials: this.#secrets.stack,
         node,
         apiServer,
+        previewCredentials: isLivePreview ? () => kubernetesCredentials(stack.bundle) : undefined,
       },
       { parent: this, provider: this.#provider, dependsOn: bootstrap },
     );

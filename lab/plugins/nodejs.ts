@@ -39,7 +39,6 @@ async function runProgram(request: language.RunRequest): Promise<language.RunRes
     env: environmentOf(request),
     stdio: ["ignore", "inherit", "inherit"],
   });
-  
 
   const [code, signal] = await once(program, "close");
   const response = new language.RunResponse();

@@ -24,10 +24,11 @@ export function writeChartIndex(
     const observed = apps.releases.get(keyOf(release));
     if (observed?.lifecycle !== "managed" || !observed.importable) continue;
     const { name, version } = observed.importable;
+    // The provider would record the archive's version as the one that runs, and never upgrade.
+    if (version.replace(/^v/, "") !== release.version.replace(/^v/, "")) continue;
     const file = basename(chartPath(clusterName, release));
     entries[name] = [...(entries[name] ?? []), { apiVersion: "v2", name: file, version }];
   }
-  if (Object.keys(entries).length === 0) return;
 
   const folder = chartFolder(clusterName);
   writeWhole(

@@ -5,13 +5,18 @@ import type {
   RegisterResourceResponse,
 } from "@pulumi/pulumi/proto/resource_pb.js";
 import * as settings from "@pulumi/pulumi/runtime/settings.js";
-import { beforeAll, describe, expect, test, vi } from "vitest";
+
+import { beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import { kubeconfigFor } from "../../../clients/credentials.ts";
+import { Kubernetes } from "../../../clients/kubernetes.ts";
+
 import { TalosCluster } from "../../../components/talos-cluster.ts";
 import type { OpenedStack } from "../../../config/load.ts";
 import { fillConfig, generateSecrets, renderConfigs } from "../../../config/render.ts";
 import { parseCluster } from "../../../config/schema.ts";
 import { parseSchematic } from "../../../config/schematic.ts";
 import { type Bundle, bundleValues } from "../../../config/secrets.ts";
+import { connect as connectProvider } from "../../../lab/plugins/kubernetes/connect.ts";
 import { declare } from "../../../rollout/declare.ts";
 import type { Observed } from "../../../rollout/observe.ts";
 import { plan } from "../../../rollout/plan.ts";
@@ -208,6 +213,22 @@ function waitsFor(later: string, earlier: string): boolean {
   };
   return visit(get(later).urn);
 }
+
+test("the Kubernetes provider waits for an API server that takes a minute to answer", async () => {
+  const request = vi.spyOn(Kubernetes.prototype, "request");
+  onTestFinished(() => request.mockRestore());
+  request.mockImplementation(async (_path, { timeout = 0 } = {}) => {
+    if (timeout < 60_000) throw new Error("timed out");
+  });
+
+  const credentials = { ca: "", crt: "", key: "" };
+  const { kubeClientSettings } = JSON.parse(get("apps-kubernetes (provider)").inputs);
+  const connected = connectProvider({
+    "kubernetes:config:kubeconfig": kubeconfigFor("home", "https://127.0.0.1:6443", credentials),
+    "kubernetes:config:kubeClientSettings": kubeClientSettings,
+  });
+  await expect(connected).resolves.toBeDefined();
+});
 
 describe("the order", () => {
   const chain = [

@@ -89,14 +89,17 @@ test("a release with undeclared secrets is neither imported nor quoted", async (
   expect(warnings.join()).not.toContain("hunter2");
 });
 
-test("the chart index maps a running chart to the declared archive", async () => {
+test("the chart index lists an archive only while it has the version that runs", async () => {
   const root = mkdtempSync(join(tmpdir(), "index-"));
   onTestFinished(() => rmSync(root, { recursive: true }));
   const read = () => parse(readFileSync(join(root, `${chartFolder("home")}-index.yaml`), "utf8"));
-  writeChartIndex(root, stackWith(), await observe([]));
-  expect(read).toThrow("ENOENT");
-  writeChartIndex(root, stackWith(), await observe([revision(1, "deployed")]));
+  const observed = await observe([revision(1, "deployed")]);
+
+  writeChartIndex(root, stackWith({ version: "2.0.0" }), observed);
   expect(read().entries).toMatchObject({ cilium: [{ name: "system-app.tgz", version: "2.0.0" }] });
+
+  writeChartIndex(root, stackWith({ version: "2.0.1" }), observed);
+  expect(read().entries).toEqual({});
 });
 
 describe("Cilium's pod network", () => {
