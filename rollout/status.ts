@@ -142,7 +142,7 @@ function findNodeProblems(
   if (object?.spec.unschedulable) {
     problems.push(
       hasOurCordon(object)
-        ? "an unfinished run cordoned it: run pulumi up"
+        ? "an unfinished run cordoned it: if that run has stopped, run pulumi up"
         : `it is cordoned: kubectl uncordon ${object.metadata.name}`,
     );
   }

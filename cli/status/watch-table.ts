@@ -78,7 +78,7 @@ function progressCells(rollout?: RolloutStatus, progress?: Progress): string[] {
   if (!rollout || !progress) return ["-", "-"];
   const { activity, outcome, seconds } = progress;
   if (!activity) return [outcome, seconds > 0 ? formatDuration(seconds) : "-"];
-  if (rollout.state === "stale") return [`was ${activity.phase}`, "-"];
+  if (rollout.state === "stale") return ["unknown", "-"];
 
   const now = rollout.updatedAt + rollout.ageSeconds;
   return [activity.phase, formatDuration(seconds + now - activity.since)];

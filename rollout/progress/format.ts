@@ -44,11 +44,11 @@ const shortConditions: Readonly<Record<string, string>> = {
   halted: "peers",
 };
 
-/** One line whose first 20 characters suffice, because Pulumi cuts it at the terminal's edge. */
+/** One line whose first 16 characters suffice, because Pulumi cuts it at the terminal's edge. */
 export function formatActivity({ phase, waitingFor }: Activity): string {
   if (!waitingFor) return phase;
   const condition = phase === "checking" && shortConditions[waitingFor.topic];
-  return `${condition ? `waiting for ${condition}` : phase}: ${waitingFor.reason}`;
+  return `${condition ? `awaiting ${condition}` : phase}: ${waitingFor.reason}`;
 }
 
 const changeNames = {

@@ -27,10 +27,12 @@ export interface Progress {
   readonly lastStep?: StepInput["kind"];
 }
 
+/** The progress of a node, with its name. */
 export interface NodeProgress extends Progress {
   readonly hostname: string;
 }
 
+/** One `pulumi up`, or one `phoebe` command that changes nodes. */
 export interface RunProgress {
   readonly id: string;
   /** For example `pulumi up`. */
@@ -78,7 +80,7 @@ function advance<T extends Progress>(progress: T, event: TimedEvent): T {
     case "cordon":
       return { ...progress, cordoned: event.cordoned };
     case "skipped":
-      return { ...progress, outcome: "skipped" };
+      return outcome === "unchanged" ? { ...progress, outcome: "skipped" } : progress;
     case "finished":
       return outcome === "pending" && event.step === lastStep ? { ...idle, outcome: "done" } : idle;
     case "failed":

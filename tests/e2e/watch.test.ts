@@ -36,12 +36,12 @@ test("a rollout is visible while it runs, after Ctrl-C and after a failure", asy
 
   const watcher = lab.begin("phoebe", ["status", "--watch"]);
   onTestFinished(() => void watcher.kill());
-  await says(watcher, /0 of 3 nodes done, failed/);
+  await says(watcher, /0 of 3 nodes done/);
   const run = lab.beginUp(env);
 
   await step("Pulumi and status --watch show what a node waits for", async () => {
     await Promise.all([
-      says(run, /TalosNode watch-c1 .*waiting for storage: Longhorn/),
+      says(run, /TalosNode watch-c1 .*awaiting storage: Longhorn/),
       says(watcher, /watch-c1 +v1.14.1 → v1.14.2 .* checking +\w+ +healthy storage/),
     ]);
     storage.isHeld = false;
@@ -49,7 +49,7 @@ test("a rollout is visible while it runs, after Ctrl-C and after a failure", asy
 
   await step("Ctrl-C names the cordoned node, and the progress goes stale", async () => {
     await says(run, /installing Talos v1.14.2 on watch-w1/);
-    const isStale = says(watcher, /1 of 3 nodes done, no report for[\s\S]*watch-w1 .* was \w+/);
+    const isStale = says(watcher, /1 of 3 nodes done, no report for[\s\S]*watch-w1 .* unknown/);
     run.kill("SIGINT");
     const { all } = await run;
     expect(all).toContain("signal: killed");

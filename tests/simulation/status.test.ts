@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { planRun } from "../../rollout/plan-run.ts";
 import { type ClusterStatus, readStatus } from "../../rollout/status.ts";
 import { rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
+import { referencedSecret } from "./model/machine-config.ts";
 import { timestamp } from "./model/storage.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -52,6 +53,23 @@ test.each([
   }));
   expect((await statusOf(sim)).verdict).toBe(verdict);
 });
+
+test.each(["nodeLabels", "sysctls", "sysfs"])(
+  "a secret reference that was in %s stays hidden without Pulumi's record",
+  async (setting) => {
+    const patch = { machine: { [setting]: { a: referencedSecret } } };
+    const sim = await smallCluster({ workers: 2, patches: [patch] });
+    sim.stack.revert(patch);
+    sim.stack.patch({ machine: { [setting]: { a: "plain" } } }, "w1");
+    sim.stack.node("w2").paused = true;
+    sim.loseState();
+
+    for (const plan of [(await statusOf(sim)).plan, await sim.preview()]) {
+      expect(plan.actions).toHaveLength(2);
+      expect(JSON.stringify(plan)).not.toContain(referencedSecret);
+    }
+  },
+);
 
 test("status says why a worker cannot install Talos", async () => {
   const sim = new Simulation({ controlPlane: 1, workers: 1 });

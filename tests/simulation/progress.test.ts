@@ -1,0 +1,118 @@
+/** The reported progress agrees with what happens to the cluster. */
+import { expect, test } from "vitest";
+import { applyStep } from "../../rollout/apply.ts";
+import { planRun } from "../../rollout/plan-run.ts";
+import type { ProgressEvent } from "../../rollout/progress/events.ts";
+import { formatCount, formatSummary } from "../../rollout/progress/format.ts";
+import { plannedProgress } from "../../rollout/progress/planned.ts";
+import { applyEvent, type RunProgress, stateOf } from "../../rollout/progress/state.ts";
+import { stepsOf } from "../../rollout/steps.ts";
+import { smallCluster } from "./helpers.ts";
+import type { Setup, Simulation } from "./simulation.ts";
+
+/** Runs the steps that have work, and returns the progress after each event. */
+async function followUp(sim: Simulation) {
+  const declared = sim.stack.declare();
+  const history: RunProgress[] = [];
+  const latest = () => history.at(-1) as RunProgress;
+
+  await sim.command(async (context) => {
+    const planned = await planRun(context, declared, "up");
+    const startedAt = context.clock.now();
+    const id = `run-${startedAt}`;
+    history.push({
+      id,
+      command: "pulumi up",
+      operator: "ada",
+      startedAt,
+      ...plannedProgress(declared, planned),
+    });
+    const report = (event: ProgressEvent) =>
+      history.push(applyEvent(latest(), { ...event, at: context.clock.now() }));
+    for (const { input, approval } of stepsOf(declared, planned.plan, id))
+      if (approval) await applyStep({ ...context, report }, input, approval, undefined);
+  });
+  return {
+    history,
+    state: stateOf(latest()),
+    summary: formatSummary(latest(), sim.cluster.scheduler.now).join("\n"),
+  };
+}
+
+async function beforeUpgrade(setup?: Setup): Promise<Simulation> {
+  const sim = await smallCluster({ workers: 2, ...setup });
+  sim.stack.talosVersion = "v1.14.2";
+  return sim;
+}
+
+test("an upgrade reports each phase, and counts the nodes up", async () => {
+  const { history, state, summary } = await followUp(await beforeUpgrade());
+  const phases = new Set(history.flatMap(({ nodes }) => nodes[1]?.activity?.phase ?? []));
+  expect([...phases].join()).toBe("checking,pulling,draining,upgrading,rebooting,verifying");
+
+  const counts = history.map(({ nodes }) => formatCount(nodes));
+  expect(counts).toEqual(counts.toSorted());
+  expect([counts.at(-1), state]).toEqual(["3 of 3 nodes done", "finished"]);
+  expect(summary).toMatch(/w1 +done .*Talos v1.14.1 → v1.14.2/);
+  expect(summary).not.toMatch(/cordoned|resume/);
+});
+
+test("a wait for storage is reported until the drain begins", async () => {
+  const { history } = await followUp(await beforeUpgrade({ storage: "longhorn" }));
+  const waits = history
+    .flatMap(({ nodes }) => nodes[2]?.activity ?? [])
+    .filter(({ waitingFor }) => waitingFor?.topic === "storage");
+  expect(waits[0]?.waitingFor?.reason).toContain("Longhorn");
+  expect(new Set(waits.map(({ phase }) => phase))).toEqual(new Set(["checking"]));
+});
+
+test.each(["the cordon", "drain w1", "upgrade w1"])(
+  "a kill after %s names the cordoned node",
+  async (call) => {
+    const sim = await beforeUpgrade();
+    sim.after(call === "the cordon" ? () => sim.isCordoned("w1") : call, () => sim.kill());
+    const { summary } = await followUp(sim);
+    expect(sim.isCordoned("w1")).toBe(true);
+    expect(summary).toMatch(
+      /w1 +interrupted.*\n +w2 +not started\nStill cordoned: w1\..*\nTo resume/,
+    );
+
+    const resumed = await followUp(sim);
+    expect(resumed.history[0]?.nodes[1]?.cordoned).toBe(true);
+    expect(resumed.state).toBe("finished");
+    expect(resumed.summary).not.toContain("cordoned");
+  },
+);
+
+test("a failed drain leaves no cordon in the summary", async () => {
+  const sim = await beforeUpgrade();
+  sim.inject("drainBlocked", "w1");
+  const { summary, state } = await followUp(sim);
+  expect([state, sim.isCordoned("w1")]).toEqual(["failed", false]);
+  expect(summary).toMatch(/w1 +failed .*while draining/);
+  expect(summary).not.toContain("cordoned");
+});
+
+test("paused and unchanged nodes are listed, but not counted", async () => {
+  const sim = await smallCluster({ workers: 2 });
+  sim.stack.patch("sysctl", "w1", "w2");
+  sim.stack.node("w2").paused = true;
+  expect((await followUp(sim)).summary).toMatch(
+    /1 of 1 node done.*\n +c1 +unchanged\n +w1 +done .*config applied\n +w2 +paused$/,
+  );
+});
+
+test("a new node is not done unless it joins", async () => {
+  const sim = await smallCluster();
+  sim.addNode("w2");
+  sim.inject("installFails", "w2");
+  expect((await followUp(sim)).summary).toMatch(/w2 +unfinished .*installation started/);
+});
+
+test("a Kubernetes upgrade is summarized for the cluster", async () => {
+  const sim = await smallCluster();
+  sim.stack.kubernetesVersion = "v1.36.0";
+  const { summary, state } = await followUp(sim);
+  expect(summary).toMatch(/cluster +done .*Kubernetes upgraded to v1.36.0/);
+  expect(state).toBe("finished");
+});

@@ -1,0 +1,188 @@
+/** A run's log, its published progress, and how `phoebe status --watch` shows that. */
+import { spawnSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { followReports } from "../../../cli/status/watch.ts";
+import { formatScreen, type WatchFrame } from "../../../cli/status/watch-table.ts";
+import { ClientError, UserError } from "../../../clients/errors.ts";
+import type { RequestOptions } from "../../../clients/kubernetes.ts";
+import type { Context } from "../../../rollout/context.ts";
+import { trackNode } from "../../../rollout/progress/events.ts";
+import { limitOutput } from "../../../rollout/progress/output-limit.ts";
+import { progressAnnotation } from "../../../rollout/progress/publish.ts";
+import { withProgress } from "../../../rollout/progress/run.ts";
+
+let root: string;
+let lease: unknown;
+let printed: string[];
+const write = vi.fn(async (_path: string, { body }: RequestOptions) => {
+  lease = body;
+});
+
+beforeEach(() => {
+  root = mkdtempSync(join(tmpdir(), "progress-"));
+  lease = undefined;
+  printed = [];
+  write.mockReset();
+  vi.useFakeTimers();
+});
+
+afterEach(() => {
+  vi.useRealTimers();
+  rmSync(root, { recursive: true });
+});
+
+const forever = () => new Promise<never>(() => {});
+const advance = (seconds: number) => vi.advanceTimersByTimeAsync(seconds * 1000);
+
+/** A computer whose API server holds only the progress Lease. */
+function createContext(clockOffsetSeconds = 0): Context {
+  const sleep = (seconds: number, signal: AbortSignal) =>
+    new Promise((resolve) => {
+      setTimeout(resolve, signal.aborted ? 0 : seconds * 1000);
+      signal.addEventListener("abort", resolve);
+    });
+  return {
+    cluster: { name: "home", controlPlane: [{ address: "192.0.2.1" }] },
+    operator: { name: "ada@laptop" },
+    kubernetes: () => ({ get: async () => "ok", find: async () => lease, request: write }),
+    clock: { now: () => Date.now() / 1000 + clockOffsetSeconds, sleep },
+    signal: new AbortController().signal,
+    log: (line: string) => printed.push(line),
+  } as unknown as Context;
+}
+
+/** Starts a command that works on w1, and lets half a second pass. */
+async function start(work: (context: Context) => Promise<unknown>, command = "phoebe reboot") {
+  const run: { result?: unknown } = {};
+  const settle = (result: unknown) => Object.assign(run, { result });
+  withProgress(createContext(), { command, hostnames: ["w1"], root }, (context) =>
+    trackNode(context, "w1", work),
+  ).then(settle, settle);
+  await advance(0.5);
+  return run;
+}
+
+async function refresh(reports = followReports(createContext())) {
+  await reports.refresh();
+  return reports.current().rollout;
+}
+
+describe("the log", () => {
+  const readLog = () => readFileSync(join(root, printed.join().split("Log: ")[1] ?? ""), "utf8");
+
+  test("has a timestamp on each line, and ends with the summary", async () => {
+    await start(() => Promise.reject(new UserError("first\nsecond")));
+    expect(readLog()).toMatch(/^(\d{4}-\S+Z .*\n)+$/);
+    expect(readLog()).toMatch(/second\n.*Summary.*\n.*w1 +failed.*\n.*run phoebe reboot again.\n$/);
+  });
+
+  test("does not quote an unexpected error, which is not redacted", async () => {
+    await start(async () => JSON.parse("hunter2"));
+    expect(readLog()).toContain("Unexpected error");
+    expect(readLog() + JSON.stringify(lease)).not.toContain("hunter2");
+  });
+
+  test("does not fail the run if it cannot be written", async () => {
+    writeFileSync(join(root, ".phoebe"), "");
+    expect(await start(async () => "ok")).toEqual({ result: "ok" });
+    expect(printed.join()).toContain("Log: could not be written");
+  });
+});
+
+describe("published progress", () => {
+  test.each([
+    ["fails", () => Promise.reject(new ClientError("unavailable", "down"))],
+    ["hangs", forever],
+  ])("delays a run by at most half a second if the API %s", async (_, request) => {
+    write.mockImplementation(request);
+    expect(await start(async () => "ok")).toEqual({ result: "ok" });
+  });
+
+  test("stays finished after the run", async () => {
+    await start(async () => {});
+    await advance(3600);
+    expect(await refresh()).toMatchObject({ state: "finished", nodes: [{ outcome: "done" }] });
+  });
+
+  test.each([0, 600, -600])("is live until a kill, with a clock offset of %i s", async (offset) => {
+    const reports = followReports(createContext(offset));
+    await start(forever);
+    await refresh(reports);
+    await advance(10);
+    expect((await refresh(reports))?.state).toBe("running");
+
+    write.mockImplementation(forever);
+    await advance(16);
+    expect((await refresh(reports))?.state).toBe("stale");
+    expect((await refresh(followReports(createContext(offset))))?.state).toBe("stale");
+  });
+
+  test("is not replaced by a concurrent run", async () => {
+    await start(forever, "first");
+    await start(forever, "second");
+    expect((await refresh())?.command).toBe("first");
+  });
+
+  test("is ignored if it is malformed", async () => {
+    lease = { metadata: { annotations: { [progressAnnotation]: '{"nodes":1}' } } };
+    expect(await refresh()).toBeUndefined();
+  });
+});
+
+describe("the watch table", () => {
+  async function screenOf(nodeCount: number): Promise<string[]> {
+    const wait = {
+      condition: "healthy storage",
+      reason: `\x1b[2J${"volume ".repeat(20)}left`,
+      topic: "storage",
+    };
+    await start((context) => {
+      context.report({ type: "waiting", wait });
+      return forever();
+    });
+    await advance(5);
+    const nodes: WatchFrame["nodes"] = Array.from({ length: nodeCount }, (_, index) => ({
+      hostname: `w${nodeCount - index}`,
+      state: "configured",
+      kubernetes: "Ready",
+      talosVersion: "v1.14.1",
+      declaredTalosVersion: "v1.14.2",
+      paused: index === 0,
+      canary: index === 1,
+    }));
+    return formatScreen(
+      { clusterName: "home", nodes, rollout: await refresh(), isApiAvailable: true },
+      100,
+      24,
+    );
+  }
+
+  test("shows versions, paused nodes, canaries and the whole reason for a wait", async () => {
+    const text = (await screenOf(2)).join("\n");
+    expect(text).toMatch(/w2 .*Ready, paused/);
+    expect(text).toMatch(/w1 +v1.14.1 → v1.14.2 .*Ready, canary +checking +5s +healthy storage/);
+    expect(text).toMatch(/volume left$/);
+  });
+
+  test("prints no control characters from the cluster", async () => {
+    expect((await screenOf(2)).join()).not.toContain("\x1b");
+  });
+
+  test("keeps the active node on a screen that is too small", async () => {
+    const lines = await screenOf(50);
+    expect(lines).toHaveLength(24);
+    expect(lines.filter(({ length }) => length > 100)).toEqual([]);
+    expect(lines.join("\n")).toMatch(/^w1 .*checking/m);
+  });
+});
+
+test("a step's output fits into the environment of its next run", () => {
+  const log = limitOutput((line) => printed.push(line));
+  for (let count = 0; count < 1000; count++) log("→".repeat(400));
+  const env = { PULUMI_COMMAND_STDERR: printed.join("\n") };
+  expect(spawnSync("/bin/sh", ["-c", ":"], { env }).status).toBe(0);
+  expect(printed.at(-1)).toContain("the run's log");
+});
