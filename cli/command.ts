@@ -14,6 +14,8 @@ type Implementation = (...args: never[]) => Promise<unknown>;
 export class PhoebeCommand extends Command {
   /** Complete command lines, shown in `--help` and in the reference. */
   readonly examples: string[] = [];
+  /** Commander's error with suggestions, which its type declarations omit. */
+  declare private unknownCommand: () => never;
 
   override createCommand(name?: string): PhoebeCommand {
     return new PhoebeCommand(name);
@@ -22,6 +24,16 @@ export class PhoebeCommand extends Command {
   override helpInformation(context?: { error: boolean }): string {
     const examples = this.examples.map((line) => `  ${line}\n`).join("");
     return `${super.helpInformation(context)}\nExamples:\n${examples}`;
+  }
+
+  /** Adds the subcommand that runs when none is named. A mistyped one still gets a suggestion. */
+  defaultCommand(name: string): PhoebeCommand {
+    const fallback = this.command(name, { isDefault: true });
+    this.hook("preSubcommand", (_, subcommand) => {
+      const [word = name] = this.args;
+      if (subcommand === fallback && word !== name && !word.startsWith("-")) this.unknownCommand();
+    });
+    return fallback;
   }
 
   example(commandLine: string): this {

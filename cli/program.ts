@@ -5,6 +5,7 @@
 import manifest from "../package.json" with { type: "json" };
 import { collect, collectPairs, PhoebeCommand } from "./command.ts";
 import { exitCodeMeanings, exitCodes } from "./exit-codes.ts";
+import { defineLab } from "./lab/definition.ts";
 
 /** Builds the command tree without parsing anything. */
 export function createProgram(): PhoebeCommand {
@@ -15,6 +16,7 @@ export function createProgram(): PhoebeCommand {
     )
     .version(manifest.version, "-V, --version", "print the version")
     .helpOption("-h, --help", "show help")
+    .configureHelp({ showGlobalOptions: true, subcommandTerm: (command) => command.name() })
     .helpCommand(false)
     .example("phoebe init 192.168.1.0/24")
     .option("-w, --watch", "follow a rollout in a live table, until Ctrl-C")
@@ -32,6 +34,7 @@ export function createProgram(): PhoebeCommand {
   defineValidate(program);
   defineRender(program);
   defineRehearse(program);
+  defineLab(program);
 
   program.commandsGroup("Operate a cluster:");
   defineStatus(program);

@@ -53,7 +53,7 @@ export async function rehearse({
 }: Options): Promise<number> {
   if (await isRunning(join(root, ".lab")))
     throw new UserError(
-      "A lab runs on this computer, where a rehearsal has its own: npm run lab:stop",
+      "A lab runs on this computer, where a rehearsal has its own: npx phoebe lab stop",
     );
   const start = Date.now();
   const seconds = () => Math.round((Date.now() - start) / 1000);
@@ -68,7 +68,7 @@ export async function rehearse({
   const lab = (project: string, ...args: string[]) =>
     run(
       "node",
-      ["lab/commands.ts", ...args, "--dir", join(project, ".lab/rehearsal"), ...options],
+      ["cli/main.ts", "lab", ...args, "--dir", join(project, ".lab/rehearsal"), ...options],
       { cwd: project },
     );
   let taken: string | undefined;

@@ -4,6 +4,7 @@ import { join, relative, resolve } from "node:path";
 import { UserError } from "../config/errors.ts";
 import { type OpenedStack, openStack, readStack, readStackFile } from "../config/load.ts";
 import { projectRoot } from "../config/paths.ts";
+import { syncLabStackFile } from "../lab/shell.ts";
 
 /** The project's folder. */
 export const root = projectRoot;
@@ -22,6 +23,7 @@ export async function openSelectedStack(named: string | undefined): Promise<Open
   const isLab = file !== undefined && (selected === undefined || name === selected);
   // A real cluster takes none of the lab's values.
   if (!isLab) delete process.env.PHOEBE_LAB;
+  if (isLab) syncLabStackFile(resolve(root, file));
   const stackFile = isLab ? relative(root, resolve(root, file)) : `Pulumi.${name}.yaml`;
   const stack = await readStack(root, stackFile, readStackFile(root, stackFile));
   return openStack(root, stack, { charts: false });

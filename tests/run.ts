@@ -73,7 +73,8 @@ async function execute({ command: [program, ...args], tools }: Stage): Promise<b
 async function prepareTools(stages: readonly Stage[]): Promise<void> {
   if (stages.some(({ tools }) => tools === "talosctl")) await ensure([talosctl()]);
   if (!stages.some(({ tools }) => tools === "lab")) return;
-  if (!(await execute({ command: ["node", "lab/commands.ts", "build", "--all"] }))) process.exit(1);
+  if (!(await execute({ command: ["node", "cli/main.ts", "lab", "build", "--all"] })))
+    process.exit(1);
 }
 
 /** Runs a stage and returns its line of the summary. */

@@ -178,7 +178,7 @@ export class Lab {
       LAB_OWNER: String(process.pid),
       NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
     };
-    const { stdout } = await execa("node", ["lab/commands.ts", ...args], {
+    const { stdout } = await execa("node", [join(root, "cli/main.ts"), "lab", ...args], {
       cwd: this.#project,
       env,
       stdin: "ignore",

@@ -35,7 +35,7 @@ test("a lab that is killed", async () => {
     [...processes(lab)].filter(([, line]) => line.includes(part)).map(([pid]) => pid);
 
   await step("npm run lab, killed while Pulumi works", async () => {
-    const args = ["lab/commands.ts", "--dir", lab.folder, "--stack", "lab"];
+    const args = ["cli/main.ts", "lab", "--dir", lab.folder, "--stack", "lab"];
     const run = execa("node", args, {
       cwd: root,
       env: { LAB_OWNER: String(process.pid) },

@@ -7,7 +7,7 @@ const machines = (
   names: readonly string[],
 ) => `import * as command from "@pulumi/command";
 for (const name of ${JSON.stringify(names)})
-  new command.local.Command(name, { create: \`node lab/commands.ts fault \${name} on --dir ${lab.folder}\` });
+  new command.local.Command(name, { create: \`phoebe lab fault \${name} on --dir ${lab.folder}\` });
 `;
 
 test("a cluster waits for the machines that its owner's program makes", async () => {

@@ -58,13 +58,13 @@ test("what would leave this computer, or is a secret, is refused with what to do
 test("a reset deletes nothing outside of the project's .lab", async () => {
   const here = folder(tmpdir());
   writeFileSync(join(here, "kept"), "");
-  const reset = await execa("node", ["lab/commands.ts", "reset", "--dir", here], {
+  const reset = await execa("node", ["cli/main.ts", "lab", "reset", "--dir", here], {
     cwd: root,
     reject: false,
   });
   expect([reset.exitCode, reset.stderr]).toEqual([
     1,
-    expect.stringContaining("a lab's folder is .lab, or one in it"),
+    expect.stringContaining("the folder must be inside"),
   ]);
   expect(existsSync(join(here, "kept"))).toBe(true);
 });

@@ -1,0 +1,143 @@
+/** `phoebe lab`: a cluster of simulated machines on this computer. */
+import { execFileSync, spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { UserError } from "../clients/errors.ts";
+import { abortOnSignals } from "../clients/system.ts";
+import { packageScript } from "../config/paths.ts";
+import { isRunning, machinesOf, order } from "../lab/control.ts";
+import {
+  type LabOptions,
+  labCommand,
+  labFolder,
+  labStackFile,
+  machineNameOf,
+  readLab,
+  selectLab,
+  withLabLock,
+} from "../lab/folder.ts";
+import { prepareTools } from "../lab/prepare.ts";
+import { environment, processEnvironment, shellCommands } from "../lab/pulumi.ts";
+import { deriveStack, packCharts } from "../lab/stack.ts";
+import { resetLab, startLab, stopLab } from "../lab/start.ts";
+import {
+  buildMachines,
+  ensure,
+  kubernetes,
+  kubernetesVersions,
+  machines,
+  say,
+} from "../lab/tools.ts";
+import { bringUp } from "../lab/up.ts";
+import { exitCodes } from "./exit-codes.ts";
+
+/** Starts the lab and runs `pulumi up`. Returns the exit code of `phoebe status`. */
+export async function up(options: LabOptions): Promise<number> {
+  const folder = labFolder(options);
+  const { stack, restoreReport } = await withLabLock(folder, async () => {
+    const started = await startLab(folder, options);
+    await bringUp(folder, started, abortOnSignals());
+    return started;
+  });
+
+  console.log(`\nThe stack ${stack} is up.\n${restoreReport}`);
+  const { status } = spawnSync(process.execPath, [packageScript("cli/main.ts"), "status"], {
+    env: processEnvironment(folder, stack),
+    stdio: "inherit",
+  });
+  console.log(`\n${formatShellHint(folder, stack)}`);
+  console.log(`To stop the lab:\n  ${labCommand(folder, "stop")}`);
+  return status ?? exitCodes.error;
+}
+
+/** Starts the machines. New ones wait in maintenance mode. */
+export async function start(options: LabOptions): Promise<void> {
+  const folder = labFolder(options);
+  const { stack, cluster, restoreReport } = await withLabLock(folder, () =>
+    startLab(folder, options),
+  );
+  console.log(`\n${restoreReport}${formatShellHint(folder, stack)}`);
+
+  const waiting = (await machinesOf(folder))
+    .filter(({ configured, stage }) => !configured && stage !== "off")
+    .map(({ address }) => address);
+  if (waiting.length === 0) return;
+  const { hostname } = new URL(cluster.endpoint);
+  const vip = waiting.length > 2 && !waiting.includes(hostname) ? ["--vip", hostname] : [];
+  console.log("Then, to write your own stack for the new machines:");
+  console.log(`  phoebe init ${[...waiting, ...vip].join(" ")}`);
+}
+
+function formatShellHint(folder: string, stack: string): string {
+  const current = process.env.PULUMI_OPTION_STACK ?? stack;
+  const purpose =
+    current === stack
+      ? "To use phoebe, pulumi, kubectl and talosctl with the lab in this shell:"
+      : `This shell still uses the stack ${current}. To switch to ${stack}:`;
+  return `${purpose}\n  eval "$(${labCommand(folder, "env")})"`;
+}
+
+/** Stops the machines, which keep their disks. */
+export async function stop(options: LabOptions): Promise<void> {
+  const folder = labFolder(options);
+  const wasRunning = await withLabLock(folder, () => stopLab(folder));
+  say(wasRunning ? "The lab is stopped." : "No lab is running.");
+}
+
+/** Stops the lab and deletes everything except its tools. */
+export async function reset(options: LabOptions): Promise<void> {
+  const folder = labFolder(options);
+  await withLabLock(folder, () => resetLab(folder));
+  say("Deleted the lab's machines, snapshots and state. Close any shell that used them.");
+}
+
+/** Applies edits of the stack to a running lab. */
+export async function sync(options: LabOptions): Promise<void> {
+  const folder = labFolder(options);
+  await withLabLock(folder, async () => {
+    if (await isRunning(folder)) await startLab(folder, options);
+  });
+}
+
+/** Gets the lab's tools, or only one version of Kubernetes. */
+export async function build(
+  kubernetesVersion: string | undefined,
+  options: LabOptions & { readonly all?: boolean },
+): Promise<void> {
+  if (kubernetesVersion) return ensure([kubernetes(kubernetesVersion)]);
+  const folder = labFolder(options);
+  const lab = await selectLab(folder, options);
+  const { cluster } = deriveStack(folder, lab);
+  await prepareTools(folder, cluster.kubernetesVersion);
+  await packCharts(lab.stack, cluster);
+  if (options.all) await ensure(kubernetesVersions().map(kubernetes));
+}
+
+/** Prints commands for `eval` that point a shell at the lab. */
+export async function env(options: LabOptions): Promise<void> {
+  const folder = labFolder(options);
+  const stack = options.stack ?? readLab(folder)?.stack;
+  if (!stack || !existsSync(labStackFile(folder, stack)))
+    throw new UserError(`No lab has been started. Run: ${labCommand(folder, "up")}`);
+  console.log(shellCommands(environment(folder, stack)).join("\n"));
+}
+
+/** Injects a fault into a machine, or lists the kinds of fault. */
+export async function fault(
+  hostname: string | undefined,
+  kind: string | undefined,
+  options: LabOptions & { readonly list?: boolean },
+): Promise<void> {
+  const folder = labFolder(options);
+  if (options.list) {
+    await buildMachines();
+    // Without arguments, the simulator prints its faults.
+    execFileSync(machines, { stdio: "inherit" });
+    return;
+  }
+  if (!hostname || !kind)
+    throw new UserError(
+      `Name a node and a fault. To list the faults: ${labCommand(folder, "fault --list")}`,
+    );
+  await order(folder, "POST", encodeURI(`/machines/${machineNameOf(folder, hostname)}/${kind}`));
+  say(`Applied "${kind}" to ${hostname}.`);
+}

@@ -1,0 +1,134 @@
+/** Runs Pulumi in a lab and reads its engine events. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { closeSync, mkdirSync, openSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { StringDecoder } from "node:string_decoder";
+import type { EngineEvent, OpType } from "@pulumi/pulumi/automation/index.js";
+import { projectRoot } from "../config/paths.ts";
+import { processEnvironment } from "./pulumi.ts";
+import { machines, programOf, pulumi } from "./tools.ts";
+
+export interface EngineOptions {
+  /** The Pulumi project's folder. Defaults to the user's project. */
+  readonly cwd?: string;
+  /** Added to the lab's environment. */
+  readonly env?: NodeJS.ProcessEnv;
+  /** Interrupts Pulumi as Ctrl-C would. The run still resolves, once Pulumi has exited. */
+  readonly signal?: AbortSignal;
+  readonly onEvent?: (event: EngineEvent) => void;
+}
+
+export interface EngineResult {
+  readonly succeeded: boolean;
+  /** Why it failed. Each entry may have several lines. */
+  readonly errors: string[];
+  readonly warnings: string[];
+  /** The resources that changed, or that would change in a preview. */
+  readonly changes: { op: OpType; type: string; name: string }[];
+  /** The path of Pulumi's complete output. */
+  readonly logFile: string;
+}
+
+/**
+ * Runs `pulumi up` or `pulumi preview` without printing anything.
+ *
+ * It reads the same event log as Pulumi's Automation API. That API is not used because it cannot
+ * interrupt Pulumi when this process is killed, which `machines run` does.
+ */
+export async function runEngine(
+  folder: string,
+  stack: string,
+  operation: "up" | "preview",
+  options: EngineOptions = {},
+): Promise<EngineResult> {
+  options.signal?.throwIfAborted();
+  mkdirSync(join(folder, "logs"), { recursive: true, mode: 0o700 });
+  const logFile = join(folder, `logs/pulumi-${operation}.log`);
+  const eventFile = join(folder, `logs/pulumi-${operation}.events`);
+  const events: EngineEvent[] = [];
+  const stopFollowing = followEvents(eventFile, (event) => {
+    events.push(event);
+    options.onEvent?.(event);
+  });
+
+  const args = [operation, "--non-interactive", "--color=never", "--event-log", eventFile];
+  if (operation === "up") args.push("--yes", "--skip-preview");
+  // PULUMI_DEBUG_COMMANDS enables --event-log.
+  const env = {
+    ...processEnvironment(folder, stack),
+    PULUMI_DEBUG_COMMANDS: "true",
+    ...options.env,
+  };
+  const succeeded = await spawnPulumi(args, logFile, { ...options, env }).finally(stopFollowing);
+
+  const summary = summarizeEvents(events);
+  // Failures before the engine starts, such as a locked stack, produce no events.
+  if (!succeeded && summary.errors.length === 0)
+    summary.errors.push(readFileSync(logFile, "utf8").trim().split("\n").slice(-15).join("\n"));
+  return { succeeded, logFile, ...summary };
+}
+
+async function spawnPulumi(
+  args: readonly string[],
+  logFile: string,
+  { cwd = projectRoot, env, signal }: EngineOptions,
+): Promise<boolean> {
+  const log = openSync(logFile, "w", 0o600);
+  // Detached from the terminal: Pulumi would otherwise get Ctrl-C twice, and exit without cleanup.
+  const child = spawn(machines, ["run", programOf(pulumi()), ...args], {
+    cwd,
+    env,
+    detached: true,
+    stdio: ["ignore", log, log],
+  });
+  closeSync(log);
+
+  const interrupt = () => child.kill("SIGINT");
+  signal?.addEventListener("abort", interrupt);
+  const [code] = await once(child, "exit");
+  signal?.removeEventListener("abort", interrupt);
+  return code === 0;
+}
+
+/** Tails a file of JSON lines. The returned function reads the rest and deletes the file. */
+function followEvents(path: string, onEvent: (event: EngineEvent) => void): () => void {
+  const file = openSync(path, "w+", 0o600);
+  const decoder = new StringDecoder();
+  let partialLine = "";
+  const readNewLines = () => {
+    const lines = (partialLine + decoder.write(readFileSync(file))).split("\n");
+    partialLine = lines.pop() ?? "";
+    for (const line of lines) onEvent(JSON.parse(line));
+  };
+
+  const timer = setInterval(readNewLines, 200);
+  return () => {
+    clearInterval(timer);
+    readNewLines();
+    closeSync(file);
+    rmSync(path, { force: true });
+  };
+}
+
+/** The name of a resource, which is the last part of its URN. */
+export const resourceNameOf = (urn: string) => urn.split("::").slice(3).join("::");
+
+/** Extracts the errors, warnings and changed resources from a run's events. */
+export function summarizeEvents(
+  events: readonly EngineEvent[],
+): Pick<EngineResult, "errors" | "warnings" | "changes"> {
+  const diagnostics = events.flatMap(({ diagnosticEvent }) => diagnosticEvent ?? []);
+  const messagesOf = (severity: string) => {
+    const matching = diagnostics.filter((event) => event.severity === severity && !event.ephemeral);
+    return [...new Set(matching.map(({ message }) => message.trim()))];
+  };
+  return {
+    errors: messagesOf("error").filter((message) => !/^(update|preview) failed$/.test(message)),
+    warnings: messagesOf("warning"),
+    changes: events
+      .flatMap(({ resOutputsEvent }) => resOutputsEvent?.metadata ?? [])
+      .filter(({ op }) => op !== "same" && op !== "read")
+      .map(({ op, type, urn }) => ({ op, type, name: resourceNameOf(urn) })),
+  };
+}

@@ -1,0 +1,130 @@
+/** A lab's folder, and the settings that it keeps there between commands. */
+import { randomInt } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { join, relative, resolve } from "node:path";
+import { writeWhole } from "../config/charts.ts";
+import { didYouMean, UserError } from "../config/errors.ts";
+import { readStackFile, stackFiles } from "../config/load.ts";
+import { packageScript, projectRoot } from "../config/paths.ts";
+import type { Node } from "../config/schema.ts";
+import type { Lab } from "./stack.ts";
+import { cache, lock } from "./tools.ts";
+
+/** The options of `phoebe lab`, as described in its help. */
+export interface LabOptions {
+  readonly stack?: string;
+  readonly dir?: string;
+  /** YAML values by stack setting. */
+  readonly set?: ReadonlyMap<string, string>;
+  /** Models from `machines/machine/hardware.yaml` by hostname. */
+  readonly hardware?: ReadonlyMap<string, string>;
+  readonly snapshot?: string;
+}
+
+const defaultFolder = join(projectRoot, ".lab");
+
+/**
+ * Returns the absolute path of the lab's folder.
+ *
+ * @throws {UserError} If it is outside `.lab`, because `reset` deletes its contents.
+ */
+export function labFolder({ dir = defaultFolder }: LabOptions): string {
+  if (relative(defaultFolder, dir).startsWith(".."))
+    throw new UserError(`--dir ${dir}: the folder must be inside ${defaultFolder}.`);
+  return resolve(dir);
+}
+
+/** The lab's copy of a stack file, with loopback addresses and the lab's own secrets. */
+export const labStackFile = (folder: string, stack: string) => join(folder, `Pulumi.${stack}.yaml`);
+
+/** The command line of a lab subcommand, for messages. */
+export function labCommand(folder: string, subcommand: string): string {
+  return `npx phoebe lab ${subcommand}${folder === defaultFolder ? "" : ` --dir ${folder}`}`;
+}
+
+/**
+ * Runs an action while no other command changes this lab. If the parent process is killed, this
+ * one exits too, instead of holding the lock in the background.
+ */
+export async function withLabLock<T>(folder: string, action: () => Promise<T>): Promise<T> {
+  const parent = process.ppid;
+  const watchdog = setInterval(() => process.ppid === parent || process.exit(1), 1000).unref();
+  const release = await lock(folder, "Waiting for another command that is using this lab");
+  try {
+    return await action();
+  } finally {
+    release();
+    clearInterval(watchdog);
+  }
+}
+
+/** Reads the lab's settings. Returns `undefined` if it has never been started. */
+export function readLab(folder: string): Lab | undefined {
+  const file = join(folder, "lab.json");
+  return existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : undefined;
+}
+
+/** Saves the lab's settings, which the machine simulator also reads. */
+export function writeLab(folder: string, lab: Lab): void {
+  writeWhole(join(folder, "lab.json"), `${JSON.stringify(lab, undefined, 2)}\n`);
+}
+
+/** Combines the saved settings with a command's options, without saving them. */
+export async function selectLab(folder: string, options: LabOptions): Promise<Lab> {
+  const saved = readLab(folder);
+  const stack = options.stack ?? defaultStack();
+  const overrides = [...(options.set ?? [])].map(([key, value]) => [
+    key.replace(/^phoebe:/, ""),
+    value,
+  ]);
+  return {
+    stack,
+    set: { ...(saved?.stack === stack ? saved.set : {}), ...Object.fromEntries(overrides) },
+    machines: saved?.machines ?? [],
+    factory: saved?.factory ?? `127.0.0.1:${await findFreePort()}`,
+    tools: cache,
+    build: [process.execPath, packageScript("cli/main.ts"), "lab", "build"],
+  };
+}
+
+function defaultStack(): string {
+  const stacks = [...stackFiles(projectRoot).keys()];
+  if (stacks.includes("lab")) return "lab";
+  if (stacks.length > 1) throw new UserError(`Choose a stack with --stack: ${stacks.join(", ")}.`);
+  if (stacks[0]) return stacks[0];
+  throw new UserError("There is no stack to run. Create one with phoebe init or phoebe import.");
+}
+
+/** Picks a port below the ephemeral range, so that it is still free when the lab restarts. */
+async function findFreePort(): Promise<number> {
+  for (;;) {
+    const port = randomInt(20_000, 30_000);
+    const server = createServer();
+    const isFree = await new Promise<boolean>((done) =>
+      server.once("error", () => done(false)).listen(port, "127.0.0.1", () => done(true)),
+    );
+    server.close();
+    if (isFree) return port;
+  }
+}
+
+/**
+ * Returns the simulator's name for a node's machine. A machine is named after the first node that
+ * was declared at its address, and the running stack may call that node something else.
+ */
+export function machineNameOf(folder: string, hostname: string): string {
+  const lab = readLab(folder);
+  if (!lab) throw new UserError(`No lab has been started. Run: ${labCommand(folder, "up")}`);
+
+  const nodes = readStackFile(folder, `Pulumi.${lab.stack}.yaml`).nodes as Node[];
+  const node = nodes.find((candidate) => candidate.hostname === hostname);
+  const machine = lab.machines.find(({ name, address }) =>
+    node ? address === node.address : name === hostname,
+  );
+  if (machine) return machine.name;
+
+  const known = nodes.map((candidate) => candidate.hostname);
+  const hint = didYouMean(hostname, known, `. The nodes are ${known.join(", ")}.`);
+  throw new UserError(`Unknown node "${hostname}"${hint}`);
+}

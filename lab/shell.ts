@@ -1,0 +1,27 @@
+/** The shell scripts in a lab's `commands` folder. */
+import { spawnSync } from "node:child_process";
+import { existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { UserError } from "../clients/errors.ts";
+
+/** Quotes a word for a POSIX shell. */
+export const quote = (word: string) => `'${word.replaceAll("'", `'\\''`)}'`;
+
+/** Writes an executable script. It is replaced atomically, because a shell may be reading it. */
+export function writeScript(path: string, lines: readonly string[]): void {
+  mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
+  const temporary = `${path}.${process.pid}`;
+  writeFileSync(temporary, ["#!/bin/sh", ...lines, ""].join("\n"), { mode: 0o755 });
+  renameSync(temporary, path);
+}
+
+/** The script that updates the lab's copy of the stack file after the user has edited the stack. */
+export const syncScriptOf = (folder: string) => join(folder, "commands/phoebe-lab-sync");
+
+/** Brings a stack file up to date if it is a lab's copy. Any other file is left alone. */
+export function syncLabStackFile(path: string): void {
+  const script = syncScriptOf(dirname(path));
+  if (!existsSync(script)) return;
+  const { status } = spawnSync(script, { stdio: ["ignore", "ignore", "inherit"] });
+  if (status !== 0) throw new UserError("The lab could not be updated to match the stack.");
+}

@@ -1,0 +1,87 @@
+/** Runs `pulumi up` in a lab, showing its progress instead of Pulumi's log. */
+import { relative } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { UserError } from "../clients/errors.ts";
+import { canConnect } from "../clients/network.ts";
+import { readApps } from "../config/apps.ts";
+import { projectRoot } from "../config/paths.ts";
+import { type EngineResult, runEngine } from "./engine.ts";
+import { labCommand } from "./folder.ts";
+import { BringUpProgress } from "./progress.ts";
+import { saveClientConfigs } from "./pulumi.ts";
+import type { StartedLab } from "./start.ts";
+import { say } from "./tools.ts";
+
+/**
+ * Brings the lab's cluster up, saves its client configs and waits for its endpoint.
+ *
+ * @throws {UserError} With Pulumi's errors and the path of its log.
+ */
+export async function bringUp(
+  folder: string,
+  { stack, cluster }: StartedLab,
+  signal: AbortSignal,
+): Promise<void> {
+  const progress = new BringUpProgress(
+    cluster.nodes.map(({ hostname }) => hostname),
+    readApps(projectRoot, cluster.apps).releases.length,
+  );
+  say(`Running pulumi up for the stack ${stack}. A new cluster takes about a minute.`);
+  signal.addEventListener("abort", () => say("Stopping Pulumi. The machines keep running."));
+
+  const stopStatus = showStatus(progress);
+  const result = await runEngine(folder, stack, "up", {
+    signal,
+    onEvent(event) {
+      const line = progress.record(event);
+      if (line) say(line);
+    },
+  }).finally(stopStatus);
+
+  for (const warning of result.warnings) say(`Warning: ${warning}`);
+  signal.throwIfAborted();
+  if (!result.succeeded) throw new UserError(formatFailure(folder, result));
+  await saveClientConfigs(folder, stack);
+  await waitForEndpoint(cluster.endpoint);
+}
+
+/** Keeps a status line current on a terminal, or prints it every 30 seconds into a pipe. */
+function showStatus(progress: BringUpProgress): () => void {
+  const { stderr } = process;
+  const start = Date.now();
+  const redraw = (line: string) =>
+    stderr.write(`\r\x1b[K${line.slice(0, (stderr.columns || 80) - 1)}`);
+  const [print, intervalMs] = stderr.isTTY ? [redraw, 500] : [say, 30_000];
+  const timer = setInterval(
+    () => print(`${progress.status()} (${Math.round((Date.now() - start) / 1000)}s)`),
+    intervalMs,
+  );
+  return () => {
+    clearInterval(timer);
+    if (stderr.isTTY) redraw("");
+  };
+}
+
+function formatFailure(folder: string, { errors, logFile }: EngineResult): string {
+  return [
+    ...errors,
+    "",
+    `pulumi up failed. Its output is in ${relative(".", logFile)}.`,
+    `To investigate in this shell: eval "$(${labCommand(folder, "env")})"`,
+    `To start over: ${labCommand(folder, "reset")}`,
+  ].join("\n");
+}
+
+/** The simulator takes a moment to notice which node holds a virtual IP or a LoadBalancer. */
+async function waitForEndpoint(endpoint: string): Promise<void> {
+  const deadline = Date.now() + 20_000;
+  while (Date.now() < deadline) {
+    if (await canConnect(endpoint)) return;
+    await delay(200);
+  }
+  throw new UserError(
+    `The cluster is running, but its endpoint ${endpoint} is unreachable. It must be a control ` +
+      "plane node's address, a virtual IP or a Service of type LoadBalancer. The lab has no " +
+      "external load balancers: if you use one, add --set endpoint=https://<node address>:6443",
+  );
+}
