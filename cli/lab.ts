@@ -18,7 +18,7 @@ import {
 import { prepareTools } from "../lab/prepare.ts";
 import { environment, processEnvironment, shellCommands } from "../lab/pulumi.ts";
 import { deriveStack, packCharts } from "../lab/stack.ts";
-import { resetLab, startLab, stopLab } from "../lab/start.ts";
+import { resetLab, type StartedLab, startLab, stopLab } from "../lab/start.ts";
 import {
   buildMachines,
   ensure,
@@ -34,7 +34,7 @@ import { exitCodes } from "./exit-codes.ts";
 export async function up(options: LabOptions): Promise<number> {
   const folder = labFolder(options);
   const { stack, restoreReport } = await withLabLock(folder, async () => {
-    const started = await startLab(folder, options);
+    const started = await startAndReport(folder, options);
     await bringUp(folder, started, abortOnSignals());
     return started;
   });
@@ -53,7 +53,7 @@ export async function up(options: LabOptions): Promise<number> {
 export async function start(options: LabOptions): Promise<void> {
   const folder = labFolder(options);
   const { stack, cluster, restoreReport } = await withLabLock(folder, () =>
-    startLab(folder, options),
+    startAndReport(folder, options),
   );
   console.log(`\n${restoreReport}${formatShellHint(folder, stack)}`);
 
@@ -65,6 +65,13 @@ export async function start(options: LabOptions): Promise<void> {
   const vip = waiting.length > 2 && !waiting.includes(hostname) ? ["--vip", hostname] : [];
   console.log("Then, to write your own stack for the new machines:");
   console.log(`  phoebe init ${[...waiting, ...vip].join(" ")}`);
+}
+
+async function startAndReport(folder: string, options: LabOptions): Promise<StartedLab> {
+  const started = await startLab(folder, options);
+  const names = started.standIns.join(", ");
+  if (names) say(`Using stand-ins for Pulumi plugins that could not be downloaded: ${names}`);
+  return started;
 }
 
 function formatShellHint(folder: string, stack: string): string {

@@ -25,6 +25,8 @@ export interface StartedLab {
   readonly stack: string;
   /** The stack's settings in the lab, with loopback addresses. */
   readonly cluster: Cluster;
+  /** The Pulumi plugins that could not be downloaded, for which `lab/plugins` stands in. */
+  readonly standIns: readonly string[];
   /** Lines that describe what was restored from a snapshot, or an empty string. */
   readonly restoreReport: string;
 }
@@ -39,7 +41,7 @@ export async function startLab(folder: string, options: LabOptions): Promise<Sta
   if (snapshot) await prepareForSnapshot(folder, stack, snapshot);
 
   mkdirSync(folder, { recursive: true, mode: 0o700 });
-  await prepareTools(folder, cluster.kubernetesVersion);
+  const standIns = await prepareTools(folder, cluster.kubernetesVersion);
   await packCharts(stack, cluster);
   await makeSecrets(folder, stack, cluster, Boolean(snapshot));
 
@@ -52,7 +54,12 @@ export async function startLab(folder: string, options: LabOptions): Promise<Sta
   if (await isRunning(folder)) await order(folder, "POST", "/refresh");
   else await step("Starting the machines", "Started the machines", () => startMachines(folder));
   await initStack(folder, stack);
-  return { stack, cluster, restoreReport: snapshot ? restore(folder, stack, snapshot) : "" };
+  return {
+    stack,
+    cluster,
+    standIns,
+    restoreReport: snapshot ? restore(folder, stack, snapshot) : "",
+  };
 }
 
 function checkHardware({ nodes }: Cluster, { hardware = new Map() }: LabOptions) {

@@ -1,0 +1,86 @@
+/** Installs Pulumi's official plugins, or the stand-ins in `lab/plugins` while that fails. */
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs";
+import { createRequire } from "node:module";
+import { dirname, join } from "node:path";
+import { ProgramError, runProgram } from "../clients/process.ts";
+import { writeScript } from "./shell.ts";
+import { say, step } from "./tools.ts";
+
+/** The `pulumi` entry in an SDK's package.json. */
+interface Plugin {
+  readonly name: string;
+  readonly version: string;
+  readonly server?: string;
+}
+
+const sdks = ["@pulumiverse/talos", "@pulumi/kubernetes", "@pulumi/command"];
+
+const executableOf = (home: string, { name, version }: Plugin) =>
+  join(home, `plugins/resource-${name}-v${version}/pulumi-resource-${name}`);
+
+/** A stand-in is a two-line script, and an official plugin is a large binary. */
+const isOfficial = (path: string) => existsSync(path) && statSync(path).size > 1000;
+
+/** The resource plugins whose official build is not in the `PULUMI_HOME` folder `home`. */
+export function missingPlugins(home: string): Plugin[] {
+  const require = createRequire(import.meta.url);
+  return sdks
+    .map((sdk): Plugin => require(`${sdk}/package.json`).pulumi)
+    .filter((plugin) => !isOfficial(executableOf(home, plugin)));
+}
+
+/**
+ * Provides every plugin. Stand-ins for resource plugins are replaced once a download succeeds.
+ *
+ * @param pulumi - The path of Pulumi's executable.
+ * @returns The names of the plugins that are stand-ins.
+ */
+export async function installPlugins(
+  pulumi: string,
+  home: string,
+  { online }: { readonly online: boolean },
+): Promise<string[]> {
+  if (online)
+    await Promise.all(missingPlugins(home).map((plugin) => download(pulumi, home, plugin)));
+
+  const standIns = new Map(
+    missingPlugins(home).map((plugin) => [plugin.name, executableOf(home, plugin)]),
+  );
+  // A Pulumi that was built from source has no language host.
+  const languageHost = join(dirname(pulumi), "pulumi-language-nodejs");
+  if (!isOfficial(languageHost)) standIns.set("nodejs", languageHost);
+
+  // Projects share these scripts, so each finds its project's plugin through the lab's PATH.
+  for (const [name, path] of standIns)
+    if (!existsSync(path)) writeScript(path, [`exec phoebe-lab-plugin ${name} "$@"`]);
+  return [...standIns.keys()];
+}
+
+/** Downloads into a temporary home, so that a failure leaves a working stand-in in place. */
+async function download(pulumi: string, home: string, plugin: Plugin): Promise<void> {
+  const { name, version, server } = plugin;
+  mkdirSync(join(home, "plugins"), { recursive: true, mode: 0o700 });
+  const temporary = mkdtempSync(join(home, "download-"));
+  const args = [
+    "plugin",
+    "install",
+    "resource",
+    name,
+    version,
+    ...(server ? ["--server", server] : []),
+  ];
+  const env = { ...process.env, PULUMI_HOME: temporary, PULUMI_SKIP_UPDATE_CHECK: "true" };
+  try {
+    await step(`Downloading the ${name} plugin`, `Downloaded the ${name} plugin`, () =>
+      runProgram(pulumi, args, { env, timeout: 900 }),
+    );
+    const target = dirname(executableOf(home, plugin));
+    rmSync(target, { recursive: true, force: true });
+    renameSync(dirname(executableOf(temporary, plugin)), target);
+  } catch (error) {
+    if (!(error instanceof ProgramError)) throw error;
+    say(`Could not download the ${name} plugin: ${error.message}`);
+  } finally {
+    rmSync(temporary, { recursive: true, force: true });
+  }
+}
