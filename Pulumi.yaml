@@ -1,5 +1,6 @@
 name: phoebe
 description: A Talos Linux cluster as one stack, from Image Factory schematic to Flux
+main: index.ts
 runtime:
   name: nodejs
   options:

@@ -1,6 +1,6 @@
-import { observeStack } from "./components/observe-stack.ts";
-import { TalosCluster } from "./components/talos-cluster.ts";
+import { loadStack, TalosCluster } from "./components/index.ts";
 
-const cluster = new TalosCluster("cluster", await observeStack(import.meta.dirname));
+const stack = await loadStack();
+const cluster = new TalosCluster("cluster", { stack });
 
 export const { kubeconfig, talosconfig, etcdSnapshot } = cluster;

@@ -2,6 +2,7 @@ import { randomUUID } from "node:crypto";
 import { Command } from "@pulumi/command/local/command.js";
 import * as pulumi from "@pulumi/pulumi";
 import type { AppTask } from "../rollout/apps/step.ts";
+import { stepCommands } from "./step-command.ts";
 
 export interface AppStepArgs {
   /** What to add to the cluster if it is absent. */
@@ -19,7 +20,7 @@ export class AppStep extends Command {
     super(
       name,
       {
-        create: "exec node rollout/apps/main.ts",
+        create: stepCommands.app,
         stdin: pulumi
           .secret(kubeconfig)
           .apply((text) => JSON.stringify({ kubeconfig: text, task })),

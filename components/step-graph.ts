@@ -7,9 +7,7 @@ import type { Plan } from "../rollout/plan-types.ts";
 import type { RecordedStep } from "../rollout/recorded.ts";
 import type { StepRequest } from "../rollout/run-step.ts";
 import { onlyRunsPlannedWork, type Step, stepsOf } from "../rollout/steps.ts";
-
-/** A step exits when its parent does, so no shell may stay between it and the plugin. */
-const command = "exec node rollout/run-step.ts";
+import { stepCommands } from "./step-command.ts";
 
 export interface StepGraphArgs {
   /** The declared nodes and settings. */
@@ -79,8 +77,10 @@ export class StepGraph {
   #inputsOf({ input, approval }: Step) {
     const { cluster } = this.#args.declared;
     return {
-      create: onlyRunsPlannedWork(input) ? `[ -z "$RUN" ] || ${command}` : command,
-      update: command,
+      create: onlyRunsPlannedWork(input)
+        ? `[ -z "$RUN" ] || ${stepCommands.node}`
+        : stepCommands.node,
+      update: stepCommands.node,
       // Standard output is the record, which is not meant for people.
       logging: "stderr" as const,
       stdin: pulumi

@@ -12,15 +12,30 @@ import { Bootstrap } from "./bootstrap.ts";
 import { ClusterApps } from "./cluster-apps.ts";
 import { ClusterSecrets } from "./cluster-secrets.ts";
 import { Kubeconfig } from "./kubeconfig.ts";
+import type { LoadedStack } from "./load-stack.ts";
 import { reportPlan } from "./report.ts";
 import { Schematic } from "./schematic.ts";
 import { StepGraph } from "./step-graph.ts";
 import { TalosNode } from "./talos-node.ts";
 
-/** The declared stack, what was observed of its cluster, and the plan: see `observeStack`. */
-export type TalosClusterArgs = PlannedStack;
+/** The arguments of a {@link TalosCluster}. */
+export interface TalosClusterArgs {
+  /**
+   * The result of `loadStack()`. The cluster is declared in the stack file, so that the `phoebe`
+   * command reads the same declaration as `pulumi up`.
+   */
+  readonly stack: LoadedStack;
+}
 
-/** A Talos cluster, from its schematics to its last release, as one dependency graph. */
+/**
+ * A Talos cluster, from its schematics to its last release, as one dependency graph. A stack has
+ * one. With `dependsOn`, nodes are observed and installed after those resources exist.
+ *
+ * @example
+ * const stack = await loadStack();
+ * const machines = stack.nodes.map(({ hostname }) => new Vm(hostname, {}, { protect: true }));
+ * const cluster = new TalosCluster("cluster", { stack }, { dependsOn: machines });
+ */
 export class TalosCluster extends pulumi.ComponentResource {
   /** An administrator's kubeconfig, which names the cluster's endpoint. Secret. */
   readonly kubeconfig: pulumi.Output<string>;
@@ -29,16 +44,49 @@ export class TalosCluster extends pulumi.ComponentResource {
   /** The path of the newest etcd snapshot, relative to the project. */
   readonly etcdSnapshot: pulumi.Output<string>;
 
-  readonly #args: TalosClusterArgs;
+  readonly #graph: Promise<ClusterGraph>;
+
+  constructor(name: string, { stack }: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
+    super("phoebe:index:TalosCluster", name, {}, opts);
+    this.#graph = this.#plan(stack, opts).then((planned) => new ClusterGraph(name, planned, this));
+    this.kubeconfig = pulumi.secret(this.#graph.then(({ kubeconfig }) => kubeconfig));
+    this.talosconfig = pulumi.secret(this.#graph.then(({ talosconfig }) => talosconfig));
+    this.etcdSnapshot = pulumi.output(this.#graph.then(({ etcdSnapshot }) => etcdSnapshot));
+  }
+
+  /** Pulumi awaits this before it lists the children for another resource's `dependsOn`. */
+  protected override async initialize(): Promise<void> {
+    // `super()` calls this method before the fields are set.
+    await Promise.resolve();
+    await this.#graph;
+    this.registerOutputs({ kubeconfig: this.kubeconfig, talosconfig: this.talosconfig });
+  }
+
+  async #plan(stack: LoadedStack, opts?: pulumi.ComponentResourceOptions): Promise<PlannedStack> {
+    const awaitsMachines = opts?.dependsOn !== undefined && !pulumi.runtime.isDryRun();
+    // A resource gets its URN after its dependencies have been created.
+    if (awaitsMachines) await new Promise((resolve) => this.urn.apply(resolve));
+    return stack.plan(awaitsMachines);
+  }
+}
+
+/** The children of a `TalosCluster`, which are created once the plan is known. */
+class ClusterGraph {
+  readonly kubeconfig: pulumi.Output<string>;
+  readonly talosconfig: pulumi.Output<string>;
+  readonly etcdSnapshot: pulumi.Output<string>;
+
+  readonly #parent: TalosCluster;
+  readonly #args: PlannedStack;
   readonly #provider: talos.Provider;
   readonly #secrets: ClusterSecrets;
 
-  constructor(name: string, args: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
-    super("phoebe:index:TalosCluster", name, {}, opts);
+  constructor(name: string, args: PlannedStack, parent: TalosCluster) {
     const { imageFactoryUrl, bundle, backupDir, clusterName } = args.stack;
+    this.#parent = parent;
     this.#args = args;
-    this.#provider = new talos.Provider("talos", { imageFactoryUrl }, { parent: this });
-    this.#secrets = new ClusterSecrets("secrets", { bundle }, { parent: this });
+    this.#provider = new talos.Provider("talos", { imageFactoryUrl }, { parent: this.#parent });
+    this.#secrets = new ClusterSecrets("secrets", { bundle }, { parent: this.#parent });
 
     const steps = new StepGraph(name, {
       ...args,
@@ -51,14 +99,13 @@ export class TalosCluster extends pulumi.ComponentResource {
       () => snapshotsIn(backupDir, clusterName).newest()?.path ?? "",
     );
     if (pulumi.runtime.isDryRun()) steps.onRecorded((recorded) => this.#reportPreview(recorded));
-    this.registerOutputs({ kubeconfig: this.kubeconfig, talosconfig: this.talosconfig });
   }
 
   #createSchematics(): Schematic[] {
     const distinct = new Map(
       this.#args.stack.nodes.map(({ schematic }) => [schematic.id, schematic]),
     );
-    const opts = { parent: this, provider: this.#provider };
+    const opts = { parent: this.#parent, provider: this.#provider };
     return [...distinct].map(
       ([id, schematic]) => new Schematic(id.slice(0, 12), { schematic }, opts),
     );
@@ -66,7 +113,7 @@ export class TalosCluster extends pulumi.ComponentResource {
 
   #createCluster(steps: StepGraph): Kubeconfig {
     const { stack, apps } = this.#args;
-    const opts = { parent: this };
+    const opts = { parent: this.#parent };
     steps.create("repair", opts);
     steps.create("kubernetes", opts);
     const nodes = new Map(
@@ -101,7 +148,7 @@ export class TalosCluster extends pulumi.ComponentResource {
   /** Loaded on demand, because a preview does not need it. */
   async #showProgress(nodes: ReadonlyMap<string, TalosNode>): Promise<void> {
     const { followRun } = await import("./progress.ts");
-    followRun(this.#args.declared, this.#args, { cluster: this, nodes });
+    followRun(this.#args.declared, this.#args, { cluster: this.#parent, nodes });
   }
 
   #createKubeconfig(bootstrap: pulumi.Resource): Kubeconfig {
@@ -122,7 +169,7 @@ export class TalosCluster extends pulumi.ComponentResource {
         apiServer,
         previewCredentials: isLivePreview ? () => kubernetesCredentials(stack.bundle) : undefined,
       },
-      { parent: this, provider: this.#provider, dependsOn: bootstrap },
+      { parent: this.#parent, provider: this.#provider, dependsOn: bootstrap },
     );
   }
 

@@ -152,12 +152,6 @@ const clusterSchema = z.strictObject({
         "that prints it. A file must hold 1Password references, be encrypted with SOPS, or be " +
         "ignored by git. Defaults to `stacks/<clusterName>/talsecret.yaml`.",
     ),
-  machines: path()
-    .optional()
-    .describe(
-      "A TypeScript module that creates the machines, such as virtual machines. Nodes are " +
-        "installed after all of its resources exist.",
-    ),
   imageFactoryUrl: text(
     /^https?:\/\/[^/@\s]+$/,
     `expected a URL without a path, for example ${officialFactory}`,

@@ -25,6 +25,7 @@ export function environment(folder: string, stack: string): Record<string, strin
     PATH: [...new Set(path)].join(":"),
     LAB_TOOLS: cache,
     PULUMI_HOME: pulumiHome,
+    PULUMI_LANGUAGE_NODEJS_RUN_PATH: packageScript("lab/run-program.ts"),
     // Metadata files are not written atomically, so a kill could leave the state unreadable.
     PULUMI_BACKEND_URL: `file://${folder}/state?metadata=skip`,
     PULUMI_CONFIG_PASSPHRASE_FILE: join(folder, "passphrase"),

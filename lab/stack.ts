@@ -72,7 +72,6 @@ export function deriveStack(
     chartMirror: charts,
     secrets: relative(root, join(folder, `talsecret.${stack}.yaml`)),
     backupDir: relative(root, join(folder, "backups")),
-    machines: undefined, // the owner's program would make real ones
   };
   const given = Object.fromEntries(
     Object.entries(set).map(([key, value]) => [key, parse(value) ?? ""]),

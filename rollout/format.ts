@@ -59,7 +59,6 @@ function formatSteps(plan: Plan): string[] {
   const shown = actions.filter((action) => !onlyFollowsUpgrade(action, actions));
 
   return [
-    ...(plan.newMachines?.length ? [`Created first: ${plan.newMachines.join(", ")}`] : []),
     ...(kubernetesUpgrade || actions.some(({ type }) => type === "upgrade")
       ? ["etcd snapshot"]
       : []),

@@ -68,8 +68,6 @@ export interface Plan {
   readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
   /** Paused nodes, and what each is missing. */
   readonly paused: readonly { readonly hostname: string; readonly missing: readonly Operation[] }[];
-  /** The user's own resources, such as virtual machines, that are created first. */
-  readonly newMachines?: readonly string[];
   /** Running nodes of which Pulumi has no record, and that need no change. */
   readonly adopted: readonly string[];
   /** Nodes and apps that are no longer declared. They keep running. */

@@ -51,7 +51,6 @@ export function planWithRecord(
   return {
     ...hideOldValues(result, [...generations.keys()]),
     comparedWith: usesRecord ? "record" : "cluster",
-    newMachines: run.plan.newMachines,
     storageProblems: run.plan.storageProblems,
     adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
     unmanaged: findUnmanaged(declared, steps),

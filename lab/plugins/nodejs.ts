@@ -67,7 +67,9 @@ function argumentsOf(request: language.RunRequest): string[] {
   };
   return [
     ...(optionsOf(request).nodeargs?.split(" ") ?? []),
-    createRequire(join(folder, "index.js")).resolve("@pulumi/pulumi/cmd/run/index.js"),
+    createRequire(join(folder, "index.js")).resolve(
+      process.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH || "@pulumi/pulumi/cmd/run/index.js",
+    ),
     ...Object.entries(flags).flatMap(([name, value]) => [`--${name}`, String(value)]),
     ...(request.getDryrun() ? ["--dry-run"] : []),
     project?.getEntryPoint() ?? ".",

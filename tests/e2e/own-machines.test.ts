@@ -1,51 +1,68 @@
-/** The machines are made by the owner's own program, beside the cluster. */
-import { expect, test } from "vitest";
-import { Lab, nodes, step } from "./lab.ts";
+/** The user's program creates the machines and passes them to the cluster in `dependsOn`. */
+import { expect, onTestFinished, test, vi } from "vitest";
+import { Lab, nodes, root, step } from "./lab.ts";
 
-const machines = (
-  lab: Lab,
-  names: readonly string[],
-) => `import * as command from "@pulumi/command";
-for (const name of ${JSON.stringify(names)})
-  new command.local.Command(name, { create: \`phoebe lab fault \${name} on --dir ${lab.folder}\` });
+const program = (lab: Lab) => `import { local } from "@pulumi/command";
+import { loadStack, TalosCluster } from "${root}/components/index.ts";
+
+const stack = await loadStack();
+const machines = stack.nodes.map(({ hostname }) => {
+  const create = \`phoebe lab fault \${hostname} on --dir ${lab.folder}\`;
+  return new local.Command(\`machine-\${hostname}\`, { create }, { protect: true });
+});
+const cluster = new TalosCluster("cluster", { stack }, { dependsOn: machines });
+// It fails unless the cluster's last step, the first snapshot, has run.
+new local.Command("after", { create: "ls ${lab.folder}/backups/*" }, { dependsOn: cluster });
+
+export const { kubeconfig, talosconfig } = cluster;
 `;
 
-test("a cluster waits for the machines that its owner's program makes", async () => {
-  const [first, ...later] = nodes("vm", "10.153.0", 1, 2);
-  if (!first) throw new Error("unreachable");
-  const declared = { endpoint: "https://10.153.0.11:6443", allowSchedulingOnControlPlanes: true };
-  const lab = await Lab.start("own-machines", { ...declared, nodes: [first] });
-  const preview = () => lab.run("pulumi", "preview", "--non-interactive", "--color=never");
-  lab.write("machines.ts", machines(lab, ["vm-c1"]));
-  await lab.declare({ machines: lab.path("machines.ts") });
+test("a cluster waits for the machines that the same program creates", async () => {
+  const allNodes = nodes("vm", "10.153.0", 1, 1);
+  const lab = await Lab.start("own-machines", {
+    endpoint: "https://10.153.0.11:6443",
+    allowSchedulingOnControlPlanes: true,
+    nodes: allNodes.slice(0, 1),
+  });
+  lab.write("index.ts", program(lab));
+  vi.stubEnv("LAB_PROGRAM", lab.path("index.ts"));
+  onTestFinished(() => void vi.unstubAllEnvs());
   await lab.power("vm-c1", "off");
 
-  await step("a preview says that they are made first", async () => {
-    expect(await preview()).toMatch(/Created first: vm-c1\n.*vm-c1 +new: installs Talos/);
+  await step("a preview shows the machine and the installation", async () => {
+    const preview = await lab.run("pulumi", "preview", "--non-interactive", "--color=never");
+    expect(preview).toContain("machine-vm-c1 create");
+    expect(preview).toMatch(/vm-c1 +new: installs Talos/);
     expect(await lab.machine("vm-c1")).toMatchObject({ stage: "off" });
   });
-  await step("up makes them, and a cluster of them", async () => {
+
+  await step("up creates the machine, then the cluster", async () => {
     await lab.up();
     await lab.isSettled();
   });
 
-  await step("two more", async () => {
-    await lab.declare({ nodes: [first, ...later] });
-    for (const { hostname } of later) await lab.power(hostname, "off");
-    lab.write("machines.ts", machines(lab, ["vm-c1", "vm-w1", "vm-w2"]));
-    expect(await preview()).toContain("Created first: vm-w1, vm-w2\n");
-    await lab.up();
-    await lab.writeCredentials();
-    expect(await lab.nodes()).toEqual({ "vm-c1": "Ready", "vm-w1": "Ready", "vm-w2": "Ready" });
+  await step("a refusal is printed once, and deletes nothing", async () => {
+    const subnets = "cluster: { network: { serviceSubnets: [10.200.0.0/16] } }\n";
+    lab.write("patches/global/subnets.yaml", subnets);
+    const output = await lab.fails();
+    console.log(output);
+    const diagnostics = output.slice(output.indexOf("\nDiagnostics:"));
+    expect(diagnostics.match(/Refused/g), output).toHaveLength(1);
+    expect(output).not.toMatch(/deleted|\.ts:\d+/);
+    lab.remove("patches/global/subnets.yaml");
+    expect(await lab.run("pulumi", "stack", "output")).toContain("kubeconfig");
   });
 
-  await step("a machine is replaced or deleted only after it is unprotected", async () => {
-    const urn = /urn:\S+:Command::vm-w2/.exec(await lab.run("pulumi", "stack", "--show-urns"))?.[0];
-    const replace = await lab.begin("pulumi", ["preview", `--replace=${urn}`]);
-    expect(replace.all).toMatch(/unable to replace resource .*vm-w2/);
-    lab.write("machines.ts", machines(lab, ["vm-c1", "vm-w1"]));
-    expect(await lab.fails()).toMatch(/vm-w2.* cannot be deleted\s+because it is protected/);
-    await lab.run("pulumi", "state", "unprotect", `${urn}`, "--yes");
-    expect((await lab.up()).changes).toMatchObject({ deleted: 1 });
+  await step("a new node gets a machine", async () => {
+    await lab.declare({ nodes: allNodes });
+    await lab.power("vm-w1", "off");
+    await lab.up();
+    await lab.writeCredentials();
+    expect(await lab.nodes()).toEqual({ "vm-c1": "Ready", "vm-w1": "Ready" });
+  });
+
+  await step("removing a node does not delete its protected machine", async () => {
+    await lab.declare({ nodes: allNodes.slice(0, 1) });
+    expect(await lab.fails()).toMatch(/vm-w1.* cannot be deleted\s+because it is protected/);
   });
 });

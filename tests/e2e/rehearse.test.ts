@@ -57,11 +57,8 @@ test("an upgrade, and one that fails", async () => {
       const patch = stringify({ apiVersion: "v1alpha1", kind: "KubeAPIServerConfig", extraArgs });
       writeFileSync(join(fork, "stacks/home/patches/controller/beta.yaml"), patch);
       // A lab makes no real machines, and has no use for their password.
-      edit(
-        "config:\n",
-        "config:\n  proxmox:password: { secure: v1:a:b }\n  phoebe:machines: stacks/home/machines.ts\n",
-      );
-      writeFileSync(join(fork, "stacks/home/machines.ts"), 'throw new Error("a real machine");\n');
+      edit("config:\n", "config:\n  proxmox:password: { secure: v1:a:b }\n");
+      writeFileSync(join(fork, "index.ts"), 'throw new Error("a real machine");\n');
       const charts = await repository(lab.folder);
       const release = {
         chart: "hello",

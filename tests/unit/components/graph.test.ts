@@ -134,7 +134,8 @@ async function register(observed = observedCluster()): Promise<void> {
   registrations.clear();
   const declared = declare(stack);
   const apps = { releases: new Map(), warnings: [], refusals: [] };
-  new TalosCluster("home", { stack, declared, observed, apps, plan: plan(declared, observed) });
+  const planned = { stack, declared, observed, apps, plan: plan(declared, observed) };
+  new TalosCluster("home", { stack: { ...stack, plan: async () => planned } });
   let seen = -1;
   while (seen !== registrations.size) {
     seen = registrations.size;

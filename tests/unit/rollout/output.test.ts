@@ -17,7 +17,6 @@ describe("a plan", () => {
 
   test("is short, and in the order of the rollout", () => {
     const plan = planWith({
-      newMachines: ["vm"],
       etcdMembers: ["c1", "c2", "c3"],
       kubernetesUpgrade: { from: "v1.35.1", to: "v1.36.0", manifests: [] },
       actions: [
@@ -28,7 +27,6 @@ describe("a plan", () => {
       ],
     });
     expect(formatPlan(plan).slice(1)).toEqual([
-      "Created first: vm",
       "etcd snapshot",
       "c1   Talos 1.14.1 → 1.14.2, new schematic: reboots (etcd keeps 2 of 3)",
       "Kubernetes 1.35.1 → 1.36.0: API servers one by one",

@@ -1,0 +1,107 @@
+/** What the program does before it registers the cluster: load, observe and plan. */
+import * as pulumi from "@pulumi/pulumi";
+import { UserError } from "../clients/errors.ts";
+import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
+import { projectRoot } from "../config/paths.ts";
+import { isKey, typed } from "../config/schema.ts";
+import type { Bundle } from "../config/secrets.ts";
+import { type PlannedStack, planStack, type Survey, startSurvey } from "../rollout/plan-stack.ts";
+import { reportPlan } from "./report.ts";
+
+/** The stack's keys have this prefix, whatever the project is called. */
+const prefix = "phoebe:";
+
+/** A declared node, with what a program needs to create its machine. */
+export interface ClusterNode {
+  /** Also the name of the Kubernetes Node. */
+  readonly hostname: string;
+  /** Whether the node runs etcd and the Kubernetes control plane. */
+  readonly role: "controlplane" | "worker";
+  /** The IP address of the node's Talos API. */
+  readonly address: string;
+  /** The CPU architecture. */
+  readonly arch: "amd64" | "arm64";
+}
+
+/** The selected stack, validated. Its properties hold no secrets. */
+export interface LoadedStack {
+  /** The value of `phoebe:clusterName`. */
+  readonly clusterName: string;
+  /** The URL of the Kubernetes API, such as `https://192.168.1.10:6443`. */
+  readonly endpoint: string;
+  /** The entries of `phoebe:nodes`. */
+  readonly nodes: readonly ClusterNode[];
+  /**
+   * Compares the stack with the cluster, without changing the cluster.
+   *
+   * @param observeAgain - Discards what was observed while the stack was loading.
+   * @throws {pulumi.RunError} If the plan refuses a change.
+   * @internal
+   */
+  plan(observeAgain: boolean): Promise<PlannedStack>;
+}
+
+/**
+ * Reads the selected stack's configuration, patches, apps and secrets. Call it before creating any
+ * resource, so that a mistake in them stops the run before anything changes.
+ *
+ * @throws {pulumi.RunError} If a file is invalid or the secrets cannot be read.
+ */
+export async function loadStack(): Promise<LoadedStack> {
+  const { stack, survey } = await openAndSurvey().catch(throwAsRunError);
+  return {
+    clusterName: stack.clusterName,
+    endpoint: stack.endpoint,
+    nodes: stack.nodes.map(({ hostname, role, address, arch }) => ({
+      hostname,
+      role,
+      address,
+      arch,
+    })),
+    plan: (observeAgain) =>
+      planAndReport(stack, observeAgain ? undefined : survey).catch(throwAsRunError),
+  };
+}
+
+/** Pulumi prints a RunError without a stack trace. */
+function throwAsRunError(error: unknown): never {
+  throw error instanceof UserError ? new pulumi.RunError(error.message) : error;
+}
+
+const log = (line: string) => void pulumi.log.info(line, undefined, undefined, true);
+
+async function readSelectedStack(): Promise<Stack> {
+  const config = Object.entries(pulumi.runtime.allConfig());
+  const values = config
+    .filter(([key]) => key.startsWith(prefix))
+    .map(([key, value]) => [key.slice(prefix.length), typed(key.slice(prefix.length), value)]);
+
+  const projectPrefix = `${pulumi.getProject()}:`;
+  for (const [key] of projectPrefix === prefix ? [] : config) {
+    if (!key.startsWith(projectPrefix) || !isKey(key.slice(projectPrefix.length))) continue;
+    pulumi.log.warn(`${key} is ignored. Cluster settings start with "${prefix}" in every project.`);
+  }
+
+  return readStack(projectRoot, `Pulumi.${pulumi.getStack()}.yaml`, Object.fromEntries(values));
+}
+
+/** Observes the cluster while the machine configs are being completed. */
+async function openAndSurvey() {
+  const declared = await readSelectedStack();
+  let survey: Survey | undefined;
+  const onSecrets = async (bundle: Bundle) => {
+    survey = await startSurvey(declared, bundle, { log });
+  };
+  const stack = await openStack(projectRoot, declared, { onSecrets });
+  for (const warning of stack.warnings) pulumi.log.warn(warning);
+  return { stack, survey };
+}
+
+async function planAndReport(stack: OpenedStack, started?: Survey): Promise<PlannedStack> {
+  const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
+  const survey = started ?? (await startSurvey(stack, stack.bundle, { log }));
+  const planned = await planStack(stack, mode, survey);
+  // Otherwise a preview reports later, when Pulumi has shown what it recorded.
+  if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);
+  return planned;
+}

@@ -1,0 +1,7 @@
+/** The Pulumi program of a lab: the cluster, without any resources that the user has added. */
+import { loadStack, TalosCluster } from "../components/index.ts";
+
+const stack = await loadStack();
+const cluster = new TalosCluster("cluster", { stack });
+
+export const { kubeconfig, talosconfig, etcdSnapshot } = cluster;
