@@ -1,13 +1,12 @@
 /** A thin client for one Kubernetes API server. */
-import type { IncomingMessage } from "node:http";
-import { type RequestOptions as HttpOptions, request } from "node:https";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
-import { connect } from "node:tls";
+import { hostPort, normalizeAddress } from "./address.ts";
 import { apiServerPort, type Credentials, kubeconfigFor } from "./credentials.ts";
 import { ApiError, ClientError } from "./errors.ts";
+import { type HttpRequest, sendRequest } from "./http.ts";
 import type { Listed, Metadata } from "./kubernetes-types.ts";
-import { tlsOptionsOf } from "./network.ts";
+import { inspectTls, tlsOptionsOf } from "./network.ts";
 import { ProgramError, runProgram } from "./process.ts";
 
 export interface RequestOptions {
@@ -29,7 +28,7 @@ export interface KubernetesClient {
   get<T>(path: string, timeoutMs?: number): Promise<T>;
   /** Like `get`, but undefined for a 404. */
   find<T>(path: string): Promise<T | undefined>;
-  /** The subject alternative names of the server's certificate. */
+  /** The subject alternative names of the server's certificate. Addresses are normalized. */
   certificateNames(): Promise<string[]>;
   /**
    * Evicts a node's pods, respecting PodDisruptionBudgets.
@@ -40,7 +39,7 @@ export interface KubernetesClient {
 }
 
 /** A control plane node's own API server, which works before the cluster's endpoint does. */
-export const apiServerUrl = (address: string) => `https://${address}:${apiServerPort}`;
+export const apiServerUrl = (address: string) => `https://${hostPort(address, apiServerPort)}`;
 
 export class Kubernetes implements KubernetesClient {
   readonly #server: string;
@@ -69,11 +68,10 @@ export class Kubernetes implements KubernetesClient {
     };
 
     const url = this.#server + path;
-    const { status, content } = await send(url, { method, headers, signal, ...tls }, body).catch(
-      (error: Error) => {
-        throw this.#unavailable(limit.aborted ? "timed out" : error.message);
-      },
-    );
+    const request = { method, headers, signal, tls, body: body ? JSON.stringify(body) : "" };
+    const { status, content } = await send(url, request).catch((error: Error) => {
+      throw this.#unavailable(limit.aborted ? "timed out" : error.message);
+    });
     if (status < 200 || status >= 300)
       throw new ApiError(status, `${url} answers ${status}: ${reasonIn(content)}`);
     return content.startsWith("{") ? JSON.parse(content) : (content as T);
@@ -90,23 +88,11 @@ export class Kubernetes implements KubernetesClient {
     });
   }
 
-  certificateNames(): Promise<string[]> {
-    const { hostname: host } = new URL(this.#server);
-    return new Promise((resolve, reject) => {
-      const socket = connect({
-        host,
-        port: apiServerPort,
-        rejectUnauthorized: false,
-        timeout: 10_000,
-      });
-      socket.once("secureConnect", () => {
-        const names = socket.getPeerCertificate().subjectaltname ?? "";
-        socket.destroy();
-        resolve(names.split(", ").map((name) => name.replace(/^[^:]*:/, "")));
-      });
-      socket.once("error", (error) => reject(this.#unavailable(error.message)));
-      socket.once("timeout", () => socket.destroy(new Error("timed out")));
+  async certificateNames(): Promise<string[]> {
+    const { altNames } = await inspectTls(new URL(this.#server), 10_000).catch((error: Error) => {
+      throw this.#unavailable(error.message);
     });
+    return altNames.split(", ").map((name) => normalizeAddress(name.replace(/^[^:]*:/, "")));
   }
 
   async drain(nodeName: string, timeoutSeconds: number): Promise<void> {
@@ -167,29 +153,15 @@ const maxThrottledRetries = 3;
  * Like client-go, retries a 429 that has `Retry-After`. The API server sends one for the first
  * request to a custom resource, while it fills its cache.
  */
-async function send(url: string, options: HttpOptions, body: unknown) {
+async function send(url: string, request: HttpRequest) {
   for (let retries = 0; ; retries++) {
-    const response = await sendOnce(url, options, body);
-    if (response.status !== 429 || !response.retryAfter || retries === maxThrottledRetries)
-      return response;
-    await delay(1000, undefined, { signal: options.signal });
+    const response = await sendRequest(new URL(url), request);
+    const { statusCode: status = 0, headers } = response;
+    const content = await text(response);
+    if (status !== 429 || !headers["retry-after"] || retries === maxThrottledRetries)
+      return { status, content };
+    await delay(1000, undefined, { signal: request.signal });
   }
-}
-
-async function sendOnce(url: string, options: HttpOptions, body: unknown) {
-  const content = body ? JSON.stringify(body) : "";
-  // Without a length, Node.js sends the body of a DELETE unframed, and the server ignores it.
-  const headers = { ...options.headers, "content-length": Buffer.byteLength(content) };
-  const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    request(url, { ...options, headers }, resolve)
-      .on("error", reject)
-      .end(content);
-  });
-  return {
-    status: response.statusCode ?? 0,
-    retryAfter: response.headers["retry-after"],
-    content: await text(response),
-  };
 }
 
 function reasonIn(content: string): string {
@@ -203,7 +175,11 @@ function reasonIn(content: string): string {
 }
 
 function drainError(output: string): ClientError {
-  if (/connection to the server|unable to connect|connection refused|\bEOF\b/i.test(output)) {
+  if (
+    /connection to the server|unable to connect|connection refused|socks connect|proxyconnect|\bEOF\b/i.test(
+      output,
+    )
+  ) {
     return new ClientError("unavailable", output);
   }
   const pods = [...output.matchAll(/pods\/"([^"]+)" -n "([^"]+)"/g)].map(

@@ -1,20 +1,136 @@
-import { connect } from "node:net";
+/** TCP and TLS connections, direct or through the proxy that the environment names. */
+import { once } from "node:events";
+import { type IncomingMessage, request } from "node:http";
+import { connect, isIP, type Socket } from "node:net";
+import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "node:tls";
+import { hostOf, hostPort } from "./address.ts";
 import type { Credentials } from "./credentials.ts";
+import { describeProxy, isSocks, portOf, proxyFor, proxyHeaders } from "./proxy.ts";
 
-/** Whether something accepts TCP connections at a URL such as `https://10.0.0.1:6443`. */
-export function canConnect(url: string, timeoutMs = 2000): Promise<boolean> {
-  const { hostname, port } = new URL(url);
-  return new Promise((resolve) => {
-    const socket = connect({ host: hostname, port: Number(port || 443), timeout: timeoutMs });
-    const finish = (result: boolean) => () => {
-      socket.destroy();
-      resolve(result);
-    };
-    socket
-      .once("connect", finish(true))
-      .once("timeout", finish(false))
-      .once("error", finish(false));
+/** Added to timeouts, since a proxy needs further round trips and is often far away. */
+const proxyAllowanceMs = 3000;
+
+interface ConnectOptions {
+  /** The connection is destroyed after this long without activity. */
+  readonly timeoutMs?: number;
+  readonly signal?: AbortSignal;
+  readonly tls?: ConnectionOptions;
+}
+
+/** Connects to a URL's host, through its proxy if it has one. For https, the result is a TLSSocket. */
+export async function openConnection(url: URL, options: ConnectOptions): Promise<Socket> {
+  const proxy = proxyFor(url);
+  if (!proxy) return openDirect(url, options);
+
+  const timeoutMs = options.timeoutMs && options.timeoutMs + proxyAllowanceMs;
+  let socket: Socket | undefined;
+  try {
+    const openTunnel = isSocks(proxy) ? await loadSocksTunnel() : openHttpTunnel;
+    socket = await openDirect(proxy, { timeoutMs, signal: options.signal });
+    await openTunnel(socket, proxy, url);
+  } catch (error) {
+    socket?.destroy();
+    // The original error is dropped, because a SOCKS error carries the proxy's password.
+    const { message, code } = error as NodeJS.ErrnoException;
+    throw new Error(`proxy ${describeProxy(proxy)}: ${message || code}`);
+  }
+  return url.protocol === "https:" ? startTls(socket, url, options.tls) : socket;
+}
+
+/** Connects to a URL's host without a proxy. For https, the result is a TLSSocket. */
+export async function openDirect(url: URL, options: ConnectOptions): Promise<Socket> {
+  const socket = await openTcp(url, options);
+  return url.protocol === "https:" ? startTls(socket, url, options.tls) : socket;
+}
+
+async function openTcp(url: URL, { timeoutMs, signal }: ConnectOptions): Promise<Socket> {
+  const socket = connect({
+    host: hostOf(url),
+    port: portOf(url),
+    timeout: timeoutMs,
+    signal,
+    noDelay: true,
   });
+  socket.once("timeout", () => socket.destroy(new Error("timed out")));
+  await once(socket.on("error", ignoreError), "connect");
+  return socket;
+}
+
+async function startTls(socket: Socket, url: URL, tls?: ConnectionOptions): Promise<TLSSocket> {
+  // Without `host`, Node.js would verify the certificate against the proxy's name.
+  const host = hostOf(url);
+  const secure = connectTls({ ...tls, socket, host, servername: isIP(host) ? undefined : host });
+  return new Promise((resolve, reject) => {
+    secure.once("secureConnect", () => resolve(secure));
+    secure.on("error", reject).once("close", () => reject(new Error("connection closed")));
+  });
+}
+
+/** A socket's current user handles its errors. One between two users must not crash the process. */
+const ignoreError = () => {};
+
+async function openHttpTunnel(socket: Socket, proxy: URL, target: URL): Promise<void> {
+  const host = hostPort(hostOf(target), portOf(target));
+  const headers = { host, connection: "keep-alive", ...proxyHeaders(proxy) };
+  const tunnel = request({
+    method: "CONNECT",
+    path: host,
+    headers,
+    createConnection: () => socket,
+  });
+  const [{ statusCode, statusMessage }] = (await once(tunnel.end(), "connect")) as [
+    IncomingMessage,
+  ];
+  if (statusCode !== 200) throw new Error(`${statusCode} ${statusMessage}`);
+}
+
+/** Only users of a SOCKS proxy pay for loading its client. */
+async function loadSocksTunnel(): Promise<typeof openHttpTunnel> {
+  const { SocksClient } = await import("socks");
+  return async (socket, proxy, target) => {
+    await SocksClient.createConnection({
+      command: "connect",
+      existing_socket: socket,
+      destination: { host: hostOf(target), port: portOf(target) },
+      proxy: {
+        type: 5,
+        host: hostOf(proxy),
+        port: portOf(proxy),
+        userId: decodeURIComponent(proxy.username),
+        password: decodeURIComponent(proxy.password),
+      },
+    });
+  };
+}
+
+/**
+ * Completes a TLS handshake with an https URL and disconnects. No data is sent, so any certificate
+ * is accepted.
+ *
+ * @returns Whether the certificate is valid, and its subject alternative names as OpenSSL prints them.
+ */
+export async function inspectTls(url: URL, timeoutMs: number, options?: ConnectionOptions) {
+  const tls = { ...options, rejectUnauthorized: false };
+  const socket = (await openConnection(url, { timeoutMs, tls })) as TLSSocket;
+  const result = {
+    isTrusted: socket.authorized,
+    altNames: socket.getPeerCertificate().subjectaltname ?? "",
+  };
+  socket.destroy();
+  return result;
+}
+
+/** Whether a server answered, but the TLS handshake failed. */
+export const isTlsError = ({ code }: NodeJS.ErrnoException) => Boolean(code?.startsWith("ERR_SSL"));
+
+/** Whether something accepts connections at an https URL such as `https://10.0.0.1:6443`. */
+export async function canConnect(url: string, timeoutMs = 2000): Promise<boolean> {
+  const target = new URL(url);
+  // `ssh -D` confirms a tunnel before it has connected, so only a reply proves anything.
+  const attempt = proxyFor(target)
+    ? inspectTls(target, timeoutMs)
+    : openTcp(target, { timeoutMs }).then((socket) => socket.destroy());
+  return attempt.then(() => true, isTlsError);
 }
 
 /** Credentials in the form that `node:tls` takes. */

@@ -89,6 +89,8 @@ export interface KubernetesUpgrade {
 export interface TalosQueries {
   /** A TLS handshake of at most two seconds: is the certificate from our CA? Never rejects. */
   probe(address: string): Promise<Probe>;
+  /** The proxy through which an address is reached, if any, for messages. */
+  proxyTo?(address: string): string | undefined;
   /** In the order of `addresses`; the first forwards to the others. Fails if any node fails. */
   systemStates(addresses: readonly string[]): Promise<SystemState[]>;
   configs(address: string): Promise<MachineConfigs>;

@@ -1,4 +1,6 @@
 /** Parses what talosctl prints. */
+
+import { hostOf } from "./address.ts";
 import { ClientError, type FailureKind } from "./errors.ts";
 import { type EtcdMember, plainSchematic } from "./talos.ts";
 
@@ -53,7 +55,7 @@ export function readEtcdMembers(output: string): EtcdMember[] {
     const peer = URL.parse(peers.split(",")[0] ?? "");
     if (!id || !learner || !peer)
       throw new ClientError("unavailable", "talosctl lists etcd's members in an unknown format");
-    return { id, hostname, address: peer.hostname, learner: learner === "true" };
+    return { id, hostname, address: hostOf(peer), learner: learner === "true" };
   });
 }
 

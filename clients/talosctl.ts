@@ -1,10 +1,12 @@
 /** The Talos client, on top of talosctl. Credentials and configs are passed by file descriptor. */
-import { connect, createSecureContext, type SecureContext } from "node:tls";
+import { createSecureContext, type SecureContext } from "node:tls";
+import { hostPort } from "./address.ts";
 import { type Credentials, readKubeconfig } from "./credentials.ts";
-import { ClientError } from "./errors.ts";
+import { ClientError, UserError } from "./errors.ts";
 import { apiServerUrl } from "./kubernetes.ts";
-import { tlsOptionsOf } from "./network.ts";
+import { inspectTls, isTlsError, tlsOptionsOf } from "./network.ts";
 import { ProgramError, type ProgramOptions, runProgram } from "./process.ts";
+import { describeProxy, proxyFor } from "./proxy.ts";
 import type {
   ApplyOptions,
   KubernetesUpgrade,
@@ -32,6 +34,9 @@ import {
 
 const talosPort = 50000;
 const hour = 3600;
+
+/** Returns the URL of a machine's Talos API. */
+export const talosApiUrl = (address: string) => `https://${hostPort(address, talosPort)}`;
 
 interface CallOptions extends Pick<ProgramOptions, "timeout" | "onLine"> {
   /** What talosctl reads as /dev/stdin. */
@@ -112,24 +117,22 @@ export class Talosctl implements TalosClient {
     return readKubeconfig(await this.call(address, ["kubeconfig", "--merge=false", "-"]));
   }
 
-  probe(address: string) {
+  async probe(address: string): Promise<Probe> {
+    if (this.proxyTo(address)?.startsWith("socks5h:"))
+      throw new UserError("talosctl does not support socks5h://. Use socks5:// in HTTPS_PROXY.");
+
     this.#secureContext ??= createSecureContext(tlsOptionsOf(this.#credentials));
-    const socket = connect({
-      host: address,
-      port: talosPort,
-      secureContext: this.#secureContext,
-      ALPNProtocols: ["h2"],
-      // Nothing is sent. The result only decides how talosctl, which does verify, is called.
-      rejectUnauthorized: false,
-      timeout: 2000,
-    });
-    return new Promise<Probe>((resolve) => {
-      socket.once("secureConnect", () => resolve(socket.authorized ? "trusted" : "untrusted"));
-      socket.once("timeout", () => resolve("unreachable"));
-      socket.on("error", ({ code }: NodeJS.ErrnoException) =>
-        resolve(code?.startsWith("ERR_SSL") ? "untrusted" : "unreachable"),
-      );
-    }).finally(() => socket.destroy());
+    const tls = { secureContext: this.#secureContext, ALPNProtocols: ["h2"] };
+    // The result only decides how talosctl, which verifies the certificate itself, is called.
+    return inspectTls(new URL(talosApiUrl(address)), 2000, tls).then(
+      ({ isTrusted }) => (isTrusted ? "trusted" : "untrusted"),
+      (error) => (isTlsError(error) ? "untrusted" : "unreachable"),
+    );
+  }
+
+  proxyTo(address: string) {
+    const proxy = proxyFor(new URL(talosApiUrl(address)));
+    return proxy && describeProxy(proxy);
   }
 
   async systemStates(addresses: readonly string[]) {

@@ -2,6 +2,7 @@ import { createHash, randomUUID } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { parse } from "yaml";
+import { httpFetch } from "../clients/http.ts";
 import { keyOf, type Release } from "./apps.ts";
 import { ConfigError, UserError } from "./errors.ts";
 import type { Cluster } from "./schema.ts";
@@ -117,7 +118,7 @@ async function fromRegistry(address: string, version: string): Promise<Buffer> {
   const manifestUrl = `${base}/manifests/${tag}`;
   const headers: Record<string, string> = { accept: "application/vnd.oci.image.manifest.v1+json" };
   const challenge =
-    (await fetch(manifestUrl, { headers, signal: AbortSignal.timeout(60_000) })).headers.get(
+    (await httpFetch(manifestUrl, { headers, signal: AbortSignal.timeout(60_000) })).headers.get(
       "www-authenticate",
     ) ?? "";
   const {
@@ -151,13 +152,14 @@ export async function get(
   headers: Record<string, string> = {},
   seconds = 60,
 ): Promise<Response> {
-  const response = await fetch(url, { headers, signal: AbortSignal.timeout(seconds * 1000) }).catch(
-    (error: Error) => {
-      throw new Error(
-        `${url}: ${error.cause instanceof Error ? error.cause.message : error.message}`,
-      );
-    },
-  );
+  const response = await httpFetch(url, {
+    headers,
+    signal: AbortSignal.timeout(seconds * 1000),
+  }).catch((error: Error) => {
+    throw new Error(
+      `${url}: ${error.cause instanceof Error ? error.cause.message : error.message}`,
+    );
+  });
   if (!response.ok) throw new Error(`${url}: ${response.status} ${response.statusText}`);
   return response;
 }

@@ -1,4 +1,6 @@
 /** Checks that involve several keys of a stack file. The schema checks each key by itself. */
+
+import { hostOf } from "../clients/address.ts";
 import type { Problem } from "./errors.ts";
 import type { Cluster } from "./schema.ts";
 import { minorOf, newestTalos, pairProblem } from "./versions.ts";
@@ -7,6 +9,7 @@ import { minorOf, newestTalos, pairProblem } from "./versions.ts";
 export function findConflicts(cluster: Cluster): Problem[] {
   return [
     ...checkUniqueness(cluster),
+    ...checkMaintenanceAddresses(cluster),
     ...checkRoles(cluster),
     ...checkEndpoint(cluster),
     ...checkVersions(cluster),
@@ -25,6 +28,19 @@ function* checkUniqueness({ nodes }: Cluster): Generator<Problem> {
   }
 }
 
+/** With a shared address, one machine could be installed with the config of another node. */
+function* checkMaintenanceAddresses({ nodes }: Cluster): Generator<Problem> {
+  for (const [index, { maintenanceAddress: value }] of nodes.entries()) {
+    if (!value) continue;
+    const owner =
+      nodes.find(({ address }) => address === value) ??
+      nodes.slice(0, index).find(({ maintenanceAddress }) => maintenanceAddress === value);
+    if (!owner) continue;
+    const repair = `is already an address of ${owner.hostname}; remove this key from installed nodes`;
+    yield { path: `nodes[${index}].maintenanceAddress`, value, repair };
+  }
+}
+
 function* checkRoles({ nodes }: Cluster): Generator<Problem> {
   if (nodes.some(({ role }) => role === "controlplane")) return;
   yield { path: "nodes", repair: "no node has the role controlplane; at least one is required" };
@@ -32,7 +48,7 @@ function* checkRoles({ nodes }: Cluster): Generator<Problem> {
 
 function* checkEndpoint({ endpoint, nodes }: Cluster): Generator<Problem> {
   const worker = nodes.find(
-    ({ role, address }) => role === "worker" && endpoint.startsWith(`https://${address}:`),
+    ({ role, address }) => role === "worker" && address === hostOf(endpoint),
   );
   if (!worker) return;
   const repair = `is the address of the worker ${worker.hostname}, which runs no API server`;

@@ -2,7 +2,10 @@
  * The keys of `Pulumi.<stack>.yaml`. The descriptions are user documentation: editors show them,
  * and the reference is generated from them. After a change, run `npm run generate:schema`.
  */
+
+import { isIP } from "node:net";
 import { z } from "zod";
+import { normalizeAddress } from "../clients/address.ts";
 import { findConflicts } from "./cluster-checks.ts";
 import { ConfigError, parseWith } from "./errors.ts";
 import { minorPattern, versionPattern } from "./versions.ts";
@@ -20,6 +23,13 @@ const path = () =>
   text(/^(?!\/)(?!.*\.\.).+$/, "expected a path inside the project, without .. and not absolute");
 const flag = () => z.boolean({ error: "expected true or false" });
 const count = () => z.int({ error: "expected a positive integer" }).min(1);
+const ipAddress = () => {
+  const error = "expected an IP address without a prefix length, such as 10.60.0.10 or fd00::10";
+  return z
+    .string({ error })
+    .refine((value) => isIP(value) && !value.includes("%"), { error })
+    .overwrite(normalizeAddress);
+};
 const version = (example: string) => text(versionPattern, `expected a version such as ${example}`);
 
 const partitionPattern =
@@ -58,9 +68,16 @@ const nodeSchema = z.strictObject(
         "Control plane nodes run etcd and the Kubernetes API server. To change a node's role, " +
           "remove the node and add it again.",
       ),
-    address: z
-      .ipv4({ error: "expected an IPv4 address, for example 10.60.0.10" })
-      .describe("The address of the node's Talos API."),
+    address: ipAddress().describe(
+      "The IPv4 or IPv6 address at which phoebe reaches the node. It assigns nothing: use a " +
+        "DHCP reservation, or a patch with a static address.",
+    ),
+    maintenanceAddress: ipAddress()
+      .optional()
+      .describe(
+        "The address that the machine has in maintenance mode, usually from DHCP, if it differs " +
+          "from `address`. The first config is sent there, and must assign `address`.",
+      ),
     installDisk: z
       .union([disk, diskSelector], { error: diskError })
       .describe(
@@ -111,8 +128,9 @@ const clusterSchema = z.strictObject({
     "The cluster's name in machine configs, the kubeconfig and snapshot file names.",
   ),
   endpoint: text(
-    /^https:\/\/[^/:@\s]+:\d{1,5}$/,
-    "expected https://<host>:<port> without a path, for example https://10.80.0.8:6443",
+    /^https:\/\/([^/:@\s]+|\[[\da-fA-F:.]+\]):\d{1,5}$/,
+    "expected https://<host>:<port> without a path, such as https://10.80.0.8:6443 or " +
+      "https://[fd00::8]:6443",
   )
     .refine((url) => URL.canParse(url), {
       error: "expected a valid host and a port up to 65535",
@@ -120,7 +138,8 @@ const clusterSchema = z.strictObject({
     })
     .describe(
       "The URL of the Kubernetes API, as `https://<host>:<port>`. The host is the address " +
-        "or DNS name of a control plane node, a virtual IP or a load balancer.",
+        "or DNS name of a control plane node, a virtual IP or a load balancer. Write an IPv6 " +
+        "address in brackets.",
     ),
   talosVersion: version("v1.14.1").describe(
     "The Talos version, such as `v1.14.1`. Change it to upgrade, by at most one minor " +

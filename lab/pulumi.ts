@@ -48,7 +48,6 @@ export function processEnvironment(folder: string, stack: string): NodeJS.Proces
   return {
     ...Object.fromEntries(inherited),
     ...environment(folder, stack),
-    NODE_USE_ENV_PROXY: undefined,
     // A sync would wait forever for the lock that the lab command holds.
     LAB_SYNCED: "1",
   };

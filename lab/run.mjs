@@ -46,7 +46,6 @@ const bin = join(root, "node_modules/.bin");
 const env = {
   ...process.env,
   PATH: `${bin}:${process.env.PATH}`,
-  NODE_USE_ENV_PROXY: "1",
   NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
 };
 const child = spawn(join(bin, "node"), [join(root, script), ...args], {

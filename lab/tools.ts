@@ -19,6 +19,7 @@ import { basename, join, resolve } from "node:path";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as delay } from "node:timers/promises";
+import { httpFetch } from "../clients/http.ts";
 import { UserError } from "../config/errors.ts";
 import { packageRoot, projectRoot, userCacheDir } from "../config/paths.ts";
 
@@ -303,7 +304,7 @@ let online: Promise<boolean> | undefined;
 
 /** Whether programs can be downloaded. */
 export function isOnline(): Promise<boolean> {
-  online ??= fetch(at("https://dl.k8s.io/release/stable.txt"), {
+  online ??= httpFetch(at("https://dl.k8s.io/release/stable.txt"), {
     signal: AbortSignal.timeout(5_000),
   }).then(
     ({ ok }) => ok,
@@ -341,7 +342,7 @@ async function fetchFile(
   target: string,
 ): Promise<void> {
   const get = async (address: string) => {
-    const answer = await fetch(at(address));
+    const answer = await httpFetch(at(address));
     if (!answer.ok || !answer.body) throw new Error(`${address} answers ${answer.status}`);
     return answer;
   };

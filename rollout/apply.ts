@@ -309,8 +309,7 @@ async function runTask(
   const { node } = round;
   switch (operation.type) {
     case "install":
-      if ((await installNode(context, node, config, operation.reinstall)) === "started")
-        return "replan";
+      if ((await installNode(context, node, config, operation)) === "started") return "replan";
       // A node that the cluster is missing has to be back before another one is touched.
       if (phase !== "repair") return "installing";
       await waitFor(context, `${nameOf(node)} to install Talos`, () =>

@@ -3,7 +3,10 @@ import type { Role } from "../config/schema.ts";
 
 export interface NodeRef {
   readonly hostname: string;
+  /** Normalized, and without brackets. */
   readonly address: string;
+  /** Where the machine is in maintenance mode, if not at `address`. */
+  readonly maintenanceAddress?: string;
   readonly role: Role;
 }
 
@@ -55,9 +58,10 @@ export interface Declared {
 
 export const isControlPlane = ({ role }: Pick<NodeRef, "role">) => role === "controlplane";
 
-export const refOf = ({ hostname, address, role }: NodeRef): NodeRef => ({
+export const refOf = ({ hostname, address, maintenanceAddress, role }: NodeRef): NodeRef => ({
   hostname,
   address,
+  ...(maintenanceAddress && { maintenanceAddress }),
   role,
 });
 

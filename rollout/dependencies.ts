@@ -1,8 +1,11 @@
 /** Finds edits that take away an address, a subnet or a volume that the cluster relies on. */
-import { BlockList, isIP } from "node:net";
+
+import { hostOf, subnetContains } from "../clients/address.ts";
 import { endpointIn, valueAt as settingAt } from "../config/immutable.ts";
 import { documentsIn } from "../config/machine-config.ts";
+import { staticAddressesIn, virtualIpsIn } from "../config/network.ts";
 import { valueAt } from "../config/yaml.ts";
+import { moveGuide } from "./addresses.ts";
 import type { NodeSpec } from "./declared.ts";
 
 const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
@@ -11,22 +14,6 @@ const namesOf = (config: string, kind: RegExp) =>
   [...documentsIn(config).values()].flatMap((document) =>
     kind.test(String(valueAt(document, "kind"))) ? [String(valueAt(document, "name"))] : [],
   );
-
-function interfacesIn(config: string): unknown[] {
-  const interfaces = listOf(settingAt(documentsIn(config), ["machine.network.interfaces"]));
-  return [...interfaces, ...interfaces.flatMap((device) => listOf(valueAt(device, "vlans")))];
-}
-
-function virtualIpsIn(config: string): string[] {
-  const legacy = interfacesIn(config).flatMap((device) => valueAt(device, "vip", "ip") ?? []);
-  return [...legacy.map(String), ...namesOf(config, /VIPConfig$/)];
-}
-
-function staticAddressesIn(config: string): string[] {
-  return [...interfacesIn(config), ...documentsIn(config).values()]
-    .flatMap((link) => listOf(valueAt(link, "addresses")))
-    .map((entry) => String(valueAt(entry, "address") ?? entry).replace(/\/\d+$/, ""));
-}
 
 function volumesIn(config: string): string[] {
   const mountpoints = listOf(settingAt(documentsIn(config), ["machine.disks"]))
@@ -88,9 +75,7 @@ export function checkVirtualIps(active: readonly string[], declared: readonly st
   const removed = [...new Set(active.flatMap(virtualIpsIn))].filter(
     (address) => !kept.includes(address),
   );
-  const endpoints = [...active, ...declared].map(
-    (config) => URL.parse(endpointIn(config) ?? "")?.hostname,
-  );
+  const endpoints = [...active, ...declared].map((config) => hostOf(endpointIn(config) ?? ""));
 
   return {
     refusals: removed
@@ -126,7 +111,7 @@ export function findDependencyWarnings(
     ...[...new Set(lostAddresses)].map(
       (address) =>
         `its config no longer assigns ${address}, which the node uses. ` +
-        "To move a node, see docs/runbook.md#another-address",
+        `To move a node, see ${moveGuide}`,
     ),
     ...lostVolumes.map(
       (volume) =>
@@ -135,14 +120,6 @@ export function findDependencyWarnings(
     ),
     ...findSubnetWarnings(active, declared, [...addresses, ...staticAfter]),
   ];
-}
-
-/** Warns if the first config of a machine would move it away from its declared address. */
-export function findFirstAddressWarnings({ machineConfig, address }: NodeSpec): string[] {
-  if (!machineConfig.includes("addresses") || /dhcp/i.test(machineConfig)) return [];
-  const assigned = staticAddressesIn(machineConfig);
-  if (assigned.length === 0 || assigned.includes(address)) return [];
-  return [`its config assigns static addresses, but not ${address}, where phoebe will look for it`];
 }
 
 const subnetSettings = [
@@ -174,20 +151,10 @@ function findSubnetWarnings(
 function selects(subnets: readonly string[], address: string): boolean {
   const included = subnets.filter((subnet) => !subnet.startsWith("!"));
   const isExcluded = subnets.some(
-    (subnet) => subnet.startsWith("!") && contains(subnet.slice(1), address),
+    (subnet) => subnet.startsWith("!") && subnetContains(subnet.slice(1), address),
   );
   return (
-    !isExcluded && (included.length === 0 || included.some((subnet) => contains(subnet, address)))
+    !isExcluded &&
+    (included.length === 0 || included.some((subnet) => subnetContains(subnet, address)))
   );
-}
-
-function contains(subnet: string, address: string): boolean {
-  const [network = "", prefix] = subnet.split("/");
-  if (prefix === undefined || !isIP(network) || isIP(network) !== isIP(address))
-    return network === address;
-
-  const family = isIP(network) === 4 ? "ipv4" : "ipv6";
-  const list = new BlockList();
-  list.addSubnet(network, Number(prefix), family);
-  return list.check(address, family);
 }

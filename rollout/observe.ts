@@ -5,6 +5,7 @@ import { inParallel } from "../clients/process.ts";
 import type { Probe, SystemState } from "../clients/talos.ts";
 import { endpointIn, roleIn } from "../config/immutable.ts";
 import { changesBetween } from "../config/machine-config.ts";
+import { explainUnreachable } from "./addresses.ts";
 import { isUnverified } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "./declared.ts";
@@ -42,11 +43,19 @@ export interface ConfiguredNode extends SystemState {
   readonly details?: NodeDetails;
 }
 
+/** Also a node that is shutting down, or whose answers contradict each other. */
+export interface UnreachableNode {
+  readonly state: "unreachable";
+  readonly reason: string;
+  /** The address that it still has, if the user has declared a new static one. */
+  readonly movesFrom?: string;
+}
+
 export type ObservedNode =
   | ConfiguredNode
-  /** Also a node that is shutting down, or whose answers contradict each other. */
-  | { readonly state: "unreachable"; readonly reason: string }
-  | { readonly state: "maintenance" }
+  | UnreachableNode
+  /** `address` is set if the machine was found at its `maintenanceAddress`. */
+  | { readonly state: "maintenance"; readonly address?: string }
   /** Its certificate is from another CA. */
   | { readonly state: "foreign" };
 
@@ -104,11 +113,29 @@ async function surveyNodes(
       const system = systems?.[batch.indexOf(node)];
       return [
         node.hostname,
-        system ? { state: "configured", ...system } : await identify(context, node, probes[index]),
+        system ? { state: "configured", ...system } : await locate(context, node, probes[index]),
       ];
     },
   );
   return new Map(states);
+}
+
+/**
+ * Like `identify`, but if the node's address is silent, also looks at its `maintenanceAddress`.
+ * DHCP may have reassigned that address, so anything there but maintenance mode is ignored.
+ */
+export async function locate(
+  context: ReadContext,
+  node: NodeRef,
+  knownProbe?: Probe,
+): Promise<ObservedNode> {
+  const probe = knownProbe ?? (await context.talos.probe(node.address));
+  const address = node.maintenanceAddress;
+  if (probe === "unreachable" && address) {
+    const { state } = await identify(context, { address });
+    if (state === "maintenance") return { state, address };
+  }
+  return identify(context, node, probe);
 }
 
 /** Finds out what is at a node's address. */
@@ -118,7 +145,10 @@ export async function identify(
   knownProbe?: Probe,
 ): Promise<ObservedNode> {
   const probe = knownProbe ?? (await talos.probe(address));
-  if (probe === "unreachable") return unreachable("no answer on port 50000");
+  if (probe === "unreachable") {
+    const proxy = talos.proxyTo?.(address);
+    return unreachable(`no answer on port 50000${proxy ? ` through the proxy ${proxy}` : ""}`);
+  }
 
   // A machine can get its first config between any two calls, and then refuses the one without
   // credentials. So the call with credentials comes last, and has the last word.
@@ -182,6 +212,8 @@ export async function addDetails(
     async (node): Promise<[string, ObservedNode]> => {
       const found = surveyed.nodes.get(node.hostname) as ObservedNode;
       const object = nodeObjectOf(surveyed, node);
+      if (found.state === "unreachable")
+        return [node.hostname, await explainUnreachable(context, node, found, object)];
       if (found.state !== "configured" || !needsDetails(node, found, object))
         return [node.hostname, found];
 

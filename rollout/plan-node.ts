@@ -3,6 +3,7 @@ import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { endpointIn, keepsRole, roleIn, unchangeable } from "../config/immutable.ts";
 import { changesBetween, placesOf } from "../config/machine-config.ts";
 import { isOlder, minorOf, pairProblem, talosPathProblem } from "../config/versions.ts";
+import { checkFirstAddress, describeMove, findMoveRefusals } from "./addresses.ts";
 import {
   configHashesOf,
   generationOf,
@@ -18,11 +19,7 @@ import {
   protectedChanges,
 } from "./config-changes.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "./declared.ts";
-import {
-  findDependencyWarnings,
-  findFirstAddressWarnings,
-  findLostVolumeKeys,
-} from "./dependencies.ts";
+import { findDependencyWarnings, findLostVolumeKeys } from "./dependencies.ts";
 import { internalAddressesOf } from "./kubernetes.ts";
 import { keepKubernetesVersions, versionIn } from "./kubernetes-versions.ts";
 import { nodeMetadataPatch } from "./node-metadata.ts";
@@ -70,11 +67,13 @@ export function planNode(node: NodeSpec, situation: Situation): NodePlan {
   const found = situation.observed.nodes.get(node.hostname) as ObservedNode;
   switch (found.state) {
     case "unreachable":
+      if (found.movesFrom)
+        return { ...nothing, refusals: [describeMove(found.movesFrom, node.address)] };
       return { ...nothing, warnings: [unreachableWarning(found.reason)] };
     case "foreign":
       return { ...nothing, refusals: [foreignRefusal] };
     case "maintenance":
-      return planInstall(node, situation);
+      return planInstall(node, found.address ?? node.address, situation);
     case "configured":
       return planConfigured(node, found, situation);
   }
@@ -91,23 +90,27 @@ export const reinstallAdvice = (address: string) =>
   `To reinstall it, check installDisk (talosctl -n ${address} get disks --insecure) and raise ` +
   "its generation in the stack file";
 
-function planInstall(node: NodeSpec, situation: Situation): NodePlan {
+function planInstall(node: NodeSpec, address: string, situation: Situation): NodePlan {
   const object = nodeObjectOf(situation.observed, node);
   const installed = Math.max(object ? generationOf(object) : 0, situation.recordedGeneration ?? 0);
   if (node.generation <= installed) {
-    const message = `it was installed before, and is now in maintenance mode. ${reinstallAdvice(node.address)} to ${installed + 1}`;
+    const message = `it was installed before, and is now in maintenance mode. ${reinstallAdvice(address)} to ${installed + 1}`;
     return { ...nothing, blocked: [message] };
   }
 
+  const { refusal, warning } = checkFirstAddress(node, address);
+  if (refusal) return { ...nothing, refusals: [refusal] };
+
   const operation: Operation = {
     type: "install",
+    ...(address !== node.address && { maintenanceAddress: address }),
     disk: node.installDisk,
     reinstall: installed > 0,
   };
   return {
     ...nothing,
     tasks: firstConfigTasks(node, operation, situation),
-    warnings: findFirstAddressWarnings(node),
+    warnings: warning ? [warning] : [],
   };
 }
 
@@ -330,6 +333,7 @@ function findConfigRefusals(
     ...unchangeable(found.active, node.machineConfig, {
       fileWith: (value) => findPatch?.(node.hostname, value),
     }),
+    ...findMoveRefusals(node, found.active),
     ...findLostVolumeKeys(found.active, node.machineConfig),
   ];
   if (found.details?.newEndpointAnswers === false) {

@@ -16,7 +16,13 @@ export type ConfigMode = "live" | "restart" | "reboot";
 
 export type Operation =
   /** Sends a machine in maintenance mode its first config, which erases `disk`. */
-  | { readonly type: "install"; readonly disk: string; readonly reinstall: boolean }
+  | {
+      readonly type: "install";
+      readonly disk: string;
+      readonly reinstall: boolean;
+      /** Where the machine is now, if not at its declared address. */
+      readonly maintenanceAddress?: string;
+    }
   /** Corrects the config of a machine that has not managed to install Talos. */
   | { readonly type: "finish-install"; readonly disk: string; readonly error?: string }
   | {

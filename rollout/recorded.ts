@@ -1,10 +1,11 @@
 /** Completes a preview's plan with what Pulumi recorded, which only resource hooks can read. */
 
+import { describeMove } from "./addresses.ts";
 import type { Declared, NodeSpec } from "./declared.ts";
 import { type ConfiguredNode, isOffline, type Observed, type ObservedNode } from "./observe.ts";
 import { type PlanOptions, plan } from "./plan.ts";
 import type { PlannedRun } from "./plan-run.ts";
-import type { Plan } from "./plan-types.ts";
+import type { Finding, Plan } from "./plan-types.ts";
 import { hideOldValues } from "./redact.ts";
 import type { StepInput, StepRecord } from "./steps.ts";
 
@@ -51,10 +52,22 @@ export function planWithRecord(
   return {
     ...hideOldValues(result, [...generations.keys()]),
     comparedWith: usesRecord ? "record" : "cluster",
+    warnings: [...result.warnings, ...(usesRecord ? findChangedAddresses(declared, steps) : [])],
     storageProblems: run.plan.storageProblems,
-    adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
+    adopted: declared.nodes.map((hostname) => hostname).filter(isAdopted),
     unmanaged: findUnmanaged(declared, steps),
   };
+}
+
+/** Only a warning: without the cluster, it is unknown whether the node has already been moved. */
+function findChangedAddresses(declared: Declared, steps: readonly RecordedStep[]): Finding[] {
+  return steps.flatMap(({ input }) => {
+    if (input.kind !== "config") return [];
+    const { hostname, address, generation } = input.node;
+    const node = declared.nodes.find((other) => other.hostname === hostname);
+    if (!node || node.address === address || node.generation > generation) return [];
+    return [{ hostnames: [hostname], message: describeMove(address, node.address) }];
+  });
 }
 
 /** A node still has the value of a reference that is no longer declared. */

@@ -2,6 +2,7 @@
 import { X509Certificate } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { parse } from "yaml";
+import { httpFetch } from "../../clients/http.ts";
 import { Talosctl } from "../../clients/talosctl.ts";
 import { secret, serve, signal, type Values } from "./plugin.ts";
 
@@ -24,7 +25,7 @@ serve({
     if (preview) return {};
     if (type === kubeconfig) return fetchKubeconfig(inputs);
     if (type !== schematic) throw new Error(`the lab's plugin has no ${type}`);
-    const answer = await fetch(`${imageFactory}/schematics`, {
+    const answer = await httpFetch(`${imageFactory}/schematics`, {
       method: "POST",
       body: inputs.schematic,
       signal,

@@ -19,8 +19,9 @@ import {
   isMemberOf,
   readMembership,
 } from "../etcd.ts";
-import { identify } from "../observe.ts";
+import { identify, locate } from "../observe.ts";
 import { foreignRefusal } from "../plan-node.ts";
+import type { Operation } from "../plan-types.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
 import { tryAnnotate } from "./change.ts";
 import { sendConfig, sendConfigOnce } from "./send-config.ts";
@@ -33,16 +34,17 @@ export async function installNode(
   context: Context,
   node: NodeSpec,
   config: string,
-  isReinstall: boolean,
+  { reinstall: isReinstall, maintenanceAddress }: Extract<Operation, { type: "install" }>,
 ): Promise<"installing" | "started"> {
+  const machine = { ...node, address: maintenanceAddress ?? node.address };
   const existing = await waitFor(context, `the disks of ${nameOf(node)}`, () =>
-    inspectDisks(context, node),
+    inspectDisks(context, machine),
   );
   const etcd = isControlPlane(node)
     ? await checkEtcdCanGrow(context, node, existing !== undefined)
     : "absent";
   if (existing)
-    assertReusable(node, existing, {
+    assertReusable(machine, existing, {
       joinsEtcd: etcd !== "absent",
       isOwnData: isReinstall || etcd === "knows-node",
     });
@@ -56,7 +58,7 @@ export async function installNode(
       : `installing Talos on ${node.hostname}, erasing ${node.installDisk}`,
   );
   context.report({ type: "phase", phase: "installing" });
-  await sendFirstConfig(context, node, firstConfig);
+  await sendFirstConfig(context, node, machine.address, firstConfig);
   context.report({ type: "changed", change: { type: "install" } });
 
   if (isReinstall) {
@@ -90,11 +92,11 @@ export async function finishInstall(
 /** @throws {RetryableError} Says what a machine is doing instead of running its installed Talos. */
 export async function assertInstalled(context: Context, node: NodeRef): Promise<void> {
   const probe = await context.talos.probe(node.address);
-  const found = probe === "trusted" ? undefined : await identify(context, node, probe);
+  const found = probe === "trusted" ? undefined : await locate(context, node, probe);
   if (found?.state === "foreign") throw new RetryableError(foreignRefusal);
   if (found?.state === "unreachable") throw new RetryableError(found.reason);
   if (found?.state === "maintenance") {
-    await inspectDisks(context, node);
+    await inspectDisks(context, { ...node, address: found.address ?? node.address });
     throw new InMaintenanceError("it is in maintenance mode");
   }
 
@@ -213,8 +215,12 @@ function assertReusable(
 }
 
 /** An older Talos starts without the user's patches, and a worker with a throwaway CA. */
-function whyPlainConfigFails({ machineConfig }: NodeSpec, isKnown: boolean): string | undefined {
+function whyPlainConfigFails(
+  { machineConfig, address, maintenanceAddress }: NodeSpec,
+  isKnown: boolean,
+): string | undefined {
   if (isKnown) return "is too old to rejoin the cluster as this node";
+  if (address === maintenanceAddress) return "would start without the static address";
   const declaresSystemVolumes = [...documentsIn(machineConfig).values()].some((document) =>
     valueAt(document, "kind") === "VolumeConfig"
       ? valueAt(document, "encryption") || valueAt(document, "provisioning")
@@ -225,12 +231,17 @@ function whyPlainConfigFails({ machineConfig }: NodeSpec, isKnown: boolean): str
     : undefined;
 }
 
-function sendFirstConfig(context: Context, node: NodeSpec, config: string): Promise<void> {
+function sendFirstConfig(
+  context: Context,
+  node: NodeSpec,
+  address: string,
+  config: string,
+): Promise<void> {
   let wasSent = false;
   return waitFor(context, `${nameOf(node)} to take its first config`, async () => {
     if (wasSent && (await identify(context, node)).state === "configured") return;
     wasSent = true;
-    await sendConfigOnce(context, node, config, { mode: "maintenance" });
+    await sendConfigOnce(context, { ...node, address }, config, { mode: "maintenance" });
   });
 }
 

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { hostOf } from "../../clients/address.ts";
 import { readKubeconfig } from "../../clients/credentials.ts";
 import { Helm } from "../../clients/helm.ts";
 import { Kubernetes } from "../../clients/kubernetes.ts";
@@ -8,7 +9,7 @@ import type { InstallClients } from "./releases.ts";
 export function connect(kubeconfig: string): InstallClients {
   const { server, ...credentials } = readKubeconfig(kubeconfig);
   return {
-    api: new Kubernetes(new URL(server).hostname, credentials),
+    api: new Kubernetes(hostOf(server), credentials),
     helm: new Helm(server, credentials),
     sleep,
   };

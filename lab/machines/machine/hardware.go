@@ -104,16 +104,38 @@ func (b *boot) describeHardware() error {
 		}
 
 		if ofType == "links" {
-			address := network.NewAddressStatus(network.NamespaceName, found[0].Metadata().ID()+"/"+b.Address.String())
-			address.TypedSpec().Address, address.TypedSpec().LinkName = netip.PrefixFrom(b.Address, 24), found[0].Metadata().ID()
-
-			if _, err := b.put(address); err != nil {
+			if err := b.describeLease(found[0].Metadata().ID()); err != nil {
 				return err
 			}
 		}
 	}
 
 	return b.describeSelected()
+}
+
+// describeLease publishes what DHCP would provide: an address, and a router that also serves DNS.
+func (b *boot) describeLease(link string) error {
+	prefix := netip.PrefixFrom(b.Address, 24)
+	router := prefix.Masked().Addr().Next()
+
+	address := network.NewAddressStatus(network.NamespaceName, link+"/"+b.Address.String())
+	address.TypedSpec().Address, address.TypedSpec().LinkName = prefix, link
+
+	route := network.NewRouteStatus(network.NamespaceName, "default")
+	*route.TypedSpec() = network.RouteStatusSpec{
+		Family: nethelpers.FamilyInet4, Table: nethelpers.TableMain, Gateway: router, OutLinkName: link,
+	}
+
+	resolvers := network.NewResolverStatus(network.NamespaceName, network.ResolverID)
+	resolvers.TypedSpec().DNSServers = []netip.Addr{router}
+
+	for _, status := range []resource.Resource{address, route, resolvers} {
+		if _, err := b.put(status); err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // describeSelected puts the disk that the machine's config will ask for by its name.

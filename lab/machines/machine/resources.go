@@ -43,6 +43,7 @@ var resourceTypes = []meta.ResourceWithRD{
 	&runtime.ExtensionStatus{}, &runtime.MachineStatus{}, &runtime.PlatformMetadata{}, &runtime.SecurityState{}, &runtime.UnattendedInstallStatus{}, &runtime.Version{},
 	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{},
 	&hardware.MemoryModule{}, &hardware.PCIDevice{}, &hardware.Processor{}, &hardware.SystemInformation{}, &network.AddressStatus{}, &network.LinkStatus{},
+	&network.RouteStatus{}, &network.ResolverStatus{},
 }
 
 func newState() (state.State, error) {

@@ -28,7 +28,7 @@ describe("a mistake in a stack file is told with its place and what to do", () =
     [
       "an address",
       { nodes: [{ ...c1, address: "10.0.0" }, w1] },
-      'nodes[0].address: "10.0.0": expected an IPv4 address',
+      'nodes[0].address: "10.0.0": expected an IP address',
     ],
     [
       "a partition",

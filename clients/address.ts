@@ -1,0 +1,37 @@
+/**
+ * IP addresses as text. An IPv6 address has many spellings, so addresses are normalized where they
+ * enter the program. After that, `===` compares them.
+ */
+import { BlockList, isIP, isIPv6, SocketAddress } from "node:net";
+
+/**
+ * Returns the canonical form of an IPv6 address, which is also what Talos and Kubernetes print.
+ * IPv4 addresses and DNS names are returned unchanged.
+ *
+ * @see https://www.rfc-editor.org/rfc/rfc5952
+ */
+export function normalizeAddress(host: string): string {
+  return isIPv6(host) ? new SocketAddress({ address: host, family: "ipv6" }).address : host;
+}
+
+/** Returns `10.0.0.1:6443`, or `[fd00::1]:6443` for IPv6. */
+export function hostPort(host: string, port: number | string): string {
+  return isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+/** Returns a URL's DNS name or normalized address, without brackets. Empty if it is no URL. */
+export function hostOf(url: string | URL): string {
+  return normalizeAddress(URL.parse(String(url))?.hostname.replace(/^\[|\]$/g, "") ?? "");
+}
+
+/** Whether an address is in a subnet, given as a CIDR or one address. False if either is invalid. */
+export function subnetContains(subnet: string, address: string): boolean {
+  const [family, bits] = isIPv6(address) ? (["ipv6", 128] as const) : (["ipv4", 32] as const);
+  const [network = "", prefix = String(bits)] = subnet.split("/");
+  if (!isIP(address) || isIP(network) !== isIP(address)) return false;
+  if (!/^\d+$/.test(prefix) || Number(prefix) > bits) return false;
+
+  const list = new BlockList();
+  list.addSubnet(network, Number(prefix), family);
+  return list.check(address, family);
+}

@@ -1,0 +1,85 @@
+/** Checks that a node will be reachable at its declared address. */
+import { isIP } from "node:net";
+import { subnetContains } from "../clients/address.ts";
+import type { KubernetesNode } from "../clients/kubernetes-types.ts";
+import { addressOfCidr, enablesDhcp, staticAddressesIn, staticCidrsIn } from "../config/network.ts";
+import type { ReadContext } from "./context.ts";
+import type { NodeSpec } from "./declared.ts";
+import { internalAddressesOf } from "./kubernetes.ts";
+import type { Subject, UnreachableNode } from "./observe.ts";
+import { orUnknown } from "./wait.ts";
+
+/** The page that explains how to change a node's address. */
+export const moveGuide = "docs/guides/static-addresses.md#move-a-running-node";
+
+/** Explains the manual steps. A node that moves cannot be rolled back over the old connection. */
+export const describeMove = (from: string, to: string) =>
+  `pulumi up does not move a running node from ${from} to ${to}. One node at a time: replace ` +
+  `the address with talosctl -e ${from} -n ${from} edit machineconfig, declare the new one in ` +
+  `the stack file and in the patch, and run pulumi up. See ${moveGuide}`;
+
+/**
+ * Checks that the first config of a machine leaves it at its declared address.
+ *
+ * @param current - Where the machine is in maintenance mode.
+ */
+export function checkFirstAddress(
+  { machineConfig, address }: NodeSpec,
+  current: string,
+): { refusal?: string; warning?: string } {
+  const assigned = staticAddressesIn(machineConfig).filter(
+    (other) => isIP(other) === isIP(address),
+  );
+  if (assigned.includes(address) || (assigned.length === 0 && current === address)) return {};
+  if (enablesDhcp(machineConfig)) return {};
+
+  if (current !== address) {
+    const refusal =
+      `it is at ${current}, and no patch assigns it ${address}. Add one, or set ` +
+      `address: ${current}. See docs/guides/static-addresses.md`;
+    return { refusal };
+  }
+  // This is no refusal, because the declared address may be translated by NAT.
+  const warning =
+    `its config assigns ${assigned.join(", ")}, but not ${address}, where phoebe will look for ` +
+    `it. If it moves, set address: ${assigned[0]} and maintenanceAddress: ${address}`;
+  return { warning };
+}
+
+/** Refuses a config that replaces the address at which a running node is reached. */
+export function findMoveRefusals({ machineConfig, address }: NodeSpec, active: string): string[] {
+  if (staticAddressesIn(machineConfig).includes(address)) return [];
+  const before = staticAddressesIn(active);
+  const replacement = staticCidrsIn(machineConfig)
+    .filter((cidr) => !before.includes(addressOfCidr(cidr)))
+    .find((cidr) => before.includes(address) || subnetContains(cidr, address));
+  // A DHCP reservation may still provide the address. If not, try mode reverts the change.
+  if (!replacement || enablesDhcp(machineConfig)) return [];
+  return [describeMove(address, addressOfCidr(replacement))];
+}
+
+/** Looks for an unreachable node at its other known addresses, to report the likely cause. */
+export async function explainUnreachable(
+  { talos }: ReadContext,
+  node: Subject,
+  found: UnreachableNode,
+  object: KubernetesNode | undefined,
+): Promise<UnreachableNode> {
+  const registered = object ? internalAddressesOf(object) : [];
+  if (registered.includes(node.address)) return found;
+  const assignsAddress = (config = "") => staticAddressesIn(config).includes(node.address);
+  const isStatic = assignsAddress(node.machineConfig);
+
+  for (const other of registered.concat(node.maintenanceAddress ?? [])) {
+    if ((await talos.probe(other)) !== "trusted") continue;
+    if ((await orUnknown(talos.hostname(other))) !== node.hostname) continue;
+    const configs = await orUnknown(talos.configs(other));
+    const isMove = isStatic && configs && !assignsAddress(configs.active);
+    const reason = `${found.reason}; it answers at ${other}`;
+    return { ...found, reason, movesFrom: isMove ? other : undefined };
+  }
+
+  if (object || node.maintenanceAddress || !isStatic) return found;
+  const hint = "if it is a new machine, set maintenanceAddress to its DHCP address";
+  return { ...found, reason: `${found.reason}; ${hint}` };
+}
