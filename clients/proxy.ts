@@ -20,7 +20,7 @@ const defaultPorts: Record<string, number> = {
 export const portOf = (url: URL) => Number(url.port || defaultPorts[url.protocol]);
 
 const readVariable = (env: NodeJS.ProcessEnv, name: string) =>
-  env[name.toLowerCase()] || env[name] || "";
+  env[name] || env[name.toLowerCase()] || "";
 
 /** Whether the environment names a proxy for any destination. */
 export const hasProxy = (env = process.env) =>

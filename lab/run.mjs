@@ -42,7 +42,6 @@ if (!isInstalled()) {
 
 const [script, ...args] = process.argv.slice(2);
 const bin = join(root, "node_modules/.bin");
-// Downloads go through a proxy where the environment names one.
 const env = {
   ...process.env,
   PATH: `${bin}:${process.env.PATH}`,

@@ -133,8 +133,11 @@ const configModes = {
 /** One line, such as `Talos 1.14.0 → 1.14.1: reboots`. */
 export function describeOperation(operation: Operation): string {
   switch (operation.type) {
-    case "install":
-      return `${operation.reinstall ? "reinstalls" : "new: installs"} Talos, erasing ${operation.disk}`;
+    case "install": {
+      const { maintenanceAddress } = operation;
+      const location = maintenanceAddress ? ` on the machine at ${maintenanceAddress}` : "";
+      return `${operation.reinstall ? "reinstalls" : "new: installs"} Talos${location}, erasing ${operation.disk}`;
+    }
     case "finish-install":
       return `retries installing Talos, erasing ${operation.disk}${operation.error ? ` (it cannot install Talos: ${operation.error})` : ""}`;
     case "upgrade": {

@@ -54,7 +54,7 @@ export function planWithRecord(
     comparedWith: usesRecord ? "record" : "cluster",
     warnings: [...result.warnings, ...(usesRecord ? findChangedAddresses(declared, steps) : [])],
     storageProblems: run.plan.storageProblems,
-    adopted: declared.nodes.map((hostname) => hostname).filter(isAdopted),
+    adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
     unmanaged: findUnmanaged(declared, steps),
   };
 }

@@ -48,7 +48,7 @@ export function rewriteApi(pattern: RegExp, rewrite: (answer: Json) => Json): vo
 /** Until the test ends, rewrites the answers of a Talos call. */
 export function rewriteTalos<
   Method extends keyof TalosClient,
-  Answer = Awaited<ReturnType<TalosClient[Method]>>,
+  Answer = Awaited<ReturnType<Required<TalosClient>[Method]>>,
 >(method: Method, rewrite: (answer: NoInfer<Answer>) => NoInfer<Answer>): void {
   const prototype: Json = FakeTalos.prototype;
   const original = prototype[method];

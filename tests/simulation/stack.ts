@@ -13,6 +13,7 @@ import { baseConfig, type Patch, patchConfig, referencedSecret } from "./model/m
 export interface StackNode {
   hostname: string;
   address: string;
+  maintenanceAddress?: string;
   role: Role;
   paused: boolean;
   generation: number;
@@ -82,6 +83,7 @@ export class Stack {
     return {
       hostname,
       address,
+      maintenanceAddress: this.node(hostname).maintenanceAddress,
       role,
       paused,
       generation,

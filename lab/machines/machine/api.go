@@ -193,6 +193,15 @@ func (b *boot) route(ctx context.Context, method string) (proxy.Mode, []proxy.Ba
 	return proxy.One2One, []proxy.Backend{target{b, append(md.Get("node"), b.Address.String())[0]}}, nil
 }
 
+// hasAddress reports whether a call for an address is meant for this node. A machine listens on one
+// loopback address only, so machine.certSANs stands in for the other addresses of a real one.
+func (b *boot) hasAddress(address string) bool {
+	cfg := b.config()
+
+	return address == b.Address.String() ||
+		cfg != nil && !strings.HasPrefix(address, "127.") && slices.Contains(cfg.Machine().Security().CertSANs(), address)
+}
+
 // target is a node that a call names.
 type target struct {
 	from    *boot
@@ -203,7 +212,7 @@ func (t target) String() string { return t.address }
 
 // GetConnection reaches the node, or fails as the network or that node's certificate would have it.
 func (t target) GetConnection(ctx context.Context, _ string) (context.Context, *grpc.ClientConn, error) {
-	if t.address == t.from.Address.String() {
+	if t.from.hasAddress(t.address) {
 		return ctx, t.from.local, nil
 	}
 
@@ -213,7 +222,7 @@ func (t target) GetConnection(ctx context.Context, _ string) (context.Context, *
 
 	for _, m := range t.from.lab.Machines() {
 		other := m.booted()
-		if other == nil || m.Address.String() != t.address || !other.isReachable() {
+		if other == nil || !other.hasAddress(t.address) || !other.isReachable() {
 			continue
 		}
 

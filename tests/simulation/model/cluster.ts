@@ -60,7 +60,9 @@ export class Cluster {
   }
 
   machineAt(address: string): Machine | undefined {
-    return this.machines.find((machine) => machine.address === address);
+    return this.machines.find(
+      (machine) => ((!machine.active && machine.dhcpAddress) || machine.address) === address,
+    );
   }
 
   memberOf(machine: Machine): Member | undefined {

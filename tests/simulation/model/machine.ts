@@ -41,6 +41,8 @@ export function parseInstaller(installer: string): Image {
 export class Machine {
   readonly hostname: string;
   readonly address: string;
+  /** If set, the machine is here instead of at `address` while it has no config. */
+  dhcpAddress?: string;
   readonly faults = new Set<MachineFault>();
   /** When something other than the product last harmed the machine. */
   faultedAt = 0;

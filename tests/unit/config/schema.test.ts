@@ -36,6 +36,27 @@ describe("a mistake in a stack file is told with its place and what to do", () =
       "expected a whole disk; this is a partition",
     ],
     ["an address twice", { nodes: [c1, { ...w1, address: c1.address }] }, "nodes[1].address: "],
+    [
+      "two spellings of one IPv6 address",
+      {
+        nodes: [
+          { ...c1, address: "fd00::1" },
+          { ...w1, address: "FD00:0::01" },
+        ],
+      },
+      "is already used by nodes[0]",
+    ],
+    [
+      "an IPv6 worker as endpoint",
+      { endpoint: "https://[FD00:0::2]:6443", nodes: [c1, { ...w1, address: "fd00::2" }] },
+      "is the address of the worker w1",
+    ],
+    ["an IPv6 endpoint without brackets", { endpoint: "https://fd00::8:6443" }, "[fd00::8]:6443"],
+    [
+      "another node's address as maintenanceAddress",
+      { nodes: [c1, { ...w1, maintenanceAddress: c1.address }] },
+      "is already an address of c1",
+    ],
     ["no control plane", { nodes: [w1] }, "no node has the role controlplane"],
     [
       "a worker as endpoint",
@@ -119,3 +140,13 @@ test.each([
   const cluster = parseCluster({ ...values, nodes, allowSchedulingOnControlPlanes });
   expect(cluster.allowSchedulingOnControlPlanes).toBe(expected);
 });
+
+test.each(["v1.13", "v1.14"])(
+  "an IPv6 endpoint renders with contract %s",
+  async (talosContract) => {
+    const endpoint = "https://[fd00::8]:6443";
+    const settings = { ...values, endpoint, talosContract, patches: undefined };
+    const { configs } = await readStack(project(), "Pulumi.home.yaml", settings);
+    expect(configs.get("c1")).toContain(`endpoint: ${endpoint}`);
+  },
+);

@@ -199,10 +199,18 @@ describe("two stacks with the same secrets are refused", () => {
   const stack = (secrets?: string) =>
     `config:\n  phoebe:clusterName: x\n${secrets ? `  phoebe:secrets: ${secrets}\n` : ""}`;
   test.each<[string, Record<string, string>, SecretsSource]>([
-    ["by the same file", { "Pulumi.a.yaml": stack(), "Pulumi.b.yaml": stack() }, "talsecret.yaml"],
+    [
+      "by the same file",
+      { "Pulumi.a.yaml": stack(), "Pulumi.b.yaml": stack() },
+      "stacks/x/talsecret.yaml",
+    ],
     [
       "by the same references in another file",
-      { "Pulumi.a.yaml": stack(), "Pulumi.b.yaml": stack("b.yaml"), "b.yaml": secretsFile },
+      {
+        "Pulumi.a.yaml": stack("talsecret.yaml"),
+        "Pulumi.b.yaml": stack("b.yaml"),
+        "b.yaml": secretsFile,
+      },
       "b.yaml",
     ],
     [

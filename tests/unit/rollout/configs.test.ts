@@ -6,13 +6,10 @@ import { changesBetween } from "../../../config/machine-config.ts";
 import { generateSecrets } from "../../../config/render.ts";
 import { parseCluster } from "../../../config/schema.ts";
 import { type Bundle, bundleValues } from "../../../config/secrets.ts";
+import { checkFirstAddress } from "../../../rollout/addresses.ts";
 import { hashProtectedSettings, livePartOf, needsTry } from "../../../rollout/config-changes.ts";
 import type { NodeSpec } from "../../../rollout/declared.ts";
-import {
-  checkVirtualIps,
-  findDependencyWarnings,
-  findFirstAddressWarnings,
-} from "../../../rollout/dependencies.ts";
+import { checkVirtualIps, findDependencyWarnings } from "../../../rollout/dependencies.ts";
 import {
   controlPlaneVersionsIn,
   keepKubernetesVersions,
@@ -167,7 +164,15 @@ describe("what the cluster relies on", () => {
   });
 
   test("a first config that moves a machine away from its address gets a warning", () => {
-    expect(findFirstAddressWarnings(nodeWith(link("192.0.2.12")))).toHaveLength(1);
-    expect(findFirstAddressWarnings(nodeWith(link(address)))).toEqual([]);
+    expect(checkFirstAddress(nodeWith(link("192.0.2.12")), address)).toHaveProperty("warning");
+    expect(checkFirstAddress(nodeWith(link(address)), address)).toEqual({});
   });
+});
+
+test("an IPv6 virtual IP is recognized as the endpoint in any spelling", () => {
+  const base =
+    "version: v1alpha1\ncluster: { controlPlane: { endpoint: 'https://[fd00::8]:6443' } }\n";
+  const withVip = (name: string) => `${base}---\nkind: Layer2VIPConfig\nname: ${name}\n`;
+  expect(checkVirtualIps([withVip("FD00:0::8")], [base]).refusals).toHaveLength(1);
+  expect(checkVirtualIps([withVip("FD00:0::8")], [withVip("fd00::8")]).refusals).toEqual([]);
 });

@@ -1,0 +1,109 @@
+/** Machines that have one address from DHCP, and another from their config. */
+import { expect, test } from "vitest";
+import { converge, expectStopped, previewText, smallCluster } from "./helpers.ts";
+import { noAnswer } from "./model/process.ts";
+import { Simulation } from "./simulation.ts";
+
+const link = (address: string) => ({
+  apiVersion: "v1alpha1",
+  kind: "LinkConfig",
+  name: "eth0",
+  addresses: [{ address: `${address}/24` }],
+});
+
+/** Gives a node a static address, and its machine a different DHCP lease, which is returned. */
+function makeStatic(sim: Simulation, hostname: string): string {
+  const node = sim.stack.node(hostname);
+  const lease = node.address.replace(/\d+$/, "1$&");
+  sim.machine(hostname).dhcpAddress = lease;
+  node.maintenanceAddress = lease;
+  sim.stack.patch(link(node.address), hostname);
+  return lease;
+}
+
+async function clusterWithNewWorker(): Promise<Simulation> {
+  const sim = await smallCluster();
+  sim.addNode("w2");
+  makeStatic(sim, "w2");
+  return sim;
+}
+
+test.each(["empty", "used"])("%s machines are installed at their DHCP addresses", async (kind) => {
+  const sim = new Simulation({ controlPlane: 3, workers: 1 });
+  for (const { hostname } of sim.stack.nodes) {
+    makeStatic(sim, hostname);
+    if (kind === "used") sim.makeUsed(hostname);
+  }
+  expect(await previewText(sim)).toContain("the machine at 192.0.2.111");
+  await converge(sim);
+
+  for (const node of sim.stack.nodes) node.maintenanceAddress = undefined;
+  expect((await converge(sim)).changes).toEqual([]);
+});
+
+test("the installation continues if the machine moves before it acknowledges its config", async () => {
+  const sim = await clusterWithNewWorker();
+  sim.after("applyConfig w2", () => {
+    throw noAnswer;
+  });
+  await converge(sim);
+});
+
+test("a run that was killed after the first config is resumed at the static address", async () => {
+  const sim = await clusterWithNewWorker();
+  sim.after("applyConfig w2", () => sim.kill());
+  expect((await sim.up()).outcome).toBe("killed");
+  await converge(sim);
+});
+
+test("a first config that does not assign the declared address is refused", async () => {
+  const sim = await clusterWithNewWorker();
+  sim.stack.node("w2").patches = [link("192.0.2.99")];
+  expectStopped(await sim.up(), "it is at 192.0.2.122, and no patch assigns it 192.0.2.22");
+});
+
+test("an older Talos on the disk is refused, since it would stay at the DHCP address", async () => {
+  const sim = await clusterWithNewWorker();
+  sim.makeUsed("w2", "v1.13.0");
+  expectStopped(await sim.up(), /without the static address.*talosctl -n 192.0.2.122 wipe/);
+});
+
+test.each([
+  ["192.0.2.122", "set address: 192.0.2.22 and maintenanceAddress: 192.0.2.122"],
+  ["192.0.2.22", "set maintenanceAddress to its DHCP address"],
+])("if only %s is declared, the preview explains maintenanceAddress", async (address, advice) => {
+  const sim = await clusterWithNewWorker();
+  Object.assign(sim.stack.node("w2"), { address, maintenanceAddress: undefined });
+  expect((await previewText(sim)).replace(/\s+/g, " ")).toContain(advice);
+});
+
+test("another machine that inherits the DHCP lease of an unreachable node is not erased", async () => {
+  const sim = await clusterWithNewWorker();
+  await converge(sim);
+  sim.addNode("w3").dhcpAddress = "192.0.2.122";
+  sim.stack.remove("w3");
+  sim.inject("unreachable", "w2");
+  sim.loseState();
+  expectStopped(await sim.up(), "it was installed before");
+});
+
+test.each([
+  ["its patch", "192.0.2.21"],
+  ["its patch and its entry", "192.0.2.50"],
+])("moving a running node by editing %s is refused with the steps", async (_, address) => {
+  const sim = await smallCluster();
+  Object.assign(sim.stack.node("w1"), { address, patches: [link("192.0.2.50")] });
+  expectStopped(await sim.up(), /from 192.0.2.21 to 192.0.2.50.*edit machineconfig/s);
+});
+
+test("the preview gives the steps for moving the only node", async () => {
+  const sim = await smallCluster({ workers: 0 });
+  sim.stack.node("c1").address = "192.0.2.50";
+  expect(await previewText(sim)).toContain("#move-a-running-node");
+});
+
+test("a running node can make its DHCP address static", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch(link("192.0.2.21"), "w1");
+  await converge(sim);
+});
