@@ -13,7 +13,6 @@ export function findConflicts(cluster: Cluster): Problem[] {
     ...checkRoles(cluster),
     ...checkEndpoint(cluster),
     ...checkVersions(cluster),
-    ...checkInstallDisks(cluster),
   ];
 }
 
@@ -67,21 +66,6 @@ function* checkVersions(cluster: Cluster): Generator<Problem> {
       `is newer than talosVersion ${talosVersion}; ` +
       "use the version that the cluster was created with";
     yield { path: "talosContract", value: talosContract, repair };
-  }
-}
-
-function* checkInstallDisks({ nodes, talosContract }: Cluster): Generator<Problem> {
-  const usesExpressions = minorOf(talosContract) >= minorOf("v1.14");
-  const repair = usesExpressions
-    ? "with contract v1.14 or newer, use an expression such as disk.serial == 'S6B0NX0W'"
-    : "with a contract before v1.14, use a selector such as { serial: S6B0NX0W }";
-
-  for (const [index, { installDisk }] of nodes.entries()) {
-    const isSupported =
-      typeof installDisk === "string"
-        ? usesExpressions || installDisk.startsWith("/")
-        : !usesExpressions;
-    if (!isSupported) yield { path: `nodes[${index}].installDisk`, value: installDisk, repair };
   }
 }
 

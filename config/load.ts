@@ -65,9 +65,9 @@ export async function readStack(
   const errors = new Errors();
   const schematics = errors.read(() => readSchematics(root, cluster));
   const images = new Map(
-    [...(schematics ?? [])].map(([hostname, schematic]) => [
-      hostname,
-      installerImage(cluster, schematic),
+    cluster.nodes.map((node) => [
+      node.hostname,
+      installerImage({ ...cluster, ...node }, schematics?.get(node.hostname) ?? { id: "" }),
     ]),
   );
   const patches = errors.read(() => readPatches(root, cluster, images));
@@ -152,7 +152,10 @@ export async function openStack(
     // Parsing blocks the event loop, which requests that are under way need.
     await setImmediate();
     const rendered = stack.configs.get(node.hostname) ?? "";
-    return [node.hostname, await fillConfig(node, rendered, bundle, values)] as const;
+    return [
+      node.hostname,
+      await fillConfig({ platform: stack.platform, ...node }, rendered, bundle, values),
+    ] as const;
   });
   return {
     ...stack,
@@ -171,7 +174,13 @@ function inPatches<T>(
   patches: ReadonlyMap<string, readonly Patch[]>,
   find: (file: string, text: string) => T[],
 ): T[] {
-  const files = new Map([...patches.values()].flat().map(({ file, text }) => [file, text]));
+  // A base patch is generated, and holds no secret.
+  const files = new Map(
+    [...patches.values()]
+      .flat()
+      .filter(({ forms }) => !forms)
+      .map(({ file, text }) => [file, text]),
+  );
   return [...files].flatMap(([file, text]) => find(file, text));
 }
 

@@ -1,3 +1,4 @@
+/** Parses and compares machine configs, and classifies their differences. */
 import { isDeepStrictEqual } from "node:util";
 import { type Document, parseAllDocuments, visit } from "yaml";
 import { type Difference, diffTrees } from "./diff.ts";
@@ -15,8 +16,7 @@ export interface Change extends Difference {
   readonly name?: string;
 }
 
-const maxCachedConfigs = 1024;
-const cachedDocuments = new Map<string, Documents>();
+const maxCacheEntries = 4096;
 const cachedChanges = new WeakMap<Documents, WeakMap<Documents, readonly Change[]>>();
 
 /**
@@ -35,6 +35,7 @@ export function changesBetween(before: string, after: string): Change[] {
 function diffDocuments(old: Documents, wanted: Documents): Change[] {
   return [...new Set([...old.keys(), ...wanted.keys()])].flatMap((id) => {
     const [before, after] = [old.get(id), wanted.get(id)];
+    if (before === after) return [];
     if (id === "") return diffTrees(before, after);
 
     const [kind = ""] = id.split(" ");
@@ -45,68 +46,78 @@ function diffDocuments(old: Documents, wanted: Documents): Change[] {
   });
 }
 
-/** Parses and normalizes a machine config. The result is cached, so callers must not modify it. */
-export function documentsIn(config: string): Documents {
-  const cached = cachedDocuments.get(config);
-  if (cached) return cached;
-
-  const documents = normalizeDocuments(contentsIn(config));
-  if (cachedDocuments.size >= maxCachedConfigs) cachedDocuments.clear();
-  cachedDocuments.set(config, documents);
-  return documents;
+function memoize<Key, Value>(compute: (key: Key) => Value): (key: Key) => Value {
+  const cache = new Map<Key, Value>();
+  return (key) => {
+    if (cache.size >= maxCacheEntries) cache.clear();
+    if (!cache.has(key)) cache.set(key, compute(key));
+    return cache.get(key) as Value;
+  };
 }
+
+/** Parses and normalizes a machine config. The result is cached, so callers must not modify it. */
+export const documentsIn = memoize((config: string) => normalizeDocuments(contentsIn(config)));
+
+const normalizeLegacy = memoize((content: unknown) => withoutUnsetFields(content));
 
 /** Removes the empty values that mean nothing to Talos. */
 export function normalizeDocuments(documents: Documents): Documents {
   return new Map(
-    [...documents].map(([id, content]) => [id, id === "" ? withoutUnsetFields(content) : content]),
+    [...documents].map(([id, content]) => [id, id === "" ? normalizeLegacy(content) : content]),
   );
 }
 
-/** Parses a machine config's documents exactly as they are written. */
-export function contentsIn(config: string): Map<string, unknown> {
-  const documents = (parseAllDocuments(config, { logLevel: "silent" }) as Document[]).map(
-    (document) => {
-      visit(document, {
-        Scalar(_, node) {
-          // Go writes texts without quotes that JavaScript takes for a number, such as the serial 2239E6723512.
-          if (typeof node.value === "number" && Math.abs(node.value) > Number.MAX_SAFE_INTEGER)
-            node.value = node.source;
-        },
-      });
-      return document.toJS() as unknown;
-    },
-  );
-  const nameOf = ({ kind, name }: Record<string, unknown>) =>
-    [kind, name].filter((part) => typeof part === "string").join(" ");
-  return new Map(documents.filter(isMapping).map((content) => [nameOf(content), content]));
+/** Parses a machine config's documents as they are written. Callers must not modify them. */
+export function contentsIn(config: string): Documents {
+  // Nodes have most documents in common, so each distinct one is parsed only once.
+  const documents = config.split(/(?<=\n)---\n/).flatMap(parseChunk);
+  return new Map(documents.filter(isMapping).map((content) => [documentId(content), content]));
 }
 
-/** Where changes are, for people: three keys at most, and no value, since any value may be a secret. */
+/** Returns a document's key in {@link Documents}. */
+export const documentId = ({ kind, name }: { kind?: unknown; name?: unknown }) =>
+  [kind, name].filter((part) => typeof part === "string").join(" ");
+
+const parseChunk = memoize((text: string): unknown[] =>
+  (parseAllDocuments(text, { logLevel: "silent" }) as Document[]).map((document) => {
+    visit(document, {
+      Scalar(_, node) {
+        // Go leaves strings unquoted that JavaScript reads as numbers, such as 2239E6723512.
+        if (typeof node.value === "number" && Math.abs(node.value) > Number.MAX_SAFE_INTEGER)
+          node.value = node.source;
+      },
+    });
+    return document.toJS();
+  }),
+);
+
+/** Returns the changed paths, cut to three keys. Values are left out: any may be a secret. */
 export function placesOf(changes: readonly Change[]): string[] {
   return [...new Set(changes.map(({ path }) => path.slice(0, 3).join(".")))];
 }
 
-interface Later {
+/** A setting that Talos reads only at boot. */
+interface RebootRule {
+  /** A dotted path, in which `*` matches any key. */
   readonly at: string;
-  /** Adding to what is there takes effect at once. */
+  /** `added` if additions take effect immediately. */
   readonly unless?: string;
-  /** The last Talos minor version of which this is so. */
+  /** The last Talos minor version to which the rule applies. */
   readonly until?: string;
 }
 
 /**
- * The changes that take effect only after a reboot. From Talos 1.14 on a node applies everything, and does not say
- * what waits for one. An older node refuses to apply what is not in its own list.
+ * Returns the changes that take effect only after a reboot. Talos 1.14 accepts every change without
+ * reporting which those are. Older versions refuse live changes that are not on their allowlist.
  */
 export function needingReboot(changes: readonly Change[], talosVersion: string): Change[] {
   const appliesAll = minorOf(talosVersion) >= minorOf("v1.14");
-  const later = (table.later.places as readonly Later[]).filter(
+  const rules = (table.later.places as readonly RebootRule[]).filter(
     ({ until }) => !until || minorOf(talosVersion) <= minorOf(until),
   );
   return changes.filter((change) => {
     const { path } = change;
-    const rule = later.find(
+    const rule = rules.find(
       ({ at }) => covers(at, path) || (path.length === 1 && at.startsWith(`${path[0]}.`)),
     );
     if (rule) return takesEffectLater(rule, change);
@@ -115,11 +126,11 @@ export function needingReboot(changes: readonly Change[], talosVersion: string):
   });
 }
 
-/** Whether only an installation of Talos reads it, so that it has no effect on a node that runs. */
+/** Whether only the installer reads the changed setting, so that a running node is unaffected. */
 export const isForInstallation = ({ path }: Change) =>
   /^(machine\.install|UnattendedInstallConfig)\b/.test(path.join("."));
 
-/** Whether no program is started again for changes, and no network is touched. */
+/** Whether the changes neither restart a service nor touch the network. */
 export function restartsNothing(changes: readonly Change[]): boolean {
   return changes.every(({ path }) => table.quiet.places.some((place) => covers(place, path)));
 }
@@ -134,15 +145,15 @@ function covers(place: string, path: readonly string[]): boolean {
     .every((key, i) => (key === "*" ? path[i] !== undefined : key === path[i]));
 }
 
-function takesEffectLater({ at, unless }: Later, { path, before, after }: Change): boolean {
+function takesEffectLater({ at, unless }: RebootRule, { path, before, after }: Change): boolean {
   const [, part = ""] = at.split(".");
-  // A whole document came or went: does the part that counts differ?
+  // A whole document was added or removed, so compare only the rule's part of it.
   if (at.split(".").length > path.length) {
-    const of = (content: unknown) => (isMapping(content) ? content[part] : undefined);
-    return !isDeepStrictEqual(of(before), of(after));
+    const partOf = (content: unknown) => (isMapping(content) ? content[part] : undefined);
+    return !isDeepStrictEqual(partOf(before), partOf(after));
   }
   if (unless !== "added") return true;
   if (before === undefined) return false;
   if (!Array.isArray(before) || !Array.isArray(after)) return true;
-  return before.some((old) => !after.some((one) => isDeepStrictEqual(old, one)));
+  return before.some((old) => !after.some((item) => isDeepStrictEqual(old, item)));
 }

@@ -1,172 +1,240 @@
+/** Reads the user's Talos patches, and derives each node's base patch from the stack file. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { stringify } from "yaml";
-import { ConfigError, didYouMean, Errors, type Problem } from "./errors.ts";
+import { ConfigError, didYouMean, Errors, type Problem, UserError } from "./errors.ts";
+import {
+  defaultForm,
+  deletion,
+  documentWith,
+  type Form,
+  type Forms,
+  formsOf,
+  mergeLegacyDocuments,
+  type SettingName,
+  usagesIn,
+} from "./forms.ts";
+import { type FileUsage, findFormProblems, findIdentityProblems } from "./patch-checks.ts";
 import type { Cluster, Node } from "./schema.ts";
 import { withoutSopsMetadata } from "./secrets.ts";
-import { minorOf } from "./versions.ts";
 import { parseDocuments } from "./yaml.ts";
 
-/** A patch with the file that it was read from. */
+/** A strategic merge patch. */
 export interface Patch {
+  /** Where it comes from, for messages. */
   readonly file: string;
   readonly text: string;
+  /** Only on a base patch: the forms that the node's patches choose. */
+  readonly forms?: Forms;
 }
 
-/** The folders of a node's patches, in the order in which they are merged. Add a layer here. */
-const layersOf = ({ role, hostname }: Pick<Node, "role" | "hostname">) => [
+/** A patch file, parsed once for all the nodes that use it. */
+export interface ParsedPatch extends Patch {
+  readonly documents: readonly unknown[];
+  readonly usages: readonly FileUsage[];
+}
+
+export const controlPlaneTaint = "node-role.kubernetes.io/control-plane";
+
+/** Returns the folders of a node's patches, in merge order. */
+export const layersOf = ({ role, hostname }: Pick<Node, "role" | "hostname">) => [
   "global",
   role === "controlplane" ? "controller" : "worker",
   `nodes/${hostname}`,
 ];
 
-/** Reads the patches of all nodes, by hostname, in the order in which they are merged. */
+/**
+ * Reads each node's patches, by hostname and in merge order. The first is its base patch.
+ *
+ * @throws {UserError} Lists every misplaced, malformed or conflicting patch.
+ */
 export function readPatches(
   root: string,
   cluster: Cluster,
   installerImages: ReadonlyMap<string, string>,
 ): Map<string, Patch[]> {
-  const { patches: folder = "", nodes } = cluster;
+  const { patches: folder = "" } = cluster;
+  const errors = new Errors();
+  const read = (file: string) =>
+    parsePatch({ file, text: withoutSopsMetadata(readFileSync(join(root, file), "utf8")) });
+  const parsed = listPatchFiles(root, cluster)
+    .flatMap((file) => errors.read(() => read(join(folder, file))) ?? [])
+    // talosctl refuses a patch in which everything is commented out.
+    .filter(({ documents }) => documents.some((content) => Object.keys(content ?? {}).length > 0));
+  const byFolder = Map.groupBy(parsed, ({ file }) => dirname(file));
+
+  const patches = cluster.nodes.map((node): [string, Patch[]] => {
+    const layered = layersOf(node).flatMap((layer) => byFolder.get(join(folder, layer)) ?? []);
+    const image = installerImages.get(node.hostname) ?? "";
+    return [node.hostname, errors.read(() => withBasePatch(cluster, node, image, layered)) ?? []];
+  });
+  errors.throwIfAny();
+  return new Map(patches);
+}
+
+/** Lists the patches that apply to a declared node, relative to the patches folder. */
+function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): string[] {
+  if (folder === undefined) return [];
   if (!existsSync(join(root, folder))) {
     throw new ConfigError("configuration", [
       { path: "patches", value: folder, repair: "there is no such folder" },
     ]);
   }
-  const files = (
-    folder ? readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }) : []
-  )
+  const files = readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
     .filter((file) => /\.(ya?ml|json)$/.test(file))
     .sort();
-  const layers = [...new Set(nodes.flatMap(layersOf)), "worker"];
+  const layers = [...new Set([...nodes.flatMap(layersOf), "worker"])];
+
   const problems = files.flatMap((file): Problem[] => {
-    if (file.endsWith(".json"))
-      return [{ path: join(folder, file), repair: "a patch is a YAML file" }];
+    const [path, layer] = [join(folder, file), dirname(file)];
+    if (file.endsWith(".json")) return [{ path, repair: "a patch must be a YAML file" }];
     // A node's entry may be commented out until its machine returns.
-    if (layers.includes(layerOf(file)) || /^nodes\/[^/]+$/.test(layerOf(file))) return [];
-    const hint = didYouMean(layerOf(file), layers, `; there are ${layers.join(", ")}`);
-    return [{ path: join(folder, file), repair: `no node takes patches from this folder${hint}` }];
+    if (layers.includes(layer) || /^nodes\/[^/]+$/.test(layer)) return [];
+    const hint = didYouMean(layer, layers, `; use one of ${layers.join(", ")}`);
+    return [{ path, repair: `no node takes patches from this folder${hint}` }];
   });
   if (problems.length > 0) throw new ConfigError("patches", problems);
-  const errors = new Errors();
-  const used = files.filter((file) => layers.includes(layerOf(file)));
-  const read = used.flatMap((file) => errors.read(() => readPatch(root, join(folder, file))) ?? []);
-  errors.throwIfAny();
-  return new Map(
-    nodes.map((node) => {
-      const own = {
-        file: `the patch that ${node.hostname}'s entry makes`,
-        text: basePatch(cluster, node, installerImages.get(node.hostname) ?? ""),
-      };
-      const layered = layersOf(node).flatMap((layer) =>
-        read.filter(({ file }) => dirname(file) === join(folder, layer)),
-      );
-      return [node.hostname, [own, ...layered]];
-    }),
-  );
+  return files.filter((file) => layers.includes(dirname(file)));
 }
 
-/** A file's patch, or none where everything is commented out: talosctl refuses that. */
-function readPatch(root: string, file: string): Patch[] {
-  const text = withoutSopsMetadata(readFileSync(join(root, file), "utf8"));
-  const saysNothing = parseDocuments(file, text).every(
-    ({ content }) => Object.keys(content ?? {}).length === 0,
-  );
-  return saysNothing ? [] : [{ file, text }];
+/** @throws {ConfigError} The patch is not valid YAML. */
+export function parsePatch({ file, text }: Patch): ParsedPatch {
+  const documents = parseDocuments(file, text).map(({ content }) => content);
+  return {
+    file,
+    text,
+    documents,
+    usages: usagesIn(documents).map((usage) => ({ ...usage, file })),
+  };
 }
 
-const layerOf = (file: string) => file.slice(0, Math.max(0, file.lastIndexOf("/")));
-
-/** Folders of nodes that are not declared. */
+/** Warns of patch folders for nodes that are not declared. */
 export function patchWarnings(root: string, { patches, nodes }: Cluster): Problem[] {
   if (patches === undefined) return [];
   const folder = join(patches, "nodes");
+  if (!existsSync(join(root, folder))) return [];
   const hostnames = nodes.map(({ hostname }) => hostname);
-  const unused = existsSync(join(root, folder))
-    ? readdirSync(join(root, folder)).filter((name) => !hostnames.includes(name))
-    : [];
-  return unused.map((name) => ({
-    path: join(folder, name),
-    repair: `no node is called ${name}${didYouMean(name, hostnames)}`,
-  }));
+  return readdirSync(join(root, folder))
+    .filter((name) => !hostnames.includes(name))
+    .map((name) => ({
+      path: join(folder, name),
+      repair: `no node is called ${name}${didYouMean(name, hostnames)}`,
+    }));
 }
 
 /**
- * What the stack file itself says about a node. It comes first, so that a patch can still say otherwise.
- * Talos's own CNI, kube-proxy and CoreDNS are off: they would run beside what releases bring.
+ * Puts a node's base patch before its other patches, in the forms that those choose.
+ *
+ * @throws {UserError} The patches conflict with each other or with the stack file.
  */
-export function basePatch(cluster: Cluster, node: Node, image: string): string {
-  const documents =
-    minorOf(cluster.talosContract) < minorOf("v1.14")
-      ? olderDocuments(cluster, node, image)
-      : documents114(cluster, node, image);
-  return documents.map((document) => stringify(document)).join("---\n");
+export function withBasePatch(
+  cluster: Cluster,
+  node: Node,
+  installerImage: string,
+  patches: readonly ParsedPatch[],
+): Patch[] {
+  const usages = [...installDiskUsages(node), ...patches.flatMap((patch) => patch.usages)];
+  const { talosVersion } = { ...cluster, ...node };
+  const problems = [
+    ...findIdentityProblems(node, patches),
+    ...findFormProblems(usages, talosVersion),
+  ];
+  if (problems.length > 0) throw new UserError([...new Set(problems)].join("\n"));
+  return [basePatch(cluster, node, installerImage, formsOf(usages)), ...patches];
 }
 
-const isDevice = (disk: Node["installDisk"]) =>
-  typeof disk === "string" && disk.startsWith("/dev/");
-const isLink = (disk: Node["installDisk"]) =>
-  typeof disk === "string" && disk.startsWith("/dev/disk/");
-
-/** From contract v1.14 on each setting has a document of its own, beside which the older key is an error. */
-function documents114(
-  { allowSchedulingOnControlPlanes }: Cluster,
-  { role, hostname, installDisk }: Node,
-  image: string,
-): object[] {
-  const document = (kind: string, content: object) => ({
-    apiVersion: "v1alpha1",
-    kind,
-    ...content,
-  });
-  const device = JSON.stringify(installDisk);
-  const match = !isDevice(installDisk)
-    ? installDisk
-    : isLink(installDisk)
-      ? `${device} in disk.symlinks`
-      : `disk.dev_path == ${device}`;
-  const controlPlane = [
-    document("KubeFlannelCNIConfig", { $patch: "delete" }),
-    document("KubeProxyConfig", { enabled: false }),
-    document("KubeCoreDNSConfig", { enabled: false }),
-    ...(allowSchedulingOnControlPlanes
-      ? [
-          document("KubeNodeConfig", {
-            taints: { "node-role.kubernetes.io/control-plane": { $patch: "delete" } },
-          }),
-        ]
-      : []),
-  ];
-  return [
-    document("HostnameConfig", { auto: "off", hostname }),
-    document("UnattendedInstallConfig", {
-      installer: { image },
-      provisioning: { diskSelector: { match } },
-    }),
-    ...(role === "controlplane" ? controlPlane : []),
-  ];
+/** A device fits both forms, but a selector is a legacy key and an expression needs a document. */
+function installDiskUsages({ hostname, installDisk }: Node): FileUsage[] {
+  if (isDevice(installDisk)) return [];
+  const path = typeof installDisk === "string" ? "UnattendedInstallConfig" : "machine.install";
+  const file = `the installDisk of ${hostname}`;
+  return usagesIn([documentWith(path, {})]).map((usage) => ({ ...usage, file }));
 }
 
-function olderDocuments(
-  { allowSchedulingOnControlPlanes, talosContract }: Cluster,
+const isDevice = (disk: unknown) => typeof disk === "string" && disk.startsWith("/dev/");
+
+/** Returns the patch that holds what the stack file declares about a node. */
+export function basePatch(
+  cluster: Cluster,
+  node: Node,
+  installerImage: string,
+  forms: Forms,
+): Patch {
+  const values = Object.entries(baseValues(cluster, node, installerImage)).flatMap(
+    ([key, byForm]) => {
+      const name = key as SettingName;
+      return Object.entries(byForm[forms[name] ?? defaultForm(name, cluster.talosContract)]);
+    },
+  );
+  const text = patchText(values.map(([path, value]) => documentWith(path, value)));
+  return { file: `${node.hostname}'s entry in the stack file`, text, forms };
+}
+
+/** Encodes generated patch documents. JSON is valid YAML, and much faster to write. */
+export const patchText = (documents: readonly object[]) =>
+  mergeLegacyDocuments(documents)
+    .map((document) => `${JSON.stringify(document)}\n`)
+    .join("---\n");
+
+/** Values by setting, form and dotted path. */
+type BaseValues = Partial<Record<SettingName, Record<Form, object>>>;
+
+/** Talos's Flannel, kube-proxy and CoreDNS are off, because Helm releases replace them. */
+function baseValues(
+  cluster: Cluster,
   { role, hostname, installDisk }: Node,
   image: string,
-): object[] {
-  // talosctl names a disk by itself.
+): BaseValues {
+  // talosctl sets a default disk.
   const disk =
     typeof installDisk === "string"
       ? { disk: installDisk }
-      : { disk: { $patch: "delete" }, diskSelector: installDisk };
-  const scheduling = allowSchedulingOnControlPlanes ? { allowSchedulingOnControlPlanes } : {};
-  const controlPlane = { proxy: { disabled: true }, coreDNS: { disabled: true }, ...scheduling };
-  // From 1.12 on Talos writes the hostname into a document of its own, beside which the older key is an error.
-  const older = minorOf(talosContract) < minorOf("v1.12");
-  const machineConfig = {
-    machine: { install: { image, ...disk }, ...(older ? { network: { hostname } } : {}) },
-    cluster: {
-      network: { cni: { name: "none" } },
-      ...(role === "controlplane" ? controlPlane : {}),
+      : { disk: deletion, diskSelector: installDisk };
+  const provisioning = { diskSelector: { match: diskExpression(installDisk) } };
+  const common: BaseValues = {
+    hostname: {
+      legacy: { "machine.network.hostname": hostname },
+      document: { HostnameConfig: { auto: "off", hostname } },
+    },
+    install: {
+      legacy: { "machine.install": { image, ...disk } },
+      document: { UnattendedInstallConfig: { installer: { image }, provisioning } },
+    },
+    network: {
+      legacy: { "cluster.network.cni.name": "none" },
+      document: { KubeFlannelCNIConfig: deletion },
     },
   };
-  const hostnameConfig = { apiVersion: "v1alpha1", kind: "HostnameConfig", auto: "off", hostname };
-  return [machineConfig, ...(older ? [] : [hostnameConfig])];
+  if (role === "worker") return common;
+  return {
+    ...common,
+    ...disabledAddons,
+    ...(cluster.allowSchedulingOnControlPlanes && schedulable),
+  };
+}
+
+const disabledAddons: BaseValues = {
+  proxy: {
+    legacy: { "cluster.proxy.disabled": true },
+    document: { "KubeProxyConfig.enabled": false },
+  },
+  coreDns: {
+    legacy: { "cluster.coreDNS.disabled": true },
+    document: { "KubeCoreDNSConfig.enabled": false },
+  },
+};
+
+const schedulable: BaseValues = {
+  node: {
+    legacy: { "cluster.allowSchedulingOnControlPlanes": true },
+    document: { "KubeNodeConfig.taints": { [controlPlaneTaint]: deletion } },
+  },
+};
+
+/** Turns a device path into the CEL expression that selects it. */
+export function diskExpression(disk: Node["installDisk"]): Node["installDisk"] {
+  if (!isDevice(disk)) return disk;
+  const path = JSON.stringify(disk);
+  return String(disk).startsWith("/dev/disk/")
+    ? `${path} in disk.symlinks`
+    : `disk.dev_path == ${path}`;
 }

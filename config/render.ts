@@ -1,377 +1,289 @@
+/**
+ * Renders machine configs. talosctl runs with throwaway secrets, which are then replaced by
+ * placeholders, so a rendered config can be shown and cached. `fillConfig` adds the real secrets.
+ */
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
-import { join } from "node:path";
-import { apiServerPort } from "../clients/credentials.ts";
-import { inParallel, runProgram, talosctlReleases } from "../clients/process.ts";
+import { delimiter, join } from "node:path";
+import pMap from "p-map";
+import { runProgram, talosctlReleases } from "../clients/process.ts";
 import { writeWhole } from "./charts.ts";
-import { parseWith, UserError } from "./errors.ts";
-import { valueAt } from "./immutable.ts";
-import { documentsIn } from "./machine-config.ts";
-import type { Patch } from "./patches.ts";
-import { projectRoot } from "./paths.ts";
+import { Errors, UserError } from "./errors.ts";
+import {
+  contractWithForm,
+  defaultForm,
+  deletion,
+  documentWith,
+  type Form,
+  type Forms,
+  generatedPaths,
+  switchedSettings,
+} from "./forms.ts";
+import {
+  extractSecrets,
+  type GenerateOptions,
+  generateConfig,
+  generateSecrets,
+  validateConfig,
+} from "./generate.ts";
+import { endpointIn, valueAt } from "./immutable.ts";
+import { contentsIn, type Documents } from "./machine-config.ts";
+import { type Patch, patchText } from "./patches.ts";
+import { packageScript, projectRoot } from "./paths.ts";
+import {
+  isPlaceholder,
+  kubernetesVersionPlaceholder,
+  placeholdersBySecret,
+  replaceValues,
+  secretsByPlaceholder,
+} from "./placeholders.ts";
 import type { Cluster, Node } from "./schema.ts";
-import { type Bundle, bundleSchema, bundleValues, isReference, type Values } from "./secrets.ts";
+import { type Bundle, bundleValues, isReference, type Values } from "./secrets.ts";
 import { minorOf } from "./versions.ts";
-import { parseYaml, replaceScalars } from "./yaml.ts";
+import { replaceScalars } from "./yaml.ts";
+
+export { generateSecrets };
+
+interface RenderOptions extends GenerateOptions {
+  readonly talosVersion: string;
+  /** The platform to validate the config for. Without one it is not validated. */
+  readonly validateFor?: string;
+}
 
 /**
- * `talosctl gen config` renders with made-up secrets. The name of each secret's place, such as
- * <certs.os.key>, then replaces them for people, and the cluster's own secrets for nodes.
+ * Renders every node's machine config without secrets, by hostname.
+ *
+ * @throws {UserError} Names each patch that Talos refuses.
  */
-
-/** Renders the machine configs of all nodes without any secret, by hostname. */
 export async function renderConfigs(
   cluster: Cluster,
   patches: ReadonlyMap<string, readonly Patch[]>,
+  { validate = true } = {},
 ): Promise<Map<string, string>> {
-  const errors: string[] = [];
-  const configs = await inParallel(cluster.nodes, 4, async (node) => {
-    try {
-      const own = patches.get(node.hostname) ?? [];
-      const { clusterName, endpoint, talosContract, kubernetesVersion } = cluster;
-      const key = [
-        clusterName,
-        endpoint,
-        talosContract,
-        kubernetesVersion,
-        node.role,
-        ...own.map(({ text }) => text),
-      ];
-      const render = async () => renderConfig(cluster, node, own, await throwawaySecrets(cluster));
-      return [node.hostname, await cached(key, render)] as const;
-    } catch (error) {
-      if (!(error instanceof UserError)) throw error;
-      errors.push(error.message);
-      return [node.hostname, ""] as const;
-    }
-  });
-  if (errors.length > 0) throw new UserError([...new Set(errors)].join("\n"));
+  const renderNode = async (node: Node) => {
+    const options = { ...cluster, ...node };
+    const nodePatches = patches.get(node.hostname) ?? [];
+    const switches = await switchForms(options, nodePatches[0]?.forms ?? {});
+    const validateFor = validate ? options.platform : undefined;
+    return renderCached({ ...options, validateFor }, [...switches, ...nodePatches]);
+  };
+
+  const errors = new Errors();
+  const configs = await pMap(
+    cluster.nodes,
+    async (node) => [node.hostname, (await errors.wait(renderNode(node))) ?? ""] as const,
+    { concurrency: 4 },
+  );
+  errors.throwIfAny();
   return new Map(configs);
 }
 
-/** Previews are run many times a day, and most nodes are unchanged. What is kept holds no secret. */
-async function cached(key: readonly string[], render: () => Promise<string>): Promise<string> {
+/** Returns what talosctl generates without any patch. */
+export const renderDefaults = async (options: RenderOptions): Promise<Documents> =>
+  contentsIn(await renderCached(options, []));
+
+/** Returns a patch that replaces the contract's defaults with those of the chosen forms. */
+async function switchForms(options: RenderOptions, forms: Forms): Promise<Patch[]> {
+  const documents: object[] = [];
+  const defaults: Partial<Record<Form, Documents>> = {};
+  for (const name of switchedSettings(forms, options.talosContract, options.role)) {
+    const [from, to] = [defaultForm(name, options.talosContract), forms[name] as Form];
+    documents.push(...generatedPaths(name, from).map((path) => documentWith(path, deletion)));
+    // A cluster that names its own discovery service must not also register with the public one.
+    if (name === "discovery" && to === "document") continue;
+
+    defaults[to] ??= await renderDefaults({ ...options, talosContract: contractWithForm[to] });
+    for (const path of generatedPaths(name, to)) {
+      const value = valueAt(defaults[to], [path]);
+      if (value !== undefined) documents.push(documentWith(path, value));
+    }
+  }
+  return documents.length > 0 ? [{ file: "Talos's defaults", text: patchText(documents) }] : [];
+}
+
+function once<T>(compute: () => T): () => T {
+  let result: T | undefined;
+  return () => (result ??= compute());
+}
+
+const digestOf = (value: unknown, encoding: "hex" | "base64" = "hex") =>
+  createHash("sha256").update(JSON.stringify(value)).digest(encoding);
+
+/** Changes with talosctl and with the code that renders, which invalidates the cache. */
+const rendererDigest = once(() => {
   const talosctl = (process.env.PATH ?? "")
-    .split(":")
+    .split(delimiter)
     .map((folder) => join(folder, "talosctl"))
     .find(existsSync);
-  const made = [
-    talosctl && statSync(talosctl).mtimeMs,
-    readFileSync(import.meta.filename, "utf8"),
-    ...key,
-  ];
-  const file = join(
-    projectRoot,
-    "node_modules/.cache/configs",
-    createHash("sha256").update(JSON.stringify(made)).digest("hex"),
+  const sources = ["render", "generate", "placeholders"].map((name) =>
+    readFileSync(packageScript(`config/${name}.ts`), "utf8"),
   );
-  if (!existsSync(file)) writeWhole(file, await render());
-  return readFileSync(file, "utf8");
+  return digestOf([talosctl && statSync(talosctl).mtimeMs, sources]);
+});
+
+/** Most nodes are unchanged from one preview to the next, so rendered configs are kept on disk. */
+async function renderCached(options: RenderOptions, patches: readonly Patch[]): Promise<string> {
+  const { clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor } = options;
+  const inputs = [clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor];
+  const key = digestOf([rendererDigest(), inputs, patches.map(({ text }) => text)]);
+  const file = join(projectRoot, "node_modules/.cache/configs", key);
+  if (existsSync(file)) return readFileSync(file, "utf8");
+
+  await Promise.all([assertTalosctlSupports(options.talosVersion), throwawaySecrets()]);
+  const config = await render(options, patches).catch(async (error) => {
+    if (!(error instanceof UserError) || patches.length === 0) throw error;
+    throw new UserError(`${await findFailingPatch(options, patches)}: ${error.message}`);
+  });
+  writeWhole(file, config);
+  return config;
 }
 
-// An import renders dozens of times, and these two talosctl calls need not be repeated.
-let clientVersion: Promise<string> | undefined;
-let throwawayBundle: Promise<Bundle> | undefined;
-
-async function throwawaySecrets({ talosContract, talosVersion }: Cluster): Promise<Bundle> {
-  clientVersion ??= runProgram("talosctl", ["version", "--client"]);
-  const [, client = talosVersion] = /^\s*Tag:\s+(\S+)/m.exec(await clientVersion) ?? [];
-  // From 1.13 on talosctl leaves draining to others.
-  const oldest = minorOf(talosVersion) < minorOf("v1.13") ? "v1.13.0" : talosVersion;
-  if (minorOf(client) < minorOf(oldest)) {
-    throw new UserError(
-      `talosctl ${client} is too old for this cluster. Install ${oldest} or newer: ${talosctlReleases}`,
+/**
+ * talosctl does not name the patch that it refuses. The search runs backwards, because an earlier
+ * patch may be valid only together with a later one.
+ */
+async function findFailingPatch(options: RenderOptions, patches: readonly Patch[]) {
+  const errorWith = (count: number) =>
+    render(options, patches.slice(0, count)).then(
+      () => undefined,
+      ({ message }: Error) => message,
     );
-  }
-  // Under an older contract the keys are made in a moment.
-  throwawayBundle ??= generateSecrets("v1.6");
-  const bundle = { ...(await throwawayBundle) };
-  if (minorOf(talosContract) < minorOf("v1.3")) {
-    bundle.secrets = {
-      bootstraptoken: bundle.secrets.bootstraptoken,
-      aescbcencryptionsecret: standIn(bundle.cluster.secret),
-    };
-  }
-  return bundle;
+  let count = patches.length;
+  const error = await errorWith(count);
+  while (count > 1 && (await errorWith(count - 1)) === error) count--;
+  return patches[count - 1]?.file;
 }
 
-async function renderConfig(
-  cluster: Cluster,
-  node: Node,
-  patches: readonly Patch[],
-  throwaway: Bundle,
-): Promise<string> {
+const talosctlVersion = once(async () => {
+  const output = await runProgram("talosctl", ["version", "--client"]);
+  return /^\s*Tag:\s+(\S+)/m.exec(output)?.[1];
+});
+
+async function assertTalosctlSupports(talosVersion: string): Promise<void> {
+  const installed = (await talosctlVersion()) ?? talosVersion;
+  // phoebe drains nodes itself, which talosctl allows from 1.13 on.
+  const required = minorOf(talosVersion) < minorOf("v1.13") ? "v1.13.0" : talosVersion;
+  if (minorOf(installed) >= minorOf(required)) return;
+  throw new UserError(
+    `talosctl ${installed} is too old for this cluster. ` +
+      `Install ${required} or newer: ${talosctlReleases}`,
+  );
+}
+
+// Later contracts have an RSA key, which takes about a second to generate.
+const throwawaySecrets = once(() => generateSecrets("v1.6"));
+
+/** Swaps the encryption key for that of clusters that were created before Talos 1.3. */
+function withAescbcKey(bundle: Bundle): Bundle {
+  const aescbcencryptionsecret = digestOf(bundle.cluster.secret, "base64");
+  const { bootstraptoken } = bundle.secrets;
+  return { ...bundle, secrets: { bootstraptoken, aescbcencryptionsecret } };
+}
+
+async function render(options: RenderOptions, patches: readonly Patch[]): Promise<string> {
+  const throwaway = await throwawaySecrets();
+  const aescbc = withAescbcKey(throwaway);
+  // talosctl takes one encryption key, but a patch may name the other.
+  const bundle = { ...throwaway, secrets: { ...throwaway.secrets, ...aescbc.secrets } };
+  const secrets = secretsByPlaceholder(bundle);
   const references = new Map<string, string>();
-  const withoutReferences = patches.map(({ file, text: written }) => ({
-    file,
-    text: replaceScalars(written, ({ value }) => {
-      if (!isReference(value)) return undefined;
-      references.set(standIn(value), value);
-      return standIn(value);
-    }),
-  }));
-  const made = await generateConfig(
-    cluster,
-    node,
-    withoutReferences,
-    throwaway,
-    references.size === 0,
-  );
-  const names = placesBySecret(throwaway);
-  const shown = replaceScalars(made, ({ value }) => names.get(value) ?? references.get(value));
-  const left = bundleValues(throwaway).find(([, value]) => shown.includes(value));
-  if (left)
-    throw new UserError(
-      `${node.hostname}: talosctl put ${left[0]} of the cluster's secrets into a longer text, where it cannot be kept secret`,
-    );
-  return shown;
+  const substitute = ({ value }: { value: string }) => {
+    if (!isReference(value)) return secrets.get(value);
+    // Talos accepts base64 almost anywhere.
+    const standIn = digestOf(value, "base64");
+    references.set(standIn, value);
+    return standIn;
+  };
+  const texts = patches
+    .map(({ text }) => text.replaceAll(kubernetesVersionPlaceholder, options.kubernetesVersion))
+    .map((text) => (/op:\/\/|ENC\[|<\w+\./.test(text) ? replaceScalars(text, substitute) : text));
+
+  const usesAescbc = minorOf(options.talosContract) < minorOf("v1.3");
+  const config = await generateConfig(options, usesAescbc ? aescbc : throwaway, texts);
+  // A config with references is validated once their values are known.
+  if (options.validateFor && references.size === 0)
+    await validateConfig(config, options.validateFor);
+
+  const placeholders = new Map([...placeholdersBySecret(bundle), ...references]);
+  const rendered = replaceValues(config, (value) => placeholders.get(value));
+  assertReplaced(rendered, placeholders);
+  return rendered;
 }
 
-/** What stands in for a reference while talosctl checks the config: it accepts base64 almost anywhere. */
-const standIn = (reference: string) => createHash("sha256").update(reference).digest("base64");
-
-/** The values of a bundle by the names of their places. Talos 1.14 writes some certificates as PEM. */
-function placeholders(bundle: Bundle): Map<string, string> {
-  return new Map(
-    bundleValues(bundle).flatMap(([key, value]) => [
-      [`<${key}>`, value],
-      ...(key.startsWith("certs.")
-        ? ([[`<${key}, PEM>`, Buffer.from(value, "base64").toString("utf8")]] as const)
-        : []),
-    ]),
-  );
+/** A throwaway value that stayed in a config would reach the node instead of the real secret. */
+function assertReplaced(rendered: string, placeholders: ReadonlyMap<string, string>): void {
+  for (const [value, placeholder] of placeholders) {
+    // PEM is indented in the config, so only single lines of it can be found.
+    const lines = value.split("\n").filter((line) => !line.startsWith("-----"));
+    if (lines.every((line) => rendered.includes(line)))
+      throw new UserError(
+        `talosctl embedded ${placeholder} in a value, where it cannot be replaced`,
+      );
+  }
 }
 
-/** The names of a bundle's places by what stands there. */
-export const placesBySecret = (bundle: Bundle) =>
-  new Map([...placeholders(bundle)].map(([name, value]) => [value.trim(), name]));
-
-/** Puts the cluster's secrets into a rendered machine config. Each has to find its place. */
+/**
+ * Replaces a rendered config's placeholders and references with the real secrets.
+ *
+ * @throws {UserError} A secret is missing or unused, or Talos refuses a reference's value.
+ */
 export async function fillConfig(
-  node: Pick<Node, "hostname" | "role">,
+  { hostname, role, platform = "metal" }: Pick<Node, "hostname" | "role" | "platform">,
   rendered: string,
   bundle: Bundle,
   values: Values,
 ): Promise<string> {
-  const secrets = placeholders(bundle);
+  const secrets = secretsByPlaceholder(bundle);
   const used = new Set<string>();
-  const filled = replaceScalars(rendered, ({ value }) => {
+  const config = replaceValues(rendered, (value) => {
+    if (!isPlaceholder(value) && !isReference(value)) return undefined;
     const secret = secrets.get(value) ?? values.get(value);
-    if (secret !== undefined) used.add(value.replace(", PEM", ""));
-    else if (/^<[a-z0-9.]+(, PEM)?>$/.test(value) || isReference(value))
-      throw new UserError(`${node.hostname}: the secrets have no value for ${value}`);
+    if (secret === undefined)
+      throw new UserError(`${hostname}: the secrets have no value for ${value}`);
+    used.add(value.replace(", PEM", ""));
     return secret;
   });
+
   const unused = bundleValues(bundle).find(([key]) => !used.has(`<${key}>`));
-  if (node.role === "controlplane" && unused) {
+  if (role === "controlplane" && unused) {
     throw new UserError(
-      `${node.hostname}: its machine config has no place for ${unused[0]} of the cluster's secrets. Is talosContract the version that the cluster was made with?`,
+      `${hostname}: its machine config does not use ${unused[0]} of the cluster's secrets. ` +
+        "Check that talosContract is the version that created the cluster.",
     );
   }
-  if ([...values.keys()].some((reference) => rendered.includes(reference))) {
-    const quoted = [...bundleValues(bundle).map(([, value]) => value), ...values.values()];
-    await validate(filled, `${node.hostname}: `, quoted);
-  }
-  return filled;
-}
-
-/** Runs `talosctl gen config`. It does not say which patch is wrong, so they are then added one by one. */
-async function generateConfig(
-  cluster: Cluster,
-  node: Node,
-  patches: readonly Patch[],
-  secrets: Bundle,
-  isComplete: boolean,
-): Promise<string> {
-  // What talosctl applies to both roles can delete nothing that only one of them has.
-  const patchFlag =
-    node.role === "controlplane" ? "--config-patch-control-plane" : "--config-patch-worker";
-  const generate = async (some: readonly Patch[]) => {
-    const config = await runProgram(
-      "talosctl",
-      [
-        ...["gen", "config", cluster.clusterName, cluster.endpoint, "--with-secrets", "/dev/stdin"],
-        ...[
-          "--talos-version",
-          cluster.talosContract,
-          "--kubernetes-version",
-          cluster.kubernetesVersion.slice(1),
-        ],
-        ...[
-          "--output-types",
-          node.role,
-          "--output",
-          "-",
-          "--with-docs=false",
-          "--with-examples=false",
-        ],
-        // An argument has a limit of 128 KiB, and everybody on the computer can read it.
-        ...some.flatMap((_, index) => [patchFlag, `@/dev/fd/${index + 3}`]),
-      ],
-      { inputs: [JSON.stringify(secrets), ...some.map(({ text }) => text)] },
-    ).catch((error) => {
-      throw error instanceof UserError
-        ? new UserError(
-            explained(error.message.replace(/^.*error patching [a-z ]+ configs?: /, "")),
-          )
-        : error;
-    });
-    assertReachable(config, node);
-    if (isComplete) await validate(config, "");
-    return config;
-  };
-  try {
-    return await generate(patches);
-  } catch (error) {
-    for (const [index, patch] of patches.entries()) {
-      await generate(patches.slice(0, index + 1)).catch((own: Error) => {
-        throw new UserError(`${patch.file}: ${own.message}`);
-      });
-    }
-    throw error;
-  }
-}
-
-/** Refuses a patch that changes by what this program finds a node. */
-function assertReachable(config: string, { hostname, role }: Node): void {
-  const documents = documentsIn(config);
-  const [name] = String(
-    valueAt(documents, ["machine.network.hostname", "HostnameConfig.hostname"]) ?? hostname,
-  ).split(".");
-  // Kubernetes writes it in lower-case letters.
-  if (name?.toLowerCase() !== hostname)
-    throw new UserError(`it names ${hostname} ${name}. ${whereNamesAre}`);
-  const type = valueAt(documents, ["machine.type"]);
-  if (type !== role)
-    throw new UserError(
-      `it makes ${hostname} a ${type}. A node's role stands in the stack file: remove it from the patch`,
-    );
-  const port =
-    valueAt(documents, [
-      "cluster.controlPlane.localAPIServerPort",
-      "KubeAPIServerConfig.apiPort",
-    ]) ?? apiServerPort;
-  if (port !== apiServerPort) {
-    const repair = `phoebe reaches each API server at port ${apiServerPort}. Clients may have another one, by a load balancer in phoebe:endpoint`;
-    throw new UserError(`it moves the API server to port ${port}. ${repair}`);
-  }
-}
-
-const whereNamesAre = "A node's name is its hostname in the stack file: remove it from the patch";
-
-/** What to write in the place of what talosctl refuses. */
-const repairs: readonly [RegExp, string][] = [
-  [/static hostname is already set|'auto' and 'hostname'/, whereNamesAre],
-  [
-    /JSON6902/,
-    "Write the setting as it stands in a machine config. To remove one: cluster: { apiServer: { admissionControl: { $patch: delete } } }",
-  ],
-  [
-    /\.machine\.install/,
-    "The disk is installDisk in the stack file; other settings of the installation stand in UnattendedInstallConfig",
-  ],
-  [
-    /already set in (the )?v1alpha1 config/,
-    "Up to contract v1.13 it stands in the machine config itself, and from v1.14 on in a document of its own, for example KubeNodeConfig for labels: docs.siderolabs.com/talos",
-  ],
-];
-
-function explained(message: string): string {
-  const repair = repairs.find(([words]) => words.test(message))?.[1];
-  return repair ? `${message}. ${repair}` : message;
-}
-
-async function validate(
-  config: string,
-  subject: string,
-  secrets: readonly string[] = [],
-): Promise<void> {
-  try {
-    await runProgram("talosctl", ["validate", "--config", "/dev/stdin", "--mode", "metal"], {
-      inputs: [config],
-    });
-  } catch (error) {
-    const said = secrets
-      .reduce((words, secret) => words.replaceAll(secret, "…"), (error as Error).message)
-      .replace(/\s+/g, " ");
-    throw new UserError(
-      explained(`${subject}talosctl validate refuses the machine config: ${said}`),
+  if ([...used].some(isReference)) {
+    await validateConfig(config, platform, [...secrets.values(), ...values.values()]).catch(
+      ({ message }: Error) => {
+        throw new UserError(`${hostname}: ${message}`);
+      },
     );
   }
-}
-
-/** Makes a new bundle of secrets. */
-export async function generateSecrets(talosContract: string): Promise<Bundle> {
-  const made = await runProgram("talosctl", [
-    "gen",
-    "secrets",
-    "--talos-version",
-    talosContract,
-    "--output-file",
-    "-",
-  ]);
-  return parseWith(
-    bundleSchema,
-    parseYaml("talosctl gen secrets", made, { secret: true }),
-    "talosctl gen secrets",
-    { secret: true },
-  );
+  return config;
 }
 
 /**
- * A configuration that Talos 1.12 and 1.13 understand as well, and that is enough to upgrade them: the node's name, and the
- * secrets by which the cluster is let in. The node keeps the address that it got by DHCP.
+ * Renders a minimal config that Talos 1.12 and 1.13 accept, so that such a machine can be upgraded
+ * before it gets its real config. It has the hostname and the Talos API's CA, and uses DHCP.
  */
 export async function renderForOlderTalos(
   { hostname, role }: Pick<Node, "hostname" | "role">,
   machineConfig: string,
 ): Promise<string> {
-  const contract = "v1.12";
-  const [known, made] = await Promise.all([
-    runProgram(
-      "talosctl",
-      ["gen", "secrets", "--from-controlplane-config", "/dev/stdin", "--output-file", "-"],
-      {
-        inputs: [machineConfig],
-      },
-    ),
-    generateSecrets(contract),
+  const talosContract = "v1.12";
+  const [real, throwaway] = await Promise.all([
+    extractSecrets(machineConfig) as Promise<Bundle>,
+    throwawaySecrets(),
   ]);
-  const own = parseYaml("talosctl gen secrets", known, { secret: true }) as Bundle;
-  // A worker's configuration has no key of an authority, and only the certificate of the one that signs for the Talos API.
+  // talosctl needs the CAs' keys, which a worker's config lacks.
   const secrets =
     role === "controlplane"
-      ? own
-      : { ...own, secrets: { ...made.secrets, ...own.secrets }, certs: made.certs };
-  const endpoint = /^ *endpoint: (https:\/\/\S+:\d+)$/m.exec(machineConfig)?.[1] ?? "";
-  const name = { apiVersion: "v1alpha1", kind: "HostnameConfig", auto: "off", hostname };
-  const rendered = await runProgram(
-    "talosctl",
-    [
-      ...[
-        "gen",
-        "config",
-        hostname,
-        endpoint,
-        "--with-secrets",
-        "/dev/stdin",
-        "--talos-version",
-        contract,
-        "--kubernetes-version",
-        "1.35.0",
-      ],
-      ...[
-        "--output-types",
-        role,
-        "--output",
-        "-",
-        "--with-docs=false",
-        "--with-examples=false",
-        "--config-patch",
-        JSON.stringify(name),
-      ],
-    ],
-    { inputs: [JSON.stringify(secrets)] },
+      ? real
+      : { ...real, secrets: { ...throwaway.secrets, ...real.secrets }, certs: throwaway.certs };
+  const endpoint = endpointIn(machineConfig) ?? "";
+  const config = await generateConfig(
+    { clusterName: hostname, endpoint, talosContract, kubernetesVersion: "v1.35.0", role },
+    secrets,
+    [patchText([documentWith("HostnameConfig", { auto: "off", hostname })])],
   );
-  return rendered.replaceAll(made.certs.os.crt, own.certs.os.crt);
+  return config.replaceAll(throwaway.certs.os.crt, real.certs.os.crt);
 }

@@ -59,6 +59,9 @@ const diskSelector = z.strictObject({
   busPath: z.string().optional().describe("The bus path, such as `/pci0000:00/0000:00:17.0/*`."),
 });
 
+const platform = () =>
+  text(/^[a-z][a-zA-Z-]*$/, "expected a Talos platform such as metal, nocloud or hcloud");
+
 const nodeSchema = z.strictObject(
   {
     hostname: hostname().describe("The node's name in Talos and Kubernetes. Must be unique."),
@@ -82,9 +85,8 @@ const nodeSchema = z.strictObject(
       .union([disk, diskSelector], { error: diskError })
       .describe(
         "The disk to install Talos on, which erases it. Either a device such as " +
-          "`/dev/nvme0n1`, or a CEL expression such as `disk.serial == 'S6B0NX0W'`. With a " +
-          "`talosContract` before v1.14, use a selector such as `{ serial: S6B0NX0W }` instead " +
-          "of an expression.",
+          "`/dev/nvme0n1`, a CEL expression such as `disk.serial == 'S6B0NX0W'` (Talos 1.14 " +
+          "or newer), or a legacy selector such as `{ serial: S6B0NX0W }`.",
       ),
     arch: z
       .enum(["amd64", "arm64"], { error: "expected amd64 or arm64" })
@@ -112,6 +114,8 @@ const nodeSchema = z.strictObject(
     schematic: path()
       .optional()
       .describe("An Image Factory schematic file that replaces the cluster's for this node."),
+    secureBoot: flag().optional().describe("Overrides the cluster's `secureBoot` for this node."),
+    platform: platform().optional().describe("Overrides the cluster's `platform` for this node."),
   },
   { error: "expected a mapping with hostname, role, address and installDisk" },
 );
@@ -189,6 +193,12 @@ const clusterSchema = z.strictObject({
   secureBoot: flag()
     .default(false)
     .describe("Installs the SecureBoot variant of Talos. Set it before the nodes are installed."),
+  platform: platform()
+    .default("metal")
+    .describe(
+      "The Talos platform to install and upgrade, such as `metal`, `nocloud` or `hcloud`. It " +
+        "must match the image that the machines were created from.",
+    ),
   allowSchedulingOnControlPlanes: flag()
     .optional()
     .describe(

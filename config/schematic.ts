@@ -1,3 +1,4 @@
+/** Reads Image Factory schematics, and computes their IDs and image names offline. */
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +9,7 @@ import { ConfigError, didYouMean, Errors, parseWith } from "./errors.ts";
 import type { Cluster } from "./schema.ts";
 import { parseYaml } from "./yaml.ts";
 
-/** What Image Factory builds images from: docs.siderolabs.com, Image Factory. */
+/** @see https://github.com/siderolabs/image-factory/blob/main/pkg/schematic/schematic.go */
 const schematicSchema = z.strictObject({
   overlay: z
     .strictObject({
@@ -19,8 +20,9 @@ const schematicSchema = z.strictObject({
     .nullish(),
   customization: z
     .strictObject({
+      embeddedMachineConfiguration: z.string().nullish(),
       extraKernelArgs: z
-        .array(z.string({ error: "expected a text; quote what looks like a number" }).min(1))
+        .array(z.string({ error: "expected a string; quote values that look like numbers" }).min(1))
         .nullish(),
       meta: z.array(z.strictObject({ key: z.int().min(0).max(255), value: z.string() })).nullish(),
       systemExtensions: z
@@ -38,10 +40,11 @@ const schematicSchema = z.strictObject({
     .nullish(),
 });
 
+/** The customizations of a Talos image. */
 export interface Schematic {
-  /** The ID under which Image Factory keeps it: the hash of its text. */
+  /** Image Factory's ID: the SHA-256 digest of `text`. */
   readonly id: string;
-  /** As Image Factory writes it. */
+  /** The YAML in Image Factory's canonical encoding. */
   readonly text: string;
   readonly file: string;
   readonly extensions: readonly string[];
@@ -79,14 +82,15 @@ export function parseSchematic(file: string, text: string): Schematic {
   const { overlay, customization } = parseWith(schematicSchema, parseYaml(file, text) ?? {}, file);
   const { extraKernelArgs, meta, systemExtensions, bootloader, secureboot, diskImage } =
     customization ?? {};
-  // The factory's order; it leaves out what is empty or its default.
+  // Image Factory encodes keys in this order, and omits empty and default values.
   const canonical = withoutEmpty({
     overlay: overlay && {
       image: overlay.image,
       name: overlay.name,
-      options: sorted(overlay.options),
+      options: sortKeys(overlay.options),
     },
     customization: {
+      embeddedMachineConfiguration: customization?.embeddedMachineConfiguration || undefined,
       extraKernelArgs,
       meta: meta?.map(({ key, value }) => ({ key, value })),
       systemExtensions,
@@ -98,16 +102,16 @@ export function parseSchematic(file: string, text: string): Schematic {
       diskImage,
     },
   });
-  const written = asGoWrites({ ...canonical, customization: canonical.customization ?? {} });
+  const encoded = encodeLikeGo({ ...canonical, customization: canonical.customization ?? {} });
   return {
-    id: createHash("sha256").update(written).digest("hex"),
-    text: written,
+    id: createHash("sha256").update(encoded).digest("hex"),
+    text: encoded,
     file,
     extensions: systemExtensions?.officialExtensions ?? [],
   };
 }
 
-/** Warns of unknown system extensions: Image Factory says so only when a node pulls its installer. */
+/** Warns of unknown extensions, which Image Factory reports only when an image is pulled. */
 export async function extensionWarnings(
   root: string,
   { imageFactoryUrl, talosVersion }: Pick<Cluster, "imageFactoryUrl" | "talosVersion">,
@@ -122,14 +126,14 @@ export async function extensionWarnings(
   const cache = join(root, process.env.PHOEBE_LAB ?? "", ".factory", list);
   try {
     if (!existsSync(cache)) {
-      const answer = await get(
+      const response = await get(
         `${imageFactoryUrl}/version/${talosVersion}/extensions/official`,
         {},
         10,
       );
       writeWhole(
         cache,
-        JSON.stringify(((await answer.json()) as { name: string }[]).map(({ name }) => name)),
+        JSON.stringify(((await response.json()) as { name: string }[]).map(({ name }) => name)),
       );
     }
     const known = JSON.parse(readFileSync(cache, "utf8")) as string[];
@@ -145,12 +149,12 @@ export async function extensionWarnings(
   }
 }
 
-/** The text as Go's YAML encoder writes it, since the ID is a hash of that. */
-function asGoWrites(value: object): string {
+/** Reproduces Go's YAML encoder byte for byte, because the ID is a digest of its output. */
+function encodeLikeGo(value: object): string {
   const document = new Document(value, { version: "1.1" });
   visit(document, {
     Scalar(_, node) {
-      // A text that would be read back as a number, or as a word such as yes.
+      // Go double-quotes strings that would be read back as numbers or booleans.
       const { value } = node;
       if (
         typeof value === "string" &&
@@ -160,10 +164,10 @@ function asGoWrites(value: object): string {
         node.type = "QUOTE_DOUBLE";
     },
   });
-  // It indents the lines of a text in a list by whole steps.
+  // Inside a list item, Go indents block scalars to a multiple of four columns.
   return document
     .toString({ indent: 4, lineWidth: 0, singleQuote: true })
-    .replace(/^ {14}/gm, " ".repeat(12));
+    .replace(/^ {4}meta:\n(?: {8}.*\n|\n)*/m, (meta) => meta.replace(/^ {14}/gm, " ".repeat(12)));
 }
 
 function withoutEmpty(value: object): Record<string, unknown> {
@@ -182,23 +186,24 @@ function withoutEmpty(value: object): Record<string, unknown> {
   );
 }
 
-/** Go's encoder sorts the keys of a free mapping. */
-function sorted(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(sorted);
+/** Go's encoder sorts the keys of a map. */
+function sortKeys(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(sortKeys);
   if (typeof value !== "object" || value === null) return value;
   return Object.fromEntries(
     Object.entries(value)
       .sort()
-      .map(([key, member]) => [key, sorted(member)]),
+      .map(([key, member]) => [key, sortKeys(member)]),
   );
 }
 
-type Factory = Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "secureBoot">;
+type ImageVariant = Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "secureBoot" | "platform">;
 
-/** What a node pulls to install Talos and to upgrade it. */
+/** Returns the image that a node pulls to install or upgrade Talos. */
 export function installerImage(
-  { imageFactoryUrl, talosVersion, secureBoot }: Factory,
+  { imageFactoryUrl, talosVersion, secureBoot, platform }: ImageVariant,
   { id }: Pick<Schematic, "id">,
 ): string {
-  return `${new URL(imageFactoryUrl).host}/metal-installer${secureBoot ? "-secureboot" : ""}/${id}:${talosVersion}`;
+  const repository = `${platform}-installer${secureBoot ? "-secureboot" : ""}`;
+  return `${new URL(imageFactoryUrl).host}/${repository}/${id}:${talosVersion}`;
 }

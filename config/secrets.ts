@@ -199,7 +199,7 @@ export function plainSecretsIn(file: string, text: string): Problem[] {
       /^(\w+)=(.*)$/.exec(written) ?? [];
     const isNamedSo =
       (secretName.test(name) || name === "auth") &&
-      !/^(|\/.*|true|false|\d{1,5}[smh]?|.*\s.*)$/s.test(content);
+      !/^(|\/.*|<[\w.]+>|true|false|\d{1,5}[smh]?|.*\s.*)$/s.test(content);
     const decoded = written.startsWith("LS0t")
       ? Buffer.from(written, "base64").toString("utf8")
       : written;

@@ -3,7 +3,7 @@
 import { inParallel, runProgram } from "../../clients/process.ts";
 import { parseWith, UserError } from "../errors.ts";
 import { contentsIn } from "../machine-config.ts";
-import { placesBySecret } from "../render.ts";
+import { placeholdersBySecret as placesBySecret } from "../placeholders.ts";
 import type { Node, Role } from "../schema.ts";
 import { type Bundle, bundleSchema } from "../secrets.ts";
 import { parseDocuments, parseYaml, replaceScalars, valueAt } from "../yaml.ts";

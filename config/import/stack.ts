@@ -67,7 +67,7 @@ export async function importStack(
   ) => {
     const patches = some.nodes.map((node): [string, Patch[]] => {
       const image = installerImage(some, { id: ids.get(node.hostname) ?? "" });
-      const own = { file: "the stack file", text: basePatch(some, node, image) };
+      const own = basePatch(some, node, image, {});
       const folders = [
         "global",
         node.role === "worker" ? "worker" : "controller",
@@ -359,10 +359,7 @@ async function contractOf(
   const tried = await inParallel(contracts.reverse(), 2, async (talosContract) => {
     const some = { ...cluster, talosContract };
     const patches = new Map([
-      [
-        node.hostname,
-        [{ file: "", text: basePatch(some, some.nodes[0] as Node, installerOf(node)) }],
-      ],
+      [node.hostname, [basePatch(some, some.nodes[0] as Node, installerOf(node), {})]],
     ]);
     const made = contentsIn((await renderConfigs(some, patches)).get(node.hostname) ?? "");
     const left = diffTrees(Object.fromEntries(made), Object.fromEntries(node.documents));

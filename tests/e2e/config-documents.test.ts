@@ -58,7 +58,7 @@ describe("documents of every kind that Talos has can be patches", async () => {
     const rendered = await renderConfigs(newest, new Map([[node.hostname, [patch]]]));
     await expect(
       fillConfig(node, rendered.get(node.hostname) ?? "", bundle, new Map()),
-    ).rejects.toThrow("has no place for");
+    ).rejects.toThrow("does not use");
   });
 
   // KubeSpanEndpoints is what the schema calls KubeSpanEndpointsConfig.

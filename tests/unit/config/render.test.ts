@@ -15,7 +15,7 @@ const patches = (text: string) =>
   new Map(cluster.nodes.map(({ hostname }) => [hostname, [{ file: "patches/a.yaml", text }]]));
 
 test.each([...stackFiles(root)])(
-  "each node of %s gets what talosctl makes with the cluster's own secrets",
+  "each node of %s gets what talosctl generates with the real secrets",
   async (_, file) => {
     const stack = await readStack(root, file, readStackFile(root, file));
     for (const node of stack.nodes) {
@@ -36,7 +36,7 @@ describe("a secret in a patch", () => {
   const patch = (key: string) =>
     `machine: { network: { interfaces: [{ interface: wg0, wireguard: { privateKey: "${key}" } }] } }`;
 
-  test("is a reference for people, and itself for the node", async () => {
+  test("stays a reference until the config is filled", async () => {
     const configs = await renderConfigs(cluster, patches(patch(reference)));
     const shown = configs.get("w1") ?? "";
     expect(shown).toContain(reference);
@@ -51,7 +51,7 @@ describe("a secret in a patch", () => {
     );
   });
 
-  test("is not looked for in a longer text", async () => {
+  test("is not replaced inside a longer value", async () => {
     const configs = await renderConfigs(
       cluster,
       patches(`machine: { env: { A: 'say "<name>" twice' } }`),
@@ -65,7 +65,7 @@ describe("a secret in a patch", () => {
     expect(filled).toContain('say "<name>" twice');
   });
 
-  test("may stand where Talos takes base64 alone", async () => {
+  test("is accepted where Talos requires base64", async () => {
     const configs = await renderConfigs(
       cluster,
       patches(`cluster: { acceptedCAs: [{ crt: "${reference}" }] }`),
@@ -73,7 +73,7 @@ describe("a secret in a patch", () => {
     expect(configs.get("c1")).toContain(reference);
   });
 
-  test("is in no message of a config that Talos refuses", async () => {
+  test("is redacted from validation errors", async () => {
     const configs = await renderConfigs(cluster, patches(patch(reference)));
     const filled = fillConfig(
       { hostname: "w1", role: "worker" },
@@ -86,7 +86,7 @@ describe("a secret in a patch", () => {
   });
 });
 
-test("an old key by which Secrets are encrypted is kept, or the run stops", async () => {
+test("an AES-CBC encryption key is never dropped silently", async () => {
   const bundle = await generateSecrets("v1.2");
   expect(bundle.secrets.aescbcencryptionsecret).toBeTruthy();
   const config = async (talosContract: string) => {
@@ -116,8 +116,7 @@ test("kernel arguments that an upgrade would lose are warned of", async () => {
   await expect(read("v1.13")).rejects.toThrow("talosctl validate refuses");
 });
 
-describe("a mistake in a patch is told with its file and its repair", () => {
-  const install = "machine: { install: { disk: /dev/sdb } }";
+describe("a mistake in a patch is reported with its file and a fix", () => {
   test.each<[string, string, string, RegExp]>([
     ["a misspelt key", "v1.13", "machine: { kubelet: { extraConfg: {} } }", /extraConfg/],
     [
@@ -127,35 +126,22 @@ describe("a mistake in a patch is told with its file and its repair", () => {
       /^\S+ JSON6902 .*\$patch: delete/,
     ],
     [
-      "a hostname",
-      "v1.13",
-      "machine: { network: { hostname: c1.example.org } }",
-      /hostname is already set.* remove it from the patch/,
-    ],
-    [
       "one name for all nodes",
       "v1.11",
       "machine: { network: { hostname: a } }",
-      /it names c1 a\. .* remove it from the patch/,
+      /renames c1 to a\. .* remove it from the patch/,
     ],
     [
       "the same in a document",
       "v1.14",
       "apiVersion: v1alpha1\nkind: HostnameConfig\nhostname: a",
-      /it names c1 a\./,
+      /renames c1 to a\./,
     ],
     [
       "another role",
       "v1.13",
       "machine: { type: worker }",
-      /it makes c1 a worker\. .* remove it from the patch/,
-    ],
-    ["a disk", "v1.14", install, /incompatible .* installDisk in the stack file/],
-    [
-      "an older way",
-      "v1.14",
-      "machine: { nodeLabels: { a: b } }",
-      /nodeLabels is already set .* KubeNodeConfig for labels/,
+      /makes c1 a worker\. .* remove it from the patch/,
     ],
     [
       "a port",
@@ -169,7 +155,7 @@ describe("a mistake in a patch is told with its file and its repair", () => {
       "apiVersion: v1alpha1\nkind: KubeAPIServerConfig\napiPort: 443",
       /to port 443\./,
     ],
-  ])("%s, by contract %s", async (_, talosContract, text, message) => {
+  ])("%s, with contract %s", async (_, talosContract, text, message) => {
     const read = readStack(project({ "patches/controller/a.yaml": text }), "Pulumi.home.yaml", {
       ...values,
       talosContract,
@@ -179,7 +165,7 @@ describe("a mistake in a patch is told with its file and its repair", () => {
   });
 });
 
-test("a patch may be as large as it likes", async () => {
+test("a patch may exceed the size limit of an argument", async () => {
   const contents = `kind: ConfigMap\n${"# 0123456789\n".repeat(20_000)}`;
   const configs = await renderConfigs(
     cluster,
@@ -191,7 +177,7 @@ test("a patch may be as large as it likes", async () => {
 });
 
 test.each(["", "# a: b\n", "---\n# a: b\n", "---\n---\n# a: b\n", "{}\n", "---\nnull\n"])(
-  "a patch of %j says nothing",
+  "a patch of %j is ignored",
   async (text) => {
     const { nodes } = await readStack(
       project({ "patches/global/a.yaml": text }),

@@ -1,0 +1,96 @@
+import { expect, test } from "vitest";
+import { stringify } from "yaml";
+import { documentWith, type Form, settingNames, settings } from "../../../config/forms.ts";
+import { readStack } from "../../../config/load.ts";
+import { changesBetween, documentsIn, placesOf } from "../../../config/machine-config.ts";
+import { patchText } from "../../../config/patches.ts";
+import { replaceValues } from "../../../config/placeholders.ts";
+import { project, values } from "../../project.ts";
+
+async function render(stack: object, ...patches: string[]): Promise<string> {
+  const files = patches.map((text, index) => [`patches/global/${index}.yaml`, text]);
+  const { configs } = await readStack(project(Object.fromEntries(files)), "Pulumi.home.yaml", {
+    ...values,
+    nodes: values.nodes.slice(0, 1),
+    ...stack,
+  });
+  return configs.get("c1") ?? "";
+}
+
+const extraMounts = stringify(
+  documentWith("machine.kubelet.extraMounts", [
+    { destination: "/var/lib/longhorn", source: "/var/lib/longhorn", type: "bind" },
+  ]),
+);
+const kubeletDocument = stringify(documentWith("KubeletConfig.config.maxPods", 200));
+
+test.each<[Form, string, string]>([
+  ["document", "v1.13", "v1.14"],
+  ["legacy", "v1.14", "v1.13"],
+])("the %s form on contract %s has the defaults of %s", async (form, talosContract, other) => {
+  const selectors = settingNames
+    .filter((name) => name !== "discovery" && name !== "hostname")
+    .map((name) => documentWith(settings[name][form][0], null));
+  const switched = await render({ talosContract }, patchText(selectors));
+
+  const differences = placesOf(changesBetween(switched, await render({ talosContract: other })));
+  expect(differences.filter((path) => !/discovery/i.test(path)).sort()).toEqual([
+    "FilesystemTrimConfig",
+    "SecurityProfileConfig",
+    "VolumeConfig",
+  ]);
+});
+
+test("machine.kubelet.extraMounts works with contract v1.14", async () => {
+  const documents = documentsIn(await render({ talosContract: "v1.14" }, extraMounts));
+  expect(documents.get("")).toMatchObject({
+    machine: { kubelet: { image: "ghcr.io/siderolabs/kubelet:v1.37.3", extraMounts: [{}] } },
+  });
+  expect(documents.has("KubeNodeConfig")).toBe(true);
+});
+
+test("a legacy key beside its document is refused with both files and its replacement", async () => {
+  await expect(render({}, extraMounts, kubeletDocument)).rejects.toThrow(
+    /0\.yaml: .*KubeletConfig \(.*1\.yaml\)\. Replace machine.kubelet.extraMounts with a UserVol/,
+  );
+});
+
+test("a later patch can delete one form and write the other", async () => {
+  const deletion = "machine: { kubelet: { $patch: delete } }";
+  expect(await render({}, extraMounts, deletion, kubeletDocument)).toContain("maxPods: 200");
+});
+
+test("a document that the declared Talos lacks is refused", async () => {
+  const older = { talosVersion: "v1.13.3", kubernetesVersion: "v1.36.3" };
+  await expect(render(older, kubeletDocument)).rejects.toThrow("KubeletConfig needs Talos v1.14");
+});
+
+test("a private discovery service does not add the public one", async () => {
+  const patch = documentWith("DiscoveryServiceConfig own.endpoint", "https://discovery.example/");
+  expect(await render({}, stringify(patch))).not.toContain("discovery.talos.dev");
+});
+
+test.each([
+  ["v1.13", 'disk.serial == "S1"', 'match: disk.serial == "S1"'],
+  ["v1.14", { serial: "S1" }, "serial: S1"],
+])("contract %s takes the installDisk %j", async (talosContract, installDisk, expected) => {
+  const nodes = [{ ...values.nodes[0], installDisk }];
+  expect(await render({ talosContract, nodes })).toContain(expected);
+});
+
+test("a placeholder is replaced as a whole value, and never inside a file or a string", () => {
+  const untouched = `files:
+    - content: |
+        key: "<a>"
+
+        - "<a>"
+      note: 'key: "<a>"'
+    - |-
+      key: "<a>"
+    - text - "<a>"
+`;
+  const config = `${untouched}    - key: "<a>"\n      pem: |\n        <a>\n    - <a>\n`;
+  expect(replaceValues(config, (value) => (value === "<a>" ? "x" : undefined))).toBe(
+    `${untouched}    - key: "x"\n      pem: "x"\n    - "x"\n`,
+  );
+});
