@@ -229,7 +229,10 @@ export function usagesIn(documents: Iterable<unknown>): Usage[] {
 }
 
 /** Returns the form in which each setting is written last. */
-export const formsOf = (usages: readonly Usage[]): Forms =>
-  Object.fromEntries(
+export function formsOf(usages: readonly Usage[]): Forms {
+  const forms: Forms = Object.fromEntries(
     usages.filter(({ isDeletion }) => !isDeletion).map(({ name, form }) => [name, form]),
   );
+  // Legacy discovery reads only the legacy identity.
+  return forms.discovery === "legacy" ? { identity: "legacy", ...forms } : forms;
+}

@@ -75,6 +75,7 @@ const adviceByError: readonly [RegExp, string][] = [
     "Use a strategic merge patch. To remove a setting: " +
       "cluster: { apiServer: { admissionControl: { $patch: delete } } }",
   ],
+  [/discovery service requires/, "DiscoveryIdentityConfig needs a DiscoveryServiceConfig"],
   [/extraMounts/, "Mounts go in machine.kubelet.extraMounts, or use a UserVolumeConfig"],
   [/audit policy config is already/, "Delete cluster.apiServer.auditPolicy with $patch: delete"],
   [

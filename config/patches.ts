@@ -12,6 +12,7 @@ import {
   mergeLegacyDocuments,
   type SettingName,
   usagesIn,
+  valueInDocument,
 } from "./forms.ts";
 import { type FileUsage, findFormProblems, findIdentityProblems } from "./patch-checks.ts";
 import type { Cluster, Node } from "./schema.ts";
@@ -139,7 +140,26 @@ export function withBasePatch(
     ...findFormProblems(usages, talosVersion),
   ];
   if (problems.length > 0) throw new UserError([...new Set(problems)].join("\n"));
-  return [basePatch(cluster, node, installerImage, formsOf(usages)), ...patches];
+  return [
+    basePatch(cluster, node, installerImage, formsOf(usages)),
+    ...patches,
+    ...keepInstallDisk(node, patches),
+  ];
+}
+
+/** Talos erases the disk selector when it merges an UnattendedInstallConfig that has none. */
+function keepInstallDisk(
+  { hostname, installDisk }: Node,
+  patches: readonly ParsedPatch[],
+): Patch[] {
+  const kind = "UnattendedInstallConfig";
+  const usages = patches.flatMap((patch) => patch.usages).filter(({ path }) => path === kind);
+  if (usages.at(-1)?.isDeletion ?? true) return [];
+
+  const path = `${kind}.provisioning.diskSelector.match`;
+  const patched = usages.map(({ value }) => valueInDocument(value, path)).findLast(Boolean);
+  const text = patchText([documentWith(path, patched ?? diskExpression(installDisk))]);
+  return [{ file: `the installDisk of ${hostname}`, text }];
 }
 
 /** A device fits both forms, but a selector is a legacy key and an expression needs a document. */

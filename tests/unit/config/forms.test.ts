@@ -31,6 +31,7 @@ test.each<[Form, string, string]>([
   const selectors = settingNames
     .filter((name) => name !== "discovery" && name !== "hostname")
     .map((name) => documentWith(settings[name][form][0], null));
+  selectors.push(documentWith("DiscoveryServiceConfig default.endpoint", "https://a.example/"));
   const switched = await render({ talosContract }, patchText(selectors));
 
   const differences = placesOf(changesBetween(switched, await render({ talosContract: other })));
