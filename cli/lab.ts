@@ -15,18 +15,14 @@ import {
   selectLab,
   withLabLock,
 } from "../lab/folder.ts";
+import { ensure } from "../lab/install-tools.ts";
+import { say } from "../lab/log.ts";
 import { prepareTools } from "../lab/prepare.ts";
 import { environment, processEnvironment, shellCommands } from "../lab/pulumi.ts";
+import { buildMachines, machines } from "../lab/simulator.ts";
 import { deriveStack, packCharts } from "../lab/stack.ts";
 import { resetLab, type StartedLab, startLab, stopLab } from "../lab/start.ts";
-import {
-  buildMachines,
-  ensure,
-  kubernetes,
-  kubernetesVersions,
-  machines,
-  say,
-} from "../lab/tools.ts";
+import { kubernetes, kubernetesVersions } from "../lab/tools.ts";
 import { bringUp } from "../lab/up.ts";
 import { exitCodes } from "./exit-codes.ts";
 

@@ -1,4 +1,5 @@
-// Loaded before the program (see Pulumi.yaml). It is plain JavaScript, so that an older Node.js can say what it lacks.
+// Loaded before the Pulumi program and the CLI. It is plain JavaScript, so that a Node.js that is
+// too old can report that.
 import { existsSync } from "node:fs";
 import module from "node:module";
 import { join } from "node:path";

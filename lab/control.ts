@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { UserError } from "../config/errors.ts";
 import { environment } from "./pulumi.ts";
-import { machines } from "./tools.ts";
+import { machines } from "./simulator.ts";
 
 /** How a machine is: lab/machines/machine has its meaning. */
 export interface Machine {

@@ -7,7 +7,8 @@ import { StringDecoder } from "node:string_decoder";
 import type { EngineEvent, OpType } from "@pulumi/pulumi/automation/index.js";
 import { projectRoot } from "../config/paths.ts";
 import { processEnvironment } from "./pulumi.ts";
-import { machines, programOf, pulumi } from "./tools.ts";
+import { machines } from "./simulator.ts";
+import { programOf, pulumi } from "./tools.ts";
 
 export interface EngineOptions {
   /** The Pulumi project's folder. Defaults to the user's project. */

@@ -8,8 +8,9 @@ import { didYouMean, UserError } from "../config/errors.ts";
 import { readStackFile, stackFiles } from "../config/load.ts";
 import { packageScript, projectRoot } from "../config/paths.ts";
 import type { Node } from "../config/schema.ts";
+import { lock } from "./lock.ts";
 import type { Lab } from "./stack.ts";
-import { cache, lock } from "./tools.ts";
+import { cache } from "./tools.ts";
 
 /** The options of `phoebe lab`, as described in its help. */
 export interface LabOptions {

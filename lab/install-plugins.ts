@@ -3,8 +3,8 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { ProgramError, runProgram } from "../clients/process.ts";
+import { say, step } from "./log.ts";
 import { writeScript } from "./shell.ts";
-import { say, step } from "./tools.ts";
 
 /** The `pulumi` entry in an SDK's package.json. */
 interface Plugin {

@@ -1,24 +1,24 @@
 /** Gets the tools and Pulumi plugins that a lab needs, and puts them on its PATH. */
 import { existsSync, mkdirSync, rmSync, symlinkSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { packageScript, projectRoot } from "../config/paths.ts";
+import { isOnline } from "./download.ts";
 import { installPlugins, missingPlugins } from "./install-plugins.ts";
+import { ensure, isMissing } from "./install-tools.ts";
+import { say } from "./log.ts";
 import { pulumiHome } from "./pulumi.ts";
 import { quote, writeScript } from "./shell.ts";
+import { buildMachines, machines, packagedSimulator } from "./simulator.ts";
 import {
-  buildMachines,
   cache,
-  ensure,
   etcd,
   helm,
   helmCli,
-  isOnline,
   kubernetes,
-  machines,
   programOf,
   pulumi,
-  say,
+  type Tool,
   talosctl,
 } from "./tools.ts";
 
@@ -38,7 +38,8 @@ export async function prepareTools(folder: string, kubernetesVersion: string): P
   if (!online && plugins.includes("kubernetes")) tools.push(helm());
 
   announce(tools.filter(isMissing), plugins, { online });
-  await Promise.all([buildMachines(), ensure(tools)]);
+  await ensure(tools);
+  await buildMachines();
   linkCommands(join(folder, "commands"), kubernetesVersion);
 
   const standIns = await installPlugins(programOf(pulumi()), pulumiHome, { online });
@@ -46,17 +47,15 @@ export async function prepareTools(folder: string, kubernetesVersion: string): P
   return standIns;
 }
 
-type Tool = Parameters<typeof programOf>[0];
-
-const isMissing = (tool: Tool) => !existsSync(dirname(programOf(tool)));
-
 function announce(
   tools: readonly Tool[],
   plugins: readonly string[],
   { online }: { online: boolean },
 ): void {
   const downloads = online ? plugins.map((name) => `Pulumi's ${name} plugin`) : [];
-  const builds = existsSync(machines) ? [] : ["the machine simulator"];
+  const builds: string[] = [];
+  if (!existsSync(machines))
+    (packagedSimulator?.downloads.length ? downloads : builds).push("the machine simulator");
   for (const { name, version } of tools) (online ? downloads : builds).push(`${name} ${version}`);
   for (const line of formatSetup(downloads, builds)) say(line);
 }

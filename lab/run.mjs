@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// Runs a script of this project on a fresh clone, too: it gets the npm packages first, and the Node.js that is one of them. It is plain JavaScript for
-// the Node.js that is there, from version 20 on.
+// Runs one of this repository's scripts, even in a fresh clone: it first installs the npm packages,
+// which include Node.js. It is plain JavaScript, so that Node.js 20 can start it.
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 const root = resolve(dirname(fileURLToPath(import.meta.url)), "..");
 const problem =
   process.platform !== "linux"
-    ? `the lab runs on Linux alone, since it needs all of 127.0.0.0/8: run it in a Linux container or a virtual machine`
+    ? "The lab needs Linux. Run it in a Linux container or virtual machine."
     : Number(process.versions.node.split(".")[0]) < 20 &&
       `Node ${process.versions.node} is too old: install 20 or newer, https://nodejs.org`;
 if (problem) {
@@ -17,7 +17,7 @@ if (problem) {
   process.exit(1);
 }
 
-/** Whether each package of the lock file is installed at its version; one that is optional need not be there. */
+/** Whether every required package is installed in the version that the lock file names. */
 function isInstalled() {
   const installed = join(root, "node_modules/.package-lock.json");
   if (!existsSync(installed)) return false;
@@ -27,7 +27,8 @@ function isInstalled() {
   return Object.entries(wanted).every(
     ([path, { version, link, optional, devOptional }]) =>
       !path.startsWith("node_modules/") ||
-      (found[path] ? link || found[path].version === version : optional || devOptional),
+      link ||
+      (found[path] ? found[path].version === version : optional || devOptional),
   );
 }
 
@@ -54,7 +55,7 @@ const child = spawn(join(bin, "node"), [join(root, script), ...args], {
 });
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
   process.on(signal, () => {
-    // Ctrl-C on a terminal reaches all of its programs by itself.
+    // A terminal already sends Ctrl-C to the whole process group.
     if (!(signal === "SIGINT" && process.stdin.isTTY)) child.kill(signal);
   });
 child.on("exit", (code, signal) => {

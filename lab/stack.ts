@@ -17,7 +17,7 @@ import { readApps } from "../config/apps.ts";
 import { archiveOf, writeWhole } from "../config/charts.ts";
 import { ConfigError, type Problem } from "../config/errors.ts";
 import { readStackFile } from "../config/load.ts";
-import { packageRoot } from "../config/paths.ts";
+import { packageRoot, projectRoot as root } from "../config/paths.ts";
 import { type Cluster, parseCluster, secretsSourceOf } from "../config/schema.ts";
 import {
   type Bundle,
@@ -27,7 +27,7 @@ import {
   withoutSopsMetadata,
 } from "../config/secrets.ts";
 import { isMapping, replaceScalars } from "../config/yaml.ts";
-import { programOf, root, talosctl } from "./tools.ts";
+import { programOf, talosctl } from "./tools.ts";
 
 /** What a lab remembers between commands, in lab.json. lab/machines reads it, too. */
 export interface Lab {

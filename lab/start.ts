@@ -15,10 +15,10 @@ import {
   selectLab,
   writeLab,
 } from "./folder.ts";
+import { say, step } from "./log.ts";
 import { prepareTools } from "./prepare.ts";
 import { initStack, processEnvironment, writeShellWrappers } from "./pulumi.ts";
 import { buyMachines, deriveStack, makeSecrets, packCharts } from "./stack.ts";
-import { say, step } from "./tools.ts";
 
 /** A lab whose machines are running. */
 export interface StartedLab {

@@ -7,10 +7,10 @@ import { readApps } from "../config/apps.ts";
 import { projectRoot } from "../config/paths.ts";
 import { type EngineResult, runEngine } from "./engine.ts";
 import { labCommand } from "./folder.ts";
+import { say } from "./log.ts";
 import { BringUpProgress } from "./progress.ts";
 import { saveClientConfigs } from "./pulumi.ts";
 import type { StartedLab } from "./start.ts";
-import { say } from "./tools.ts";
 
 /**
  * Brings the lab's cluster up, saves its client configs and waits for its endpoint.

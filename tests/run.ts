@@ -4,7 +4,10 @@
  */
 import { dirname, join } from "node:path";
 import { execa } from "execa";
-import { cache, ensure, goEnvironment, programOf, root, talosctl } from "../lab/tools.ts";
+import { projectRoot as root } from "../config/paths.ts";
+import { goEnvironment } from "../lab/go.ts";
+import { ensure } from "../lab/install-tools.ts";
+import { cache, programOf, talosctl } from "../lab/tools.ts";
 
 interface Stage {
   readonly command: readonly [program: string, ...args: string[]];
@@ -25,14 +28,14 @@ const suites: Record<string, Record<string, Stage>> = {
   fast: {
     types: { command: ["tsc", "-p", "."] },
     lint: { command: ["biome", "check"] },
-    schema: { command: ["node", "sdks/compare-schemas.ts"], requires: "TALOS_SCHEMA" },
+    schema: { command: ["node", "scripts/compare-schemas.ts"], requires: "TALOS_SCHEMA" },
     unit: { command: vitest("unit"), tools: "talosctl" },
   },
   // The Go and SDK checks are here because they compile Talos, Kubernetes and Pulumi.
   e2e: {
     vet: { command: go("vet") },
     staticcheck: { command: go("tool", "staticcheck") },
-    sdk: { command: ["node", "sdks/generate.ts", "--check"] },
+    sdk: { command: ["node", "scripts/generate-sdk.ts", "--check"] },
     go: { command: go("test"), tools: "lab" },
     e2e: { command: vitest("e2e"), tools: "lab" },
   },

@@ -10,7 +10,8 @@ import { test } from "vitest";
 import { readStack, readStackFile } from "../../config/load.ts";
 import { fillConfig } from "../../config/render.ts";
 import { openSecrets } from "../../config/secrets.ts";
-import { goEnvironment, programOf, pulumi as pulumiTool } from "../../lab/tools.ts";
+import { goEnvironment } from "../../lab/go.ts";
+import { programOf, pulumi as pulumiTool } from "../../lab/tools.ts";
 import { inLab, Lab, nodes, root, virtualIp } from "../e2e/lab.ts";
 
 async function seconds(action: () => Promise<unknown>): Promise<number> {

@@ -3,9 +3,9 @@ import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { runProgram } from "../../clients/process.ts";
+import { projectRoot as root } from "../../config/paths.ts";
 import { fillConfig, generateSecrets, renderConfigs } from "../../config/render.ts";
 import { type Cluster, parseCluster } from "../../config/schema.ts";
-import { root } from "../../lab/tools.ts";
 import { values } from "../project.ts";
 import { documents, generated } from "../talosctl.ts";
 

@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
+import { projectRoot as root } from "../../config/paths.ts";
 import { buyMachines, deriveStack, type Lab } from "../../lab/stack.ts";
-import { root } from "../../lab/tools.ts";
 
 const lab = (stack: string, set: Record<string, string> = {}): Lab => ({
   ...{ stack, set, factory: "127.0.0.1:20000", endpoint: "", tools: "", build: [], machines: [] },

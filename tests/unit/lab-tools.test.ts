@@ -1,83 +1,63 @@
-/** Programs are downloaded, and only as they were published. */
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { once } from "node:events";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { execa } from "execa";
-import { expect, onTestFinished, test } from "vitest";
-import { etcd, root } from "../../lab/tools.ts";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
+import { project } from "../project.ts";
 
-/** A copy of the project without any program, and a publisher of every program. */
-async function publisher(
-  isGenuine: boolean,
-): Promise<{ folder: string; ensure: () => Promise<{ exitCode?: number; all: string }> }> {
-  const folder = mkdtempSync(join(tmpdir(), "tools-"));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
-  for (const part of ["lab", "config", "clients", "package.json"])
-    cpSync(join(root, part), join(folder, part), { recursive: true });
-  symlinkSync(join(root, "node_modules"), join(folder, "node_modules"));
-  mkdirSync(join(folder, "etcd-x"));
-  for (const name of ["etcd", "etcdutl"])
-    writeFileSync(join(folder, "etcd-x", name), "#!/bin/sh\n", { mode: 0o755 });
-  const archive = execFileSync("tar", ["-cz", "-C", folder, "etcd-x"]);
-  const sum = (content: string | Buffer) => createHash("sha256").update(content).digest("hex");
+const executable = "an executable";
+const sha256 = (content: string | Buffer) => createHash("sha256").update(content).digest("hex");
+
+afterEach(() => void vi.unstubAllEnvs());
+
+/** Loads the modules with an empty cache, and a mirror whose `.sha256` files hold `checksum`. */
+async function loadWithMirror(checksum = sha256(executable)) {
+  const folder = project({ "release/etcd": "", "release/etcdutl": "" });
+  vi.stubEnv("LAB_TOOLS", join(folder, "cache"));
+  vi.resetModules();
+  const tools = await import("../../lab/tools.ts");
+
+  const archive = execFileSync("tar", ["-cz", "-C", folder, "release"]);
+  const archiveName = `etcd-${tools.etcd().version}-linux-${tools.arch}.tar.gz`;
   const server = createServer(({ url = "" }, response) => {
     if (url.endsWith("SHA256SUMS"))
-      return response.end(
-        `${sum(archive)}  etcd-${etcd().version}-linux-${process.arch === "x64" ? "amd64" : "arm64"}.tar.gz\n`,
-      );
-    if (url.endsWith(".sha256")) return response.end(isGenuine ? sum("a program") : sum("another"));
-    return response.end(url.endsWith(".tar.gz") ? archive : "a program");
+      return response.end(`${sha256("")}  other.tar.gz\n${sha256(archive)}  ${archiveName}\n`);
+    if (url.endsWith(".sha256")) return response.end(checksum);
+    return response.end(url.endsWith(".tar.gz") ? archive : executable);
   });
-  await new Promise<void>((listening) => server.listen(0, "127.0.0.1", listening));
+  await once(server.listen(0, "127.0.0.1"), "listening");
   onTestFinished(() => void server.close());
-  const env = {
-    LAB_TOOLS: join(folder, ".lab/tools"),
-    LAB_PUBLISHERS: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-  };
-  const script = `import { ensure, etcd, kubernetes } from "./lab/tools.ts";
-    await ensure([etcd(), kubernetes("v1.37.99")]).catch(({ message }) => { console.error(message); process.exitCode = 1; });`;
-  const run = () =>
-    execa("node", ["--input-type=module-typescript", "--eval", script], {
-      cwd: folder,
-      env,
-      reject: false,
-      all: true,
-    });
-  return { folder, ensure: run };
+  vi.stubEnv("LAB_PUBLISHERS", `http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  return { ...tools, ...(await import("../../lab/install-tools.ts")) };
 }
 
-test("an archive and single files, of any version", async () => {
-  const { folder, ensure } = await publisher(true);
-  const { exitCode, all } = await ensure();
-  expect([exitCode, all]).toEqual([0, ""]);
-  expect(existsSync(join(folder, `.lab/tools/etcd-${etcd().version}/etcdutl`))).toBe(true);
-  const program = join(folder, ".lab/tools/kubernetes-v1.37.99/kube-apiserver");
-  expect(readFileSync(program, "utf8")).toBe("a program");
-  expect(statSync(program).mode & 0o100, "it can be run").toBe(0o100);
+test("extracts an archive", async () => {
+  const { ensure, etcd, programOf } = await loadWithMirror();
+  await ensure([{ ...etcd(), source: undefined }]);
+  expect(existsSync(programOf(etcd(), "etcdutl"))).toBe(true);
 });
 
-test("one that something changed on the way ends the command, and is not kept", async () => {
-  const { folder, ensure } = await publisher(false);
-  const { exitCode, all } = await ensure();
-  expect([exitCode, all]).toEqual([
-    1,
-    expect.stringMatching(
-      /Wrong checksum: .*kube-apiserver has [0-9a-f]{64}, and .*Nothing of it was kept/,
-    ),
-  ]);
-  expect(existsSync(join(folder, ".lab/tools/kubernetes-v1.37.99"))).toBe(false);
+test("downloads a Kubernetes version that no module pins", async () => {
+  const { ensure, kubernetes, programOf } = await loadWithMirror();
+  await ensure([kubernetes("v1.37.99")]);
+  const path = programOf(kubernetes("v1.37.99"), "kube-apiserver");
+  expect(readFileSync(path, "utf8")).toBe(executable);
+  expect(statSync(path).mode & 0o100).toBe(0o100);
+});
+
+test("rejects a download that differs from the published checksum", async () => {
+  const { ensure, kubernetes, isMissing } = await loadWithMirror(sha256("another"));
+  await expect(ensure([kubernetes("v1.37.99")])).rejects.toThrow(/Checksum mismatch.*apiserver/);
+  expect(isMissing(kubernetes("v1.37.99"))).toBe(true);
+});
+
+test("rejects a download that differs from the pinned checksum", async () => {
+  const { ensure, isMissing } = await loadWithMirror();
+  const downloads = [{ url: "https://releases.example/machines", sha256: sha256("another") }];
+  const tool = { name: "machines", version: "1", downloads };
+  await expect(ensure([tool])).rejects.toThrow("Checksum mismatch");
+  expect(isMissing(tool)).toBe(true);
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { compareSchemas } from "../../../sdks/compare-schemas.ts";
+import { compareSchemas } from "../../../scripts/compare-schemas.ts";
 
 const official = {
   name: "talos",

@@ -1,0 +1,55 @@
+/** Builds the lab's tools from source. */
+import { readFileSync, renameSync } from "node:fs";
+import { basename, join } from "node:path";
+import { UserError } from "../clients/errors.ts";
+import { packageRoot } from "../config/paths.ts";
+import type { GoSource } from "./tools.ts";
+
+/** Use this for every Go command: other flags would compile the shared libraries again. */
+export const goEnvironment = {
+  GOFLAGS: "-trimpath -buildvcs=false -gcflags=all=-dwarf=false",
+  // Collecting garbage only at the memory limit saves a quarter of the compile time.
+  GOGC: "off",
+  GOMEMLIMIT: "1500MiB",
+  CGO_ENABLED: "0",
+};
+
+/**
+ * Builds a module's executables into a folder.
+ *
+ * @throws {UserError} If Go is not installed or the build fails.
+ */
+export async function buildInto(folder: string, source: GoSource): Promise<void> {
+  const { module, packages, variables = {} } = source;
+  const assignments = Object.entries(variables).map(([name, value]) => `-X ${name}=${value}`);
+  const ldflags = ["-s -w", ...assignments].join(" ");
+  await runGo(module, [
+    "build",
+    "-ldflags",
+    ldflags,
+    "-o",
+    `${folder}/`,
+    ...Object.values(packages),
+  ]);
+
+  for (const [program, path] of Object.entries(packages)) {
+    // Go names an executable after its package, without the major version.
+    const built = basename(path === "." ? module : path.replace(/\/v\d+$/, ""));
+    renameSync(join(folder, built), join(folder, program));
+  }
+}
+
+async function runGo(module: string, args: readonly string[]): Promise<void> {
+  // Most lab commands build nothing, and start faster without this import.
+  const { execa } = await import("execa");
+  const workspace = join(packageRoot, "lab/go.work");
+  const isInWorkspace = readFileSync(workspace, "utf8").includes(`./${module}\n`);
+  const cwd = join(packageRoot, "lab", module);
+  const env = { ...goEnvironment, GOWORK: isInWorkspace ? workspace : "off" };
+
+  const { failed, code, stderr } = await execa("go", args, { cwd, env, reject: false });
+  if (code === "ENOENT")
+    throw new UserError(`Building ${basename(module)} needs Go. Install it from https://go.dev/dl`);
+  if (failed)
+    throw new UserError(`go build failed in ${cwd}:\n${stderr.split("\n").slice(-15).join("\n")}`);
+}

@@ -1,0 +1,75 @@
+/** Fills the tool cache. */
+import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import pMap from "p-map";
+import { UserError } from "../clients/errors.ts";
+import { ChecksumError, downloadInto, isOnline } from "./download.ts";
+import { buildInto } from "./go.ts";
+import { lock } from "./lock.ts";
+import { say, step } from "./log.ts";
+import { cache, folderOf, kubernetesVersions, type Tool } from "./tools.ts";
+
+/** More builds at once would compile the libraries that they share several times. */
+const concurrentBuilds = 2;
+
+/** Whether a tool has yet to be downloaded or built. */
+export const isMissing = (tool: Tool) => !existsSync(folderOf(tool));
+
+/**
+ * Downloads the tools that are missing, and builds those that cannot be downloaded.
+ *
+ * @throws {UserError} If a checksum is wrong, or a tool can be neither downloaded nor built.
+ */
+export async function ensure(tools: readonly Tool[]): Promise<void> {
+  if (!tools.some(isMissing)) return;
+  mkdirSync(cache, { recursive: true, mode: 0o700 });
+  const release = await lock(cache, "waiting for another lab to install its tools");
+  try {
+    await pMap(tools.filter(isMissing), tryDownload);
+    const builds = tools.filter(isMissing).map(prepareBuild);
+    await pMap(builds, (build) => build(), { concurrency: concurrentBuilds });
+  } finally {
+    release();
+  }
+}
+
+/** Whether a download is worth trying. A file with a pinned checksum may be on a private server. */
+async function canDownload({ downloads: [first] }: Tool): Promise<boolean> {
+  return first !== undefined && ("sha256" in first || isOnline());
+}
+
+async function tryDownload(tool: Tool): Promise<void> {
+  if (!(await canDownload(tool))) return;
+  const download = async (folder: string) => {
+    for (const file of tool.downloads) await downloadInto(folder, file);
+  };
+  try {
+    await step(`downloading ${tool.name}`, `downloaded ${tool.name}`, () =>
+      install(tool, download),
+    );
+  } catch (error) {
+    if (error instanceof ChecksumError) throw error;
+    say(`${tool.name}: ${(error as Error).message}`);
+  }
+}
+
+/** Fails before any build starts, because a build takes minutes. */
+function prepareBuild(tool: Tool): () => Promise<void> {
+  const { source } = tool;
+  const title = `${tool.name} ${tool.version}`;
+  if (!source)
+    throw new UserError(
+      `${title} could not be downloaded and cannot be built. Without internet access, the lab ` +
+        `supports Kubernetes ${kubernetesVersions().join(" and ")}.`,
+    );
+  const build = (folder: string) => buildInto(folder, source);
+  return () => step(`building ${title}`, `built ${title}`, () => install(tool, build));
+}
+
+/** Fills a temporary folder and renames it, so that a crash leaves no partial tool. */
+async function install(tool: Tool, fill: (folder: string) => Promise<void>): Promise<void> {
+  const staging = `${folderOf(tool)}.unfinished`;
+  rmSync(staging, { recursive: true, force: true });
+  mkdirSync(staging, { mode: 0o700 });
+  await fill(staging);
+  renameSync(staging, folderOf(tool));
+}

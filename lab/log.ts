@@ -1,0 +1,41 @@
+/** The lab's messages on standard error. */
+const { stderr } = process;
+const clearLine = stderr.isTTY ? "\r\x1b[K" : "";
+
+/** The start times of the running steps, by title. They share the terminal's last line. */
+const running = new Map<string, number>();
+
+function formatElapsed(startMs: number): string {
+  const seconds = Math.round((Date.now() - startMs) / 1000);
+  return seconds < 60 ? `${seconds}s` : `${Math.floor(seconds / 60)}m${seconds % 60}s`;
+}
+
+function showRunning(): void {
+  const line = [...running].map(([title, start]) => `${title} ${formatElapsed(start)}`).join(", ");
+  stderr.write(`${clearLine}${line.slice(0, (stderr.columns || 80) - 1)}`);
+}
+
+/** Prints a line. */
+export function say(line: string): void {
+  stderr.write(`${clearLine}${line}\n`);
+}
+
+/** Shows `title` while a slow task runs, then `doneTitle` with its duration. */
+export async function step<T>(
+  title: string,
+  doneTitle: string,
+  task: () => Promise<T>,
+): Promise<T> {
+  const start = Date.now();
+  running.set(title, start);
+  const timer = stderr.isTTY ? setInterval(showRunning, 1000) : setTimeout(() => say(title), 2000);
+  try {
+    const result = await task();
+    if (Date.now() - start >= 1500) say(`${doneTitle} in ${formatElapsed(start)}`);
+    return result;
+  } finally {
+    clearInterval(timer);
+    running.delete(title);
+    if (clearLine) stderr.write(clearLine);
+  }
+}

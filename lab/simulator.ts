@@ -1,0 +1,58 @@
+/** Provides the machine simulator, the Go program in `lab/machines`. */
+import { globSync, mkdirSync, readFileSync, renameSync, rmSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { isSourceCheckout, packageRoot } from "../config/paths.ts";
+import { buildInto } from "./go.ts";
+import { ensure } from "./install-tools.ts";
+import { step } from "./log.ts";
+import { arch, programOf, type Tool } from "./tools.ts";
+
+/** The file in which the package's build describes its simulator. */
+export const simulatorManifest = "lab/simulator.json";
+
+/** `version` is a digest of the sources. Only a release has downloads, one per architecture. */
+export type SimulatorManifest = Pick<Tool, "version" | "downloads">;
+
+const source = { module: "machines", packages: { machines: "." } };
+
+/** Lists the files that the simulator is built from, relative to the package root. */
+export function simulatorSources(): string[] {
+  return globSync("lab/{go.work,machines/**/*.{go,mod,sum,yaml}}", { cwd: packageRoot })
+    .filter((file) => !file.endsWith("_test.go"))
+    .sort();
+}
+
+function readPackagedSimulator(): Tool {
+  const text = readFileSync(join(packageRoot, simulatorManifest), "utf8");
+  const { version, downloads } = JSON.parse(text) as SimulatorManifest;
+  const forThisComputer = downloads.filter(({ url }) => url.endsWith(`-${arch}`));
+  return { name: "machines", version, downloads: forThisComputer, source };
+}
+
+/** In the npm package the simulator is a tool like the others. A checkout builds its own. */
+export const packagedSimulator = isSourceCheckout ? undefined : readPackagedSimulator();
+
+/** The path of the simulator's executable. */
+export const machines = packagedSimulator
+  ? programOf(packagedSimulator)
+  : join(packageRoot, ".lab/bin/machines");
+
+const modifiedAt = (path: string) => statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+
+/** Downloads or builds the simulator if it is missing, or older than a checkout's sources. */
+export async function buildMachines(): Promise<void> {
+  if (packagedSimulator) return ensure([packagedSimulator]);
+  const builtAt = modifiedAt(machines);
+  if (simulatorSources().every((file) => modifiedAt(join(packageRoot, file)) <= builtAt)) return;
+
+  const staging = `${machines}.${process.pid}`;
+  mkdirSync(staging, { recursive: true });
+  try {
+    await step("building the machine simulator", "built the machine simulator", () =>
+      buildInto(staging, source),
+    );
+    renameSync(join(staging, "machines"), machines);
+  } finally {
+    rmSync(staging, { recursive: true });
+  }
+}
