@@ -52,7 +52,6 @@ export async function importCluster(targets: string[], options: Options): Promis
   const release =
     isNew && !areFiles && !imported.hasOwnNetwork ? await findCilium(imported) : undefined;
   writeStack(root, name, imported, target, release);
-  if (target === "example") console.log(`Replaced the example stack ${name}.`);
   const unsure =
     "has the Talos version and the schematic of the installer that the files name, and arm64 nowhere. Correct them to what runs";
   if (areFiles) imported.toDo.push({ path: `Pulumi.${name}.yaml`, repair: unsure });

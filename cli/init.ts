@@ -1,10 +1,10 @@
 import { relative } from "node:path";
 import pMap from "p-map";
-import { UserError } from "../clients/errors.ts";
 import { Talosctl } from "../clients/talosctl.ts";
 import { readStack, readStackFile, stackFiles } from "../config/load.ts";
 import type { NewStack } from "../config/new-stack.ts";
-import { projectRoot } from "../config/paths.ts";
+import { packageRoot, projectRoot } from "../config/paths.ts";
+import { assertProjectFits } from "../config/project.ts";
 import { readSecretsFile } from "../config/secrets.ts";
 import { isOlder } from "../config/versions.ts";
 import { discoverMachines } from "./init/discover.ts";
@@ -16,10 +16,11 @@ import { parseStackName, writeNewStack } from "./init/write.ts";
 /** `phoebe init`: writes a stack for machines in maintenance mode, without changing them. */
 export async function init(targets: readonly string[], options: InitOptions): Promise<void> {
   // Check these before the scan, which takes a while.
+  assertProjectFits(projectRoot);
   if (options.stack) parseStackName(options.stack);
   const secrets = options.secrets && relative(projectRoot, options.secrets);
   if (secrets) readSecretsFile(projectRoot, secrets);
-  const versions = newestVersions();
+  const versions = newestVersions(projectRoot);
 
   // Maintenance mode needs no credentials.
   const talos = new Talosctl({ ca: "", crt: "", key: "" });
@@ -47,15 +48,12 @@ function nextCommand(stack: string): string {
     : `pulumi stack init ${stack} && pulumi up`;
 }
 
-/** New clusters are made with the newest versions that the project's stacks run. */
-function newestVersions(): NewStack["versions"] {
-  const stacks = [...stackFiles(projectRoot).values()].map(
-    (file) => readStackFile(projectRoot, file) as Omit<NewStack["versions"], "talosContract">,
+/** The newest versions among a project's stacks. The first stack gets those of phoebe's lab. */
+function newestVersions(root: string): NewStack["versions"] {
+  const stacks = [...stackFiles(root).values()].map(
+    (file) => readStackFile(root, file) as Omit<NewStack["versions"], "talosContract">,
   );
-  if (stacks.length === 0)
-    throw new UserError(
-      "Versions are taken from the project's stack files, and there is none: bring Pulumi.lab.yaml back.",
-    );
+  if (stacks.length === 0) return newestVersions(packageRoot);
   const newest = (versions: string[]) => versions.reduce((a, b) => (isOlder(a, b) ? b : a));
   const talosVersion = newest(stacks.map((stack) => stack.talosVersion));
   const kubernetesVersion = newest(

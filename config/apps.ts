@@ -1,4 +1,4 @@
-import { existsSync, globSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
 import { ConfigError, didYouMean, Errors, type Problem, parseWith } from "./errors.ts";
@@ -391,10 +391,3 @@ export function fillManifests(manifests: readonly Manifests[], values: Values): 
   };
   return manifests.map((folder) => ({ ...folder, objects: folder.objects.map(fill) }));
 }
-
-/** The project's own apps as files of a stack's folder, where a newer phoebe changes nothing. */
-export const copiesOfApps = (root: string, pattern = "apps/**/*.yaml") =>
-  globSync(pattern, { cwd: root }).map((path): [path: string, text: string] => [
-    path,
-    readFileSync(join(root, path), "utf8").replace("$schema=", "$schema=../../"),
-  ]);

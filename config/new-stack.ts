@@ -2,6 +2,8 @@
 import { Document, stringify } from "yaml";
 import { apiServerPort } from "../clients/credentials.ts";
 import type { Extension } from "./extensions.ts";
+import { projectRoot } from "./paths.ts";
+import { schemaComment } from "./project.ts";
 import { type Node, parseCluster, type Role } from "./schema.ts";
 
 /** A partition, or a disk as a whole. Talos knows the names of some filesystems. */
@@ -166,7 +168,9 @@ export function filesOf(stack: NewStack): { stackFile: string; files: Map<string
     Object.assign(at("installDisk"), { comment: ` ${describeDisk(disk)}` });
   }
   return {
-    stackFile: `# yaml-language-server: $schema=./phoebe.schema.json\n${document.toString({ lineWidth: 0 })}`,
+    stackFile:
+      schemaComment(projectRoot, `Pulumi.${name}.yaml`, "phoebe") +
+      document.toString({ lineWidth: 0 }),
     files: new Map([
       ...nodes.map(
         ({ hostname }, i) => [schematicFile(hostname), schematics[i]] as [string, string],

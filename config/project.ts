@@ -58,20 +58,18 @@ export function assertProjectFits(root: string): void {
 /**
  * Creates the project unless the folder has a `Pulumi.yaml`, and completes its `.gitignore`.
  *
- * @returns Whether the project is new.
  * @throws {UserError} See {@link assertProjectFits}.
  */
-export function writeProject(root: string): boolean {
+export function writeProject(root: string): void {
   assertProjectFits(root);
   addIgnorePatterns(root, ignorePatterns);
-  if (existsSync(join(root, "Pulumi.yaml"))) return false;
+  if (existsSync(join(root, "Pulumi.yaml"))) return;
 
   const manifest = { private: true, ...readManifest(root), type: "module" };
   writeFileSync(join(root, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
   writeFileSync(join(root, "index.ts"), program);
   // Written last, so that an interrupted run is completed by the next one.
   writeFileSync(join(root, "Pulumi.yaml"), projectFile);
-  return true;
 }
 
 /**

@@ -3,10 +3,10 @@ import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:f
 import { dirname, join } from "node:path";
 import { stringify } from "yaml";
 import { UserError } from "../../clients/errors.ts";
-import { copiesOfApps } from "../../config/apps.ts";
 import { writeWhole } from "../../config/charts.ts";
 import { filesOf, type NewStack } from "../../config/new-stack.ts";
 import { projectRoot } from "../../config/paths.ts";
+import { starterApps, writeProject } from "../../config/project.ts";
 import { generateSecrets } from "../../config/render.ts";
 import { hostnamePattern } from "../../config/schema.ts";
 
@@ -30,11 +30,12 @@ export async function writeNewStack(stack: NewStack): Promise<void> {
   const contents = new Map([
     [".gitignore", `/${secretsFile}\n`],
     ...files,
-    ...copiesOfApps(projectRoot),
+    ...starterApps(projectRoot),
   ]);
   if (!stack.secrets)
     contents.set(secretsFile, stringify(await generateSecrets(stack.versions.talosContract)));
 
+  writeProject(projectRoot);
   const staging = join(projectRoot, `stacks/.${stack.name}`);
   rmSync(staging, { recursive: true, force: true });
   for (const [path, text] of contents) {

@@ -9,26 +9,13 @@ import { openSecrets } from "../secrets.ts";
 import { isMapping, parseYaml, textsIn, valueAt } from "../yaml.ts";
 
 /** What an import finds under the stack's name. */
-export type Target = "new" | "example" | "same-cluster";
+export type Target = "new" | "same-cluster";
 
 /** Records which cluster a stack was imported from, for clones that cannot open its secrets. */
 export const identityFile = "cluster-id.sha256";
 
 /** Returns a text's SHA-256 digest in hex. */
 export const digestOf = (text: string) => createHash("sha256").update(text).digest("hex");
-
-/** The {@link stackDigest} of each example that an import may replace. */
-export const exampleDigests: Readonly<Record<string, string>> = {
-  homelab: "3c1338e2d5597ace4ffda816b28420ddd1e4bc8a6e0ced051d482f6068684540",
-  phoebe: "320d72f7b292fa42c1535753e1080a73c72ac5a89c941dafcefe7594e3279899",
-};
-
-/** Hashes a stack file's content, except for the versions, which Renovate raises. */
-export function stackDigest(content: unknown): string {
-  const withoutVersions = (key: string, value: unknown) =>
-    /^phoebe:(talosVersion|kubernetesVersion)$/.test(key) ? undefined : value;
-  return digestOf(JSON.stringify(content, withoutVersions));
-}
 
 /**
  * Classifies the stack that an import would write. Equal names do not prove equal clusters.
@@ -48,7 +35,6 @@ export async function inspectTarget(
   // `pulumi stack init` writes a stack file that declares no cluster.
   if (!isMapping(config) || !Object.keys(config).some((key) => key.startsWith("phoebe:")))
     return "new";
-  if (stackDigest(content) === exampleDigests[name]) return "example";
 
   if ((await readIdentity(root, name)) === digestOf(clusterId)) return "same-cluster";
   throw new UserError(

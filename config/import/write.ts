@@ -11,18 +11,16 @@ import {
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parseDocument, stringify } from "yaml";
-import { copiesOfApps } from "../apps.ts";
 import { writeWhole } from "../charts.ts";
 import { UserError } from "../errors.ts";
 import { addIgnorePatterns, listFiles } from "../git.ts";
 import { readStackFile } from "../load.ts";
+import { schemaComment, starterApps, writeProject } from "../project.ts";
 import type { Node } from "../schema.ts";
 import { isReference, valuesFile } from "../secrets.ts";
 import { parseYaml, valueAt } from "../yaml.ts";
 import type { Imported } from "./stack.ts";
 import { digestOf, identityFile, type Target } from "./target.ts";
-
-const newStackFile = "# yaml-language-server: $schema=./phoebe.schema.json\nconfig: {}\n";
 
 const secretsFile = "talsecret.yaml";
 const regeneratedFolders = ["patches", "schematics"];
@@ -48,24 +46,22 @@ export function writeStack(
     ...(release ? ciliumFiles(root, release) : []),
     [identityFile, `${digestOf(imported.bundle.cluster.id)}\n`],
   ]);
-  const obsolete =
-    target === "example" ? [...regeneratedFolders, "apps", "references.yaml"] : regeneratedFolders;
   const inFolder = (file: string) => `${folder}/${file}`;
 
   assertInGit(root, [stackFile, folder]);
-  assertNoneIgnored(root, [...obsolete, ...files.keys()].map(inFolder));
+  assertNoneIgnored(root, [...regeneratedFolders, ...files.keys()].map(inFolder));
   for (const file of secrets.keys()) assertUntracked(root, inFolder(file));
 
+  writeProject(root);
   const path = (file: string) => join(root, folder, file);
-  for (const part of obsolete) rmSync(path(part), { recursive: true, force: true });
+  for (const part of regeneratedFolders) rmSync(path(part), { recursive: true, force: true });
   mkdirSync(path("patches"), { recursive: true });
   addIgnorePatterns(path("."), [`/${secretsFile}`, `/${valuesFile}`, "/*.bak"]);
   for (const [file, text] of secrets) writeSecret(path(file), text);
   for (const [file, text] of files) writeWhole(path(file), text);
 
-  if (target === "example") rmSync(join(root, stackFile));
   const apps = target === "same-cluster" ? {} : { apps: release ? inFolder("apps") : [] };
-  updateStackFile(join(root, stackFile), before, { ...imported.stack, ...apps });
+  updateStackFile(root, stackFile, before, { ...imported.stack, ...apps });
 }
 
 /** Returns the plaintext secret files to write, by name. */
@@ -107,24 +103,27 @@ function writeSecret(path: string, text: string): void {
 
 /** Sets the imported keys, and keeps the user's other keys and comments. */
 function updateStackFile(
-  path: string,
+  root: string,
+  file: string,
   before: Record<string, unknown>,
   stack: Record<string, unknown>,
 ): void {
+  const path = join(root, file);
+  const newStackFile = `${schemaComment(root, file, "phoebe")}config: {}\n`;
   const document = parseDocument(existsSync(path) ? readFileSync(path, "utf8") : newStackFile);
   if (!document.get("config")) document.set("config", document.createNode({}));
   Object.assign(document.get("config") as object, { flow: false });
   const known = new Map(((before.nodes ?? []) as Node[]).map((node) => [node.hostname, node]));
   const nodes = (stack.nodes as Node[]).map((node) => ({ ...known.get(node.hostname), ...node }));
   for (const [key, value] of Object.entries({ ...stack, nodes })) {
-    const isOwners = key === "secrets" && before[key] !== undefined;
-    if (!isOwners && !isDeepStrictEqual(before[key], value))
+    const isUsersChoice = key === "secrets" && before[key] !== undefined;
+    if (!isUsersChoice && !isDeepStrictEqual(before[key], value))
       document.setIn(["config", `phoebe:${key}`], document.createNode(value));
   }
   writeWhole(path, document.toString({ lineWidth: 0 }));
 }
 
-/** Nothing is replaced that git could not bring back. */
+/** Refuses to replace files that git cannot restore. */
 function assertInGit(root: string, paths: readonly string[]): void {
   const written = paths.filter((path) => existsSync(join(root, path)));
   const { status, stdout } = spawnSync("git", ["status", "--porcelain", "--", ...written], {
@@ -156,9 +155,9 @@ function assertUntracked(root: string, path: string): void {
     );
 }
 
-/** The project's Cilium as a release that is left as it runs. */
+/** Declares Cilium as a bootstrap release, so that the running one is not changed. */
 const ciliumFiles = (root: string, release: string) =>
-  copiesOfApps(root, "apps/kube-system/cilium/{release,values}.yaml").map(
+  starterApps(root, "apps/kube-system/cilium/{release,values}.yaml").map(
     ([path, text]): [path: string, text: string] => [
       path.replace("kube-system/cilium", release),
       text.replace("lifecycle: managed", "lifecycle: bootstrap"),

@@ -15,7 +15,7 @@ import { parse, stringify } from "yaml";
 import { keyOf } from "../../../config/apps.ts";
 import { readConfigs } from "../../../config/import/read.ts";
 import { importStack, type Known } from "../../../config/import/stack.ts";
-import { exampleDigests, inspectTarget, stackDigest } from "../../../config/import/target.ts";
+import { inspectTarget } from "../../../config/import/target.ts";
 import { writeStack } from "../../../config/import/write.ts";
 import { openStack, readStack, readStackFile } from "../../../config/load.ts";
 import { changesBetween } from "../../../config/machine-config.ts";
@@ -330,23 +330,6 @@ describe.each(["homelab", "phoebe"])("a cluster named like the example %s", (nam
     return root;
   }
 
-  test("finds the example by its digest", () => {
-    const content = parse(readFileSync(join(repository, file), "utf8"));
-    expect(exampleDigests[name], "update config/import/target.ts").toBe(stackDigest(content));
-  });
-
-  test("inherits nothing from the example, and keeps its secrets out of git", async () => {
-    const cluster = await talhelper("flannel");
-    for (const config of cluster.configs)
-      config.text = config.text.replace("clusterName: shed", `clusterName: ${name}`);
-    const { root, stack, bundle } = await imported(cluster, projectWithExample(), name);
-
-    expect(readStackFile(root, file)).toEqual({ ...stack, apps: [] });
-    expect(parse(readFileSync(join(root, String(stack.secrets)), "utf8"))).toEqual(bundle);
-    git(root, "add", "--all");
-    expect(git(root, "ls-files", "stacks")).not.toMatch(/talsecret|references|apps|ryzen/);
-  });
-
   test("does not replace files that another stack uses", async () => {
     const root = projectWithExample();
     writeFileSync(
@@ -356,9 +339,8 @@ describe.each(["homelab", "phoebe"])("a cluster named like the example %s", (nam
     await expect(inspectTarget(root, name, "id")).rejects.toThrow("Pulumi.prod.yaml uses files");
   });
 
-  test("does not replace an example that was edited", async () => {
+  test("does not take the example for its own stack", async () => {
     const root = projectWithExample();
-    appendFileSync(join(root, file), "  phoebe:drainTimeout: 60\n");
     rmSync(join(root, secretsSourceOf(readStackFile(root, file)) as string));
     await expect(inspectTarget(root, name, "id")).rejects.toThrow("--stack <name>");
   });
