@@ -100,7 +100,14 @@ func serve(ctx context.Context, folder string) error {
 		return fmt.Errorf("the Image Factory cannot listen: %w", err)
 	}
 
-	socket := filepath.Join(folder, "control.sock")
+	// A socket's path is limited to 107 bytes, so it is named through a descriptor of its folder.
+	directory, err := os.Open(folder)
+	if err != nil {
+		return err
+	}
+	defer directory.Close()
+
+	socket := fmt.Sprintf("/proc/self/fd/%d/control.sock", directory.Fd())
 	_ = os.Remove(socket) // of one that was killed: the lab starts one at a time
 
 	control, err := listen("unix", socket)

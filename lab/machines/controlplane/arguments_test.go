@@ -28,3 +28,30 @@ func TestImageTag(t *testing.T) {
 		require.Equal(t, tag, ImageTag(image), image)
 	}
 }
+
+func TestExtraArgsStayOnLoopback(t *testing.T) {
+	for _, test := range []struct{ flag, value, want string }{
+		{"bind-address", "::", "127.6.0.1"},
+		{"bind-address", "", "127.6.0.1"},
+		{"bind_address", "0.0.0.0", "127.6.0.1"},
+		{"advertise-address", "fd00::1", "127.6.0.1"},
+		{"listen-metrics-urls", "http://[::]:2381,http://0.0.0.0:2381", "http://127.6.0.1:2381"},
+		{"listen-metrics-urls", "http://:2381", "http://127.6.0.1:2381"},
+		{"listen-client-urls", "https://0.0.0.0:2379", "https://127.6.0.1:2379"},
+		{"listen-client-http-urls", "https://[::]:2383", "https://127.6.0.1:2383"},
+		{"listen-peer-urls", "https://[::]:2380", "https://127.6.0.1:2380"},
+		{"etcd-servers", "https://etcd.example:2379", "https://127.6.0.1:2379"},
+	} {
+		args := arguments{}
+		args.merge(map[string][]string{test.flag: {test.value}}, netip.MustParseAddr("127.6.0.1"))
+		require.Equal(t, []string{"--" + test.flag + "=" + test.want}, args.list())
+	}
+}
+
+func TestExtraArgsLeaveOutPathsOnTheNode(t *testing.T) {
+	args := arguments{"data-dir": {"/lab/etcd"}}
+	args.merge(map[string][]string{
+		"data-dir": {"/var/lib/etcd"}, "audit-log-path": {"/var/log/audit.log"},
+	}, netip.MustParseAddr("127.6.0.1"))
+	require.Equal(t, []string{"--data-dir=/lab/etcd"}, args.list())
+}

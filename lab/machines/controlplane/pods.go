@@ -11,7 +11,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,6 +65,7 @@ func (c *ControlPlane) component(name string, after *program, render func(cfg co
 		return probe(ctx, fmt.Sprintf("https://%s:%d%s", c.Address, port, path), made.dir)
 	}
 	made.name, made.logDir, made.status = name, c.LogDir, Status{Name: name, State: Preparing}
+	made.dependency = after
 
 	started := false
 	made.prepare = func(ctx context.Context) (command, error) {
@@ -364,57 +364,6 @@ func publicKeys(account config.K8sServiceAccountConfig) string {
 	}
 
 	return keys.String()
-}
-
-// arguments are a program's flags; one with several values is given several times.
-type arguments map[string][]string
-
-// merged flags take extraArgs in addition to the values that they have; others are replaced.
-var merged = []string{"authorization-mode", "controllers", "disable-admission-plugins", "enable-admission-plugins", "feature-gates"}
-
-// address flags hold addresses of the node, which share one machine here.
-var (
-	addressFlags = regexp.MustCompile(`^(bind-address|advertise-address|listen-metrics-urls|.*advertise-(client|peer)-urls)$`)
-	addressText  = regexp.MustCompile(`\d+\.\d+\.\d+\.\d+|localhost`)
-)
-
-// merge adds the machine config's extraArgs.
-func (a arguments) merge(extra map[string][]string, own netip.Addr) {
-	for key, values := range extra {
-		values = slices.Clone(values)
-
-		if addressFlags.MatchString(key) {
-			for i := range values {
-				values[i] = addressText.ReplaceAllString(values[i], own.String())
-			}
-		}
-
-		if slices.Contains(merged, key) {
-			var all []string
-			for value := range strings.SplitSeq(strings.Join(append(a[key], values...), ","), ",") {
-				// Webhooks are disabled, and no plugin can be both.
-				if !slices.Contains(all, value) && (key != "enable-admission-plugins" || !strings.HasSuffix(value, "AdmissionWebhook")) {
-					all = append(all, value)
-				}
-			}
-
-			values = []string{strings.Join(all, ",")}
-		}
-
-		a[key] = values
-	}
-}
-
-func (a arguments) list() []string {
-	var list []string
-
-	for _, key := range slices.Sorted(maps.Keys(a)) {
-		for _, value := range a[key] {
-			list = append(list, "--"+key+"="+value)
-		}
-	}
-
-	return list
 }
 
 func environment(env map[string]string) []string {

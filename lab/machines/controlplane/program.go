@@ -1,7 +1,6 @@
 package controlplane
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -72,12 +71,15 @@ type program struct {
 	// prepare makes the command for each start; its error says what the program waits for.
 	prepare func(context.Context) (command, error)
 	check   func(context.Context) error
+	// dependency is the program without which this one cannot start; nil for none.
+	dependency *program
 
 	mutex   sync.Mutex
 	status  Status
 	restart context.CancelFunc
 	process *os.Process
 	paused  bool
+	crashes crashes
 }
 
 func (p *program) get() Status {
@@ -160,12 +162,18 @@ func (p *program) runOnce(ctx context.Context) time.Duration {
 	p.started(command{}, nil, nil)
 
 	if stopped {
+		p.crashes.reset()
 		p.set(Preparing, "Stopped, to be started again")
 
 		return 0
 	}
 
-	p.set(Failed, fmt.Sprintf("Process ended: %v: %s", err, lastLine(log)))
+	reason := exitReason(readTail(log))
+	p.set(Failed, fmt.Sprintf("Process ended: %v: %s", err, reason))
+
+	if p.dependency == nil || p.dependency.get().Healthy {
+		p.crashes.record(reason)
+	}
 
 	return restartPause
 }
@@ -210,6 +218,8 @@ func (p *program) watch(ctx context.Context) {
 		pause = pollPeriod
 		if err == nil {
 			pause = 2 * time.Second
+
+			p.crashes.reset()
 		}
 	}
 }
@@ -233,21 +243,6 @@ func (p *program) signalPause() {
 	if p.process != nil {
 		_ = p.process.Signal(signal) // it may have ended by itself
 	}
-}
-
-// lastLine is what a program wrote last: mostly why it ended.
-func lastLine(log *os.File) string {
-	end := make([]byte, 500)
-
-	info, err := log.Stat()
-	if err != nil {
-		return err.Error()
-	}
-
-	n, _ := log.ReadAt(end, max(0, info.Size()-int64(len(end)))) // a short log ends early
-	lines := bytes.Split(bytes.TrimSpace(end[:n]), []byte("\n"))
-
-	return string(lines[len(lines)-1])
 }
 
 // Sleep waits; it returns false when ctx has ended.

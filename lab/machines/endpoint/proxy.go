@@ -27,6 +27,10 @@ func (p *proxy) serve(servers []netip.AddrPort) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 
+	if !p.at.Addr().IsLoopback() { // an IPv6 address, which has no counterpart in the lab
+		return
+	}
+
 	p.servers = servers
 	for connection, server := range p.open {
 		if !slices.Contains(servers, server) {

@@ -25,7 +25,7 @@ import (
 )
 
 // releases: how many patch releases of each Talos minor there are, beginning with 0.
-var releases = map[string]int{"v1.12": 8, "v1.13": 6, "v1.14": 20, "v1.15": 2}
+var releases = map[string]int{"v1.12": 20, "v1.13": 20, "v1.14": 20, "v1.15": 2}
 
 func isReleased(talos string) bool {
 	minor := semver.MajorMinor(talos)
@@ -35,10 +35,19 @@ func isReleased(talos string) bool {
 }
 
 // official are the system extensions that a home or a small company is likely to name.
-var official = strings.Fields(`amd-ucode amdgpu binfmt-misc bnx2-bnx2x btrfs chelsio-drivers chelsio-firmware cloudflared drbd gasket-driver glibc
-	gvisor hailort i915 intel-ice-firmware intel-ucode iscsi-tools kata-containers lldpd mei nfs-utils nfsd nfsrahead nonfree-kmod-nvidia-lts nut-client
-	nvidia-container-toolkit-lts nvidia-open-gpu-kernel-modules-lts nvme-cli qemu-guest-agent qlogic-firmware realtek-firmware spin stargz-snapshotter
-	tailscale thunderbolt util-linux-tools v4l-uvc-drivers vmtoolsd-guest-agent wasmedge xe xen-guest-agent youki zfs`)
+var official = strings.Fields(`
+	amazon-ena amd-ucode amdgpu amdxdna binfmt-misc bird2 bnx2-bnx2x btrfs chelsio-drivers
+	chelsio-firmware cloudflared crun ctr drbd dvb-cx23885 dvb-m88ds3103 ecr-credential-provider
+	fuse3 gasket-driver glibc gpio-pinctrl gvisor gvisor-debug hailort hello-world-service i915
+	intel-ice-firmware intel-npu intel-ucode iscsi-tools kata-containers lldpd mdadm mei
+	mellanox-mstflint metal-agent multipath-tools nebula netbird newt nfs-utils nfsd nfsrahead
+	nonfree-kmod-nvidia-lts nonfree-kmod-nvidia-production nut-client nvidia-container-toolkit-lts
+	nvidia-container-toolkit-production nvidia-fabricmanager-lts nvidia-fabricmanager-production
+	nvidia-open-gpu-kernel-modules-lts nvidia-open-gpu-kernel-modules-production nvme-cli panfrost
+	px-fuse qemu-guest-agent qlogic-firmware realtek-firmware revpi-firmware rockchip-rknn
+	soci-snapshotter spin stargz-snapshotter tailscale tenstorrent thunderbolt trident-iscsi-tools
+	uinput usb-audio-drivers usb-modem-drivers util-linux-tools v4l-uvc-drivers vc4
+	vmtoolsd-guest-agent wasmedge xe xen-guest-agent youki zerotier zfs`)
 
 // Schematic is a customization of Talos's images. Its fields and their order are Image Factory's: the ID is a hash of their YAML.
 type Schematic struct {

@@ -238,6 +238,8 @@ type Snapshot struct {
 	Boots    int       `json:"boots"`
 	Upgrades int       `json:"upgrades"`
 	Absences []Absence `json:"absences"`
+	// CrashLoop is set while etcd or a static pod cannot start.
+	CrashLoop *controlplane.CrashLoop `json:"crashLoop,omitempty"`
 }
 
 // Snapshot tells how the machine is.
@@ -254,6 +256,10 @@ func (m *Machine) Snapshot() Snapshot {
 
 	if b != nil {
 		s.BootID, s.TalosVersion = b.id, b.system.Version
+
+		if plane, _ := b.running(); plane != nil {
+			s.CrashLoop = plane.CrashLoop()
+		}
 	}
 
 	return s
