@@ -40,9 +40,9 @@ export async function render({
 /** From what a machine boots that is yet to become this node: from a drive, or over the network. */
 function bootImages(
   { imageFactoryUrl, talosVersion, secureBoot }: Stack,
-  { schematic, arch }: DeclaredNode,
+  { schematic, arch, talosVersion: nodeVersion = talosVersion }: DeclaredNode,
 ) {
-  const image = `${schematic.id}/${talosVersion}/metal-${arch}${secureBoot ? "-secureboot" : ""}`;
+  const image = `${schematic.id}/${nodeVersion}/metal-${arch}${secureBoot ? "-secureboot" : ""}`;
   // The official factory has a host of its own for PXE.
   const pxe =
     imageFactoryUrl === officialFactory ? "https://pxe.factory.talos.dev" : imageFactoryUrl;

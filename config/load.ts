@@ -6,6 +6,7 @@ import { type Apps, fillManifests, readApps } from "./apps.ts";
 import { fetchCharts } from "./charts.ts";
 import { clusterWarnings } from "./cluster-checks.ts";
 import { ConfigError, didYouMean, Errors, type Problem, UserError } from "./errors.ts";
+import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
 import { type Patch, patchWarnings, readPatches } from "./patches.ts";
 import { checkObjects, checkSettings, versionWarnings } from "./removed.ts";
 import { fillConfig, renderConfigs } from "./render.ts";
@@ -95,6 +96,7 @@ export async function readStack(
   }));
   const problems = [
     ...clusterWarnings(cluster),
+    ...nodeVersionWarnings(cluster),
     ...(values.apps === undefined ? [noAppsWarning] : []),
     ...patchWarnings(root, cluster),
     ...inPatches(patches, plainSecretsIn),
@@ -141,10 +143,9 @@ export async function openStack(
   { charts = true, onSecrets }: OpenOptions = {},
 ): Promise<OpenedStack> {
   const patches = new Map(stack.nodes.map((node) => [node.hostname, node.patches]));
-  const schematics = new Map(stack.nodes.map(({ schematic }) => [schematic.id, schematic]));
   const [{ bundle, values }, extensions] = await Promise.all([
     openSecrets(root, stack.secrets, [...inPatches(patches, referencesIn), ...stack.references]),
-    charts ? extensionWarnings(root, stack, schematics.values()) : [],
+    charts ? checkExtensions(root, stack) : [],
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
   ]);
   await onSecrets?.(bundle);
@@ -167,6 +168,16 @@ export async function openStack(
     manifests: fillManifests(stack.manifests, values),
     warnings: [...stack.warnings, ...extensions],
   };
+}
+
+/** Each Talos version has its own list of extensions. */
+async function checkExtensions(root: string, stack: Stack): Promise<string[]> {
+  const warnings = declaredTalosVersions(stack).map((talosVersion) => {
+    const nodes = stack.nodes.filter((node) => talosVersionOf(stack, node) === talosVersion);
+    const schematics = new Map(nodes.map(({ schematic }) => [schematic.id, schematic]));
+    return extensionWarnings(root, { ...stack, talosVersion }, schematics.values());
+  });
+  return (await Promise.all(warnings)).flat();
 }
 
 /** What is found in patches, each of which many nodes may have. */

@@ -8,6 +8,7 @@ import { z } from "zod";
 import { normalizeAddress } from "../clients/address.ts";
 import { findConflicts } from "./cluster-checks.ts";
 import { ConfigError, parseWith } from "./errors.ts";
+import { findNodeVersionProblem } from "./node-versions.ts";
 import { minorPattern, versionPattern } from "./versions.ts";
 
 /** The Image Factory that Sidero Labs hosts. */
@@ -98,6 +99,9 @@ const nodeSchema = z.strictObject(
         "Increase this number to reinstall a node that is back in maintenance mode, for " +
           "example after a disk replacement. It is your consent to erase `installDisk`.",
       ),
+    talosVersion: text(versionPattern, "expected a full version with its v, for example v1.14.1")
+      .optional()
+      .describe("Overrides the stack's Talos version, for example to upgrade this node first"),
     paused: flag()
       .default(false)
       .describe(

@@ -1,7 +1,9 @@
 /** Turns a loaded stack into the rollout's input. Steps do not import this. */
+
 import { identityOf, keyOf } from "../config/apps.ts";
 import type { DeclaredNode, OpenedStack, Stack } from "../config/load.ts";
 import { documentsIn } from "../config/machine-config.ts";
+import { talosVersionOf } from "../config/node-versions.ts";
 import { bringsNetwork } from "../config/talos-apps.ts";
 import {
   type ClusterSettings,
@@ -53,7 +55,7 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
   const machineConfig = stack.secretConfigs.get(node.hostname) as string;
   return {
     ...refOf(node),
-    talosVersion: stack.talosVersion,
+    talosVersion: talosVersionOf(stack, node),
     schematicId: node.schematic.id,
     installerImage: node.installerImage,
     kexec: node.reboot === "kexec",

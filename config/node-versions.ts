@@ -1,0 +1,57 @@
+/** Per-node Talos versions: a canary runs a newer one than the rest of the cluster. */
+import type { Problem } from "./errors.ts";
+import { isOlder, minorOf, newestTalos, pairProblem } from "./versions.ts";
+
+interface NodeVersion {
+  readonly talosVersion?: string;
+}
+
+interface ClusterVersions {
+  readonly talosVersion: string;
+  readonly talosContract: string;
+  readonly kubernetesVersion: string;
+  readonly nodes: readonly NodeVersion[];
+}
+
+/** The version in a node's entry, or else the stack's. */
+export const talosVersionOf = (cluster: Required<NodeVersion>, node: NodeVersion) =>
+  node.talosVersion ?? cluster.talosVersion;
+
+/** Every Talos version that the stack declares, oldest first. */
+export function declaredTalosVersions(cluster: ClusterVersions): string[] {
+  const versions = cluster.nodes.map((node) => talosVersionOf(cluster, node));
+  return [...new Set([cluster.talosVersion, ...versions])].sort((a, b) => (isOlder(a, b) ? -1 : 1));
+}
+
+/** Why a node cannot run the version in its entry; undefined if it can, or has none. */
+export function findNodeVersionProblem(
+  cluster: ClusterVersions,
+  { talosVersion }: NodeVersion,
+): string | undefined {
+  if (!talosVersion) return undefined;
+  if (minorOf(talosVersion) < minorOf(cluster.talosContract))
+    return `is older than talosContract ${cluster.talosContract}, so it cannot read its config`;
+
+  const distant = declaredTalosVersions(cluster).find(
+    (other) => Math.abs(minorOf(other) - minorOf(talosVersion)) > 1,
+  );
+  if (distant) return `is more than one minor version away from ${distant}, which is also declared`;
+  return pairProblem(talosVersion, cluster.kubernetesVersion)?.concat(
+    `, but kubernetesVersion is ${cluster.kubernetesVersion}`,
+  );
+}
+
+/** Warns of an untested version, and of a canary's line that was forgotten after the rollout. */
+export function nodeVersionWarnings(cluster: ClusterVersions): Problem[] {
+  return cluster.nodes.flatMap(({ talosVersion }, index) => {
+    if (!talosVersion) return [];
+    const path = `nodes[${index}].talosVersion`;
+    if (isOlder(talosVersion, cluster.talosVersion)) {
+      const repair = `holds this node back. Remove it to upgrade to ${cluster.talosVersion}`;
+      return [{ path, repair }];
+    }
+    return minorOf(talosVersion) > minorOf(newestTalos)
+      ? [{ path, repair: `is newer than ${newestTalos}, the newest that phoebe was tested with` }]
+      : [];
+  });
+}
