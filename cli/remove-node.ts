@@ -1,32 +1,52 @@
-/** `phoebe remove-node`: takes a node out of the cluster that is no longer declared. */
+/** `phoebe remove-node`: takes a node that is no longer declared out of the cluster. */
+import { UserError } from "../clients/errors.ts";
 import { abortOnSignals } from "../clients/system.ts";
-import { UserError } from "../config/errors.ts";
 import { removeNode } from "../rollout/actions/remove-node.ts";
 import { connectStack } from "../rollout/plan-stack.ts";
+import { trackNode } from "../rollout/progress/events.ts";
+import { withProgress } from "../rollout/progress/run.ts";
+import { promptForConsent } from "./consent.ts";
 import { openSelectedStack } from "./stack.ts";
 
-export async function removeNodeCommand(
-  hostname: string,
-  {
-    reset,
-    lost,
-    address,
-    stack: named,
-  }: { reset?: boolean; lost?: boolean; address?: string; stack?: string },
-): Promise<number> {
-  if (Boolean(reset) === Boolean(lost)) {
+interface Options {
+  readonly reset?: boolean;
+  readonly lost?: boolean;
+  readonly address?: string;
+  readonly stack?: string;
+  readonly yes?: boolean;
+}
+
+const consequences = {
+  reset: "The node leaves the cluster, and loses its config and the volumes on these partitions.",
+  lost: "The node is removed from etcd and Kubernetes. Never start it from its old disk again.",
+};
+
+/** @throws {UserError} If the node is still declared, or the user does not confirm. */
+export async function removeNodeCommand(hostname: string, options: Options): Promise<undefined> {
+  if (Boolean(options.reset) === Boolean(options.lost)) {
     throw new UserError(
       "Use --reset to wipe the machine, or --lost if it and its disk are permanently gone.",
     );
   }
-  const stack = await openSelectedStack(named);
+  const stack = await openSelectedStack(options.stack);
   if (stack.nodes.some((node) => node.hostname === hostname)) {
     throw new UserError(
-      `${hostname} is declared. Take its entry out of the stack file first, and run pulumi up: it keeps running until you remove it.`,
+      `${hostname} is declared. Remove its entry from the stack file and run pulumi up first. ` +
+        "The node keeps running until you remove it.",
     );
   }
-  const context = await connectStack(stack, { signal: abortOnSignals() });
-  const peers = stack.nodes.filter(({ paused }) => !paused);
-  await removeNode(context, { hostname, how: reset ? "reset" : "lost", address, peers });
-  return 0;
+
+  const how = options.reset ? "reset" : "lost";
+  const removal = {
+    hostname,
+    how,
+    address: options.address,
+    peers: stack.nodes.filter(({ paused }) => !paused),
+    askConsent: promptForConsent(stack.clusterName, [consequences[how]], options),
+  } as const;
+  await withProgress(
+    await connectStack(stack, { signal: abortOnSignals() }),
+    { command: `phoebe remove-node ${hostname} --${how}`, hostnames: [hostname] },
+    (context) => trackNode(context, hostname, (tracked) => removeNode(tracked, removal)),
+  );
 }

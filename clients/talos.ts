@@ -33,6 +33,30 @@ export interface Service {
   /** For example `Preparing`, `Running`, `Waiting` or `Failed`. */
   readonly state: string;
   readonly healthy: boolean;
+  /** Its health check has run, and failed. */
+  readonly failing?: boolean;
+}
+
+/** A volume that has a block device of its own. */
+export interface Partition {
+  /** For example `EPHEMERAL`, or `u-data` for a user volume. */
+  readonly label: string;
+  /** For example `/dev/sda4`. */
+  readonly device: string;
+  readonly mountPath?: string;
+}
+
+export interface ResetOptions {
+  /** At least one. Without `STATE`, the node keeps its config. */
+  readonly partitions: readonly Partition[];
+  /** Whether the node leaves etcd first, which needs quorum. */
+  readonly graceful: boolean;
+}
+
+/** A local etcd snapshot, or a copy of a member's database file, which has no checksum. */
+export interface SnapshotFile {
+  readonly path: string;
+  readonly hasChecksum: boolean;
 }
 
 export interface EtcdMember {
@@ -105,6 +129,10 @@ export interface TalosQueries {
   pendingInstallation(address: string): Promise<{ error?: string } | undefined>;
   /** Descriptions of the local physical disks, by WWID or serial number. */
   disks(address: string): Promise<Record<string, string>>;
+  /** Fails until the STATE partition is among them. */
+  partitions(address: string): Promise<Partition[]>;
+  /** The names in a directory on the node. Empty if it does not exist. */
+  listDirectory(address: string, path: string): Promise<string[]>;
   staticPods(address: string): Promise<StaticPod[]>;
   /** Whether the kubelet has a client certificate, which it gets by joining a cluster. */
   hasKubeletCertificate(address: string): Promise<boolean>;
@@ -117,6 +145,8 @@ export interface TalosQueries {
   etcdStatuses(addresses: readonly string[], through: string): Promise<EtcdStatus[]>;
   /** Writes a snapshot to a local file and checks its integrity. */
   snapshotEtcd(address: string, file: string): Promise<void>;
+  /** Copies a member's database to a local file. It works while etcd is down. */
+  copyEtcdDatabase(address: string, file: string): Promise<void>;
 
   effects(address: string, kinds: EffectKind[]): Promise<EffectStatus>;
   componentFailures(address: string, role: "controlplane" | "worker"): Promise<ComponentFailure[]>;
@@ -136,10 +166,10 @@ export interface TalosClient extends TalosQueries {
   /** Installs and reboots. `force` skips the etcd check of Talos 1.12 and older. */
   upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }): Promise<void>;
   reboot(address: string): Promise<void>;
-  /** Leaves etcd, wipes the config and the system volumes, and reboots into maintenance mode. */
-  reset(address: string): Promise<void>;
+  /** Wipes partitions, and reboots. */
+  reset(address: string, options: ResetOptions): Promise<void>;
   /** @throws {ClientError} `rejected` if etcd was certainly not started. */
-  bootstrap(address: string): Promise<void>;
+  bootstrap(address: string, recoverFrom?: SnapshotFile): Promise<void>;
   removeEtcdMember(address: string, memberId: string): Promise<void>;
   /**
    * Upgrades the control plane components and kube-proxy, one node at a time, by rewriting their

@@ -1,8 +1,9 @@
 /** Parses what talosctl prints. */
 
 import { hostOf } from "./address.ts";
+import { posix } from "node:path";
 import { ClientError, type FailureKind } from "./errors.ts";
-import { type EtcdMember, plainSchematic } from "./talos.ts";
+import { type EtcdMember, type Partition, plainSchematic } from "./talos.ts";
 
 /** A resource, as `talosctl get -o json` prints it. */
 export interface Resource<T> {
@@ -56,6 +57,20 @@ export function readEtcdMembers(output: string): EtcdMember[] {
     if (!id || !learner || !peer)
       throw new ClientError("unavailable", "talosctl lists etcd's members in an unknown format");
     return { id, hostname, address: hostOf(peer), learner: learner === "true" };
+  });
+}
+
+interface VolumeStatus {
+  location?: string;
+  mountSpec?: { targetPath?: string; parentId?: string };
+}
+
+/** A user volume's mount path is relative to its parent volume, whose ID is `/var/mnt`. */
+export function readPartitions(volumes: readonly Resource<VolumeStatus>[]): Partition[] {
+  return volumes.flatMap(({ metadata, spec: { location, mountSpec = {} } }) => {
+    const { targetPath, parentId = "" } = mountSpec;
+    const mountPath = targetPath ? posix.resolve("/", parentId, targetPath) : undefined;
+    return location ? [{ label: metadata.id, device: location, mountPath }] : [];
   });
 }
 

@@ -1,6 +1,7 @@
 /** The Talos client, on top of talosctl. Credentials and configs are passed by file descriptor. */
 import { createSecureContext, type SecureContext } from "node:tls";
 import { hostPort } from "./address.ts";
+import { mkdtempSync, renameSync, rmSync } from "node:fs";
 import { type Credentials, readKubeconfig } from "./credentials.ts";
 import { ClientError, UserError } from "./errors.ts";
 import { apiServerUrl } from "./kubernetes.ts";
@@ -13,6 +14,8 @@ import type {
   MachineConfigs,
   MachineStatus,
   Probe,
+  ResetOptions,
+  SnapshotFile,
   TalosClient,
 } from "./talos.ts";
 import {
@@ -25,6 +28,7 @@ import {
   type Extension,
   type Resource,
   readEtcdMembers,
+  readPartitions,
   readResources,
   readTable,
   readVersions,
@@ -181,6 +185,7 @@ export class Talosctl implements TalosClient {
       name,
       state,
       healthy: health === "OK",
+      failing: health === "Fail",
     }));
   }
 
@@ -218,6 +223,18 @@ export class Talosctl implements TalosClient {
     );
   }
 
+  async partitions(address: string) {
+    const partitions = readPartitions(await this.get(address, "volumestatus"));
+    required(partitions.find(({ label }) => label === "STATE"), "STATE partition");
+    return partitions;
+  }
+
+  async listDirectory(address: string, path: string) {
+    const output = await this.call(address, ["list", path]).catch(ifAbsent(/no such file/, ""));
+    const names = output.split("\n").map((line) => line.trim().split(/\s+/).at(-1) ?? "");
+    return names.filter((name) => !["", ".", "NAME"].includes(name));
+  }
+
   async staticPods(address: string) {
     type Spec = { metadata: { name: string; annotations?: Record<string, string> } };
     return (await this.get<Spec>(address, "staticpods")).map(({ spec }) => {
@@ -230,9 +247,7 @@ export class Talosctl implements TalosClient {
   }
 
   async hasKubeletCertificate(address: string) {
-    const files = await this.call(address, ["list", "/var/lib/kubelet/pki"]).catch(
-      ifAbsent(/no such file/, ""),
-    );
+    const files = await this.listDirectory(address, "/var/lib/kubelet/pki");
     return files.includes("kubelet-client-current.pem");
   }
 
@@ -271,6 +286,16 @@ export class Talosctl implements TalosClient {
 
   async snapshotEtcd(address: string, file: string) {
     await this.call(address, ["etcd", "snapshot", file], { timeout: hour / 2 });
+  }
+
+  async copyEtcdDatabase(address: string, file: string) {
+    const folder = mkdtempSync(`${file}.`);
+    try {
+      await this.call(address, ["copy", "/var/lib/etcd/member/snap/db", folder], { timeout: hour });
+      renameSync(`${folder}/db`, file);
+    } finally {
+      rmSync(folder, { recursive: true, force: true });
+    }
   }
 
   effects(address: string, kinds: EffectKind[]) {
@@ -337,22 +362,20 @@ export class Talosctl implements TalosClient {
     await this.call(address, ["reboot", "--wait=false"]);
   }
 
-  async reset(address: string) {
-    const volumes = await this.get<{ location?: string }>(address, "volumestatus");
-    const partitions = volumes
-      .filter(({ spec }) => spec.location)
-      .map(({ metadata }) => metadata.id);
+  async reset(address: string, { partitions, graceful }: ResetOptions) {
     // Without any label, talosctl would wipe the whole disk.
-    required(partitions.includes("STATE"), "STATE partition");
-    // The last four can be partitions of their own since Talos 1.14.
-    const labels = ["STATE", "EPHEMERAL", "ETCD", "CRI", "KUBELET", "LOG"]
-      .filter((label) => partitions.includes(label))
-      .map((label) => `--system-labels-to-wipe=${label}`);
-    await this.call(address, ["reset", "--graceful", "--reboot", "--wait=false", ...labels]);
+    required(partitions[0], "partitions");
+    const labels = partitions.map(({ label }) => `--system-labels-to-wipe=${label}`);
+    const args = ["reset", `--graceful=${graceful}`, "--reboot", "--wait=false", ...labels];
+    await this.call(address, args);
   }
 
-  async bootstrap(address: string) {
-    await this.call(address, ["bootstrap"]).catch((error: Error) => {
+  async bootstrap(address: string, snapshot?: SnapshotFile) {
+    const args = snapshot
+      ? [`--recover-from=${snapshot.path}`, `--recover-skip-hash-check=${!snapshot.hasChecksum}`]
+      : [];
+    const options = { timeout: snapshot && hour };
+    await this.call(address, ["bootstrap", ...args], options).catch((error: Error) => {
       throw /connection refused/.test(error.message)
         ? new ClientError("rejected", error.message)
         : error;

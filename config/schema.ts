@@ -8,7 +8,6 @@ import { z } from "zod";
 import { normalizeAddress } from "../clients/address.ts";
 import { findConflicts } from "./cluster-checks.ts";
 import { ConfigError, parseWith } from "./errors.ts";
-import { findNodeVersionProblem } from "./node-versions.ts";
 import { minorPattern, versionPattern } from "./versions.ts";
 
 /** The Image Factory that Sidero Labs hosts. */

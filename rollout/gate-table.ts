@@ -1,4 +1,7 @@
-/** Which safety checks guard which disruption. `gates.ts` carries them out. */
+/**
+ * Which safety checks guard which disruption. `gates.ts` carries them out. They need a working
+ * cluster, so the wipes of `phoebe restore` and `phoebe reset` have their own, in `recovery/`.
+ */
 
 export const gates = [
   "lease",
@@ -35,6 +38,8 @@ export const gateTable = {
   upgrade:    row("shared", "always", "cp",     "ready", "-",      "ready",  "always"),
   kubernetes: row("always", "always", "always", "-",     "-",      "-",      "always"),
   reset:      row("shared", "always", "cp",     "ready", "always", "always", "cp"),
+  // A worker's reboot after a restore. Until then its kubelet would not notice an eviction.
+  resync:     row("shared", "always", "-",      "ready", "-",      "-",      "-"),
   // Removing the etcd member of a lost machine, whose quorum remove-node.ts checks.
   forget:     row("cp",     "-",      "-",      "-",     "-",      "-",      "cp"),
   // The lease is still held, and the node is still drained.

@@ -75,7 +75,11 @@ export interface Observed {
 }
 
 /** A node, with as much of its declaration as the caller has. */
-export type Subject = NodeRef & Partial<NodeImage> & { readonly machineConfig?: string };
+export type Subject = NodeRef & Partial<NodeImage> & {
+    readonly machineConfig?: string;
+    /** Read its details even if it runs what is declared. */
+    readonly inDetail?: boolean;
+  };
 
 /** Observes these nodes and the Kubernetes API. */
 export async function observe(context: ReadContext, nodes: readonly Subject[]): Promise<Observed> {
@@ -260,6 +264,7 @@ function needsDetails(
   found: SystemState,
   object: KubernetesNode | undefined,
 ): boolean {
+  if (node.inDetail) return true;
   if (!object || whyNotReady(object) || isUnverified(object) || needsImage(node, found))
     return true;
   return changesBetween(found.active, node.machineConfig ?? found.active).length > 0;

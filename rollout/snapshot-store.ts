@@ -3,19 +3,20 @@ import { basename, join } from "node:path";
 import { prepareBackupDir } from "../config/backup-dir.ts";
 import type { SnapshotStore } from "./context.ts";
 
+const timestamp = () => new Date().toISOString().replace(/[-:]|\.\d+/g, "");
+
 /** Keeps snapshots as `<folder>/<cluster>-<UTC time>-<label>.db`, and never deletes one. */
 export function snapshotsIn(folder: string, clusterName: string): SnapshotStore {
   // The time follows the name, so the cluster "home" has none of "home-lab".
   const pattern = new RegExp(
     `^${clusterName}-(\\d{4})(\\d\\d)(\\d\\dT\\d\\d)(\\d\\d)(\\d\\dZ)-(.*)\\.db$`,
   );
+  const list = () =>
+    (existsSync(folder) ? readdirSync(folder) : []).filter((name) => pattern.test(name)).sort();
 
   return {
     newest() {
-      const file = (existsSync(folder) ? readdirSync(folder) : [])
-        .filter((name) => pattern.test(name))
-        .sort()
-        .at(-1);
+      const file = list().at(-1);
       if (!file) return undefined;
       // The name tells the age: copying a file resets its modification time.
       const takenAt = Date.parse(file.replace(pattern, "$1-$2-$3:$4:$5"));
@@ -27,8 +28,7 @@ export function snapshotsIn(folder: string, clusterName: string): SnapshotStore 
     },
 
     async save(label, write) {
-      const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
-      const path = join(folder, `${clusterName}-${time}-${label}.db`);
+      const path = join(folder, `${clusterName}-${timestamp()}-${label}.db`);
       prepareBackupDir(folder, basename(path));
       // Workers are upgraded in parallel.
       const temporary = `${path}.${process.pid}`;
@@ -41,6 +41,16 @@ export function snapshotsIn(folder: string, clusterName: string): SnapshotStore 
         for (const file of [temporary, `${temporary}.part`]) rmSync(file, { force: true });
       }
       return path;
+    },
+
+    archive() {
+      const files = list();
+      const target = join(folder, `${clusterName}-reset-${timestamp()}`);
+      for (const file of files) {
+        prepareBackupDir(target, file);
+        renameSync(join(folder, file), join(target, file));
+      }
+      return files.length > 0 ? target : undefined;
     },
   };
 }

@@ -19,7 +19,7 @@ export const runbook = {
   storage: "docs/runbook.md#storage-is-degraded",
   drain: "docs/runbook.md#a-node-that-cannot-be-drained",
   drift: "docs/runbook.md#drift",
-  lostCluster: "docs/runbook.md#a-lost-cluster",
+  lostCluster: "docs/guides/back-up-and-restore.md#restore-a-cluster",
 } as const;
 
 export interface WaitOptions {

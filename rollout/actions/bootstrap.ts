@@ -2,6 +2,7 @@
  * Starts etcd, once in a cluster's life. Talos only looks at one node's data, and would start a
  * second cluster on a node that lost its disk, so every control plane node is asked first.
  */
+import type { SnapshotFile } from "../../clients/talos.ts";
 import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, nameOf, sortByHostname } from "../declared.ts";
@@ -36,7 +37,7 @@ export async function bootstrapCluster(
       throw new RolloutError(
         `The cluster is bootstrapped on ${nameOf(first)}, which is paused. Remove paused: true.`,
       );
-    await assertNeverExisted(context, node, existedBefore);
+    await assertNeverExisted(context, existedBefore);
     await startEtcd(context, node);
   }
   await waitFor(
@@ -74,11 +75,10 @@ function findMember(
 
 async function assertNeverExisted(
   context: Context,
-  node: NodeRef,
   existedBefore: boolean,
 ): Promise<void> {
   const undeclared = await waitFor(context, "cluster discovery", () =>
-    findUndeclaredControlPlane(context),
+    findUndeclaredControlPlane(context, context.cluster.controlPlane),
   );
   const snapshot = context.snapshots.newest()?.path;
   const evidence =
@@ -89,15 +89,17 @@ async function assertNeverExisted(
   if (!evidence) return;
 
   throw new RolloutError(
-    `Cluster ${context.cluster.name} is not bootstrapped again: ${evidence}. If a node still has the data, declare it. ` +
-      `If the data is lost, restore it: talosctl -n ${node.address} bootstrap --recover-from=${snapshot ?? "<snapshot>"}, ` +
-      `then run pulumi up again. See ${runbook.lostCluster}.`,
+    `Cluster ${context.cluster.name} is not bootstrapped again: ${evidence}. If a node still ` +
+      "has the data, declare it. If the data is lost, run " +
+      `phoebe restore ${snapshot ?? "<snapshot>"}, or phoebe reset to start empty. ` +
+      `See ${runbook.lostCluster}.`,
   );
 }
 
-async function findUndeclaredControlPlane({ talos, cluster }: Context): Promise<string[]> {
+/** Names the undeclared control plane nodes that cluster discovery on these nodes lists. */
+export async function findUndeclaredControlPlane({ talos, cluster }: Context, nodes: readonly NodeRef[]): Promise<string[]> {
   const discovered = await Promise.all(
-    cluster.controlPlane.map(({ address }) => talos.discoveredControlPlane(address)),
+    nodes.map(({ address }) => talos.discoveredControlPlane(address)),
   );
   const undeclared = discovered
     .flat()
@@ -111,13 +113,15 @@ async function findUndeclaredControlPlane({ talos, cluster }: Context): Promise<
   return [...new Set(undeclared.map(({ hostname, addresses }) => `${hostname} (${addresses[0]})`))];
 }
 
-async function startEtcd(context: Context, node: NodeRef): Promise<void> {
+/** The caller has established that no node has etcd data. */
+export async function startEtcd(context: Context, node: NodeRef, snapshot?: SnapshotFile): Promise<void> {
   context.report({ type: "phase", phase: "bootstrapping" });
-  context.log(`starting etcd on ${nameOf(node)}`);
+  context.log(`starting etcd on ${nameOf(node)}${snapshot ? ` from ${snapshot.path}` : ""}`);
   // Retried only if it certainly had no effect: a second request stops an etcd that is starting.
   await waitFor(context, `${nameOf(node)} to accept the bootstrap`, async () => {
-    const error = await attempt(context.talos.bootstrap(node.address));
+    const error = await attempt(context.talos.bootstrap(node.address, snapshot));
     if (failedAs(error, "rejected")) throw error;
+    if (error) context.log(`the bootstrap was not acknowledged: ${error.message}`);
   });
 
   const check = async () => {

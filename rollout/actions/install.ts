@@ -79,6 +79,14 @@ export async function installNode(
   return "started";
 }
 
+/** @throws {RolloutError} If a machine in maintenance mode has data, or another minor version. */
+export async function assertEmptyAndInstallable(context: Context, node: NodeSpec): Promise<void> {
+  const existing = await waitFor(context, `the disks of ${nameOf(node)}`, () =>
+    inspectDisks(context, node),
+  );
+  if (existing) assertReusable(node, existing, { joinsEtcd: true, isOwnData: false });
+}
+
 /** Since Talos 1.14 a machine keeps trying to install, and accepts another config meanwhile. */
 export async function finishInstall(
   context: Context,
@@ -194,7 +202,7 @@ function assertReusable(
   if (existing.dataPartition && isControlPlane(node) && !isOwnData) {
     throw new RolloutError(
       `${nameOf(node)} still has a cluster's data on its disk, and its etcd would start with that. If nobody ` +
-        `needs it, delete it: talosctl -n ${address} wipe disk ${existing.dataPartition} --insecure --drop-partition. Then run pulumi up again.`,
+        `needs it, delete it: talosctl -n ${address} wipe disk ${existing.dataPartition} --insecure --drop-partition. Then run this again.`,
     );
   }
 
@@ -210,7 +218,7 @@ function assertReusable(
   if (!obstacle) return;
   throw new RolloutError(
     `${nameOf(node)} has Talos ${existing.talosVersion} on its disk, which ${obstacle}. ` +
-      `Delete it: ${wipeCommand(address, existing.disk)}. Then power-cycle the machine with the ISO image of ${node.talosVersion}, and run pulumi up again.`,
+      `Delete it: ${wipeCommand(address, existing.disk)}. Then power-cycle the machine with the ISO image of ${node.talosVersion}, and run this again.`,
   );
 }
 

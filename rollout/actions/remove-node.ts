@@ -8,7 +8,7 @@ import { findMemberProblems, memberName, readMembership } from "../etcd.ts";
 import { withGates } from "../gates.ts";
 import { hostnameOf, internalAddressesOf, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
 import { identify } from "../observe.ts";
-import { foreignRefusal } from "../plan-node.ts";
+import { type AskConsent, readOwnMachine, systemPartitionsOf } from "../recovery/machines.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../wait.ts";
 import { tryAnnotate } from "./change.ts";
 
@@ -20,6 +20,7 @@ export interface Removal {
   readonly address?: string;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
+  readonly askConsent: AskConsent;
 }
 
 /** Can be run again after a kill at any point. */
@@ -27,8 +28,12 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
   const node = await locate(context, removal);
   await assertQuorumRemains(context, node);
 
-  if (removal.how === "lost") await assertLost(context, node);
-  else await resetMachine(context, node, removal.peers);
+  if (removal.how === "lost") {
+    await removal.askConsent({ nodes: [{ ...node, partitions: [] }], warnings: [] });
+    await assertLost(context, node);
+  } else {
+    await resetMachine(context, node, removal);
+  }
 
   await removeMember(context, node);
   const object = await findObject(context, node.hostname);
@@ -90,17 +95,19 @@ async function assertQuorumRemains(context: Context, node: NodeRef): Promise<voi
 async function resetMachine(
   context: Context,
   located: NodeRef,
-  peers: readonly NodeRef[],
+  { peers, askConsent }: Removal,
 ): Promise<void> {
   const hint = `If its machine is permanently gone: phoebe remove-node ${located.hostname} --lost.`;
-  const config = await waitFor(context, nameOf(located), () => readOwnConfig(context, located), {
+  const machine = await waitFor(context, nameOf(located), () => readOwnMachine(context, located), {
     hint,
   });
-  if (!config) return;
+  const partitions = machine ? systemPartitionsOf(machine) : [];
+  await askConsent({ nodes: [{ ...located, partitions }], warnings: [] });
+  if (!machine) return;
 
   // A node whose role was changed by hand runs as a worker, and still has a member in etcd.
-  const node = { ...located, role: roleIn(config) };
-  const assertUnchanged = async () => void (await readOwnConfig(context, node));
+  const node = { ...located, role: roleIn(machine.config) };
+  const assertUnchanged = async () => void (await readOwnMachine(context, node));
   const cleanUp = () => tryAnnotate(context, node, () => ({ cordoned: null }));
   await withGates(
     context,
@@ -108,27 +115,12 @@ async function resetMachine(
     async (confirm) => {
       await confirm();
       context.log(`resetting ${nameOf(node)}`);
-      const error = await attempt(context.talos.reset(node.address));
+      const error = await attempt(context.talos.reset(node.address, { partitions, graceful: true }));
       await waitFor(context, `${nameOf(node)} to enter maintenance mode`, async () => {
         const { state } = await identify(context, node);
         if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);
       });
     },
-  );
-}
-
-/** Makes sure that the machine at the address is this node. Undefined if it is already reset. */
-async function readOwnConfig(context: Context, node: NodeRef): Promise<string | undefined> {
-  const found = await identify(context, node);
-  if (found.state === "maintenance") return undefined;
-  if (found.state === "unreachable") throw new RetryableError(found.reason);
-  if (found.state === "foreign")
-    throw new RolloutError(`${nameOf(node)} was not reset: ${foreignRefusal}.`);
-
-  const hostname = await context.talos.hostname(node.address);
-  if (hostname === node.hostname) return found.active;
-  throw new RolloutError(
-    `Nothing was reset: the machine at ${node.address} is the node ${hostname}. Name the right one with --address <ip>.`,
   );
 }
 

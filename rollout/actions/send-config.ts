@@ -164,16 +164,25 @@ export async function stageAndReboot(
   const { talos } = context;
   const bootId = await waitFor(context, nameOf(node), () => talos.bootId(node.address));
   await sendConfig(context, node, config, { mode: "staged" });
+  await sendReboot(context, node, bootId, confirm);
+  return bootId;
+}
 
+/** Ends the boot with this ID. Each attempt passes the gates again. */
+export async function sendReboot(
+  context: Context,
+  node: NodeSpec,
+  bootId: string | undefined,
+  confirm: Confirm,
+): Promise<void> {
   let wasSent = false;
   await waitFor(context, `${nameOf(node)} to reboot`, async () => {
     if (wasSent && (await isRebooting(context, node, bootId))) return;
     await confirm();
     context.log(`rebooting ${node.hostname}`);
     wasSent = true;
-    await talos.reboot(node.address);
+    await context.talos.reboot(node.address);
   });
-  return bootId;
 }
 
 /** After a request whose acknowledgement was lost, only the node can tell whether it arrived. */

@@ -1,0 +1,60 @@
+/** The cluster's resources in Pulumi's state. */
+import { execa } from "execa";
+import { UserError } from "../clients/errors.ts";
+import { projectRoot } from "../config/paths.ts";
+import { pulumi } from "./stack.ts";
+
+/** A resource in the output of `pulumi stack export`. */
+interface StateResource {
+  readonly urn: string;
+  readonly type: string;
+  readonly parent?: string;
+  /** `<urn>::<id>` */
+  readonly provider?: string;
+  readonly dependencies?: readonly string[];
+  readonly deletedWith?: string;
+}
+
+const clusterType = "phoebe:index:TalosCluster";
+
+/**
+ * Reads a stack's state. `forget` removes the cluster from it, and deletes nothing real. Resources
+ * that the cluster depends on, such as virtual machines, stay in the state.
+ *
+ * @throws {UserError} If the state cannot be read, or has several clusters.
+ */
+export async function findClusterInState(stack: string | undefined) {
+  const exported = JSON.parse(await runPulumi(stack, ["stack", "export"]));
+  const resources: StateResource[] = exported.deployment?.resources ?? [];
+  const [cluster, ...others] = resources.filter(({ type }) => type === clusterType);
+  if (others.length > 0)
+    throw new UserError("The stack has several clusters. Give each a stack of its own first.");
+
+  return {
+    dependents: cluster ? findDependents(resources, cluster.urn) : [],
+    async forget(): Promise<void> {
+      if (!cluster) return;
+      const flags = ["--target-dependents", "--force", "--yes"];
+      await runPulumi(stack, ["state", "delete", cluster.urn, ...flags]);
+    },
+  };
+}
+
+/** Names the user's resources that depend on the cluster. A state is in dependency order. */
+export function findDependents(resources: readonly StateResource[], clusterUrn: string): string[] {
+  const removed = new Set([clusterUrn]);
+  for (const { urn, parent, provider, deletedWith, dependencies = [] } of resources) {
+    const needed = [parent, provider?.replace(/::[^:]*$/, ""), deletedWith, ...dependencies];
+    if (needed.some((other) => other && removed.has(other))) removed.add(urn);
+  }
+  return resources
+    .filter(({ urn }) => removed.has(urn) && !urn.includes(clusterType))
+    .map(({ urn, type }) => `${urn.split("::").at(-1)} (${type})`);
+}
+
+async function runPulumi(stack: string | undefined, args: readonly string[]): Promise<string> {
+  const flags = ["--non-interactive", ...(stack ? ["--stack", stack] : [])];
+  const result = await execa(pulumi, [...args, ...flags], { cwd: projectRoot, reject: false });
+  if (!result.failed) return result.stdout;
+  throw new UserError(`pulumi ${args[0]} ${args[1]} failed: ${result.stderr || result.code}`);
+}

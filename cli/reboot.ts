@@ -1,0 +1,21 @@
+/** `phoebe reboot`: a rolling reboot through the safety gates. */
+import { abortOnSignals } from "../clients/system.ts";
+import { rebootNodes, selectNodes } from "../rollout/actions/reboot.ts";
+import { declare } from "../rollout/declare.ts";
+import { connectStack } from "../rollout/plan-stack.ts";
+import { withProgress } from "../rollout/progress/run.ts";
+import { openSelectedStack } from "./stack.ts";
+
+/** @param named - Hostnames. Without any, all nodes that are not paused are rebooted. */
+export async function reboot(named: string[], options: { stack?: string }): Promise<undefined> {
+  const stack = await openSelectedStack(options.stack);
+  const { nodes } = declare(stack);
+  const selected = selectNodes(nodes, named);
+
+  const command = ["phoebe reboot", ...named].join(" ");
+  await withProgress(
+    await connectStack(stack, { signal: abortOnSignals() }),
+    { command, hostnames: selected.map(({ hostname }) => hostname) },
+    (context) => rebootNodes(context, nodes, selected),
+  );
+}

@@ -1,0 +1,29 @@
+/** `phoebe reset`: wipes every node, and removes the cluster from Pulumi's state. */
+import { abortOnSignals } from "../clients/system.ts";
+import { declare } from "../rollout/declare.ts";
+import { connectStack } from "../rollout/plan-stack.ts";
+import { withProgress } from "../rollout/progress/run.ts";
+import { resetCluster } from "../rollout/recovery/reset.ts";
+import { findClusterInState } from "./cluster-state.ts";
+import { promptForConsent } from "./consent.ts";
+import { openSelectedStack } from "./stack.ts";
+
+/** Reads the state first, so that an unreachable backend stops it before anything is erased. */
+export async function reset(options: { stack?: string; yes?: boolean }): Promise<undefined> {
+  const stack = await openSelectedStack(options.stack);
+  const recorded = await findClusterInState(options.stack);
+  const { nodes } = declare(stack);
+  const consequences = [
+    "This destroys the cluster, including all volumes and replicas on these partitions.",
+    "It is removed from Pulumi's state, so the next pulumi up creates an empty one.",
+    ...recorded.dependents.map((name) => `${name} depends on it, and also leaves the state.`),
+  ];
+  const askConsent = promptForConsent(stack.clusterName, consequences, options);
+
+  await withProgress(
+    await connectStack(stack, { signal: abortOnSignals() }),
+    { command: "phoebe reset", hostnames: nodes.map(({ hostname }) => hostname) },
+    (context) => resetCluster(context, { nodes, askConsent, forgetCluster: recorded.forget }),
+  );
+  console.log("All nodes are in maintenance mode. To create a new cluster, run pulumi up.");
+}

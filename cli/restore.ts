@@ -1,0 +1,53 @@
+/** `phoebe restore`: brings back a cluster whose etcd has permanently lost quorum. */
+import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { basename, dirname, resolve } from "node:path";
+import { abortOnSignals } from "../clients/system.ts";
+import { prepareBackupDir } from "../config/backup-dir.ts";
+import { projectRoot } from "../config/paths.ts";
+import { declare } from "../rollout/declare.ts";
+import { connectStack } from "../rollout/plan-stack.ts";
+import { withProgress } from "../rollout/progress/run.ts";
+import { type RestoreRequest, restoreCluster } from "../rollout/recovery/restore.ts";
+import { verifySnapshot } from "../rollout/recovery/snapshot-file.ts";
+import { promptForConsent } from "./consent.ts";
+import { openSelectedStack } from "./stack.ts";
+
+/** @param file - An etcd snapshot, or a copy of a member's database. */
+export async function restore(
+  file: string,
+  options: { stack?: string; yes?: boolean },
+): Promise<undefined> {
+  const snapshot = await verifySnapshot(resolve(file));
+  const stack = await openSelectedStack(options.stack);
+  const { nodes } = declare(stack);
+  const consequences = [
+    `Kubernetes goes back to ${basename(file)}, and the workers reboot.`,
+    "EPHEMERAL is /var: anything that pods have written to a hostPath there is erased.",
+  ];
+  const request = {
+    nodes,
+    snapshot,
+    askConsent: promptForConsent(stack.clusterName, consequences, options),
+    journal: journalAt(resolve(projectRoot, stack.backupDir, `${stack.clusterName}.db.restoring`)),
+  };
+
+  const hostnames = nodes.filter(({ paused }) => !paused).map(({ hostname }) => hostname);
+  await withProgress(
+    await connectStack(stack, { signal: abortOnSignals() }),
+    { command: `phoebe restore ${file}`, hostnames },
+    (context) => restoreCluster(context, request),
+  );
+  console.log("The cluster is restored. To apply newer changes, run pulumi up --refresh.");
+}
+
+function journalAt(path: string): RestoreRequest["journal"] {
+  return {
+    read: () => (existsSync(path) ? JSON.parse(readFileSync(path, "utf8")) : undefined),
+    write(record) {
+      if (!record) return rmSync(path, { force: true });
+      prepareBackupDir(dirname(path), basename(path));
+      writeFileSync(`${path}.part`, JSON.stringify(record), { flush: true });
+      renameSync(`${path}.part`, path);
+    },
+  };
+}

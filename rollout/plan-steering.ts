@@ -1,0 +1,75 @@
+/** The parts of a plan that concern paused nodes and per-node Talos versions. Pure. */
+import { isOlder, minorOf } from "../config/versions.ts";
+import { isControlPlane, type NodeSpec } from "./declared.ts";
+import { versionIn } from "./kubernetes-versions.ts";
+import { mayHaveJoined, nodeObjectOf, type Observed } from "./observe.ts";
+import type { NodePlan } from "./plan-node.ts";
+import type { Operation, Plan } from "./plan-types.ts";
+
+/** For an unreachable node, the version that its kubelet reported last. */
+function runningTalosVersion(node: NodeSpec, observed: Observed): string | undefined {
+  const found = observed.nodes.get(node.hostname);
+  if (found?.state === "configured") return mayHaveJoined(found) ? found.talosVersion : undefined;
+  if (found?.state !== "unreachable") return undefined;
+  return /^Talos \((v.+)\)$/.exec(nodeObjectOf(observed, node)?.status.nodeInfo.osImage ?? "")?.[1];
+}
+
+/** What a paused node is missing, and what will keep it from catching up. */
+export function describePaused(
+  { node, tasks, refusals, blocked }: NodePlan & { readonly node: NodeSpec },
+  observed: Observed,
+): Plan["paused"][number] {
+  const { hostname, talosVersion: to } = node;
+  if (observed.nodes.get(hostname)?.state !== "unreachable") {
+    const missing = tasks.map(({ operation }) => operation);
+    return { hostname, missing, notes: [...refusals, ...blocked] };
+  }
+
+  const from = runningTalosVersion(node, observed);
+  const missing: Operation[] =
+    from && isOlder(from, to) ? [{ type: "upgrade", from, to, newSchematic: false }] : [];
+  const kubelet = nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
+  const declared = versionIn(node.machineConfig, "kubelet");
+  const notes =
+    kubelet && declared && isOlder(kubelet, declared)
+      ? [`pending: kubelet ${kubelet.slice(1)} → ${declared.slice(1)}`]
+      : [];
+  return { hostname, missing, notes: [...notes, "unreachable, so its config is unknown"] };
+}
+
+/** Each minor version of Talos may bring a new minor version of etcd, which limits their skew. */
+export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Observed): string[] {
+  const controlPlane = nodes.filter(isControlPlane);
+  const members = controlPlane.flatMap((node) => {
+    const version = runningTalosVersion(node, observed);
+    return version ? [{ ...node, version }] : [];
+  });
+  const target = Math.max(...controlPlane.map(({ talosVersion }) => minorOf(talosVersion)));
+  const leftBehind = members.filter(({ paused, version }) => paused && target - minorOf(version) > 1);
+
+  // The members are upgraded before a new one is installed.
+  const oldest = Math.min(
+    ...members.map(({ version, talosVersion, paused }) =>
+      Math.max(minorOf(version), paused ? 0 : minorOf(talosVersion)),
+    ),
+  );
+  const tooOld = controlPlane.filter(
+    ({ hostname, paused, talosVersion }) =>
+      observed.nodes.get(hostname)?.state === "maintenance" &&
+      !paused &&
+      members.length > 0 &&
+      minorOf(talosVersion) < oldest,
+  );
+  return [
+    ...leftBehind.map(
+      ({ hostname, version }) =>
+        `${hostname} is paused at Talos ${version}, and would fall more than one minor version ` +
+        "behind the other control plane nodes. Upgrade it first",
+    ),
+    ...tooOld.map(
+      ({ hostname, talosVersion }) =>
+        `${hostname} cannot join etcd with Talos ${talosVersion}, an older minor version than ` +
+        "that of all members. Raise its talosVersion",
+    ),
+  ];
+}

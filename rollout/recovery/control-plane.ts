@@ -1,0 +1,98 @@
+/** Establishes that etcd is lost, and who still has its data. Silence proves neither. */
+import { RetryableError } from "../../clients/errors.ts";
+import { findUndeclaredControlPlane } from "../actions/bootstrap.ts";
+import type { Context } from "../context.ts";
+import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
+import { orUnknown, RolloutError, waitFor } from "../wait.ts";
+import { type OwnMachine, readAll, readOwnMachine } from "./machines.ts";
+
+/** A control plane node during a restore. */
+export interface Member {
+  readonly node: NodeSpec;
+  /** Undefined in maintenance mode. */
+  readonly machine?: OwnMachine;
+  /**
+   * - `empty`: it has no data, and waits for a cluster to join.
+   * - `stuck`: it has no data, and etcd has stopped.
+   * - `down`: it has data, and Talos reports that etcd is failing.
+   */
+  readonly etcd: "empty" | "stuck" | "down";
+}
+
+/** etcd works, so there is nothing to restore. */
+export class QuorumError extends RolloutError {}
+
+/** @throws {QuorumError} If any member has quorum. */
+export function readMembers(context: Context, nodes: readonly NodeSpec[]): Promise<Member[]> {
+  return readAll(context, nodes, async (node) => {
+    const machine = await readOwnMachine(context, node);
+    return { node, machine, etcd: machine ? await readEtcdState(context, node) : "empty" };
+  });
+}
+
+/** Like `readMembers`, but watches for a while: after a power cut, quorum returns by itself. */
+export async function watchMembers(context: Context, nodes: readonly NodeSpec[]) {
+  const members = await readMembers(context, nodes);
+  if (members.every(({ machine }) => !machine)) return members;
+
+  const seconds = context.cluster.nodeTimeoutSeconds / 10;
+  const end = context.clock.now() + seconds;
+  return waitFor(context, `etcd to stay without quorum for ${seconds} s`, async () => {
+    const isOver = context.clock.now() >= end;
+    const current = await readMembers(context, nodes);
+    if (!isOver) throw new RetryableError("no quorum so far");
+    return current;
+  });
+}
+
+async function readEtcdState(context: Context, node: NodeRef): Promise<Member["etcd"]> {
+  const { talos } = context;
+  const { address } = node;
+  const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
+  const state = etcd?.state ?? "not started";
+  if (state === "Running") {
+    // The health check is a quorum read, but it lags and flaps under load.
+    const statuses = await orUnknown(talos.etcdStatuses([address], address));
+    if (statuses?.[0]?.leaderId) throw quorumError(node);
+    if (etcd?.failing) return "down";
+    throw new RetryableError("Talos does not report its etcd as unhealthy");
+  }
+
+  const hasData = await talos.hasEtcdData(address);
+  if (state === "Failed" || state === "Finished") return hasData ? "down" : "stuck";
+  if (state === "Preparing" && !hasData) return "empty";
+  const failures = await talos.componentFailures(address, node.role);
+  if (failures.some(({ component }) => component === "etcd")) return hasData ? "down" : "stuck";
+  throw new RetryableError(`its etcd is ${state}, and may still start`);
+}
+
+const quorumError = (node: NodeRef) =>
+  new QuorumError(
+    `etcd on ${nameOf(node)} has quorum, and a working cluster is never restored. To repair ` +
+      "one node, see docs/guides/add-or-replace-a-node.md. To discard the cluster and its " +
+      "volumes for a snapshot, run phoebe reset first.",
+  );
+
+/**
+ * Checks that no control plane node outside the stack file is alive.
+ *
+ * @param configured - The nodes whose cluster discovery is asked.
+ * @param suspects - Undeclared etcd members, which are probed.
+ */
+export async function assertNoUndeclaredMembers(
+  context: Context,
+  configured: readonly NodeRef[],
+  suspects: readonly Omit<NodeRef, "role">[],
+): Promise<void> {
+  const alive = await waitFor(context, "cluster discovery", () =>
+    findUndeclaredControlPlane(context, configured),
+  );
+  for (const suspect of suspects) {
+    if ((await context.talos.probe(suspect.address)) === "trusted") alive.push(nameOf(suspect));
+  }
+  if (alive.length === 0) return;
+  throw new RolloutError(
+    `etcd may still run on nodes that are not declared: ${[...new Set(alive)].join(", ")}. ` +
+      "Declare them. Cluster discovery forgets a dead node after 30 minutes.",
+  );
+}

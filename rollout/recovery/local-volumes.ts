@@ -1,0 +1,45 @@
+/** The last-replica check for a cluster whose Kubernetes API is gone. */
+import { posix } from "node:path";
+import { inParallel } from "../../clients/process.ts";
+import type { Partition } from "../../clients/talos.ts";
+import type { ReadContext } from "../context.ts";
+import type { NodeRef } from "../declared.ts";
+
+/** The provisioners' defaults, which also cover volumes that are newer than the snapshot. */
+const defaultPaths = [
+  "/var/lib/longhorn/replicas",
+  "/var/lib/rook",
+  "/var/openebs",
+  "/var/local-path-provisioner",
+  "/opt/local-path-provisioner",
+];
+
+/** Talos mounts user volumes here. Those of the type `directory` are part of EPHEMERAL. */
+const userVolumes = "/var/mnt";
+
+const isWithin = (path: string, parent: string) => `${path}/`.startsWith(`${parent}/`);
+
+/**
+ * Lists the directories on a node's EPHEMERAL partition that hold volume data.
+ *
+ * @param knownPaths - Directories to check besides the defaults.
+ */
+export async function findLocalVolumes(
+  { talos }: ReadContext,
+  { address }: NodeRef,
+  partitions: readonly Partition[],
+  knownPaths: readonly string[],
+): Promise<string[]> {
+  const otherMounts = partitions
+    .filter(({ label }) => label !== "EPHEMERAL")
+    .flatMap(({ mountPath }) => mountPath ?? []);
+  const names = await talos.listDirectory(address, userVolumes);
+  const paths = [...defaultPaths, ...knownPaths, ...names.map((name) => `${userVolumes}/${name}`)];
+
+  const candidates = [...new Set(paths.map((path) => posix.resolve("/", path)))]
+    // /opt is an overlay whose writable layer is under /var.
+    .filter((path) => isWithin(path, "/var") || isWithin(path, "/opt"))
+    .filter((path) => !otherMounts.some((mount) => isWithin(path, mount)));
+  const contents = await inParallel(candidates, 4, (path) => talos.listDirectory(address, path));
+  return candidates.filter((_, index) => contents[index]?.length);
+}

@@ -1,0 +1,145 @@
+/** What `restore`, `reset` and `remove-node` have in common: identifying machines to be wiped. */
+import { RetryableError } from "../../clients/errors.ts";
+import { inParallel } from "../../clients/process.ts";
+import type { Partition } from "../../clients/talos.ts";
+import type { Context } from "../context.ts";
+import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
+import { isUp } from "../etcd.ts";
+import { identify } from "../observe.ts";
+import { foreignRefusal } from "../plan-node.ts";
+import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
+
+/** What the user is asked to agree to. */
+export interface WipePlan {
+  readonly nodes: readonly (NodeRef & {
+    readonly partitions: readonly Partition[];
+    /** The disk that an installation erases. */
+    readonly installDisk?: string;
+  })[];
+  /** Whole sentences. */
+  readonly warnings: readonly string[];
+}
+
+/** Rejects unless the user agrees. It may take any time, so check everything again afterwards. */
+export type AskConsent = (plan: WipePlan) => Promise<void>;
+
+/** A machine that is certainly the named node, and is not shutting down. */
+export interface OwnMachine {
+  readonly bootId: string;
+  /** The active config, with secrets. */
+  readonly config: string;
+  readonly partitions: readonly Partition[];
+}
+
+/**
+ * Returns undefined for a machine in maintenance mode.
+ *
+ * @throws {RolloutError} If the machine at the address is another node, or another cluster's.
+ * @throws {RetryableError} If that cannot be told.
+ */
+export async function readOwnMachine(
+  context: Context,
+  node: NodeRef,
+): Promise<OwnMachine | undefined> {
+  const { talos } = context;
+  const found = await identify(context, node);
+  if (found.state === "maintenance") return undefined;
+  if (found.state === "unreachable") throw new RetryableError(found.reason);
+  if (found.state === "foreign")
+    throw new RolloutError(`${nameOf(node)} was not reset: ${foreignRefusal}.`);
+
+  const bootId = await talos.bootId(node.address);
+  const [hostname, [status], partitions] = await Promise.all([
+    talos.hostname(node.address),
+    talos.machineStatuses([node.address]),
+    talos.partitions(node.address),
+  ]);
+  if (!isUp(status?.stage)) throw new RetryableError(`it is ${status?.stage}`);
+  if (hostname === node.hostname) return { bootId, config: found.active, partitions };
+  throw new RolloutError(
+    `${node.hostname} was not reset: the machine at ${node.address} is the node ${hostname}. ` +
+      "Correct the address.",
+  );
+}
+
+/** Asks all nodes until each has answered in the same round. Errors name every silent node. */
+export function readAll<Node extends NodeRef, T>(
+  context: Context,
+  nodes: readonly Node[],
+  read: (node: Node) => Promise<T>,
+): Promise<T[]> {
+  const readOnce = async () => {
+    const answers = await inParallel(nodes, 8, (node) => attempt(read(node)));
+    retryIfAny(
+      nodes.flatMap((node, index) => {
+        const answer = answers[index];
+        return answer instanceof RetryableError ? [`${nameOf(node)}: ${answer.message}`] : [];
+      }),
+    );
+    return answers as T[];
+  };
+  return waitFor(context, "the nodes", readOnce, {
+    hint:
+      "A silent node may still have the cluster's data. If its disk is permanently gone, " +
+      "remove its entry from the stack file.",
+  });
+}
+
+/** @throws {RolloutError} If any of these nodes is paused. */
+export function assertNonePaused(nodes: readonly NodeSpec[]): void {
+  const paused = nodes.filter((node) => node.paused).map(({ hostname }) => hostname);
+  if (paused.length === 0) return;
+  throw new RolloutError(
+    `Paused nodes are never changed: ${paused.join(", ")}. Remove paused: true first.`,
+  );
+}
+
+/** The last four can be partitions of their own since Talos 1.14. */
+const systemLabels = ["STATE", "EPHEMERAL", "ETCD", "CRI", "KUBELET", "LOG"];
+
+/** What a reset to maintenance mode erases. Talos itself and user volumes stay. */
+export const systemPartitionsOf = ({ partitions }: OwnMachine) =>
+  partitions.filter(({ label }) => systemLabels.includes(label));
+
+/** Sends a reset until the machine is shutting down or has rebooted. It does not leave etcd. */
+export function sendWipe(
+  context: Context,
+  node: NodeRef,
+  { bootId, partitions }: Pick<OwnMachine, "bootId" | "partitions">,
+  confirm?: () => Promise<unknown>,
+): Promise<void> {
+  return waitFor(context, `${nameOf(node)} to accept the reset`, async () => {
+    if ((await readOwnMachine(context, node))?.bootId !== bootId) return;
+    await confirm?.();
+    context.log(`wiping ${partitions.map(({ label }) => label).join(", ")} on ${node.hostname}`);
+    await context.talos.reset(node.address, { partitions, graceful: false });
+  });
+}
+
+/**
+ * Saves one member's etcd data, even if etcd does not run. Without quorum, members may differ.
+ *
+ * @returns The file's path; undefined if the user skips the snapshot gate.
+ */
+export async function saveEtcdData(context: Context, node: NodeRef, label: string) {
+  const { talos, snapshots, overrides } = context;
+  if (overrides.skipGates.includes("snapshot")) {
+    context.log(`skipping the snapshot gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
+    return undefined;
+  }
+  const write = async (file: string) => {
+    // A snapshot request hangs on a member that has started without quorum.
+    const snapshot = talos
+      .etcdStatuses([node.address], node.address)
+      .then(() => talos.snapshotEtcd(node.address, file));
+    if (await attempt(snapshot)) await talos.copyEtcdDatabase(node.address, file);
+  };
+  const path = await waitFor(
+    context,
+    `a copy of the etcd data on ${nameOf(node)}`,
+    () => snapshots.save(`${label}-${node.hostname}`, write),
+    { see: "etcd", hint: "To erase it without a copy, set PHOEBE_SKIP_GATES=snapshot." },
+  );
+  context.log(`saved the etcd data of ${node.hostname} as ${path}`);
+  return path;
+}

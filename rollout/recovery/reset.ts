@@ -1,0 +1,116 @@
+/** Tears a cluster down. Only an explicit command runs this, never Pulumi. */
+import { RetryableError } from "../../clients/errors.ts";
+import { roleIn } from "../../config/immutable.ts";
+import type { Context } from "../context.ts";
+import { isControlPlane, type NodeSpec, nameOf, refOf } from "../declared.ts";
+import { assertMembersDeclared, readMembership } from "../etcd.ts";
+import { anyApiServer, findNode, listNodes } from "../kubernetes.ts";
+import { identify } from "../observe.ts";
+import { orUnknown, waitFor } from "../wait.ts";
+import { assertNoUndeclaredMembers } from "./control-plane.ts";
+import {
+  type AskConsent,
+  assertNonePaused,
+  type OwnMachine,
+  readAll,
+  readOwnMachine,
+  saveEtcdData,
+  sendWipe,
+  systemPartitionsOf,
+} from "./machines.ts";
+
+export interface ResetRequest {
+  /** All declared nodes. */
+  readonly nodes: readonly NodeSpec[];
+  readonly askConsent: AskConsent;
+  /** Removes the cluster from Pulumi's state. Calling it twice has to be harmless. */
+  readonly forgetCluster: () => Promise<void>;
+}
+
+type Target = OwnMachine & { readonly node: NodeSpec };
+
+/**
+ * Wipes every node into maintenance mode. Can be run again after a kill at any point.
+ *
+ * Pulumi's state and the snapshots keep `pulumi up` from bootstrapping a second cluster. They are
+ * set aside last, when every node has been seen without its config.
+ */
+export async function resetCluster(context: Context, request: ResetRequest): Promise<void> {
+  const { nodes } = request;
+  assertNonePaused(nodes);
+  const targets = await findTargets(context, nodes);
+  const controlPlane = targets.filter(({ node }) => isControlPlane(node));
+  await assertControlPlaneDeclared(context, controlPlane);
+  await request.askConsent({
+    nodes: nodes.map((node) => ({
+      ...refOf(node),
+      partitions: targets.find((target) => target.node.hostname === node.hostname)?.partitions ?? [],
+    })),
+    warnings: await findUndeclaredNodes(context, nodes),
+  });
+
+  for (const { node } of controlPlane) {
+    if (await waitFor(context, nameOf(node), () => hasDataToSave(context, node)))
+      await saveEtcdData(context, node, "final");
+  }
+  // A worker that reboots needs the control plane to issue its Talos API certificate.
+  await wipe(context, targets.filter((target) => !controlPlane.includes(target)));
+  await wipe(context, controlPlane);
+  await waitForMaintenance(context, nodes);
+
+  await request.forgetCluster();
+  const folder = context.snapshots.archive();
+  if (folder) context.log(`moved the cluster's etcd snapshots to ${folder}`);
+}
+
+async function findTargets(context: Context, nodes: readonly NodeSpec[]): Promise<Target[]> {
+  const found = await readAll(context, nodes, async (declared) => {
+    const machine = await readOwnMachine(context, declared);
+    if (!machine) return [];
+    const node = { ...declared, role: roleIn(machine.config) };
+    return [{ ...machine, node, partitions: systemPartitionsOf(machine) }];
+  });
+  return found.flat();
+}
+
+async function assertControlPlaneDeclared(context: Context, controlPlane: readonly Target[]) {
+  if (controlPlane.length === 0) return;
+  const membership = await orUnknown(readMembership(context));
+  if (membership) assertMembersDeclared(context, membership);
+  await assertNoUndeclaredMembers(context, controlPlane.map(({ node }) => node), []);
+}
+
+async function findUndeclaredNodes(context: Context, nodes: readonly NodeSpec[]) {
+  const objects = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+  return objects
+    .filter((object) => nodes.every((node) => findNode(objects, node) !== object))
+    .map(({ metadata }) => `${metadata.name} is not declared, and keeps its config and its data.`);
+}
+
+/** Early in a boot the data directory looks empty, because its partition is not mounted yet. */
+async function hasDataToSave({ talos, overrides }: Context, { address }: NodeSpec) {
+  if (overrides.skipGates.includes("snapshot")) return true;
+  const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
+  if (await talos.hasEtcdData(address)) return true;
+  if (etcd && ["Preparing", "Failed", "Finished"].includes(etcd.state)) return false;
+  throw new RetryableError(
+    "it is unknown whether it has etcd data (PHOEBE_SKIP_GATES=snapshot wipes it without a copy)",
+  );
+}
+
+async function wipe(context: Context, targets: readonly Target[]): Promise<void> {
+  for (const target of targets) await sendWipe(context, target.node, target);
+  await waitForMaintenance(context, targets.map(({ node }) => node));
+}
+
+async function waitForMaintenance(context: Context, nodes: readonly NodeSpec[]): Promise<void> {
+  for (const node of nodes) {
+    const check = async () => {
+      const { state } = await identify(context, node);
+      if (state !== "maintenance") throw new RetryableError(`it is ${state}`);
+    };
+    await waitFor(context, `${nameOf(node)} to enter maintenance mode`, check, {
+      hint: "Without its config a machine takes its address from DHCP. Run this again to resume.",
+    });
+  }
+}

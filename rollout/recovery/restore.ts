@@ -1,0 +1,226 @@
+/**
+ * Restores etcd from a snapshot after it has permanently lost quorum.
+ *
+ * @see https://www.talos.dev/latest/advanced/disaster-recovery/
+ */
+import type { Partition } from "../../clients/talos.ts";
+import { startEtcd } from "../actions/bootstrap.ts";
+import { assertEmptyAndInstallable, assertInstalled, installNode } from "../actions/install.ts";
+import { persistActiveConfig } from "../actions/send-config.ts";
+import { waitForReboot } from "../actions/verify.ts";
+import type { Context } from "../context.ts";
+import { isControlPlane, type NodeSpec, nameOf, sortByHostname } from "../declared.ts";
+import { RolloutError, runbook, waitFor } from "../wait.ts";
+import {
+  assertNoUndeclaredMembers,
+  type Member,
+  QuorumError,
+  readMembers,
+  watchMembers,
+} from "./control-plane.ts";
+import { findLocalVolumes } from "./local-volumes.ts";
+import { type AskConsent, assertNonePaused, readAll, saveEtcdData, sendWipe } from "./machines.ts";
+import { readBootIds, resynchronizeNodes } from "./resynchronize.ts";
+import type { VerifiedSnapshot } from "./snapshot-file.ts";
+
+/** Written just before the snapshot is sent. It never permits wiping a member that has quorum. */
+export interface RestoreRecord {
+  readonly snapshotHash: string;
+  /** By hostname, for the nodes that answered. */
+  readonly bootIds: Readonly<Record<string, string>>;
+}
+
+export interface RestoreRequest {
+  /** All declared nodes. */
+  readonly nodes: readonly NodeSpec[];
+  readonly snapshot: VerifiedSnapshot;
+  readonly askConsent: AskConsent;
+  /** Outlives the process. Without it, a half-finished restore looks like a healthy cluster. */
+  readonly journal: {
+    read(): RestoreRecord | undefined;
+    write(record: RestoreRecord | undefined): void;
+  };
+}
+
+interface Restore extends RestoreRequest {
+  /** Sorted by hostname. The first receives the snapshot. */
+  readonly controlPlane: readonly [NodeSpec, ...NodeSpec[]];
+}
+
+/** A member, and what has to be erased on it. */
+interface PlannedMember extends Member {
+  readonly partitions: readonly Partition[];
+}
+
+/**
+ * Can be run again after a kill at any point.
+ *
+ * @throws {RolloutError} Before anything is erased, if etcd has or may have quorum, if the
+ * snapshot is not this cluster's, or if volumes would be lost.
+ */
+export async function restoreCluster(context: Context, request: RestoreRequest): Promise<void> {
+  const controlPlane = sortByHostname(request.nodes.filter(isControlPlane));
+  const restore = { ...request, controlPlane: controlPlane as [NodeSpec, ...NodeSpec[]] };
+  assertNonePaused(controlPlane);
+  for (const node of controlPlane) assertKeyFits(restore, node, node.machineConfig, "declared");
+
+  try {
+    const members = await prepare(context, restore);
+    await emptyControlPlane(context, restore, members);
+    await recoverEtcd(context, restore);
+  } catch (error) {
+    if (!(error instanceof QuorumError && (await wasRecovered(context, restore)))) throw error;
+    context.log("etcd already runs from this snapshot; resuming the restore");
+  }
+  await resynchronizeNodes(context, request.nodes, request.journal.read()?.bootIds ?? {});
+  request.journal.write(undefined);
+}
+
+async function wasRecovered(context: Context, { journal, snapshot, controlPlane }: Restore) {
+  const [first] = controlPlane;
+  const record = journal.read();
+  if (record?.snapshotHash !== snapshot.hash) return false;
+  const bootId = await waitFor(context, nameOf(first), () => context.talos.bootId(first.address));
+  return record.bootIds[first.hostname] === bootId;
+}
+
+function assertKeyFits({ snapshot }: Restore, node: NodeSpec, config: string, source: string) {
+  const problem = snapshot.findKeyProblem(config);
+  if (!problem) return;
+  throw new RolloutError(
+    `${snapshot.path} does not fit the ${source} config of ${node.hostname}: ${problem}. ` +
+      "Nothing was changed.",
+  );
+}
+
+/** Runs every check, saves the remaining data and asks the user. It changes no node. */
+async function prepare(context: Context, restore: Restore): Promise<PlannedMember[]> {
+  const members = (await watchMembers(context, restore.controlPlane)).map((member) => ({
+    ...member,
+    partitions: partitionsToWipe(restore, member),
+  }));
+  for (const { node, machine } of members) {
+    if (machine) assertKeyFits(restore, node, machine.config, "running");
+    else await assertEmptyAndInstallable(context, node);
+  }
+  await assertAllDeclared(context, restore, members);
+
+  for (const { node, etcd } of members) {
+    if (etcd === "down") await saveEtcdData(context, node, "rescued");
+  }
+  await assertNoVolumesLost(context, restore, members);
+  await restore.askConsent({
+    nodes: members.map(({ node, machine, partitions }) => ({
+      hostname: node.hostname,
+      address: node.address,
+      role: node.role,
+      partitions,
+      installDisk: machine ? undefined : node.installDisk,
+    })),
+    warnings: findWarnings(restore, members),
+  });
+  return members;
+}
+
+/** STATE is kept, so that the node comes back with its config and its address. */
+function partitionsToWipe({ journal, controlPlane }: Restore, { node, machine, etcd }: Member) {
+  if (!machine) return [];
+  // A second bootstrap request in the same boot would stop an etcd that is still starting.
+  const mayBeStarting =
+    node === controlPlane[0] && journal.read()?.bootIds[node.hostname] === machine.bootId;
+  if (etcd === "empty" && !mayBeStarting) return [];
+
+  const find = (wanted: string) => machine.partitions.find(({ label }) => label === wanted);
+  const partition = find("ETCD") ?? find("EPHEMERAL");
+  if (!partition) throw new RolloutError(`${nameOf(node)} reports no partition that holds etcd.`);
+  return [partition];
+}
+
+const undeclaredMembersOf = ({ snapshot, nodes }: Restore) =>
+  snapshot.members.filter((member) =>
+    nodes.every((node) => node.hostname !== member.hostname && node.address !== member.address),
+  );
+
+function assertAllDeclared(context: Context, restore: Restore, members: readonly Member[]) {
+  const configured = members.filter(({ machine }) => machine).map(({ node }) => node);
+  return assertNoUndeclaredMembers(context, configured, undeclaredMembersOf(restore));
+}
+
+/** Without Kubernetes nobody can tell whether a replica is the last one, so none is erased. */
+async function assertNoVolumesLost(
+  context: Context,
+  { snapshot }: Restore,
+  members: readonly PlannedMember[],
+): Promise<void> {
+  const atRisk: string[] = [];
+  for (const { node, machine, partitions } of members) {
+    if (!machine || partitions[0]?.label !== "EPHEMERAL") continue;
+    const paths = await waitFor(context, `the volumes of ${nameOf(node)}`, () =>
+      findLocalVolumes(context, node, machine.partitions, snapshot.volumePaths),
+    );
+    if (paths.length > 0) atRisk.push(`- ${nameOf(node)}: ${paths.join(", ")}`);
+  }
+  if (atRisk.length === 0) return;
+  throw new RolloutError(
+    [
+      "Nothing was erased: volume data shares the EPHEMERAL partition with etcd.",
+      ...atRisk,
+      "Copy what has no other replica, wipe these nodes yourself, and run this again:",
+      "  talosctl -n <ip> copy <directory> <local folder>",
+      "  talosctl -n <ip> reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL",
+      `See ${runbook.lostCluster}.`,
+    ].join("\n"),
+  );
+}
+
+function findWarnings(restore: Restore, members: readonly Member[]): string[] {
+  const withData = members.filter(({ etcd }) => etcd === "down").length;
+  return [
+    2 * withData > Math.max(members.length, restore.snapshot.members.length) &&
+      "Most members still have their data. If the cause is the network or an etcd setting, " +
+        "fix that instead: it loses nothing.",
+    !restore.snapshot.hasChecksum && "The file has no checksum. Only its structure was verified.",
+    ...undeclaredMembersOf(restore).map(
+      (member) => `${nameOf(member)} was an etcd member. Never start it from its old disk.`,
+    ),
+  ].filter((warning) => warning !== false);
+}
+
+/** Leaves every control plane node configured, and without etcd data. */
+async function emptyControlPlane(
+  context: Context,
+  restore: Restore,
+  members: readonly PlannedMember[],
+): Promise<void> {
+  const assertStillLost = () => readMembers(context, restore.controlPlane);
+  const current = await assertStillLost();
+  const changed = members.find(
+    ({ machine }, index) => machine?.bootId !== current[index]?.machine?.bootId,
+  );
+  if (changed) throw new RolloutError(`${nameOf(changed.node)} has rebooted. Run this again.`);
+  await assertAllDeclared(context, restore, members);
+
+  for (const { node, machine, partitions } of members) {
+    if (!machine || partitions.length === 0) continue;
+    await persistActiveConfig(context, node);
+    await sendWipe(context, node, { ...machine, partitions }, assertStillLost);
+    await waitForReboot(context, node, machine.bootId);
+  }
+  for (const { node, machine } of members) {
+    if (!machine) await installNode(context, node, node.machineConfig, false);
+  }
+  const empty = members.filter(({ machine }) => !machine).map(({ node }) => node);
+  await readAll(context, empty, (node) => assertInstalled(context, node));
+}
+
+async function recoverEtcd(context: Context, restore: Restore): Promise<void> {
+  const { snapshot, controlPlane, journal } = restore;
+  const members = await readMembers(context, controlPlane);
+  const unready = members.find(({ machine, etcd }) => !machine || etcd !== "empty");
+  if (unready) throw new RolloutError(`${nameOf(unready.node)} was not emptied. Run this again.`);
+  await assertAllDeclared(context, restore, members);
+
+  const bootIds = await readBootIds(context, restore.nodes);
+  journal.write({ snapshotHash: snapshot.hash, bootIds });
+  await startEtcd(context, controlPlane[0], snapshot);
+}

@@ -1,0 +1,70 @@
+/** The end of a restore: brings the nodes in line with an etcd that has gone back in time. */
+import { inParallel } from "../../clients/process.ts";
+import { changesBetween } from "../../config/machine-config.ts";
+import { recordConfig } from "../actions/await-ready.ts";
+import { rebootNode } from "../actions/reboot.ts";
+import { resumeVerification } from "../actions/verify.ts";
+import { annotate, pendingChangeOf } from "../annotations.ts";
+import type { Context } from "../context.ts";
+import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
+import { getNode, withApi } from "../kubernetes.ts";
+import { waitFor } from "../wait.ts";
+
+type BootIds = Readonly<Record<string, string>>;
+
+/** By hostname, for the control plane and for the running workers that are not paused. */
+export async function readBootIds(context: Context, nodes: readonly NodeSpec[]): Promise<BootIds> {
+  const entries = await inParallel(nodes, 8, async (node) => {
+    const isRunning = isControlPlane(node) || (await context.talos.probe(node.address)) === "trusted";
+    return isRunning && !node.paused ? [[node.hostname, await readBootId(context, node)]] : [];
+  });
+  return Object.fromEntries(entries.flat());
+}
+
+const readBootId = (context: Context, node: NodeSpec) =>
+  waitFor(context, nameOf(node), () => context.talos.bootId(node.address));
+
+/**
+ * Verifies the control plane, and reboots the workers: their kubelets and controllers have cached
+ * revisions that are newer than the snapshot's, and would miss every change.
+ *
+ * @param bootIds - From before the snapshot was sent.
+ * @see https://etcd.io/docs/v3.6/op-guide/recovery/#revision-difference
+ */
+export async function resynchronizeNodes(
+  context: Context,
+  nodes: readonly NodeSpec[],
+  bootIds: BootIds,
+): Promise<void> {
+  const peers = nodes.filter(({ hostname, paused }) => !paused && bootIds[hostname]);
+  for (const node of peers) await discardOldChange(context, node, bootIds);
+  for (const node of peers.filter(isControlPlane)) await resumeVerification(context, node);
+
+  for (const node of peers.filter((peer) => !isControlPlane(peer))) {
+    if ((await readBootId(context, node)) === bootIds[node.hostname])
+      await rebootNode(context, node, { peers, disruption: "resync" });
+    else await resumeVerification(context, node);
+  }
+  for (const node of peers) await recordIfDeclared(context, node);
+
+  for (const { hostname } of nodes.filter((node) => !peers.includes(node))) {
+    context.log(`warning: ${hostname} is paused or down. If it still runs pods, reboot it`);
+  }
+}
+
+/** Most snapshots are taken in mid-rollout, so they have a node cordoned and unverified. */
+function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): Promise<void> {
+  return withApi(context, async (api) => {
+    const object = await getNode(api, node);
+    const isOfThisRestore = pendingChangeOf(object)?.inventory?.bootId === bootIds[node.hostname];
+    if (object)
+      await annotate(api, object, { cordoned: null, unverified: isOfThisRestore ? undefined : null });
+  });
+}
+
+/** With the snapshot's config hashes, the edits made since then would look like drift. */
+async function recordIfDeclared(context: Context, node: NodeSpec): Promise<void> {
+  const { active } = await waitFor(context, nameOf(node), () => context.talos.configs(node.address));
+  if (changesBetween(active, node.machineConfig).length === 0)
+    await recordConfig(context, node, active);
+}

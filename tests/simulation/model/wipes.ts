@@ -1,0 +1,25 @@
+/** The part of the oracle that judges `phoebe restore` and `phoebe reset`. */
+import type { Cluster } from "./cluster.ts";
+import type { Machine } from "./machine.ts";
+import type { Run } from "./process.ts";
+
+/** The rules that a reset without leaving etcd would break. */
+export function findWipeViolations(
+  cluster: Cluster,
+  { wipes, overrides }: Run,
+  machine: Machine,
+  labels: readonly string[],
+): string[] {
+  const { hostname } = machine;
+  const isSaved =
+    overrides.skipGates.includes("snapshot") ||
+    cluster.snapshots.some(({ label, at }) => label.endsWith(hostname) && at > machine.joinedSince);
+  const losesVolumes = labels.includes("EPHEMERAL") && machine.volumePaths.length > 0;
+  const isRestore = wipes === "restore";
+  return [
+    !wipes && `consent: ${hostname} is wiped unasked`,
+    !!machine.etcdData && !isSaved && `snapshot: the etcd data of ${hostname} was not saved`,
+    isRestore && cluster.hasQuorum && `etcd: ${hostname} is wiped although etcd has quorum`,
+    isRestore && losesVolumes && `last-replica: ${hostname} is wiped with its volumes`,
+  ].filter((violation) => violation !== false);
+}
