@@ -39,7 +39,10 @@ export function createProgram(): PhoebeCommand {
   program.commandsGroup("Operate a cluster:");
   defineStatus(program);
   defineBackup(program);
+  defineRestore(program);
+  defineReboot(program);
   defineRemoveNode(program);
+  defineReset(program);
   return program;
 }
 
@@ -195,6 +198,53 @@ function defineBackup(program: PhoebeCommand): void {
     .runs(async () => (await import("./backup.ts")).backup);
 }
 
+function defineRestore(program: PhoebeCommand): void {
+  program
+    .command("restore")
+    .summary("restore a lost cluster from an etcd snapshot")
+    .description(
+      "Restores etcd after it has permanently lost quorum. Verifies the snapshot and its " +
+        "encryption key, saves the remaining etcd data, wipes it on the control plane nodes, " +
+        "starts etcd from the snapshot and reboots the workers. Refuses a cluster that has " +
+        "quorum. If it is interrupted, run it again.",
+    )
+    .argument("<snapshot>", "the snapshot file")
+    .stackOption()
+    .yesOption()
+    .example("phoebe restore backups/home-20260301T080000Z-first.db")
+    .runs(async () => (await import("./restore.ts")).restore);
+}
+
+function defineReboot(program: PhoebeCommand): void {
+  program
+    .command("reboot")
+    .summary("reboot nodes one at a time")
+    .description(
+      "Drains, reboots and verifies nodes one at a time, with the same safety checks as " +
+        "pulumi up. Does not apply changes from the stack file.",
+    )
+    .argument("[hostnames...]", "the nodes to reboot (default: all that are not paused)")
+    .stackOption()
+    .example("phoebe reboot")
+    .example("phoebe reboot worker-1 worker-2")
+    .runs(async () => (await import("./reboot.ts")).reboot);
+}
+
+function defineReset(program: PhoebeCommand): void {
+  program
+    .command("reset")
+    .summary("destroy the cluster and wipe all its nodes")
+    .description(
+      "Saves etcd's data, wipes the configuration and data of every node, and removes the " +
+        "cluster from Pulumi's state. The machines then wait in maintenance mode. If it is " +
+        "interrupted, run it again.",
+    )
+    .stackOption()
+    .yesOption()
+    .example("phoebe reset --stack staging")
+    .runs(async () => (await import("./reset.ts")).reset);
+}
+
 function defineRemoveNode(program: PhoebeCommand): void {
   program
     .command("remove-node")
@@ -205,6 +255,7 @@ function defineRemoveNode(program: PhoebeCommand): void {
     .option("--reset", "drain the node, then wipe its configuration and data")
     .option("--lost", "clean up after a machine that is permanently gone")
     .option("--address <ip>", "the node's address, if neither etcd nor Kubernetes knows it")
+    .yesOption()
     .example("phoebe remove-node worker-3 --reset")
     .runs(async () => (await import("./remove-node.ts")).removeNodeCommand);
 }

@@ -20,7 +20,11 @@ export interface KubernetesNode {
     }[];
     readonly allocatable?: Record<string, string>;
     readonly volumesAttached?: readonly object[];
-    readonly nodeInfo: { readonly bootID: string; readonly kubeletVersion: string };
+    readonly nodeInfo: {
+      readonly bootID: string;
+      readonly kubeletVersion: string;
+      readonly osImage?: string;
+    };
   };
 }
 

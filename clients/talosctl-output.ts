@@ -1,7 +1,7 @@
 /** Parses what talosctl prints. */
 
-import { hostOf } from "./address.ts";
 import { posix } from "node:path";
+import { hostOf } from "./address.ts";
 import { ClientError, type FailureKind } from "./errors.ts";
 import { type EtcdMember, type Partition, plainSchematic } from "./talos.ts";
 

@@ -1,7 +1,8 @@
 /** The Talos client, on top of talosctl. Credentials and configs are passed by file descriptor. */
+
+import { mkdtempSync, renameSync, rmSync } from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { hostPort } from "./address.ts";
-import { mkdtempSync, renameSync, rmSync } from "node:fs";
 import { type Credentials, readKubeconfig } from "./credentials.ts";
 import { ClientError, UserError } from "./errors.ts";
 import { apiServerUrl } from "./kubernetes.ts";
@@ -225,7 +226,10 @@ export class Talosctl implements TalosClient {
 
   async partitions(address: string) {
     const partitions = readPartitions(await this.get(address, "volumestatus"));
-    required(partitions.find(({ label }) => label === "STATE"), "STATE partition");
+    required(
+      partitions.find(({ label }) => label === "STATE"),
+      "STATE partition",
+    );
     return partitions;
   }
 

@@ -2,6 +2,7 @@
 
 import { hostOf } from "../clients/address.ts";
 import type { Problem } from "./errors.ts";
+import { findNodeVersionProblem } from "./node-versions.ts";
 import type { Cluster } from "./schema.ts";
 import { minorOf, newestTalos, pairProblem } from "./versions.ts";
 
@@ -60,6 +61,10 @@ function* checkVersions(cluster: Cluster): Generator<Problem> {
   if (unsupported) {
     const repair = `${unsupported}; talosVersion is ${talosVersion}`;
     yield { path: "kubernetesVersion", value: kubernetesVersion, repair };
+  }
+  for (const [index, node] of cluster.nodes.entries()) {
+    const repair = findNodeVersionProblem(cluster, node);
+    if (repair) yield { path: `nodes[${index}].talosVersion`, value: node.talosVersion, repair };
   }
   if (minorOf(talosContract) > minorOf(talosVersion)) {
     const repair =

@@ -73,12 +73,14 @@ function formatSteps(plan: Plan): string[] {
       plan,
       row,
     ),
-    ...plan.paused.map(({ hostname, missing }) =>
+    ...plan.paused.map(({ hostname, missing, notes = [] }) =>
       row(
         hostname,
-        ["paused", ...missing.map((operation) => `pending: ${describeOperation(operation)}`)].join(
-          "; ",
-        ),
+        [
+          "paused",
+          ...missing.map((operation) => `pending: ${describeOperation(operation)}`),
+          ...notes,
+        ].join("; "),
       ),
     ),
     ...plan.adopted.map((hostname) => row(hostname, "already running: adopted without a change")),

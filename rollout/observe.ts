@@ -75,7 +75,8 @@ export interface Observed {
 }
 
 /** A node, with as much of its declaration as the caller has. */
-export type Subject = NodeRef & Partial<NodeImage> & {
+export type Subject = NodeRef &
+  Partial<NodeImage> & {
     readonly machineConfig?: string;
     /** Read its details even if it runs what is declared. */
     readonly inDetail?: boolean;

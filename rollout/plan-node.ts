@@ -352,7 +352,11 @@ export function findNewerVersions(node: NodeSpec, found: ConfiguredNode): string
     `not downgrade: set phoebe:${key} to ${running}`;
 
   const messages = isOlder(node.talosVersion, found.talosVersion)
-    ? [advice("Talos", "talosVersion", found.talosVersion, node.talosVersion)]
+    ? [
+        advice("Talos", "talosVersion", found.talosVersion, node.talosVersion).concat(
+          ", or talosVersion in this node's entry",
+        ),
+      ]
     : [];
   if (found.active === node.machineConfig || !mayHaveJoined(found)) return messages;
 

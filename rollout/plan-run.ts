@@ -67,7 +67,9 @@ function findAwaited(
     const found = observed.nodes.get(node.hostname);
     if (node.paused || found?.state !== "unreachable") return [];
     const object = nodeObjectOf(observed, node);
-    return isEarly || !object || isUnverified(object) ? [`${nameOf(node)}: ${found.reason}`] : [];
+    const hint = object ? " (to go on without it, set paused: true)" : "";
+    const isAwaited = isEarly || !object || isUnverified(object);
+    return isAwaited ? [`${nameOf(node)}: ${found.reason}${hint}`] : [];
   });
   // Only the API knows which nodes an earlier run left unverified.
   const awaitsApi = isEarly && api.state !== "ready" && plan.etcdMembers.length > 0;

@@ -45,7 +45,9 @@ export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Obse
     return version ? [{ ...node, version }] : [];
   });
   const target = Math.max(...controlPlane.map(({ talosVersion }) => minorOf(talosVersion)));
-  const leftBehind = members.filter(({ paused, version }) => paused && target - minorOf(version) > 1);
+  const leftBehind = members.filter(
+    ({ paused, version }) => paused && target - minorOf(version) > 1,
+  );
 
   // The members are upgraded before a new one is installed.
   const oldest = Math.min(

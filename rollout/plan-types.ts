@@ -73,7 +73,12 @@ export interface Plan {
   /** Version rollouts that cannot proceed. `blocked` says why. */
   readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
   /** Paused nodes, and what each is missing. */
-  readonly paused: readonly { readonly hostname: string; readonly missing: readonly Operation[] }[];
+  readonly paused: readonly {
+    readonly hostname: string;
+    readonly missing: readonly Operation[];
+    /** What is unknown about it, or will keep it from catching up. */
+    readonly notes?: readonly string[];
+  }[];
   /** Running nodes of which Pulumi has no record, and that need no change. */
   readonly adopted: readonly string[];
   /** Nodes and apps that are no longer declared. They keep running. */

@@ -1,4 +1,5 @@
 /** Decides what a run does. Pure: the same declaration and observation give the same plan. */
+
 import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
 import { hasNewForm } from "../config/immutable.ts";
 import { isOlder, kubernetesPathProblem, minorOf } from "../config/versions.ts";
@@ -14,6 +15,7 @@ import {
   type Observed,
 } from "./observe.ts";
 import { findNewerVersions, type NodePlan, planNode } from "./plan-node.ts";
+import { describePaused, findTalosSkewRefusals } from "./plan-steering.ts";
 import { type Action, aboutCluster, type Finding, type Plan, reboots } from "./plan-types.ts";
 import { runbook } from "./wait.ts";
 
@@ -80,10 +82,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     held,
     paused: all
       .filter(({ node }) => node.paused)
-      .map(({ node, tasks }) => ({
-        hostname: node.hostname,
-        missing: tasks.map(({ operation }) => operation),
-      })),
+      .map((planned) => describePaused(planned, observed)),
     adopted: [],
     unmanaged: [],
     storageProblems: [],
@@ -217,7 +216,11 @@ function checkCluster(
     declaredConfigs,
   );
 
-  refusals.push(...findTalosDowngrade(running), ...findKubernetesRefusals(declared, observed));
+  refusals.push(
+    ...findTalosDowngrade(running),
+    ...findTalosSkewRefusals(declared.nodes, observed),
+    ...findKubernetesRefusals(declared, observed),
+  );
   for (const version of controlPlaneVersionsIn(declaredConfigs)) {
     if (version === declared.kubernetesVersion) continue;
     refusals.push(

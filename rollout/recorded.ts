@@ -52,11 +52,27 @@ export function planWithRecord(
   return {
     ...hideOldValues(result, [...generations.keys()]),
     comparedWith: usesRecord ? "record" : "cluster",
-    warnings: [...result.warnings, ...(usesRecord ? findChangedAddresses(declared, steps) : [])],
+    warnings: [
+      ...result.warnings,
+      ...(usesRecord
+        ? [...findChangedAddresses(declared, steps), ...findPausedInRecord(declared, steps)]
+        : []),
+    ],
     storageProblems: run.plan.storageProblems,
     adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
     unmanaged: findUnmanaged(declared, steps),
   };
+}
+
+/** A paused node's step records its input without applying it. */
+function findPausedInRecord(declared: Declared, steps: readonly RecordedStep[]): Plan["warnings"] {
+  const hostnames = steps
+    .flatMap(({ input }) =>
+      input.kind === "config" && input.node.paused ? input.node.hostname : [],
+    )
+    .filter((hostname) => declared.nodes.some((node) => node.hostname === hostname));
+  const message = "it was paused, and only a preview that reaches it shows what it has missed";
+  return hostnames.length > 0 ? [{ hostnames, message }] : [];
 }
 
 /** Only a warning: without the cluster, it is unknown whether the node has already been moved. */

@@ -2,8 +2,9 @@
  * Starts etcd, once in a cluster's life. Talos only looks at one node's data, and would start a
  * second cluster on a node that lost its disk, so every control plane node is asked first.
  */
-import type { SnapshotFile } from "../../clients/talos.ts";
+
 import { failedAs, RetryableError } from "../../clients/errors.ts";
+import type { SnapshotFile } from "../../clients/talos.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, nameOf, sortByHostname } from "../declared.ts";
 import { assertMembersDeclared, holdsEtcdData, readMembership } from "../etcd.ts";
@@ -73,10 +74,7 @@ function findMember(
   return waitFor(context, "every control plane node", check, { hint });
 }
 
-async function assertNeverExisted(
-  context: Context,
-  existedBefore: boolean,
-): Promise<void> {
+async function assertNeverExisted(context: Context, existedBefore: boolean): Promise<void> {
   const undeclared = await waitFor(context, "cluster discovery", () =>
     findUndeclaredControlPlane(context, context.cluster.controlPlane),
   );
@@ -97,7 +95,10 @@ async function assertNeverExisted(
 }
 
 /** Names the undeclared control plane nodes that cluster discovery on these nodes lists. */
-export async function findUndeclaredControlPlane({ talos, cluster }: Context, nodes: readonly NodeRef[]): Promise<string[]> {
+export async function findUndeclaredControlPlane(
+  { talos, cluster }: Context,
+  nodes: readonly NodeRef[],
+): Promise<string[]> {
   const discovered = await Promise.all(
     nodes.map(({ address }) => talos.discoveredControlPlane(address)),
   );
@@ -114,8 +115,12 @@ export async function findUndeclaredControlPlane({ talos, cluster }: Context, no
 }
 
 /** The caller has established that no node has etcd data. */
-export async function startEtcd(context: Context, node: NodeRef, snapshot?: SnapshotFile): Promise<void> {
-  context.report({ type: "phase", phase: "bootstrapping" });
+export async function startEtcd(
+  context: Context,
+  node: NodeRef,
+  snapshot?: SnapshotFile,
+): Promise<void> {
+  context.report({ type: "phase", phase: snapshot ? "restoring" : "bootstrapping" });
   context.log(`starting etcd on ${nameOf(node)}${snapshot ? ` from ${snapshot.path}` : ""}`);
   // Retried only if it certainly had no effect: a second request stops an etcd that is starting.
   await waitFor(context, `${nameOf(node)} to accept the bootstrap`, async () => {

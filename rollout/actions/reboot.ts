@@ -1,4 +1,5 @@
 /** Reboots nodes one at a time, without changing their configs. */
+
 import { RetryableError, UserError } from "../../clients/errors.ts";
 import { roleIn } from "../../config/immutable.ts";
 import { isUnverified } from "../annotations.ts";
@@ -8,6 +9,7 @@ import { findNode, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
 import { assertVerifiable } from "../node-health.ts";
 import { mayHaveJoined, nodeObjectOf, observe } from "../observe.ts";
 import { foreignRefusal, wrongMachine } from "../plan-node.ts";
+import { trackNode } from "../progress/events.ts";
 import { assertNonePaused } from "../recovery/machines.ts";
 import { RolloutError, waitFor, waitUpTo } from "../wait.ts";
 import { changeNode, type Target } from "./change.ts";
@@ -23,7 +25,9 @@ export function selectNodes(nodes: readonly NodeSpec[], hostnames: readonly stri
   const declared = nodes.map(({ hostname }) => hostname);
   const unknown = hostnames.filter((hostname) => !declared.includes(hostname));
   if (unknown.length > 0)
-    throw new UserError(`Unknown node ${unknown.join(", ")}. The nodes are ${declared.join(", ")}.`);
+    throw new UserError(
+      `Unknown node ${unknown.join(", ")}. The nodes are ${declared.join(", ")}.`,
+    );
 
   const selected = nodes.filter(({ hostname, paused }) =>
     hostnames.length > 0 ? hostnames.includes(hostname) : !paused,
@@ -51,7 +55,9 @@ export async function rebootNodes(
   // The reboot may be their repair, and they would halt the others.
   const first = selected.filter((node) => unhealthy.includes(node));
   for (const node of new Set([...first, ...selected])) {
-    await rebootNode(context, node, { peers, disruption: "reboot" });
+    await trackNode(context, node.hostname, (tracked) =>
+      rebootNode(tracked, node, { peers, disruption: "reboot" }),
+    );
   }
 }
 
@@ -68,7 +74,7 @@ async function releaseRecoveredNodes(context: Context, nodes: readonly NodeSpec[
     const seconds = context.cluster.nodeTimeoutSeconds / 2;
     const check = () => assertVerifiable(context, node);
     if (await waitUpTo(context, seconds, `${nameOf(node)} to be healthy`, check))
-      await resumeVerification(context, node);
+      await trackNode(context, node.hostname, (tracked) => resumeVerification(tracked, node));
     else unhealthy.push(node);
   }
   return unhealthy;
@@ -101,7 +107,8 @@ export async function rebootNode(
 }
 
 async function readTarget(context: Context, node: NodeSpec, peers: Target["peers"]) {
-  const refuse = (reason: string) => new RolloutError(`${nameOf(node)} was not rebooted: ${reason}.`);
+  const refuse = (reason: string) =>
+    new RolloutError(`${nameOf(node)} was not rebooted: ${reason}.`);
   const observed = await observe(context, [{ ...node, inDetail: true }]);
   const found = observed.nodes.get(node.hostname);
   if (found?.state === "unreachable") throw new RetryableError(found.reason);

@@ -44,6 +44,7 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
       async (api) => (await api.find(path)) && api.request(path, { method: "DELETE" }),
     );
   }
+  context.report({ type: "changed", change: { type: "remove" } });
   context.log(
     `${nameOf(node)} was removed${removal.how === "reset" ? ", and is in maintenance mode" : ""}.`,
   );
@@ -114,8 +115,11 @@ async function resetMachine(
     { disruption: "reset", node, peers, assertUnchanged, cleanUp },
     async (confirm) => {
       await confirm();
+      context.report({ type: "phase", phase: "resetting" });
       context.log(`resetting ${nameOf(node)}`);
-      const error = await attempt(context.talos.reset(node.address, { partitions, graceful: true }));
+      const error = await attempt(
+        context.talos.reset(node.address, { partitions, graceful: true }),
+      );
       await waitFor(context, `${nameOf(node)} to enter maintenance mode`, async () => {
         const { state } = await identify(context, node);
         if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);

@@ -5,7 +5,7 @@ import type { Partition } from "../../clients/talos.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
 import { isUp } from "../etcd.ts";
-import { identify } from "../observe.ts";
+import { locate } from "../observe.ts";
 import { foreignRefusal } from "../plan-node.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
 
@@ -42,7 +42,7 @@ export async function readOwnMachine(
   node: NodeRef,
 ): Promise<OwnMachine | undefined> {
   const { talos } = context;
-  const found = await identify(context, node);
+  const found = await locate(context, node);
   if (found.state === "maintenance") return undefined;
   if (found.state === "unreachable") throw new RetryableError(found.reason);
   if (found.state === "foreign")
@@ -81,7 +81,8 @@ export function readAll<Node extends NodeRef, T>(
   return waitFor(context, "the nodes", readOnce, {
     hint:
       "A silent node may still have the cluster's data. If its disk is permanently gone, " +
-      "remove its entry from the stack file.",
+      "remove its entry from the stack file. If it is in maintenance mode at another address, " +
+      "set maintenanceAddress.",
   });
 }
 
@@ -98,7 +99,7 @@ export function assertNonePaused(nodes: readonly NodeSpec[]): void {
 const systemLabels = ["STATE", "EPHEMERAL", "ETCD", "CRI", "KUBELET", "LOG"];
 
 /** What a reset to maintenance mode erases. Talos itself and user volumes stay. */
-export const systemPartitionsOf = ({ partitions }: OwnMachine) =>
+export const systemPartitionsOf = ({ partitions }: Pick<OwnMachine, "partitions">) =>
   partitions.filter(({ label }) => systemLabels.includes(label));
 
 /** Sends a reset until the machine is shutting down or has rebooted. It does not leave etcd. */
@@ -112,6 +113,7 @@ export function sendWipe(
     if ((await readOwnMachine(context, node))?.bootId !== bootId) return;
     await confirm?.();
     context.log(`wiping ${partitions.map(({ label }) => label).join(", ")} on ${node.hostname}`);
+    context.report({ type: "phase", hostname: node.hostname, phase: "resetting" });
     await context.talos.reset(node.address, { partitions, graceful: false });
   });
 }

@@ -1,11 +1,13 @@
 /** Tears a cluster down. Only an explicit command runs this, never Pulumi. */
+
 import { RetryableError } from "../../clients/errors.ts";
 import { roleIn } from "../../config/immutable.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf, refOf } from "../declared.ts";
 import { assertMembersDeclared, readMembership } from "../etcd.ts";
 import { anyApiServer, findNode, listNodes } from "../kubernetes.ts";
-import { identify } from "../observe.ts";
+import { locate } from "../observe.ts";
+import { trackNode } from "../progress/events.ts";
 import { orUnknown, waitFor } from "../wait.ts";
 import { assertNoUndeclaredMembers } from "./control-plane.ts";
 import {
@@ -44,7 +46,8 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
   await request.askConsent({
     nodes: nodes.map((node) => ({
       ...refOf(node),
-      partitions: targets.find((target) => target.node.hostname === node.hostname)?.partitions ?? [],
+      partitions:
+        targets.find((target) => target.node.hostname === node.hostname)?.partitions ?? [],
     })),
     warnings: await findUndeclaredNodes(context, nodes),
   });
@@ -54,9 +57,13 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
       await saveEtcdData(context, node, "final");
   }
   // A worker that reboots needs the control plane to issue its Talos API certificate.
-  await wipe(context, targets.filter((target) => !controlPlane.includes(target)));
+  await wipe(
+    context,
+    targets.filter((target) => !controlPlane.includes(target)),
+  );
   await wipe(context, controlPlane);
-  await waitForMaintenance(context, nodes);
+  for (const node of nodes)
+    await trackNode(context, node.hostname, (tracked) => waitForMaintenance(tracked, node));
 
   await request.forgetCluster();
   const folder = context.snapshots.archive();
@@ -77,7 +84,11 @@ async function assertControlPlaneDeclared(context: Context, controlPlane: readon
   if (controlPlane.length === 0) return;
   const membership = await orUnknown(readMembership(context));
   if (membership) assertMembersDeclared(context, membership);
-  await assertNoUndeclaredMembers(context, controlPlane.map(({ node }) => node), []);
+  await assertNoUndeclaredMembers(
+    context,
+    controlPlane.map(({ node }) => node),
+    [],
+  );
 }
 
 async function findUndeclaredNodes(context: Context, nodes: readonly NodeSpec[]) {
@@ -100,17 +111,18 @@ async function hasDataToSave({ talos, overrides }: Context, { address }: NodeSpe
 
 async function wipe(context: Context, targets: readonly Target[]): Promise<void> {
   for (const target of targets) await sendWipe(context, target.node, target);
-  await waitForMaintenance(context, targets.map(({ node }) => node));
+  for (const { node } of targets) {
+    await waitForMaintenance(context, node);
+    context.report({ type: "changed", hostname: node.hostname, change: { type: "reset" } });
+  }
 }
 
-async function waitForMaintenance(context: Context, nodes: readonly NodeSpec[]): Promise<void> {
-  for (const node of nodes) {
-    const check = async () => {
-      const { state } = await identify(context, node);
-      if (state !== "maintenance") throw new RetryableError(`it is ${state}`);
-    };
-    await waitFor(context, `${nameOf(node)} to enter maintenance mode`, check, {
-      hint: "Without its config a machine takes its address from DHCP. Run this again to resume.",
-    });
-  }
+function waitForMaintenance(context: Context, node: NodeSpec): Promise<void> {
+  const check = async () => {
+    const { state } = await locate(context, node);
+    if (state !== "maintenance") throw new RetryableError(`it is ${state}`);
+  };
+  return waitFor(context, `${nameOf(node)} to enter maintenance mode`, check, {
+    hint: "If DHCP has given it another address, set maintenanceAddress and run this again.",
+  });
 }

@@ -3,6 +3,7 @@
  *
  * @see https://www.talos.dev/latest/advanced/disaster-recovery/
  */
+
 import type { Partition } from "../../clients/talos.ts";
 import { startEtcd } from "../actions/bootstrap.ts";
 import { assertEmptyAndInstallable, assertInstalled, installNode } from "../actions/install.ts";
@@ -10,6 +11,7 @@ import { persistActiveConfig } from "../actions/send-config.ts";
 import { waitForReboot } from "../actions/verify.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf, sortByHostname } from "../declared.ts";
+import { locate } from "../observe.ts";
 import { RolloutError, runbook, waitFor } from "../wait.ts";
 import {
   assertNoUndeclaredMembers,
@@ -101,7 +103,11 @@ async function prepare(context: Context, restore: Restore): Promise<PlannedMembe
   }));
   for (const { node, machine } of members) {
     if (machine) assertKeyFits(restore, node, machine.config, "running");
-    else await assertEmptyAndInstallable(context, node);
+    else
+      await assertEmptyAndInstallable(context, {
+        ...node,
+        address: await addressOf(context, node),
+      });
   }
   await assertAllDeclared(context, restore, members);
 
@@ -204,14 +210,31 @@ async function emptyControlPlane(
     if (!machine || partitions.length === 0) continue;
     await persistActiveConfig(context, node);
     await sendWipe(context, node, { ...machine, partitions }, assertStillLost);
-    await waitForReboot(context, node, machine.bootId);
+    await waitForReboot(reportingFor(context, node), node, machine.bootId);
   }
-  for (const { node, machine } of members) {
-    if (!machine) await installNode(context, node, node.machineConfig, false);
+  const unconfigured = members.filter(({ machine }) => !machine).map(({ node }) => node);
+  for (const node of unconfigured) {
+    await installNode(reportingFor(context, node), node, node.machineConfig, {
+      type: "install",
+      disk: node.installDisk,
+      reinstall: false,
+      maintenanceAddress: await addressOf(context, node),
+    });
   }
-  const empty = members.filter(({ machine }) => !machine).map(({ node }) => node);
-  await readAll(context, empty, (node) => assertInstalled(context, node));
+  await readAll(context, unconfigured, (node) => assertInstalled(context, node));
 }
+
+/** Where a machine in maintenance mode answers. */
+async function addressOf(context: Context, node: NodeSpec): Promise<string> {
+  const found = await locate(context, node);
+  return (found.state === "maintenance" && found.address) || node.address;
+}
+
+/** Attributes progress to a node that is not finished afterwards. */
+const reportingFor = (context: Context, { hostname }: NodeSpec): Context => ({
+  ...context,
+  report: (event) => context.report({ hostname, ...event }),
+});
 
 async function recoverEtcd(context: Context, restore: Restore): Promise<void> {
   const { snapshot, controlPlane, journal } = restore;
@@ -222,5 +245,7 @@ async function recoverEtcd(context: Context, restore: Restore): Promise<void> {
 
   const bootIds = await readBootIds(context, restore.nodes);
   journal.write({ snapshotHash: snapshot.hash, bootIds });
-  await startEtcd(context, controlPlane[0], snapshot);
+  const reporting = reportingFor(context, controlPlane[0]);
+  await startEtcd(reporting, controlPlane[0], snapshot);
+  reporting.report({ type: "changed", change: { type: "restore" } });
 }

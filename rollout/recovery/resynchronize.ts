@@ -1,13 +1,15 @@
 /** The end of a restore: brings the nodes in line with an etcd that has gone back in time. */
+
 import { inParallel } from "../../clients/process.ts";
 import { changesBetween } from "../../config/machine-config.ts";
 import { recordConfig } from "../actions/await-ready.ts";
-import { rebootNode } from "../actions/reboot.ts";
+import { rebootNode, selectNodes } from "../actions/reboot.ts";
 import { resumeVerification } from "../actions/verify.ts";
 import { annotate, pendingChangeOf } from "../annotations.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
 import { getNode, withApi } from "../kubernetes.ts";
+import { trackNode } from "../progress/events.ts";
 import { waitFor } from "../wait.ts";
 
 type BootIds = Readonly<Record<string, string>>;
@@ -15,7 +17,8 @@ type BootIds = Readonly<Record<string, string>>;
 /** By hostname, for the control plane and for the running workers that are not paused. */
 export async function readBootIds(context: Context, nodes: readonly NodeSpec[]): Promise<BootIds> {
   const entries = await inParallel(nodes, 8, async (node) => {
-    const isRunning = isControlPlane(node) || (await context.talos.probe(node.address)) === "trusted";
+    const isRunning =
+      isControlPlane(node) || (await context.talos.probe(node.address)) === "trusted";
     return isRunning && !node.paused ? [[node.hostname, await readBootId(context, node)]] : [];
   });
   return Object.fromEntries(entries.flat());
@@ -38,16 +41,18 @@ export async function resynchronizeNodes(
 ): Promise<void> {
   const peers = nodes.filter(({ hostname, paused }) => !paused && bootIds[hostname]);
   for (const node of peers) await discardOldChange(context, node, bootIds);
-  for (const node of peers.filter(isControlPlane)) await resumeVerification(context, node);
 
-  for (const node of peers.filter((peer) => !isControlPlane(peer))) {
-    if ((await readBootId(context, node)) === bootIds[node.hostname])
-      await rebootNode(context, node, { peers, disruption: "resync" });
-    else await resumeVerification(context, node);
+  for (const node of selectNodes(peers, [])) {
+    await trackNode(context, node.hostname, async (tracked) => {
+      if (!isControlPlane(node) && (await readBootId(context, node)) === bootIds[node.hostname])
+        await rebootNode(tracked, node, { peers, disruption: "resync" });
+      else await resumeVerification(tracked, node);
+      await recordIfDeclared(tracked, node);
+    });
   }
-  for (const node of peers) await recordIfDeclared(context, node);
 
   for (const { hostname } of nodes.filter((node) => !peers.includes(node))) {
+    context.report({ type: "skipped", hostname });
     context.log(`warning: ${hostname} is paused or down. If it still runs pods, reboot it`);
   }
 }
@@ -58,13 +63,18 @@ function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): P
     const object = await getNode(api, node);
     const isOfThisRestore = pendingChangeOf(object)?.inventory?.bootId === bootIds[node.hostname];
     if (object)
-      await annotate(api, object, { cordoned: null, unverified: isOfThisRestore ? undefined : null });
+      await annotate(api, object, {
+        cordoned: null,
+        unverified: isOfThisRestore ? undefined : null,
+      });
   });
 }
 
 /** With the snapshot's config hashes, the edits made since then would look like drift. */
 async function recordIfDeclared(context: Context, node: NodeSpec): Promise<void> {
-  const { active } = await waitFor(context, nameOf(node), () => context.talos.configs(node.address));
+  const { active } = await waitFor(context, nameOf(node), () =>
+    context.talos.configs(node.address),
+  );
   if (changesBetween(active, node.machineConfig).length === 0)
     await recordConfig(context, node, active);
 }

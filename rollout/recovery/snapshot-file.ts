@@ -1,7 +1,9 @@
 /** Verifies an etcd snapshot on this computer, before a restore erases anything. */
+
 import { createHash } from "node:crypto";
 import { createReadStream, statSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
+import { hostOf } from "../../clients/address.ts";
 import { UserError } from "../../clients/errors.ts";
 import { DatabaseError, EtcdDatabase, protobufField } from "../../clients/etcd-database.ts";
 import { runbook } from "../wait.ts";
@@ -89,8 +91,7 @@ function readRelevantObjects(database: EtcdDatabase): Map<string, Buffer> {
 
 function parseMember(value: Buffer) {
   const { name = "", peerURLs = [] } = JSON.parse(value.toString());
-  const address = URL.parse(peerURLs[0])?.hostname.replace(/^\[|]$/g, "") ?? "";
-  return { hostname: String(name).toLowerCase(), address };
+  return { hostname: String(name).toLowerCase(), address: hostOf(peerURLs[0] ?? "") };
 }
 
 const specOf = (value: Buffer) => JSON.parse(value.toString()).spec ?? {};
@@ -126,7 +127,8 @@ function findKeyProblem(objects: ReadonlyMap<string, Buffer>, machineConfig: str
   if (secrets.length > 0) return undefined;
 
   // Without a key to try, only the CA identifies the cluster.
-  const [ca] = /-----BEGIN [^-]+-----[^-]+-----END [^-]+-----\n/.exec(`${objects.get(caKey)}`) ?? [];
+  const [ca] =
+    /-----BEGIN [^-]+-----[^-]+-----END [^-]+-----\n/.exec(`${objects.get(caKey)}`) ?? [];
   const compact = (text: string) => text.replace(/\s/g, "");
   const isOwn = ca && [btoa(ca), compact(ca)].some((form) => compact(machineConfig).includes(form));
   return isOwn ? undefined : "the snapshot does not have this cluster's Kubernetes CA";

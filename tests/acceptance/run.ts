@@ -182,6 +182,7 @@ function stepsFor(
             "remove-node",
             last.hostname,
             "--reset",
+            "--yes",
           ]);
         await disksOf(last.address);
       },

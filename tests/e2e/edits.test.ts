@@ -268,7 +268,7 @@ test("a control plane node that runs as a worker is repaired as the message says
 
   await lab.declare({ nodes: declared.filter(({ hostname }) => hostname !== "role-c3") });
   await lab.up();
-  await lab.run("phoebe", "remove-node", "role-c3", "--reset");
+  await lab.run("phoebe", "remove-node", "role-c3", "--reset", "--yes");
   await lab.declare({ nodes: declared });
   await lab.up();
   expect((await lab.talosctl("10.122.0.11", "etcd", "members")).match(/role-c\d/g)?.sort()).toEqual(

@@ -4,7 +4,8 @@ import { Lab, nodes, step, virtualIp } from "./lab.ts";
 
 const [c1, c2, c3, c4, w1, w2] = nodes("node", "10.110.0", 4, 2);
 const ready = (...names: string[]) => Object.fromEntries(names.map((name) => [name, "Ready"]));
-const removeNode = (lab: Lab, ...args: string[]) => lab.begin("phoebe", ["remove-node", ...args]);
+const removeNode = (lab: Lab, ...args: string[]) =>
+  lab.begin("phoebe", ["remove-node", "--yes", ...args]);
 
 test("a cluster loses, gains and replaces nodes", async () => {
   const set = {

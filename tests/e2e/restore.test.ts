@@ -1,47 +1,78 @@
-/** The only control plane node loses its disk, and its owner restores the cluster from a snapshot. */
+/** `phoebe backup` and `phoebe restore`, with real etcd snapshots. */
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { inLab, Lab, nodes, step } from "./lab.ts";
+import { verifySnapshot } from "../../rollout/recovery/snapshot-file.ts";
+import { Lab, nodes, says, step } from "./lab.ts";
 
-test("a lost cluster is restored from a snapshot", async () => {
-  const [control, worker] = nodes("rest", "10.145.0", 1, 1);
+test("a cluster that has lost quorum is restored with its data", async () => {
   const lab = await Lab.start("restore", {
-    endpoint: "https://10.145.0.11:6443",
-    nodes: [control, worker],
+    endpoint: "https://10.145.0.13:6443",
+    nodes: nodes("rest", "10.145.0", 3, 1),
+    nodeTimeout: 120,
   });
-  await step("a control plane node and a worker", () => lab.up());
+  await step("three control plane nodes and a worker", () => lab.up());
   await lab.writeCredentials();
-  await lab.kubectl("create", "configmap", "kept");
-  const snapshot = (await lab.run("phoebe", "backup")).trim();
-  await lab.kubectl("create", "configmap", "later");
-
-  const said = await step(
-    "its data is gone: the run says what to do, and starts nothing",
-    async () => {
-      await lab.power("rest-c1", "wipe");
-      await lab.declare({ nodes: [{ ...control, generation: 2 }, worker] });
-      return lab.fails(30);
+  await lab.kubectl("create", "secret", "generic", "kept", "--from-literal=answer=42");
+  const volume = {
+    apiVersion: "v1",
+    kind: "PersistentVolume",
+    metadata: { name: "photos" },
+    spec: {
+      capacity: { storage: "1Gi" },
+      accessModes: ["ReadWriteOnce"],
+      hostPath: { path: "/var/photos" },
     },
-  );
-  const [, command = ""] = /talosctl (-n \S+ bootstrap --recover-from=[^\s,]+)/.exec(said) ?? [];
-  expect(command, said).toBe(`-n ${inLab("10.145.0.11")} bootstrap --recover-from=${snapshot}`);
+  };
+  lab.write("volume.json", JSON.stringify(volume));
+  await lab.kubectl("create", "--filename", lab.path("volume.json"));
 
-  await step("restored by that line, the next run finds the cluster as it was", async () => {
-    await lab.run("talosctl", ...command.split(" "), "--endpoints", inLab("10.145.0.11"));
-    await lab.talosctl("10.145.0.21", "reboot", "--wait=false");
-    await lab.up();
-    const names = await lab.kubectl("get", "configmaps", "--namespace=default", "--output=name");
-    expect(names).toContain("kept");
-    expect(names).not.toContain("later");
+  const snapshot = await step("a backup works with one node off", async () => {
+    await lab.power("rest-c1", "off");
+    return (await lab.run("phoebe", "backup")).trim();
   });
-});
+  const restore = () => lab.begin("phoebe", ["restore", snapshot, "--yes"]);
 
-test("a backup is had when it is needed most: with one of three nodes off", async () => {
-  const lab = await Lab.start("backup", {
-    endpoint: "https://10.146.0.11:6443",
-    nodes: nodes("back", "10.146.0", 3),
-    allowSchedulingOnControlPlanes: true,
+  await step("a cluster with quorum is refused", async () => {
+    expect((await restore()).all).toContain("has quorum");
+    await lab.kubectl("create", "configmap", "later");
   });
-  await lab.up();
-  await lab.power("back-c1", "off");
-  expect(await lab.run("phoebe", "backup")).toMatch(/by-hand\.db/);
+
+  await step("two disks are lost, and the third has a local volume", async () => {
+    for (const name of ["rest-c1", "rest-c2"]) await lab.power(name, "wipe");
+    const photo = join(lab.folder, "machines/rest-c3/ephemeral/photos/1.jpg");
+    mkdirSync(dirname(photo));
+    writeFileSync(photo, "");
+    expect((await restore()).all).toMatch(/Nothing was erased.*rest-c3.*\/var\/photos/s);
+    rmSync(photo);
+  });
+
+  await step("the remaining data was saved, and is usable", async () => {
+    const folder = join(lab.folder, "backups");
+    const rescued = readdirSync(folder).find((name) => name.endsWith("rescued-rest-c3.db"));
+    expect((await verifySnapshot(join(folder, `${rescued}`))).members).toHaveLength(3);
+  });
+
+  await step("the restore is killed after etcd has started, and resumes", async () => {
+    const { bootID } = await lab.machine("rest-w1");
+    const killed = restore();
+    await says(killed, /waiting for (the Kubernetes API|.* to be healthy)/);
+    killed.kill("SIGKILL");
+    expect((await killed).all).toMatch(/rest-c3.*\n +erases \/dev\/\w+ \(EPHEMERAL\)\n/);
+
+    const { exitCode, all } = await restore();
+    expect(exitCode, all).toBe(0);
+    expect((await lab.machine("rest-w1")).bootID).not.toBe(bootID);
+  });
+
+  await step("the data is back, and pulumi up changes no node", async () => {
+    const answer = await lab.kubectl("get", "secret", "kept", "--output=jsonpath={.data.answer}");
+    expect(atob(answer)).toBe("42");
+    expect(await lab.kubectl("get", "configmaps", "--output=name")).not.toContain("later");
+    expect(Object.values(await lab.nodes())).toEqual(Array(4).fill("Ready"));
+
+    const before = await lab.machines();
+    await lab.run("pulumi", "up", "--refresh", "--yes", "--skip-preview");
+    expect(await lab.machines()).toEqual(before);
+  });
 });

@@ -171,7 +171,7 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
     storage.isHeld = true;
     await lab.declare({ nodes: declared.slice(0, 3) });
     const remove = (env: Record<string, string>) =>
-      lab.begin("phoebe", ["remove-node", "data-w3", "--reset"], {
+      lab.begin("phoebe", ["remove-node", "data-w3", "--reset", "--yes"], {
         env,
       });
     expect((await remove({ STORAGE_TIMEOUT: "6" })).all).toMatch(

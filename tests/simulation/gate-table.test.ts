@@ -48,6 +48,18 @@ const triggers: Record<Exclude<Disruption, "live">, Trigger> = {
     sim.wait(120);
     return sim.removeNode("c1", "reset");
   },
+  resync: (sim, strike) => {
+    for (const hostname of ["c1", "c2", "c3"]) sim.wipe(hostname);
+    // The hazards strike w1, which has its turn before w2.
+    sim.after(
+      () => sim.cluster.history.at(-1)?.text.endsWith(") has rebooted") === true,
+      () => {
+        strike();
+        sim.machine("w1").faultedAt = 0;
+      },
+    );
+    return sim.restore();
+  },
   forget: (sim) => {
     sim.inject("powerOff", "c1");
     sim.wait(120);
@@ -76,7 +88,7 @@ const cells = Object.entries(triggers).flatMap(([row, trigger]) => {
 
 test.each(cells)("$row needs the $gate gate", async ({ gate, rules, trigger }) => {
   const run = async () => {
-    const sim = await Simulation.running({ controlPlane: 5, workers: 1, storage: "longhorn" });
+    const sim = await Simulation.running({ controlPlane: 5, workers: 2, storage: "longhorn" });
     await trigger(sim, () => hazards[gate]?.(sim));
   };
   await run();

@@ -15,6 +15,9 @@ test("generated scenarios keep the guarantees and converge", { timeout: 0 }, asy
     "call: applyConfig try",
     "run: rolled back",
     "run: killed",
+    "steering: canary upgraded",
+    "steering: changes beside a paused node",
+    "steering: phoebe reboot",
     "during a run: secondOperator",
   ]) {
     expect(counts[what], what).toBeGreaterThan(20);

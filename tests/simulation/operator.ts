@@ -1,4 +1,5 @@
 /** Somebody who runs phoebe: a computer, a Pulumi state, and a model of Pulumi's engine. */
+
 import { isDeepStrictEqual } from "node:util";
 import { UserError } from "../../clients/errors.ts";
 import { removeNode } from "../../rollout/actions/remove-node.ts";
@@ -9,6 +10,10 @@ import { formatPlan, formatRefusals } from "../../rollout/format.ts";
 import { planRun } from "../../rollout/plan-run.ts";
 import type { Plan } from "../../rollout/plan-types.ts";
 import { planWithRecord, type RecordedStep } from "../../rollout/recorded.ts";
+import type { AskConsent } from "../../rollout/recovery/machines.ts";
+import { resetCluster } from "../../rollout/recovery/reset.ts";
+import { type RestoreRecord, restoreCluster } from "../../rollout/recovery/restore.ts";
+import type { VerifiedSnapshot } from "../../rollout/recovery/snapshot-file.ts";
 import { type Approval, type Step, stepsOf } from "../../rollout/steps.ts";
 import type { Cluster } from "./model/cluster.ts";
 import { contextFor } from "./model/context.ts";
@@ -39,6 +44,9 @@ type ActiveRun = Run & RunResult;
 export class Operator {
   /** Pulumi's state, by step name. */
   state = new Map<string, StoredStep>();
+  /** The user's answer to a confirmation prompt. */
+  askConsent: AskConsent = async () => {};
+  #restoreRecord: RestoreRecord | undefined;
   readonly #name: string;
   readonly #cluster: Cluster;
   readonly #oracle: Oracle;
@@ -97,10 +105,55 @@ export class Operator {
   ): Promise<RunResult> {
     const peers = declared.nodes.filter(({ paused }) => !paused).map(refOf);
     return this.#run(`remove-node ${hostname} --${how}`, declared, overrides, (run) =>
-      this.#spawn(Object.assign(run, { removes: hostname }), "remove-node", (context) =>
-        removeNode(context, { hostname, how, peers }),
+      this.#spawn(run, "remove-node", (context) =>
+        removeNode(context, {
+          hostname,
+          how,
+          peers,
+          askConsent: this.#ask(run, { removes: hostname }),
+        }),
       ),
     );
+  }
+
+  restore(declared: Declared, snapshot: VerifiedSnapshot, overrides: Partial<Overrides>) {
+    const journal = {
+      read: () => this.#restoreRecord,
+      write: (record: RestoreRecord | undefined) => {
+        this.#restoreRecord = record;
+      },
+    };
+    return this.#run("restore", declared, overrides, (run) => {
+      run.isRestore = true;
+      const askConsent = this.#ask(run, { wipes: "restore" });
+      return this.#spawn(run, "restore", (context) =>
+        restoreCluster(context, { nodes: declared.nodes, snapshot, askConsent, journal }),
+      );
+    });
+  }
+
+  reset(declared: Declared, overrides: Partial<Overrides>): Promise<RunResult> {
+    const forgetCluster = async () => {
+      if (this.#cluster.machines.some(({ etcdData }) => etcdData))
+        this.#oracle.report("bootstrap: the cluster is forgotten while a node has its data");
+      this.state.clear();
+      this.#cluster.exists = false;
+    };
+    return this.#run("reset", declared, overrides, (run) => {
+      const askConsent = this.#ask(run, { wipes: "reset" });
+      return this.#spawn(run, "reset", (context) =>
+        resetCluster(context, { nodes: declared.nodes, askConsent, forgetCluster }),
+      );
+    });
+  }
+
+  /** The oracle accepts a wipe only after the user has confirmed it. */
+  #ask(run: ActiveRun, consent: Pick<Run, "removes" | "wipes">): AskConsent {
+    return async (plan) => {
+      this.#oracle.onOutput(JSON.stringify(plan));
+      await this.askConsent(plan);
+      Object.assign(run, consent);
+    };
   }
 
   command(declared: Declared, work: (context: Context) => Promise<void>): Promise<RunResult> {

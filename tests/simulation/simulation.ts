@@ -11,8 +11,10 @@
  * Nodes are named c1, c2, … and w1, w2, …. Any run rejects if it breaks a guarantee. To see what
  * happened, print `sim.history()`.
  */
+import { rebootNodes, selectNodes } from "../../rollout/actions/reboot.ts";
 import type { Context, Overrides } from "../../rollout/context.ts";
 import type { Plan } from "../../rollout/plan-types.ts";
+import type { VerifiedSnapshot } from "../../rollout/recovery/snapshot-file.ts";
 import { Cluster, type ClusterFault } from "./model/cluster.ts";
 import { Machine, type MachineFault } from "./model/machine.ts";
 import { type Json, type Patch, parseConfig, patchConfig } from "./model/machine-config.ts";
@@ -105,6 +107,32 @@ export class Simulation {
   /** Runs any other entry point, such as `status`, as one process. */
   command(work: (context: Context) => Promise<void>): Promise<RunResult> {
     return this.#finish(this.operator.command(this.stack.declare(), work));
+  }
+
+  /** Runs `phoebe reboot` for the named nodes, or for all. */
+  reboot(...hostnames: string[]): Promise<RunResult> {
+    const { nodes } = this.stack.declare();
+    return this.command((context) => rebootNodes(context, nodes, selectNodes(nodes, hostnames)));
+  }
+
+  /** Runs `phoebe restore`, by default with the cluster's first snapshot. */
+  restore(snapshot: Partial<VerifiedSnapshot> = {}, overrides: Partial<Overrides> = {}) {
+    const { snapshots, machines } = this.cluster;
+    const path = snapshot.path ?? snapshots[0]?.path ?? "elsewhere.db";
+    const verified: VerifiedSnapshot = {
+      path,
+      hash: path,
+      hasChecksum: true,
+      members: machines.filter(({ hostname }) => hostname.startsWith("c")),
+      volumePaths: [],
+      findKeyProblem: () => undefined,
+      ...snapshot,
+    };
+    return this.#finish(this.operator.restore(this.stack.declare(), verified, overrides));
+  }
+
+  reset(overrides: Partial<Overrides> = {}): Promise<RunResult> {
+    return this.#finish(this.operator.reset(this.stack.declare(), overrides));
   }
 
   /** Takes the node out of the stack, and runs `remove-node`. */

@@ -16,6 +16,8 @@ export interface StackNode {
   maintenanceAddress?: string;
   role: Role;
   paused: boolean;
+  /** Overrides the stack's version. */
+  talosVersion?: string;
   generation: number;
   patches: Patch[];
 }
@@ -76,8 +78,9 @@ export class Stack {
   }
 
   #specOf({ patches, hostname, address, role, paused, generation }: StackNode): NodeSpec {
-    const { talosVersion, schematicId } = this;
-    const installerImage = installerOf(this);
+    const { schematicId } = this;
+    const talosVersion = this.node(hostname).talosVersion ?? this.talosVersion;
+    const installerImage = installerOf({ talosVersion, schematicId });
     const base = baseConfig(hostname, role, installerImage, this.kubernetesVersion);
     const machineConfig = patches.reduce<typeof base>(patchConfig, base).text;
     return {

@@ -25,6 +25,11 @@ export function applyEdit(sim: Simulation, edit: Edit): void {
     case "schematic":
       stack.schematicId = otherSchematic;
       break;
+    case "canary": {
+      const node = nodeAt(sim, edit.node);
+      node.talosVersion = node.talosVersion ? undefined : edit.version;
+      break;
+    }
     case "pause":
       nodeAt(sim, edit.node).paused = !nodeAt(sim, edit.node).paused;
       break;

@@ -4,7 +4,7 @@ import { isOlder, minorOf } from "../model/oracle.ts";
 import { Simulation } from "../simulation.ts";
 import { applyEdit, applyIncident, nodeAt } from "./events.ts";
 import { recover } from "./recover.ts";
-import type { Interruption, Round, Scenario } from "./scenario.ts";
+import type { Interruption, Reboot, Removal, Round, Scenario } from "./scenario.ts";
 
 /** Counts what happened, to show that the scenarios reach what they are meant to. */
 export type Tally = (what: string) => void;
@@ -42,13 +42,40 @@ async function playRound(sim: Simulation, round: Round, tally: Tally): Promise<v
     });
   }
 
-  const result = await (round.command === "up" ? up(sim, struck) : remove(sim, round.command));
+  const result = await runCommand(sim, round, struck);
+  tallySteering(sim, result.changes, tally);
+  if (result.log.some((line) => line.endsWith(") has rebooted"))) tally("steering: phoebe reboot");
   tally(`run: ${result.outcome}`);
   if (result.error.includes("was rolled back")) tally("run: rolled back");
   for (const type of struck) tally(`during a run: ${type}`);
   for (const change of result.changes) tally(`call: ${change.replace(/ \w+/, "")}`);
   sim.oracle.settled.clear();
   sim.oracle.protectedDrift.clear();
+}
+
+function runCommand(sim: Simulation, { command }: Round, struck: readonly string[]) {
+  if (command === "up") return up(sim, struck);
+  return "reboot" in command ? reboot(sim, command) : remove(sim, command);
+}
+
+function tallySteering({ stack }: Simulation, changes: readonly string[], tally: Tally): void {
+  for (const { hostname, talosVersion, paused } of stack.nodes) {
+    if (talosVersion && changes.includes(`upgrade ${hostname}`)) tally("steering: canary upgraded");
+    if (paused && changes.length > 0) tally("steering: changes beside a paused node");
+  }
+}
+
+async function reboot(sim: Simulation, command: Reboot) {
+  const named = command.reboot.map((index) => nodeAt(sim, index));
+  const expected = named.length > 0 ? named : sim.stack.nodes.filter(({ paused }) => !paused);
+  const bootsBefore = expected.map(({ hostname }) => sim.machine(hostname).boots);
+
+  const result = await sim.reboot(...named.map(({ hostname }) => hostname));
+  for (const [index, { hostname }] of result.outcome === "succeeded" ? expected.entries() : []) {
+    const hasRebooted = sim.machine(hostname).boots !== bootsBefore[index];
+    sim.assert(hasRebooted, `success: ${hostname} has not rebooted`);
+  }
+  return result;
 }
 
 function matcherFor({ counts, nth }: Interruption) {
@@ -120,7 +147,7 @@ function isForbidden(sim: Simulation): boolean {
   );
 }
 
-function remove(sim: Simulation, { remove, how, hasLastReplica }: Exclude<Round["command"], "up">) {
+function remove(sim: Simulation, { remove, how, hasLastReplica }: Removal) {
   const node = nodeAt(sim, remove);
   const others = sim.stack.nodes.filter((other) => other !== node);
   const leavesCluster = others.some(({ hostname }) => sim.cluster.memberOf(sim.machine(hostname)));

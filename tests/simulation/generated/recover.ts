@@ -108,6 +108,7 @@ function correctStack(sim: Simulation): void {
   for (const node of stack.nodes) {
     const machine = sim.machine(node.hostname);
     node.paused = false;
+    node.talosVersion = undefined;
     // What a node was installed with has to stay.
     if (machine.active?.text.includes("172.20.")) node.patches.push("podSubnet");
     if (machine.active?.text.includes("other-key")) node.patches.push("serviceAccountKey");

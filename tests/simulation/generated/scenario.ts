@@ -36,6 +36,8 @@ export type Edit =
   /** Adds a patch, or removes it if it is there. */
   | { type: "patch"; patch: PatchName; node: number | "all" }
   | { type: "talos" | "kubernetes"; version: string }
+  /** Sets the Talos version in a node's entry, or removes it if there is one. */
+  | { type: "canary"; version: string; node: number }
   | { type: "pause" | "raiseGeneration"; node: number }
   | { type: "addNode"; prefix: "c" | "w"; isUsed: boolean }
   /** `revert` goes back to the first patches and versions. */
@@ -59,11 +61,22 @@ export interface Interruption {
   readonly incident: Incident;
 }
 
+/** `phoebe reboot` for these nodes, or for all if there are none. */
+export interface Reboot {
+  readonly reboot: readonly number[];
+}
+
+export interface Removal {
+  readonly remove: number;
+  readonly how: "reset" | "lost";
+  readonly hasLastReplica: boolean;
+}
+
 export interface Round {
   readonly edits: readonly Edit[];
   readonly incidents: readonly Incident[];
   readonly waitSeconds: number;
-  readonly command: "up" | { remove: number; how: "reset" | "lost"; hasLastReplica: boolean };
+  readonly command: "up" | Reboot | Removal;
   readonly interruptions: readonly Interruption[];
 }
 
@@ -99,7 +112,8 @@ const edit = weighted<Edit>(
   [3, record({ type: pick("talos"), version: pick("v1.14.2", "v1.15.0") })],
   [3, record({ type: pick("kubernetes"), version: pick("v1.35.2", "v1.36.0") })],
   [2, record({ type: pick("revert", "revert", "schematic") })],
-  [2, record({ type: pick("pause", "raiseGeneration"), node })],
+  [2, record({ type: pick("canary"), version: pick("v1.14.2", "v1.15.0"), node })],
+  [3, record({ type: pick("pause", "pause", "raiseGeneration"), node })],
   [1, record({ type: pick("addNode"), prefix: pick("w", "c"), isUsed: fc.boolean() })],
   [
     1,
@@ -156,6 +170,7 @@ const round = record<Round>({
   waitSeconds: pick(120, 0, 10, 4000),
   command: weighted<Round["command"]>(
     [7, pick("up")],
+    [1, record({ reboot: fc.array(node, { maxLength: 2 }) })],
     [
       1,
       record({ remove: node, how: pick("reset", "reset", "lost"), hasLastReplica: fc.boolean() }),

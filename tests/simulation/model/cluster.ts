@@ -40,7 +40,7 @@ export class Cluster {
   readonly nodes = new Map<string, Json>();
   lease: { object: Json; holder: Process | undefined; renewedAt: number } | undefined;
   proxyVersion = "";
-  readonly snapshots: { path: string; label: string; at: number }[] = [];
+  readonly snapshots: { path: string; label: string; at: number; nodes?: Map<string, Json> }[] = [];
   /** The longest time in the firmware. */
   rebootSeconds = 8;
   readonly history: { at: number; text: string }[] = [];
@@ -85,11 +85,14 @@ export class Cluster {
     this.members = this.members.filter((member) => member.machine !== machine);
   }
 
-  bootstrap(machine: Machine): void {
+  /** @param snapshot - The path of the snapshot to start from. */
+  bootstrap(machine: Machine, snapshot?: string): void {
+    const restored = this.snapshots.find(({ path }) => path === snapshot)?.nodes ?? [];
     machine.isBootstrapping = false;
     this.exists = true;
     this.members = [];
     this.nodes.clear();
+    for (const [name, node] of restored) this.nodes.set(name, node);
     this.lease = undefined;
     this.proxyVersion = machine.active?.controlPlaneVersion ?? "";
     this.addMember(machine, false);
@@ -191,7 +194,10 @@ export class Cluster {
     const { kubeletVersion } = config;
     if (nodeInfo.boots !== machine.boots || nodeInfo.kubeletVersion !== kubeletVersion) {
       const { boots, bootId: bootID } = machine;
-      this.patchNode(hostname, { status: { nodeInfo: { boots, bootID, kubeletVersion } } });
+      const osImage = `Talos (${machine.image.talosVersion})`;
+      this.patchNode(hostname, {
+        status: { nodeInfo: { boots, bootID, osImage, kubeletVersion } },
+      });
     }
   }
 

@@ -53,17 +53,20 @@ function isListening({ machines, faults }: Cluster, url: string): boolean {
   return !faults.has("apiUnreachable") && machines.some(listens);
 }
 
-function snapshotStoreOf({ snapshots, scheduler }: Cluster): SnapshotStore {
+function snapshotStoreOf({ snapshots, scheduler, nodes }: Cluster): SnapshotStore {
   return {
     newest() {
       const newest = snapshots.at(-1);
-      return newest && { ...newest, ageSeconds: scheduler.now - newest.at };
+      return (
+        newest && { path: newest.path, label: newest.label, ageSeconds: scheduler.now - newest.at }
+      );
     },
     async save(label, write) {
       const path = `backups/${snapshots.length}-${label}.db`;
       await write(path);
-      snapshots.push({ path, label, at: scheduler.now });
+      snapshots.push({ path, label, at: scheduler.now, nodes: new Map(nodes) });
       return path;
     },
+    archive: () => (snapshots.splice(0).length > 0 ? "backups/archive" : undefined),
   };
 }

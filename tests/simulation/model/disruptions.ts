@@ -84,7 +84,7 @@ export class Disruptions {
       if (machine.isControlPlane || (stopsPods && this.#hasStorage)) this.#checkLease(process);
       if (!this.#isRecent(machine.flawlessSince)) this.#checkNotHalted(process, machine);
       if (stopsPods) this.#checkStorage(process, machine, "reboot");
-      if (stopsPods) this.#checkDrained(process, machine, kind);
+      if (stopsPods && !process.run.isRestore) this.#checkDrained(process, machine, kind);
     }
     const change = this.noteChange(process, machine);
     change.kind = kind;

@@ -73,6 +73,9 @@ export class Machine {
   isBootstrapping = false;
   hasKubeletCertificate = false;
   hasDataDisk = true;
+  hasEtcdPartition = false;
+  /** The directories on EPHEMERAL that hold volume data. */
+  volumePaths: string[] = [];
   /** Its pods were evicted, and it has been cordoned since. */
   isDrained = false;
 
@@ -230,8 +233,13 @@ export class Machine {
     this.#enter("rebooting", 3, () => this.powerCycle());
   }
 
-  reset(): void {
-    this.#enter("resetting", 3, () => this.wipe({ keepTalos: true }));
+  reset(labels: readonly string[]): void {
+    this.#enter("resetting", 3, () => {
+      if (labels.includes("EPHEMERAL")) this.volumePaths = [];
+      if (labels.includes("STATE")) return this.wipe({ keepTalos: true });
+      if (labels.includes(this.hasEtcdPartition ? "ETCD" : "EPHEMERAL")) this.etcdData = undefined;
+      this.powerCycle();
+    });
   }
 
   wipe({ keepTalos }: { keepTalos: boolean }): void {

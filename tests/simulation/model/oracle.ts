@@ -2,12 +2,14 @@
  * Checks the guarantees at every request that changes something. It judges by the fake cluster's
  * own state: it uses none of the product's code, and reads none of its annotations.
  */
+
 import type { NodeSpec } from "../../../rollout/declared.ts";
 import type { Cluster } from "./cluster.ts";
 import { Disruptions } from "./disruptions.ts";
 import type { Image, Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig, secretMarker } from "./machine-config.ts";
 import type { Process, Run } from "./process.ts";
+import { findWipeViolations } from "./wipes.ts";
 
 export const isOlder = (a: string, b: string) => a !== b && rankOf(a) < rankOf(b);
 export const minorOf = (version: string) => Number(version.split(".")[1]);
@@ -133,19 +135,26 @@ export class Oracle {
     if (machine.isControlPlane) this.#disruptions.checkSnapshot(process);
   }
 
+  onWipe(process: Process, machine: Machine, labels: readonly string[]): void {
+    if (labels.includes("STATE")) this.#checkManaged(process, machine);
+    else this.#checkNextBoot(process, machine);
+    for (const violation of findWipeViolations(this.#cluster, process.run, machine, labels))
+      this.report(violation);
+  }
+
   onRemoveMember(process: Process, machine: Machine): void {
     this.#checkRemovalRequested(process, machine);
     this.#disruptions.checkMemberRemoval(process, machine);
   }
 
-  onBootstrap(process: Process, machine: Machine): void {
+  onBootstrap(process: Process, machine: Machine, snapshot?: string): void {
     const { machines, snapshots } = this.#cluster;
     this.#checkManaged(process, machine);
     const holder = machines.find(
       (other) => other !== machine && (other.etcdData === "own" || other.isBootstrapping),
     );
     if (holder) this.report(`bootstrap: ${holder.hostname} has the first cluster's data`);
-    if (snapshots.length > 0 || process.run.recordedSteps.has("bootstrap")) {
+    if (!snapshot && (snapshots.length > 0 || process.run.recordedSteps.has("bootstrap"))) {
       this.report("bootstrap: a cluster that is known to have existed starts empty");
     }
     if (this.#bootstrappers.has(process)) this.report("bootstrap: sent twice");

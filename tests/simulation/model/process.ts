@@ -10,8 +10,12 @@ export interface Run {
   readonly operator: string;
   readonly declared: Declared;
   readonly overrides: Overrides;
-  /** The hostname that `remove-node` was given. */
-  readonly removes?: string;
+  /** The hostname whose removal the user has confirmed. */
+  removes?: string;
+  /** The command whose wipes the user has confirmed. */
+  wipes?: "restore" | "reset";
+  /** The run is `phoebe restore`, which reboots workers without a drain. */
+  isRestore?: boolean;
   /** The names of the steps that Pulumi's state had when the run began. */
   readonly recordedSteps: ReadonlySet<string>;
   /** It began before the cluster existed. */

@@ -3,6 +3,8 @@ import { ClientError } from "../../../clients/errors.ts";
 import type {
   ApplyOptions,
   KubernetesUpgrade,
+  ResetOptions,
+  SnapshotFile,
   TalosClient,
   TalosQueries,
 } from "../../../clients/talos.ts";
@@ -124,6 +126,21 @@ export class FakeTalosQueries implements TalosQueries {
       system: "/dev/sda",
       ...(hasDataDisk && { data: "/dev/sdb" }),
     }));
+  }
+
+  partitions(address: string) {
+    return this.ask("partitions", address, status.partitionsOf);
+  }
+
+  listDirectory(address: string, path: string) {
+    return this.ask("listDirectory", address, (machine) => status.listDirectory(machine, path));
+  }
+
+  copyEtcdDatabase(address: string) {
+    return this.ask("copyEtcdDatabase", address, ({ etcdData }) => {
+      if (!etcdData || this.cluster.faults.has("snapshotFails"))
+        throw new ClientError("unavailable", "the file cannot be read");
+    });
   }
 
   staticPods(address: string) {
@@ -284,22 +301,25 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
     });
   }
 
-  reset(address: string) {
+  reset(address: string, { partitions, graceful }: ResetOptions) {
+    const labels = partitions.map(({ label }) => label);
     return this.#changeAt("reset", address, (machine) => {
-      this.#oracle.onReset(this.process, machine);
-      if (machine.etcd.value && this.cluster.hasQuorum) this.cluster.removeMember(machine);
-      machine.reset();
+      if (graceful) this.#oracle.onReset(this.process, machine);
+      else this.#oracle.onWipe(this.process, machine, labels);
+      if (graceful && machine.etcd.value && this.cluster.hasQuorum)
+        this.cluster.removeMember(machine);
+      machine.reset(labels);
     });
   }
 
-  bootstrap(address: string) {
+  bootstrap(address: string, snapshot?: SnapshotFile) {
     return this.#changeAt("bootstrap", address, (machine) => {
       if (!machine.runsServices) throw new ClientError("rejected", "FailedPrecondition");
       if (machine.etcdData) throw new ClientError("unavailable", "AlreadyExists");
-      this.#oracle.onBootstrap(this.process, machine);
+      this.#oracle.onBootstrap(this.process, machine, snapshot?.path);
       machine.isBootstrapping = true;
       this.cluster.scheduler.after(2, () => {
-        if (machine.isBootstrapping) this.cluster.bootstrap(machine);
+        if (machine.isBootstrapping) this.cluster.bootstrap(machine, snapshot?.path);
       });
     });
   }

@@ -1,5 +1,11 @@
 /** What Talos reports about a fake machine. */
-import type { MachineConfigs, MachineStatus, Service, StaticPod } from "../../../clients/talos.ts";
+import type {
+  MachineConfigs,
+  MachineStatus,
+  Partition,
+  Service,
+  StaticPod,
+} from "../../../clients/talos.ts";
 import type {
   ApiServerState,
   ComponentFailure,
@@ -39,7 +45,12 @@ export function servicesOf(machine: Machine, hasQuorum: boolean): Service[] {
   const services = [
     { name: "cri", state: "Running", healthy: true },
     { name: "kubelet", state: kubelet.value ? "Running" : "Waiting", healthy: kubelet.value },
-    { name: "etcd", state: etcdStateOf(machine), healthy: etcd.value && hasQuorum },
+    {
+      name: "etcd",
+      state: etcdStateOf(machine),
+      healthy: etcd.value && hasQuorum,
+      failing: etcd.value && !hasQuorum,
+    },
   ];
   return machine.isControlPlane ? services : services.slice(0, 2);
 }
@@ -109,4 +120,21 @@ export function effectsOf(config: MachineConfig | undefined): EffectStatus {
       errors: unknown ? { [file]: `open ${file}: no such file or directory` } : {},
     },
   };
+}
+
+/** Every machine has a user volume on a second disk. */
+export function partitionsOf({ hasEtcdPartition }: Machine): Partition[] {
+  return [
+    { label: "STATE", device: "/dev/sda3" },
+    { label: "EPHEMERAL", device: "/dev/sda4", mountPath: "/var" },
+    ...(hasEtcdPartition ? [{ label: "ETCD", device: "/dev/sda5" }] : []),
+    { label: "u-media", device: "/dev/sdb1", mountPath: "/var/mnt/media" },
+  ];
+}
+
+export function listDirectory({ volumePaths }: Machine, path: string): string[] {
+  return [...volumePaths, "/var/mnt/media"]
+    .map((directory) => `${directory}/data`)
+    .filter((file) => file.startsWith(`${path}/`))
+    .map((file) => file.slice(path.length).split("/")[1] as string);
 }

@@ -1,8 +1,10 @@
 /** The arguments that talosctl gets, and how answers in its formats are read. */
+
 import { describe, expect, test, vi } from "vitest";
 import { ProgramError, runProgram } from "../../../clients/process.ts";
 import { type ApplyOptions, plainSchematic } from "../../../clients/talos.ts";
 import { Talosctl } from "../../../clients/talosctl.ts";
+import { systemPartitionsOf } from "../../../rollout/recovery/machines.ts";
 
 vi.mock("../../../clients/process.ts", async (original) => ({
   ...(await original<object>()),
@@ -83,7 +85,8 @@ describe("changes", () => {
     answer({
       get: resources({ STATE: partition, EPHEMERAL: partition, ETCD: {}, "u-data": partition }),
     });
-    await talos.reset(c1);
+    const partitions = systemPartitionsOf({ partitions: await talos.partitions(c1) });
+    await talos.reset(c1, { partitions, graceful: true });
     expect(lastCommand()?.match(/(?<=wipe=)\S+/g)).toEqual(["STATE", "EPHEMERAL"]);
   });
 
@@ -127,7 +130,7 @@ describe("errors", () => {
     "etcdMembers",
     "maintenanceStage",
     "existingInstallation",
-    "reset",
+    "partitions",
   ] as const)("%s fails on an empty answer", async (method) => {
     answer();
     await expect(talos[method](c1)).rejects.toMatchObject({ kind: "unavailable" });
