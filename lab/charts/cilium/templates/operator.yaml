@@ -20,7 +20,8 @@ spec:
     type: RollingUpdate
     rollingUpdate:
       maxSurge: 25%
-      maxUnavailable: 50%
+      # As in the official chart: a single replica could otherwise not be replaced on a single node.
+      maxUnavailable: {{ eq (int .Values.operator.replicas) 1 | ternary "100%" "50%" }}
   selector:
     matchLabels:
       io.cilium/app: operator
