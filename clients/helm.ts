@@ -3,6 +3,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { runProgram } from "./process.ts";
 
+/** The parts of `helm install` that can be turned off. */
+export interface InstallOptions {
+  readonly skipCrds?: boolean;
+  readonly skipHooks?: boolean;
+  readonly skipWait?: boolean;
+  /** Needs Helm 3.16. */
+  readonly skipSchemaValidation?: boolean;
+}
+
 /** The arguments of `helm install`. */
 export interface HelmInstall {
   readonly namespace: string;
@@ -12,6 +21,7 @@ export interface HelmInstall {
   readonly values: Record<string, unknown>;
   readonly labels: Record<string, string>;
   readonly timeoutSeconds: number;
+  readonly options?: InstallOptions;
 }
 
 /** A CA certificate, a client certificate and its key, each as base64-encoded PEM. */
@@ -39,7 +49,7 @@ export class Helm {
       `--kubeconfig=${kubeconfig}`,
       `--timeout=${release.timeoutSeconds}s`,
       "--values=-",
-      "--wait",
+      ...flagsOf(release.options),
       ...Object.entries(release.labels).map(([key, value]) => `--labels=${key}=${value}`),
     ];
     try {
@@ -85,4 +95,14 @@ export class Helm {
     const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith("HELM_"));
     return { ...Object.fromEntries(inherited), [credentialVariable]: JSON.stringify(credential) };
   }
+}
+
+function flagsOf(options: InstallOptions = {}): string[] {
+  const flags = {
+    "--wait": !options.skipWait,
+    "--skip-crds": options.skipCrds,
+    "--no-hooks": options.skipHooks,
+    "--skip-schema-validation": options.skipSchemaValidation,
+  };
+  return Object.entries(flags).flatMap(([flag, isSet]) => (isSet ? [flag] : []));
 }

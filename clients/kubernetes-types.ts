@@ -51,6 +51,8 @@ export interface Pod {
 }
 
 export interface Metadata {
+  readonly uid?: string;
+  readonly resourceVersion?: string;
   readonly name: string;
   readonly namespace?: string;
   readonly labels?: Readonly<Record<string, string>>;

@@ -1,10 +1,10 @@
 import { Provider } from "@pulumi/kubernetes/provider.js";
 import type * as pulumi from "@pulumi/pulumi";
-import { keyOf, type Release } from "../config/apps.ts";
-import { chartPath } from "../config/charts.ts";
+import { identityOf, type KubernetesObject, keyOf, type Release } from "../config/apps.ts";
+import type { ChartSettings } from "../config/charts.ts";
 import type { OpenedStack } from "../config/load.ts";
 import { helmRepositories, writeChartIndex } from "../rollout/apps/chart-index.ts";
-import { type ObservedApps, objectsOf } from "../rollout/apps/observe.ts";
+import { type ObservedApps, objectsOf, prerequisitesOf } from "../rollout/apps/observe.ts";
 import { AppStep } from "./app-step.ts";
 import { Component } from "./component.ts";
 import { HelmRelease } from "./helm-release.ts";
@@ -12,7 +12,7 @@ import { KubernetesObjects } from "./kubernetes-objects.ts";
 
 export interface ClusterAppsArgs {
   /** The declared apps, with their secrets filled in. */
-  readonly stack: Pick<OpenedStack, "clusterName" | "namespaces" | "manifests" | "releases">;
+  readonly stack: ChartSettings & Pick<OpenedStack, "namespaces" | "manifests" | "releases">;
   /** The cluster's permanent ID. Without it, a new kubeconfig would replace every resource. */
   readonly clusterId: pulumi.Input<string>;
   /** An administrator's kubeconfig that names a control plane node. */
@@ -24,7 +24,7 @@ export interface ClusterAppsArgs {
 }
 
 /**
- * Everything that runs in the cluster: namespaces, then manifests, the CNI and the other releases.
+ * Everything that runs in the cluster: namespaces, CRDs, manifests, the CNI, then other releases.
  * In `dependsOn`, pass the step after which the API server is ready.
  */
 export class ClusterApps extends Component {
@@ -55,7 +55,7 @@ export class ClusterApps extends Component {
         upsertExistingObjects: true,
         enableSecretMutable: true,
         enableConfigMapMutable: true,
-        helmReleaseSettings: helmRepositories(stack.clusterName),
+        helmReleaseSettings: helmRepositories(stack),
       },
       this.child,
     );
@@ -63,49 +63,72 @@ export class ClusterApps extends Component {
 
   #createPrerequisites(name: string): pulumi.Resource[] {
     const { stack } = this.#args;
-    const namespaces = new KubernetesObjects(
-      `${name}-namespaces`,
-      {
-        objects: stack.namespaces.map((metadata) => ({
-          apiVersion: "v1",
-          kind: "Namespace",
-          metadata,
-        })),
-      },
-      this.#inCluster,
-    );
+    const { managed, createOnly } = prerequisitesOf(stack);
+    const isNamespace = ({ kind }: KubernetesObject) => kind === "Namespace";
+    const ownNamespaces = stack.namespaces.map((metadata) => ({
+      apiVersion: "v1",
+      kind: "Namespace",
+      metadata,
+    }));
 
-    const objects = objectsOf(stack);
-    if (objects.length === 0) return [namespaces];
-    const opts = { ...this.#inCluster, dependsOn: namespaces };
-    return [namespaces, new KubernetesObjects(`${name}-manifests`, { objects }, opts)];
+    // Each stage waits for all earlier ones.
+    const created = this.#createOnce("flux-namespaces", createOnly.filter(isNamespace), []);
+    created.push(...this.#manage(`${name}-namespaces`, ownNamespaces, created));
+    const crdReleases = stack.releases.filter(({ lifecycle }) => lifecycle === "crds");
+    created.push(...crdReleases.map((release) => this.#createRelease(release, [...created])));
+    created.push(...this.#manage(`${name}-manifests`, managed, created));
+    const objects = createOnly.filter((object) => !isNamespace(object));
+    return [...created, ...this.#createOnce("flux-manifests", objects, created)];
+  }
+
+  #manage(name: string, objects: KubernetesObject[], after: readonly pulumi.Resource[]) {
+    const opts = { ...this.#inCluster, dependsOn: [...after] };
+    return objects.length > 0 ? [new KubernetesObjects(name, { objects }, opts)] : [];
+  }
+
+  #createOnce(
+    name: string,
+    objects: readonly KubernetesObject[],
+    after: readonly pulumi.Resource[],
+  ): pulumi.Resource[] {
+    if (objects.length === 0) return [];
+    const { kubeconfig, observed } = this.#args;
+    const identities = objects.map(identityOf);
+    const hasWork = observed.missingObjects?.some((missing) => identities.includes(missing));
+    const task = { kind: "objects", objects } as const;
+    const dependsOn = after.length > 0 ? [...after] : this.child.dependsOn;
+    return [new AppStep(name, { task, kubeconfig, hasWork }, { parent: this, dependsOn })];
   }
 
   /** Returns the CNI release. The stack lists releases in dependency order. */
   #createReleases(prerequisites: readonly pulumi.Resource[]): HelmRelease | undefined {
-    const { stack, kubeconfig, observed, nodeSteps } = this.#args;
+    const { stack, nodeSteps } = this.#args;
     const created = new Map<string, HelmRelease>();
     let cni: HelmRelease | undefined;
 
-    for (const release of stack.releases) {
-      const key = keyOf(release);
-      const chart = chartPath(stack.clusterName, release);
-      const dependsOn = [
+    for (const release of stack.releases.filter(({ lifecycle }) => lifecycle !== "crds")) {
+      const component = this.#createRelease(release, [
         ...prerequisites,
         ...(release.cni ? [] : nodeSteps),
         ...(cni ? [cni] : []),
         ...release.after.flatMap((other) => created.get(other) ?? []),
-      ];
-      const component = new HelmRelease(
-        key,
-        { release, chart, kubeconfig, observed: observed.releases.get(key) },
-        { ...this.#inCluster, dependsOn },
-      );
-      this.#createAfterObjects(release, component);
-      created.set(key, component);
+      ]);
+      created.set(keyOf(release), component);
       if (release.cni) cni = component;
     }
     return cni;
+  }
+
+  #createRelease(release: Release, dependsOn: pulumi.Resource[]): HelmRelease {
+    const { stack, kubeconfig, observed } = this.#args;
+    const key = keyOf(release);
+    const component = new HelmRelease(
+      key,
+      { release, charts: stack, kubeconfig, observed: observed.releases.get(key) },
+      { ...this.#inCluster, dependsOn },
+    );
+    this.#createAfterObjects(release, component);
+    return component;
   }
 
   /** They are not children of the release, so that other releases do not wait for them. */
@@ -121,7 +144,8 @@ export class ClusterApps extends Component {
       return;
     }
     const observed = this.#args.observed.releases.get(key);
-    const hasWork = observed?.lifecycle === "bootstrap" && observed.missingObjects.length > 0;
+    const hasWork =
+      observed && observed.lifecycle !== "managed" && observed.missingObjects.length > 0;
     const task = { kind: "objects", objects } as const;
     new AppStep(`${key}-after`, { task, kubeconfig, hasWork }, { parent: this, dependsOn });
   }

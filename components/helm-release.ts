@@ -1,6 +1,7 @@
 import { Release } from "@pulumi/kubernetes/helm/v3/release.js";
 import * as pulumi from "@pulumi/pulumi";
 import { type Release as DeclaredRelease, keyOf } from "../config/apps.ts";
+import { type ChartSettings, chartPath, resolveChart } from "../config/charts.ts";
 import { connect } from "../rollout/apps/connect.ts";
 import type { ObservedRelease } from "../rollout/apps/observe.ts";
 import { prepareManagedRelease } from "../rollout/apps/releases.ts";
@@ -10,8 +11,8 @@ import { Component } from "./component.ts";
 export interface HelmReleaseArgs {
   /** The content of `release.yaml` and `values.yaml`. */
   readonly release: DeclaredRelease;
-  /** The path of the chart archive, relative to the project. */
-  readonly chart: string;
+  /** Where charts come from and where they are kept. */
+  readonly charts: ChartSettings;
   /** An administrator's kubeconfig. */
   readonly kubeconfig: pulumi.Input<string>;
   /** What the cluster has of this release. Undefined if the cluster is unreachable. */
@@ -25,26 +26,37 @@ export interface HelmReleaseArgs {
 export class HelmRelease extends Component {
   constructor(name: string, args: HelmReleaseArgs, opts?: pulumi.ComponentResourceOptions) {
     super("HelmRelease", name, opts);
-    if (args.release.lifecycle === "bootstrap") this.#installIfAbsent(name, args);
-    else this.#manage(name, args);
+    if (args.release.lifecycle === "managed") this.#manage(name, args);
+    else this.#installIfAbsent(name, args);
     this.registerOutputs();
   }
 
   /** A `Release` would revert Flux's upgrades after a refresh, even with `ignoreChanges`. */
   #installIfAbsent(resourceName: string, args: HelmReleaseArgs): void {
-    const { chart, kubeconfig, observed } = args;
-    const { namespace, name, values, timeout = 300 } = args.release;
-    const release = { namespace, name, chart, values, timeoutSeconds: timeout };
-    const hasWork = observed?.lifecycle === "bootstrap" && observed.needsInstall;
+    const { charts, kubeconfig, observed } = args;
+    const { namespace, name, values, storageNamespace, options, timeout = 300 } = args.release;
+    const chart = resolveChart(charts, args.release);
+    const release = {
+      namespace,
+      name,
+      chart,
+      values,
+      storageNamespace,
+      options,
+      timeoutSeconds: timeout,
+    };
+    const kind = args.release.lifecycle === "crds" ? "crds" : "release";
+    const hasWork = observed?.lifecycle !== "managed" && observed?.needsInstall;
     new AppStep(
       `${resourceName}-install`,
-      { task: { kind: "release", release }, kubeconfig, hasWork },
+      { task: { kind, release }, kubeconfig, hasWork },
       { parent: this, dependsOn: this.child.dependsOn },
     );
   }
 
   #manage(resourceName: string, args: HelmReleaseArgs): void {
-    const { release, chart, observed } = args;
+    const { release, charts, observed } = args;
+    const chart = chartPath(charts, release);
     // An imported release has the timeout 0, which stands for Helm's default.
     const { namespace, name, version, values, timeout = 0 } = release;
     const isImportable = observed?.lifecycle === "managed" && observed.importable;
@@ -61,11 +73,12 @@ export class HelmRelease extends Component {
   }
 }
 
-function createHooks(name: string, { release, kubeconfig }: HelmReleaseArgs) {
+function createHooks(name: string, { release, charts, kubeconfig }: HelmReleaseArgs) {
+  const chart = chartPath(charts, release);
   const createHook = (operation: "create" | "update") =>
     new pulumi.ResourceHook(`${name}-before-${operation}`, async () => {
       const text = await new Promise<string>((resolve) => pulumi.output(kubeconfig).apply(resolve));
-      await prepareManagedRelease(connect(text), release, operation);
+      await prepareManagedRelease(connect(text), { ...release, chart }, operation);
     });
   return { beforeCreate: [createHook("create")], beforeUpdate: [createHook("update")] };
 }

@@ -1,10 +1,13 @@
 /** What the program does before it registers the cluster: load, observe and plan. */
+
 import * as pulumi from "@pulumi/pulumi";
 import { UserError } from "../clients/errors.ts";
+import { prefetchCharts } from "../config/charts.ts";
 import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
 import { projectRoot } from "../config/paths.ts";
 import { isKey, typed } from "../config/schema.ts";
 import type { Bundle } from "../config/secrets.ts";
+import { pendingInstalls } from "../rollout/apps/observe.ts";
 import { type PlannedStack, planStack, type Survey, startSurvey } from "../rollout/plan-stack.ts";
 import { reportPlan } from "./report.ts";
 
@@ -103,5 +106,8 @@ async function planAndReport(stack: OpenedStack, started?: Survey): Promise<Plan
   const planned = await planStack(stack, mode, survey);
   // Otherwise a preview reports later, when Pulumi has shown what it recorded.
   if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);
+  // Find out about a missing chart before any machine is installed.
+  if (planned.plan.isNewCluster)
+    await prefetchCharts(projectRoot, stack, pendingInstalls(stack, planned.apps));
   return planned;
 }

@@ -11,3 +11,18 @@ export const stepCommands = isSourceCheckout
       node: `exec node --eval 'import("phoebe/node-step")'`,
       app: `exec node --eval 'import("phoebe/app-step")'`,
     };
+
+/**
+ * Returns the environment and options that every step has. A Command cannot read drift, so a new
+ * run token makes it run, and the lack of one is ignored.
+ *
+ * @param token - Unique per run. Undefined if the step has no work.
+ * @param idleInputs - Other inputs whose changes do not matter while it has no work.
+ */
+export function runOnToken(token: string | undefined, idleInputs: readonly string[] = []) {
+  return {
+    environment: { RUN: token ?? "", NODE_COMPILE_CACHE: "node_modules/.cache/node" },
+    ignoreChanges: token ? [] : ["environment.RUN", ...idleInputs],
+    additionalSecretOutputs: ["stdin", "stderr"],
+  };
+}

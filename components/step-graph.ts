@@ -7,7 +7,7 @@ import type { Plan } from "../rollout/plan-types.ts";
 import type { RecordedStep } from "../rollout/recorded.ts";
 import type { StepRequest } from "../rollout/run-step.ts";
 import { onlyRunsPlannedWork, type Step, stepsOf } from "../rollout/steps.ts";
-import { stepCommands } from "./step-command.ts";
+import { runOnToken, stepCommands } from "./step-command.ts";
 
 export interface StepGraphArgs {
   /** The declared nodes and settings. */
@@ -59,22 +59,23 @@ export class StepGraph {
         ? step.after.map((name) => this.#commands.get(name) as Command)
         : this.#args.prerequisites;
 
-    const resource = new Command(stepName, this.#inputsOf(step), {
+    const { environment, ...run } = runOnToken(step.approval && JSON.stringify(step.approval));
+    const inputs = { ...this.#inputsOf(step), environment };
+    const resource = new Command(stepName, inputs, {
       ...opts,
       dependsOn: Promise.resolve().then<pulumi.Resource[], never>(() => [
         ...predecessors(),
         ...dependsOn,
       ]),
-      // A Command cannot read drift. A new approval runs it, and the lack of one is no change.
-      ignoreChanges: step.approval ? ignoreChanges : ["environment.RUN", ...ignoreChanges],
-      additionalSecretOutputs: ["stdin", "stderr"],
+      ...run,
+      ignoreChanges: [...run.ignoreChanges, ...ignoreChanges],
       hooks: { beforeCreate: this.#hooks, beforeUpdate: this.#hooks },
     });
     this.#commands.set(stepName, resource);
     return resource;
   }
 
-  #inputsOf({ input, approval }: Step) {
+  #inputsOf({ input }: Step) {
     const { cluster } = this.#args.declared;
     return {
       create: onlyRunsPlannedWork(input)
@@ -88,10 +89,6 @@ export class StepGraph {
         .apply((credentials) =>
           JSON.stringify({ cluster, input, credentials } satisfies StepRequest),
         ),
-      environment: {
-        RUN: approval ? JSON.stringify(approval) : "",
-        NODE_COMPILE_CACHE: "node_modules/.cache/node",
-      },
     };
   }
 

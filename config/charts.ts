@@ -1,65 +1,125 @@
+/** Downloads, verifies and caches chart archives. */
 import { createHash, randomUUID } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
-import { parse } from "yaml";
+import { dirname, join, resolve } from "node:path";
+import { type ChartAddress, pullChart } from "../clients/helm-charts.ts";
 import { httpFetch } from "../clients/http.ts";
-import { keyOf, type Release } from "./apps.ts";
-import { ConfigError, UserError } from "./errors.ts";
+import { ProgramError } from "../clients/process.ts";
+import type { Release } from "./app-types.ts";
+import { ConfigError, Errors, UserError } from "./errors.ts";
 import type { Cluster } from "./schema.ts";
 
-/**
- * Charts are kept below .charts/, so that a preview needs no network. The path has no version in it:
- * a release that keeps its old values still finds its chart.
- */
-export const chartPath = (
-  clusterName: string,
-  { namespace, name }: Pick<Release, "namespace" | "name">,
-) => `${chartFolder(clusterName)}/${namespace}-${name}.tgz`;
+/** A chart. With `chartMirror`, its repository may be a folder of archives. */
+export interface ChartRef extends ChartAddress {
+  /** The expected SHA-256 of the archive, as `sha256:<hex>`. */
+  readonly digest?: string;
+}
 
-/** A lab has a folder of its own, since another run may read the charts of the real cluster. */
-export const chartFolder = (clusterName: string) =>
+/** The stack's settings for where charts come from and where they are kept. */
+export type ChartSettings = Pick<Cluster, "clusterName" | "chartMirror">;
+
+/** The folder of the managed releases' charts, relative to the project. */
+export const chartFolder = ({ clusterName }: ChartSettings) =>
   `./${join(process.env.PHOEBE_LAB ?? "", ".charts", clusterName)}`;
 
-/** Has the chart of each release on this machine. */
+/**
+ * The path of a managed release's chart. It is a resource input, so it does not depend on the
+ * source or version. Neither name can contain "_", so no two releases share a path.
+ */
+export const chartPath = (
+  settings: ChartSettings,
+  { namespace, name }: Pick<Release, "namespace" | "name">,
+) => `${chartFolder(settings)}/${namespace}_${name}.tgz`;
+
+/** Returns a release's chart with the stack's settings applied. */
+export function resolveChart(settings: ChartSettings, release: ChartRef): ChartRef {
+  const { chart, version, manifestDigest } = release;
+  const digest = settings.chartMirror === ".lab/charts" ? undefined : release.digest;
+  const repository = settings.chartMirror ?? release.repository;
+  return { repository, chart, version, manifestDigest, digest };
+}
+
+/** Puts each managed release's chart at its `chartPath`. Other releases fetch theirs on demand. */
 export async function fetchCharts(
   root: string,
-  { clusterName, chartMirror }: Pick<Cluster, "clusterName" | "chartMirror">,
+  settings: ChartSettings,
   releases: readonly Release[],
 ): Promise<void> {
-  await Promise.all(
-    releases.map(async (release) => {
-      const archive = await archiveOf(root, chartMirror ?? release.repository, release);
-      const path = join(root, chartPath(clusterName, release));
-      if (!existsSync(path) || !readFileSync(path).equals(archive)) writeWhole(path, archive);
-    }),
+  const managed = releases.filter(({ lifecycle }) => lifecycle === "managed");
+  await prefetchCharts(root, settings, managed);
+  for (const release of managed) {
+    const archive = readFileSync(await fetchChart(root, resolveChart(settings, release)));
+    const path = join(root, chartPath(settings, release));
+    if (!existsSync(path) || !readFileSync(path).equals(archive)) writeWhole(path, archive);
+  }
+}
+
+/**
+ * Fills the cache with the releases' charts.
+ *
+ * @throws {UserError} Lists every chart that is unavailable.
+ */
+export async function prefetchCharts(
+  root: string,
+  settings: ChartSettings,
+  releases: readonly Release[],
+): Promise<void> {
+  const errors = new Errors();
+  const charts = releases.map((release) => resolveChart(settings, release));
+  await Promise.all(charts.map((chart) => errors.wait(fetchChart(root, chart))));
+  errors.throwIfAny();
+}
+
+/** Returns the absolute path of a chart's archive. A download is cached only once it is verified. */
+export async function fetchChart(root: string, ref: ChartRef): Promise<string> {
+  const { repository, manifestDigest = "" } = ref;
+  const file = `${ref.chart}-${ref.version}.tgz`;
+  if (!repository.includes("://")) {
+    const path = resolve(root, repository, file);
+    const missing = { path: "chartMirror", value: repository, repair: `has no ${file}` };
+    if (!existsSync(path)) throw new ConfigError("configuration", [missing]);
+    assertDigest(ref, readFileSync(path));
+    return path;
+  }
+
+  const path = resolve(root, ".charts", sha256(repository + manifestDigest).slice(0, 16), file);
+  if (existsSync(path) && matchesDigest(ref, readFileSync(path))) return path;
+  const archive = await download(ref);
+  assertDigest(ref, archive);
+  writeWhole(path, archive);
+  return path;
+}
+
+/** Returns a chart's verified archive from another repository or folder than its own. */
+export async function archiveOf(root: string, repository: string, ref: ChartRef): Promise<Buffer> {
+  return readFileSync(await fetchChart(root, { ...ref, repository }));
+}
+
+async function download(ref: ChartRef): Promise<Buffer> {
+  try {
+    return await pullChart(ref);
+  } catch (error) {
+    if (!(error instanceof ProgramError)) throw error;
+    const login = ref.repository.startsWith("oci://") ? "helm registry login" : "helm repo add";
+    throw new UserError(
+      `Cannot download the chart ${ref.chart} ${ref.version} from ${ref.repository}: ` +
+        `${error.message}. Check the version and the URL. If it is private, run ${login} first.`,
+    );
+  }
+}
+
+const sha256 = (content: string | Buffer) => createHash("sha256").update(content).digest("hex");
+
+const matchesDigest = ({ digest }: ChartRef, archive: Buffer) =>
+  !digest || digest === `sha256:${sha256(archive)}`;
+
+function assertDigest(ref: ChartRef, archive: Buffer): void {
+  if (matchesDigest(ref, archive)) return;
+  throw new UserError(
+    `The chart ${ref.chart} ${ref.version} has the digest sha256:${sha256(archive)}, but its ` +
+      `release.yaml expects ${ref.digest}. Find out why before you update the digest.`,
   );
 }
-
-/** The archive of a chart, from a folder or a repository. It is downloaded once, and its digest checked. */
-export async function archiveOf(root: string, source: string, release: Release): Promise<Buffer> {
-  const { chart, version, digest } = release;
-  const isFolder = !source.includes("://");
-  const name = `${chart}-${version}.tgz`;
-  const kept = isFolder
-    ? join(root, source, name)
-    : join(root, ".charts", hash(source).slice(0, 16), name);
-  if (isFolder && !existsSync(kept))
-    throw new ConfigError("configuration", [
-      { path: "chartMirror", value: source, repair: `has no ${name}` },
-    ]);
-  if (!existsSync(kept)) writeWhole(kept, await download(source, release));
-  const archive = readFileSync(kept);
-  // A lab has small charts in the place of the declared ones.
-  if (digest && source !== ".lab/charts" && digest !== `sha256:${hash(archive)}`) {
-    const repair = `${chart} ${version} has sha256:${hash(archive)}. Find out why it differs before you correct either`;
-    throw new ConfigError(`${keyOf(release)}/release.yaml`, [
-      { path: "digest", value: digest, repair },
-    ]);
-  }
-  return archive;
-}
-
-const hash = (content: string | Buffer) => createHash("sha256").update(content).digest("hex");
 
 /** Makes a file appear whole or not at all, even when another run does the same. */
 export function writeWhole(path: string, content: string | Buffer): void {
@@ -67,84 +127,6 @@ export function writeWhole(path: string, content: string | Buffer): void {
   const unfinished = `${path}.${randomUUID()}`;
   writeFileSync(unfinished, content);
   renameSync(unfinished, path);
-}
-
-async function download(source: string, release: Release): Promise<Buffer> {
-  try {
-    const { chart, version } = release;
-    const address = source.startsWith("oci://")
-      ? `${source}/${chart}`
-      : await findInIndex(source, release);
-    return address.startsWith("oci://")
-      ? await fromRegistry(address, version)
-      : Buffer.from(await (await get(address)).arrayBuffer());
-  } catch (error) {
-    throw new UserError(
-      `The chart of ${keyOf(release)} cannot be fetched from ${source}: ${(error as Error).message}. Its release.yaml names repository and version.`,
-    );
-  }
-}
-
-/** The chart's address by the index.yaml of a repository. */
-async function findInIndex(repository: string, { chart, version }: Release): Promise<string> {
-  // Helm takes a version for a text, also where it looks like a number.
-  const index = parse(await (await get(`${repository}/index.yaml`)).text(), {
-    schema: "failsafe",
-  }) as {
-    entries?: Record<string, { version: string; urls?: string[] }[]>;
-  } | null;
-  const versions = index?.entries?.[chart] ?? [];
-  const url = versions.find(
-    (entry) => entry.version.replace(/^v/, "") === version.replace(/^v/, ""),
-  )?.urls?.[0];
-  if (!url)
-    throw new Error(
-      `it has no ${chart} ${version}, but ${
-        versions
-          .slice(0, 5)
-          .map((entry) => entry.version)
-          .join(", ") || "no such chart"
-      }`,
-    );
-  return new URL(url, `${repository}/`).href;
-}
-
-/** From an OCI registry, anonymously. The address may end with a tag. */
-async function fromRegistry(address: string, version: string): Promise<Buffer> {
-  const { host, pathname } = new URL(address.replace(/^oci:/, "https:"));
-  // A tag cannot hold a plus; Helm writes an underscore in its place.
-  const [path, tag = version.replaceAll("+", "_")] = pathname.split(":");
-  const base = `${/^(127\.|localhost)/.test(host) ? "http" : "https"}://${host}/v2${path}`;
-  const manifestUrl = `${base}/manifests/${tag}`;
-  const headers: Record<string, string> = { accept: "application/vnd.oci.image.manifest.v1+json" };
-  const challenge =
-    (await httpFetch(manifestUrl, { headers, signal: AbortSignal.timeout(60_000) })).headers.get(
-      "www-authenticate",
-    ) ?? "";
-  const {
-    realm,
-    service = "",
-    scope = "",
-  } = Object.fromEntries(
-    [...challenge.matchAll(/(\w+)="([^"]*)"/g)].map(([, key, value]) => [key, value]),
-  );
-  if (realm) {
-    const granted = (await (
-      await get(`${realm}?${new URLSearchParams({ service, scope })}`)
-    ).json()) as {
-      token?: string;
-      access_token?: string;
-    };
-    headers.authorization = `Bearer ${granted.token ?? granted.access_token}`;
-  }
-  const { layers = [] } = (await (await get(manifestUrl, headers)).json()) as {
-    layers?: { mediaType: string; digest: string }[];
-  };
-  const layer = layers.find(
-    ({ mediaType }) => mediaType === "application/vnd.cncf.helm.chart.content.v1.tar+gzip",
-  );
-  if (!layer) throw new Error("it is not a Helm chart");
-  return Buffer.from(await (await get(`${base}/blobs/${layer.digest}`, headers)).arrayBuffer());
 }
 
 export async function get(

@@ -2,10 +2,11 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { inParallel } from "../clients/process.ts";
-import { type Apps, fillManifests, readApps } from "./apps.ts";
+import { type Apps, readApps } from "./apps.ts";
 import { fetchCharts } from "./charts.ts";
 import { clusterWarnings } from "./cluster-checks.ts";
 import { ConfigError, didYouMean, Errors, type Problem, UserError } from "./errors.ts";
+import { fillManifests } from "./manifests.ts";
 import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
 import { type Patch, patchWarnings, readPatches } from "./patches.ts";
 import { checkObjects, checkSettings, versionWarnings } from "./removed.ts";
@@ -112,7 +113,7 @@ export async function readStack(
       : []),
   ];
   const warnings = problems.map(({ path, repair }) => `${path}: ${repair}`);
-  return { ...cluster, ...apps, nodes, configs, warnings };
+  return { ...cluster, ...apps, nodes, configs, warnings: [...warnings, ...apps.warnings] };
 }
 
 /** Newer contracts refuse these arguments by themselves. */

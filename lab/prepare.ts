@@ -41,6 +41,8 @@ export async function prepareTools(folder: string, kubernetesVersion: string): P
   await ensure(tools);
   await buildMachines();
   linkCommands(join(folder, "commands"), kubernetesVersion);
+  // This process needs helm for charts and kubectl for kustomizations, too.
+  process.env.PATH = `${process.env.PATH}:${join(folder, "commands")}`;
 
   const standIns = await installPlugins(programOf(pulumi()), pulumiHome, { online });
   if (standIns.includes("kubernetes")) await ensure([helm()]);

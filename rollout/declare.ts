@@ -42,10 +42,13 @@ export function declare(stack: OpenedStack): Declared {
         ?.patches.find(({ text }) => text.includes(value))?.file,
     maxUnavailableWorkers: stack.maxUnavailableWorkers,
     // Any release needs a network, whoever provides it.
-    expectsCni: stack.releases.length > 0 || nodes.some(hasTalosCni),
+    expectsCni:
+      stack.releases.some(({ lifecycle }) => lifecycle !== "crds") || nodes.some(hasTalosCni),
     apps: [
       ...stack.releases.map((release) => `release ${keyOf(release)}`),
-      ...stack.manifests.flatMap((folder) => folder.objects.map(identityOf)),
+      ...stack.manifests
+        .filter(({ createOnly }) => !createOnly)
+        .flatMap((folder) => folder.objects.map(identityOf)),
     ].sort(),
   };
 }

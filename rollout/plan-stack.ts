@@ -2,7 +2,7 @@
 import { kubernetesCredentials, talosCredentials } from "../config/certificates.ts";
 import type { OpenedStack, Stack } from "../config/load.ts";
 import type { Bundle } from "../config/secrets.ts";
-import { type ObservedApps, observeApps } from "./apps/observe.ts";
+import { absentApps, type ObservedApps, observeApps } from "./apps/observe.ts";
 import { type Connection, connect, type RealContext } from "./connect.ts";
 import { declare, settingsOf } from "./declare.ts";
 import type { Declared } from "./declared.ts";
@@ -60,9 +60,8 @@ export async function planStack(
   const declared = declare(stack);
   const { plan, observed, hasSnapshot } = await planRun(context, declared, mode, result);
   const { api } = observed;
-  const apps = await observeApps(
-    api.state === "ready" ? context.kubernetes(api.address) : undefined,
-    stack,
-  );
+  const apps = plan.isNewCluster
+    ? absentApps(stack)
+    : await observeApps(api.state === "ready" ? context.kubernetes(api.address) : undefined, stack);
   return { stack, declared, observed, hasSnapshot, apps, plan: addAppFindings(plan, apps) };
 }

@@ -1,7 +1,7 @@
 /** `npm run generate:schema`: the JSON Schemas by which editors check stack files and release.yaml. */
 import { writeFileSync } from "node:fs";
 import { z } from "zod";
-import { releaseSchema } from "../config/apps.ts";
+import { fluxFileSchema, releaseSchema } from "../config/app-schemas.ts";
 import { stackFileSchema } from "../config/schema.ts";
 
 const release = {
@@ -10,6 +10,7 @@ const release = {
 };
 for (const [file, schema] of Object.entries({
   "phoebe.schema.json": stackFileSchema("phoebe"),
+  "flux.schema.json": z.toJSONSchema(fluxFileSchema, { io: "input", target: "draft-7" }),
   "release.schema.json": release,
 })) {
   writeFileSync(file, `${JSON.stringify(schema, null, 2)}\n`);

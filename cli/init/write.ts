@@ -1,12 +1,14 @@
 /** Writes a new stack into the project. */
+
 import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { stringify } from "yaml";
 import { UserError } from "../../clients/errors.ts";
 import { writeWhole } from "../../config/charts.ts";
+import { appsForNewCluster } from "../../config/flux/new-apps.ts";
 import { filesOf, type NewStack } from "../../config/new-stack.ts";
 import { projectRoot } from "../../config/paths.ts";
-import { starterApps, writeProject } from "../../config/project.ts";
+import { writeProject } from "../../config/project.ts";
 import { generateSecrets } from "../../config/render.ts";
 import { hostnamePattern } from "../../config/schema.ts";
 
@@ -26,12 +28,9 @@ export function parseStackName(name: string): string {
 /** Writes `stacks/<name>/` and then the stack file. Each appears completely or not at all. */
 export async function writeNewStack(stack: NewStack): Promise<void> {
   const { stackFile, files } = filesOf(stack);
+  const apps = appsForNewCluster(projectRoot, stack.name);
   // The ignore file is written first, so that git never sees the secrets.
-  const contents = new Map([
-    [".gitignore", `/${secretsFile}\n`],
-    ...files,
-    ...starterApps(projectRoot),
-  ]);
+  const contents = new Map([[".gitignore", `/${secretsFile}\n`], ...files, ...apps.files]);
   if (!stack.secrets)
     contents.set(secretsFile, stringify(await generateSecrets(stack.versions.talosContract)));
 
@@ -44,4 +43,5 @@ export async function writeNewStack(stack: NewStack): Promise<void> {
   }
   renameSync(staging, join(projectRoot, `stacks/${stack.name}`));
   writeWhole(join(projectRoot, `Pulumi.${stack.name}.yaml`), stackFile);
+  for (const note of apps.notes) console.log(note);
 }

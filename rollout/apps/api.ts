@@ -1,48 +1,36 @@
-/** The metadata of a Kubernetes object. */
-export interface ObjectMetadata {
-  readonly name: string;
-  readonly namespace?: string;
-  readonly uid?: string;
-  readonly resourceVersion?: string;
-  readonly labels?: Readonly<Record<string, string>>;
-  readonly annotations?: Readonly<Record<string, string>>;
-  readonly managedFields?: readonly { readonly manager?: string }[];
-}
+/** What the app steps need from the Kubernetes API. */
+import { ApiError, failedAs } from "../../clients/errors.ts";
+import type { KubernetesClient } from "../../clients/kubernetes.ts";
+import type { Metadata } from "../../clients/kubernetes-types.ts";
+import { RolloutError, type WaitContext, waitFor } from "../wait.ts";
 
-/** Read-only access to the Kubernetes API. Errors carry the HTTP `status`, if there is one. */
-export interface ApiReader {
-  get<T>(path: string): Promise<T>;
-  /** Returns undefined only if the API answers 404. */
-  find<T>(path: string): Promise<T | undefined>;
-}
+/** Read-only access to the Kubernetes API. */
+export type ApiReader = Pick<KubernetesClient, "get" | "find">;
 
 /** The access to the Kubernetes API that steps and hooks need. */
-export interface AppsApi extends ApiReader {
-  request<T>(path: string, options: { method: "POST" | "DELETE"; body?: unknown }): Promise<T>;
+export type AppsApi = Pick<KubernetesClient, "get" | "find" | "request">;
+
+/** An API client, and the clock and logger for waiting on it. */
+export interface ApiContext extends WaitContext {
+  readonly api: AppsApi;
 }
 
-/** Waits for a number of milliseconds. */
-export type Sleep = (milliseconds: number) => Promise<unknown>;
-
 /** Returns the HTTP status of a failed request, or undefined if there was no answer. */
-export const statusOf = (error: unknown) => (error as { status?: number }).status;
+export const statusOf = (error: unknown) => (error instanceof ApiError ? error.status : undefined);
 
 /** Whether Pulumi or one of its steps has written to an object. */
-export const isWrittenByPulumi = ({ managedFields = [] }: ObjectMetadata) =>
+export const isWrittenByPulumi = ({ managedFields = [] }: Metadata) =>
   managedFields.some(({ manager }) => manager?.startsWith("pulumi"));
 
-const retryDelays = [250, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 15_000, 15_000];
-
-/** Retries with a minute of back-off while the API server, a webhook or a CRD is not ready. */
-export async function withRetries<T>(sleep: Sleep, action: () => Promise<T>): Promise<T> {
-  for (const delay of retryDelays) {
-    try {
-      return await action();
-    } catch (error) {
-      const status = statusOf(error) ?? 503;
-      if (status < 500 && status !== 404 && status !== 429) throw error;
-      await sleep(delay);
-    }
-  }
-  return action();
+/**
+ * Retries while the API server, a webhook or a CRD is not ready. A rejection fails at once.
+ *
+ * @param what - Completes "waiting for …".
+ */
+export function waitForApi<T>(context: WaitContext, what: string, action: () => Promise<T>) {
+  const failIfRejected = (error: Error): never => {
+    if (!failedAs(error, "rejected") || statusOf(error) === 404) throw error;
+    throw new RolloutError(`The request for ${what} was rejected: ${error.message}`);
+  };
+  return waitFor(context, what, () => action().catch(failIfRejected), { see: "api" });
 }

@@ -1,12 +1,12 @@
 import { basename, join } from "node:path";
 import { stringify } from "yaml";
 import { keyOf, type Release } from "../../config/apps.ts";
-import { chartFolder, chartPath, writeWhole } from "../../config/charts.ts";
+import { type ChartSettings, chartFolder, chartPath, writeWhole } from "../../config/charts.ts";
 import type { ObservedApps } from "./observe.ts";
 
 /** Points the provider at the stack's own list of Helm repositories instead of the user's. */
-export const helmRepositories = (clusterName: string) => ({
-  repositoryConfigPath: `${chartFolder(clusterName)}/repositories.yaml`,
+export const helmRepositories = (stack: ChartSettings) => ({
+  repositoryConfigPath: `${chartFolder(stack)}/repositories.yaml`,
   repositoryCache: "./",
 });
 
@@ -16,23 +16,23 @@ export const helmRepositories = (clusterName: string) => ({
  */
 export function writeChartIndex(
   root: string,
-  { clusterName, releases }: { clusterName: string; releases: readonly Release[] },
+  stack: ChartSettings & { releases: readonly Release[] },
   apps: ObservedApps,
 ): void {
   const entries: Record<string, object[]> = {};
-  for (const release of releases) {
+  for (const release of stack.releases) {
     const observed = apps.releases.get(keyOf(release));
     if (observed?.lifecycle !== "managed" || !observed.importable) continue;
     const { name, version } = observed.importable;
     // The provider would record the archive's version as the one that runs, and never upgrade.
     if (version.replace(/^v/, "") !== release.version.replace(/^v/, "")) continue;
-    const file = basename(chartPath(clusterName, release));
+    const file = basename(chartPath(stack, release));
     entries[name] = [...(entries[name] ?? []), { apiVersion: "v2", name: file, version }];
   }
 
-  const folder = chartFolder(clusterName);
+  const folder = chartFolder(stack);
   writeWhole(
-    join(root, helmRepositories(clusterName).repositoryConfigPath),
+    join(root, helmRepositories(stack).repositoryConfigPath),
     stringify({ apiVersion: "v1", repositories: [{ name: folder, url: folder }] }),
   );
   writeWhole(join(root, `${folder}-index.yaml`), stringify({ apiVersion: "v1", entries }));

@@ -1,16 +1,28 @@
-import { setTimeout as sleep } from "node:timers/promises";
 import { hostOf } from "../../clients/address.ts";
 import { readKubeconfig } from "../../clients/credentials.ts";
 import { Helm } from "../../clients/helm.ts";
+import { hasCrdFiles, renderChart } from "../../clients/helm-charts.ts";
 import { Kubernetes } from "../../clients/kubernetes.ts";
-import type { InstallClients } from "./releases.ts";
+import { systemClock } from "../../clients/system.ts";
+import { fetchChart } from "../../config/charts.ts";
+import type { AppsContext } from "./releases.ts";
+
+/** How long to wait for the API server, a webhook or a CRD that an operator registers. */
+const waitSeconds = 120;
 
 /** Creates the real clients for a kubeconfig that names a control plane node. */
-export function connect(kubeconfig: string): InstallClients {
+export function connect(kubeconfig: string, log: (line: string) => void = () => {}): AppsContext {
   const { server, ...credentials } = readKubeconfig(kubeconfig);
+  const helm = new Helm(server, credentials);
   return {
     api: new Kubernetes(hostOf(server), credentials),
-    helm: new Helm(server, credentials),
-    sleep,
+    helm: { install: (release) => helm.install(release), renderChart, hasCrdFiles },
+    // Pulumi runs the program and its steps in the project's folder.
+    fetchChart: (chart) => fetchChart(process.cwd(), chart),
+    clock: systemClock,
+    cluster: { nodeTimeoutSeconds: waitSeconds },
+    signal: new AbortController().signal,
+    log,
+    report: () => {},
   };
 }

@@ -1,20 +1,14 @@
+import type { Listed, Metadata } from "../../clients/kubernetes-types.ts";
 import { type Apps, keyOf } from "../../config/apps.ts";
-import { isWrittenByPulumi, type ObjectMetadata } from "./api.ts";
+import { isWrittenByPulumi } from "./api.ts";
 import { isOwnRevision } from "./revisions.ts";
-
-/** An entry in the list of all objects in the cluster. */
-export interface InventoryItem {
-  readonly plural: string;
-  readonly kind: string;
-  readonly metadata: ObjectMetadata;
-}
 
 /** Deleting a namespace or a CRD also deletes its content, so that is never suggested. */
 const skipped = ["namespaces", "customresourcedefinitions", "events"];
 
 /** Returns the commands that remove apps that are no longer declared. Pulumi deletes none. */
 export async function forgottenApps(
-  api: { inventory(): Promise<readonly InventoryItem[]> },
+  api: { inventory(): Promise<readonly Omit<Listed, "path">[]> },
   { releases, manifests }: Pick<Apps, "releases" | "manifests">,
 ): Promise<string[]> {
   const inventory = await api.inventory();
@@ -43,7 +37,7 @@ export async function forgottenApps(
   return commands.sort();
 }
 
-function isOwnObject(metadata: ObjectMetadata): boolean {
+function isOwnObject(metadata: Metadata): boolean {
   return (
     isWrittenByPulumi(metadata) &&
     !metadata.annotations?.["meta.helm.sh/release-name"] &&

@@ -5,7 +5,8 @@ import { type AppTask, runAppTask } from "./step.ts";
 
 try {
   const { kubeconfig, task } = (await json(process.stdin)) as { kubeconfig: string; task: AppTask };
-  process.stdout.write(`${await runAppTask(connect(kubeconfig), task)}\n`);
+  const context = connect(kubeconfig, (line) => process.stderr.write(`${line}\n`));
+  process.stdout.write(`${await runAppTask(context, task)}\n`);
 } catch (error) {
   process.stderr.write(`${(error as Error).message}\n`);
   process.exitCode = 1;

@@ -1,9 +1,10 @@
-/** The `after/` objects of bootstrap releases, which are created but never updated. */
-import type { KubernetesObject } from "../../config/apps.ts";
-import { UserError } from "../../config/errors.ts";
-import { type ApiReader, type AppsApi, type Sleep, statusOf, withRetries } from "./api.ts";
+/** Objects that Flux will own, which are created but never updated. */
+import { ApiError, RetryableError } from "../../clients/errors.ts";
+import type { KubernetesObject } from "../../config/app-types.ts";
+import { type ApiContext, type ApiReader, type AppsApi, statusOf, waitForApi } from "./api.ts";
 
-interface ResourceList {
+/** The discovery document of one API version. */
+export interface ResourceList {
   readonly resources: readonly { name: string; kind: string; namespaced: boolean }[];
 }
 
@@ -18,19 +19,16 @@ export async function objectExists(api: ApiReader, object: KubernetesObject): Pr
   return (await api.find(`${collection}/${object.metadata.name}`)) !== undefined;
 }
 
-/** Creates the objects that do not exist, CRDs first. Returns how many it created. */
+/** Creates the objects that do not exist, namespaces and CRDs first. Returns how many it created. */
 export async function createIfAbsent(
-  { api, sleep }: { api: AppsApi; sleep: Sleep },
+  context: ApiContext,
   objects: readonly KubernetesObject[],
 ): Promise<number> {
-  const ordered = objects.toSorted((a, b) => Number(isDefinition(b)) - Number(isDefinition(a)));
+  const isFirst = (object: KubernetesObject) => isDefinition(object) || object.kind === "Namespace";
   let created = 0;
-  for (const object of ordered) {
-    try {
-      if (await withRetries(sleep, () => createObject(api, object))) created++;
-    } catch (error) {
-      throw creationError(object, error as Error);
-    }
+  for (const object of objects.toSorted((a, b) => Number(isFirst(b)) - Number(isFirst(a)))) {
+    const what = `${object.kind} ${object.metadata.name}`;
+    if (await waitForApi(context, what, () => createObject(context.api, object))) created++;
   }
   return created;
 }
@@ -38,26 +36,21 @@ export async function createIfAbsent(
 async function createObject(api: AppsApi, object: KubernetesObject): Promise<boolean> {
   if (await objectExists(api, object)) return false;
   const collection = await findCollection(api, object);
-  if (!collection) throw new Error(`the cluster does not serve this kind in ${object.apiVersion}`);
+  if (!collection)
+    throw new RetryableError(`the cluster does not serve this kind in ${object.apiVersion}`);
 
   try {
     // Unlike an apply, a POST cannot overwrite an object that has appeared in the meantime.
     await api.request(`${collection}?fieldManager=pulumi-phoebe`, { method: "POST", body: object });
     return true;
   } catch (error) {
-    if (statusOf(error) === 409) return false;
+    const status = statusOf(error);
+    if (status === 409) return false;
+    // Validation errors can quote the values that they reject.
+    if (object.kind === "Secret" && status)
+      throw new ApiError(status, `the API server answered ${status}. Check the manifest`);
     throw error;
   }
-}
-
-function creationError({ kind, metadata }: KubernetesObject, error: Error): UserError {
-  // Validation errors can quote the values that they reject.
-  const status = statusOf(error);
-  const reason = kind === "Secret" && status ? `the API server answered ${status}` : error.message;
-  return new UserError(
-    `Cannot create ${kind} ${metadata.name}: ${reason}. ` +
-      "Check its manifest in the release's after/ folder, then run pulumi up again.",
-  );
 }
 
 async function findCollection(api: ApiReader, { apiVersion, kind, metadata }: KubernetesObject) {

@@ -1,5 +1,13 @@
-import { type Apps, identityOf, keyOf, type Release } from "../../config/apps.ts";
+import {
+  type Apps,
+  identityOf,
+  type KubernetesObject,
+  keyOf,
+  type Release,
+} from "../../config/apps.ts";
+import { orUnknown } from "../wait.ts";
 import { type ApiReader, statusOf } from "./api.ts";
+import { needsCrds } from "./crds.ts";
 import { objectExists } from "./objects.ts";
 import { needsInstall } from "./releases.ts";
 import {
@@ -20,7 +28,7 @@ export type ObservedRelease =
       readonly importable?: { readonly name: string; readonly version: string };
     }
   | {
-      readonly lifecycle: "bootstrap";
+      readonly lifecycle: "bootstrap" | "crds";
       readonly needsInstall: boolean;
       /** The identities of its `after/` objects that do not exist. */
       readonly missingObjects: readonly string[];
@@ -30,6 +38,8 @@ export type ObservedRelease =
 export interface ObservedApps {
   /** By `<namespace>/<release>`. A release without an entry is unknown, not absent. */
   readonly releases: ReadonlyMap<string, ObservedRelease>;
+  /** The identities of the objects from `flux.yaml` that do not exist. Undefined if unknown. */
+  readonly missingObjects?: readonly string[];
   readonly warnings: readonly string[];
   /** Changes that the cluster cannot survive. The caller must stop before it changes anything. */
   readonly refusals: readonly string[];
@@ -55,26 +65,59 @@ export async function observeApps(
 ): Promise<ObservedApps> {
   if (!api) return { releases: new Map(), warnings: [], refusals: [] };
 
-  const observations = await Promise.all(
-    stack.releases.map((release) =>
-      (release.lifecycle === "bootstrap"
-        ? observeBootstrap(api, release, stack)
-        : observeManaged(api, release)
-      ).catch((error) => unknownRelease(release, error)),
-    ),
-  );
+  const observe = (release: Release) =>
+    release.lifecycle === "managed"
+      ? observeManaged(api, release)
+      : observeBootstrap(api, release, stack);
+  const [{ missingObjects, warnings }, ...observations] = await Promise.all([
+    observeObjects(api, prerequisitesOf(stack).createOnly),
+    ...stack.releases.map((each) => observe(each).catch((error) => unknownRelease(each, error))),
+  ]);
+  const collect = (field: "warnings" | "refusals") =>
+    observations.flatMap((each) => each[field].map((message) => `${each.key}: ${message}`));
   return {
     releases: new Map(
       observations.flatMap(({ key, observed }) => (observed ? [[key, observed]] : [])),
     ),
-    warnings: observations.flatMap(({ key, warnings }) => warnings.map((w) => `${key}: ${w}`)),
-    refusals: observations.flatMap(({ key, refusals }) => refusals.map((r) => `${key}: ${r}`)),
+    missingObjects,
+    warnings: [...warnings, ...collect("warnings")],
+    refusals: collect("refusals"),
   };
 }
 
-/** Returns the `after/` objects of a release, or without a key those that precede all releases. */
-export function objectsOf({ manifests }: DeclaredApps, key?: string) {
+/** The state of the apps in a cluster that does not exist yet, or that has been wiped. */
+export function absentApps(stack: DeclaredApps): ObservedApps {
+  const releases = stack.releases.map((release): [string, ObservedRelease] => {
+    const { lifecycle } = release;
+    const key = keyOf(release);
+    if (lifecycle === "managed") return [key, { lifecycle }];
+    const missingObjects = objectsOf(stack, key).map(identityOf);
+    return [key, { lifecycle, needsInstall: true, missingObjects }];
+  });
+  const missingObjects = prerequisitesOf(stack).createOnly.map(identityOf);
+  return { releases: new Map(releases), missingObjects, warnings: [], refusals: [] };
+}
+
+/** Returns the releases whose install step is known to need the chart. */
+export function pendingInstalls({ releases }: DeclaredApps, apps: ObservedApps): Release[] {
+  return releases.filter((release) => {
+    const observed = apps.releases.get(keyOf(release));
+    return observed?.lifecycle !== "managed" && observed?.needsInstall;
+  });
+}
+
+/** Returns the objects that follow the release `<namespace>/<name>`. */
+export function objectsOf({ manifests }: DeclaredApps, key: string) {
   return manifests.filter(({ release }) => release === key).flatMap(({ objects }) => objects);
+}
+
+/** Returns the objects that precede the releases. */
+export function prerequisitesOf({ manifests }: DeclaredApps) {
+  const groups = manifests.filter(({ release }) => !release);
+  return {
+    managed: groups.flatMap(({ createOnly, objects }) => (createOnly ? [] : objects)),
+    createOnly: groups.flatMap(({ createOnly, objects }) => (createOnly ? objects : [])),
+  };
 }
 
 /** This must not block the repair of a node. A release is checked again before it is changed. */
@@ -87,29 +130,45 @@ function unknownRelease(release: Release, error: unknown): Observation {
   return { key: keyOf(release), warnings: [warning], refusals: [] };
 }
 
+async function observeObjects(api: ApiReader, objects: readonly KubernetesObject[]) {
+  // A broken conversion webhook must not block the run that repairs its node.
+  const exists = await Promise.all(objects.map((object) => orUnknown(objectExists(api, object))));
+  const missingObjects = objects.filter((_, index) => exists[index] === false).map(identityOf);
+  const unknownObjects = objects.filter((_, index) => exists[index] === undefined).map(identityOf);
+  const warnings = [
+    ...missingObjects.map((object) => `${object} does not exist. pulumi up creates it.`),
+    ...unknownObjects.map((object) => `cannot read ${object}. Check it with kubectl get.`),
+  ];
+  return { missingObjects, warnings };
+}
+
 async function observeBootstrap(
   api: ApiReader,
   release: Release,
   stack: DeclaredApps,
 ): Promise<Observation> {
   const key = keyOf(release);
-  const objects = objectsOf(stack, key);
-  const [revisions, exists] = await Promise.all([
-    listRevisionsAnywhere(api, release),
-    // A broken conversion webhook must not block the run that repairs its node.
-    Promise.all(objects.map((object) => objectExists(api, object).catch(() => undefined))),
+  const [{ warnings, ...install }, objects] = await Promise.all([
+    release.lifecycle === "crds" ? observeCrds(api, release) : observeInstall(api, release),
+    observeObjects(api, objectsOf(stack, key)),
   ]);
-  const missingObjects = objects.filter((_, index) => exists[index] === false).map(identityOf);
-  const unknownObjects = objects.filter((_, index) => exists[index] === undefined).map(identityOf);
+  const observed = { ...install, missingObjects: objects.missingObjects };
+  return { key, observed, warnings: [...warnings, ...objects.warnings], refusals: [] };
+}
 
-  const install = needsInstall(revisions);
-  const warnings = [
-    ...(install ? ["is not installed. pulumi up installs it."] : statusWarnings(revisions)),
-    ...missingObjects.map((object) => `${object} does not exist. pulumi up creates it.`),
-    ...unknownObjects.map((object) => `cannot read ${object}. Check it with kubectl get.`),
-  ];
-  const observed = { lifecycle: "bootstrap", needsInstall: install, missingObjects } as const;
-  return { key, observed, warnings, refusals: [] };
+async function observeCrds(api: ApiReader, release: Release) {
+  const isAbsent = await needsCrds(api, release);
+  const warnings = isAbsent ? ["pulumi up creates those of its CRDs that are missing."] : [];
+  return { lifecycle: "crds", needsInstall: isAbsent, warnings } as const;
+}
+
+async function observeInstall(api: ApiReader, release: Release) {
+  const revisions = await listRevisionsAnywhere(api, release);
+  const isAbsent = needsInstall(revisions);
+  const warnings = isAbsent
+    ? ["is not installed. pulumi up installs it."]
+    : statusWarnings(revisions);
+  return { lifecycle: "bootstrap", needsInstall: isAbsent, warnings } as const;
 }
 
 async function observeManaged(api: ApiReader, release: Release): Promise<Observation> {

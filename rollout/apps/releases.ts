@@ -1,6 +1,9 @@
 import type { HelmInstall } from "../../clients/helm.ts";
+import type { hasCrdFiles, renderChart } from "../../clients/helm-charts.ts";
+import type { ChartRef } from "../../config/charts.ts";
 import { UserError } from "../../config/errors.ts";
-import { type ApiReader, type AppsApi, type Sleep, withRetries } from "./api.ts";
+import { type ApiContext, type AppsApi, waitForApi } from "./api.ts";
+import { upgradeCrds } from "./crds.ts";
 import {
   decodeRevision,
   deleteRevision,
@@ -10,20 +13,32 @@ import {
   isPending,
   listRevisions,
   listRevisionsAnywhere,
+  moveRevision,
   type ReleaseRef,
   type Revision,
 } from "./revisions.ts";
 import { describeChange, podNetworkChanges } from "./values.ts";
 
-/** A release with `lifecycle: bootstrap`, as the install step receives it. */
-export type BootstrapRelease = Omit<HelmInstall, "labels">;
-
-/** The clients that the install step uses. */
-export interface InstallClients {
-  readonly api: AppsApi;
-  readonly helm: { install(release: HelmInstall): Promise<void> };
-  readonly sleep: Sleep;
+/** A release with `lifecycle: bootstrap` or `crds`, as its step receives it. */
+export interface BootstrapRelease extends Omit<HelmInstall, "labels" | "chart"> {
+  /** It is downloaded only if something has to be installed. */
+  readonly chart: ChartRef;
+  /** Where Flux looks for the release's history. Defaults to `namespace`. */
+  readonly storageNamespace?: string;
 }
+
+/** The clients that the app steps and hooks use. */
+export interface AppsContext extends ApiContext {
+  readonly helm: {
+    install(release: HelmInstall): Promise<void>;
+    readonly renderChart: typeof renderChart;
+    readonly hasCrdFiles: typeof hasCrdFiles;
+  };
+  /** Returns the path of a chart's verified archive. */
+  fetchChart(chart: ChartRef): Promise<string>;
+}
+
+const history = "Helm's release history";
 
 /**
  * Whether a bootstrap release has no history, or none but phoebe's own unfinished install.
@@ -38,15 +53,26 @@ export function needsInstall(revisions: readonly Revision[]): boolean {
 
 /** Installs a release if the API confirms that it is absent. Returns whether it did. */
 export async function installIfAbsent(
-  { api, helm, sleep }: InstallClients,
+  context: AppsContext,
   release: BootstrapRelease,
 ): Promise<boolean> {
-  const revisions = await withRetries(sleep, () => listRevisionsAnywhere(api, release));
+  const { api, helm } = context;
+  const revisions = await waitForApi(context, history, () => listRevisionsAnywhere(api, release));
   if (!needsInstall(revisions)) return false;
+  const chart = await context.fetchChart(release.chart);
 
   // Uninstalling would delete CRDs and volumes. Without the record, Helm adopts what exists.
   for (const revision of revisions) await deleteRevision(api, revision);
-  await helm.install({ ...release, labels: { [installLabel]: "true" } });
+  await helm.install({ ...release, chart, labels: { [installLabel]: "true" } });
+
+  // The Helm CLI cannot store a release outside its namespace, but Flux can.
+  const { namespace, storageNamespace = namespace } = release;
+  if (storageNamespace !== namespace) {
+    await waitForApi(context, history, async () => {
+      for (const revision of await listRevisions(api, release))
+        await moveRevision(api, revision, storageNamespace);
+    });
+  }
   return true;
 }
 
@@ -61,12 +87,7 @@ async function clearPendingRevisions(api: AppsApi, release: ReleaseRef): Promise
   }
 }
 
-/** Whether a release has a deployed revision. */
-async function isInstalled(api: ApiReader, release: ReleaseRef): Promise<boolean> {
-  return (await listRevisions(api, release)).some(isDeployed);
-}
-
-type ManagedRelease = ReleaseRef & { readonly values: Record<string, unknown> };
+type ManagedRelease = Pick<HelmInstall, "namespace" | "name" | "chart" | "values">;
 
 /** The plan has the same check, but may have been made while the release could not be read. */
 function assertPodNetworkKept(release: ManagedRelease, revisions: readonly Revision[]): void {
@@ -78,23 +99,25 @@ function assertPodNetworkKept(release: ManagedRelease, revisions: readonly Revis
 }
 
 /**
- * Prepares a managed release for the provider's operation.
+ * Prepares a managed release for the provider's operation. An update also upgrades its CRDs.
  *
  * @throws {UserError} If the provider is about to create a release that has to be imported, or to
  * break the pod network.
  */
 export async function prepareManagedRelease(
-  { api, sleep }: Omit<InstallClients, "helm">,
+  context: AppsContext,
   release: ManagedRelease,
   operation: "create" | "update",
 ): Promise<void> {
-  if (operation === "create" && (await withRetries(sleep, () => isInstalled(api, release)))) {
+  const { api } = context;
+  const revisions = await waitForApi(context, history, () => listRevisions(api, release));
+  if (operation === "create" && revisions.some(isDeployed)) {
     throw new UserError(
       `${release.namespace}/${release.name} is already installed, but could not be adopted when ` +
         "this run started. Resolve any warning about it, then run pulumi up again.",
     );
   }
-  if (operation === "update")
-    assertPodNetworkKept(release, await withRetries(sleep, () => listRevisions(api, release)));
-  await withRetries(sleep, () => clearPendingRevisions(api, release));
+  assertPodNetworkKept(release, revisions);
+  await waitForApi(context, history, () => clearPendingRevisions(api, release));
+  if (operation === "update") await upgradeCrds(context, release);
 }

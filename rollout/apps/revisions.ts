@@ -1,6 +1,8 @@
 /** Helm's release history, which Helm stores as one Secret per revision. */
+
 import { gunzipSync } from "node:zlib";
-import { type ApiReader, type AppsApi, isWrittenByPulumi, type ObjectMetadata } from "./api.ts";
+import type { Metadata } from "../../clients/kubernetes-types.ts";
+import { type ApiReader, type AppsApi, isWrittenByPulumi, statusOf } from "./api.ts";
 
 /** Identifies a Helm release. */
 export interface ReleaseRef {
@@ -13,7 +15,7 @@ export interface Revision {
   readonly number: number;
   /** For example `deployed`, `failed` or `pending-install`. */
   readonly status: string;
-  readonly metadata: ObjectMetadata;
+  readonly metadata: Metadata;
   readonly encoded: string;
 }
 
@@ -29,7 +31,7 @@ export interface RevisionContent {
 
 interface SecretList {
   readonly items: readonly {
-    readonly metadata: ObjectMetadata & { labels: { status: string; version: string } };
+    readonly metadata: Metadata & { labels: { status: string; version: string } };
     readonly data?: { readonly release: string };
   }[];
 }
@@ -38,7 +40,7 @@ interface SecretList {
 export const installLabel = "installed-by-phoebe";
 
 /** Whether phoebe wrote a revision. Helm copies labels on upgrade, so only the first counts. */
-export function isOwnRevision(metadata: ObjectMetadata): boolean {
+export function isOwnRevision(metadata: Metadata): boolean {
   const { labels = {} } = metadata;
   return isWrittenByPulumi(metadata) || (installLabel in labels && labels.version === "1");
 }
@@ -87,4 +89,20 @@ export async function deleteRevision(api: AppsApi, { metadata }: Revision): Prom
     method: "DELETE",
     body: { preconditions: { uid, resourceVersion } },
   });
+}
+
+/** Moves a revision's record to another namespace. A record that is already there is kept. */
+export async function moveRevision(api: AppsApi, revision: Revision, namespace: string) {
+  const { name, labels } = revision.metadata;
+  const body = {
+    type: "helm.sh/release.v1",
+    metadata: { name, labels },
+    data: { release: revision.encoded },
+  };
+  try {
+    await api.request(`/api/v1/namespaces/${namespace}/secrets`, { method: "POST", body });
+  } catch (error) {
+    if (statusOf(error) !== 409) throw error;
+  }
+  await deleteRevision(api, revision);
 }

@@ -1,18 +1,21 @@
-import type { KubernetesObject } from "../../config/apps.ts";
+import type { KubernetesObject } from "../../config/app-types.ts";
+import { createCrds } from "./crds.ts";
 import { createIfAbsent } from "./objects.ts";
-import { type BootstrapRelease, type InstallClients, installIfAbsent } from "./releases.ts";
+import { type AppsContext, type BootstrapRelease, installIfAbsent } from "./releases.ts";
 
 /** What a step adds to the cluster if it is absent. */
 export type AppTask =
-  | { readonly kind: "release"; readonly release: BootstrapRelease }
+  | { readonly kind: "release" | "crds"; readonly release: BootstrapRelease }
   | { readonly kind: "objects"; readonly objects: readonly KubernetesObject[] };
 
 /** Runs a task and returns a summary for Pulumi's output. */
-export async function runAppTask(clients: InstallClients, task: AppTask): Promise<string> {
+export async function runAppTask(context: AppsContext, task: AppTask): Promise<string> {
   if (task.kind === "objects") {
-    const created = await createIfAbsent(clients, task.objects);
+    const created = await createIfAbsent(context, task.objects);
     return `Created ${created} of ${task.objects.length} objects. Existing ones are unchanged.`;
   }
-  const installed = await installIfAbsent(clients, task.release);
+  if (task.kind === "crds")
+    return `Created ${await createCrds(context, task.release)} CRDs. Existing ones are unchanged.`;
+  const installed = await installIfAbsent(context, task.release);
   return installed ? "Installed." : "Already installed. Left unchanged.";
 }

@@ -202,7 +202,7 @@ async function plainScript(lab: Lab): Promise<number> {
   };
   const install = async (namespace: string, name: string) => {
     const values = join(root, "apps", namespace, name, "values.yaml");
-    const chart = join(lab.folder, `.charts/${stack.clusterName}/${namespace}-${name}.tgz`);
+    const chart = join(root, "lab/charts", name);
     await lab.run(
       helm,
       "install",

@@ -38,7 +38,7 @@ test("a bootstrap release belongs to whoever upgrades it", async () => {
       "jsonpath={.items[*].metadata.labels.status}",
     );
   const upgradeOutside = () => {
-    const chart = join(lab.folder, ".charts/once/flux-system-flux2.tgz");
+    const chart = join(root, "lab/charts/flux2");
     const values = "--set=notificationController.create=true";
     return lab.run("helm", "upgrade", "flux2", chart, inNamespace, values);
   };

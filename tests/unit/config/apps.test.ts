@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { fillManifests, readApps } from "../../../config/apps.ts";
+import { readApps } from "../../../config/apps.ts";
+import { fillManifests } from "../../../config/manifests.ts";
 import { project } from "../../project.ts";
 
 const release = (more = "") =>
@@ -7,7 +8,7 @@ const release = (more = "") =>
 const object = (kind: string, more = "") =>
   `apiVersion: v1\nkind: ${kind}\nmetadata: { name: x }\n${more}`;
 
-test("releases come after those that they wait for, the network first", () => {
+test("releases are sorted by their dependencies, with the CNI first", () => {
   const root = project({
     "apps/a/first/release.yaml": release("after: [z/last]\n"),
     "apps/z/last/release.yaml": release(),
@@ -19,7 +20,7 @@ test("releases come after those that they wait for, the network first", () => {
   ]);
 });
 
-test("an object is in its folder's namespace, unless its kind is known to live in none", () => {
+test("objects default to their folder's namespace unless they are cluster-scoped", () => {
   const root = project({
     "apps/web/manifests/a.yaml": `${object("ConfigMap")}---\n${object("PersistentVolume")}`,
     "apps/web/manifests/b.yaml":
@@ -58,54 +59,34 @@ test("manifests and values are read as kubectl and Helm read them", () => {
   expect(releases[0]?.values).toEqual({ telemetry: false, mode: 256 });
 });
 
-test("a further folder adds to what is declared before", () => {
+test("a later folder adds to an earlier one", () => {
   const root = project({ "more/kube-system/cilium/after/pool.yaml": object("Service") });
   expect(readApps(root, ["apps", "more"]).manifests).toMatchObject([
     { release: "kube-system/cilium", objects: [{ kind: "Service" }] },
   ]);
 });
 
-test("a stack needs no apps, and says so", () => {
+test("a stack may have no apps, but not a missing folder", () => {
   expect(readApps(project(), [])).toMatchObject({ releases: [], manifests: [], namespaces: [] });
-  expect(() => readApps(project(), "app")).toThrow(
-    "there is no such folder. A stack without any has phoebe:apps: []",
-  );
+  expect(() => readApps(project(), "app")).toThrow("Use [] to manage no apps");
 });
 
-describe("a mistake is told with its place", () => {
+describe("an error names the cause of", () => {
   test.each<[string, Record<string, string | undefined>, string]>([
     [
       "a misspelt release",
       { "apps/a/b/release.yaml": release("after: [kube-system/cillium]\n") },
       "did you mean kube-system/cilium?",
     ],
-    [
-      "a circle",
-      { "apps/a/b/release.yaml": release("after: [a/b]\n") },
-      "waits for itself: a/b → a/b",
-    ],
-    [
-      "two networks",
-      { "apps/a/b/release.yaml": release("cni: true\n") },
-      "one release brings the network, and here it is a/b and kube-system/cilium",
-    ],
+    ["a cycle", { "apps/a/b/release.yaml": release("after: [a/b]\n") }, "forms a cycle: a/b → a/b"],
+    ["two CNIs", { "apps/a/b/release.yaml": release("cni: true\n") }, "a/b is already the CNI"],
     [
       "a range",
       { "apps/a/b/release.yaml": release().replace("1.0.0", "1.x") },
       "expected one exact version",
     ],
     [
-      "another namespace",
-      {
-        "apps/web/manifests/a.yaml": object("ConfigMap").replace(
-          "name: x",
-          "name: x, namespace: y",
-        ),
-      },
-      "differs from its folder's, web",
-    ],
-    [
-      "an object twice",
+      "a duplicate object",
       {
         "apps/web/manifests/a.yaml": object("ConfigMap"),
         "apps/web/manifests/b.yaml": object("ConfigMap"),
@@ -120,10 +101,10 @@ describe("a mistake is told with its place", () => {
     [
       "a reference in a ConfigMap",
       { "apps/web/manifests/a.yaml": object("ConfigMap", "data: { a: op://vault/item/field }\n") },
-      "only in stringData of a Secret",
+      "only in data and stringData of a Secret",
     ],
     [
-      "text that is no YAML",
+      "invalid YAML",
       { "apps/web/manifests/a.yaml": "a: [\n" },
       "apps/web/manifests/a.yaml: one problem\n  line 2: is not valid YAML",
     ],
@@ -132,7 +113,7 @@ describe("a mistake is told with its place", () => {
   });
 });
 
-test("a Secret's reference gives way to its value", () => {
+test("a Secret's reference is replaced by its value", () => {
   const root = project({
     "apps/web/manifests/a.yaml": object(
       "Secret",

@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { releaseSchema } from "../../../config/apps.ts";
+import { z } from "zod";
+import { fluxFileSchema, releaseSchema } from "../../../config/app-schemas.ts";
 import { clusterWarnings } from "../../../config/cluster-checks.ts";
 import { readStack } from "../../../config/load.ts";
 import { parseCluster, stackFileSchema, typed } from "../../../config/schema.ts";
@@ -112,9 +113,11 @@ test("the committed JSON Schemas are up to date: npm run generate:schema", () =>
   expect(JSON.parse(readFileSync("phoebe.schema.json", "utf8"))).toEqual(
     JSON.parse(JSON.stringify(stackFileSchema("phoebe"))),
   );
-  expect(Object.keys(JSON.parse(readFileSync("release.schema.json", "utf8")).properties)).toEqual(
-    Object.keys(releaseSchema.shape),
-  );
+  for (const [name, schema] of Object.entries({ release: releaseSchema, flux: fluxFileSchema })) {
+    expect(JSON.parse(readFileSync(`${name}.schema.json`, "utf8"))).toMatchObject(
+      z.toJSONSchema(schema, { io: "input", target: "draft-7" }),
+    );
+  }
 });
 
 test("a minimal stack is valid and uses none of another stack's files", async () => {

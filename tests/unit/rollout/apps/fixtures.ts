@@ -1,5 +1,6 @@
 import { gzipSync } from "node:zlib";
 import { vi } from "vitest";
+import { ApiError } from "../../../../clients/errors.ts";
 import type { Release } from "../../../../config/apps.ts";
 import type { AppsApi } from "../../../../rollout/apps/api.ts";
 
@@ -55,8 +56,7 @@ export const byProvider = { manager: "pulumi-resource-kubernetes" };
 /** Flux's upgrade inherits the labels of the first revision. */
 export const byFlux = { ...byStep, manager: "helm-controller" };
 
-export const httpError = (status: number, message = "refused") =>
-  Object.assign(new Error(message), { status });
+export const httpError = (status: number, message = "refused") => new ApiError(status, message);
 
 export const secret = {
   apiVersion: "v1",
@@ -74,14 +74,30 @@ export function fakeClients(
     ...answers,
   };
   const api = {
-    get: vi.fn(async (path: string) => ({
-      items: revisions.filter(
-        ({ metadata }) =>
-          !path.includes("/namespaces/") || path.includes(`/${metadata.namespace}/`),
-      ),
-    })),
+    get: vi.fn(
+      async (path: string) =>
+        paths[path] ?? {
+          items: revisions.filter(
+            ({ metadata }) =>
+              !path.includes("/namespaces/") || path.includes(`/${metadata.namespace}/`),
+          ),
+        },
+    ),
     find: vi.fn(async (path: string) => paths[path]),
     request: vi.fn(),
   };
-  return { api: api as typeof api & AppsApi, helm: { install: vi.fn() }, sleep: vi.fn() };
+  let now = 0;
+  const sleep = async (seconds: number) => {
+    now += seconds;
+  };
+  return {
+    api: api as typeof api & AppsApi,
+    helm: { install: vi.fn(), renderChart: vi.fn(), hasCrdFiles: vi.fn() },
+    fetchChart: vi.fn(async () => "a.tgz"),
+    clock: { now: () => now, sleep },
+    cluster: { nodeTimeoutSeconds: 60 },
+    signal: new AbortController().signal,
+    log: vi.fn(),
+    report: vi.fn(),
+  };
 }

@@ -47,6 +47,7 @@ test.each(["managed", "bootstrap"] as const)(
     api.get.mockRejectedValue(httpError(429));
     expect(await observeApps(api, stackWith({ lifecycle }))).toEqual({
       releases: new Map(),
+      missingObjects: [],
       warnings: [expect.stringContaining("system/app: cannot read Helm's records (HTTP 429)")],
       refusals: [],
     });
@@ -92,11 +93,12 @@ test("a release with undeclared secrets is neither imported nor quoted", async (
 test("the chart index lists an archive only while it has the version that runs", async () => {
   const root = mkdtempSync(join(tmpdir(), "index-"));
   onTestFinished(() => rmSync(root, { recursive: true }));
-  const read = () => parse(readFileSync(join(root, `${chartFolder("home")}-index.yaml`), "utf8"));
+  const read = () =>
+    parse(readFileSync(join(root, `${chartFolder(stackWith())}-index.yaml`), "utf8"));
   const observed = await observe([revision(1, "deployed")]);
 
   writeChartIndex(root, stackWith({ version: "2.0.0" }), observed);
-  expect(read().entries).toMatchObject({ cilium: [{ name: "system-app.tgz", version: "2.0.0" }] });
+  expect(read().entries).toMatchObject({ cilium: [{ name: "system_app.tgz", version: "2.0.0" }] });
 
   writeChartIndex(root, stackWith({ version: "2.0.1" }), observed);
   expect(read().entries).toEqual({});

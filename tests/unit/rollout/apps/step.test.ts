@@ -5,6 +5,7 @@ import {
   byFlux,
   byProvider,
   byStep,
+  declare,
   fakeClients,
   httpError,
   revision,
@@ -18,7 +19,18 @@ const deletionOf = (number: number) => [
 ];
 
 describe("a bootstrap release", () => {
-  const task = { kind: "release", release } as const;
+  const task = { kind: "release", release: { ...release, chart: declare() } } as const;
+
+  test("has its record moved to where Flux looks for it", async () => {
+    const revisions: ReturnType<typeof revision>[] = [];
+    const clients = fakeClients(revisions);
+    clients.helm.install.mockImplementation(() => revisions.push(revision(1, "deployed")));
+    await runAppTask(clients, { ...task, release: { ...task.release, storageNamespace: "flux" } });
+    expect(clients.api.request.mock.calls).toMatchObject([
+      ["/api/v1/namespaces/flux/secrets", { method: "POST", body: { data: revisions[0]?.data } }],
+      deletionOf(1),
+    ]);
+  });
 
   test("is installed if it is absent, even if another namespace has the same name", async () => {
     const clients = fakeClients([revision(1, "deployed", { storedIn: "b", namespace: "b" })]);
@@ -49,6 +61,7 @@ describe("a bootstrap release", () => {
     const clients = fakeClients(revisions);
     await runAppTask(clients, task);
     expect(clients.api.request).not.toHaveBeenCalled();
+    expect(clients.fetchChart).not.toHaveBeenCalled();
     expect(clients.helm.install).not.toHaveBeenCalled();
   });
 
@@ -57,7 +70,7 @@ describe("a bootstrap release", () => {
     async (error) => {
       const clients = fakeClients();
       clients.api.get.mockRejectedValue(error);
-      await expect(runAppTask(clients, task)).rejects.toBe(error);
+      await expect(runAppTask(clients, task)).rejects.toThrow(error.message);
       expect(clients.helm.install).not.toHaveBeenCalled();
     },
   );
@@ -113,7 +126,7 @@ describe("an object of a bootstrap release", () => {
     const clients = fakeClients();
     clients.api.request.mockRejectedValue(httpError(422, "hunter2"));
     await expect(create(clients, secret)).rejects.toThrow(
-      "git: the API server answered 422. Check",
+      "git was rejected: the API server answered 422. Check",
     );
   });
 });

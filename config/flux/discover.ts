@@ -1,0 +1,251 @@
+/** Proposes an apps folder that refers to the Flux tree around a new project. */
+import { existsSync } from "node:fs";
+import { dirname, relative, sep } from "node:path";
+import { chartReleaseSchema } from "../app-schemas.ts";
+import { keyOf } from "../app-types.ts";
+import { kindOf, type SourceDocument, stringAt } from "../documents.ts";
+import { UserError } from "../errors.ts";
+import { buildManifests } from "../kustomize.ts";
+import { toObject } from "../manifests.ts";
+import { referencesIn } from "../secrets.ts";
+import { readHelmRelease, releaseNameOf, releaseNamespacesOf } from "./helm-release.ts";
+import { type BootstrapEntry, isHelmfile, parseHelmfile } from "./helmfile.ts";
+import { nearestTo, Repository } from "./repository.ts";
+import { type FluxContext, substituteAll } from "./variables.ts";
+
+/** References to the user's Flux files. Each has been read successfully. */
+export interface FluxProposal {
+  /** The content of each `release.yaml`, by `<namespace>/<release>`. */
+  readonly releases: ReadonlyMap<string, Record<string, unknown>>;
+  /** The content of `flux.yaml`. */
+  readonly flux: Record<string, unknown>;
+  /** The names of all releases that were found, including those that are left out. */
+  readonly found: readonly string[];
+  /** What is left out, and why. */
+  readonly omissions: readonly string[];
+}
+
+/** Matches the release names of CNIs. Flux may prefix a name with its namespace. */
+export const cniName = /(^|-)(cilium|calico|tigera-operator|flannel|kube-ovn)$/;
+
+/** Without a helmfile, these are what a cluster needs until Flux runs, in install order. */
+const essentialNames = [cniName, /(^|-)coredns$/, /(^|-)flux(2|-operator)?$/, /flux-instance$/];
+
+/**
+ * Looks for a Flux tree and its bootstrap helmfile in the git repository. Writes nothing.
+ *
+ * @param clusterName - Selects a cluster's folders in a repository that has several.
+ * @returns Undefined if the repository has no HelmRelease.
+ */
+export function discoverFlux(root: string, clusterName: string): FluxProposal | undefined {
+  const repository = new Repository(root);
+  const helmReleases = repository
+    .search("helm.toolkit.fluxcd.io/", "chart")
+    .filter((each) => kindOf(each) === "HelmRelease");
+  if (helmReleases.length === 0) return undefined;
+  return new Discovery(repository, helmReleases, clusterName).propose();
+}
+
+class Discovery {
+  readonly #repository: Repository;
+  readonly #helmReleases: readonly SourceDocument[];
+  readonly #clusterName: string;
+  readonly #omissions: string[] = [];
+  /** For each HelmRelease that was read, the folder above its namespace's folder. */
+  readonly #trees: string[] = [];
+
+  constructor(repository: Repository, helmReleases: SourceDocument[], clusterName: string) {
+    this.#repository = repository;
+    this.#helmReleases = helmReleases;
+    this.#clusterName = clusterName;
+  }
+
+  propose(): FluxProposal {
+    const folder = this.#attempt("The helmfile", () => this.#findBootstrapFolder());
+    const listed = folder ? this.#readHelmfiles(folder) : [];
+    const essential = this.#findEssentialReleases();
+    const entries = new Map(
+      (listed.length > 0 ? listed : essential)
+        // A full install includes the CRDs, so it replaces an entry for those alone.
+        .toSorted((a, b) => Number(b.crdsOnly) - Number(a.crdsOnly))
+        .map((entry) => [keyOf(entry), entry]),
+    );
+
+    const releases = new Map<string, Record<string, unknown>>();
+    for (const [key, entry] of entries) {
+      const near = folder ?? this.#repository.root;
+      const release = this.#attempt(key, () => this.#proposeRelease(entry, near));
+      if (release) releases.set(key, release);
+    }
+    for (const [key, release] of releases) release.after = orOmit(needsOf(key, entries, releases));
+
+    const manifests = orOmit(folder ? this.#findSecrets(folder) : []);
+    const flux = { namespaces: mostCommon(this.#trees), manifests };
+    const found = [...entries.values()].map(({ name }) => name);
+    return { releases, flux, found, omissions: this.#omissions };
+  }
+
+  #findBootstrapFolder(): string | undefined {
+    const { texts, top, root } = this.#repository;
+    const foldersOf = (isWanted: (file: string, text: string) => boolean) =>
+      [...texts]
+        .filter(([path, text]) => isWanted(path.slice(top.length), text))
+        .map(([path]) => path.slice(top.length))
+        .map((file) => top + (/^.*\/bootstrap(?=\/)/.exec(file)?.[0] ?? dirname(file)));
+
+    const withHelmfile = foldersOf(isHelmfile);
+    const folders =
+      withHelmfile.length > 0 ? withHelmfile : foldersOf((file) => file.includes("/bootstrap/"));
+    const candidates = [...new Set(folders)].map((path) => ({ path }));
+    return this.#choose(candidates, root)?.path;
+  }
+
+  #readHelmfiles(folder: string): BootstrapEntry[] {
+    return this.#filesIn(folder)
+      .filter(([path, text]) => isHelmfile(path, text))
+      .flatMap(
+        ([path, text]) => this.#attempt(this.#show(path), () => parseHelmfile(path, text)) ?? [],
+      );
+  }
+
+  #findEssentialReleases(): BootstrapEntry[] {
+    const found = essentialNames.flatMap((pattern) => {
+      const document = this.#helmReleases.find((each) => pattern.test(releaseNameOf(each)));
+      if (!document) return [];
+      const name = releaseNameOf(document);
+      const [namespace = name.includes("flux") ? "flux-system" : "kube-system"] =
+        releaseNamespacesOf(this.#repository, document);
+      return { namespace, name, crdsOnly: false, manifests: [], otherHooks: [] };
+    });
+    return found.map((each, index) => ({
+      ...each,
+      needs: found.slice(0, index).slice(-1).map(keyOf),
+    }));
+  }
+
+  #proposeRelease(entry: BootstrapEntry, near: string): Record<string, unknown> {
+    if (!/^[a-z0-9-]+\/[a-z0-9][a-z0-9.-]*$/.test(keyOf(entry)))
+      throw new UserError("it is not a valid release name.");
+    const lifecycle = entry.crdsOnly ? "crds" : "bootstrap";
+    const cni = (!entry.crdsOnly && cniName.test(entry.name)) || undefined;
+    for (const command of entry.otherHooks)
+      this.#omissions.push(`A hook of ${keyOf(entry)} is left out: ${command.split("\n")[0]}`);
+
+    const document = this.#findHelmRelease(entry, near);
+    if (!document) {
+      const release = { ...entry.chart, lifecycle, cni };
+      const isComplete = chartReleaseSchema.safeParse(release).success;
+      if (isComplete && entry.manifests.length === 0) return release;
+      throw new UserError("no HelmRelease has this release name and namespace.");
+    }
+
+    const context = this.#createContext(`${keyOf(entry)}/release.yaml`);
+    readHelmRelease(context, document.path, { ...entry, lifecycle });
+    const [, tree] =
+      new RegExp(`^(.*?\\bapps(/[^/]+)??)/${entry.namespace}/.+/`).exec(document.file) ?? [];
+    if (tree) this.#trees.push(tree);
+
+    const manifests = entry.manifests
+      .filter((path) => this.#readManifests(context, path))
+      .map((path) => this.#show(path));
+    return { helmRelease: document.file, lifecycle, cni, manifests: orOmit(manifests) };
+  }
+
+  #findHelmRelease({ name, namespace }: BootstrapEntry, near: string) {
+    const named = this.#helmReleases.filter((each) => releaseNameOf(each) === name);
+    const placed = named.filter((each) =>
+      releaseNamespacesOf(this.#repository, each).includes(namespace),
+    );
+    return this.#choose(placed.length > 0 ? placed : named, near);
+  }
+
+  /** Returns the files with Secrets, or the outermost kustomizations that include them. */
+  #findSecrets(folder: string): unknown[] {
+    // Only a bootstrap folder is known to hold nothing else.
+    if (!folder.endsWith(`${sep}bootstrap`)) return [];
+    const paths = this.#filesIn(folder)
+      .filter(([, text]) => /^kind: Secret\b/m.test(text))
+      .map(([path]) => {
+        const [chain = []] = this.#repository.chainsTo(path);
+        const outermost = chain.findLast((each) => each.path.startsWith(folder + sep));
+        return outermost ? dirname(outermost.path) : path;
+      });
+
+    return [...new Set(paths)].flatMap((location): unknown[] => {
+      const documents = this.#readManifests(this.#createContext("flux.yaml"), location);
+      if (!documents) return [];
+      const path = this.#show(location);
+      const lacksNamespace = documents.some(
+        (each) => kindOf(each) === "Secret" && !stringAt(each.content, "metadata.namespace"),
+      );
+      return [lacksNamespace ? { path, namespace: "flux-system" } : path];
+    });
+  }
+
+  #readManifests(context: FluxContext, path: string): readonly SourceDocument[] | undefined {
+    return this.#attempt(this.#show(path), () => {
+      if (!existsSync(path)) throw new UserError("it does not exist.");
+      if (/\{[{%]/.test(this.#repository.texts.get(path) ?? "") && !/\.ya?ml$/.test(path))
+        throw new UserError("it is a template. Write plain YAML with op:// or SOPS values.");
+      const { objects, sources } = buildManifests(this.#repository.root, path);
+      for (const { file, text } of sources) referencesIn(file, text);
+      for (const document of objects) toObject(substituteAll(context, document), "default");
+      return objects;
+    });
+  }
+
+  /** Prefers a path with the cluster's name in it, then the closest one. */
+  #choose<T extends { path: string }>(candidates: readonly T[], near: string): T | undefined {
+    const named = candidates.filter(({ path }) =>
+      relative(this.#repository.top, path).split(sep).includes(this.#clusterName),
+    );
+    const best = nearestTo(near, named.length > 0 ? named : candidates);
+    if (best.length <= 1) return best[0];
+    throw new UserError(`it could be ${best.map(({ path }) => this.#show(path)).join(" or ")}.`);
+  }
+
+  #attempt<T>(subject: string, action: () => T): T | undefined {
+    try {
+      return action();
+    } catch (error) {
+      if (!(error instanceof UserError)) throw error;
+      this.#omissions.push(`${subject} is left out: ${error.message}`);
+      return undefined;
+    }
+  }
+
+  /** Warnings are shown later, when the new stack is validated. */
+  #createContext(file: string): FluxContext {
+    return { repository: this.#repository, file, substitute: {}, warn: () => {} };
+  }
+
+  /** Returns the path and text of the YAML files in a folder. */
+  #filesIn(folder: string): [string, string][] {
+    return [...this.#repository.texts].filter(([path]) => !relative(folder, path).startsWith(".."));
+  }
+
+  #show(path: string): string {
+    return relative(this.#repository.root, path);
+  }
+}
+
+/** Returns what a release waits for. A release that is left out is replaced by its own needs. */
+function needsOf(
+  key: string,
+  entries: ReadonlyMap<string, BootstrapEntry>,
+  proposed: ReadonlyMap<string, unknown>,
+): string[] {
+  const entry = entries.get(key);
+  const needs = new Set(entry?.crdsOnly ? [] : entry?.needs);
+  for (const need of needs) {
+    if (!proposed.has(need)) for (const next of entries.get(need)?.needs ?? []) needs.add(next);
+  }
+  return [...needs].filter((need) => proposed.has(need));
+}
+
+const orOmit = <T>(list: readonly T[]) => (list.length > 0 ? list : undefined);
+
+function mostCommon(values: readonly string[]): string | undefined {
+  const groups = [...Map.groupBy(values, (value) => value).values()];
+  return groups.sort((a, b) => b.length - a.length)[0]?.[0];
+}

@@ -1,0 +1,123 @@
+/**
+ * Reads a Flux HelmRelease as helm-controller would install it.
+ *
+ * @see https://fluxcd.io/flux/components/helm/helmreleases/
+ */
+import { createHash } from "node:crypto";
+import type { Release } from "../apps.ts";
+import {
+  fieldAt,
+  fieldError,
+  kindOf,
+  locate,
+  mappingAt,
+  nameOf,
+  readDocuments,
+  type SourceDocument,
+  stringAt,
+} from "../documents.ts";
+import { ConfigError, Errors } from "../errors.ts";
+import { readChart } from "./chart.ts";
+import { assertUnpatched } from "./patches.ts";
+import type { Repository } from "./repository.ts";
+import { readValues } from "./values.ts";
+import { type FluxContext, Substitution } from "./variables.ts";
+
+type Declared = Pick<Release, "namespace" | "name" | "lifecycle">;
+
+/** The fields that decide what is installed, and under which name. */
+const identityFields = ["chart", "chartRef", "releaseName", "targetNamespace", "storageNamespace"];
+const valuesFields = ["values", "valuesFrom"];
+const inSpec = (key: string) => `spec.${key}`;
+
+/** Returns the name that Flux gives the Helm release. */
+export function releaseNameOf(document: SourceDocument): string {
+  const target = stringAt(document.content, "spec.targetNamespace");
+  const name =
+    stringAt(document.content, "spec.releaseName") ??
+    [target, nameOf(document)].filter(Boolean).join("-");
+  if (name.length <= 53) return name;
+  return `${name.slice(0, 40)}-${createHash("sha256").update(name).digest("hex").slice(0, 12)}`;
+}
+
+/** Returns the namespaces into which Flux installs the release. Empty if no file names one. */
+export function releaseNamespacesOf(repository: Repository, document: SourceDocument): string[] {
+  const target = stringAt(document.content, "spec.targetNamespace");
+  return target ? [target] : repository.namespacesOf(document);
+}
+
+/**
+ * Returns the chart, values and install options of the HelmRelease at an absolute path.
+ *
+ * @throws {UserError} With the file and line of everything that cannot be evaluated.
+ */
+export function readHelmRelease(flux: FluxContext, path: string, declared: Declared) {
+  const { repository } = flux;
+  const written = selectDocument(flux, path, declared.name);
+  const substitution = new Substitution(flux, written);
+  const document = { ...written, content: substitution.inValue(written.content) };
+  const fields = (keys: string[]) => keys.map((key) => fieldAt(document.content, inSpec(key)));
+  substitution.assertResolved([nameOf(document), fields(identityFields)]);
+  assertSameRelease(flux, document, declared);
+
+  const namespaces = repository.namespacesOf(document);
+  const [namespace = declared.namespace] = namespaces.includes(declared.namespace)
+    ? []
+    : namespaces;
+  const crdsOnly = declared.lifecycle === "crds";
+  const context = { ...flux, document, namespace, crdsOnly };
+
+  const errors = new Errors();
+  const chart = errors.read(() => readChart(context));
+  const values = errors.read(() => readValues(context));
+  if (!crdsOnly) errors.read(() => substitution.assertResolved(fields(valuesFields)));
+  const patchable = [...identityFields, ...valuesFields].map(inSpec);
+  errors.read(() => assertUnpatched(repository, written, patchable));
+  errors.throwIfAny();
+  if (!chart || !values) throw new Error("an unreadable HelmRelease was not reported");
+
+  if (fieldAt(document.content, "spec.postRenderers"))
+    flux.warn(locate(document, "postRenderers:"), "the first install does not run postRenderers");
+  const storageNamespace = stringAt(document.content, "spec.storageNamespace") ?? namespace;
+  return { ...chart, values, storageNamespace, ...readInstallOptions(document) };
+}
+
+function selectDocument({ repository, file }: FluxContext, path: string, name: string) {
+  const all = readDocuments(repository.root, path).filter((each) => kindOf(each) === "HelmRelease");
+  const document = all.length === 1 ? all[0] : all.find((each) => releaseNameOf(each) === name);
+  if (document) return document;
+  const repair = `that file has no HelmRelease for the release ${name}`;
+  throw new ConfigError(file, [{ path: "helmRelease", repair }]);
+}
+
+/** Under another name or namespace, Flux would install a second release beside phoebe's. */
+function assertSameRelease(flux: FluxContext, document: SourceDocument, declared: Declared): void {
+  if (fieldAt(document.content, "spec.kubeConfig"))
+    throw fieldError(document, "spec.kubeConfig", `targets another cluster. Remove ${flux.file}`);
+
+  const name = releaseNameOf(document);
+  const namespaces = releaseNamespacesOf(flux.repository, document);
+  const isInNamespace = namespaces.length === 0 || namespaces.includes(declared.namespace);
+  if (name === declared.name && isInNamespace) return;
+
+  const key = `${isInNamespace ? declared.namespace : namespaces[0]}/${name}`;
+  const repair = `Flux calls this release ${key}. Move ${flux.file} to ${key}/release.yaml`;
+  throw fieldError(document, "metadata.name", repair);
+}
+
+function readInstallOptions({ content }: SourceDocument): Pick<Release, "timeout" | "options"> {
+  const install = mappingAt(content, "spec.install");
+  const duration = stringAt(install, "timeout") ?? stringAt(content, "spec.timeout") ?? "";
+  const units: Record<string, number> = { h: 3600, m: 60, s: 1, ms: 0.001 };
+  const seconds = [...duration.matchAll(/([\d.]+)(ms|[hms])/g)].reduce(
+    (sum, [, count, unit = ""]) => sum + Number(count) * (units[unit] ?? 0),
+    0,
+  );
+  const options = {
+    skipCrds: install.crds === "Skip" || install.skipCRDs === true,
+    skipHooks: install.disableHooks === true,
+    skipWait: install.disableWait === true,
+    skipSchemaValidation: install.disableSchemaValidation === true,
+  };
+  return { timeout: Math.ceil(seconds) || undefined, options };
+}

@@ -1,0 +1,100 @@
+/** Resolves the references between Flux's objects. */
+import { existsSync, readFileSync } from "node:fs";
+import { basename, dirname, relative, resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import {
+  fieldAt,
+  fieldError,
+  listAt,
+  mappingAt,
+  type SourceDocument,
+  stringAt,
+} from "../documents.ts";
+import { declareInstead } from "./patches.ts";
+import { nearestTo, type Repository } from "./repository.ts";
+
+/** A ConfigMap from a manifest or from a `configMapGenerator`. */
+export interface ConfigMap extends SourceDocument {
+  /** The files from which keys are generated, by key. */
+  readonly files?: ReadonlyMap<string, SourceDocument>;
+  /** Whether it merges into or replaces the ConfigMap of a base. */
+  readonly isOverlay?: boolean;
+}
+
+/** Returns all ConfigMaps of a name, before kustomize adds a hash to it. */
+export function findConfigMaps(
+  repository: Repository,
+  name: string,
+  from: SourceDocument,
+): ConfigMap[] {
+  const generated = repository.search("configMapGenerator", name).flatMap((owner) =>
+    listAt(owner.content, "configMapGenerator")
+      .filter((generator) => stringAt(generator, "name") === name)
+      .map((generator) => generateConfigMap(repository.root, owner, generator)),
+  );
+  return [...repository.find("ConfigMap", name, from), ...generated];
+}
+
+function generateConfigMap(root: string, owner: SourceDocument, generator: unknown): ConfigMap {
+  const read = (location: string): SourceDocument => {
+    const path = resolve(dirname(owner.path), location);
+    if (!existsSync(path))
+      throw fieldError(owner, "configMapGenerator", `${location} does not exist`);
+    const text = readFileSync(path, "utf8");
+    return { path, file: relative(root, path), text, line: 1, content: text };
+  };
+  const entries = (key: string) => listAt(generator, key).map(String);
+
+  const files = new Map(
+    entries("files").map((entry) => {
+      const [key = "", location] = entry.split("=");
+      return location ? [key, read(location)] : [basename(key), read(key)];
+    }),
+  );
+  const assignments = [
+    ...entries("envs").flatMap((location) => read(location).text.split(/\r?\n/)),
+    ...entries("literals").map((literal) => literal.replace(/^([^=]*=)(["'])(.*)\2$/s, "$1$3")),
+  ].flatMap((line) => (/^[\w.-]+=/.test(line) ? [line.split(/=(.*)/s, 2)] : []));
+  const data = Object.fromEntries([
+    ...assignments,
+    ...[...files].map(([key, { text }]) => [key, text]),
+  ]);
+
+  const metadata = {
+    ...mappingAt(owner.content, "generatorOptions"),
+    ...mappingAt(generator, "options"),
+    name: stringAt(generator, "name"),
+    namespace: stringAt(owner.content, "namespace") ?? stringAt(generator, "namespace"),
+  };
+  const isOverlay = (stringAt(generator, "behavior") ?? "create") !== "create";
+  return { ...owner, content: { kind: "ConfigMap", metadata, data }, files, isOverlay };
+}
+
+/** A reference from a field of one object to another object. */
+interface ObjectReference {
+  readonly from: SourceDocument;
+  readonly field: string;
+  readonly namespace: string;
+}
+
+/**
+ * Chooses among objects of the same name: by namespace, then by how close their files are.
+ *
+ * @throws {ConfigError} If different objects remain.
+ */
+export function chooseTarget<T extends SourceDocument>(
+  repository: Repository,
+  { from, field, namespace }: ObjectReference,
+  candidates: readonly T[],
+): T | undefined {
+  const possible = candidates.filter((candidate) => {
+    const namespaces = repository.namespacesOf(candidate);
+    return namespaces.length === 0 || namespaces.includes(namespace);
+  });
+  const body = ({ content }: T) => fieldAt(content, "spec") ?? fieldAt(content, "data");
+  const [first, ...others] = nearestTo(from.path, possible);
+  const rival = first && others.find((other) => !isDeepStrictEqual(body(other), body(first)));
+  if (!rival) return first;
+  const repair = `matches both ${first.file} and ${rival.file}. Rename one, ${declareInstead}`;
+  throw fieldError(from, field, repair);
+}

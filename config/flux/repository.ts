@@ -1,0 +1,142 @@
+/** Finds Flux's objects in the user's git repository, without building the whole tree. */
+import { existsSync, globSync, readFileSync, statSync } from "node:fs";
+import { basename, dirname, join, relative, resolve, sep } from "node:path";
+import { kindOf, nameOf, readDocuments, type SourceDocument, stringAt } from "../documents.ts";
+import { UserError } from "../errors.ts";
+import { listFiles } from "../git.ts";
+import { findKustomization, includedPaths, isKustomizationFile } from "../kustomize.ts";
+
+/** The kustomization files and Flux Kustomizations that lead to a file, innermost first. */
+export type Chain = readonly SourceDocument[];
+
+/** Whether a document is Flux's Kustomization, as opposed to kustomize's. */
+export const isFluxKustomization = ({ content }: SourceDocument) =>
+  stringAt(content, "apiVersion")?.startsWith("kustomize.toolkit.fluxcd.io/") === true;
+
+/** Returns the part of a chain that builds the file: up to the first Flux Kustomization. */
+export const buildersIn = (chain: Chain): Chain =>
+  chain.slice(0, chain.findIndex(isFluxKustomization) + 1 || undefined);
+
+/** Returns the candidates that share the most leading folders with a path. */
+export function nearestTo<T extends { path: string }>(path: string, candidates: readonly T[]): T[] {
+  const distance = (other: T) => relative(path, other.path).split(`..${sep}`).length;
+  const shortest = Math.min(...candidates.map(distance));
+  return candidates.filter((candidate) => distance(candidate) === shortest);
+}
+
+/** Returns a folder and all folders above it. */
+function foldersFrom(folder: string): string[] {
+  return dirname(folder) === folder ? [folder] : [folder, ...foldersFrom(dirname(folder))];
+}
+
+/** The YAML files around a project. Paths are absolute. Files are read and parsed on demand. */
+export class Repository {
+  /** The folder of `Pulumi.yaml`. */
+  readonly root: string;
+  /** The top of the git repository, or the project if there is none. */
+  readonly top: string;
+  #texts: Map<string, string> | undefined;
+  readonly #documents = new Map<string, SourceDocument[]>();
+  readonly #parents = new Map<string, SourceDocument[]>();
+
+  constructor(root: string) {
+    this.root = resolve(root);
+    this.top = foldersFrom(this.root).find((each) => existsSync(join(each, ".git"))) ?? this.root;
+  }
+
+  /** The text of every YAML file and template that is neither ignored nor hidden, by path. */
+  get texts(): ReadonlyMap<string, string> {
+    this.#texts ??= new Map(this.#listPaths().map((path) => [path, readFileSync(path, "utf8")]));
+    return this.#texts;
+  }
+
+  #listPaths(): string[] {
+    const files = existsSync(join(this.top, ".git"))
+      ? listFiles(this.top, "--cached", "--others", "--exclude-standard", "*.yaml*", "*.yml*")
+      : globSync("**/*.{yaml,yml}*", { cwd: this.top, exclude: ["**/node_modules"] });
+    return files
+      .filter((file) => !/(^|\/)(\.|node_modules\/)/.test(file))
+      .map((file) => join(this.top, file))
+      .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile())
+      .sort();
+  }
+
+  /** Returns a file's documents, or none if it is not valid YAML, such as a Helm template. */
+  documentsIn(path: string): SourceDocument[] {
+    try {
+      if (!this.#documents.has(path)) this.#documents.set(path, readDocuments(this.root, path));
+    } catch (error) {
+      if (!(error instanceof UserError)) throw error;
+      this.#documents.set(path, []);
+    }
+    return this.#documents.get(path) ?? [];
+  }
+
+  /** Returns the documents of the YAML files that contain all the words. */
+  search(...words: string[]): SourceDocument[] {
+    return [...this.texts]
+      .filter(([path, text]) => words.every((word) => text.includes(word)) && /\.ya?ml$/.test(path))
+      .flatMap(([path]) => this.documentsIn(path));
+  }
+
+  /** Returns the objects of a kind and name, preferring those in the same file as `from`. */
+  find(kind: string, name: string, from: SourceDocument): SourceDocument[] {
+    const matches = (each: SourceDocument) => kindOf(each) === kind && nameOf(each) === name;
+    const beside = this.documentsIn(from.path).filter(matches);
+    return beside.length > 0 ? beside : this.search(kind, name).filter(matches);
+  }
+
+  /** Returns every way in which a file is included. A file that nothing includes has one: []. */
+  chainsTo(path: string, visited: readonly string[] = []): Chain[] {
+    const seen = [...visited, path];
+    const chains = this.#parentsOf(path)
+      .filter((parent) => !seen.includes(parent.path))
+      .flatMap((parent) => this.chainsTo(parent.path, seen).map((rest) => [parent, ...rest]));
+    return chains.length > 0 ? chains : [[]];
+  }
+
+  /** Returns the namespaces in which Flux creates an object. Empty if no file names one. */
+  namespacesOf(document: SourceDocument): string[] {
+    const namespaces = this.chainsTo(document.path).flatMap((chain) => {
+      const overrides = buildersIn(chain).flatMap(
+        ({ content }) =>
+          stringAt(content, "spec.targetNamespace") ?? stringAt(content, "namespace") ?? [],
+      );
+      return (
+        overrides.at(-1) ??
+        stringAt(document.content, "metadata.namespace") ??
+        stringAt(document.content, "namespace") ??
+        []
+      );
+    });
+    return [...new Set(namespaces)];
+  }
+
+  #parentsOf(path: string): SourceDocument[] {
+    const target = isKustomizationFile(path) ? dirname(path) : path;
+    const parents = this.#parents.get(target) ?? [
+      ...this.search(basename(target)).filter(
+        (each) => isKustomizationFile(each.path) && includedPaths(each).includes(target),
+      ),
+      ...this.syncing(target),
+    ];
+    this.#parents.set(target, parents);
+    return parents;
+  }
+
+  /** Returns the Flux Kustomizations that apply a path without a kustomization file listing it. */
+  syncing(target: string): SourceDocument[] {
+    // Flux descends into subfolders until it meets a kustomization file.
+    const above = foldersFrom(dirname(target));
+    const end = above.findIndex((each) => !each.startsWith(this.top) || findKustomization(each));
+    const folders = [target, ...above.slice(0, end)];
+
+    return this.search("kustomize.toolkit.fluxcd.io/v", "sourceRef").filter((document) => {
+      const folder = resolve(join(this.top, stringAt(document.content, "spec.path") ?? ""));
+      // Every repository has a top folder, so that path alone does not identify this one.
+      const isOwnSource =
+        folder !== this.top || stringAt(document.content, "spec.sourceRef.name") === "flux-system";
+      return isFluxKustomization(document) && isOwnSource && folders.includes(folder);
+    });
+  }
+}

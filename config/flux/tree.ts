@@ -1,0 +1,68 @@
+/** Reads the namespaces of a Flux tree, and checks the project's place in it. */
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { basename, join, relative } from "node:path";
+import { kindOf, locate, nameOf, type SourceDocument, stringAt } from "../documents.ts";
+import { findKustomization, includedPaths, inNamespace } from "../kustomize.ts";
+import type { Repository } from "./repository.ts";
+
+const namespaceName = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/;
+
+/** Returns the names of a folder's subfolders, except hidden ones. */
+export function listFolders(folder: string): string[] {
+  return readdirSync(folder, { withFileTypes: true })
+    .filter((entry) => entry.isDirectory() && !entry.name.startsWith("."))
+    .map(({ name }) => name)
+    .sort();
+}
+
+/** Returns a Namespace for each subfolder, with the labels and annotations of its manifest. */
+export function readNamespaceTree(repository: Repository, tree: string): SourceDocument[] {
+  return listFolders(tree)
+    .filter((name) => namespaceName.test(name))
+    .map((name) => readNamespace(repository, join(tree, name)));
+}
+
+function readNamespace(repository: Repository, folder: string): SourceDocument {
+  const path = findKustomization(folder);
+  const [kustomization] = path ? repository.documentsIn(path) : [];
+  const manifest = findNamespaceManifest(repository, folder) ?? {
+    path: folder,
+    file: relative(repository.root, folder),
+    text: "",
+    line: 1,
+    content: { apiVersion: "v1", kind: "Namespace" },
+  };
+  // The manifest's name is often a placeholder such as "_", which kustomize replaces.
+  const names = [stringAt(kustomization?.content, "namespace"), nameOf(manifest)];
+  const name = names.find((each) => each && each !== "not-used" && namespaceName.test(each));
+  return inNamespace(manifest, name ?? basename(folder));
+}
+
+/** Looks in the folder itself, then in the components that its kustomization includes. */
+function findNamespaceManifest(repository: Repository, folder: string) {
+  const paths = new Set(readdirSync(folder).map((name) => join(folder, name)));
+  for (const path of paths) {
+    const isShared = !path.startsWith(`${folder}/`);
+    const file = (isShared && findKustomization(path)) || path;
+    if (!/\.ya?ml$/.test(file) || !existsSync(file)) continue;
+    const documents = repository.documentsIn(file);
+    const manifest = documents.find((each) => kindOf(each) === "Namespace");
+    if (manifest) return manifest;
+    for (const included of documents.flatMap((each) => includedPaths(each))) paths.add(included);
+  }
+  return undefined;
+}
+
+/** Warns if Flux would read the project's YAML files as manifests, which fails its build. */
+export function syncedProjectWarnings(repository: Repository): string[] {
+  const { root, top } = repository;
+  const ignoreFile = join(top, ".sourceignore");
+  const isIgnored =
+    existsSync(join(root, ".sourceignore")) ||
+    (existsSync(ignoreFile) && readFileSync(ignoreFile, "utf8").includes(basename(root)));
+  return (isIgnored ? [] : repository.syncing(join(root, "Pulumi.yaml"))).map(
+    (kustomization) =>
+      `${locate(kustomization, "path:")}: Flux syncs this project's folder, and fails on its ` +
+      "YAML files. Move the project out of that path, or list it in .sourceignore",
+  );
+}

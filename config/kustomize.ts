@@ -1,0 +1,125 @@
+/** Reads what `kubectl apply` takes: a file, a folder or a kustomization. */
+import { spawnSync } from "node:child_process";
+import { existsSync, readdirSync, statSync } from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
+import {
+  fieldError,
+  kindOf,
+  listAt,
+  mappingAt,
+  readDocuments,
+  type SourceDocument,
+  stringAt,
+} from "./documents.ts";
+import { Errors, UserError } from "./errors.ts";
+import { isMapping, parseDocuments } from "./yaml.ts";
+
+/** The result of reading manifests. */
+export interface Build {
+  readonly objects: readonly SourceDocument[];
+  /** The documents as they were written. SOPS can only decrypt the original files. */
+  readonly sources: readonly SourceDocument[];
+}
+
+const kustomizationFiles = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
+const includeKeys = ["resources", "bases", "components"];
+const simpleKeys = ["apiVersion", "kind", "metadata", "namespace", ...includeKeys];
+
+/** Kinds in which kustomize's `namespace` changes more than the metadata. */
+const refersToNamespaces = /RoleBinding|WebhookConfiguration|APIService|CustomResourceDefinition/;
+
+/** Whether a path has one of the file names that kustomize looks for. */
+export const isKustomizationFile = (path: string) => kustomizationFiles.includes(basename(path));
+
+/** Returns the path of a folder's kustomization file, if it has one. */
+export const findKustomization = (folder: string) =>
+  kustomizationFiles.map((name) => join(folder, name)).find((path) => existsSync(path));
+
+/** Returns the absolute paths that a kustomization includes. Remote ones do not exist on disk. */
+export const includedPaths = ({ path, content }: SourceDocument, keys = includeKeys) =>
+  keys.flatMap((key) => listAt(content, key)).map((entry) => resolve(dirname(path), String(entry)));
+
+/** Reads the manifests at an absolute path. Folders are read recursively. */
+export function buildManifests(root: string, path: string, parents: string[] = []): Build {
+  const kustomization = isKustomizationFile(path) ? path : findKustomization(path);
+  if (kustomization) return buildKustomization(root, kustomization, parents);
+  if (!statSync(path).isDirectory()) {
+    const documents = readDocuments(root, path);
+    return { objects: documents, sources: documents };
+  }
+  const entries = readdirSync(path, { withFileTypes: true })
+    .filter((entry) => entry.isDirectory() || /\.(ya?ml|json)$/.test(entry.name))
+    .filter(({ name }) => !name.startsWith("."))
+    .map(({ name }) => join(path, name));
+  return buildAll(root, entries.sort(), parents);
+}
+
+function buildAll(root: string, paths: readonly string[], parents: string[]): Build {
+  const errors = new Errors();
+  const builds = paths.flatMap(
+    (path) => errors.read(() => buildManifests(root, path, parents)) ?? [],
+  );
+  errors.throwIfAny();
+  return {
+    objects: builds.flatMap(({ objects }) => objects),
+    sources: builds.flatMap(({ sources }) => sources),
+  };
+}
+
+/** A mere list of files is read directly, which keeps line numbers and saves a process. */
+function buildKustomization(root: string, path: string, parents: string[]): Build {
+  const [kustomization] = readDocuments(root, path);
+  if (!kustomization) return { objects: [], sources: [] };
+  if (parents.includes(path))
+    throw fieldError(kustomization, "resources", "includes itself; remove the cycle");
+
+  const local = includedPaths(kustomization).filter((each) => existsSync(each));
+  const included = buildAll(root, local, [...parents, path]);
+  const sources = [kustomization, ...included.sources];
+  // Components cannot be built alone, so only the outermost kustomization runs kustomize.
+  if (parents.length === 0 && sources.some(needsKustomize))
+    return { objects: runKustomize(kustomization), sources };
+
+  const namespace = stringAt(kustomization.content, "namespace");
+  const objects = included.objects.map((each) => (namespace ? inNamespace(each, namespace) : each));
+  return { objects, sources };
+}
+
+function needsKustomize(document: SourceDocument): boolean {
+  if (!isKustomizationFile(document.path))
+    return (
+      refersToNamespaces.test(kindOf(document) ?? "") ||
+      document.text.includes("config.kubernetes.io/")
+    );
+  const keys = Object.keys(document.content as object);
+  return (
+    keys.some((key) => !simpleKeys.includes(key)) ||
+    (kindOf(document) === "Component" && keys.includes("namespace")) ||
+    includedPaths(document).some((path) => !existsSync(path))
+  );
+}
+
+/** Moves an object to a namespace as kustomize does, which renames a Namespace. */
+export function inNamespace(document: SourceDocument, namespace: string): SourceDocument {
+  const { content } = document;
+  if (!isMapping(content)) return document;
+  const key = content.kind === "Namespace" ? "name" : "namespace";
+  const metadata = { ...mappingAt(content, "metadata"), [key]: namespace };
+  return { ...document, content: { ...content, metadata } };
+}
+
+function runKustomize(kustomization: SourceDocument): SourceDocument[] {
+  const { path, file } = kustomization;
+  // Like Flux, allow files outside the kustomization's folder.
+  const args = ["kustomize", "--load-restrictor=LoadRestrictionsNone", dirname(path)];
+  const { status, stdout, stderr, error } = spawnSync("kubectl", args, {
+    encoding: "utf8",
+    maxBuffer: 2 ** 28,
+    timeout: 120_000,
+  });
+  if (error) throw new UserError(`${file} needs kubectl, which cannot be run: ${error.message}`);
+  if (status !== 0) throw new UserError(`${file}: kubectl kustomize failed: ${stderr.trim()}`);
+
+  const documents = parseDocuments(file, stdout, { kubernetes: true, secret: true });
+  return documents.map(({ content }) => ({ ...kustomization, content }));
+}

@@ -1,0 +1,79 @@
+/** Validates Kubernetes objects, and fills in the secrets that they refer to. */
+import type { KubernetesObject, Manifests } from "./apps.ts";
+import { fieldError, type SourceDocument, stringAt } from "./documents.ts";
+import { UserError } from "./errors.ts";
+import { isReference, type Values } from "./secrets.ts";
+import { isMapping } from "./yaml.ts";
+
+/** Add-ons use k8s.io too, for example gateway.networking.k8s.io and cluster.x-k8s.io. */
+const builtInGroups =
+  /^((apps|autoscaling|batch|policy|(((flowcontrol|internal)\.apiserver|rbac\.authorization|[a-z]+)\.k8s\.io))\/)?v\d/;
+
+const clusterScopedKinds =
+  /^(APIService|Cluster.*|CSI(Driver|Node)|CertificateSigningRequest|CustomResourceDefinition|DeviceTaintRule|FlowSchema|IPAddress|Namespace|Node|PersistentVolume|PriorityLevelConfiguration|ResourceSlice|ServiceCIDR|VolumeAttachment|.*(AdmissionPolicy|AdmissionPolicyBinding|WebhookConfiguration|[a-z]Class))$/;
+
+/**
+ * Validates an object and sets its namespace. The scope of a custom resource is unknown here, so
+ * it always gets one. The API server ignores that if the kind is cluster-scoped.
+ */
+export function toObject(document: SourceDocument, defaultNamespace: string): KubernetesObject {
+  const { content } = document;
+  if (!/^([a-z0-9.-]+\/)?v\d/.test(stringAt(content, "apiVersion") ?? ""))
+    throw fieldError(document, "apiVersion", "expected a version such as v1 or apps/v1");
+  for (const field of ["kind", "metadata.name"]) {
+    if (!stringAt(content, field)) throw fieldError(document, field, "is required");
+  }
+
+  const { sops: _, ...object } = content as KubernetesObject;
+  assertReferencesAreInSecret(document, object);
+  const { namespace = defaultNamespace, ...metadata } = object.metadata;
+  const isClusterScoped =
+    builtInGroups.test(object.apiVersion) && clusterScopedKinds.test(object.kind);
+  return { ...object, metadata: isClusterScoped ? metadata : { namespace, ...metadata } };
+}
+
+function assertReferencesAreInSecret(document: SourceDocument, object: KubernetesObject): void {
+  const visible = object.kind === "Secret" ? { ...object, data: {}, stringData: {} } : object;
+  const [, reference] = /"(op:\/\/|ENC\[AES256_GCM)/.exec(JSON.stringify(visible)) ?? [];
+  if (reference)
+    throw fieldError(document, reference, "is resolved only in data and stringData of a Secret");
+
+  // A secretGenerator encodes its input, which would hide the reference.
+  const data = object.kind === "Secret" && isMapping(object.data) ? Object.values(object.data) : [];
+  const decoded = data.map((value) => Buffer.from(String(value), "base64").toString());
+  if (decoded.some((value) => /^op:\/\/|ENC\[AES256_GCM,/.test(value)))
+    throw fieldError(document, "data", "has an encoded reference; write a Secret with stringData");
+}
+
+/** Replaces the `op://` and SOPS references in Secrets with their values. */
+export function fillManifests(manifests: readonly Manifests[], values: Values): Manifests[] {
+  return manifests.map((group) => ({
+    ...group,
+    objects: group.objects.map((object) => fillObject(object, values)),
+  }));
+}
+
+function fillObject(object: KubernetesObject, values: Values): KubernetesObject {
+  const filled = { ...object };
+  for (const field of ["data", "stringData"] as const) {
+    const entries = object[field];
+    if (!isMapping(entries)) continue;
+    const resolved = Object.entries(entries).map(([key, value]) => {
+      const where = `${field}.${key} of the Secret ${object.metadata.name}`;
+      return [key, isReference(value) ? resolveReference(value, values, field, where) : value];
+    });
+    filled[field] = Object.fromEntries(resolved);
+  }
+  return filled;
+}
+
+function resolveReference(written: string, values: Values, field: string, where: string): string {
+  const reference = written.trimEnd();
+  const value = values.get(reference);
+  if (value === undefined)
+    throw new UserError(`${where} comes from a patch or a URL. Move it to a local resource file.`);
+  if (field === "data" && !/^[A-Za-z0-9+/=\r\n]*$/.test(value))
+    throw new UserError(`${where} is not base64. Move it to stringData.`);
+  // Like `op inject`, keep the newline that ends a `|` block.
+  return value + written.slice(reference.length);
+}

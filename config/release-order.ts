@@ -1,0 +1,52 @@
+import { keyOf, type Release } from "./app-types.ts";
+import { ConfigError, didYouMean, type Problem } from "./errors.ts";
+
+/**
+ * Sorts releases into install order: CRDs, the CNI, then the others, each after its `after` list.
+ *
+ * @throws {ConfigError} For an unknown release, a cycle or a second CNI.
+ */
+export function sortReleases(releases: readonly Release[]): Release[] {
+  const problems = releases.flatMap((release) => findOrderProblems(release, releases));
+  if (problems.length > 0) throw new ConfigError("apps", problems);
+
+  const byKey = new Map(releases.map((release) => [keyOf(release), release]));
+  const sorted = new Set<Release>();
+  const visit = (key: string, dependents: readonly string[]) => {
+    const release = byKey.get(key) as Release;
+    const path = [...dependents, key];
+    if (sorted.has(release)) return;
+    if (dependents.includes(key)) {
+      const repair = `forms a cycle: ${path.join(" → ")}`;
+      throw new ConfigError(`${release.folder}/release.yaml`, [{ path: "after", repair }]);
+    }
+    for (const dependency of release.after) visit(dependency, path);
+    sorted.add(release);
+  };
+
+  const first = [
+    ...releases.filter(({ lifecycle }) => lifecycle === "crds"),
+    ...releases.filter(({ cni }) => cni),
+  ];
+  for (const key of [...first.map(keyOf), ...[...byKey.keys()].sort()]) visit(key, []);
+  return [...sorted];
+}
+
+function findOrderProblems(release: Release, releases: readonly Release[]): Problem[] {
+  const file = `${release.folder}/release.yaml`;
+  const keys = releases.map(keyOf);
+  const problems: Problem[] = release.after
+    .filter((key) => !keys.includes(key))
+    .map((key) => ({
+      path: `${file}: after`,
+      value: key,
+      repair: `is not a release of this stack${didYouMean(key, keys)}`,
+    }));
+
+  const cni = releases.find((each) => each.cni);
+  if (release.cni && cni && cni !== release)
+    problems.push({ path: `${file}: cni`, repair: `${keyOf(cni)} is already the CNI` });
+  if (release.lifecycle === "crds" && (release.cni || release.after.length > 0))
+    problems.push({ path: file, repair: "CRDs are created first. Remove cni and after" });
+  return problems;
+}

@@ -1,0 +1,128 @@
+/** The CRDs of charts: created ahead of Flux's install, or upgraded with a managed release. */
+import { parse } from "yaml";
+import type { HelmTemplate } from "../../clients/helm-charts.ts";
+import type { KubernetesObject } from "../../config/app-types.ts";
+import { orUnknown, retryIfAny } from "../wait.ts";
+import { type ApiContext, type ApiReader, waitForApi } from "./api.ts";
+import { createIfAbsent, isDefinition, type ResourceList } from "./objects.ts";
+import type { AppsContext, BootstrapRelease } from "./releases.ts";
+import { listRevisionsAnywhere, type ReleaseRef } from "./revisions.ts";
+
+type Renderable = Omit<HelmTemplate, "kubernetesVersion" | "apiVersions">;
+
+const crdPath = (name: string) => `/apis/apiextensions.k8s.io/v1/customresourcedefinitions/${name}`;
+
+/** A ConfigMap lists a release's CRDs, so that a preview can check them without the chart. */
+const inventoryName = ({ name }: ReleaseRef) => `phoebe-crds-${name}`;
+const inventoryPath = (release: ReleaseRef) =>
+  `/api/v1/namespaces/${release.namespace}/configmaps/${inventoryName(release)}`;
+
+/** Whether a `lifecycle: crds` release has work. Once it is installed, its CRDs are Flux's. */
+export async function needsCrds(api: ApiReader, release: ReleaseRef): Promise<boolean> {
+  if ((await listRevisionsAnywhere(api, release)).length > 0) return false;
+  const inventory = await api.find<{ data?: Record<string, string> }>(inventoryPath(release));
+  if (!inventory) return true;
+  const names = Object.keys(inventory.data ?? {});
+  return (await Promise.all(names.map((name) => api.find(crdPath(name))))).includes(undefined);
+}
+
+/** Creates a chart's missing CRDs, from `crds/`, subcharts and templates. Returns how many. */
+export async function createCrds(context: AppsContext, release: BootstrapRelease): Promise<number> {
+  if (!(await waitForApi(context, "the list of CRDs", () => needsCrds(context.api, release))))
+    return 0;
+
+  const chart = await context.fetchChart(release.chart);
+  const rendered = await renderCrds(context, { ...release, chart });
+  if (rendered.length === 0)
+    context.log(`warning: with these values, the chart ${release.chart.chart} has no CRDs`);
+  const crds = rendered.map(({ crd, isTemplate }) => (isTemplate ? ownedBy(release, crd) : crd));
+  const created = await createIfAbsent(context, crds);
+  await waitUntilEstablished(context, crds);
+
+  await apply(context, inventoryPath(release), {
+    apiVersion: "v1",
+    kind: "ConfigMap",
+    metadata: { name: inventoryName(release) },
+    data: Object.fromEntries(crds.map(({ metadata }) => [metadata.name, ""])),
+  });
+  return created;
+}
+
+/**
+ * Applies the `crds/` of a chart and its enabled subcharts, which Helm never upgrades.
+ *
+ * @see https://helm.sh/docs/chart_best_practices/custom_resource_definitions/
+ */
+export async function upgradeCrds(context: AppsContext, release: Renderable): Promise<void> {
+  if (!(await context.helm.hasCrdFiles(release.chart))) return;
+  const rendered = await renderCrds(context, release);
+  const crds = rendered.filter(({ isTemplate }) => !isTemplate).map(({ crd }) => crd);
+  for (const crd of crds) await apply(context, crdPath(crd.metadata.name), crd);
+  await waitUntilEstablished(context, crds);
+}
+
+async function renderCrds(context: AppsContext, release: Renderable) {
+  const cluster = await waitForApi(context, "API discovery", () => readCapabilities(context.api));
+  const output = await context.helm.renderChart({ ...release, ...cluster });
+
+  // Helm names the source once for each file in crds/, which may hold several documents.
+  return output.split(/^(?=# Source: )/m).flatMap((file) => {
+    const isTemplate = !/^# Source: [^/\n]+\/(charts\/[^/\n]+\/)*crds\//.test(file);
+    return file
+      .split(/^---(?=\s)/m)
+      .filter((document) => document.includes("CustomResourceDefinition"))
+      .map((text) => parse(text, { uniqueKeys: false, merge: true, prettyErrors: false }))
+      .flatMap((object): KubernetesObject[] => object?.items ?? [object ?? {}])
+      .filter(isDefinition)
+      .map((crd) => ({ crd, isTemplate }));
+  });
+}
+
+async function readCapabilities(api: ApiReader) {
+  const [{ gitVersion }, { groups }] = await Promise.all([
+    api.get<{ gitVersion: string }>("/version"),
+    api.get<{ groups: { versions: { groupVersion: string }[] }[] }>("/apis"),
+  ]);
+  const lists = groups
+    .flatMap(({ versions }) => versions)
+    .map(async ({ groupVersion }) => {
+      // Like Helm, tolerate an aggregated API whose server is down.
+      const list = await orUnknown(api.get<ResourceList>(`/apis/${groupVersion}`));
+      const kinds = (list?.resources ?? []).map(({ kind }) => `${groupVersion}/${kind}`);
+      return [groupVersion, ...new Set(kinds)];
+    });
+  return { kubernetesVersion: gitVersion, apiVersions: (await Promise.all(lists)).flat() };
+}
+
+/** Without this metadata, Helm would later refuse to install over the CRD. */
+function ownedBy({ namespace, name }: ReleaseRef, crd: KubernetesObject): KubernetesObject {
+  const labels = { ...crd.metadata.labels, "app.kubernetes.io/managed-by": "Helm" };
+  const annotations = {
+    ...crd.metadata.annotations,
+    "meta.helm.sh/release-name": name,
+    "meta.helm.sh/release-namespace": namespace,
+  };
+  return { ...crd, metadata: { ...crd.metadata, labels, annotations } };
+}
+
+function apply(context: ApiContext, path: string, body: KubernetesObject): Promise<unknown> {
+  return waitForApi(context, `${body.kind} ${body.metadata.name}`, () =>
+    context.api.request(`${path}?fieldManager=phoebe&force=true`, {
+      method: "PATCH",
+      patchType: "apply-patch+yaml",
+      body,
+      timeout: 60_000,
+    }),
+  );
+}
+
+async function waitUntilEstablished(context: ApiContext, crds: readonly KubernetesObject[]) {
+  type Crd = { status?: { conditions?: { type: string; status: string }[] } };
+  for (const { metadata } of crds) {
+    await waitForApi(context, `the CRD ${metadata.name}`, async () => {
+      const { status } = await context.api.get<Crd>(crdPath(metadata.name));
+      const condition = status?.conditions?.find(({ type }) => type === "Established");
+      retryIfAny(condition?.status === "True" ? [] : ["it is not established"]);
+    });
+  }
+}
