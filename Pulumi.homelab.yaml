@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=./phoebe.schema.json
 config:
   phoebe:clusterName: homelab
-  # A virtual IP that one of the three holds, and another when that one is gone: stacks/homelab/patches/controller/vip.yaml
+  # A virtual IP, defined in stacks/homelab/patches/controller/vip.yaml.
   phoebe:endpoint: https://192.168.1.100:6443
   phoebe:talosVersion: v1.14.7
   phoebe:talosContract: v1.14
@@ -23,7 +23,7 @@ config:
       arch: arm64
       installDisk: /dev/vda
       schematic: stacks/homelab/schematics/m1.yaml
-  # All three are workers too.
+  # The control plane nodes also run workloads.
   phoebe:allowSchedulingOnControlPlanes: true
   phoebe:secrets: stacks/homelab/references.yaml
   phoebe:patches: stacks/homelab/patches

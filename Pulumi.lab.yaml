@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=./phoebe.schema.json
 config:
   phoebe:clusterName: lab
-  # A virtual IP that Talos keeps on one of the control plane nodes: stacks/lab/patches/controller/vip.yaml
+  # A virtual IP, defined in stacks/lab/patches/controller/vip.yaml.
   phoebe:endpoint: https://10.90.0.10:6443
   phoebe:talosVersion: v1.14.7
   phoebe:talosContract: v1.14
@@ -11,7 +11,7 @@ config:
     - { hostname: lab-k-ctrl-02, role: controlplane, address: 10.90.0.12, installDisk: /dev/sda }
     - { hostname: lab-k-ctrl-03, role: controlplane, address: 10.90.0.13, installDisk: /dev/sda }
     - { hostname: lab-k-work-01, role: worker, address: 10.90.0.21, installDisk: /dev/sda }
-  # `npm run lab` makes secrets of its own in the place of these.
+  # The lab ignores this file and generates throwaway secrets.
   phoebe:secrets: stacks/lab/talsecret.yaml
   phoebe:patches: stacks/lab/patches
   phoebe:schematic: stacks/lab/schematic.yaml

@@ -1,7 +1,8 @@
 # yaml-language-server: $schema=./phoebe.schema.json
 config:
   phoebe:clusterName: phoebe
-  # Held by Cilium: it answers once that runs and the router knows the way. Both stand in stacks/phoebe/apps/kube-system/cilium/after/endpoint.yaml
+  # A LoadBalancer Service, which needs Cilium and a route on your router. See
+  # stacks/phoebe/apps/kube-system/cilium/after/endpoint.yaml.
   phoebe:endpoint: https://10.80.0.8:6443
   phoebe:talosVersion: v1.14.7
   phoebe:talosContract: v1.13

@@ -1,4 +1,5 @@
-# What Image Factory builds phoebe's installer from. Two of the kernel arguments give up security for speed: this is a home lab.
+# The Image Factory schematic of the stack `phoebe`. It is for a home lab: mitigations=off and
+# security=none trade security for speed.
 customization:
   extraKernelArgs:
     - amd_iommu=on # PCI passthrough

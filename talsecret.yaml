@@ -1,5 +1,5 @@
-# phoebe's secrets, as `talosctl gen secrets` writes them. Each value is kept in 1Password under its reference.
-# `phoebe secrets check --stack phoebe` says whether they can be read.
+# The output of `talosctl gen secrets`, with each value replaced by a 1Password reference.
+# To verify the references, run `phoebe secrets check --stack phoebe`.
 cluster:
   id: op://homelab/phoebe-talos/cluster.id
   secret: op://homelab/phoebe-talos/cluster.secret

@@ -69,6 +69,10 @@ function defineInit(program: PhoebeCommand): void {
       "a machine's install disk, which pulumi up erases: a serial number, WWID or device (repeatable)",
       collectPairs,
     )
+    .option(
+      "--addresses <addresses>",
+      "static IP addresses in the machines' order, separated by commas (default: dhcp)",
+    )
     .option("--vip <address>", "an unused IP address for the control plane nodes to share")
     .option("--secrets <file>", "use this secrets file instead of generating one")
     .example("phoebe init 192.168.1.0/24")

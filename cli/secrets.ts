@@ -4,7 +4,7 @@ import { dirname, resolve } from "node:path";
 import type { ItemCategory, ItemFieldType } from "@1password/sdk";
 import { Document } from "yaml";
 import { parseWith, UserError } from "../config/errors.ts";
-import { asking, connect } from "../config/onepassword.ts";
+import { callSdk, connect } from "../config/onepassword.ts";
 import { generateSecrets } from "../config/render.ts";
 import { type Bundle, bundleSchema, bundleValues } from "../config/secrets.ts";
 import { newestTalos } from "../config/versions.ts";
@@ -60,7 +60,7 @@ function readBundle(file: string): Bundle {
 
 async function createItem(vault: string, item: string, bundle: Bundle): Promise<void> {
   const client = await connect();
-  const found = (await asking(() => client.vaults.list())).filter(
+  const found = (await callSdk(() => client.vaults.list())).filter(
     ({ id, title }) => id === vault || title === vault,
   );
   const [{ id: vaultId } = { id: "" }] = found;
@@ -70,7 +70,7 @@ async function createItem(vault: string, item: string, bundle: Bundle): Promise<
         ? `This account sees no vault ${vault}.`
         : `Several vaults are called ${vault}: use the ID.`,
     );
-  if ((await asking(() => client.items.list(vaultId))).some(({ title }) => title === item)) {
+  if ((await callSdk(() => client.items.list(vaultId))).some(({ title }) => title === item)) {
     throw new UserError(
       `op://${vault}/${item} is there already, and is not overwritten: a cluster may run with it.`,
     );
@@ -81,7 +81,7 @@ async function createItem(vault: string, item: string, bundle: Bundle): Promise<
     value,
     fieldType: "Concealed" as ItemFieldType,
   }));
-  await asking(() =>
+  await callSdk(() =>
     client.items.create({ vaultId, title: item, category: "SecureNote" as ItemCategory, fields }),
   );
 }

@@ -21,3 +21,7 @@ if (!process.features.typescript) {
 }
 // Compiled code is kept between runs, which halves the time that Node.js takes to start.
 module.enableCompileCache(join(import.meta.dirname, "../node_modules/.cache/node"));
+
+// Unlike Go, the gRPC library of Pulumi's SDK applies https_proxy to loopback addresses too. It
+// would send the unencrypted connection to the engine, with its secrets, to the proxy.
+process.env.no_grpc_proxy = `127.0.0.1,${process.env.no_grpc_proxy ?? process.env.no_proxy ?? ""}`;

@@ -1,100 +1,113 @@
-/**
- * What a running cluster cannot change, although Talos takes any change of it without a word. Some of it was decided
- * when the cluster was made, some follows from something else.
- */
+/** Settings that Talos lets you change, but whose change breaks a running cluster. */
 import { isDeepStrictEqual } from "node:util";
+import { normalizeAddress } from "../clients/address.ts";
 import { documentsIn } from "./machine-config.ts";
 import type { Role } from "./schema.ts";
 import { textsIn, valueAt as valueIn } from "./yaml.ts";
 
-interface Setting {
-  /** Where it stands in a machine config: up to contract v1.13, and from v1.14 on. */
-  readonly at: readonly string[];
-  readonly why: string;
-  /** Its value is not shown. */
-  readonly secret?: true;
-  /** To have none is a value, too. */
-  readonly orNone?: true;
-}
-
-const volumes = ["STATE", "EPHEMERAL"].map(
-  (label): Setting => ({
-    at: [
-      `machine.systemDiskEncryption.${label.toLowerCase()}.provider`,
-      `VolumeConfig ${label}.encryption.provider`,
-    ],
-    why: `the partition ${label} is encrypted, or not, when it is made, and Talos would not start with another. Remove the node, and add it again`,
-    orNone: true,
-  }),
-);
-
-export const keepsRole =
-  "a node keeps its role. To give it another one, take its entry out of the stack file, run pulumi up, then phoebe remove-node <hostname> --reset, and " +
-  "add it again";
-
-const settings: readonly Setting[] = [
-  { at: ["machine.type"], why: keepsRole },
-  {
-    at: ["machine.network.hostname", "HostnameConfig.hostname"],
-    why: "a node keeps its name: Kubernetes and etcd know it by that",
-  },
-  {
-    at: ["cluster.network.podSubnets", "KubeNetworkConfig.podSubnets"],
-    why: "pods keep their subnet: each node has a part of it, and with another one no pod could be made",
-  },
-  {
-    at: ["cluster.network.serviceSubnets", "KubeNetworkConfig.serviceSubnets"],
-    why: "Services keep their subnet: the Service kubernetes has an address of it, at which pods reach the API",
-  },
-  {
-    at: ["cluster.network.dnsDomain", "KubeNetworkConfig.dnsDomain"],
-    why: "Services keep their domain: what runs would no longer find them",
-  },
-  ...["node-cidr-mask-size", "node-cidr-mask-size-ipv4", "node-cidr-mask-size-ipv6"].map(
-    (flag): Setting => {
-      const of = `extraArgs.${flag}`;
-      return {
-        at: [`cluster.controllerManager.${of}`, `KubeControllerManagerConfig.${of}`],
-        why: "nodes keep the size of their subnets",
-        orNone: true,
-      };
-    },
-  ),
-  {
-    at: ["cluster.apiServer.extraArgs.etcd-prefix", "KubeAPIServerConfig.extraArgs.etcd-prefix"],
-    why: "Kubernetes keeps its place in etcd: at another one it would find itself empty",
-    orNone: true,
-  },
-  {
-    at: ["cluster.id", "DiscoveryIdentityConfig.clusterID"],
-    why: "the cluster keeps its ID, by which its nodes find each other. Are these the cluster's own secrets?",
-  },
-  ...[
-    ["machine.ca.crt"],
-    ["cluster.ca.crt", "KubeAPIServerCAConfig.issuingCA.cert"],
-    ["cluster.aggregatorCA.crt", "KubeAggregatorCAConfig.issuingCA.cert"],
-    ["cluster.etcd.ca.crt"],
-  ].map(
-    (at): Setting => ({
-      at,
-      why: `${at[0]?.slice(0, -4)} signs the certificates of all that runs. Are these the cluster's own secrets? To change it: docs/security.md#a-leaked-credential`,
-      secret: true,
-    }),
-  ),
-  {
-    at: ["cluster.serviceAccount.key", "KubeServiceAccountConfig.issuer.privateKey"],
-    why: "the key of service accounts signs the tokens of all pods. Are these the cluster's own secrets?",
-    secret: true,
-  },
-  ...volumes,
-];
-
 type Documents = ReadonlyMap<string, unknown>;
 
-/** What stands at one of the places. A place begins with a document's kind, and its name where there are several. */
-export function valueAt(documents: Documents, places: readonly string[]): unknown {
-  for (const place of places) {
-    const [first = "", ...rest] = place.split(".");
+interface ImmutableSetting {
+  /** Its path in the v1alpha1 document, and in the document that replaces that. */
+  readonly paths: readonly string[];
+  readonly reason: string;
+  /** Messages must not show the value. */
+  readonly secret?: true;
+  /** Setting or unsetting it is also a change. */
+  readonly optional?: true;
+}
+
+/** The refusal of a role change, with the steps to take instead. */
+export const roleChangeRefusal =
+  "a node's role cannot change. Remove its entry from the stack file, run pulumi up and " +
+  "phoebe remove-node <hostname> --reset, and then add it again";
+
+const secretsHint = "Check that phoebe:secrets names this cluster's secrets";
+
+const nodeMaskFlag = (flag: string): ImmutableSetting => ({
+  paths: [
+    `cluster.controllerManager.extraArgs.${flag}`,
+    `KubeControllerManagerConfig.extraArgs.${flag}`,
+  ],
+  reason: `${flag} cannot change, because the nodes' pod CIDRs are already allocated`,
+  optional: true,
+});
+
+const certificateAuthority = (name: string, ...paths: string[]): ImmutableSetting => ({
+  paths,
+  reason:
+    `the ${name} CA differs from the running one. ${secretsHint}. ` +
+    "To rotate it, see docs/security.md#a-leaked-credential",
+  secret: true,
+});
+
+const volumeEncryption = (label: string): ImmutableSetting => ({
+  paths: [
+    `machine.systemDiskEncryption.${label.toLowerCase()}.provider`,
+    `VolumeConfig ${label}.encryption.provider`,
+  ],
+  reason:
+    `the encryption of ${label} cannot change, because Talos could not mount the existing ` +
+    "partition. Remove the node and add it again",
+  optional: true,
+});
+
+const immutableSettings: readonly ImmutableSetting[] = [
+  { paths: ["machine.type"], reason: roleChangeRefusal },
+  {
+    paths: ["machine.network.hostname", "HostnameConfig.hostname"],
+    reason: "the hostname cannot change, because it identifies the node in Kubernetes and etcd",
+  },
+  {
+    paths: ["cluster.network.podSubnets", "KubeNetworkConfig.podSubnets"],
+    reason: "the pod subnets cannot change, because the nodes' pod CIDRs are allocated from them",
+  },
+  {
+    paths: ["cluster.network.serviceSubnets", "KubeNetworkConfig.serviceSubnets"],
+    reason: "the Service subnets cannot change, because pods reach the API at an address in them",
+  },
+  {
+    paths: ["cluster.network.dnsDomain", "KubeNetworkConfig.dnsDomain"],
+    reason: "the DNS domain cannot change, because running pods could no longer resolve Services",
+  },
+  nodeMaskFlag("node-cidr-mask-size"),
+  nodeMaskFlag("node-cidr-mask-size-ipv4"),
+  nodeMaskFlag("node-cidr-mask-size-ipv6"),
+  {
+    paths: ["cluster.apiServer.extraArgs.etcd-prefix", "KubeAPIServerConfig.extraArgs.etcd-prefix"],
+    reason: "etcd-prefix cannot change, because Kubernetes would find none of its objects",
+    optional: true,
+  },
+  {
+    paths: ["cluster.id", "DiscoveryIdentityConfig.clusterID"],
+    reason: `the cluster ID cannot change, because node discovery uses it. ${secretsHint}`,
+  },
+  certificateAuthority("Talos API", "machine.ca.crt"),
+  certificateAuthority("Kubernetes", "cluster.ca.crt", "KubeAPIServerCAConfig.issuingCA.cert"),
+  certificateAuthority(
+    "aggregator",
+    "cluster.aggregatorCA.crt",
+    "KubeAggregatorCAConfig.issuingCA.cert",
+  ),
+  certificateAuthority("etcd", "cluster.etcd.ca.crt"),
+  {
+    paths: ["cluster.serviceAccount.key", "KubeServiceAccountConfig.issuer.privateKey"],
+    reason: `the service account key cannot change: it signed every pod's token. ${secretsHint}`,
+    secret: true,
+  },
+  volumeEncryption("STATE"),
+  volumeEncryption("EPHEMERAL"),
+];
+
+/**
+ * Returns the value at the first of several dotted paths that is set in a machine config.
+ *
+ * @param paths - Each is in the v1alpha1 document (`machine.type`), or starts with a document's
+ *   kind and optional name (`VolumeConfig STATE.encryption`).
+ */
+export function valueAt(documents: Documents, paths: readonly string[]): unknown {
+  for (const path of paths) {
+    const [first = "", ...rest] = path.split(".");
     const isDocument = /^[A-Z]/.test(first);
     const value = isDocument
       ? valueIn(documents.get(first), ...rest)
@@ -104,84 +117,94 @@ export function valueAt(documents: Documents, places: readonly string[]): unknow
   return undefined;
 }
 
-const textOf = (value: unknown) => (value === undefined ? "none" : [value].flat().join(", "));
-
 /**
- * Why a running node cannot get another machine config, one sentence for each setting.
- * `fileWith` names the file that a value stands in, where that is known.
+ * Returns one refusal for each immutable setting in which two machine configs differ.
+ *
+ * @param options.fileWith - Names the patch that contains a value, for the messages.
  */
-export function unchangeable(
-  before: string,
-  after: string,
-  { fileWith = () => undefined }: { fileWith?: (value: string) => string | undefined } = {},
+export function findImmutableChanges(
+  active: string,
+  declared: string,
+  { fileWith }: { fileWith?: (value: string) => string | undefined } = {},
 ): string[] {
-  const [old, wanted] = [documentsIn(before), documentsIn(after)];
-  const problems = settings.flatMap(({ at, why, secret, orNone }) => {
-    const [is, declared] = [valueAt(old, at), valueAt(wanted, at)];
-    if (
-      isDeepStrictEqual(is, declared) ||
-      (!orNone && (is === undefined || declared === undefined))
-    )
-      return [];
-    if (secret) return [why];
-    const file = fileWith(textOf([declared].flat()[0]));
-    return [
-      `${why}. It is ${textOf(is)}, and ${textOf(declared)} is declared${file ? ` in ${file}` : ""}`,
-    ];
+  const [before, after] = [documentsIn(active), documentsIn(declared)];
+  const refusals = immutableSettings.flatMap(({ paths, reason, secret, optional }) => {
+    const [from, to] = [valueAt(before, paths), valueAt(after, paths)];
+    if (isDeepStrictEqual(normalizeSubnets(from), normalizeSubnets(to))) return [];
+    if (!optional && (from === undefined || to === undefined)) return [];
+    if (secret) return [reason];
+
+    const file = fileWith?.(formatValue([to].flat()[0]));
+    const source = file ? ` in ${file}` : "";
+    return [`${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}`];
   });
-  return [...problems, ...lostKey(old, after), ...lostIssuer(old, wanted)];
+  return [...refusals, ...checkEncryptionKey(before, declared), ...checkIssuer(before, after)];
 }
 
-/** The key by which Kubernetes encrypts its Secrets. Beside a new one the old one does its service. */
-function lostKey(before: Documents, after: string): string[] {
-  const places = [
+const formatValue = (value: unknown = "none") => [value].flat().join(", ");
+
+/** Another spelling of an IPv6 subnet is not a change. */
+function normalizeSubnets(value: unknown): unknown {
+  if (!Array.isArray(value)) return value;
+  return value.map((subnet) => String(subnet).replace(/^[^/]+/, normalizeAddress));
+}
+
+/** The key that currently encrypts Secrets in etcd must remain, at least as a secondary key. */
+function checkEncryptionKey(before: Documents, declared: string): string[] {
+  const paths = [
     "cluster.secretboxEncryptionSecret",
     "cluster.aescbcEncryptionSecret",
     "KubeEtcdEncryptionConfig.config",
   ];
-  const [key] = places
-    .flatMap((place) => textsIn(valueAt(before, [place])))
-    .filter((text) => /^[\w+/]{43}=$/.test(text));
-  if (!key || after.includes(key) || !/secretbox|aescbc/.test(after)) return [];
+  const primaryKey = paths
+    .flatMap((path) => textsIn(valueAt(before, [path])))
+    .find((text) => /^[\w+/]{43}=$/.test(text)); // 32 bytes in base64
+  if (!primaryKey || declared.includes(primaryKey) || !/secretbox|aescbc/.test(declared)) return [];
   return [
-    "Kubernetes has encrypted its Secrets by the old key, and could read none of them. To change it: docs/runbook.md#another-encryption-key",
+    "Secrets are encrypted with a key that is no longer declared, and would become unreadable. " +
+      "To rotate it, see docs/runbook.md#another-encryption-key",
   ];
 }
 
-/** Whether a machine config is of contract v1.14 or newer, in which each setting has a document of its own. */
+/** The issuer of service account tokens defaults to the endpoint, and so changes with it. */
+function checkIssuer(before: Documents, after: Documents): string[] {
+  if (valueAt(after, ["machine.type"]) === "worker") return [];
+  const [issuer] = issuersIn(before);
+  const accepted = issuersIn(after);
+  if (!issuer || accepted.length === 0 || accepted.includes(issuer)) return [];
+
+  const patch = after.has("KubeServiceAccountConfig")
+    ? "{apiVersion: v1alpha1, kind: KubeServiceAccountConfig, " +
+      `accepted: {issuers: ["${issuer}"], audiences: ["${issuer}"]}}`
+    : "cluster: {apiServer: {extraArgs: " +
+      `{service-account-issuer: "${issuer}", api-audiences: "${issuer}"}}}`;
+  return [
+    `the tokens of all pods were issued by ${issuer}, and would be rejected. ` +
+      `Add this patch for the control plane: ${patch}`,
+  ];
+}
+
+/** Returns the issuer of new tokens, followed by the other accepted issuers. */
+function issuersIn(documents: Documents): string[] {
+  const current = valueAt(documents, [
+    "cluster.apiServer.extraArgs.service-account-issuer",
+    "KubeServiceAccountConfig.issuer.issuerURL",
+    "cluster.controlPlane.endpoint",
+  ]);
+  return textsIn([current, valueAt(documents, ["KubeServiceAccountConfig.accepted.issuers"])]);
+}
+
+/** Whether a machine config uses the Kubernetes documents that Talos 1.14 introduced. */
 export const hasNewForm = (machineConfig: string) =>
   documentsIn(machineConfig).has("KubeClusterConfig");
 
+/** Returns a machine config's role. The legacy type `init` counts as control plane. */
 export const roleIn = (machineConfig: string): Role =>
   valueAt(documentsIn(machineConfig), ["machine.type"]) === "worker" ? "worker" : "controlplane";
 
+/** Returns the URL of the Kubernetes API in a machine config. */
 export const endpointIn = (machineConfig: string) =>
   valueAt(documentsIn(machineConfig), [
     "cluster.controlPlane.endpoint",
     "KubeClusterConfig.endpoint",
   ]) as string | undefined;
-
-/** Every token says who issued it, and that is the endpoint unless something else is said. */
-function lostIssuer(before: Documents, after: Documents): string[] {
-  const issuersIn = (documents: Documents) => {
-    const said = valueAt(documents, ["cluster.apiServer.extraArgs.service-account-issuer"]);
-    const own =
-      said ??
-      valueAt(documents, [
-        "KubeServiceAccountConfig.issuer.issuerURL",
-        "cluster.controlPlane.endpoint",
-      ]);
-    return [own, valueAt(documents, ["KubeServiceAccountConfig.accepted.issuers"])]
-      .flat()
-      .filter((issuer) => typeof issuer === "string");
-  };
-  if (valueAt(after, ["machine.type"]) === "worker") return []; // it runs no API server
-  const [old] = issuersIn(before);
-  if (!old || issuersIn(after).length === 0 || issuersIn(after).includes(old)) return [];
-  const patch = after.has("KubeServiceAccountConfig")
-    ? `{apiVersion: v1alpha1, kind: KubeServiceAccountConfig, accepted: {issuers: ["${old}"], audiences: ["${old}"]}}`
-    : `cluster: {apiServer: {extraArgs: {service-account-issuer: "${old}", api-audiences: "${old}"}}}`;
-  return [
-    `the tokens of all pods were issued by ${old}, and would no longer be let in. Write into a patch for the control plane: ${patch}`,
-  ];
-}

@@ -1,12 +1,13 @@
-/** What `phoebe init` proposes for new machines, and the files of their stack. */
-import { Document, stringify } from "yaml";
+/** The defaults that `phoebe init` suggests, and the stack files that it generates. */
+import { Document, type Scalar, stringify, type YAMLMap } from "yaml";
+import { hostPort } from "../clients/address.ts";
 import { apiServerPort } from "../clients/credentials.ts";
 import type { Extension } from "./extensions.ts";
 import { projectRoot } from "./paths.ts";
 import { schemaComment } from "./project.ts";
 import { type Node, parseCluster, type Role } from "./schema.ts";
 
-/** A partition, or a disk as a whole. Talos knows the names of some filesystems. */
+/** Talos's DiscoveredVolume: a partition or a whole disk. `name` is the filesystem type. */
 export interface Volume {
   readonly id?: string;
   readonly type: string;
@@ -16,7 +17,7 @@ export interface Volume {
   readonly partition_label?: string;
 }
 
-/** A disk as Talos describes it, with what was found on it. */
+/** Talos's Disk resource, with the volumes on it. `size` is in bytes. */
 export interface Disk {
   readonly id: string;
   readonly dev_path: string;
@@ -32,28 +33,32 @@ export interface Disk {
   readonly volumes: readonly Volume[];
 }
 
+/** A machine in maintenance mode. */
 export interface Machine {
   readonly address: string;
-  /** The Talos that it booted. */
+  /** The Talos version that it booted. */
   readonly talosVersion: string;
-  /** The network that the address is in, such as 192.168.1.0/24. */
+  /** The address with its prefix length, such as 192.168.1.57/24. */
   readonly network: string;
+  /** The default gateway on that network, if there is one. */
+  readonly gateway?: string;
+  readonly nameservers: readonly string[];
   readonly arch: Node["arch"];
-  /** Its model, processor and memory, as far as it knows them. */
+  /** Its model, processor and memory, for display. */
   readonly title: string;
   readonly disks: readonly Disk[];
-  /** The MAC address of the network card that has the address. */
+  /** The MAC address of the interface that has `address`. */
   readonly mac: string;
   /** The schematic of the image that it booted. */
   readonly image: { customization?: { systemExtensions?: { officialExtensions?: string[] } } };
   readonly extensions: readonly Extension[];
 }
 
-/** Talos is on the disk that has this partition. */
+/** Whether Talos is installed on a disk. */
 export const hasTalos = ({ volumes }: Disk) =>
   volumes.some((volume) => volume.partition_label === "META");
 
-/** What would be lost if Talos were installed on a disk. */
+/** Names the partitions and filesystems that installing Talos on a disk would erase. */
 export function dataOn(disk: Disk): string[] {
   if (hasTalos(disk)) return [];
   return disk.volumes.flatMap(({ type, name, label, partition_label }) => {
@@ -62,49 +67,53 @@ export function dataOn(disk: Disk): string[] {
   });
 }
 
-/** etcd writes too much for hard disks and memory cards. */
+/** etcd needs lower write latency than hard disks and SD cards provide. */
 const isSlow = ({ rotational, transport }: Disk) => rotational || transport === "mmc";
 
-/** The disks that Talos may be installed on, best first: empty, fast, and no larger than needed. */
+/** The minimum and recommended disk sizes in Talos's system requirements, in bytes. */
+const minimumDiskSize = 10e9;
+const recommendedDiskSize = 100e9;
+
+function isInstallable({ transport, readonly, cdrom, size, volumes }: Disk): boolean {
+  const isInternal = Boolean(transport) && transport !== "usb";
+  const isBootMedium = volumes.some(({ label }) => label?.startsWith("TALOS_"));
+  return isInternal && !readonly && !cdrom && !isBootMedium && size >= minimumDiskSize;
+}
+
+/** Returns the possible install disks, best first: empty, fast, and no larger than needed. */
 export function installDisks(disks: readonly Disk[]): Disk[] {
-  // Where Talos finds itself on a disk it stays there, and is installed on no other.
-  const installed = disks.filter(hasTalos);
-  const isMedium = ({ volumes }: Disk) => volumes.some(({ label }) => label?.startsWith("TALOS_"));
-  const drawbacks = (disk: Disk) =>
-    [dataOn(disk).length > 0, isSlow(disk), disk.size < 100e9].map(Number).join("");
-  return (installed.length > 0 ? installed : disks)
-    .filter(
-      (disk) =>
-        disk.transport &&
-        disk.transport !== "usb" &&
-        !disk.readonly &&
-        !disk.cdrom &&
-        !isMedium(disk) &&
-        disk.size >= 10e9,
-    )
-    .sort((a, b) => Number(drawbacks(a)) - Number(drawbacks(b)) || a.size - b.size);
+  // If any disk has Talos, the installer does not run, whichever disk is declared.
+  const candidates = disks.some(hasTalos) ? disks.filter(hasTalos) : disks;
+  const penalty = (disk: Disk) =>
+    (dataOn(disk).length > 0 ? 4 : 0) +
+    (isSlow(disk) ? 2 : 0) +
+    (disk.size < recommendedDiskSize ? 1 : 0);
+  return candidates
+    .filter(isInstallable)
+    .sort((a, b) => penalty(a) - penalty(b) || a.size - b.size);
 }
 
-/** Names one disk, in whatever order Talos finds them. */
+/** Returns an `installDisk` value. It avoids device names, which can change between boots. */
 export function selectorOf(disk: Disk, disks: readonly Disk[]): string {
-  const isOwn = (key: "serial" | "wwid" | "bus_path") =>
-    disk[key] && !disks.some((other) => other !== disk && other[key] === disk[key]);
-  const own = (["serial", "wwid", "bus_path"] as const).find(isOwn);
-  return own ? `disk.${own} == ${JSON.stringify(disk[own])}` : disk.dev_path;
+  const uniqueKey = (["serial", "wwid", "bus_path"] as const).find(
+    (key) => disk[key] && !disks.some((other) => other !== disk && other[key] === disk[key]),
+  );
+  return uniqueKey ? `disk.${uniqueKey} == ${JSON.stringify(disk[uniqueKey])}` : disk.dev_path;
 }
 
-/** One control plane node, or three where there are as many machines: two are no safer than one. */
+/** Picks three control plane machines if possible, or else one. Fast disks are preferred. */
 export function controlPlaneOf<T extends Pick<Machine, "disks">>(machines: readonly T[]): T[] {
-  const suits = ({ disks }: T) =>
+  const hasFastDisk = ({ disks }: T) =>
     installDisks(disks)
       .slice(0, 1)
       .some((disk) => !isSlow(disk));
   const best = machines
-    .toSorted((a, b) => Number(suits(b)) - Number(suits(a)))
+    .toSorted((a, b) => Number(hasFastDisk(b)) - Number(hasFastDisk(a)))
     .slice(0, machines.length < 3 ? 1 : 3);
   return machines.filter((machine) => best.includes(machine));
 }
 
+/** The user's answers to `phoebe init`. */
 export interface NewStack {
   readonly name: string;
   readonly nodes: readonly {
@@ -112,81 +121,95 @@ export interface NewStack {
     readonly role: Role;
     readonly machine: Machine;
     readonly disk: Disk;
+    /** An address in the machine's network. Without one, the node keeps using DHCP. */
+    readonly staticAddress?: string;
   }[];
-  /** The address that several control plane nodes share. */
+  /** The control plane's virtual IP. */
   readonly vip: string | undefined;
   readonly versions: {
     readonly talosVersion: string;
     readonly talosContract: string;
     readonly kubernetesVersion: string;
   };
-  /** As in the stack file; undefined for talsecret.yaml in the stack's folder. */
+  /** An existing secrets file. The default is talsecret.yaml in the stack's directory. */
   readonly secrets: string | undefined;
 }
 
-/** The stack file, and the files of the stack's folder by their paths in it. */
+type NewNode = NewStack["nodes"][number];
+type FileEntry = [path: string, text: string];
+
+/**
+ * Generates a stack without writing it.
+ *
+ * @returns The text of the stack file, and the files of `stacks/<name>/` by relative path.
+ */
 export function filesOf(stack: NewStack): { stackFile: string; files: Map<string, string> } {
-  const { name, nodes, vip, versions, secrets } = stack;
-  const folder = `stacks/${name}`;
-  const schematics = nodes.map(({ machine }) => schematicFor(machine));
-  const alike = new Set(schematics).size === 1;
-  const schematicFile = (hostname: string) =>
-    alike ? "schematic.yaml" : `schematics/${hostname}.yaml`;
-  const endpoint = vip ?? nodes.find(({ role }) => role === "controlplane")?.machine.address;
-  const values = {
-    clusterName: name,
-    endpoint: `https://${endpoint}:${apiServerPort}`,
-    ...versions,
-    nodes: nodes.map(({ hostname, role, machine: { address, arch, disks }, disk }) => ({
-      ...{
-        hostname,
-        role,
-        address,
-        ...(arch === "arm64" ? { arch } : {}),
-        installDisk: selectorOf(disk, disks),
-      },
-      ...(alike ? {} : { schematic: `${folder}/${schematicFile(hostname)}` }),
-    })),
-    ...(nodes.every(({ role }) => role === "controlplane")
-      ? { allowSchedulingOnControlPlanes: true }
-      : {}),
-    secrets: secrets ?? `${folder}/talsecret.yaml`,
-    patches: `${folder}/patches`,
-    apps: `${folder}/apps`,
-    ...(alike ? { schematic: `${folder}/schematic.yaml` } : {}),
-  };
-  parseCluster(values);
-  const document = new Document({
-    config: Object.fromEntries(
-      Object.entries(values).map(([key, value]) => [`phoebe:${key}`, value]),
-    ),
-  });
-  for (const [index, { machine, disk }] of nodes.entries()) {
-    const at = (...path: string[]) =>
-      document.getIn(["config", "phoebe:nodes", index, ...path], true) as object;
-    Object.assign(at(), { commentBefore: ` ${machine.title}` });
-    Object.assign(at("installDisk"), { comment: ` ${describeDisk(disk)}` });
-  }
+  const isShared = new Set(stack.nodes.map(({ machine }) => schematicFor(machine))).size === 1;
+  const schematics = stack.nodes.map(
+    ({ hostname, machine }): FileEntry => [
+      isShared ? "schematic.yaml" : `schematics/${hostname}.yaml`,
+      schematicFor(machine),
+    ],
+  );
+  const settings = settingsOf(stack, isShared);
+  parseCluster(settings);
   return {
-    stackFile:
-      schemaComment(projectRoot, `Pulumi.${name}.yaml`, "phoebe") +
-      document.toString({ lineWidth: 0 }),
-    files: new Map([
-      ...nodes.map(
-        ({ hostname }, i) => [schematicFile(hostname), schematics[i]] as [string, string],
-      ),
-      ...patchesFor(stack),
-    ]),
+    stackFile: formatStackFile(settings, stack),
+    files: new Map([...schematics, ...patchesFor(stack)]),
   };
 }
 
-/** "Samsung SSD 980, 500 GB" */
+/** Undefined values are omitted from the stack file. */
+function settingsOf({ name, nodes, vip, versions, secrets }: NewStack, sharesSchematic: boolean) {
+  const folder = `stacks/${name}`;
+  const entries = nodes.map(({ hostname, role, machine, disk, staticAddress }) => {
+    const address = staticAddress ?? machine.address;
+    return {
+      hostname,
+      role,
+      address,
+      maintenanceAddress: address === machine.address ? undefined : machine.address,
+      arch: machine.arch === "amd64" ? undefined : machine.arch,
+      installDisk: selectorOf(disk, machine.disks),
+      schematic: sharesSchematic ? undefined : `${folder}/schematics/${hostname}.yaml`,
+    };
+  });
+  const controlPlane = entries.filter(({ role }) => role === "controlplane");
+  return {
+    clusterName: name,
+    endpoint: `https://${hostPort(vip ?? controlPlane[0]?.address ?? "", apiServerPort)}`,
+    ...versions,
+    nodes: entries,
+    // Explicit, so that adding a worker later does not taint the control plane.
+    allowSchedulingOnControlPlanes: controlPlane.length === nodes.length || undefined,
+    secrets: secrets ?? `${folder}/talsecret.yaml`,
+    patches: `${folder}/patches`,
+    apps: `${folder}/apps`,
+    schematic: sharesSchematic ? `${folder}/schematic.yaml` : undefined,
+  };
+}
+
+function formatStackFile(settings: object, { name, nodes }: NewStack): string {
+  const config = Object.entries(settings).map(([key, value]) => [`phoebe:${key}`, value]);
+  const document = new Document({ config: Object.fromEntries(config) });
+  for (const [index, { machine, disk }] of nodes.entries()) {
+    const entry = document.getIn(["config", "phoebe:nodes", index]) as YAMLMap;
+    entry.commentBefore = ` ${machine.title}`;
+    (entry.get("installDisk", true) as Scalar).comment = ` ${describeDisk(disk)}`;
+  }
+  return (
+    schemaComment(projectRoot, `Pulumi.${name}.yaml`, "phoebe") +
+    document.toString({ lineWidth: 0 })
+  );
+}
+
+/** Returns a description such as "Samsung SSD 980, 500 GB". */
 export function describeDisk({ model, size, transport }: Disk): string {
   const rounded = size < 1e12 ? `${Math.round(size / 1e9)} GB` : `${(size / 1e12).toFixed(1)} TB`;
   return [model, rounded, transport === "usb" && "USB"].filter(Boolean).join(", ");
 }
 
-/** The schematic of the image that the machine booted, since boards need its overlay, and the extensions. */
+/** Adds the suggested extensions to the booted image's schematic, which has the board's overlay. */
 function schematicFor({ image, extensions }: Machine): string {
   const chosen = image.customization?.systemExtensions?.officialExtensions ?? [];
   const names = [...new Set([...chosen, ...extensions.map(({ name }) => name)])];
@@ -202,50 +225,49 @@ function schematicFor({ image, extensions }: Machine): string {
   return document.toString({ lineWidth: 0 });
 }
 
-/** The Talos patches of a new cluster. Only this function knows how Talos's configuration looks. */
-function patchesFor({ nodes, vip }: NewStack): [path: string, text: string][] {
-  const patch = (path: string, comment: string, ...documents: object[]): [string, string] => {
-    const texts = documents.map((document) => stringify({ apiVersion: "v1alpha1", ...document }));
-    return [`patches/${path}.yaml`, `# ${comment}\n${texts.join("---\n")}`];
-  };
-  return [
-    ...nodes.map(({ hostname, machine: { mac } }) => {
-      const selector = { match: `mac(link.permanent_addr) == "${mac}"` };
-      return patch(`nodes/${hostname}/network`, "Other patches call the network card lan.", {
-        kind: "LinkAliasConfig",
-        name: "lan",
-        selector,
-      });
-    }),
-    ...nodes
-      .filter(({ machine }) => machine.extensions.some(({ name }) => name.includes("nvidia")))
-      .map(({ hostname }) =>
-        patch(
-          `nodes/${hostname}/gpu`,
-          "What NVIDIA's driver needs: docs.siderolabs.com, NVIDIA GPU.",
-          ...nvidia,
-        ),
-      ),
-    ...(vip
-      ? [
-          patch(
-            "controller/vip",
-            "The cluster's endpoint: one of the control plane nodes holds it.",
-            {
-              kind: "Layer2VIPConfig",
-              name: vip,
-              link: "lan",
-            },
-          ),
-        ]
-      : []),
-  ];
-}
+/** The alias of each node's interface, so that shared patches need no kernel names. */
+const linkName = "lan";
 
-const nvidia = [
+const nvidiaDocuments = [
   ...["nvidia", "nvidia_uvm", "nvidia_drm", "nvidia_modeset"].map((name) => ({
     kind: "KernelModuleConfig",
     name,
   })),
   { kind: "SysctlConfig", params: { "net.core.bpf_jit_harden": "1" } },
 ];
+
+function* patchesFor({ nodes, vip }: NewStack): Generator<FileEntry> {
+  for (const node of nodes) {
+    const folder = `nodes/${node.hostname}`;
+    const comment = `Other patches refer to this interface as ${linkName}.`;
+    yield patchFile(`${folder}/network`, comment, networkDocuments(node));
+    if (node.machine.extensions.some(({ name }) => name.includes("nvidia")))
+      yield patchFile(`${folder}/gpu`, "Required by the NVIDIA driver.", nvidiaDocuments);
+  }
+  if (vip) {
+    const document = { kind: "Layer2VIPConfig", name: vip, link: linkName };
+    yield patchFile("controller/vip", "The virtual IP of the cluster's endpoint.", [document]);
+  }
+}
+
+function networkDocuments({ machine, staticAddress }: NewNode): object[] {
+  const { mac, network, gateway, nameservers } = machine;
+  const selector = { match: `mac(link.permanent_addr) == "${mac}"` };
+  const alias = { kind: "LinkAliasConfig", name: linkName, selector };
+  if (!staticAddress) return [alias];
+
+  // Configuring a link turns DHCP off, so the lease's gateway and DNS servers become static too.
+  const link = {
+    kind: "LinkConfig",
+    name: linkName,
+    addresses: [{ address: `${staticAddress}/${network.split("/")[1]}` }],
+    routes: gateway ? [{ gateway }] : undefined,
+  };
+  const dns = { kind: "ResolverConfig", nameservers: nameservers.map((address) => ({ address })) };
+  return nameservers.length > 0 ? [alias, link, dns] : [alias, link];
+}
+
+function patchFile(name: string, comment: string, documents: readonly object[]): FileEntry {
+  const texts = documents.map((document) => stringify({ apiVersion: "v1alpha1", ...document }));
+  return [`patches/${name}.yaml`, `# ${comment}\n${texts.join("---\n")}`];
+}

@@ -1,28 +1,36 @@
+/** Reads secrets through the 1Password SDK, which is loaded only when it is needed. */
 import type { Client, ResolveReferenceError } from "@1password/sdk";
+import { httpFetch } from "../clients/http.ts";
+import { hasProxy } from "../clients/proxy.ts";
 import { UserError } from "./errors.ts";
 
-/** By their references. */
+/** For each secret reference: its value, or why it could not be resolved. */
 export type Answers = ReadonlyMap<string, { value: string } | { problem: string }>;
 
-/** Logs in with a service account's token, or through the 1Password app on this machine. */
+/**
+ * Signs in with a service account token, or through the 1Password desktop app.
+ *
+ * @throws {UserError} If neither is configured, or signing in fails.
+ */
 export async function connect(environment: NodeJS.ProcessEnv = process.env): Promise<Client> {
   const { OP_SERVICE_ACCOUNT_TOKEN: token, OP_ACCOUNT: account } = environment;
   if (!token && !account) {
     throw new UserError(
-      "1Password needs a login: set OP_SERVICE_ACCOUNT_TOKEN to a service account's token, or OP_ACCOUNT to the account's name in the 1Password app",
+      "1Password needs a login: set OP_SERVICE_ACCOUNT_TOKEN to a service account token, or " +
+        "OP_ACCOUNT to your account name in the desktop app",
     );
   }
   const { default: sdk } = await import("@1password/sdk");
-  const auth = token ?? new sdk.DesktopAuth(account as string);
-  return asking(() =>
+  const auth = token || new sdk.DesktopAuth(account as string);
+  return callSdk(() =>
     sdk.createClient({ auth, integrationName: "phoebe", integrationVersion: "1.0.0" }),
   );
 }
 
-/** Reads the values of references by one call: a personal plan has few reads a day. */
+/** Resolves `op://` references in one call, because 1Password limits the requests per day. */
 export async function read(references: string[]): Promise<Answers> {
   const client = await connect();
-  const { individualResponses } = await asking(() => client.secrets.resolveAll(references));
+  const { individualResponses } = await callSdk(() => client.secrets.resolveAll(references));
   const answers = new Map<string, { value: string } | { problem: string }>();
   for (const reference of references) {
     const { content, error } = individualResponses[reference] ?? {};
@@ -34,33 +42,43 @@ export async function read(references: string[]): Promise<Answers> {
 
 const reasons: Partial<Record<ResolveReferenceError["type"], string>> = {
   parsing:
-    "1Password cannot read this reference. Names with other characters than letters, digits, spaces, - _ and . are written by their IDs",
+    "is not a valid reference. Use the ID instead of a name that has characters other than " +
+    "letters, digits, spaces, -, _ and .",
   vaultNotFound: "there is no such vault, or this account may not read it",
-  tooManyVaults: "several vaults have this name: write the vault's ID",
+  tooManyVaults: "several vaults have this name: use the vault's ID",
   itemNotFound: "there is no such item in the vault",
-  tooManyItems: "several items have this name: write the item's ID",
+  tooManyItems: "several items have this name: use the item's ID",
   noMatchingSections: "there is no such section in the item",
   fieldNotFound: "there is no such field in the item",
   tooManyMatchingFields:
-    "several fields have this name: name the section too, or write the field's ID",
+    "several fields have this name: name the section too, or use the field's ID",
 };
 
-/** The SDK's own messages are left out: they may quote what was read. */
+/** The SDK's own messages are omitted, because they may quote a secret. */
 function reasonOf(error: ResolveReferenceError | undefined): string {
   return (
     (error && reasons[error.type]) ?? `1Password cannot read it${error ? ` (${error.type})` : ""}`
   );
 }
 
-/** A failed call as one sentence, without the token. */
-export async function asking<T>(call: () => Promise<T>): Promise<T> {
+/**
+ * Makes one SDK call, through the proxy if one is set. Calls must not overlap.
+ *
+ * @throws {UserError} With the first line of the SDK's error, and the token redacted.
+ */
+export async function callSdk<T>(call: () => Promise<T>): Promise<T> {
+  // The SDK's WebAssembly core calls the global fetch, and has no option for a proxy.
+  const originalFetch = globalThis.fetch;
+  if (hasProxy()) globalThis.fetch = httpFetch;
   try {
     return await call();
   } catch (error) {
-    const [said = ""] = String((error as Error).message ?? error).split("\n", 1);
+    const [reason = ""] = String((error as Error).message ?? error).split("\n", 1);
     const token = process.env.OP_SERVICE_ACCOUNT_TOKEN;
     throw new UserError(
-      `1Password could not be asked: ${token ? said.replaceAll(token, "…") : said}`,
+      `The 1Password request failed: ${token ? reason.replaceAll(token, "…") : reason}`,
     );
+  } finally {
+    globalThis.fetch = originalFetch;
   }
 }

@@ -1,23 +1,26 @@
+/** Finds feature gates, flags and APIs that the declared Kubernetes version has removed. */
 import type { KubernetesObject } from "./apps.ts";
 import { ConfigError, type Problem } from "./errors.ts";
+import { valueAt } from "./immutable.ts";
+import { documentsIn } from "./machine-config.ts";
 import type { Patch } from "./patches.ts";
 import table from "./removed.json" with { type: "json" };
 import { minorOf } from "./versions.ts";
-import { isMapping, parseDocuments } from "./yaml.ts";
 
 /**
- * What each minor version of Kubernetes no longer accepts, though the one before did: settings of feature gates, flags,
- * and versions of kinds, these with what has taken their place. `npm run generate:removed` adds the newest.
+ * What each Kubernetes minor version removed. `npm run generate:removed` updates the table.
+ * A key is a feature gate value (`SidecarContainers=true`), a flag (`kubelet --containerd`) or an
+ * API (`networking.k8s.io/v1beta1 ServiceCIDR`). Its value is the replacing apiVersion, if any.
  */
 const removed: Record<string, Record<string, string | null>> = table;
 
-/** The minor version that removed something, unless the declared one is older. */
+/** Returns the minor version that removed an entry, if `kubernetesVersion` is affected. */
 const removedIn = (name: string, kubernetesVersion: string) =>
   Object.keys(removed).find(
     (minor) => name in (removed[minor] ?? {}) && minorOf(minor) <= minorOf(kubernetesVersion),
   );
 
-/** The kinds, as `<apiVersion> <kind>`, that Kubernetes removed on the way from one version to another. */
+/** Returns the APIs that an upgrade removes, keyed by `<apiVersion> <kind>`. */
 export function removedKinds(
   from: string,
   to: string,
@@ -34,14 +37,14 @@ export function removedKinds(
   );
 }
 
-/** How a setting is written in a patch: without its program and its value. */
+/** Returns the bare name of a flag or feature gate, as it appears in a patch. */
 const keyOf = (setting: string) => setting.replace(/^.* --|=.*$/g, "");
 const removedKeys = [
   ...new Set(Object.values(removed).flatMap((names) => Object.keys(names).map(keyOf))),
 ];
 
-/** Where a machine config has flags and feature gates. From Talos 1.14 on each program can have a document of its own. */
-const places = {
+/** The machine config paths that hold flags or feature gates, and the component of each. */
+const componentsByPath = {
   "cluster.apiServer.extraArgs": "kube-apiserver",
   "cluster.controllerManager.extraArgs": "kube-controller-manager",
   "cluster.scheduler.extraArgs": "kube-scheduler",
@@ -54,7 +57,11 @@ const places = {
   "KubeletConfig.config.featureGates": "kubelet",
 };
 
-/** Refuses machine configs with which the declared Kubernetes would not start. */
+/**
+ * Checks machine configs for removed flags and feature gates. Both maps are keyed by hostname.
+ *
+ * @throws {ConfigError} Names each setting and the patch that contains it.
+ */
 export function checkSettings(
   kubernetesVersion: string,
   configs: ReadonlyMap<string, string>,
@@ -62,51 +69,48 @@ export function checkSettings(
 ): void {
   const problems = new Map<string, Problem>();
   for (const [hostname, config] of configs) {
-    // Parsing fifty configs in every preview would take a while.
+    // Parsing is slow, and most configs mention no removed setting.
     if (!removedKeys.some((key) => config.includes(key))) continue;
-    for (const [place, program, setting] of settingsIn(config)) {
-      const minor = removedIn(setting, kubernetesVersion);
+    for (const { path, component, name } of settingsIn(config)) {
+      const minor = removedIn(name, kubernetesVersion);
       if (!minor) continue;
-      const key = keyOf(setting);
-      const written = new RegExp(`^[^#\\n]*\\b${key}["']?\\s*[:=]`, "m");
       const file =
-        patches.get(hostname)?.findLast(({ text }) => written.test(text))?.file ??
-        `the machine config of ${hostname}`;
-      const repair = `Kubernetes ${minor} no longer accepts ${setting}: remove it, or ${program} does not start`;
-      problems.set(`${file} ${place} ${setting}`, { path: `${file}: ${place}`, repair });
+        findPatch(keyOf(name), patches.get(hostname)) ?? `the machine config of ${hostname}`;
+      const repair =
+        `Kubernetes ${minor} no longer accepts ${name}: ` +
+        `remove it, or ${component} does not start`;
+      problems.set(`${file} ${path} ${name}`, { path: `${file}: ${path}`, repair });
     }
   }
   if (problems.size > 0)
     throw new ConfigError(`Kubernetes ${kubernetesVersion}`, [...problems.values()]);
 }
 
-type Setting = readonly [place: string, program: string, setting: string];
-
-/** Settings as the table names them, such as `kubelet --cloud-config` and `SidecarContainers=true`. */
-function settingsIn(config: string): Setting[] {
-  return parseDocuments("the machine config", config).flatMap(({ content }) => {
-    const document =
-      isMapping(content) && typeof content.kind === "string"
-        ? { [content.kind]: content }
-        : content;
-    return Object.entries(places).flatMap(([place, program]) => {
-      const found = place
-        .split(".")
-        .reduce<unknown>((at, key) => (isMapping(at) ? at[key] : undefined), document);
-      return Object.entries(found ?? {}).flatMap(([key, value]): Setting[] => {
-        if (place.endsWith("featureGates")) return [[place, program, `${key}=${value}`]];
-        const gates = key === "feature-gates" ? String(value).split(",") : [];
-        return [`${program} --${key}`, ...gates].map((setting) => [
-          `${place}.${key}`,
-          program,
-          setting,
-        ]);
-      });
-    });
-  });
+/** Returns the file of the last patch that sets a key outside a comment. */
+function findPatch(key: string, patches: readonly Patch[] = []): string | undefined {
+  const assignment = new RegExp(`^[^#\\n]*\\b${key}["']?\\s*[:=]`, "m");
+  return patches.findLast(({ text }) => assignment.test(text))?.file;
 }
 
-/** Refuses objects of kinds that the declared Kubernetes does not serve in this version. */
+/** Lists a machine config's flags and feature gates. `name` has the format of the table's keys. */
+function settingsIn(config: string): { path: string; component: string; name: string }[] {
+  const documents = documentsIn(config);
+  return Object.entries(componentsByPath).flatMap(([path, component]) =>
+    Object.entries(valueAt(documents, [path]) ?? {}).flatMap(([key, value]) => {
+      if (path.endsWith("featureGates")) return [{ path, component, name: `${key}=${value}` }];
+      const gates = key === "feature-gates" ? String(value).split(",") : [];
+      const names = [`${component} --${key}`, ...gates];
+      return names.map((name) => ({ path: `${path}.${key}`, component, name }));
+    }),
+  );
+}
+
+/**
+ * Checks manifests for removed APIs.
+ *
+ * @param places - The file and line of each object.
+ * @throws {ConfigError} Names each object and the apiVersion to use instead.
+ */
 export function checkObjects(
   kubernetesVersion: string,
   places: ReadonlyMap<KubernetesObject, string>,
@@ -115,18 +119,18 @@ export function checkObjects(
     const minor = removedIn(`${apiVersion} ${kind}`, kubernetesVersion);
     if (!minor) return [];
     const successor = removed[minor]?.[`${apiVersion} ${kind}`];
-    const repair = successor
-      ? `use ${successor}`
-      : "nothing has taken its place, so remove the object";
+    const repair = successor ? `use ${successor}` : "it has no replacement, so remove the object";
     return [{ path, repair: `Kubernetes ${minor} removed ${kind} of ${apiVersion}: ${repair}` }];
   });
   if (problems.length > 0) throw new ConfigError(`Kubernetes ${kubernetesVersion}`, problems);
 }
 
-/** Of a Kubernetes that is newer than the table. */
+/** Warns if a Kubernetes version is too new for these checks. */
 export function versionWarnings(kubernetesVersion: string): Problem[] {
   const newest = Object.keys(removed).at(-1) ?? "";
   if (minorOf(kubernetesVersion) <= minorOf(newest)) return [];
-  const repair = `what came after ${newest} is not known here: see its release notes for feature gates, flags and APIs that it removed`;
+  const repair =
+    `is newer than ${newest}, so check its release notes for removed feature gates, flags ` +
+    "and APIs";
   return [{ path: "kubernetesVersion", repair }];
 }

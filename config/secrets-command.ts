@@ -7,7 +7,9 @@ const allowedVariable = "PHOEBE_ALLOWED_SECRETS_COMMAND";
 
 /**
  * Runs the command of `phoebe:secrets` without a shell, and returns its output.
- * CI pins the command by an environment variable, because a pull request can edit the stack file.
+ * CI pins the command in an environment variable, because a pull request can edit the stack file.
+ *
+ * @throws {ConfigError} If the command is not the pinned one, is not installed, or fails.
  */
 export function runSecretsCommand(root: string, command: readonly string[]): string {
   const failure = (repair: string) =>
@@ -27,7 +29,7 @@ export function runSecretsCommand(root: string, command: readonly string[]): str
   } catch (error) {
     const { code, stderr, status } = error as { code?: string; stderr?: string; status?: number };
     if (code === "ENOENT")
-      throw failure("was not found. Install it, and write each argument as a list item of its own");
+      throw failure("was not found. Install it, and write each argument as a separate list item");
     const reason = stderr?.trim().split("\n").at(-1) || "no error message";
     throw failure(`exited with ${status ?? code ?? "a signal"}: ${reason}`);
   }

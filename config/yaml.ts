@@ -12,7 +12,11 @@ import {
 } from "yaml";
 import { ConfigError, pathOf } from "./errors.ts";
 
-/** YAML as kubectl, Helm and Flux read it: version 1.1, but 12:30 and 2026-01-02 are texts. */
+/**
+ * The dialect of kubectl, Helm and Flux: YAML 1.1, except that 12:30 and 2026-01-02 are strings.
+ *
+ * @see https://github.com/kubernetes-sigs/yaml
+ */
 const kubernetesTags: (ScalarTag | "null" | "bool")[] = [
   "null",
   "bool",
@@ -30,9 +34,9 @@ const kubernetesTags: (ScalarTag | "null" | "bool")[] = [
       const [, sign, digits = ""] = /^([-+]?)(.*)$/.exec(text.replaceAll("_", "")) ?? [];
       const value = Number(digits.replace(/^0(?=[0-7]+$)/, "0o"));
       if (!Number.isFinite(value)) return text;
-      // Pulumi hands numbers on as floating-point ones.
+      // Pulumi passes all numbers as 64-bit floats.
       if (/^\d+$/.test(digits) && !Number.isSafeInteger(value))
-        onError("a number of so many digits would be rounded; put it in quotes");
+        onError("this integer is too large and would be rounded; quote it");
       return sign === "-" ? 0 - value : value;
     },
   },
@@ -40,7 +44,7 @@ const kubernetesTags: (ScalarTag | "null" | "bool")[] = [
     tag: "tag:yaml.org,2002:merge",
     default: "key",
     test: /^<<$/,
-    // Go replaces the keys that stand before `<<`; the package `yaml` keeps them.
+    // In Go, a merge overrides the keys that precede `<<`. The `yaml` package would keep them.
     resolve: () =>
       Object.assign(new YamlScalar(Symbol("<<")), {
         addToJSMap: ({ doc }: { doc: Document }, map: object, value: Node) => {
@@ -50,32 +54,43 @@ const kubernetesTags: (ScalarTag | "null" | "bool")[] = [
   },
 ];
 
-interface Reading {
-  /** An error does not quote the text. */
+interface ParseOptions {
+  /** Keeps the content out of error messages. */
   readonly secret?: boolean;
-  /** The text is for Kubernetes or Helm, not for Talos or Pulumi. */
+  /** Parses the dialect of Kubernetes and Helm instead of YAML 1.2. */
   readonly kubernetes?: boolean;
 }
 
-/** The value of one YAML document. */
-export function parseYaml(file: string, text: string, reading: Reading = {}): unknown {
-  const [document, second] = parseDocuments(file, text, reading);
+/**
+ * Parses a single YAML document. An empty one is undefined.
+ *
+ * @param file - The name to use in error messages.
+ * @throws {ConfigError} If the text is invalid or has several documents.
+ */
+export function parseYaml(file: string, text: string, options: ParseOptions = {}): unknown {
+  const [document, second] = parseDocuments(file, text, options);
   if (second)
     throw new ConfigError(file, [
-      { path: `line ${second.line}`, repair: "a second document begins here; this file holds one" },
+      { path: `line ${second.line}`, repair: "starts a second document; only one is allowed" },
     ]);
   return document?.content ?? undefined;
 }
 
-/** The documents of a text, each with the line on which it begins. */
+/**
+ * Parses a YAML stream. `line` is where a document starts, counted from 1.
+ *
+ * @throws {ConfigError} Lists the syntax errors by line.
+ */
 export function parseDocuments(
   file: string,
   text: string,
-  { secret, kubernetes }: Reading = {},
+  { secret, kubernetes }: ParseOptions = {},
 ): { line: number; content: unknown }[] {
   const lines = new LineCounter();
   const parsed = parseAllDocuments(text, {
-    ...{ lineCounter: lines, prettyErrors: false, logLevel: "silent" },
+    lineCounter: lines,
+    prettyErrors: false,
+    logLevel: "silent",
     ...(kubernetes
       ? { schema: "failsafe", customTags: kubernetesTags, resolveKnownTags: false }
       : { merge: true }),
@@ -94,17 +109,18 @@ export function parseDocuments(
       return { line, content: document.toJS({ maxAliasCount: 10_000 }) as unknown };
     } catch {
       throw new ConfigError(file, [
-        { path: `line ${line}`, repair: "has an alias that names nothing, or far too much" },
+        { path: `line ${line}`, repair: "has an undefined alias, or too many aliases" },
       ]);
     }
   });
 }
 
+/** Whether a parsed value is a mapping rather than a list or a scalar. */
 export function isMapping(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-/** A text in a YAML document, and where it stands. */
+/** A string in a YAML document, with its location. */
 export interface Scalar {
   readonly value: string;
   readonly line: number;
@@ -113,7 +129,11 @@ export interface Scalar {
   readonly isKey: boolean;
 }
 
-/** Replaces texts of YAML documents where they stand. Everything else stays as it was written. */
+/**
+ * Replaces strings in a YAML stream, preserving its comments and formatting.
+ *
+ * @param replace - Called for every string key and value. Returns undefined to keep it.
+ */
 export function replaceScalars(
   text: string,
   replace: (scalar: Scalar) => string | undefined,
@@ -126,17 +146,16 @@ export function replaceScalars(
         if (typeof value !== "string" || !range) return;
         const [start, end] = range;
         const isBlock = type === "BLOCK_FOLDED" || type === "BLOCK_LITERAL";
-        const path = () => pathTo(position, ancestors);
         const scalar = {
           value: isBlock ? value.trim() : value,
           line: lines.linePos(start).line,
           isKey: position === "key",
           get path() {
-            return path();
+            return pathTo(position, ancestors);
           },
         };
         const replacement = replace(scalar);
-        // Any JSON string is a YAML string on one line. A block's range takes the line break along.
+        // A JSON string is valid YAML. The range of a block scalar includes its final newline.
         if (replacement !== undefined)
           edits.push({
             start,
@@ -163,13 +182,12 @@ function pathTo(position: number | string | null, ancestors: readonly unknown[])
   return pathOf(path);
 }
 
-/** All texts in a value, however deep. */
-export const textsIn = (value: unknown): string[] =>
-  typeof value === "string"
-    ? [value]
-    : typeof value === "object" && value !== null
-      ? Object.values(value).flatMap(textsIn)
-      : [];
+/** Returns all string values in a tree, depth first. */
+export function textsIn(value: unknown): string[] {
+  if (typeof value === "string") return [value];
+  return typeof value === "object" && value !== null ? Object.values(value).flatMap(textsIn) : [];
+}
 
+/** Follows keys through nested mappings. Returns undefined if one is missing. */
 export const valueAt = (value: unknown, ...path: string[]): unknown =>
   path.reduce((inner, key) => (isMapping(inner) ? inner[key] : undefined), value);

@@ -1,6 +1,11 @@
 /** Plans one node. The program calls this for every node, and each step again for its own. */
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
-import { endpointIn, keepsRole, roleIn, unchangeable } from "../config/immutable.ts";
+import {
+  endpointIn,
+  findImmutableChanges,
+  roleChangeRefusal,
+  roleIn,
+} from "../config/immutable.ts";
 import { changesBetween, placesOf } from "../config/machine-config.ts";
 import { isOlder, minorOf, pairProblem, talosPathProblem } from "../config/versions.ts";
 import { checkFirstAddress, describeMove, findMoveRefusals } from "./addresses.ts";
@@ -326,11 +331,11 @@ function findConfigRefusals(
 ): string[] {
   if (found.active === node.machineConfig) return [];
   const role = roleIn(found.active);
-  if (role !== node.role) return [`it runs with the role ${role}, and ${keepsRole}`];
+  if (role !== node.role) return [`it runs with the role ${role}, and ${roleChangeRefusal}`];
   if (!mayHaveJoined(found)) return [];
 
   const refusals = [
-    ...unchangeable(found.active, node.machineConfig, {
+    ...findImmutableChanges(found.active, node.machineConfig, {
       fileWith: (value) => findPatch?.(node.hostname, value),
     }),
     ...findMoveRefusals(node, found.active),

@@ -1,5 +1,5 @@
-// Prints what one version of Kubernetes accepts: the settings of feature gates, and the flags of its programs.
-// generate-removed.ts runs it with each version.
+// Prints the feature gate values and component flags that Kubernetes accepts, one per line.
+// generate-removed.ts runs it in the Go module of each Kubernetes version.
 package main
 
 import (
@@ -42,14 +42,14 @@ func main() {
 	apiserverFlags := apiserver.NewServerRunOptions().Flags()
 	managerFlags := managerOptions.Flags(nil, nil, nil)
 
-	for program, sets := range map[string]map[string]*pflag.FlagSet{
+	for component, sets := range map[string]map[string]*pflag.FlagSet{
 		"kube-apiserver":          apiserverFlags.FlagSets,
 		"kube-controller-manager": managerFlags.FlagSets,
 		"kube-scheduler":          scheduler.NewOptions().Flags.FlagSets,
 		"kubelet":                 {"": kubeletFlags},
 	} {
 		for _, set := range sets {
-			set.VisitAll(func(flag *pflag.Flag) { fmt.Printf("%s --%s\n", program, flag.Name) })
+			set.VisitAll(func(flag *pflag.Flag) { fmt.Printf("%s --%s\n", component, flag.Name) })
 		}
 	}
 }

@@ -1,58 +1,13 @@
 /**
- * `npm run generate:removed`: what each Kubernetes under lab/tools no longer accepts, though the one before it did.
- * It compiles them, which can take minutes. config/removed.json keeps what it has of older ones.
+ * `npm run generate:removed`: updates config/removed.json by comparing each Kubernetes version in
+ * lab/tools with its predecessor. Older entries are kept. Compiling can take several minutes.
  */
-import { execFileSync } from "node:child_process";
 import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import removed from "../config/removed.json" with { type: "json" };
+import { execaSync } from "execa";
+import existing from "../config/removed.json" with { type: "json" };
 
-const root = join(import.meta.dirname, "..");
-const versions = globSync(join(root, "lab/tools/kubernetes-*")).sort();
-const accepted = versions.map(acceptedBy);
-const sections = versions.slice(1).map((module, index) => {
-  const [before = [], after = []] = accepted.slice(index);
-  const gone = before.filter((name) => !after.includes(name));
-  return [
-    module.replace(/.*-/, ""),
-    Object.fromEntries(gone.map((name) => [name, successor(name, after)])),
-  ];
-});
-writeFileSync(
-  join(root, "config/removed.json"),
-  `${JSON.stringify({ ...removed, ...Object.fromEntries(sections) }, null, 2)}\n`,
-);
-
-/** Feature gates, flags and kinds, as config/removed.ts names them. */
-function acceptedBy(module: string): string[] {
-  const go = (...args: string[]) =>
-    execFileSync("go", ["-C", module, ...args], {
-      encoding: "utf8",
-      env: { ...process.env, GOWORK: "off" },
-      stdio: ["ignore", "pipe", "inherit"],
-    });
-  // With these flags Go finds what it compiled for the lab.
-  const settings = go(
-    "run",
-    "-trimpath",
-    "-buildvcs=false",
-    join(root, "scripts/generate-removed.go"),
-  )
-    .trim()
-    .split("\n");
-  const source = go("list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes").trim();
-  // The answer of an API server that has everything switched on. Kubernetes publishes it with its source.
-  const discovery = JSON.parse(
-    readFileSync(join(source, "api/discovery/aggregated_v2.json"), "utf8"),
-  ) as Discovery;
-  const kinds = discovery.items.flatMap(({ metadata, versions }) =>
-    versions.flatMap(({ version, resources }) =>
-      resources.map(({ responseKind }) => `${metadata.name}/${version} ${responseKind.kind}`),
-    ),
-  );
-  return [...settings.sort(), ...new Set(kinds)];
-}
-
+/** The fields of an APIGroupDiscoveryList that are used here. */
 interface Discovery {
   items: {
     metadata: { name: string };
@@ -60,10 +15,46 @@ interface Discovery {
   }[];
 }
 
-/** The version of an API that has taken the place of one that is gone. */
-function successor(name: string, after: readonly string[]): string | null {
-  const withoutVersion = (one: string) => one.replace(/\/\w+ /, " ");
-  return (
-    after.find((other) => withoutVersion(other) === withoutVersion(name))?.split(" ")[0] ?? null
+const root = join(import.meta.dirname, "..");
+
+function runGo(module: string, ...args: string[]): string {
+  return execaSync("go", args, { cwd: module, env: { GOWORK: "off" }, stderr: "inherit" }).stdout;
+}
+
+/** Lists the accepted feature gate values and flags. */
+function listSettings(module: string): string[] {
+  const program = join(root, "scripts/generate-removed.go");
+  return runGo(module, "run", "-trimpath", "-buildvcs=false", program).split("\n").sort();
+}
+
+/** Lists every `<apiVersion> <kind>`, from the discovery document in Kubernetes's source. */
+function listApis(module: string): string[] {
+  const source = runGo(module, "list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes");
+  const file = join(source, "api/discovery/aggregated_v2.json");
+  const discovery: Discovery = JSON.parse(readFileSync(file, "utf8"));
+  return discovery.items.flatMap(({ metadata, versions }) =>
+    versions.flatMap(({ version, resources }) =>
+      resources.map(({ responseKind }) => `${metadata.name}/${version} ${responseKind.kind}`),
+    ),
   );
 }
+
+/** Returns the apiVersion that still serves a removed API's kind, if any. */
+function findSuccessor(removed: string, accepted: readonly string[]): string | null {
+  const withoutVersion = (name: string) => name.replace(/\/\w+ /, " ");
+  const successor = accepted.find((name) => withoutVersion(name) === withoutVersion(removed));
+  return successor?.split(" ")[0] ?? null;
+}
+
+const table: Record<string, object> = { ...existing };
+let previous: string[] | undefined;
+for (const module of globSync(join(root, "lab/tools/kubernetes-*")).sort()) {
+  const minor = module.replace(/.*-/, "");
+  const accepted = [...listSettings(module), ...listApis(module)];
+  if (previous) {
+    const removed = previous.filter((name) => !accepted.includes(name));
+    table[minor] = Object.fromEntries(removed.map((name) => [name, findSuccessor(name, accepted)]));
+  }
+  previous = accepted;
+}
+writeFileSync(join(root, "config/removed.json"), `${JSON.stringify(table, null, 2)}\n`);

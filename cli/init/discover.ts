@@ -1,11 +1,11 @@
 /** Finds machines in Talos maintenance mode. */
-import { isIPv4 } from "node:net";
+import { isIP } from "node:net";
 import ipaddr from "ipaddr.js";
 import pMap, { pMapSkip } from "p-map";
-import { UserError } from "../../clients/errors.ts";
+import { normalizeAddress } from "../../clients/address.ts";
+import { ClientError, UserError } from "../../clients/errors.ts";
 import { canConnect } from "../../clients/network.ts";
-import { ProgramError } from "../../clients/process.ts";
-import type { Talosctl } from "../../clients/talosctl.ts";
+import { type Talosctl, talosApiUrl } from "../../clients/talosctl.ts";
 
 /** Scanning a /20 takes about half a minute. */
 const shortestPrefix = 20;
@@ -28,7 +28,7 @@ export async function discoverMachines(
   const missing =
     found.length === 0
       ? targets
-      : targets.filter((target) => isIPv4(target) && !found.includes(target));
+      : targets.filter((target) => isIP(target) && !found.includes(normalizeAddress(target)));
   if (missing.length === 0) return found;
   throw new UserError(
     `Found no machine in maintenance mode at ${missing.join(", ")}.\n` +
@@ -37,9 +37,11 @@ export async function discoverMachines(
 }
 
 function expandTarget(target: string): string[] {
-  if (isIPv4(target)) return [target];
+  if (isIP(target)) return [normalizeAddress(target)];
   if (!ipaddr.IPv4.isValidCIDRFourPartDecimal(target))
-    throw new UserError(`${target} is not an IPv4 address or a network such as 192.168.1.0/24.`);
+    throw new UserError(
+      `${target} is not an IP address or an IPv4 network such as 192.168.1.0/24.`,
+    );
 
   const [, prefix] = ipaddr.IPv4.parseCIDR(target);
   if (prefix < shortestPrefix)
@@ -54,12 +56,12 @@ function expandTarget(target: string): string[] {
 }
 
 async function isInMaintenance(talos: Talosctl, address: string): Promise<boolean> {
-  if (!(await canConnect(`https://${address}:50000`, 1000))) return false;
+  if (!(await canConnect(talosApiUrl(address), 1000))) return false;
   try {
     const [status] = await talos.getInMaintenance<{ stage?: string }>(address, "machinestatus");
     return status?.spec.stage === "maintenance";
   } catch (error) {
-    if (!(error instanceof ProgramError)) throw error;
+    if (!(error instanceof ClientError)) throw error;
     const isConfigured = /certificate|tls:/i.test(error.message);
     console.error(
       `Skipping ${address}: ${isConfigured ? "it belongs to a cluster" : error.message}`,

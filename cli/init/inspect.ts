@@ -1,4 +1,6 @@
 /** Reads the hardware of a machine in maintenance mode. */
+
+import { isIP } from "node:net";
 import { parse } from "yaml";
 import { UserError } from "../../clients/errors.ts";
 import type { Talosctl } from "../../clients/talosctl.ts";
@@ -16,6 +18,8 @@ interface Specs {
   discoveredvolumes: Volume;
   links: { permanentAddr?: string; hardwareAddr: string; driver?: string; product?: string };
   addresses: { address: string; linkName: string };
+  routes: { dst?: string; gateway?: string; outLinkName?: string; table: string };
+  resolvers: { dnsServers?: string[] };
   pcidevices: Record<"class_id" | "subclass_id" | "vendor_id" | "product_id", string> & {
     product?: string;
     driver?: string;
@@ -34,6 +38,8 @@ const resourceTypes: readonly (keyof Specs)[] = [
   "discoveredvolumes",
   "links",
   "addresses",
+  "routes",
+  "resolvers",
   "pcidevices",
   "extensions",
 ];
@@ -117,12 +123,21 @@ function physicalDisks({ disks, discoveredvolumes }: Resources): Disk[] {
     }));
 }
 
-function findInterface({ addresses, links }: Resources, address: string) {
+function findInterface({ addresses, links, routes, resolvers }: Resources, address: string) {
   const assigned = addresses.find((candidate) => candidate.address.startsWith(`${address}/`));
   const link = links.find(({ id }) => id === assigned?.linkName);
   if (!assigned || !link)
     throw new UserError(`${address} is not the machine's own address. Use the one on its console.`);
-  return { mac: link.permanentAddr || link.hardwareAddr, network: assigned.address };
+
+  const defaultRoute = routes
+    .filter(({ dst, table, outLinkName }) => !dst && table === "main" && outLinkName === link.id)
+    .find(({ gateway = "" }) => isIP(gateway) === isIP(address));
+  return {
+    mac: link.permanentAddr || link.hardwareAddr,
+    network: assigned.address,
+    gateway: defaultRoute?.gateway,
+    nameservers: resolvers[0]?.dnsServers ?? [],
+  };
 }
 
 function suggestExtensions({ processors, pcidevices, links }: Resources): Extension[] {

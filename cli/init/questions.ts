@@ -1,6 +1,6 @@
 /** The decisions that `phoebe init` leaves to the user. */
-import { isIPv4 } from "node:net";
-import ipaddr from "ipaddr.js";
+
+import { normalizeAddress } from "../../clients/address.ts";
 import { UserError } from "../../clients/errors.ts";
 import {
   controlPlaneOf,
@@ -13,6 +13,7 @@ import {
 import { hostnamePattern } from "../../config/schema.ts";
 import { Interview, type Question } from "./ask.ts";
 import { formatDisk } from "./format.ts";
+import { addressesQuestion, vipQuestion } from "./network.ts";
 import { parseStackName } from "./write.ts";
 
 /** The options of `phoebe init`, as described in its help. */
@@ -22,6 +23,7 @@ export interface InitOptions {
   readonly hostnames?: string;
   /** By machine address. */
   readonly disk?: ReadonlyMap<string, string>;
+  readonly addresses?: string;
   readonly vip?: string;
   readonly secrets?: string;
 }
@@ -45,9 +47,11 @@ export async function askQuestions(
   const hostnames = await interview.ask(hostnamesQuestion(machines, name, options));
   const disks: (Disk | undefined)[] = [];
   for (const machine of machines) disks.push(await interview.ask(diskQuestion(machine, options)));
+  const addresses = (await interview.ask(addressesQuestion(machines, options.addresses))) ?? [];
+  const taken = [...machines.map(({ address }) => address), ...addresses];
   const needsVip = options.vip !== undefined || controlPlane.length > 1;
   const vip = needsVip
-    ? await interview.ask(vipQuestion(machines, controlPlane, options))
+    ? await interview.ask(vipQuestion(controlPlane, taken, options.vip))
     : undefined;
   interview.finish();
 
@@ -56,12 +60,13 @@ export async function askQuestions(
     role: controlPlane.includes(machine) ? ("controlplane" as const) : ("worker" as const),
     machine,
     disk: disks[index] as Disk,
+    staticAddress: addresses[index],
   }));
   return { name, nodes, vip };
 }
 
 function findMachine(machines: readonly Machine[], address: string, option: string): Machine {
-  const machine = machines.find((candidate) => candidate.address === address);
+  const machine = machines.find((candidate) => candidate.address === normalizeAddress(address));
   if (machine) return machine;
   const known = machines.map((candidate) => candidate.address).join(", ");
   throw new UserError(`${option}: "${address}" is not one of the machines (${known}).`);
@@ -129,6 +134,8 @@ function hostnamesQuestion(
 
 function diskQuestion({ address, disks }: Machine, options: InitOptions): Question<Disk> {
   const candidates = installDisks(disks);
+  const [, given] =
+    [...(options.disk ?? [])].find(([key]) => normalizeAddress(key) === address) ?? [];
   const [best] = candidates;
   const suggested = best && dataOn(best).length === 0 ? best.id : undefined;
   const question = `Which disk of ${address} should Talos be installed on? It will be erased.`;
@@ -139,7 +146,7 @@ function diskQuestion({ address, disks }: Machine, options: InitOptions): Questi
   return {
     message: suggested ? question : `${question}\n${warning}`,
     option: `--disk ${address}=<serial number or device>`,
-    given: options.disk?.get(address) ?? (candidates.length === 1 ? suggested : undefined),
+    given: given ?? (candidates.length === 1 ? suggested : undefined),
     suggested,
     // If no disk is empty the user has to type one, so that Enter alone never selects data.
     choices: suggested ? { pick: "one", options: offered } : undefined,
@@ -152,33 +159,6 @@ function diskQuestion({ address, disks }: Machine, options: InitOptions): Questi
       throw new UserError(
         `"${answer}" does not identify a disk of ${address}. Its disks: ${devices}.`,
       );
-    },
-  };
-}
-
-function vipQuestion(
-  machines: readonly Machine[],
-  controlPlane: readonly Machine[],
-  options: InitOptions,
-): Question<string> {
-  return {
-    message:
-      "Which virtual IP should the control plane share? Use a free one outside the DHCP range.",
-    option: "--vip <address>",
-    given: options.vip,
-    parse(answer) {
-      if (!isIPv4(answer))
-        throw new UserError(`The virtual IP "${answer}" is not an IPv4 address.`);
-      const outside = controlPlane.find(
-        ({ network }) => !ipaddr.parse(answer).match(ipaddr.parseCIDR(network)),
-      );
-      if (outside)
-        throw new UserError(
-          `The virtual IP ${answer} is not in the network of ${outside.network}.`,
-        );
-      if (machines.some(({ address }) => address === answer))
-        throw new UserError(`The virtual IP ${answer} is already the address of a machine.`);
-      return answer;
     },
   };
 }

@@ -181,7 +181,9 @@ let engineClient: EngineClient | undefined;
 
 /** Shows a status line beside a resource in Pulumi's progress display. */
 export function show(urn: string, line: string): void {
-  engineClient ??= new EngineClient(process.argv[2] ?? "", grpc.credentials.createInsecure());
+  engineClient ??= new EngineClient(process.argv[2] ?? "", grpc.credentials.createInsecure(), {
+    "grpc.enable_http_proxy": 0,
+  });
   const request = new engine.LogRequest()
     .setSeverity(engine.LogSeverity.INFO)
     .setMessage(line)

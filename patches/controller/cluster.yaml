@@ -1,7 +1,7 @@
 cluster:
   apiServer:
     extraArgs:
-      # Requests to aggregated APIs go to the pods themselves.
+      # Route aggregated API requests to pod IPs instead of the cluster IP.
       enable-aggregator-routing: "true"
   controllerManager:
     extraArgs:
@@ -24,5 +24,5 @@ cluster:
                     whenUnsatisfiable: ScheduleAnyway
   etcd:
     extraArgs:
-      # Metrics, and nothing else, without a client certificate.
+      # Serve metrics without requiring a client certificate.
       listen-metrics-urls: http://0.0.0.0:2381

@@ -1,4 +1,4 @@
-# How NFS volumes are mounted, unless a volume says otherwise.
+# Default mount options for NFS volumes.
 machine:
   files:
     - path: /etc/nfsmount.conf

@@ -1,4 +1,4 @@
-# The router's resolver first, a public one where it does not answer.
+# The router's DNS server, with a public one as the fallback.
 machine:
   network:
     nameservers:

@@ -1,5 +1,5 @@
-# The secrets of homelab, in the format of Talos's secrets.yaml: each value is kept in 1Password under its reference.
-# `phoebe secrets check --stack homelab` says whether they are whole.
+# The output of `talosctl gen secrets`, with each value replaced by a 1Password reference.
+# To verify the references, run `phoebe secrets check --stack homelab`.
 cluster:
   id: op://homelab/homelab-talos/cluster.id
   secret: op://homelab/homelab-talos/cluster.secret

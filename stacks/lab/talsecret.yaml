@@ -1,4 +1,4 @@
-# What a stack's secrets file looks like that keeps its values in 1Password. The lab has others in their place.
+# An example of a secrets file with 1Password references. The lab uses throwaway secrets instead.
 cluster:
   id: op://homelab/lab-talos/cluster.id
   secret: op://homelab/lab-talos/cluster.secret

@@ -33,7 +33,7 @@ const edits: readonly Edit[] = [
     what: "another subnet for pods",
     files: patch("cluster: { network: { podSubnets: [10.42.0.0/16] } }"),
     refused:
-      /pods keep their subnet.* It is 10\.244\.0\.0\/16, and 10\.42\.0\.0\/16 is declared in \S+edit\.yaml/,
+      /the pod subnets cannot change.* It is 10\.244\.0\.0\/16, and 10\.42\.0\.0\/16 is declared in \S+edit\.yaml/,
   },
   {
     what: "another hostname",
@@ -43,7 +43,7 @@ const edits: readonly Edit[] = [
   {
     what: "a control plane node as a worker",
     set: { nodes: withNode("edit-c3", { role: "worker" }) },
-    refused: /a node keeps its role/,
+    refused: /a node's role cannot change/,
   },
   {
     what: "a worker as a control plane node",
@@ -51,12 +51,12 @@ const edits: readonly Edit[] = [
       nodes: withNode("edit-w1", { role: "controlplane" }),
       allowSchedulingOnControlPlanes: true,
     },
-    refused: /a node keeps its role/,
+    refused: /a node's role cannot change/,
   },
   {
     what: "an older Kubernetes",
     set: { kubernetesVersion: "v1.36.3" },
-    refused: /Kubernetes v1\.36\.3 is older than v1\.37\.3, which runs/,
+    refused: /Kubernetes v1\.36\.3 is older than the running v1\.37\.3/,
   },
   {
     what: "an endpoint that nobody holds",
@@ -211,7 +211,7 @@ test("the key by which Secrets are encrypted is changed as the runbook says", as
     writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(oldKey, newKey));
 
   exchange();
-  expect(await lab.fails()).toMatch(/Kubernetes has encrypted its Secrets by the old key/);
+  expect(await lab.fails()).toMatch(/Secrets are encrypted with a key/);
   writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(newKey, oldKey));
   patchWith(newKey);
   await lab.up();
@@ -263,7 +263,7 @@ test("a control plane node that runs as a worker is repaired as the message says
     env: { NODE_TIMEOUT: "25" },
   });
   expect(repaired.all).toMatch(
-    /role-c3.*a node keeps its role.*take its entry out of the stack file.*remove-node/s,
+    /role-c3.*a node's role cannot change.*Remove its entry.*remove-node/s,
   );
 
   await lab.declare({ nodes: declared.filter(({ hostname }) => hostname !== "role-c3") });

@@ -26,7 +26,14 @@ test("new machines become a cluster", async () => {
   });
   const init = (...args: string[]) =>
     lab.begin("phoebe", ["init", "127.142.0.0/24", "--stack", "table", ...args]);
-  const answers = ["--disk", "127.142.0.12=50026B76856F1A9C", "--vip", "127.142.0.8"];
+  const answers = [
+    "--disk",
+    "127.142.0.12=50026B76856F1A9C",
+    "--vip",
+    "127.142.0.8",
+    "--addresses",
+    "127.142.0.11,127.142.0.12,127.142.0.13",
+  ];
 
   await step("without a terminal it says what nobody can propose, and writes nothing", async () => {
     const { exitCode, all } = await init();
@@ -59,6 +66,9 @@ test("new machines become a cluster", async () => {
       'disk.serial == "50026B76856F1A9C"',
       'disk.serial == "0x5b2d7a11"',
     ]);
+    expect(readFileSync(join(folder, "patches/nodes/table-1/network.yaml"), "utf8")).toMatch(
+      /127.142.0.11\/24.*gateway: 127.142.0.1\n.*nameservers:\s+- address: 127.142.0.1\n/s,
+    );
     const schematics = [1, 2, 3].map((number) =>
       parse(readFileSync(join(folder, `schematics/table-${number}.yaml`), "utf8")),
     );

@@ -55,7 +55,7 @@ describe("without the Kubernetes API", () => {
     const sim = await smallCluster();
     sim.stack.kubernetesVersion = "v1.37.0";
     sim.inject("apiUnreachable");
-    expectStopped(await sim.up(), "one minor version at a time, and v1.35.1 runs");
+    expectStopped(await sim.up(), "one minor version at a time. From v1.35.1");
   });
 
   test.each([1, 3])(

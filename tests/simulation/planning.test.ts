@@ -126,10 +126,10 @@ describe("preview, up and reconfigure refuse alike, before any upgrade", () => {
   test.each<[string, (sim: Simulation) => unknown, string]>([
     ["a Talos downgrade", set({ talosVersion: "v1.14.0" }), "older than v1.14.1"],
     ["a skipped Talos version", set({ talosVersion: "v1.16.0" }), "first v1.15.x"],
-    ["a Kubernetes downgrade", set({ kubernetesVersion: "v1.32.0" }), "cannot go back"],
+    ["a Kubernetes downgrade", set({ kubernetesVersion: "v1.32.0" }), "cannot be downgraded"],
     ["a pinned API server image", edit(controlPlaneImages("v1.32.0")), "a patch pins"],
-    ["a new service account key", edit("serviceAccountKey"), "key of service accounts"],
-    ["a new pod subnet on the last node", edit("podSubnet", "w1"), "pods keep their subnet"],
+    ["a new service account key", edit("serviceAccountKey"), "service account key"],
+    ["a new pod subnet on the last node", edit("podSubnet", "w1"), "the pod subnets cannot change"],
     ["removing the endpoint's virtual IP", edit("removeVirtualIp"), "is the cluster's endpoint"],
     [
       "an unreachable endpoint",
@@ -139,7 +139,7 @@ describe("preview, up and reconfigure refuse alike, before any upgrade", () => {
     [
       "a new role",
       (sim) => Object.assign(sim.stack.node("w1"), { role: "controlplane" }),
-      "keeps its role",
+      "role cannot change",
     ],
     [
       "a new hostname",

@@ -108,8 +108,10 @@ describe("the comment", () => {
   });
 
   test("shows a plan's refusals", () => {
-    const plan = planWith({ refusals: [{ hostnames: ["c1"], message: "a node keeps its role" }] });
-    expect(commentOn(JSON.stringify(plan))).toMatch(/Refused.*\n- c1: a node keeps its role/);
+    const plan = planWith({
+      refusals: [{ hostnames: ["c1"], message: "a node's role cannot change" }],
+    });
+    expect(commentOn(JSON.stringify(plan))).toMatch(/Refused.*\n- c1: a node's role cannot change/);
   });
 
   test("says that no node changes only if it can read the plan", () => {

@@ -1,3 +1,4 @@
+import { hostOf } from "../../../clients/address.ts";
 import { readKubeconfig } from "../../../clients/credentials.ts";
 import { Kubernetes } from "../../../clients/kubernetes.ts";
 
@@ -20,7 +21,7 @@ export async function connect(settings: Readonly<Record<string, string>>): Promi
   const setting = (name: string) => settings[`kubernetes:config:${name}`] || "{}";
   const kubeconfig = setting("kubeconfig");
   const { server, ...credentials } = readKubeconfig(kubeconfig);
-  const api = new Kubernetes(new URL(server).hostname, credentials);
+  const api = new Kubernetes(hostOf(server), credentials);
 
   const { timeout = discoveryTimeoutSeconds } = JSON.parse(setting("kubeClientSettings"));
   const accept = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";

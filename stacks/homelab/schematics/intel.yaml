@@ -1,4 +1,4 @@
-# Intel with its integrated GPU, which media servers transcode with.
+# An Intel CPU, with its integrated GPU for transcoding.
 customization:
   systemExtensions:
     officialExtensions:

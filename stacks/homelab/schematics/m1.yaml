@@ -1,4 +1,5 @@
-# M1 Mac. Talos boots on Apple silicon as a virtual machine (UTM, QEMU) alone: the Mac updates the microcode, the agent shuts down with it.
+# An M1 Mac. Talos runs on Apple silicon only in a virtual machine (UTM or QEMU), so it needs no
+# microcode. The guest agent lets the host shut it down cleanly.
 customization:
   extraKernelArgs:
     - console=ttyAMA0 # the virtual machine's serial console

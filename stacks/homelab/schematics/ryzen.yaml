@@ -1,4 +1,4 @@
-# AMD Ryzen with its integrated GPU, and a Realtek network card, whose firmware Talos does not bring.
+# An AMD Ryzen CPU with an integrated GPU, and a Realtek NIC that needs extra firmware.
 customization:
   systemExtensions:
     officialExtensions:

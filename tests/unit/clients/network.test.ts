@@ -1,11 +1,12 @@
 import "reflect-metadata"; // the x509 library needs this to be loaded first
+import { spawn } from "node:child_process";
 import { KeyObject, webcrypto } from "node:crypto";
 import { globSync, readFileSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import { createServer } from "node:net";
 import * as x509 from "@peculiar/x509";
-import { afterEach, describe, expect, test, vi } from "vitest";
+import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { httpFetch } from "../../../clients/http.ts";
 import { Kubernetes } from "../../../clients/kubernetes.ts";
 import { canConnect } from "../../../clients/network.ts";
@@ -178,4 +179,19 @@ test("only the two proxy-aware modules open connections", () => {
 test("an etcd member's IPv6 address has no brackets", () => {
   const table = ["ID  PEER URLS               LEARNER", "a1  https://[fd00::1]:2380  false"];
   expect(readEtcdMembers(table.join("\n"))[0]?.address).toBe("fd00::1");
+});
+
+test("the Pulumi program connects to its engine without the proxy", async () => {
+  const destination = Promise.withResolvers<string>();
+  const engine = await listen(createServer(() => destination.resolve("engine")));
+  const proxy = await listen(createServer(() => destination.resolve("proxy")));
+  const program = `const { Client, credentials } = require("@grpc/grpc-js");
+    new Client("127.0.0.1:${engine}", credentials.createInsecure()).waitForReady(Date.now() + 9e4);`;
+
+  const child = spawn(process.execPath, ["--import=./config/check-nodejs.mjs", "-e", program], {
+    env: { https_proxy: `http://127.0.0.1:${proxy}` },
+  });
+  onTestFinished(() => void child.kill());
+
+  expect(await destination.promise).toBe("engine");
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
-import { unchangeable } from "../../../config/immutable.ts";
+import { findImmutableChanges } from "../../../config/immutable.ts";
 
 const endpoint = "https://10.0.0.8:6443";
 const yaml = (...documents: object[]) =>
@@ -10,11 +10,9 @@ const older = ({ pods = "10.244.0.0/16", at = endpoint, extraArgs = {}, key = "a
   yaml({
     machine: { type: "controlplane" },
     cluster: {
-      ...{
-        controlPlane: { endpoint: at },
-        network: { podSubnets: [pods] },
-        apiServer: { extraArgs },
-      },
+      controlPlane: { endpoint: at },
+      network: { podSubnets: [pods] },
+      apiServer: { extraArgs },
       secretboxEncryptionSecret: `${key.repeat(43)}=`,
     },
   });
@@ -32,45 +30,50 @@ const newer = ({ pods = "10.244.0.0/16", at = endpoint, accepted = {}, keys = ["
     },
   );
 
-test("the same settings in another form are no change", () => {
-  expect(unchangeable(older(), newer())).toEqual([]);
+test("moving settings to Talos 1.14 documents is not a change", () => {
+  expect(findImmutableChanges(older(), newer())).toEqual([]);
 });
 
-test("what changes is told with both values, and the file that has the new one", () => {
-  const [problem, ...others] = unchangeable(newer(), newer({ pods: "10.42.0.0/16" }), {
+test("a refusal names both values and the patch", () => {
+  const [problem, ...others] = findImmutableChanges(newer(), newer({ pods: "10.42.0.0/16" }), {
     fileWith: (value) => `the file with ${value}`,
   });
   expect(problem).toMatch(
-    /^pods keep their subnet.* It is 10\.244\.0\.0\/16, and 10\.42\.0\.0\/16 is declared in the file with 10\.42\.0\.0\/16$/,
+    /^the pod subnets cannot change.* It is 10\.244\.0\.0\/16, and 10\.42\.0\.0\/16 is declared in the file with 10\.42\.0\.0\/16$/,
   );
   expect(others).toEqual([]);
 });
 
-describe("the tokens of pods", () => {
+describe("changing the endpoint", () => {
   const at = "https://10.0.0.9:6443";
 
-  test("name the old endpoint, and a patch is printed that has them accepted", () => {
-    const [problem = ""] = unchangeable(newer(), newer({ at }));
+  test("is refused until a patch accepts the old token issuer", () => {
+    const [problem = ""] = findImmutableChanges(newer(), newer({ at }));
     expect(problem).toContain(`accepted: {issuers: ["${endpoint}"]`);
-    expect(unchangeable(newer(), newer({ at, accepted: { issuers: [endpoint] } }))).toEqual([]);
+    expect(findImmutableChanges(newer(), newer({ at, accepted: { issuers: [endpoint] } }))).toEqual(
+      [],
+    );
   });
 
-  test("up to contract v1.13 the old endpoint stays the issuer", () => {
-    expect(unchangeable(older(), older({ at }))).toEqual([
+  test("before contract v1.14 requires keeping the old token issuer", () => {
+    expect(findImmutableChanges(older(), older({ at }))).toEqual([
       expect.stringContaining(`service-account-issuer: "${endpoint}"`),
     ]);
     expect(
-      unchangeable(older(), older({ at, extraArgs: { "service-account-issuer": endpoint } })),
+      findImmutableChanges(
+        older(),
+        older({ at, extraArgs: { "service-account-issuer": endpoint } }),
+      ),
     ).toEqual([]);
   });
 });
 
-test("the key by which Secrets are encrypted may get a successor, and never goes at once", () => {
-  expect(unchangeable(older(), older({ key: "b" }))).toEqual([
-    expect.stringContaining("Kubernetes has encrypted its Secrets by the old key"),
+test("the encryption key of Secrets can be rotated, but not replaced in one step", () => {
+  expect(findImmutableChanges(older(), older({ key: "b" }))).toEqual([
+    expect.stringContaining("Secrets are encrypted with a key"),
   ]);
-  expect(unchangeable(newer(), newer({ keys: ["b", "a"] }))).toEqual([]);
-  expect(unchangeable(newer({ keys: ["b", "a"] }), newer({ keys: ["b"] }))).toEqual([]);
+  expect(findImmutableChanges(newer(), newer({ keys: ["b", "a"] }))).toEqual([]);
+  expect(findImmutableChanges(newer({ keys: ["b", "a"] }), newer({ keys: ["b"] }))).toEqual([]);
 });
 
 test.each([
@@ -78,29 +81,40 @@ test.each([
     "cluster: { network: { serviceSubnets: [%s] } }",
     "10.96.0.0/12",
     "10.43.0.0/16",
-    /Services keep their subnet/,
+    /Service subnets cannot change/,
   ],
   [
     "cluster: { network: { dnsDomain: %s } }",
     "cluster.local",
     "home.arpa",
-    /Services keep their domain/,
+    /DNS domain cannot change/,
   ],
   [
     "cluster: { controllerManager: { extraArgs: { %s } } }",
     "",
     "node-cidr-mask-size: '25'",
-    /size of their subnets/,
+    /node-cidr-mask-size cannot change/,
   ],
-  ["cluster: { apiServer: { extraArgs: { %s } } }", "", "etcd-prefix: /new", /its place in etcd/],
+  [
+    "cluster: { apiServer: { extraArgs: { %s } } }",
+    "",
+    "etcd-prefix: /new",
+    /etcd-prefix cannot change/,
+  ],
   [
     "{ kind: VolumeConfig, name: EPHEMERAL, %s }",
     "",
     "encryption: { provider: luks2 }",
-    /EPHEMERAL is encrypted, or not/,
+    /encryption of EPHEMERAL/,
   ],
 ])("%s is immutable", (template, before, after, reason) => {
-  expect(unchangeable(template.replace("%s", before), template.replace("%s", after))).toEqual([
-    expect.stringMatching(reason),
-  ]);
+  expect(
+    findImmutableChanges(template.replace("%s", before), template.replace("%s", after)),
+  ).toEqual([expect.stringMatching(reason)]);
+});
+
+test("another spelling of an IPv6 subnet is not a change", () => {
+  expect(
+    findImmutableChanges(older({ pods: "FD00:0::/56" }), newer({ pods: "fd00::/56" })),
+  ).toEqual([]);
 });

@@ -2,6 +2,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { askQuestions } from "../../../cli/init/questions.ts";
 import { readStack, readStackFile } from "../../../config/load.ts";
 import {
   controlPlaneOf,
@@ -9,6 +10,7 @@ import {
   filesOf,
   installDisks,
   type Machine,
+  type NewStack,
   selectorOf,
 } from "../../../config/new-stack.ts";
 import { project } from "../../project.ts";
@@ -24,7 +26,7 @@ const disk = (id: string, other: Partial<Disk> = {}): Disk => ({
 });
 const holding = (name: string) => ({ volumes: [{ type: "partition", name }] });
 
-describe("the disk for Talos", () => {
+describe("the suggested install disk", () => {
   const best = (...disks: Disk[]) => installDisks(disks)[0]?.id;
 
   test.each<[string, Disk[], string | undefined]>([
@@ -39,7 +41,7 @@ describe("the disk for Talos", () => {
       [disk("a", { size: 2e12 }), disk("b", { size: 16e9 }), disk("c")],
       "c",
     ],
-    ["is never at USB", [disk("a", { transport: "usb" })], undefined],
+    ["is never a USB disk", [disk("a", { transport: "usb" })], undefined],
     [
       "is never the medium that the machine booted",
       [disk("a", { volumes: [{ type: "disk", name: "iso9660", label: "TALOS_V1_14_1" }] })],
@@ -51,7 +53,7 @@ describe("the disk for Talos", () => {
       undefined,
     ],
     [
-      "is the one that Talos is on already",
+      "is the one that already has Talos",
       [
         disk("a"),
         disk("b", { transport: "mmc", volumes: [{ type: "partition", partition_label: "META" }] }),
@@ -69,12 +71,12 @@ test("an expression matches the chosen disk, and no other", async () => {
   const spec = fc.record({ serial: text, wwid: text, bus_path: text });
   await fc.assert(
     fc.property(fc.array(spec, { minLength: 1, maxLength: 5 }), (specs) => {
-      const disks = specs.map((one, index) => ({ ...disk(`sd${index}`), ...one }) as Disk);
+      const disks = specs.map((ids, index) => ({ ...disk(`sd${index}`), ...ids }) as Disk);
       for (const chosen of disks) {
         const selector = selectorOf(chosen, disks);
         const [, key = "dev_path", value = selector] =
           /^disk\.(\w+) == "(.*)"$/.exec(selector) ?? [];
-        expect(disks.filter((one) => one[key as "serial"] === value)).toEqual([chosen]);
+        expect(disks.filter((other) => other[key as "serial"] === value)).toEqual([chosen]);
       }
     }),
   );
@@ -84,6 +86,8 @@ const machine = (number: number, other: Partial<Machine> = {}): Machine => ({
   talosVersion: "v1.14.1",
   address: `10.0.0.${number}`,
   network: `10.0.0.${number}/24`,
+  gateway: "10.0.0.254",
+  nameservers: ["10.0.0.53"],
   arch: "amd64",
   title: `machine ${number}`,
   disks: [disk("nvme0n1")],
@@ -102,12 +106,29 @@ test("one machine or three run the control plane, those with a fast disk first",
   expect(numbers(card, machine(2), machine(3), machine(4), machine(5))).toEqual(["2", "3", "4"]);
 });
 
-describe("the stack that is written has nothing wrong in it", () => {
+function generateAndRead({ nodes, vip }: Pick<NewStack, "nodes" | "vip">) {
   const versions = {
     talosVersion: "v1.14.1",
     talosContract: "v1.14",
     kubernetesVersion: "v1.37.3",
   };
+  const { stackFile, files } = filesOf({
+    name: "home",
+    nodes,
+    vip,
+    versions,
+    secrets: "talsecret.yaml",
+  });
+  const root = project({ "Pulumi.home.yaml": stackFile });
+  mkdirSync(join(root, "stacks/home/apps"), { recursive: true });
+  for (const [path, text] of files) {
+    mkdirSync(dirname(join(root, "stacks/home", path)), { recursive: true });
+    writeFileSync(join(root, "stacks/home", path), text);
+  }
+  return readStack(root, "Pulumi.home.yaml", readStackFile(root, "Pulumi.home.yaml"));
+}
+
+describe("the generated stack is valid", () => {
   const board = machine(2, {
     arch: "arm64",
     extensions: [],
@@ -119,46 +140,61 @@ describe("the stack that is written has nothing wrong in it", () => {
   test.each([
     ["one machine", [machine(1)], undefined],
     [
-      "three that share an address",
+      "three machines with a virtual IP",
       [machine(1), board, machine(3, { extensions: nvidia })],
       "10.0.0.8",
     ],
   ])("%s", async (_, machines, vip) => {
-    const nodes = machines.map((one, index) => ({
+    const nodes = machines.map((found, index) => ({
       hostname: `home-${index + 1}`,
       role: "controlplane" as const,
-      machine: one,
-      disk: one.disks[0] as Disk,
+      machine: found,
+      disk: found.disks[0] as Disk,
     }));
-    const { stackFile, files } = filesOf({
-      name: "home",
-      nodes,
-      vip,
-      versions,
-      secrets: "talsecret.yaml",
-    });
-    const root = project({ "Pulumi.home.yaml": stackFile });
-    mkdirSync(join(root, "stacks/home/apps"), { recursive: true });
-    for (const [path, text] of files) {
-      mkdirSync(dirname(join(root, "stacks/home", path)), { recursive: true });
-      writeFileSync(join(root, "stacks/home", path), text);
-    }
-    const stack = await readStack(
-      root,
-      "Pulumi.home.yaml",
-      readStackFile(root, "Pulumi.home.yaml"),
-    );
+    const stack = await generateAndRead({ nodes, vip });
     expect(stack.warnings).toEqual([]);
     expect(stack.endpoint).toBe(`https://${vip ?? "10.0.0.1"}:6443`);
     expect(stack.nodes.map(({ schematic }) => schematic.extensions)).toEqual(
       machines.map(({ extensions }) => extensions.map(({ name }) => name)),
     );
-    // The image of a board that has the vanilla schematic keeps it: docs.siderolabs.com, Raspberry Pi.
+    // The ID below is the one in Talos's Raspberry Pi guide.
     if (vip)
       expect(stack.configs.get("home-3")).toMatch(/kind: KernelModuleConfig\nname: nvidia_uvm$/m);
     if (vip)
       expect(stack.nodes[1]?.schematic.id).toBe(
         "ee21ef4a5ef808a9b7484cc0dda0f25075021691c8c09a276591eedb638ea1f9",
       );
+  });
+});
+
+describe("static addresses", () => {
+  const ipv6 = machine(1, { address: "fd00::57", network: "fd00::57/64", gateway: "fe80::1" });
+
+  test.each([
+    ["10.0.0.11", machine(1), "10.0.0.11/24", "https://10.0.0.11:6443"],
+    ["FD00:0::11", ipv6, "fd00::11/64", "https://[fd00::11]:6443"],
+  ])(
+    "%s gets the prefix, gateway and DNS of the lease",
+    async (addresses, found, cidr, endpoint) => {
+      const stack = await generateAndRead(
+        await askQuestions([found], { stack: "unused", addresses }),
+      );
+
+      expect(stack).toMatchObject({ endpoint, nodes: [{ maintenanceAddress: found.address }] });
+      for (const line of [`address: ${cidr}`, `gateway: ${found.gateway}`, "address: 10.0.0.53"])
+        expect(stack.configs.get("unused-1")).toContain(line);
+    },
+  );
+
+  test.each([
+    ["10.0.0.11", "one unique address per machine"],
+    ["10.0.0.11,10.0.1.12", "not in the network"],
+    ["10.0.0.2,10.0.0.1", "already the address of a machine"],
+    ["10.0.0.11,10.0.0.254", "is the gateway"],
+    ["10.0.0.11,10.0.0.255", "broadcast address"],
+    ["10.0.0.11,10.0.0.8", "The virtual IP 10.0.0.8 is already"],
+  ])("%s is refused", async (addresses, reason) => {
+    const options = { stack: "unused", addresses, vip: "10.0.0.8" };
+    await expect(askQuestions([machine(1), machine(2)], options)).rejects.toThrow(reason);
   });
 });

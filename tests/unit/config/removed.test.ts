@@ -9,50 +9,55 @@ const kubelet = (settings: string) => `machine: { kubelet: { ${settings} } }`;
 
 test.each([
   [
-    "a gate before it is removed",
+    "accepts a gate before its removal",
     "v1.34.4",
     gates("UserNamespacesPodSecurityStandards=true"),
     undefined,
   ],
   [
-    "a removed gate",
+    "refuses a removed gate",
     "v1.35.0",
     gates("UserNamespacesPodSecurityStandards=true"),
     /1.35 no longer accepts UserNamespacesPodSecurityStandards=true/,
   ],
-  ["a gate as it is fixed", "v1.36.3", gates("GitRepoVolumeDriver=false"), undefined],
   [
-    "a gate that is fixed otherwise",
+    "accepts a locked gate at its locked value",
+    "v1.36.3",
+    gates("GitRepoVolumeDriver=false"),
+    undefined,
+  ],
+  [
+    "refuses a locked gate at the other value",
     "v1.36.3",
     gates("GitRepoVolumeDriver=true"),
     /1.36 no longer accepts GitRepoVolumeDriver=true/,
   ],
   [
-    "a gate in the kubelet's config",
+    "refuses a removed gate in the kubelet's config",
     "v1.37.3",
     kubelet("extraConfig: { featureGates: { SidecarContainers: true } }"),
     /SidecarContainers=true/,
   ],
   [
-    "a flag that was removed earlier",
+    "refuses a flag that an earlier version removed",
     "v1.37.3",
     kubelet("extraArgs: { pod-infra-container-image: a }"),
     /1.35 .* kubelet does not start/,
   ],
   [
-    "a flag of another program",
+    "accepts a flag that only another component removed",
     "v1.37.3",
     "cluster: { apiServer: { extraArgs: { containerd: a } } }",
     undefined,
   ],
   [
-    "KubeletConfig",
+    "checks KubeletConfig documents",
     "v1.37.3",
     "kind: KubeletConfig\nconfig: { featureGates: { SidecarContainers: true } }",
     /KubeletConfig.config.featureGates: /,
   ],
   [
-    "KubeSchedulerConfig",
+    "checks KubeSchedulerConfig documents",
     "v1.37.3",
     "kind: KubeSchedulerConfig\nextraArgs: { feature-gates: [SidecarContainers=true] }",
     /kube-scheduler does/,
@@ -68,10 +73,10 @@ test.each([
   else expect(check).not.toThrow();
 });
 
-test("what Kubernetes removed is named with its place in patches and apps, all at once", async () => {
+test("removed settings and APIs are reported together, each with its file", async () => {
   const root = project({
     "patches/controller/gates.yaml": gates("SidecarContainers=true"),
-    "patches/nodes/c1/kubelet.yaml": `# SidecarContainers=true stands elsewhere.\n${kubelet("extraArgs: { containerd: a }")}`,
+    "patches/nodes/c1/kubelet.yaml": `# SidecarContainers=true is in another patch.\n${kubelet("extraArgs: { containerd: a }")}`,
     "apps/web/manifests/range.yaml":
       "apiVersion: networking.k8s.io/v1beta1\nkind: ServiceCIDR\nmetadata: { name: more }\n",
   });
@@ -85,7 +90,7 @@ Kubernetes v1.37.3: one problem
   apps/web/manifests/range.yaml:1: Kubernetes 1.37 removed ServiceCIDR of networking.k8s.io/v1beta1: use networking.k8s.io/v1`);
 });
 
-test("config/removed.json knows the Kubernetes of each stack: npm run generate:removed", () => {
+test("config/removed.json covers every stack: npm run generate:removed", () => {
   const root = `${import.meta.dirname}/../../..`;
   for (const file of stackFiles(root).values())
     expect(versionWarnings(String(readStackFile(root, file).kubernetesVersion)), file).toEqual([]);

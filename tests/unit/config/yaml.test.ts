@@ -3,7 +3,7 @@ import { parseYaml } from "../../../config/yaml.ts";
 
 const read = (text: string) => parseYaml("a.yaml", text, { kubernetes: true });
 
-/** What `yaml.YAMLToJSON` of sigs.k8s.io/yaml v1.6.0 answers. */
+/** The expected values come from `YAMLToJSON` of sigs.k8s.io/yaml v1.6.0. */
 test.each<[string, unknown]>([
   ["[0400, +0644, -010, 0800, 0o17, 0x1F, 0b11, 1_000]", [256, 420, -8, 800, 15, 31, 3, 1000]],
   ["[+7, -0, .5, 1., 1e3, 08.5]", [7, 0, 0.5, 1, 1000, 8.5]],
@@ -19,21 +19,21 @@ test.each<[string, unknown]>([
     "[&x { a: 1 }, { <<: *x, a: 2 }, { a: 2, <<: *x }, { <<: [*x, { a: 3, b: 3 }] }]",
     [{ a: 1 }, { a: 2 }, { a: 1 }, { a: 1, b: 3 }],
   ],
-])("%s is what kubectl and Helm read", (text, value) => {
+])("%s is parsed as in kubectl and Helm", (text, value) => {
   expect(read(text)).toEqual(value);
 });
 
-test("an anchor may be used often, but not without an end", () => {
+test("many aliases are accepted, but exponential expansion is refused", () => {
   expect(read(`a: &a 1\nb: [${"*a, ".repeat(1000)}]\n`)).toEqual({ a: 1, b: Array(1000).fill(1) });
   const levels = [..."bcdefghi"].map(
     (name, i) => `${name}: &${name} [${`*${"abcdefgh"[i]}, `.repeat(9)}]\n`,
   );
-  expect(() => read(`a: &a 1\n${levels.join("")}`)).toThrow("far too much");
+  expect(() => read(`a: &a 1\n${levels.join("")}`)).toThrow("too many aliases");
 });
 
-test("what would reach the cluster as something else is refused with its line", () => {
+test("oversized integers and duplicate keys are refused with their line", () => {
   expect(() => read("a: 1\nb: 123456789012345678\n")).toThrow(
-    "line 2: is not valid YAML: a number of so many digits would be rounded",
+    "line 2: is not valid YAML: this integer is too large",
   );
   // kubectl takes the last one, Flux refuses both.
   expect(() => read("a: 1\na: 2\n")).toThrow("line 2: is not valid YAML: Map keys must be unique");

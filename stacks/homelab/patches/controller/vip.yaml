@@ -1,4 +1,4 @@
-# The cluster's endpoint: one of the control plane nodes holds it. `lan` is the card that each node's own patch gives this name to.
+# The virtual IP of the cluster's endpoint. Each node's network.yaml defines the alias `lan`.
 apiVersion: v1alpha1
 kind: Layer2VIPConfig
 name: 192.168.1.100

@@ -1,4 +1,4 @@
-# The cluster's endpoint: one of the control plane nodes holds it.
+# The virtual IP of the cluster's endpoint.
 apiVersion: v1alpha1
 kind: Layer2VIPConfig
 name: 10.90.0.10

@@ -2,5 +2,5 @@ apiVersion: v1alpha1
 kind: KubeNodeConfig
 labels:
   node.kubernetes.io/instance-type: intel
-  # Transcoding asks for it by this label.
+  # Transcoding workloads select this label.
   intel.feature.node.kubernetes.io/gpu: "true"

@@ -1,4 +1,4 @@
-# The Realtek network card, by its driver: `talosctl get links -o yaml` shows it.
+# Selects the Realtek NIC by its driver, as shown by `talosctl get links -o yaml`.
 apiVersion: v1alpha1
 kind: LinkAliasConfig
 name: lan

@@ -1,11 +1,11 @@
-# The cluster's endpoint: 10.80.0.8 is no machine's address, so Cilium answers for it, with the API servers behind it.
+# The cluster's endpoint, 10.80.0.8: a Cilium LoadBalancer Service in front of the API servers.
 #
-# Machines are in 10.60.0.0, and the endpoint is not: the router has to know the way to it. One of these is enough:
-# - a static route to 10.80.0.8/32 by 10.60.0.10. A node answers for the address whoever sends it the packet, so nothing else is needed while there
-#   is one node; with more, the route names one of them.
-# - an address of the router's own in 10.80.0.0 on the link that the node is at: then it asks that link who has 10.80.0.8, and the policy below answers.
-# - BGP, where the router speaks it: bgpControlPlane.enabled in values.yaml, and CiliumBGPClusterConfig, CiliumBGPPeerConfig and CiliumBGPAdvertisement
-#   here, with the router's address and both AS numbers: the way to an endpoint that outlives any one of several nodes.
+# It is outside the nodes' subnet, so the router needs one of these:
+# - A static route to 10.80.0.8/32 via a node, such as 10.60.0.10. This has no failover.
+# - An address in the endpoint's subnet on the nodes' link. The L2 announcement policy below then
+#   answers its ARP requests.
+# - BGP. Set bgpControlPlane.enabled in values.yaml, and add a CiliumBGPClusterConfig,
+#   CiliumBGPPeerConfig and CiliumBGPAdvertisement here.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ metadata:
     lbipam.cilium.io/ips: 10.80.0.8
 spec:
   type: LoadBalancer
-  # The labels that Talos gives to its API servers.
+  # The labels of Talos's kube-apiserver pods.
   selector:
     k8s-app: kube-apiserver
     tier: control-plane
@@ -22,7 +22,7 @@ spec:
     - name: https
       port: 6443
 ---
-# The one address, kept for the one Service.
+# Reserves the address for that Service.
 apiVersion: cilium.io/v2
 kind: CiliumLoadBalancerIPPool
 metadata:
@@ -35,7 +35,7 @@ spec:
       io.kubernetes.service.namespace: kube-system
       io.kubernetes.service.name: kube-apiserver
 ---
-# One node answers for it in its own network (l2announcements in values.yaml), another when that one is gone.
+# One node at a time answers ARP requests for the address. Requires l2announcements in values.yaml.
 apiVersion: cilium.io/v2alpha1
 kind: CiliumL2AnnouncementPolicy
 metadata:
