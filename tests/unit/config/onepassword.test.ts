@@ -7,7 +7,7 @@ const account = {
   signInAddress: "example.1password.com",
   email: "nobody@example.org",
   secretKey: "A3-AAAAAA-AAAAAA-AAAAA-AAAAA-AAAAA-AAAAA",
-  srpX: "0".repeat(64),
+  srpX: "1".repeat(64),
   muk: {
     alg: "A256GCM",
     ext: true,
@@ -17,7 +17,7 @@ const account = {
     kid: "mp",
   },
   userAuth: { method: "SRPg-4096", alg: "PBES2g-HS256", iterations: 650_000, salt: "A".repeat(22) },
-  throttleSecret: { seed: "0".repeat(64), uuid: "A".repeat(26) },
+  throttleSecret: { seed: "1".repeat(64), uuid: "A".repeat(26) },
   deviceUuid: "a".repeat(26),
 };
 
