@@ -1,6 +1,7 @@
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
-import { apiServerPort, type Credentials, kubeconfigFor } from "../clients/credentials.ts";
+import { type Credentials, kubeconfigFor } from "../clients/credentials.ts";
+import { apiServerUrl } from "../clients/kubernetes.ts";
 import { Component } from "./component.ts";
 
 export interface KubeconfigArgs {
@@ -34,7 +35,7 @@ export class Kubeconfig extends Component {
     const forServer = (server: string) =>
       credentials.apply((issued) => kubeconfigFor(args.clusterName, server, issued));
     this.people = forServer(args.endpoint);
-    this.stack = forServer(`https://${args.apiServer}:${apiServerPort}`);
+    this.stack = forServer(apiServerUrl(args.apiServer));
     this.registerOutputs();
   }
 

@@ -1,7 +1,10 @@
 /** Removes a node permanently. Only an explicit command runs this, never Pulumi. */
+
+import { normalizeAddress } from "../../clients/address.ts";
 import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { EtcdMember } from "../../clients/talos.ts";
 import { roleIn } from "../../config/immutable.ts";
+import { staticAddressesIn } from "../../config/network.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, nameOf } from "../declared.ts";
 import { findMemberProblems, memberName, readMembership } from "../etcd.ts";
@@ -45,9 +48,7 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
     );
   }
   context.report({ type: "changed", change: { type: "remove" } });
-  context.log(
-    `${nameOf(node)} was removed${removal.how === "reset" ? ", and is in maintenance mode" : ""}.`,
-  );
+  context.log(`${nameOf(node)} was removed${removal.how === "reset" ? " and reset" : ""}.`);
 }
 
 /** By name only: another node may have taken its address. */
@@ -76,7 +77,7 @@ async function locate(context: Context, { hostname, address: given }: Removal): 
       `Neither etcd nor Kubernetes knows a node ${hostname}. To reset a machine anyway, add --address <ip>.`,
     );
   }
-  return { hostname, address, role: member ? "controlplane" : "worker" };
+  return { hostname, address: normalizeAddress(address), role: member ? "controlplane" : "worker" };
 }
 
 async function assertQuorumRemains(context: Context, node: NodeRef): Promise<void> {
@@ -108,6 +109,7 @@ async function resetMachine(
 
   // A node whose role was changed by hand runs as a worker, and still has a member in etcd.
   const node = { ...located, role: roleIn(machine.config) };
+  const isStatic = staticAddressesIn(machine.config).includes(node.address);
   const assertUnchanged = async () => void (await readOwnMachine(context, node));
   const cleanUp = () => tryAnnotate(context, node, () => ({ cordoned: null }));
   await withGates(
@@ -122,9 +124,21 @@ async function resetMachine(
       );
       await waitFor(context, `${nameOf(node)} to enter maintenance mode`, async () => {
         const { state } = await identify(context, node);
+        // The reset erases a static address, and the machine's next DHCP lease is unknown.
+        if (state === "unreachable" && isStatic && !error) return assertDeparted(context, node);
         if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);
       });
     },
+  );
+}
+
+/** @throws {RetryableError} While Talos, etcd or Kubernetes still see the node. */
+async function assertDeparted(context: Context, node: NodeRef): Promise<void> {
+  const sign = await findSignOfLife(context, node);
+  if (sign) throw new RetryableError(sign);
+  context.log(
+    `${node.hostname} accepted the reset and released its static address. ` +
+      "Check on its console that it is in maintenance mode.",
   );
 }
 

@@ -70,7 +70,11 @@ test("a cluster is installed and upgraded through a SOCKS proxy", async () => {
       networkPatch(address),
     ]),
   );
-  const settings = { endpoint: "https://10.200.0.11:6443", nodes: labNodes };
+  const settings = {
+    endpoint: "https://10.200.0.11:6443",
+    nodes: labNodes,
+    kubernetesVersion: "v1.36.3",
+  };
   const lab = await Lab.start("proxy", settings, { files });
   const proxy = await startSocksProxy((host) => route(lab, host));
 
@@ -84,11 +88,12 @@ test("a cluster is installed and upgraded through a SOCKS proxy", async () => {
   expect(await lab.kubectl("get", "service", "kubernetes")).toContain("fd00:2::1");
   await new Storage(lab, direct, healingMs).install("Longhorn");
 
-  await lab.declare({ talosVersion: "v1.14.2" });
-  await step("upgrade Talos", () => upThrough(proxy, lab));
+  await lab.declare({ talosVersion: "v1.14.2", kubernetesVersion: "v1.37.3" });
+  await step("upgrade Talos and Kubernetes", () => upThrough(proxy, lab));
 
   const machines = await lab.machines();
   expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(Array(3).fill("v1.14.2"));
+  expect(await lab.kubectl("get", "--raw=/version")).toContain("v1.37.3");
   expect(awayTogether(machines, healingMs)).toEqual([]);
   expect(Object.values(await lab.nodes())).toEqual(Array(3).fill("Ready"));
   expect(readdirSync(join(lab.folder, "backups")).join()).toContain("before-talos-v1.14.2");

@@ -107,3 +107,16 @@ test("a running node can make its DHCP address static", async () => {
   sim.stack.patch(link("192.0.2.21"), "w1");
   await converge(sim);
 });
+
+test.each(["c3", "w1"])(
+  "%s is removed although the reset erases its static address",
+  async (name) => {
+    const sim = await smallCluster({ controlPlane: 3 });
+    makeStatic(sim, name);
+    await converge(sim);
+
+    expect((await sim.removeNode(name, "reset")).error).toBe("");
+    expect(sim.machine(name).active).toBeUndefined();
+    expect(sim.nodeObject(name)).toBeUndefined();
+  },
+);

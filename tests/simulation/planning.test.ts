@@ -339,7 +339,7 @@ describe("a preview without access to the cluster", () => {
     sim.stack.patch("serviceAccountKey");
     sim.stack.node("w1").hostname = "w9";
     expect(formatRefusals((await sim.preview()).refusals)).toMatch(
-      /service accounts.*is the node w1/s,
+      /service account key.*is the node w1/s,
     );
   });
 
