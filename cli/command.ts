@@ -42,7 +42,7 @@ export class PhoebeCommand extends Command {
   }
 
   stackOption(description = "the stack (default: the one selected in Pulumi)"): this {
-    return this.option("-s, --stack <name>", description);
+    return this.option("-s, --stack <name>", description, parseStack);
   }
 
   /** For commands that call `confirmWipe`. */
@@ -59,6 +59,12 @@ export class PhoebeCommand extends Command {
       }),
     );
   }
+}
+
+/** An unset shell variable must not fall back to the selected stack. */
+function parseStack(name: string): string {
+  if (/^[\w.-]+(\/[\w.-]+){0,2}$/.test(name)) return name;
+  throw new InvalidArgumentError("Expected the name of a stack.");
 }
 
 /** Parses a repeatable option into a list. */

@@ -17,10 +17,10 @@ import { clusterNameIn, type FoundConfig } from "../config/import/read.ts";
 import { type Imported, importStack } from "../config/import/stack.ts";
 import { inspectTarget } from "../config/import/target.ts";
 import { writeStack } from "../config/import/write.ts";
+import { projectRoot as root } from "../config/paths.ts";
 import { hostnamePattern, type Node } from "../config/schema.ts";
 import { valuesFile } from "../config/secrets.ts";
 import { isMapping, parseDocuments, parseYaml } from "../config/yaml.ts";
-import { root } from "./stack.ts";
 
 interface Options {
   stack?: string;

@@ -1,6 +1,7 @@
 import { relative } from "node:path";
 import pMap from "p-map";
 import { Talosctl } from "../clients/talosctl.ts";
+import { checkTools } from "../config/check-tools.ts";
 import { readStack, readStackFile, stackFiles } from "../config/load.ts";
 import type { NewStack } from "../config/new-stack.ts";
 import { packageRoot, projectRoot } from "../config/paths.ts";
@@ -21,6 +22,7 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
   const secrets = options.secrets && relative(projectRoot, options.secrets);
   if (secrets) readSecretsFile(projectRoot, secrets);
   const versions = newestVersions(projectRoot);
+  await checkTools(["talosctl"], versions.talosVersion);
 
   // Maintenance mode needs no credentials.
   const talos = new Talosctl({ ca: "", crt: "", key: "" });

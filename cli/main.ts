@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 /** The entry point of the `phoebe` command. */
 import "../config/check-nodejs.mjs";
-import { createProgram } from "./program.ts";
 
+// A static import would be compiled before the check has enabled the compile cache.
+const { createProgram } = await import("./program.ts");
 await createProgram().parseAsync();

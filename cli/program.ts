@@ -2,6 +2,7 @@
  * The subcommands of `phoebe`, with their options and help. Importing this module has no side
  * effects. It must stay cheap, so implementations are imported only inside `runs`.
  */
+import { Option } from "commander";
 import manifest from "../package.json" with { type: "json" };
 import { collect, collectPairs, PhoebeCommand } from "./command.ts";
 import { exitCodeMeanings, exitCodes } from "./exit-codes.ts";
@@ -143,7 +144,9 @@ function defineValidate(program: PhoebeCommand): void {
         "cluster and no Pulumi backend.",
     )
     .stackOption("the stack (default: all stacks)")
+    .option("--json", "print JSON")
     .example("phoebe validate")
+    .example("phoebe validate --stack home --json")
     .runs(async () => (await import("./validate.ts")).validate);
 }
 
@@ -157,7 +160,9 @@ function defineRender(program: PhoebeCommand): void {
     )
     .stackOption("the stack (default: all stacks)")
     .option("--out <folder>", "write <folder>/<stack>/<hostname>.yaml instead of printing")
-    .option("--diff <commit>", "print only the differences from a commit, branch or tag")
+    .addOption(
+      new Option("--diff <commit>", "print the differences from a git commit").conflicts("out"),
+    )
     .example("phoebe render --stack home")
     .example("phoebe render --diff main")
     .runs(async () => (await import("./render.ts")).render);

@@ -14,6 +14,7 @@ import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { UserError } from "../config/errors.ts";
 import { removeWorktree } from "../config/git.ts";
 import { readStackFile } from "../config/load.ts";
+import { projectRoot as root } from "../config/paths.ts";
 import { removedKinds } from "../config/removed.ts";
 import { isRunning, type Machine, machinesOf } from "../lab/control.ts";
 import { step } from "../lab/log.ts";
@@ -22,7 +23,7 @@ import { formatPlan } from "../rollout/format.ts";
 import { listNodes } from "../rollout/kubernetes.ts";
 import { isKubernetesImagePath } from "../rollout/kubernetes-versions.ts";
 import type { Plan } from "../rollout/plan-types.ts";
-import { root, selectedStack } from "./stack.ts";
+import { selectedStack } from "./stack.ts";
 
 interface Options {
   readonly stack?: string;
@@ -45,12 +46,13 @@ for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
   });
 
 export async function rehearse({
-  stack = selectedStack(),
+  stack: named,
   from,
   data,
   snapshot,
   set = [],
 }: Options): Promise<number> {
+  const stack = named ?? (await selectedStack());
   if (await isRunning(join(root, ".lab")))
     throw new UserError(
       "A lab runs on this computer, where a rehearsal has its own: npx phoebe lab stop",

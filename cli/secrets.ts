@@ -1,87 +1,78 @@
-/** `phoebe secrets`: keeps a cluster's secrets in 1Password. */
+/** `phoebe secrets`: checks a cluster's secrets, or stores them in 1Password. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { dirname, resolve } from "node:path";
-import type { ItemCategory, ItemFieldType } from "@1password/sdk";
+import { dirname } from "node:path";
+import type { Client, ItemCategory, ItemFieldType } from "@1password/sdk";
 import { Document } from "yaml";
+import { checkTools } from "../config/check-tools.ts";
 import { parseWith, UserError } from "../config/errors.ts";
 import { callSdk, connect } from "../config/onepassword.ts";
 import { generateSecrets } from "../config/render.ts";
 import { type Bundle, bundleSchema, bundleValues } from "../config/secrets.ts";
 import { newestTalos } from "../config/versions.ts";
 import { parseYaml } from "../config/yaml.ts";
-import { openSelectedStack, root } from "./stack.ts";
+import type { StackOptions } from "./command.ts";
+import { openSelectedStack } from "./stack.ts";
 
-export async function checkSecrets({ stack: named }: { stack?: string }) {
-  const { clusterName } = await openSelectedStack(named);
-  console.log(
-    `The secrets of ${clusterName} are whole, and each has its place in the machine configs.`,
-  );
-  return 0;
+interface InitSecretsOptions {
+  readonly vault: string;
+  readonly item: string;
+  readonly from?: string;
+  readonly talos?: string;
 }
 
-export async function initSecrets(
-  file: string,
-  {
-    vault,
-    item,
-    from,
-    talos = newestTalos,
-  }: { vault: string; item: string; from?: string; talos?: string },
-) {
-  const path = resolve(process.env.INIT_CWD ?? root, file);
-  if (existsSync(path)) throw new UserError(`${file} is there already, and is not overwritten.`);
+/** Succeeds if every secret that the stack refers to can be read. */
+export async function checkSecrets(options: StackOptions): Promise<void> {
+  const { clusterName } = await openSelectedStack(options.stack);
+  console.log(`The secrets of ${clusterName} are readable and complete.`);
+}
+
+/** Creates a 1Password item and a file of references to it. It overwrites neither. */
+export async function initSecrets(file: string, options: InitSecretsOptions): Promise<void> {
+  const { vault, item, from, talos = newestTalos } = options;
+  if (existsSync(file)) throw new UserError(`${file} already exists. Choose another file.`);
   if (/[/?]/.test(vault + item))
-    throw new UserError(
-      "A reference cannot name a vault or an item with / or ? in its name: use its ID.",
-    );
-  const bundle = from
-    ? readBundle(resolve(process.env.INIT_CWD ?? root, from))
-    : await generateSecrets(talos);
+    throw new UserError("References cannot contain / or ?. Use the vault's ID, or another name.");
+  if (!from) await checkTools(["talosctl"], talos);
+
+  const bundle = from ? readBundle(from) : await generateSecrets(talos);
   await createItem(vault, item, bundle);
-  const references = new Document({});
-  for (const [key] of bundleValues(bundle))
-    references.setIn(key.split("."), `op://${vault}/${item}/${key}`);
-  references.commentBefore =
-    " The cluster's secrets, as talosctl gen secrets writes them. Each value is kept in 1Password under its reference.";
-  mkdirSync(dirname(path), { recursive: true });
-  writeFileSync(path, String(references), { flag: "wx" });
-  console.log(`op://${vault}/${item} holds the secrets, and ${file} refers to them: commit it.`);
-  return 0;
+
+  const itemUrl = `op://${vault}/${item}`;
+  mkdirSync(dirname(file), { recursive: true });
+  writeFileSync(file, formatReferences(itemUrl, bundle), { flag: "wx" });
+  console.log(`Stored the secrets in ${itemUrl}. Commit ${file}, which only refers to them.`);
 }
 
 function readBundle(file: string): Bundle {
-  return parseWith(
-    bundleSchema,
-    parseYaml(file, readFileSync(file, "utf8"), { secret: true }),
-    file,
-    { secret: true },
-  );
+  if (!existsSync(file)) throw new UserError(`--from ${file}: the file does not exist.`);
+  const content = parseYaml(file, readFileSync(file, "utf8"), { secret: true });
+  return parseWith(bundleSchema, content, file, { secret: true });
 }
 
-async function createItem(vault: string, item: string, bundle: Bundle): Promise<void> {
+function formatReferences(itemUrl: string, bundle: Bundle): string {
+  const document = new Document({});
+  document.commentBefore = " The output of talosctl gen secrets, as references to 1Password.";
+  for (const [key] of bundleValues(bundle)) document.setIn(key.split("."), `${itemUrl}/${key}`);
+  return String(document);
+}
+
+async function createItem(vault: string, title: string, bundle: Bundle): Promise<void> {
   const client = await connect();
-  const found = (await callSdk(() => client.vaults.list())).filter(
-    ({ id, title }) => id === vault || title === vault,
-  );
-  const [{ id: vaultId } = { id: "" }] = found;
-  if (found.length !== 1)
-    throw new UserError(
-      found.length === 0
-        ? `This account sees no vault ${vault}.`
-        : `Several vaults are called ${vault}: use the ID.`,
-    );
-  if ((await callSdk(() => client.items.list(vaultId))).some(({ title }) => title === item)) {
-    throw new UserError(
-      `op://${vault}/${item} is there already, and is not overwritten: a cluster may run with it.`,
-    );
-  }
-  const fields = bundleValues(bundle).map(([key, value]) => ({
-    id: key,
-    title: key,
-    value,
-    fieldType: "Concealed" as ItemFieldType,
-  }));
-  await callSdk(() =>
-    client.items.create({ vaultId, title: item, category: "SecureNote" as ItemCategory, fields }),
-  );
+  const vaultId = await findVaultId(client, vault);
+  const items = await callSdk(() => client.items.list(vaultId));
+  if (items.some((item) => item.title === title))
+    throw new UserError(`op://${vault}/${title} already exists. Choose another name with --item.`);
+
+  const fieldType = "Concealed" as ItemFieldType;
+  const fields = bundleValues(bundle).map(([id, value]) => ({ id, title: id, value, fieldType }));
+  const category = "SecureNote" as ItemCategory;
+  await callSdk(() => client.items.create({ vaultId, title, category, fields }));
+}
+
+async function findVaultId(client: Client, nameOrId: string): Promise<string> {
+  const vaults = await callSdk(() => client.vaults.list());
+  const [vault, ...others] = vaults.filter(({ id, title }) => [id, title].includes(nameOrId));
+  if (!vault) throw new UserError(`This account has no access to a vault named ${nameOrId}.`);
+  if (others.length > 0) throw new UserError(`Several vaults are named ${nameOrId}. Use the ID.`);
+  return vault.id;
 }

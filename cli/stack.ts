@@ -1,48 +1,113 @@
-import { execFileSync } from "node:child_process";
-import { existsSync } from "node:fs";
-import { join, relative, resolve } from "node:path";
-import { UserError } from "../config/errors.ts";
-import { type OpenedStack, openStack, readStack, readStackFile } from "../config/load.ts";
+/** Selects and loads the stack that a command works on. */
+import { relative, resolve } from "node:path";
+import { UserError } from "../clients/errors.ts";
+import { findTool, type ToolName } from "../clients/tools.ts";
+import { checkTools, toolsToOpen } from "../config/check-tools.ts";
+import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
+import { declaredTalosVersions } from "../config/node-versions.ts";
 import { projectRoot } from "../config/paths.ts";
+import { parseCluster } from "../config/schema.ts";
+import { readStackConfig, stackFiles } from "../config/stack-config.ts";
 import { syncLabStackFile } from "../lab/shell.ts";
+import { needsPulumi, redact, resolveSettings, runPulumi, type StackRef } from "./settings.ts";
 
-/** The project's folder. */
-export const root = projectRoot;
+const stackNamed = (name: string): StackRef => ({
+  name,
+  file: `Pulumi.${name.split("/").at(-1)}.yaml`,
+});
 
-// npm puts a pulumi of its own first on PATH, which would download itself now.
-const folders = (process.env.PATH ?? "")
-  .split(":")
-  .filter((folder) => !folder.endsWith("node_modules/.bin"));
-/** The Pulumi that its owner uses. */
-export const pulumi = folders.map((folder) => join(folder, "pulumi")).find(existsSync) ?? "pulumi";
-
-/** Opens a stack by its name, or the selected one. In a lab's shell the environment names the stack file. */
-export async function openSelectedStack(named: string | undefined): Promise<OpenedStack> {
-  const { PULUMI_OPTION_STACK: selected, PULUMI_OPTION_CONFIG_FILE: file } = process.env;
-  const name = named ?? selected ?? selectedStack();
-  const isLab = file !== undefined && (selected === undefined || name === selected);
-  // A real cluster takes none of the lab's values.
-  if (!isLab) delete process.env.PHOEBE_LAB;
-  if (isLab) syncLabStackFile(resolve(root, file));
-  const stackFile = isLab ? relative(root, resolve(root, file)) : `Pulumi.${name}.yaml`;
-  const stack = await readStack(root, stackFile, readStackFile(root, stackFile));
-  return openStack(root, stack, { charts: false });
+/** Returns the named stack, or else all stacks of the project. */
+export function namedOrAllStacks(name: string | undefined): StackRef[] {
+  const names = name === undefined ? [...stackFiles(projectRoot).keys()] : [name];
+  if (names.length > 0) return names.map(stackNamed);
+  throw new UserError(
+    `There is no stack in ${projectRoot}. Create one with phoebe init or phoebe import.`,
+  );
 }
 
-export function selectedStack(): string {
+/**
+ * Returns the name of the stack that `pulumi up` would use.
+ *
+ * @param tools - The command's other tools, which are reported together with a missing Pulumi.
+ */
+export async function selectedStack(tools: readonly ToolName[] = []): Promise<string> {
+  const fromEnvironment = process.env.PULUMI_OPTION_STACK || process.env.PULUMI_STACK;
+  if (fromEnvironment) return fromEnvironment;
+
+  const names = namedOrAllStacks(undefined).map(({ name }) => name);
   try {
-    const args = ["stack", "--show-name", "--non-interactive"];
-    return execFileSync(pulumi, args, {
-      cwd: root,
-      encoding: "utf8",
-      stdio: ["ignore", "pipe", "pipe"],
-    }).trim();
+    await requirePulumi(tools);
+    return (await runPulumi("stack", "--show-name")).trim();
   } catch (error) {
-    const { code, stderr } = error as { code?: string; stderr?: string };
+    if (!(error instanceof UserError)) throw error;
     throw new UserError(
-      code === "ENOENT"
-        ? "Pulumi is not installed: name the stack"
-        : `No stack is selected: ${stderr?.trim()}`,
+      `No stack is selected. Add --stack with one of: ${names.join(", ")}.\n${error.message}`,
     );
+  }
+}
+
+async function requirePulumi(tools: readonly ToolName[]): Promise<void> {
+  if (!findTool("pulumi")) await checkTools(["pulumi", "talosctl", ...tools]);
+}
+
+/** Like Pulumi, honours `PULUMI_OPTION_CONFIG_FILE`, which a lab's shell sets for its stack. */
+function locateStack(name: string): StackRef {
+  const { PULUMI_OPTION_STACK: selected, PULUMI_OPTION_CONFIG_FILE: file } = process.env;
+  if (!file || (selected && selected !== name)) {
+    delete process.env.PHOEBE_LAB;
+    return stackNamed(name);
+  }
+
+  const path = resolve(projectRoot, file);
+  syncLabStackFile(path);
+  return { name, file: relative(projectRoot, path) };
+}
+
+/**
+ * Loads a stack with its secrets, as `pulumi up` would, but without fetching charts.
+ *
+ * @param name - The value of `--stack`. Defaults to the selected stack.
+ * @param tools - What the command runs besides talosctl, such as kubectl to drain a node.
+ * @throws {UserError} If a tool is missing, a file is invalid or a secret cannot be read.
+ */
+export async function openSelectedStack(
+  name: string | undefined,
+  tools: readonly ToolName[] = [],
+): Promise<OpenedStack> {
+  const stack = locateStack(name ?? (await selectedStack(tools)));
+  if (needsPulumi(readStackConfig(projectRoot, stack.file))) await requirePulumi(tools);
+  const { settings, secrets, warning } = await resolveSettings(stack);
+  if (warning) throw new UserError(warning);
+
+  try {
+    const cluster = parseCluster(settings);
+    await checkTools(
+      [...toolsToOpen(projectRoot, cluster), ...tools],
+      declaredTalosVersions(cluster).at(-1),
+    );
+    const declared = await readStack(projectRoot, stack.file, settings);
+    return await openStack(projectRoot, declared, { charts: false });
+  } catch (error) {
+    throw error instanceof UserError ? new UserError(redact(error.message, secrets)) : error;
+  }
+}
+
+/** A validated stack. Text that is derived from it may be published only after `redact`. */
+interface OfflineStack {
+  readonly stack: Stack;
+  readonly secrets: readonly string[];
+  /** Set if placeholders stand in for values that Pulumi could not read. */
+  readonly warning: string | undefined;
+}
+
+/** Loads a stack without the cluster's secrets. It also works without a Pulumi backend. */
+export async function readStackOffline(ref: StackRef): Promise<OfflineStack> {
+  const { settings, secrets, warning: reason } = await resolveSettings(ref);
+  const warning = reason && `Using defaults or placeholders, because ${reason}`;
+  try {
+    return { stack: await readStack(projectRoot, ref.file, settings), secrets, warning };
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    throw new UserError([warning, redact(error.message, secrets)].filter(Boolean).join("\n"));
   }
 }

@@ -1,23 +1,62 @@
-/** `phoebe validate`: everything that can be known without Pulumi, credentials and network. */
-import { UserError } from "../config/errors.ts";
-import { readStack, readStackFile, stackFiles } from "../config/load.ts";
-import { root } from "./stack.ts";
+import { styleText } from "node:util";
+import { UserError } from "../clients/errors.ts";
+import { checkTools } from "../config/check-tools.ts";
+import type { StackOptions } from "./command.ts";
+import { exitCodes } from "./exit-codes.ts";
+import { redact, type StackRef } from "./settings.ts";
+import { namedOrAllStacks, readStackOffline } from "./stack.ts";
 
-export async function validate({ stack }: { stack?: string }): Promise<number> {
-  const files = stack ? [`Pulumi.${stack}.yaml`] : [];
-  let failed = false;
-  for (const file of files.length > 0 ? files : stackFiles(root).values()) {
-    try {
-      const stack = await readStack(root, file, readStackFile(root, file));
-      for (const warning of stack.warnings) console.log(`${file}: warning: ${warning}`);
-      console.log(
-        `${file}: nothing ${stack.warnings.length > 0 ? "else " : ""}is wrong (${stack.nodes.length} nodes, ${stack.releases.length} releases).`,
-      );
-    } catch (error) {
-      if (!(error instanceof UserError)) throw error;
-      console.error(`${file}\n${error.message.replace(/^/gm, "  ")}\n`);
-      failed = true;
-    }
+/** One entry of `stacks` in the output of `--json`. */
+type Validation = StackRef &
+  (
+    | { valid: true; nodes: number; releases: number; warnings: string[] }
+    | { valid: false; error: string }
+  );
+
+/** `phoebe validate`: runs every check that needs no cluster, credentials or network. */
+export async function validate(
+  options: StackOptions & { readonly json?: boolean },
+): Promise<number> {
+  const refs = namedOrAllStacks(options.stack);
+  await checkTools(["talosctl"]);
+
+  const stacks: Validation[] = [];
+  for (const ref of refs) {
+    const result = await validateStack(ref);
+    stacks.push(result);
+    if (!options.json) console.log(formatValidation(result));
   }
-  return failed ? 1 : 0;
+
+  const valid = stacks.every((stack) => stack.valid);
+  if (options.json) console.log(JSON.stringify({ valid, stacks }, undefined, 2));
+  return valid ? exitCodes.success : exitCodes.error;
+}
+
+async function validateStack(ref: StackRef): Promise<Validation> {
+  try {
+    const { stack, secrets, warning } = await readStackOffline(ref);
+    const warnings = [warning ?? [], stack.warnings].flat().map((text) => redact(text, secrets));
+    return {
+      ...ref,
+      valid: true,
+      nodes: stack.nodes.length,
+      releases: stack.releases.length,
+      warnings,
+    };
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    return { ...ref, valid: false, error: error.message };
+  }
+}
+
+function formatValidation(result: Validation): string {
+  if (!result.valid)
+    return `${result.file}: ${styleText("red", "invalid")}\n${result.error.replace(/^/gm, "  ")}`;
+
+  const count = (number: number, noun: string) => `${number} ${noun}${number === 1 ? "" : "s"}`;
+  const size = `${count(result.nodes, "node")}, ${count(result.releases, "release")}`;
+  return [
+    `${result.file}: ${styleText("green", "valid")} (${size})`,
+    ...result.warnings.map((warning) => `  ${styleText("yellow", "Warning:")} ${warning}`),
+  ].join("\n");
 }

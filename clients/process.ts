@@ -4,6 +4,7 @@ import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { RetryableError, UserError } from "./errors.ts";
+import { installHints, notInstalled } from "./tools.ts";
 
 export interface ProgramOptions {
   /** What the program reads as /dev/stdin, /dev/fd/3, /dev/fd/4 and so on. */
@@ -20,15 +21,7 @@ export interface ProgramOptions {
 /** Why a program failed: the first line of what it printed on standard error, or how it ended. */
 export class ProgramError extends RetryableError {}
 
-export const talosctlReleases = "https://github.com/siderolabs/talos/releases";
-
-const installation: Record<string, string> = {
-  talosctl: `${talosctlReleases}, of the Talos version that you declare or newer`,
-  kubectl: "https://kubernetes.io/docs/tasks/tools",
-  helm: "https://helm.sh/docs/intro/install, version 3.13 or newer",
-  pulumi: "https://www.pulumi.com/docs/install",
-  sops: "https://getsops.io/docs",
-};
+export const talosctlReleases = installHints.talosctl;
 
 /** Runs a program to its end and returns what it printed on standard output. */
 export function runProgram(
@@ -64,8 +57,7 @@ export function runProgram(
       if (signal?.aborted) reject(signal.reason);
       else if (limit.aborted)
         reject(new ProgramError(`${program} ${args[0]} did not end within ${timeout} s`));
-      else if (error.code === "ENOENT")
-        reject(new UserError(`${program} is not installed: ${installation[program]}`));
+      else if (error.code === "ENOENT") reject(new UserError(notInstalled(program)));
       else reject(error);
     });
     child.once("close", (code) => {

@@ -52,14 +52,19 @@ function exists(pid: number): boolean {
   }
 }
 
-/** Aborts on the first Ctrl-C, SIGTERM or SIGHUP, so that the process can clean up. */
+/**
+ * Aborts on the first Ctrl-C, SIGTERM or SIGHUP, so that the process can clean up. A second one
+ * ends it, except within a second: npx forwards a Ctrl-C that the terminal has already delivered.
+ */
 export function abortOnSignals(): AbortSignal {
   const controller = new AbortController();
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
-    process.once(signal, () => {
+    const abort = () => {
       process.exitCode = 128 + constants.signals[signal];
       controller.abort(new UserError(`Interrupted by ${signal}. Run it again to resume.`));
-    });
+      setTimeout(() => process.off(signal, abort), 1000).unref();
+    };
+    process.on(signal, abort);
   }
   return controller.signal;
 }

@@ -2,11 +2,15 @@
 
 import * as pulumi from "@pulumi/pulumi";
 import { UserError } from "../clients/errors.ts";
+import { findTool } from "../clients/tools.ts";
 import { prefetchCharts } from "../config/charts.ts";
+import { checkTools, toolsToOpen } from "../config/check-tools.ts";
 import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
+import { declaredTalosVersions } from "../config/node-versions.ts";
 import { projectRoot } from "../config/paths.ts";
-import { isKey, typed } from "../config/schema.ts";
+import { type Cluster, isKey, parseCluster } from "../config/schema.ts";
 import type { Bundle } from "../config/secrets.ts";
+import { settingsFrom } from "../config/stack-config.ts";
 import { pendingInstalls } from "../rollout/apps/observe.ts";
 import { type PlannedStack, planStack, type Survey, startSurvey } from "../rollout/plan-stack.ts";
 import { reportPlan } from "./report.ts";
@@ -74,18 +78,26 @@ function throwAsRunError(error: unknown): never {
 const log = (line: string) => void pulumi.log.info(line, undefined, undefined, true);
 
 async function readSelectedStack(): Promise<Stack> {
-  const config = Object.entries(pulumi.runtime.allConfig());
-  const values = config
-    .filter(([key]) => key.startsWith(prefix))
-    .map(([key, value]) => [key.slice(prefix.length), typed(key.slice(prefix.length), value)]);
-
+  const config = pulumi.runtime.allConfig();
   const projectPrefix = `${pulumi.getProject()}:`;
-  for (const [key] of projectPrefix === prefix ? [] : config) {
+  for (const key of projectPrefix === prefix ? [] : Object.keys(config)) {
     if (!key.startsWith(projectPrefix) || !isKey(key.slice(projectPrefix.length))) continue;
     pulumi.log.warn(`${key} is ignored. Cluster settings start with "${prefix}" in every project.`);
   }
 
-  return readStack(projectRoot, `Pulumi.${pulumi.getStack()}.yaml`, Object.fromEntries(values));
+  const settings = settingsFrom(config);
+  await checkProgramTools(parseCluster(settings));
+  return readStack(projectRoot, `Pulumi.${pulumi.getStack()}.yaml`, settings);
+}
+
+async function checkProgramTools(cluster: Cluster): Promise<void> {
+  const isPreview = pulumi.runtime.isDryRun();
+  const tools = toolsToOpen(projectRoot, cluster);
+  if (cluster.apps.length > 0) tools.push("helm");
+  if (!isPreview) tools.push("kubectl");
+  // A preview changes nothing, so it does not spend time on asking for versions.
+  if (!isPreview || !tools.every(findTool))
+    await checkTools(tools, declaredTalosVersions(cluster).at(-1));
 }
 
 /** Observes the cluster while the machine configs are being completed. */

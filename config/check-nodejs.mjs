@@ -1,26 +1,28 @@
-// Loaded before the Pulumi program and the CLI. It is plain JavaScript, so that a Node.js that is
-// too old can report that.
+// Loaded before the Pulumi program and the CLI. It is plain JavaScript, so that an old Node.js
+// can still run it and explain the problem.
 import { existsSync } from "node:fs";
 import module from "node:module";
-import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 
-if (!process.features.typescript) {
-  const packaged = join(
-    import.meta.dirname,
-    "../node_modules",
-    `node-linux-${process.arch}`,
-    "bin",
-  );
-  const remedy = existsSync(packaged)
-    ? `npm ci has installed one: export PATH="${packaged}:$PATH"`
-    : "https://nodejs.org";
+const nodeModules = fileURLToPath(new URL("../node_modules", import.meta.url));
+
+// Keep this in sync with `engines` in package.json. These versions run TypeScript without a flag.
+const [major, minor] = process.versions.node.split(".").map(Number);
+const isSupported = major >= 24 || (major === 22 && minor >= 18);
+
+if (!isSupported) {
+  const bundled = `${nodeModules}/node-linux-${process.arch}/bin`;
+  const fix = existsSync(bundled)
+    ? `To use the one that npm installed: export PATH="${bundled}:$PATH"`
+    : "Install it from https://nodejs.org";
   process.stderr.write(
-    `phoebe needs Node.js 22.18 or newer, and this is ${process.versions.node} (${process.execPath}). ${remedy}\n`,
+    "phoebe needs Node.js 22 (22.18 or later), or 24 or later. " +
+      `${process.execPath} is ${process.versions.node}.\n${fix}\n`,
   );
   process.exit(1);
 }
 // Compiled code is kept between runs, which halves the time that Node.js takes to start.
-module.enableCompileCache(join(import.meta.dirname, "../node_modules/.cache/node"));
+module.enableCompileCache(`${nodeModules}/.cache/node`);
 
 // Unlike Go, the gRPC library of Pulumi's SDK applies https_proxy to loopback addresses too. It
 // would send the unencrypted connection to the engine, with its secrets, to the proxy.

@@ -1,17 +1,17 @@
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { inParallel } from "../clients/process.ts";
 import { type Apps, readApps } from "./apps.ts";
 import { fetchCharts } from "./charts.ts";
 import { clusterWarnings } from "./cluster-checks.ts";
-import { ConfigError, didYouMean, Errors, type Problem, UserError } from "./errors.ts";
+import { Errors, type Problem } from "./errors.ts";
 import { fillManifests } from "./manifests.ts";
 import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
 import { type Patch, patchWarnings, readPatches } from "./patches.ts";
 import { checkObjects, checkSettings, versionWarnings } from "./removed.ts";
 import { fillConfig, renderConfigs } from "./render.ts";
-import { type Cluster, type Node, parseCluster, typed } from "./schema.ts";
+import { type Cluster, type Node, parseCluster } from "./schema.ts";
 import { extensionWarnings, installerImage, readSchematics, type Schematic } from "./schematic.ts";
 import {
   assertOwnSecrets,
@@ -24,7 +24,6 @@ import {
 } from "./secrets.ts";
 import { checkTalosApps } from "./talos-apps.ts";
 import { minorOf } from "./versions.ts";
-import { isMapping, parseYaml } from "./yaml.ts";
 
 /** A node with what its files say. */
 export interface DeclaredNode extends Omit<Node, "schematic"> {
@@ -196,39 +195,4 @@ function inPatches<T>(
   return [...files].flatMap(([file, text]) => find(file, text));
 }
 
-/** The project's stacks by their files. */
-export function stackFiles(root: string): Map<string, string> {
-  const files = readdirSync(root).filter((file) => /^Pulumi\..+\.yaml$/.test(file));
-  return new Map(files.sort().map((file) => [file.slice("Pulumi.".length, -".yaml".length), file]));
-}
-
-/** The configuration in a stack file, as Pulumi hands it to the program. */
-export function readStackFile(root: string, file: string): Record<string, unknown> {
-  if (!existsSync(join(root, file)))
-    throw new UserError(
-      `There is no ${file}. The stacks here are ${[...stackFiles(root).keys()].join(", ")}.`,
-    );
-  const content = parseYaml(file, readFileSync(join(root, file), "utf8"));
-  const known = ["config", "secretsprovider", "encryptedkey", "encryptionsalt", "environment"];
-  if (!isMapping(content) || !isMapping(content.config))
-    throw new ConfigError(file, [{ path: "config", repair: "expected a mapping of phoebe:<key>" }]);
-  const problems = [
-    ...Object.keys(content)
-      .filter((key) => !known.includes(key))
-      .map((key) => ({
-        path: key,
-        repair: `is not a key of a stack file${didYouMean(key, known, "; the cluster's keys stand under config")}`,
-      })),
-    ...Object.keys(content.config)
-      .filter((key) => !key.includes(":"))
-      .map((key) => ({ path: `config.${key}`, repair: `write phoebe:${key}` })),
-  ];
-  if (problems.length > 0) throw new ConfigError(file, problems);
-  const own = Object.entries(content.config).filter(([key]) => key.startsWith("phoebe:"));
-  return Object.fromEntries(
-    own.map(([key, value]) => [
-      key.slice("phoebe:".length),
-      typeof value === "string" ? typed(key.slice("phoebe:".length), value) : value,
-    ]),
-  );
-}
+export { readStackFile, stackFiles } from "./stack-config.ts";

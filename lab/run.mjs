@@ -1,65 +1,72 @@
 #!/usr/bin/env node
-// Runs one of this repository's scripts, even in a fresh clone: it first installs the npm packages,
-// which include Node.js. It is plain JavaScript, so that Node.js 20 can start it.
+// Usage: node lab/run.mjs <script> [arguments...]
+//
+// Runs one of this repository's scripts in a fresh clone. It installs the npm packages, which on
+// Linux include a supported Node.js. This file is plain JavaScript, so Node.js 20 can start it.
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-const root = resolve(dirname(fileURLToPath(import.meta.url)), "..");
-const problem =
-  process.platform !== "linux"
-    ? "The lab needs Linux. Run it in a Linux container or virtual machine."
-    : Number(process.versions.node.split(".")[0]) < 20 &&
-      `Node ${process.versions.node} is too old: install 20 or newer, https://nodejs.org`;
-if (problem) {
-  process.stderr.write(`${problem}\n`);
+const root = fileURLToPath(new URL("..", import.meta.url));
+const bin = join(root, "node_modules/.bin");
+
+function fail(message) {
+  console.error(message);
   process.exit(1);
 }
 
-/** Whether every required package is installed in the version that the lock file names. */
-function isInstalled() {
-  const installed = join(root, "node_modules/.package-lock.json");
-  if (!existsSync(installed)) return false;
-  const [wanted, found] = [join(root, "package-lock.json"), installed].map(
-    (file) => JSON.parse(readFileSync(file, "utf8")).packages,
-  );
-  return Object.entries(wanted).every(
-    ([path, { version, link, optional, devOptional }]) =>
-      !path.startsWith("node_modules/") ||
-      link ||
-      (found[path] ? found[path].version === version : optional || devOptional),
-  );
+/** Whether every required package in the lock file is installed at its locked version. */
+function arePackagesInstalled() {
+  const hiddenLock = "node_modules/.package-lock.json";
+  if (!existsSync(join(root, hiddenLock))) return false;
+
+  const packagesIn = (file) => JSON.parse(readFileSync(join(root, file), "utf8")).packages;
+  const installed = packagesIn(hiddenLock);
+  return Object.entries(packagesIn("package-lock.json")).every(([path, locked]) => {
+    if (locked.link || !path.startsWith("node_modules/")) return true;
+    if (!installed[path]) return locked.optional || locked.devOptional;
+    return installed[path].version === locked.version;
+  });
 }
 
-if (!isInstalled()) {
-  process.stderr.write("installing npm packages\n");
+function installPackages() {
+  console.error("Installing the npm packages, which takes about a minute");
+  // Standard output belongs to the script.
   const { status } = spawnSync("npm", ["ci", "--no-audit", "--no-fund", "--loglevel=error"], {
     cwd: root,
-    stdio: ["ignore", 2, 2],
+    stdio: ["ignore", process.stderr, process.stderr],
   });
-  if (status !== 0) process.exit(1);
+  if (status !== 0) fail("npm ci failed.");
 }
 
-const [script, ...args] = process.argv.slice(2);
-const bin = join(root, "node_modules/.bin");
-const env = {
-  ...process.env,
-  PATH: `${bin}:${process.env.PATH}`,
-  NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
-};
-const child = spawn(join(bin, "node"), [join(root, script), ...args], {
-  cwd: root,
-  env,
-  stdio: "inherit",
-});
-for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
-  process.on(signal, () => {
-    // A terminal already sends Ctrl-C to the whole process group.
-    if (!(signal === "SIGINT" && process.stdin.isTTY)) child.kill(signal);
+/** Runs the script, forwards signals to it and exits in the same way as it does. */
+function runScript(script, args) {
+  const env = {
+    ...process.env,
+    PATH: `${bin}:${process.env.PATH}`,
+    NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
+  };
+  const child = spawn("node", [join(root, script), ...args], { cwd: root, env, stdio: "inherit" });
+
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) {
+    process.on(signal, () => {
+      // A terminal already sends Ctrl-C to the child.
+      if (signal !== "SIGINT" || !process.stdin.isTTY) child.kill(signal);
+    });
+  }
+  child.on("exit", (code, signal) => {
+    if (!signal) process.exit(code);
+    process.removeAllListeners(signal);
+    process.kill(process.pid, signal);
   });
-child.on("exit", (code, signal) => {
-  if (!signal) process.exit(code);
-  process.removeAllListeners(signal);
-  process.kill(process.pid, signal);
-});
+}
+
+if (process.platform !== "linux")
+  fail("The lab and the tests need Linux. Run them in a Linux container or virtual machine.");
+if (Number.parseInt(process.versions.node, 10) < 20)
+  fail(`Node.js ${process.versions.node} is too old. Install version 24 from https://nodejs.org`);
+
+if (!arePackagesInstalled()) installPackages();
+const [script, ...args] = process.argv.slice(2);
+runScript(script, args);

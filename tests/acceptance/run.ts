@@ -20,17 +20,18 @@ import {
 import { Command } from "commander";
 import { parse, parseAllDocuments, stringify } from "yaml";
 import { runCommand } from "../../cli/run-command.ts";
-import { pulumi, root } from "../../cli/stack.ts";
 import { RetryableError } from "../../clients/errors.ts";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import { runProgram } from "../../clients/process.ts";
 import { abortOnSignals, systemClock } from "../../clients/system.ts";
 import { Talosctl } from "../../clients/talosctl.ts";
 import { readTable } from "../../clients/talosctl-output.ts";
+import { findTool } from "../../clients/tools.ts";
 import { talosCredentials } from "../../config/certificates.ts";
 import { Errors, UserError } from "../../config/errors.ts";
 import { type OpenedStack, openStack, readStack, readStackFile } from "../../config/load.ts";
 import { changesBetween, placesOf } from "../../config/machine-config.ts";
+import { projectRoot as root } from "../../config/paths.ts";
 import { type Node, typed } from "../../config/schema.ts";
 import { minorOf } from "../../config/versions.ts";
 import { waitFor } from "../../rollout/wait.ts";
@@ -54,6 +55,8 @@ interface Options {
 }
 
 const repeated = (value: string, before: readonly string[] = []) => [...before, value];
+
+const pulumi = findTool("pulumi") ?? "pulumi";
 
 await new Command("npm run acceptance --")
   .showHelpAfterError()

@@ -259,10 +259,7 @@ test("a control plane node that runs as a worker is repaired as the message says
 
   const status = async () => (await lab.begin("phoebe", ["status"])).all;
   await expect.poll(status, { timeout: 60_000 }).toMatch(/role-c3.*(worker|machine\.type)/);
-  const repaired = await lab.begin("node", ["cli/operation.ts", "reconfigure", "role-c3"], {
-    env: { NODE_TIMEOUT: "25" },
-  });
-  expect(repaired.all).toMatch(
+  expect(await lab.fails()).toMatch(
     /role-c3.*a node's role cannot change.*Remove its entry.*remove-node/s,
   );
 

@@ -2,7 +2,6 @@
 import { describe, expect, test } from "vitest";
 import { ApiError, ClientError } from "../../clients/errors.ts";
 import { gates } from "../../rollout/gate-table.ts";
-import { reconfigure } from "../../rollout/reconfigure.ts";
 import { runbook } from "../../rollout/wait.ts";
 import {
   converge,
@@ -14,6 +13,7 @@ import {
   throwing,
 } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
+import { targetedUp } from "./targeted-up.ts";
 
 describe("without the Kubernetes API", () => {
   test.each([
@@ -297,10 +297,7 @@ describe("a halted rollout", () => {
 
     sim.stack.patch("reboot", "c1");
     expectStopped(await sim.up(), "lacks the disk /dev/sdb");
-    expectStopped(
-      await sim.command((context) => reconfigure(context, sim.stack.declare(), "c1")),
-      runbook.halted,
-    );
+    expectStopped(await targetedUp(sim, "c1"), runbook.halted);
     expect(sim.isCordoned("w1")).toBe(true);
     restoreDisk();
     await converge(sim);

@@ -1,7 +1,6 @@
 /** Drift, refusals and the order of a run, through each entry point. */
 import { describe, expect, test } from "vitest";
 import { formatRefusals } from "../../rollout/format.ts";
-import { reconfigure } from "../../rollout/reconfigure.ts";
 import {
   converge,
   disruptionsOf,
@@ -13,9 +12,7 @@ import {
 import { controlPlaneImages, kubeletImage, type Patch, patches } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 import type { Stack } from "./stack.ts";
-
-const reconfigureNode = (sim: Simulation, hostname: string) =>
-  sim.command((context) => reconfigure(context, sim.stack.declare(), hostname));
+import { targetedUp } from "./targeted-up.ts";
 
 describe("drift", () => {
   test("is previewed, repaired and then gone, each time it occurs", async () => {
@@ -48,7 +45,7 @@ describe("drift", () => {
     const advice = /c1: .*set phoebe:talosVersion to v1.14.2/;
     expect(await previewText(sim)).toMatch(advice);
     expectStopped(await sim.up(), advice);
-    expectStopped(await reconfigureNode(sim, "c1"), advice);
+    expectStopped(await targetedUp(sim, "c1"), advice);
 
     sim.stack.talosVersion = "v1.14.2";
     expect((await previewText(sim)).match(/^\w+(?=.*reboots)/gm)).toEqual(["w1"]);
@@ -116,7 +113,7 @@ describe("drift", () => {
   });
 });
 
-describe("preview, up and reconfigure refuse alike, before any upgrade", () => {
+describe("preview and up refuse alike, before any upgrade", () => {
   const set = (fields: Partial<Stack>) => (sim: Simulation) => Object.assign(sim.stack, fields);
   const edit =
     (patch: Patch, hostname = "c1") =>
@@ -160,7 +157,6 @@ describe("preview, up and reconfigure refuse alike, before any upgrade", () => {
     expectStopped(run, reason);
     expect(run.steps).toEqual([]);
     expect(formatRefusals((await sim.preview()).refusals)).toBe(run.error);
-    expectStopped(await reconfigureNode(sim, "c1"), run.error);
   });
 });
 
@@ -170,13 +166,14 @@ test("a refusal is named once, with all of its nodes", async () => {
   expect((await sim.preview()).refusals).toMatchObject([{ hostnames: ["c1", "w1"] }]);
 });
 
-test("renaming a user volume gets a warning from the preview and from reconfigure", async () => {
+test("renaming a user volume gets a warning from the preview and from up", async () => {
   const sim = await smallCluster({ patches: ["volume"] });
   sim.stack.revert("volume", "w1");
   sim.stack.patch({ ...patches.volume, name: "media" }, "w1");
   const warning = "Warning: w1: the volume data is removed or renamed";
   expect(await previewText(sim)).toContain(warning);
-  expect((await reconfigureNode(sim, "w1")).log.join()).toContain(warning);
+  const { warnings } = await sim.preview();
+  expect((await sim.up()).plan?.warnings).toEqual(warnings);
 });
 
 test("a Kubernetes upgrade's plan names the manifests that it re-applies", async () => {
@@ -187,24 +184,18 @@ test("a Kubernetes upgrade's plan names the manifests that it re-applies", async
   expect(await previewText(sim)).toMatch(/re-applies manifests.*CoreDNS, media/);
 });
 
-describe("reconfigure", () => {
+describe("an update that targets one node", () => {
   test.each(["c1", "w1"])("does not change the Kubernetes version of %s", async (hostname) => {
     const sim = await smallCluster();
     sim.stack.kubernetesVersion = "v1.36.0";
-    expectStopped(await reconfigureNode(sim, hostname), "Run pulumi up");
+    expectStopped(await targetedUp(sim, hostname), "Run pulumi up");
   });
 
   test("takes a snapshot before it upgrades Talos, on that node only", async () => {
     const sim = await smallCluster();
     sim.stack.talosVersion = "v1.14.2";
-    expect(disruptionsOf(await reconfigureNode(sim, "c1"))).toEqual(["drain c1", "upgrade c1"]);
+    expect(disruptionsOf(await targetedUp(sim, "c1"))).toEqual(["drain c1", "upgrade c1"]);
     expect(sim.cluster.snapshots.at(-1)?.label).toBe("before-talos-v1.14.2");
-  });
-
-  test("takes only a declared node that is installed", async () => {
-    const sim = new Simulation();
-    expectStopped(await reconfigureNode(sim, "c1"), "Only pulumi up installs");
-    expectStopped(await reconfigureNode(sim, "c9"), "c1, c2, c3");
   });
 });
 

@@ -1,0 +1,69 @@
+/** `phoebe render --diff`: compares machine configs with those of another commit. */
+import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
+import { ExecaError, execa } from "execa";
+import { UserError } from "../clients/errors.ts";
+import { abortOnSignals } from "../clients/system.ts";
+import { removeWorktree } from "../config/git.ts";
+import { packageRoot, packageScript, projectRoot } from "../config/paths.ts";
+import { stackFiles } from "../config/stack-config.ts";
+
+/**
+ * Returns a unified diff, which is empty if nothing differs.
+ *
+ * @param stack - The value of `--stack`.
+ * @param writeCurrent - Writes the working tree's configs into a folder.
+ */
+export async function diffAgainst(
+  commit: string,
+  stack: string | undefined,
+  writeCurrent: (folder: string) => void,
+): Promise<string> {
+  const cancelSignal = abortOnSignals();
+  const run = execa({ cwd: projectRoot, cancelSignal });
+  const folder = mkdtempSync(join(tmpdir(), "phoebe-render-"));
+  const [checkout, before] = [join(folder, "checkout"), join(folder, "before")];
+  try {
+    const { stdout: prefix } = await run`git rev-parse --show-prefix`;
+    await run`git worktree add --quiet --detach ${checkout} ${commit}`;
+
+    const project = join(checkout, prefix);
+    mkdirSync(before);
+    if (hasStack(project, stack)) {
+      const args = ["render", "--out", before, ...(stack ? ["--stack", stack] : [])];
+      await run(process.execPath, [prepareProgram(project), ...args], { cwd: project });
+    }
+    writeCurrent(join(folder, "after"));
+    return await diffFolders(folder);
+  } catch (error) {
+    cancelSignal.throwIfAborted();
+    if (!(error instanceof ExecaError)) throw error;
+    throw new UserError(`Cannot compare with ${commit}: ${error.stderr || error.shortMessage}`);
+  } finally {
+    removeWorktree(projectRoot, checkout);
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+function hasStack(project: string, stack: string | undefined): boolean {
+  if (!existsSync(project)) return false;
+  return stack ? stackFiles(project).has(basename(stack)) : stackFiles(project).size > 0;
+}
+
+/** In phoebe's own repository a commit renders with its own code, so that code changes show. */
+function prepareProgram(project: string): string {
+  const program = join(project, "cli/main.ts");
+  if (projectRoot !== packageRoot || !existsSync(program)) return packageScript("cli/main.ts");
+  symlinkSync(join(projectRoot, "node_modules"), join(project, "node_modules"));
+  return program;
+}
+
+async function diffFolders(cwd: string): Promise<string> {
+  const color = process.stdout.isTTY && process.stdout.hasColors() ? "--color" : "--no-color";
+  const flags = ["--no-index", "--no-ext-diff", "--no-prefix", "--unified=5", color];
+  const result = await execa("git", ["diff", ...flags, "before", "after"], { cwd, reject: false });
+  // Exit code 1 means that there are differences.
+  if (result.failed && result.exitCode !== 1) throw result;
+  return result.stdout;
+}

@@ -1,0 +1,121 @@
+/** Resolves the settings that only Pulumi can read: `secure:` values and ESC environments. */
+import { join } from "node:path";
+import { runProgram } from "../clients/process.ts";
+import { findTool } from "../clients/tools.ts";
+import { pathOf, UserError } from "../config/errors.ts";
+import { projectRoot } from "../config/paths.ts";
+import {
+  readStackConfig,
+  type Settings,
+  type StackConfig,
+  settingsFrom,
+} from "../config/stack-config.ts";
+import { isMapping } from "../config/yaml.ts";
+
+export interface StackRef {
+  /** As Pulumi takes it, possibly qualified: `home` or `org/project/home`. */
+  readonly name: string;
+  /** The stack file, relative to the project. */
+  readonly file: string;
+}
+
+export interface ResolvedSettings {
+  readonly settings: Settings;
+  /** The decrypted values, to be hidden with {@link redact}. */
+  readonly secrets: readonly string[];
+  /** Names the values that could not be resolved, and why. */
+  readonly warning?: string;
+}
+
+/** Runs Pulumi in the project and returns its standard output. */
+export function runPulumi(...args: string[]): Promise<string> {
+  return runProgram(findTool("pulumi") ?? "pulumi", [
+    ...args,
+    "--non-interactive",
+    "--cwd",
+    projectRoot,
+  ]);
+}
+
+/** Whether a stack has settings that only Pulumi can read. */
+export const needsPulumi = (config: StackConfig) => listUnresolved(config).length > 0;
+
+/**
+ * Returns the settings that `pulumi up` would see. It runs Pulumi only if it has to.
+ *
+ * If Pulumi fails, as it does without a backend, the result has a `warning` and defaults in place
+ * of the unresolved values. Such settings must not be used to reach a cluster.
+ */
+export async function resolveSettings(stack: StackRef): Promise<ResolvedSettings> {
+  const config = readStackConfig(projectRoot, stack.file);
+  if (!needsPulumi(config)) return { settings: config.settings, secrets: [] };
+  try {
+    return await askPulumi(stack, config);
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    return {
+      settings: withoutEncrypted(config.settings),
+      secrets: [],
+      warning: `Pulumi could not read ${listUnresolved(config).join(", ")}: ${error.message}`,
+    };
+  }
+}
+
+async function askPulumi({ name, file }: StackRef, config: StackConfig): Promise<ResolvedSettings> {
+  const target = ["--stack", name, "--config-file", join(projectRoot, file)];
+  const output = await runPulumi("config", "--json", "--show-secrets", ...target);
+  const entries = Object.entries<{ value: string; secret: boolean }>(JSON.parse(output));
+  const decode = (some: typeof entries) =>
+    settingsFrom(Object.fromEntries(some.map(([key, { value }]) => [key, value])));
+
+  // Pulumi marks a whole list as secret if one value in it is. The stack file says which are not.
+  const plain = new Set(stringsIn(config.settings));
+  const secrets = stringsIn(decode(entries.filter(([, { secret }]) => secret))).filter(
+    (value) => !plain.has(value),
+  );
+  return { settings: decode(entries), secrets };
+}
+
+function stringsIn(value: unknown): string[] {
+  return typeof value === "string" ? [value] : Object.values(value ?? {}).flatMap(stringsIn);
+}
+
+const isEncrypted = (value: unknown) => isMapping(value) && "secure" in value;
+
+function encryptedPaths(value: unknown, path: PropertyKey[] = []): string[] {
+  if (isEncrypted(value)) return [pathOf(path)];
+  if (typeof value !== "object" || value === null) return [];
+  const children = Array.isArray(value) ? [...value.entries()] : Object.entries(value);
+  return children.flatMap(([key, child]) => encryptedPaths(child, [...path, key]));
+}
+
+function listUnresolved({ settings, hasEnvironment }: StackConfig): string[] {
+  return [...encryptedPaths(settings), ...(hasEnvironment ? ["the ESC environment"] : [])];
+}
+
+/** Drops encrypted values. Required ones that users tend to encrypt get a placeholder instead. */
+function withoutEncrypted(settings: Settings): Settings {
+  let count = 0;
+  const placeholders: Record<string, () => string> = {
+    endpoint: () => "https://secret.invalid:6443",
+    address: () => `192.0.2.${++count}`,
+    installDisk: () => 'disk.serial == "secret"',
+  };
+  return JSON.parse(
+    JSON.stringify(settings, (key, value) => (isEncrypted(value) ? placeholders[key]?.() : value)),
+  );
+}
+
+/** Replaces secrets, and the hosts of those that are URLs, with `[secret]`. */
+export function redact(text: string, secrets: readonly string[]): string {
+  const forms = secrets.flatMap((secret) => [
+    secret,
+    JSON.stringify(secret).slice(1, -1),
+    URL.parse(secret)?.hostname ?? "",
+  ]);
+  // Like Pulumi, skip values so short that they would match everywhere.
+  return forms
+    .filter((form) => form.length >= 3)
+    .sort((a, b) => b.length - a.length)
+    .reduce((result, form) => result.replaceAll(form, "[secret]"), text);
+}

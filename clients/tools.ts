@@ -1,0 +1,40 @@
+/** The external programs that phoebe runs: where they are, their versions, how to install them. */
+import { accessSync, constants } from "node:fs";
+import { delimiter, join } from "node:path";
+
+/** Where to get each tool. */
+export const installHints = {
+  talosctl: "https://github.com/siderolabs/talos/releases",
+  kubectl: "https://kubernetes.io/docs/tasks/tools",
+  helm: "https://helm.sh/docs/intro/install",
+  pulumi: "https://www.pulumi.com/docs/install",
+  sops: "https://getsops.io/docs",
+  git: "https://git-scm.com/downloads",
+};
+
+export type ToolName = keyof typeof installHints;
+
+/** Says that a program is missing and, for a known tool, where to get it. */
+export function notInstalled(program: string): string {
+  const hint = installHints[program as ToolName];
+  return `${program} is not installed${hint ? `: ${hint}` : ""}`;
+}
+
+/** Returns the path of a tool on the PATH, without running it. */
+export function findTool(name: ToolName): string | undefined {
+  const found = (process.env.PATH ?? "")
+    .split(delimiter)
+    .map((folder) => join(folder, name))
+    .filter(isExecutable);
+  // npx puts npm's wrappers first, and they download a second copy of the tool.
+  return found.find((path) => !path.includes("node_modules/.bin/")) ?? found[0];
+}
+
+function isExecutable(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,60 @@
+/** Reports all missing and outdated tools at once, before any work starts. */
+import { readFileSync, statSync } from "node:fs";
+import { resolve } from "node:path";
+import { UserError } from "../clients/errors.ts";
+import { runProgram } from "../clients/process.ts";
+import { findTool, installHints, notInstalled, type ToolName } from "../clients/tools.ts";
+import type { Cluster } from "./schema.ts";
+import { isOlder } from "./versions.ts";
+
+/** The tools that have a minimum version, and the arguments that print their version. */
+const versioned: Partial<Record<ToolName, { minimum: string; args: string[] }>> = {
+  // Older versions cannot upgrade a node without draining it themselves.
+  talosctl: { minimum: "v1.13", args: ["version", "--client"] },
+  helm: { minimum: "v3.13", args: ["version", "--short"] },
+};
+
+/** The tools that reading a stack and its secrets takes. */
+export function toolsToOpen(root: string, { secrets }: Cluster): ToolName[] {
+  const path = typeof secrets === "string" ? resolve(root, secrets) : "";
+  const isFile = statSync(path, { throwIfNoEntry: false })?.isFile();
+  return isFile && /^sops:/m.test(readFileSync(path, "utf8")) ? ["talosctl", "sops"] : ["talosctl"];
+}
+
+/**
+ * Checks that tools are installed and new enough.
+ *
+ * @param talosVersion - The declared Talos version. talosctl must have at least its minor version.
+ * @throws {UserError} Lists every problem, each with where to get the tool.
+ */
+export async function checkTools(names: readonly ToolName[], talosVersion?: string): Promise<void> {
+  const results = await Promise.all(
+    [...new Set(names)].map((name) =>
+      findProblem(name, name === "talosctl" ? talosVersion : undefined),
+    ),
+  );
+  const problems = results.filter((problem) => problem !== undefined);
+  if (problems.length > 0)
+    throw new UserError(["Install or update these tools:", ...problems].join("\n  "));
+}
+
+/** `v1.14` for `v1.14.0-rc.1`. */
+const toMinor = (version: string) => version.split(".", 2).join(".");
+const isOlderMinor = (a: string, b: string) => isOlder(`${toMinor(a)}.0`, `${toMinor(b)}.0`);
+
+async function findProblem(name: ToolName, declared?: string): Promise<string | undefined> {
+  if (!findTool(name)) return notInstalled(name);
+  const tool = versioned[name];
+  if (!tool) return undefined;
+
+  const minimum =
+    declared && isOlderMinor(tool.minimum, declared) ? toMinor(declared) : tool.minimum;
+  try {
+    // A development build may print no version. It is accepted.
+    const [version] = /v\d+\.\d+\.\d+/.exec(await runProgram(name, tool.args)) ?? [];
+    if (!version || !isOlderMinor(version, minimum)) return undefined;
+    return `${name} ${version} is too old. Install ${minimum} or newer: ${installHints[name]}`;
+  } catch (error) {
+    return `${name} does not run (${(error as Error).message}): ${installHints[name]}`;
+  }
+}

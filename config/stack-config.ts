@@ -1,0 +1,104 @@
+/**
+ * Reads a stack's settings as Pulumi passes them to the program, but without running Pulumi.
+ *
+ * @see https://www.pulumi.com/docs/iac/concepts/config/
+ */
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { ConfigError, didYouMean, type Problem, UserError } from "./errors.ts";
+import { isKey, typed } from "./schema.ts";
+import { isMapping, parseYaml } from "./yaml.ts";
+
+/** Cluster settings have this prefix, whatever the project is called. */
+const prefix = "phoebe:";
+const topLevelKeys = ["config", "secretsprovider", "encryptedkey", "encryptionsalt", "environment"];
+
+/** Cluster settings by their keys without the prefix. Not validated yet. */
+export type Settings = Record<string, unknown>;
+
+export interface StackConfig {
+  /** The stack's values over those of `Pulumi.yaml`. Encrypted ones are still `{ secure: … }`. */
+  readonly settings: Settings;
+  /** Whether the stack imports a Pulumi ESC environment, which can add settings. */
+  readonly hasEnvironment: boolean;
+}
+
+/** Returns the project's stack files by stack name. */
+export function stackFiles(root: string): Map<string, string> {
+  const files = readdirSync(root).filter((file) => /^Pulumi\..+\.yaml$/.test(file));
+  return new Map(files.sort().map((file) => [file.slice("Pulumi.".length, -".yaml".length), file]));
+}
+
+/** Picks the cluster settings from Pulumi config, and decodes those that are JSON strings. */
+export function settingsFrom(config: Readonly<Record<string, unknown>>): Settings {
+  const settings: Settings = {};
+  for (const [qualified, value] of Object.entries(config)) {
+    if (!qualified.startsWith(prefix)) continue;
+    const key = qualified.slice(prefix.length);
+    settings[key] = typeof value === "string" ? typed(key, value) : value;
+  }
+  return settings;
+}
+
+/**
+ * Reads a stack file together with the project-level config.
+ *
+ * @param file - Relative to `root`, the folder of `Pulumi.yaml`.
+ * @throws {UserError} If the file is missing, or has keys that would be ignored.
+ */
+export function readStackConfig(root: string, file: string): StackConfig {
+  if (!existsSync(join(root, file))) throw new UserError(describeMissing(root, file));
+  const project = readMapping(root, "Pulumi.yaml");
+  const stack = readMapping(root, file);
+  const problems = findProblems(stack, project.name);
+  if (problems.length > 0) throw new ConfigError(file, problems);
+
+  const qualify = (config: unknown) =>
+    Object.entries(config ?? {}).map(
+      ([key, value]) => [key.includes(":") ? key : `${project.name}:${key}`, value] as const,
+    );
+  const defaults = qualify(project.config)
+    .map(
+      ([key, entry]) => [key, isMapping(entry) ? (entry.default ?? entry.value) : entry] as const,
+    )
+    .filter(([, value]) => value !== undefined);
+  return {
+    settings: settingsFrom(Object.fromEntries([...defaults, ...qualify(stack.config)])),
+    hasEnvironment: Object.keys(stack.environment ?? {}).length > 0,
+  };
+}
+
+/** Returns only the settings of {@link readStackConfig}. */
+export const readStackFile = (root: string, file: string): Settings =>
+  readStackConfig(root, file).settings;
+
+function readMapping(root: string, file: string): Record<string, unknown> {
+  const path = join(root, file);
+  const content = existsSync(path) && parseYaml(file, readFileSync(path, "utf8"));
+  return isMapping(content) ? content : {};
+}
+
+function describeMissing(root: string, file: string): string {
+  const stacks = [...stackFiles(root).keys()];
+  if (stacks.length === 0)
+    return `${file} does not exist in ${root}. Create it with phoebe init or phoebe import.`;
+  const name = file.replace(/^Pulumi\.|\.yaml$/g, "");
+  return `${file} does not exist${didYouMean(name, stacks, `. The stacks are ${stacks.join(", ")}.`)}`;
+}
+
+function findProblems(stack: Record<string, unknown>, projectName: unknown): Problem[] {
+  const config = stack.config ?? {};
+  if (!isMapping(config))
+    return [{ path: "config", repair: `expected a mapping of ${prefix}<key>` }];
+
+  const unknown = Object.keys(stack).filter((key) => !topLevelKeys.includes(key));
+  // Pulumi prefixes a bare key with the project's name.
+  const ignored = `${projectName}:` === prefix ? [] : Object.keys(config).filter(isKey);
+  return [
+    ...unknown.map((key) => ({
+      path: key,
+      repair: `is not a key of a stack file${didYouMean(key, topLevelKeys, "; settings go under config")}`,
+    })),
+    ...ignored.map((key) => ({ path: `config.${key}`, repair: `write ${prefix}${key}` })),
+  ];
+}

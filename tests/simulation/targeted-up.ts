@@ -1,0 +1,16 @@
+import { applyStep } from "../../rollout/apply.ts";
+import { planRun } from "../../rollout/plan-run.ts";
+import { stepsOf } from "../../rollout/steps.ts";
+import type { Simulation } from "./simulation.ts";
+
+/** Runs one node's steps without those that they depend on, as `pulumi up --target` does. */
+export function targetedUp(sim: Simulation, hostname: string) {
+  return sim.command(async (context) => {
+    const declared = sim.stack.declare();
+    const { plan } = await planRun(context, declared, "up");
+    for (const { input, approval } of stepsOf(declared, plan, "targeted")) {
+      if ("node" in input && input.node.hostname === hostname)
+        await applyStep(context, input, approval, undefined);
+    }
+  });
+}

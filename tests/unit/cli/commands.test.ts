@@ -1,0 +1,135 @@
+import { renameSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import { describe, expect, test } from "vitest";
+import { readStackFile } from "../../../config/stack-config.ts";
+import { values } from "../../project.ts";
+import { cliProject, stackFile } from "./phoebe.ts";
+
+/** A fake Pulumi that prints what `pulumi config --json --show-secrets` would. */
+function pulumiWithSecrets(secrets: object) {
+  const entries = Object.entries({ ...values, ...secrets }).map(([key, value]) => [
+    `phoebe:${key}`,
+    { value: typeof value === "string" ? value : JSON.stringify(value), secret: key in secrets },
+  ]);
+  return { pulumi: `printf %s '${JSON.stringify(Object.fromEntries(entries))}'` };
+}
+
+describe("project-level config", () => {
+  const read = (project: string, stack: string) =>
+    readStackFile(
+      cliProject({ "Pulumi.yaml": project, "Pulumi.home.yaml": stack }).root,
+      "Pulumi.home.yaml",
+    );
+
+  test.each([
+    "{ name: infra, config: { phoebe:nodeTimeout: 5 } }",
+    "{ name: infra, config: { phoebe:nodeTimeout: { value: '5' } } }",
+    "{ name: phoebe, config: { nodeTimeout: { type: integer, default: 5 } } }",
+  ])("applies unless the stack overrides it: %s", (project) => {
+    expect(read(project, "config: {}")).toEqual({ nodeTimeout: 5 });
+    expect(read(project, "config: { phoebe:nodeTimeout: 7 }")).toEqual({ nodeTimeout: 7 });
+  });
+
+  test("a key without a prefix belongs to the project", () => {
+    expect(read("name: phoebe", "config: { nodeTimeout: 7 }")).toEqual({ nodeTimeout: 7 });
+    expect(read("name: infra", "config: { region: eu }")).toEqual({});
+    expect(() => read("name: infra", "config: { nodeTimeout: 7 }")).toThrow("phoebe:nodeTimeout");
+  });
+});
+
+describe("values that only Pulumi can read", () => {
+  const secure = { secure: "v1:a:b" };
+  const nodes = [{ ...values.nodes[0], address: secure, installDisk: secure }];
+  const encrypted = { "Pulumi.home.yaml": stackFile({ endpoint: secure, nodes }) };
+  const loggedOut = { pulumi: "echo 'error: not logged in' >&2; exit 1" };
+
+  test("render uses them without printing them", async () => {
+    const pulumi = pulumiWithSecrets({ endpoint: "https://hidden.example:6443" });
+    const { stdout } = await cliProject(encrypted, pulumi).run("render");
+    expect(stdout).toContain("endpoint: [secret]");
+    expect(stdout).not.toContain("hidden.example");
+  });
+
+  test.each(["validate", "backup"])("%s checks an ESC value without printing it", async (name) => {
+    const files = { "Pulumi.home.yaml": stackFile({}, { environment: ["shared"] }) };
+    const { run } = cliProject(files, pulumiWithSecrets({ nodeTimeout: "hidden" }));
+    const { stdout, stderr } = await run(name, "--stack", "org/infra/home");
+    expect(stdout + stderr).toContain('nodeTimeout: "[secret]"');
+  });
+
+  test("without a backend, validate passes and names what it could not read", async () => {
+    const { stdout, exitCode } = await cliProject(encrypted, loggedOut).run("validate");
+    expect(stdout).toContain("endpoint, nodes[0].address, nodes[0].installDisk: not logged in");
+    expect(exitCode, stdout).toBe(0);
+  });
+
+  test("without a backend, a command that reaches the cluster stops", async () => {
+    const result = await cliProject(encrypted, loggedOut).run("backup", "--stack", "home");
+    expect(result).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringMatching(/^Pulumi could not read/),
+    });
+  });
+});
+
+describe("the tool check", () => {
+  test("reports an outdated and a missing tool together, with where to get them", async () => {
+    const { run } = cliProject(
+      { "talsecret.yaml": "sops: {}\n" },
+      { talosctl: "echo Tag: v1.13.2" },
+    );
+    expect((await run("backup", "--stack", "home")).stderr).toMatch(
+      /talosctl v1.13.2 is too old. Install v1.14 or newer: https:.*\n.*sops is not installed: https:/,
+    );
+  });
+
+  test("offers --stack in place of a missing Pulumi", async () => {
+    expect((await cliProject().run("status")).stderr).toMatch(
+      /--stack with one of: home.*pulumi is not installed/s,
+    );
+  });
+});
+
+test("validate --json reports every stack, and fails if one is invalid", async () => {
+  const broken = stackFile({ clusterName: "broken", secrets: undefined, talosVersion: "latest" });
+  const { stdout, exitCode } = await cliProject({ "Pulumi.broken.yaml": broken }).run(
+    "validate",
+    "--json",
+  );
+  expect(JSON.parse(stdout)).toMatchObject({
+    valid: false,
+    stacks: [
+      { name: "broken", valid: false, error: expect.stringContaining("talosVersion") },
+      { name: "home", valid: true, nodes: 2 },
+    ],
+  });
+  expect(exitCode).toBe(1);
+});
+
+test("validate suggests a mistyped stack, without colour in a pipe", async () => {
+  const { stdout } = await cliProject().run("validate", "--stack", "hone");
+  expect(stdout).toBe(
+    "Pulumi.hone.yaml: invalid\n  Pulumi.hone.yaml does not exist; did you mean home?",
+  );
+});
+
+test("validate fails in a project without stacks", async () => {
+  const result = await cliProject({ "Pulumi.home.yaml": undefined }).run("validate");
+  expect(result).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("phoebe init") });
+});
+
+test("render --diff works in a subfolder of the repository, and leaves no worktree", async () => {
+  const repository = cliProject({ "Pulumi.home.yaml": undefined }).root;
+  const cwd = join(repository, "talos");
+  renameSync(cliProject().root, cwd);
+  const run = execa({ cwd });
+  await run`git init --quiet ${repository}`;
+  await run`git add .`;
+  await run`git -c user.name=test -c user.email=test@example.org commit --message=first`;
+  writeFileSync(join(cwd, "patches/global/time.yaml"), "machine: { time: { servers: [new] } }");
+
+  const { stdout } = await run`node ${join(process.cwd(), "cli/main.ts")} render --diff HEAD`;
+  expect(stdout).toMatch(/\+\+\+ after\/home\/c1.yaml.*\n- +- time.example\n\+ +- new\n/s);
+  expect((await run`git worktree list`).stdout.split("\n")).toHaveLength(1);
+});

@@ -1,0 +1,46 @@
+/** Runs the `phoebe` executable in a temporary project. */
+import { symlinkSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import { stringify } from "yaml";
+import { findTool, type ToolName } from "../../../clients/tools.ts";
+import { packageRoot } from "../../../config/paths.ts";
+import { writeScript } from "../../../lab/shell.ts";
+import { project, values } from "../../project.ts";
+
+/** A valid stack file, with settings replaced or, if `undefined`, removed. */
+export function stackFile(settings: object = {}, topLevel: object = {}): string {
+  const entries = Object.entries({ ...values, ...settings });
+  const config = Object.fromEntries(entries.map(([key, value]) => [`phoebe:${key}`, value]));
+  return stringify({ ...topLevel, config });
+}
+
+/**
+ * Creates a project with the stack `home`. Its PATH has only talosctl, git and the fake tools.
+ *
+ * @param fakeTools - Shell scripts by tool name.
+ */
+export function cliProject(
+  files: Record<string, string | undefined> = {},
+  fakeTools: Partial<Record<ToolName, string>> = {},
+) {
+  const root = project({
+    "Pulumi.yaml": "name: infra\nruntime: nodejs\n",
+    "Pulumi.home.yaml": stackFile(),
+    "bin/.gitignore": "*\n",
+    ...files,
+  });
+  const bin = join(root, "bin");
+  for (const name of ["talosctl", "git"] as const)
+    symlinkSync(findTool(name) ?? "", join(bin, name));
+  for (const [name, script] of Object.entries(fakeTools)) writeScript(join(bin, name), [script]);
+
+  const run = (...args: string[]) =>
+    execa(process.execPath, [join(packageRoot, "cli/phoebe.mjs"), ...args], {
+      cwd: root,
+      env: { PATH: bin, HOME: bin },
+      extendEnv: false,
+      reject: false,
+    });
+  return { root, run };
+}

@@ -1,0 +1,79 @@
+import { afterEach, describe, expect, test, vi } from "vitest";
+import { confirmWipe } from "../../../cli/confirm.ts";
+import { askQuestions } from "../../../cli/init/questions.ts";
+import { CancelledError } from "../../../cli/run-command.ts";
+import type { Machine, Volume } from "../../../config/new-stack.ts";
+
+const text = vi.hoisted(() => vi.fn());
+vi.mock("@clack/prompts", () => ({
+  text,
+  isCancel: (value: unknown) => typeof value === "symbol",
+}));
+
+/** Replaces standard input and error. Returns the spy that receives what is printed. */
+function fakeStreams({ isTTY }: { isTTY: boolean }) {
+  const write = vi.fn();
+  vi.spyOn(process, "stdin", "get").mockReturnValue({ isTTY } as never);
+  vi.spyOn(process, "stderr", "get").mockReturnValue({ isTTY, write } as never);
+  return write;
+}
+
+afterEach(() => vi.restoreAllMocks());
+
+describe("confirming a wipe", () => {
+  const nodes = [{ hostname: "c1", address: "192.0.2.1", disks: ["/dev/sda"] }];
+  const wipe = { clusterName: "home", consequence: "All data is erased.", nodes };
+
+  test("names the cluster, nodes and disks even with --yes", async () => {
+    const write = fakeStreams({ isTTY: false });
+    await confirmWipe(wipe, { yes: true });
+    expect(write.mock.calls.join()).toMatch(/home.*c1 \(192.0.2.1\).*\/dev\/sda.*erased/s);
+  });
+
+  test("needs --yes without a terminal", async () => {
+    fakeStreams({ isTTY: false });
+    await expect(confirmWipe(wipe, {})).rejects.toThrow("--yes");
+  });
+
+  test("accepts only the cluster's name on a terminal", async () => {
+    fakeStreams({ isTTY: true });
+    text.mockResolvedValueOnce("yes").mockResolvedValueOnce(Symbol()).mockResolvedValueOnce("home");
+    await expect(confirmWipe(wipe, {})).rejects.toThrow("Nothing was changed");
+    await expect(confirmWipe(wipe, {})).rejects.toThrow(CancelledError);
+    await confirmWipe(wipe, {});
+  });
+});
+
+describe("init", () => {
+  const data = [{ type: "partition", label: "photos" }];
+  const machine = (address: string, volumes: Volume[] = []): Machine => ({
+    address,
+    network: `${address}/24`,
+    talosVersion: "v1.14.1",
+    arch: "amd64",
+    title: "NUC",
+    mac: "02:00:00:00:00:01",
+    image: {},
+    extensions: [],
+    disks: [{ id: "sda", dev_path: "/dev/sda", size: 500e9, transport: "sata", volumes }],
+  });
+
+  test("lists all missing and invalid options at once without a terminal", async () => {
+    fakeStreams({ isTTY: false });
+    const machines = [machine("192.0.2.1", data), machine("192.0.2.2"), machine("192.0.2.3")];
+    await expect(askQuestions(machines, { stack: "new", hostnames: "a,a,b,c" })).rejects.toThrow(
+      /unique hostname.*--disk 192.0.2.1=.*--vip/s,
+    );
+  });
+
+  test("says that the disk will be erased, and Enter does not select one with data", async () => {
+    fakeStreams({ isTTY: true });
+    text.mockClear().mockResolvedValueOnce(Symbol());
+    const answers = askQuestions([machine("192.0.2.1", data)], { stack: "new", hostnames: "a" });
+    await expect(answers).rejects.toThrow(CancelledError);
+
+    const { message, validate } = text.mock.lastCall?.[0] ?? {};
+    expect(message).toMatch(/will be erased.*photos/s);
+    expect([validate(""), validate("sda")]).toEqual([expect.any(String), undefined]);
+  });
+});
