@@ -2,7 +2,6 @@
 import { execa } from "execa";
 import { UserError } from "../clients/errors.ts";
 import { projectRoot } from "../config/paths.ts";
-import { pulumi } from "./stack.ts";
 
 /** A resource in the output of `pulumi stack export`. */
 interface StateResource {
@@ -54,7 +53,7 @@ export function findDependents(resources: readonly StateResource[], clusterUrn: 
 
 async function runPulumi(stack: string | undefined, args: readonly string[]): Promise<string> {
   const flags = ["--non-interactive", ...(stack ? ["--stack", stack] : [])];
-  const result = await execa(pulumi, [...args, ...flags], { cwd: projectRoot, reject: false });
+  const result = await execa("pulumi", [...args, ...flags], { cwd: projectRoot, reject: false });
   if (!result.failed) return result.stdout;
   throw new UserError(`pulumi ${args[0]} ${args[1]} failed: ${result.stderr || result.code}`);
 }

@@ -8,7 +8,7 @@ import { openSelectedStack } from "./stack.ts";
 
 /** @param named - Hostnames. Without any, all nodes that are not paused are rebooted. */
 export async function reboot(named: string[], options: { stack?: string }): Promise<undefined> {
-  const stack = await openSelectedStack(options.stack);
+  const stack = await openSelectedStack(options.stack, ["kubectl"]);
   const { nodes } = declare(stack);
   const selected = selectNodes(nodes, named);
 

@@ -28,7 +28,7 @@ export async function removeNodeCommand(hostname: string, options: Options): Pro
       "Use --reset to wipe the machine, or --lost if it and its disk are permanently gone.",
     );
   }
-  const stack = await openSelectedStack(options.stack);
+  const stack = await openSelectedStack(options.stack, ["kubectl"]);
   if (stack.nodes.some((node) => node.hostname === hostname)) {
     throw new UserError(
       `${hostname} is declared. Remove its entry from the stack file and run pulumi up first. ` +

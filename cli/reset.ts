@@ -10,7 +10,7 @@ import { openSelectedStack } from "./stack.ts";
 
 /** Reads the state first, so that an unreachable backend stops it before anything is erased. */
 export async function reset(options: { stack?: string; yes?: boolean }): Promise<undefined> {
-  const stack = await openSelectedStack(options.stack);
+  const stack = await openSelectedStack(options.stack, ["pulumi"]);
   const recorded = await findClusterInState(options.stack);
   const { nodes } = declare(stack);
   const consequences = [

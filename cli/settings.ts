@@ -1,7 +1,6 @@
 /** Resolves the settings that only Pulumi can read: `secure:` values and ESC environments. */
 import { join } from "node:path";
 import { runProgram } from "../clients/process.ts";
-import { findTool } from "../clients/tools.ts";
 import { pathOf, UserError } from "../config/errors.ts";
 import { projectRoot } from "../config/paths.ts";
 import {
@@ -29,12 +28,7 @@ export interface ResolvedSettings {
 
 /** Runs Pulumi in the project and returns its standard output. */
 export function runPulumi(...args: string[]): Promise<string> {
-  return runProgram(findTool("pulumi") ?? "pulumi", [
-    ...args,
-    "--non-interactive",
-    "--cwd",
-    projectRoot,
-  ]);
+  return runProgram("pulumi", [...args, "--non-interactive", "--cwd", projectRoot]);
 }
 
 /** Whether a stack has settings that only Pulumi can read. */

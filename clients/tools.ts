@@ -22,12 +22,10 @@ export function notInstalled(program: string): string {
 
 /** Returns the path of a tool on the PATH, without running it. */
 export function findTool(name: ToolName): string | undefined {
-  const found = (process.env.PATH ?? "")
+  return (process.env.PATH ?? "")
     .split(delimiter)
     .map((folder) => join(folder, name))
-    .filter(isExecutable);
-  // npx puts npm's wrappers first, and they download a second copy of the tool.
-  return found.find((path) => !path.includes("node_modules/.bin/")) ?? found[0];
+    .find(isExecutable);
 }
 
 function isExecutable(path: string): boolean {

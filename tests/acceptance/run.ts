@@ -26,7 +26,6 @@ import { runProgram } from "../../clients/process.ts";
 import { abortOnSignals, systemClock } from "../../clients/system.ts";
 import { Talosctl } from "../../clients/talosctl.ts";
 import { readTable } from "../../clients/talosctl-output.ts";
-import { findTool } from "../../clients/tools.ts";
 import { talosCredentials } from "../../config/certificates.ts";
 import { Errors, UserError } from "../../config/errors.ts";
 import { type OpenedStack, openStack, readStack, readStackFile } from "../../config/load.ts";
@@ -55,8 +54,6 @@ interface Options {
 }
 
 const repeated = (value: string, before: readonly string[] = []) => [...before, value];
-
-const pulumi = findTool("pulumi") ?? "pulumi";
 
 await new Command("npm run acceptance --")
   .showHelpAfterError()
@@ -127,7 +124,7 @@ function stepsFor(
       what: "the machines become a cluster",
       also: async () => {
         const output = ["stack", "output", "kubeconfig", "--show-secrets", "--stack=acceptance"];
-        writeFileSync(`${folder}/kubeconfig`, await runProgram(pulumi, output));
+        writeFileSync(`${folder}/kubeconfig`, await runProgram("pulumi", output));
         const data = {
           apiVersion: "v1",
           kind: "ConfigMap",
@@ -270,9 +267,9 @@ async function acceptance(addresses: readonly string[], options: Options): Promi
         "--skip-preview",
       ];
       up.push("--non-interactive", "--color=never", "--suppress-outputs");
-      const took = await logged(log, pulumi, up);
+      const took = await logged(log, "pulumi", up);
       await waitFor(waiting, step.name, async () => step.also?.(log));
-      const again = await logged(log, pulumi, [...up, "--expect-no-changes"]);
+      const again = await logged(log, "pulumi", [...up, "--expect-no-changes"]);
       console.log(`  pulumi up took ${took}, and again ${again}, without a change`);
       // Pulumi has waited until all was well, so little time is left for what is not.
       const options = { timeoutSeconds: 300 };
@@ -490,7 +487,7 @@ async function makeStack(
     writeFileSync(`${folder}/passphrase`, randomUUID());
     // Pulumi writes the salt of its encryption into the stack file beside the project's.
     copyFileSync("Pulumi.yaml", `${folder}/Pulumi.yaml`);
-    await runProgram(pulumi, [
+    await runProgram("pulumi", [
       "stack",
       "init",
       "--stack=acceptance",

@@ -23,6 +23,8 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
   const seen: string[] = [];
   const watching = setInterval(() => seen.push(...processes()), 200);
   const text = await step("npm run lab", () => lab.lab()).finally(() => clearInterval(watching));
+  expect(text).toContain("[10/10] ");
+  expect(text).not.toContain("command:local:Command");
   await lab.writeCredentials();
   expect(await lab.nodes()).toEqual({
     "first-c1": "Ready",
@@ -50,7 +52,7 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
     const secrets = secretsOf(lab);
     expect(secrets.length).toBeGreaterThan(14);
     const printed = {
-      up: text,
+      up: text + lab.read("logs/pulumi-up.log"),
       preview: await lab.run("pulumi", "preview", "--diff", "--non-interactive"),
       render: await lab.run("phoebe", "render", "--stack", "lab"),
       outputs: await lab.run("pulumi", "stack", "output", "--json"),

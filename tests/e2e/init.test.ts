@@ -106,9 +106,10 @@ test("new machines become a cluster", async () => {
     ]);
   });
 
-  await step("an edit of the stack file shows in the next preview", async () => {
+  await step("an edit of the stack file shows in status and in the next preview", async () => {
     await lab.run("pulumi", "config", "set", "talosVersion", "v1.14.8");
     expect(readFileSync(stackFile, "utf8")).toContain("phoebe:talosVersion: v1.14.8");
+    expect((await lab.begin("phoebe", ["status"])).all).toContain("1.14.7 → 1.14.8");
     expect(await lab.run("pulumi", "preview", "--non-interactive", "--color=never")).toContain(
       "Talos 1.14.7 → 1.14.8: reboots",
     );

@@ -178,12 +178,12 @@ export class Lab {
       LAB_OWNER: String(process.pid),
       NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
     };
-    const { stdout } = await execa("node", [join(root, "cli/main.ts"), "lab", ...args], {
+    const { stdout, stderr } = await execa("node", [join(root, "cli/main.ts"), "lab", ...args], {
       cwd: this.#project,
       env,
       stdin: "ignore",
     });
-    return stdout;
+    return `${stderr}\n${stdout}`;
   }
 
   /** Begins a program in the lab's environment. It never rejects. */

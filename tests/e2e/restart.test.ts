@@ -112,12 +112,9 @@ test("two runs at once never take two control plane nodes away", async () => {
   );
   await step("three control plane nodes", () => lab.up());
   await lab.writeCredentials();
-  await lab.declare({ talosVersion: "v1.14.2" });
 
-  await step("two upgrades by hand", async () => {
-    const runs = ["race-c1", "race-c2"].map((name) =>
-      lab.begin("node", ["cli/operation.ts", "reconfigure", name]),
-    );
+  await step("two reboots at the same time", async () => {
+    const runs = ["race-c1", "race-c2"].map((name) => lab.begin("phoebe", ["reboot", name]));
     const ended = await Promise.all(runs);
     expect(
       ended.map(({ exitCode }) => exitCode),
@@ -130,6 +127,10 @@ test("two runs at once never take two control plane nodes away", async () => {
   });
 
   await step("the half-finished upgrade is previewed as the node that remains", async () => {
+    const [c1, c2, c3] = nodes("race", "10.115.0", 3);
+    await lab.declare({ talosVersion: "v1.14.2", nodes: [c1, c2, { ...c3, paused: true }] });
+    await lab.up();
+    await lab.declare({ nodes: [c1, c2, c3] });
     const preview = await lab.run("pulumi", "preview", "--non-interactive");
     expect([...new Set(preview.match(/race-c\d(?= +Talos 1\.14\.1 → 1\.14\.2)/g))]).toEqual([
       "race-c3",
