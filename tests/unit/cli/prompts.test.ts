@@ -53,6 +53,7 @@ describe("init", () => {
     arch: "amd64",
     title: "NUC",
     mac: "02:00:00:00:00:01",
+    nameservers: [],
     image: {},
     extensions: [],
     disks: [{ id: "sda", dev_path: "/dev/sda", size: 500e9, transport: "sata", volumes }],
