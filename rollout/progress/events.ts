@@ -87,7 +87,7 @@ export async function trackNode<C extends Reporting, T>(
   }
 }
 
-/** An error's message if it is known to be redacted. Others, such as a parser's, may quote input. */
+/** An error's message if it is known to be redacted. Others may quote their input. */
 export function safeMessageOf(error: unknown): string {
   return error instanceof UserError ? error.message : "Unexpected error. See the command's output.";
 }
