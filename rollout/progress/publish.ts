@@ -50,6 +50,7 @@ export async function whilePublishing<T>(
 async function keepPublishing(context: ReadContext, read: () => RunProgress, done: AbortSignal) {
   let api: KubernetesClient | undefined;
   const publish = async () => {
+    if (read().isTentative) return;
     try {
       api ??= await anyApiServer(context);
       await writeLease(api, read, context.clock.now());

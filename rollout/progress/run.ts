@@ -26,6 +26,7 @@ export async function withProgress<C extends Context, T>(
     command,
     operator: context.operator.name,
     startedAt: context.clock.now(),
+    isTentative: true,
     nodes: hostnames.map((hostname) => ({ hostname, ...initialProgress("pending") })),
     cluster: initialProgress("unchanged"),
   });
@@ -39,7 +40,7 @@ export async function withProgress<C extends Context, T>(
   try {
     return await withJournal(context, journal, run);
   } finally {
-    context.log(summarize(journal, context.clock.now()));
+    if (!journal.read().isTentative) context.log(summarize(journal, context.clock.now()));
   }
 }
 

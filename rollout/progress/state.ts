@@ -40,6 +40,8 @@ export interface RunProgress {
   /** For example `ada@laptop`. */
   readonly operator: string;
   readonly startedAt: number;
+  /** True while a command has only made checks, and may still be refused or declined. */
+  readonly isTentative?: boolean;
   readonly nodes: readonly NodeProgress[];
   readonly cluster: Progress;
 }
@@ -59,9 +61,15 @@ export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
       : event.hostname === node.hostname;
   return {
     ...run,
+    isTentative: run.isTentative && !startsWork(event),
     cluster: event.hostname === undefined ? advance(run.cluster, event) : run.cluster,
     nodes: run.nodes.map((node) => (isAffected(node) ? advance(node, event) : node)),
   };
+}
+
+function startsWork(event: TimedEvent): boolean {
+  if (event.type === "phase") return event.phase !== "checking";
+  return event.type !== "failed";
 }
 
 function advance<T extends Progress>(progress: T, event: TimedEvent): T {

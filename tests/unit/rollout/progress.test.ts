@@ -59,7 +59,10 @@ async function start(work: (context: Context) => Promise<unknown>, command = "ph
   const run: { result?: unknown } = {};
   const settle = (result: unknown) => Object.assign(run, { result });
   withProgress(createContext(), { command, hostnames: ["w1"], root }, (context) =>
-    trackNode(context, "w1", work),
+    trackNode(context, "w1", (tracked) => {
+      tracked.report({ type: "phase", phase: "pulling" });
+      return work(tracked);
+    }),
   ).then(settle, settle);
   await advance(0.5);
   return run;
@@ -69,6 +72,16 @@ async function refresh(reports = followReports(createContext())) {
   await reports.refresh();
   return reports.current().rollout;
 }
+
+test("a command that is declined publishes nothing, and does not offer to resume", async () => {
+  const declined = withProgress(
+    createContext(),
+    { command: "phoebe reset", hostnames: ["w1"], root },
+    (context) => trackNode(context, "w1", () => Promise.reject(new UserError("Cancelled."))),
+  );
+  await expect(declined).rejects.toThrow("Cancelled.");
+  expect([lease, printed]).toEqual([undefined, []]);
+});
 
 describe("the log", () => {
   const readLog = () => readFileSync(join(root, printed.join().split("Log: ")[1] ?? ""), "utf8");
@@ -123,6 +136,7 @@ describe("published progress", () => {
   test("is not replaced by a concurrent run", async () => {
     await start(forever, "first");
     await start(forever, "second");
+    await advance(2.1);
     expect((await refresh())?.command).toBe("first");
   });
 
@@ -163,7 +177,7 @@ describe("the watch table", () => {
   test("shows versions, paused nodes, canaries and the whole reason for a wait", async () => {
     const text = (await screenOf(2)).join("\n");
     expect(text).toMatch(/w2 .*Ready, paused/);
-    expect(text).toMatch(/w1 +v1.14.1 → v1.14.2 .*Ready, canary +checking +5s +healthy storage/);
+    expect(text).toMatch(/w1 +v1.14.1 → v1.14.2 .*Ready, canary +pulling +5s +healthy storage/);
     expect(text).toMatch(/volume left$/);
   });
 
@@ -175,7 +189,7 @@ describe("the watch table", () => {
     const lines = await screenOf(50);
     expect(lines).toHaveLength(24);
     expect(lines.filter(({ length }) => length > 100)).toEqual([]);
-    expect(lines.join("\n")).toMatch(/^w1 .*checking/m);
+    expect(lines.join("\n")).toMatch(/^w1 .*pulling/m);
   });
 });
 
