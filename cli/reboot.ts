@@ -12,10 +12,14 @@ export async function reboot(named: string[], options: { stack?: string }): Prom
   const { nodes } = declare(stack);
   const selected = selectNodes(nodes, named);
 
-  const command = ["phoebe reboot", ...named].join(" ");
+  const commandFor = (hostnames: string[]) => ["phoebe reboot", ...hostnames].join(" ");
   await withProgress(
     await connectStack(stack, { signal: abortOnSignals() }),
-    { command, hostnames: selected.map(({ hostname }) => hostname) },
+    {
+      command: commandFor(named),
+      resume: commandFor,
+      hostnames: selected.map(({ hostname }) => hostname),
+    },
     (context) => rebootNodes(context, nodes, selected),
   );
 }

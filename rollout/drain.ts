@@ -50,7 +50,7 @@ export async function drainNode(
     await annotate(api, object, { cordoned: "true" });
   });
   // Pulumi quotes the output of a step that it has killed.
-  if (!isManual) context.log(`cordoned ${node.hostname}; after an interruption, pulumi up resumes`);
+  if (!isManual) context.log(`cordoned ${node.hostname}; if this is interrupted, run it again`);
   context.log(`draining ${object.metadata.name}`);
   await withApi(context, (api) =>
     api.drain(object.metadata.name, context.cluster.drainTimeoutSeconds).catch((error: Error) => {

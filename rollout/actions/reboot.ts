@@ -74,7 +74,12 @@ async function releaseRecoveredNodes(context: Context, nodes: readonly NodeSpec[
     const seconds = context.cluster.nodeTimeoutSeconds / 2;
     const check = () => assertVerifiable(context, node);
     if (await waitUpTo(context, seconds, `${nameOf(node)} to be healthy`, check))
-      await trackNode(context, node.hostname, (tracked) => resumeVerification(tracked, node));
+      await trackNode(
+        context,
+        node.hostname,
+        (tracked) => resumeVerification(tracked, node),
+        "repair",
+      );
     else unhealthy.push(node);
   }
   return unhealthy;

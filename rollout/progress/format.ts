@@ -85,9 +85,9 @@ export function formatEvent(event: ProgressEvent): string | undefined {
   }
 }
 
-/** What happened to each node in a run that has ended, and what to do if it is incomplete. */
-export function formatSummary(run: RunProgress, now: number): string[] {
-  const { nodes, cluster, command } = run;
+/** What happened to each node in a run that has ended, and the command that resumes it. */
+export function formatSummary(run: RunProgress, now: number, command = run.command): string[] {
+  const { nodes, cluster } = run;
   const rowOf = (name: string, progress: Progress) => {
     const seconds = progress.outcome === "unchanged" ? 0 : secondsSpent(progress, now);
     const duration = seconds > 0 ? formatDuration(seconds) : "";
@@ -101,9 +101,7 @@ export function formatSummary(run: RunProgress, now: number): string[] {
   return [
     `Summary: ${formatCount(nodes)} in ${formatDuration(now - run.startedAt)}`,
     ...alignColumns(rows),
-    ...(cordoned.length > 0
-      ? [`Still cordoned: ${cordoned.join(", ")}. pulumi up uncordons a node once it is verified.`]
-      : []),
+    ...(cordoned.length > 0 ? [`Still cordoned: ${cordoned.join(", ")}.`] : []),
     ...(state === "running" ? [`To resume, run ${command} again.`] : []),
     ...(state === "failed" ? [`To resume, fix the error and run ${command} again.`] : []),
   ];
@@ -123,7 +121,7 @@ function formatDetails({ changes, activity, failedIn, outcome }: Progress): stri
   return [
     ...new Set(made),
     phase && `stopped while ${phase}`,
-    activity?.waitingFor && `waiting for ${activity.waitingFor.condition}`,
+    phase === "checking" && activity?.waitingFor && `waiting for ${activity.waitingFor.condition}`,
   ]
     .filter(Boolean)
     .join(", ");

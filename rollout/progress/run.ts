@@ -12,6 +12,8 @@ export interface CommandRun {
   readonly command: string;
   /** The nodes that it will change. Each is done when its `trackNode` ends. */
   readonly hostnames: readonly string[];
+  /** The command for the remaining nodes, if `command` would repeat finished work. */
+  readonly resume?: (hostnames: string[]) => string;
   /** The project's folder. The default is the current project. */
   readonly root?: string;
 }
@@ -19,7 +21,7 @@ export interface CommandRun {
 /** Runs a command that changes nodes: logs it, publishes its progress and prints its summary. */
 export async function withProgress<C extends Context, T>(
   context: C,
-  { command, hostnames, root = projectRoot }: CommandRun,
+  { command, hostnames, resume, root = projectRoot }: CommandRun,
   work: (context: C) => Promise<T>,
 ): Promise<T> {
   const journal = createJournal(root, context.cluster.name, {
@@ -40,7 +42,9 @@ export async function withProgress<C extends Context, T>(
   try {
     return await withJournal(context, journal, run);
   } finally {
-    if (!journal.read().isTentative) context.log(summarize(journal, context.clock.now()));
+    const { isTentative, nodes } = journal.read();
+    const remaining = nodes.flatMap((node) => (node.outcome === "done" ? [] : node.hostname));
+    if (!isTentative) context.log(summarize(journal, context.clock.now(), resume?.(remaining)));
   }
 }
 
@@ -68,8 +72,8 @@ export function withJournal<C extends Context, T>(
 }
 
 /** Ends the log with the run's summary. Returns the summary with the log's path. */
-export function summarize(journal: Journal, now: number): string {
-  const summary = formatSummary(journal.read(), now).join("\n");
+export function summarize(journal: Journal, now: number, resumeCommand?: string): string {
+  const summary = formatSummary(journal.read(), now, resumeCommand).join("\n");
   journal.log(summary);
   return `${summary}\nLog: ${journal.logFile ?? "could not be written"}`;
 }

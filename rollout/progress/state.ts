@@ -84,11 +84,16 @@ function advance<T extends Progress>(progress: T, event: TimedEvent): T {
     case "waiting":
       return { ...progress, activity: activity && { ...activity, waitingFor: event.wait } };
     case "changed":
-      return { ...progress, changes: [...progress.changes, event.change] };
+      return {
+        ...progress,
+        changes: [...progress.changes, event.change],
+        cordoned: progress.cordoned && event.change.type !== "remove",
+      };
     case "cordon":
       return { ...progress, cordoned: event.cordoned };
     case "skipped":
-      return outcome === "unchanged" ? { ...progress, outcome: "skipped" } : progress;
+      // In `pulumi up`, only the step with the planned work decides the outcome.
+      return lastStep ? progress : { ...progress, outcome: "skipped" };
     case "finished":
       return outcome === "pending" && event.step === lastStep ? { ...idle, outcome: "done" } : idle;
     case "failed":

@@ -83,6 +83,23 @@ test("a command that is declined publishes nothing, and does not offer to resume
   expect([lease, printed]).toEqual([undefined, []]);
 });
 
+describe("the summary", () => {
+  test("does not call a removed node cordoned", async () => {
+    await start(async ({ report }) => {
+      report({ type: "cordon", cordoned: true });
+      report({ type: "changed", change: { type: "remove" } });
+    });
+    expect(printed.join()).toMatch(/w1 +done .*removed\nLog/);
+  });
+
+  test("resumes with the nodes that are not done", async () => {
+    const resume = (hostnames: string[]) => `phoebe reboot ${hostnames.join(" ")}`;
+    const run = { command: "phoebe reboot", hostnames: ["w1", "w2"], resume, root };
+    await withProgress(createContext(), run, (context) => trackNode(context, "w1", async () => {}));
+    expect(printed.join()).toContain("run phoebe reboot w2");
+  });
+});
+
 describe("the log", () => {
   const readLog = () => readFileSync(join(root, printed.join().split("Log: ")[1] ?? ""), "utf8");
 
