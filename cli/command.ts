@@ -1,5 +1,6 @@
 /** The conventions that all subcommands share. */
 import { Command, InvalidArgumentError } from "commander";
+import { removeAbandonedRehearsal } from "../lab/rehearsal/workspace.ts";
 import { runCommand } from "./run-command.ts";
 
 /** The option that {@link PhoebeCommand.stackOption} adds. */
@@ -54,6 +55,7 @@ export class PhoebeCommand extends Command {
   runs(load: () => Promise<Implementation>): this {
     return this.action(() =>
       runCommand(async () => {
+        await removeAbandonedRehearsal();
         const implementation = await load();
         return implementation(...([...this.processedArgs, this.optsWithGlobals()] as never[]));
       }),

@@ -4,7 +4,8 @@ import { existsSync } from "node:fs";
 import { UserError } from "../clients/errors.ts";
 import { abortOnSignals } from "../clients/system.ts";
 import { packageScript } from "../config/paths.ts";
-import { isRunning, machinesOf, order } from "../lab/control.ts";
+import { packCharts } from "../lab/chart-mirror.ts";
+import { callSimulator, isRunning, machinesOf } from "../lab/control.ts";
 import {
   type LabOptions,
   labCommand,
@@ -20,7 +21,7 @@ import { say } from "../lab/log.ts";
 import { prepareTools } from "../lab/prepare.ts";
 import { environment, processEnvironment, shellCommands } from "../lab/pulumi.ts";
 import { buildMachines, machines } from "../lab/simulator.ts";
-import { deriveStack, packCharts } from "../lab/stack.ts";
+import { type DerivedStack, deriveStack } from "../lab/stack.ts";
 import { resetLab, type StartedLab, startLab, stopLab } from "../lab/start.ts";
 import { kubernetes, kubernetesVersions } from "../lab/tools.ts";
 import { bringUp } from "../lab/up.ts";
@@ -29,13 +30,13 @@ import { exitCodes } from "./exit-codes.ts";
 /** Starts the lab and runs `pulumi up`. Returns the exit code of `phoebe status`. */
 export async function up(options: LabOptions): Promise<number> {
   const folder = labFolder(options);
-  const { stack, restoreReport } = await withLabLock(folder, async () => {
+  const { stack } = await withLabLock(folder, async () => {
     const started = await startAndReport(folder, options);
     await bringUp(folder, started, abortOnSignals());
     return started;
   });
 
-  console.log(`\nThe stack ${stack} is up.\n${restoreReport}`);
+  console.log(`\nThe stack ${stack} is up.\n`);
   const { status } = spawnSync(process.execPath, [packageScript("cli/main.ts"), "status"], {
     env: processEnvironment(folder, stack),
     stdio: "inherit",
@@ -48,10 +49,8 @@ export async function up(options: LabOptions): Promise<number> {
 /** Starts the machines. New ones wait in maintenance mode. */
 export async function start(options: LabOptions): Promise<void> {
   const folder = labFolder(options);
-  const { stack, cluster, restoreReport } = await withLabLock(folder, () =>
-    startAndReport(folder, options),
-  );
-  console.log(`\n${restoreReport}${formatShellHint(folder, stack)}`);
+  const { stack, cluster } = await withLabLock(folder, () => startAndReport(folder, options));
+  console.log(`\n${formatShellHint(folder, stack)}`);
 
   const waiting = (await machinesOf(folder))
     .filter(({ configured, stage }) => !configured && stage !== "off")
@@ -67,7 +66,15 @@ async function startAndReport(folder: string, options: LabOptions): Promise<Star
   const started = await startLab(folder, options);
   const names = started.standIns.join(", ");
   if (names) say(`Using stand-ins for Pulumi plugins that could not be downloaded: ${names}`);
+  reportEndpoint(started);
+  const { restored } = started;
+  if (restored) console.log(`Restored ${restored.objects} objects of ${restored.kinds} kinds.`);
   return started;
+}
+
+function reportEndpoint({ cluster, replacedEndpoint }: Omit<DerivedStack, "text">): void {
+  if (replacedEndpoint)
+    say(`Using the control plane node at ${cluster.endpoint} instead of ${replacedEndpoint}`);
 }
 
 function formatShellHint(folder: string, stack: string): string {
@@ -109,7 +116,8 @@ export async function build(
   if (kubernetesVersion) return ensure([kubernetes(kubernetesVersion)]);
   const folder = labFolder(options);
   const lab = await selectLab(folder, options);
-  const { cluster } = deriveStack(folder, lab);
+  const { cluster, replacedEndpoint } = deriveStack(folder, lab);
+  reportEndpoint({ cluster, replacedEndpoint });
   await prepareTools(folder, cluster.kubernetesVersion);
   await packCharts(lab.stack, cluster);
   if (options.all) await ensure(kubernetesVersions().map(kubernetes));
@@ -141,6 +149,10 @@ export async function fault(
     throw new UserError(
       `Name a node and a fault. To list the faults: ${labCommand(folder, "fault --list")}`,
     );
-  await order(folder, "POST", encodeURI(`/machines/${machineNameOf(folder, hostname)}/${kind}`));
+  await callSimulator(
+    folder,
+    "POST",
+    encodeURI(`/machines/${machineNameOf(folder, hostname)}/${kind}`),
+  );
   say(`Applied "${kind}" to ${hostname}.`);
 }

@@ -4,7 +4,7 @@
  */
 import { Option } from "commander";
 import manifest from "../package.json" with { type: "json" };
-import { collect, collectPairs, PhoebeCommand } from "./command.ts";
+import { collectPairs, PhoebeCommand } from "./command.ts";
 import { exitCodeMeanings, exitCodes } from "./exit-codes.ts";
 import { defineLab } from "./lab/definition.ts";
 
@@ -180,7 +180,7 @@ function defineRehearse(program: PhoebeCommand): void {
     .option("--from <commit>", "the commit, branch or tag that the cluster runs now", "HEAD")
     .option("--snapshot <file>", "the etcd snapshot to start from (default: take one now)")
     .option("--no-data", "start from an empty cluster, which needs no credentials")
-    .option("--set <key=value>", "override a stack setting in the copy (repeatable)", collect)
+    .option("--set <key=value>", "override a stack setting in the copy (repeatable)", collectPairs)
     .example("phoebe rehearse --stack home")
     .example("phoebe rehearse --from main --no-data")
     .runs(async () => (await import("./rehearse.ts")).rehearse);

@@ -144,7 +144,12 @@ export async function openStack(
 ): Promise<OpenedStack> {
   const patches = new Map(stack.nodes.map((node) => [node.hostname, node.patches]));
   const [{ bundle, values }, extensions] = await Promise.all([
-    openSecrets(root, stack.secrets, [...inPatches(patches, referencesIn), ...stack.references]),
+    openSecrets(
+      root,
+      stack.secrets,
+      [...inPatches(patches, referencesIn), ...stack.references],
+      stack.secretValuesFile,
+    ),
     charts ? checkExtensions(root, stack) : [],
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
   ]);

@@ -178,6 +178,12 @@ const clusterSchema = z.strictObject({
         "that prints it. A file must hold 1Password references, be encrypted with SOPS, or be " +
         "ignored by git. Defaults to `stacks/<clusterName>/talsecret.yaml`.",
     ),
+  secretValuesFile: path()
+    .optional()
+    .describe(
+      "A JSON file that maps every secret reference to its value, and replaces 1Password and " +
+        "SOPS. Meant for test clusters with throwaway secrets. Git must ignore it.",
+    ),
   imageFactoryUrl: text(
     /^https?:\/\/[^/@\s]+$/,
     `expected a URL without a path, for example ${officialFactory}`,

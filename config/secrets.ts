@@ -212,11 +212,16 @@ export function plainSecretsIn(file: string, text: string): Problem[] {
   return found;
 }
 
-/** Reads the cluster's secrets and the values of all further references, by one call to 1Password. */
+/**
+ * Reads the secrets bundle and resolves further references, with at most one call to 1Password.
+ *
+ * @param secretValuesFile - A JSON file of values by reference, which replaces 1Password and SOPS.
+ */
 export async function openSecrets(
   root: string,
   setting: SecretsSource,
   others: readonly Reference[],
+  secretValuesFile?: string,
 ): Promise<{ bundle: Bundle; values: Values }> {
   const { file, text } =
     typeof setting === "string"
@@ -230,7 +235,10 @@ export async function openSecrets(
     ...others.flatMap((one) => /^(.+)\/patches\//.exec(one.file)?.[1] ?? []),
   ];
   const local = folders.map((folder) => join(root, folder, valuesFile)).find(existsSync);
-  const values = await valuesOf(root, [...referencesIn(file, text), ...others], local);
+  const references = [...referencesIn(file, text), ...others];
+  const values = secretValuesFile
+    ? readValuesFile(root, secretValuesFile, references)
+    : await valuesOf(root, references, local);
   const content = parseYaml(
     file,
     replaceScalars(text, ({ value: written }) => values.get(written)),
@@ -248,10 +256,27 @@ export async function openSecrets(
 /** Beside the patches: the secrets that an import took out of them, until their owner keeps them elsewhere. */
 export const valuesFile = "patch-secrets.json";
 
-async function valuesOf(root: string, all: readonly Reference[], localFile = ""): Promise<Values> {
-  // The lab has a file of values in the place of 1Password and SOPS.
-  const { PHOEBE_LAB: inLab } = process.env;
-  const file = inLab ? join(root, inLab, "values.json") : localFile;
+/** Takes every value from one file, so that no secret store is asked. */
+function readValuesFile(root: string, file: string, references: readonly Reference[]): Values {
+  const path = resolve(root, file);
+  if (!existsSync(path) || !isIgnoredByGit(root, path))
+    throw new UserError(`phoebe:secretValuesFile: ${file} must exist, and git must ignore it.`);
+  const content = parseYaml(file, readFileSync(path, "utf8"), { secret: true });
+  const schema = z.record(z.string(), z.string());
+  const values = new Map(Object.entries(parseWith(schema, content, file, { secret: true })));
+
+  const problems = references
+    .filter(({ reference }) => !values.has(reference))
+    .map(({ reference, where }) => ({
+      path: where,
+      value: reference,
+      repair: `is not in ${file}`,
+    }));
+  if (problems.length > 0) throw new ConfigError("secrets", problems);
+  return values;
+}
+
+async function valuesOf(root: string, all: readonly Reference[], file = ""): Promise<Values> {
   const local = new Map(
     Object.entries(
       existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Record<string, string>) : {},
@@ -261,14 +286,10 @@ async function valuesOf(root: string, all: readonly Reference[], localFile = "")
   if (references.length === 0) return local;
   const wanted = [...new Set(references.map(({ reference }) => reference))];
   const kept = wanted.filter((reference) => !isEncrypted(reference));
-  const answers: Answers = inLab
-    ? new Map(
-        wanted.map((one) => [one, { problem: "has no value in the lab: start the lab again" }]),
-      )
-    : new Map([
-        ...(await decrypt(root, references)),
-        ...(kept.length > 0 ? await (await import("./onepassword.ts")).read(kept) : []),
-      ]);
+  const answers: Answers = new Map([
+    ...(await decrypt(root, references)),
+    ...(kept.length > 0 ? await (await import("./onepassword.ts")).read(kept) : []),
+  ]);
   const problems = references.flatMap(({ reference, where }) => {
     const answer = answers.get(reference) ?? { problem: "was given no answer" };
     return "problem" in answer ? [{ path: where, value: reference, repair: answer.problem }] : [];

@@ -7,7 +7,7 @@ import { isOnline } from "./download.ts";
 import { installPlugins, missingPlugins } from "./install-plugins.ts";
 import { ensure, isMissing } from "./install-tools.ts";
 import { say } from "./log.ts";
-import { pulumiHome } from "./pulumi.ts";
+import { environment, pulumiHome } from "./pulumi.ts";
 import { quote, writeScript } from "./shell.ts";
 import { buildMachines, machines, packagedSimulator } from "./simulator.ts";
 import {
@@ -23,7 +23,8 @@ import {
 } from "./tools.ts";
 
 /**
- * Says what is missing and how long it takes, gets it, and fills `<folder>/commands`.
+ * Says what is missing and how long it takes, gets it, and fills `<folder>/commands`. From then on,
+ * this process finds the tools there too.
  *
  * @returns The names of the Pulumi plugins that are stand-ins.
  */
@@ -41,8 +42,7 @@ export async function prepareTools(folder: string, kubernetesVersion: string): P
   await ensure(tools);
   await buildMachines();
   linkCommands(join(folder, "commands"), kubernetesVersion);
-  // This process needs helm for charts and kubectl for kustomizations, too.
-  process.env.PATH = `${process.env.PATH}:${join(folder, "commands")}`;
+  process.env.PATH = environment(folder, "").PATH;
 
   const standIns = await installPlugins(programOf(pulumi()), pulumiHome, { online });
   if (standIns.includes("kubernetes")) await ensure([helm()]);

@@ -7,8 +7,8 @@ import { runProgram } from "../clients/process.ts";
 import { packageRoot, packageScript, projectRoot } from "../config/paths.ts";
 import type { Cluster } from "../config/schema.ts";
 import { labCommand, labStackFile } from "./folder.ts";
+import { writeSecret } from "./secrets.ts";
 import { quote, syncScriptOf, writeScript } from "./shell.ts";
-import { writeSecret } from "./stack.ts";
 import { cache, programOf, pulumi } from "./tools.ts";
 
 /** All labs share Pulumi's plugins. */

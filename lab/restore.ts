@@ -1,128 +1,153 @@
-/**
- * Has the cluster of a new lab begin with a snapshot of etcd: `npm run lab -- --snapshot <file>`. It runs in the lab's environment, before
- * `pulumi up`, which then finds a cluster that it takes over.
- *   1. The control plane nodes are configured, and etcd begins with the snapshot
- *   2. Can its Secrets be read?
- *   3. What calls something in the real cluster is taken out, and so are the real machines' Nodes and pods
- */
+/** Restores an etcd snapshot onto a lab's new machines. The next `pulumi up` adopts the cluster. */
 import { statSync } from "node:fs";
-import { resolve } from "node:path";
-import { runCommand } from "../cli/run-command.ts";
-import { openSelectedStack } from "../cli/stack.ts";
-import { ApiError, failedAs, RetryableError } from "../clients/errors.ts";
-import { Kubernetes } from "../clients/kubernetes.ts";
-import { kubernetesCredentials } from "../config/certificates.ts";
-import { UserError } from "../config/errors.ts";
+import { ApiError, failedAs, UserError } from "../clients/errors.ts";
 import { sendConfigOnce } from "../rollout/actions/send-config.ts";
 import { declare } from "../rollout/declare.ts";
 import { isControlPlane, nameOf } from "../rollout/declared.ts";
-import { listNodes } from "../rollout/kubernetes.ts";
-import { connectStack } from "../rollout/plan-stack.ts";
+import { listItems, listNodes } from "../rollout/kubernetes.ts";
 import { waitFor } from "../rollout/wait.ts";
+import { connectToLab, type LabConnection, type LabStack } from "./connect.ts";
+import { failOnCrashLoop } from "./control.ts";
 
-await runCommand(async () => {
-  const snapshot = resolve(process.argv[2] ?? "");
-  const stack = await openSelectedStack(undefined);
-  const context = await connectStack(stack);
+/** How much a snapshot contained, apart from Events. */
+export interface Restored {
+  readonly objects: number;
+  readonly kinds: number;
+}
+
+/**
+ * Bootstraps the control plane from a snapshot, and removes what cannot work in a lab.
+ *
+ * @throws {UserError} If the snapshot is damaged, too new for etcd or encrypted with another key.
+ */
+export function restoreSnapshot(
+  target: LabStack,
+  snapshot: string,
+  interrupt?: AbortSignal,
+): Promise<Restored> {
+  return failOnCrashLoop(target.folder, interrupt, async (signal) => {
+    const lab = await connectToLab(target, signal);
+    await installControlPlane(lab);
+    await recoverEtcd(lab, snapshot);
+    await waitForApiServer(lab, snapshot);
+
+    await retry(lab, () => removeAggregatedApis(lab));
+    await retry(lab, () => disableConversionWebhooks(lab));
+    const objects = await retry(lab, () => lab.api.inventory());
+    await replaceNodes(lab);
+    await removePodsAndLeases(
+      lab,
+      objects.filter(({ kind }) => kind === "Pod"),
+    );
+
+    const counted = objects.filter(({ kind }) => kind !== "Event");
+    return { objects: counted.length, kinds: new Set(counted.map(({ path }) => path)).size };
+  });
+}
+
+/** The API server can be briefly unavailable while the other etcd members join. */
+function retry<T>({ context }: LabConnection, request: () => Promise<T>): Promise<T> {
+  return waitFor(context, "the restored API server", request, { see: "api" });
+}
+
+async function installControlPlane({ stack, context }: LabConnection): Promise<void> {
+  for (const body of new Set(stack.nodes.map(({ schematic }) => schematic.text)))
+    await fetch(`${stack.imageFactoryUrl}/schematics`, { method: "POST", body });
+
+  const installations = declare(stack)
+    .nodes.filter(isControlPlane)
+    .map(async (node) => {
+      await waitFor(context, `${nameOf(node)} to boot`, () =>
+        context.talos.maintenance(node.address, ["get", "machinestatus"]),
+      );
+      await sendConfigOnce(context, node, node.machineConfig, { mode: "maintenance" });
+    });
+  await Promise.all(installations);
+}
+
+async function recoverEtcd({ context, node }: LabConnection, snapshot: string): Promise<void> {
   const { talos } = context;
-  const controlPlane = stack.nodes.filter(isControlPlane);
-  const [first] = controlPlane;
-  if (!first) throw new UserError("No control plane node is declared.");
-
-  // 1.
-  await Promise.all(
-    declare(stack)
-      .nodes.filter(isControlPlane)
-      .map(async (node, index) => {
-        await fetch(`${stack.imageFactoryUrl}/schematics`, {
-          method: "POST",
-          body: controlPlane[index]?.schematic.text,
-        });
-        await waitFor(context, `${nameOf(node)} to boot`, () =>
-          talos.maintenance(node.address, ["get", "machinestatus"]),
-        );
-        await sendConfigOnce(context, node, node.machineConfig, { mode: "maintenance" });
-      }),
+  await waitFor(context, `${nameOf(node)} to install Talos`, () =>
+    talos.call(node.address, ["version"]),
   );
-  await waitFor(context, `${nameOf(first)} to boot with its configuration`, () =>
-    talos.call(first.address, ["version"]).catch(() => {
-      throw new RetryableError("it installs Talos");
+
+  const args = ["bootstrap", `--recover-from=${snapshot}`];
+  // A snapshot is whole pages followed by a checksum. A copy of the database file has no checksum.
+  if (statSync(snapshot).size % 4096 === 0) args.push("--recover-skip-hash-check");
+  await waitFor(context, "etcd to restore the snapshot", () =>
+    talos.call(node.address, args, { timeout: 600 }).catch((error: Error) => {
+      const isStarting = failedAs(error, "rejected") || /connection refused/.test(error.message);
+      throw isStarting ? error : new UserError(`etcd cannot restore ${snapshot}: ${error.message}`);
     }),
   );
-  // A snapshot is whole pages and a checksum. A copy of the database has none.
-  const unchecked = statSync(snapshot).size % 4096 === 0 ? ["--recover-skip-hash-check"] : [];
-  await waitFor(context, "etcd to begin with the snapshot", () =>
-    talos
-      .call(first.address, ["bootstrap", `--recover-from=${snapshot}`, ...unchecked], {
-        timeout: 600,
-      })
-      .catch((error: Error) => {
-        if (failedAs(error, "rejected") || /connection refused/.test(error.message)) throw error;
-        throw new UserError(`etcd cannot begin with ${snapshot}: ${error.message}`);
-      }),
-  );
+}
 
-  // 2. An API server that cannot is never ready, and says why before.
-  const kubernetes = new Kubernetes(first.address, await kubernetesCredentials(stack.bundle));
-  await waitFor(context, "the API server", async () => {
-    await kubernetes.get("/api/v1/secrets?limit=1").catch((error) => {
+/** An API server with the wrong key never becomes ready, but reading a Secret says why. */
+function waitForApiServer(lab: LabConnection, snapshot: string): Promise<void> {
+  return retry(lab, async () => {
+    await lab.api.get("/api/v1/secrets?limit=1").catch((error) => {
       if (!(error instanceof ApiError) || !/transform|decrypt/.test(error.message)) throw error;
       throw new UserError(
-        `The Secrets in ${snapshot} are encrypted with another key than the one in phoebe:secrets. Is it a snapshot of this cluster?`,
+        `The Secrets in ${snapshot} are encrypted with another key than the one in ` +
+          "phoebe:secrets. Check that it is a snapshot of this cluster.",
       );
     });
-    await kubernetes.get("/readyz");
+    await lab.api.get("/readyz");
   });
+}
 
-  // 3. Webhooks that admit objects are off in every lab.
-  const remove = (path: string) =>
-    waitFor(context, path, () => kubernetes.request(path, { method: "DELETE" }));
-  const listed = async <T>(path: string) => (await kubernetes.get<{ items: T[] }>(path)).items;
-  const services = "/apis/apiregistration.k8s.io/v1/apiservices";
-  for (const { metadata, spec } of await listed<{
-    metadata: { name: string };
-    spec: { service?: object };
-  }>(services))
-    if (spec.service) await remove(`${services}/${metadata.name}`);
-  const definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-  for (const { metadata, spec } of await listed<{
-    metadata: { name: string };
-    spec: { conversion?: { strategy: string } };
-  }>(definitions))
+/** No pod serves them in the lab, and unavailable APIs break discovery. */
+async function removeAggregatedApis({ api }: LabConnection): Promise<void> {
+  type ApiService = { metadata: { name: string }; spec: { service?: object } };
+  const path = "/apis/apiregistration.k8s.io/v1/apiservices";
+  for (const { metadata, spec } of await listItems<ApiService>(api, path))
+    if (spec.service) await api.request(`${path}/${metadata.name}`, { method: "DELETE" });
+}
+
+/** Admission webhooks need no such step: the lab's API servers never call them. */
+async function disableConversionWebhooks({ api }: LabConnection): Promise<void> {
+  type Definition = { metadata: { name: string }; spec: { conversion?: { strategy: string } } };
+  const path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+  const body = { spec: { conversion: { strategy: "None", webhook: null } } };
+  // The schemas of a real cluster's CRDs add up to tens of megabytes.
+  const { items } = await api.get<{ items: Definition[] }>(path, 60_000);
+  for (const { metadata, spec } of items) {
     if (spec.conversion?.strategy === "Webhook")
-      await kubernetes.request(`${definitions}/${metadata.name}`, {
-        method: "PATCH",
-        body: { spec: { conversion: { strategy: "None", webhook: null } } },
-      });
-  // Pods may need labels that were set by hand, and a worker cannot add taints to a Node that is there.
-  const nodes = await listNodes(kubernetes);
-  await remove("/api/v1/nodes");
-  for (const { metadata, spec } of nodes.filter(({ metadata: { name } }) =>
-    stack.nodes.some(({ hostname }) => hostname === name),
-  ))
-    await kubernetes.request(`/api/v1/nodes/${metadata.name}?fieldManager=lab&force=true`, {
-      method: "PATCH",
-      patchType: "apply-patch+yaml",
-      body: {
-        ...{
-          apiVersion: "v1",
-          kind: "Node",
-          metadata: { name: metadata.name, labels: metadata.labels },
-        },
-        spec: {
-          taints: (spec.taints ?? []).filter(({ key }) => !key.startsWith("node.kubernetes.io/")),
-        },
-      },
-    });
-  for (const { metadata } of await listed<{ metadata: { name: string } }>("/api/v1/namespaces"))
-    await remove(`/api/v1/namespaces/${metadata.name}/pods?gracePeriodSeconds=0`);
+      await api.request(`${path}/${metadata.name}`, { method: "PATCH", body });
+  }
+}
 
-  // The lab's machines have come meanwhile.
-  const objects = (await kubernetes.inventory()).filter(
-    ({ path }) => !/^\/api\/v1\/(nodes|pods)$/.test(path),
-  );
-  console.log(
-    `${objects.length} objects of ${new Set(objects.map(({ path }) => path)).size} kinds came back from ${snapshot}.`,
-  );
-  return 0;
-});
+/** Recreates the declared Nodes with only their labels and taints, which scheduling depends on. */
+async function replaceNodes(lab: LabConnection): Promise<void> {
+  const { api, stack } = lab;
+  const nodes = await retry(lab, () => listNodes(api));
+  await deleteCollection(lab, "/api/v1/nodes");
+
+  for (const { metadata, spec } of nodes) {
+    const { name, labels } = metadata;
+    if (!stack.nodes.some(({ hostname }) => hostname === name)) continue;
+    const taints = (spec.taints ?? []).filter(({ key }) => !key.startsWith("node.kubernetes.io/"));
+    await retry(lab, () =>
+      api.request(`/api/v1/nodes/${name}?fieldManager=lab&force=true`, {
+        method: "PATCH",
+        patchType: "apply-patch+yaml",
+        body: { apiVersion: "v1", kind: "Node", metadata: { name, labels }, spec: { taints } },
+      }),
+    );
+  }
+}
+
+/** Controllers recreate the pods. A snapshot taken during a rollout holds that rollout's lease. */
+async function removePodsAndLeases(
+  lab: LabConnection,
+  pods: readonly { metadata: { namespace?: string } }[],
+): Promise<void> {
+  for (const namespace of new Set(pods.map(({ metadata }) => metadata.namespace)))
+    await deleteCollection(lab, `/api/v1/namespaces/${namespace}/pods?gracePeriodSeconds=0`);
+  const leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
+  await deleteCollection(lab, `${leases}?fieldSelector=metadata.name%3Dphoebe`);
+}
+
+function deleteCollection(lab: LabConnection, path: string): Promise<unknown> {
+  return retry(lab, () => lab.api.request(path, { method: "DELETE", timeout: 60_000 }));
+}

@@ -1,238 +1,125 @@
-/** A stack as the lab has it: what is declared stays, what has an address moves to this computer, and secrets are the lab's own. */
-import { execFileSync } from "node:child_process";
-import { randomBytes } from "node:crypto";
-import {
-  cpSync,
-  existsSync,
-  globSync,
-  mkdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
+/** Derives the lab's copy of a stack file, with loopback addresses and the lab's own secrets. */
+import { createHash } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
+import { isIPv4 } from "node:net";
 import { join, relative } from "node:path";
 import { parse, stringify } from "yaml";
-import { readApps } from "../config/apps.ts";
-import { archiveOf, writeWhole } from "../config/charts.ts";
 import { ConfigError, type Problem } from "../config/errors.ts";
 import { readStackFile } from "../config/load.ts";
-import { packageRoot, projectRoot as root } from "../config/paths.ts";
-import { type Cluster, parseCluster, secretsSourceOf } from "../config/schema.ts";
-import {
-  type Bundle,
-  isReference,
-  openSecrets,
-  referencesIn,
-  withoutSopsMetadata,
-} from "../config/secrets.ts";
-import { isMapping, replaceScalars } from "../config/yaml.ts";
-import { programOf, talosctl } from "./tools.ts";
+import { projectRoot } from "../config/paths.ts";
+import { type Cluster, parseCluster } from "../config/schema.ts";
+import { isMapping } from "../config/yaml.ts";
+import { sharedMirror } from "./chart-mirror.ts";
+import type { MachineSpec } from "./hardware.ts";
 
-/** What a lab remembers between commands, in lab.json. lab/machines reads it, too. */
+/** The content of `lab.json`, which the machine simulator also reads. */
 export interface Lab {
-  /** The stack that runs, and what it has in the place of its file's settings, until the lab is stopped. */
+  /** The name of the running stack. */
   stack: string;
+  /** YAML values that override the stack's settings until the lab is stopped. */
   set: Record<string, string>;
-  /** Where Image Factory answers, host:port. It is in the names of images, so it stays. */
+  /** The simulated Image Factory's `host:port`. It is part of image names, so it never changes. */
   readonly factory: string;
+  /** The folder of downloaded and built tools. */
   readonly tools: string;
-  /** The command that gets a version of Kubernetes. */
+  /** The command that gets a version of Kubernetes, which is appended to it. */
   readonly build: readonly string[];
-  machines: Machine[];
+  machines: MachineSpec[];
 }
 
-/** A machine is bought for the first node that is declared at its address. */
-export interface Machine {
-  readonly name: string;
-  readonly address: string;
-  readonly arch: string;
-  readonly talos: string;
-  readonly hardware?: string;
-  disk?: Record<string, string>;
-  /** The stack that declared it last: the machines of others are off. */
-  stack: string;
-  off: boolean;
+/** A stack as it runs in the lab. */
+export interface DerivedStack {
+  readonly cluster: Cluster;
+  /** The content of the lab's stack file. */
+  readonly text: string;
+  /** The declared endpoint, if a control plane node's address replaces it. */
+  readonly replacedEndpoint?: string;
 }
 
-/** The small charts of lab/charts, in the place of those that stacks declare. */
-export const charts = ".lab/charts";
-
-const loopback = (address: string) => address.replace(/^\d+(?=\.\d+\.\d+\.\d+$)/, "127");
-
-/** Reads a stack file, and moves it into the lab in a folder. */
-export function deriveStack(
-  folder: string,
-  { stack, set, factory }: Lab,
-): { cluster: Cluster; text: string } {
-  const file = `Pulumi.${stack}.yaml`;
-  const declared = readStackFile(root, file);
-  const own = {
-    imageFactoryUrl: `http://${factory}`,
-    chartMirror: charts,
-    secrets: relative(root, join(folder, `talsecret.${stack}.yaml`)),
-    backupDir: relative(root, join(folder, "backups")),
-  };
-  const given = Object.fromEntries(
-    Object.entries(set).map(([key, value]) => [key, parse(value) ?? ""]),
-  );
-  const values: Record<string, unknown> = { ...declared, ...own, ...given };
-  const problems: Problem[] = Object.entries(values)
-    .filter(([, value]) => isMapping(value) && "secure" in value)
-    .map(([key]) => ({
-      path: key,
-      repair: "is encrypted, and the lab cannot read it: give it another value by --set",
-    }));
-  const { hostname = "", port } = URL.parse(String(values.endpoint)) ?? {};
-  if (hostname && loopback(hostname) === hostname && !hostname.startsWith("127.")) {
-    const repair = `is a name, which the lab cannot move to this computer: --set endpoint=https://<address>:${port}`;
-    problems.push({ path: "endpoint", value: values.endpoint, repair });
-  }
-  for (const key of ["imageFactoryUrl", "chartMirror"])
-    if (/:\/\/(?!127\.)/.test(String(values[key])))
-      problems.push({
-        path: key,
-        value: values[key],
-        repair: "is not on this computer, and the lab reaches nothing else",
-      });
-  if (problems.length > 0) throw new ConfigError(file, problems);
-  values.endpoint = String(values.endpoint).replace(hostname, loopback(hostname));
-  if (Array.isArray(values.nodes)) {
-    values.nodes = values.nodes.map((node) =>
-      typeof node?.address === "string" ? { ...node, address: loopback(node.address) } : node,
-    );
-  }
-  const cluster = parseCluster(values);
-  // The salt stays, by which Pulumi reads its secrets again.
-  const before = join(folder, file);
-  const { encryptionsalt } = existsSync(before) ? parse(readFileSync(before, "utf8")) : {};
-  const keys = Object.entries(values).map(([key, value]) => [`phoebe:${key}`, value]);
-  return {
-    cluster,
-    text: stringify({
-      ...(encryptionsalt ? { encryptionsalt } : {}),
-      config: Object.fromEntries(keys),
-    }),
-  };
-}
-
-/** Has a machine for each declared node. As on hardware, one that is declared no longer runs on, and another hostname makes no other machine. */
-export function buyMachines(
-  lab: Lab,
-  { nodes, talosVersion }: Cluster,
-  hardware: Readonly<Record<string, string>>,
-): void {
-  for (const { hostname, address, arch, installDisk } of nodes) {
-    // `phoebe init` names a disk by an expression, and older stacks by a mapping.
-    const [, key = "", value = ""] =
-      /^disk\.(serial|wwid|bus_path) == ["'](.*)["']$/.exec(String(installDisk)) ?? [];
-    const disk =
-      typeof installDisk === "object"
-        ? (installDisk as Record<string, string>)
-        : key
-          ? { [key]: value }
-          : undefined;
-    const known =
-      lab.machines.find((machine) => machine.address === address) ??
-      lab.machines.find(({ name }) => name === hostname);
-    if (known) Object.assign(known, { address, stack: lab.stack, disk });
-    else
-      lab.machines.push({
-        ...{
-          name: hostname,
-          address,
-          arch,
-          talos: talosVersion,
-          hardware: hardware[hostname],
-          disk,
-          stack: lab.stack,
-          off: false,
-        },
-      });
-  }
-  for (const machine of lab.machines) machine.off = machine.stack !== lab.stack;
-}
-
-/** Packs the lab's small charts under the versions that a stack declares, and gets the others. */
-export async function packCharts(stack: string, { apps, chartMirror }: Cluster): Promise<void> {
-  if (chartMirror !== charts) return;
-  const { chartMirror: own } = readStackFile(root, `Pulumi.${stack}.yaml`);
-  for (const release of readApps(root, apps).releases) {
-    const { chart, version } = release;
-    const source = join(packageRoot, "lab/charts", chart);
-    const archive = join(root, charts, `${chart}-${version}.tgz`);
-    if (!existsSync(source)) {
-      writeWhole(archive, await archiveOf(root, String(own ?? release.repository), release));
-      continue;
-    }
-    const packedAt = existsSync(archive) ? statSync(archive).mtimeMs : 0;
-    if (globSync(join(source, "**")).every((file) => statSync(file).mtimeMs < packedAt)) continue;
-    const copy = `${archive}.${process.pid}`;
-    cpSync(source, join(copy, chart), { recursive: true });
-    const description = join(copy, chart, "Chart.yaml");
-    const written = parse(readFileSync(description, "utf8")) as object;
-    writeFileSync(description, stringify({ appVersion: version, ...written, version }));
-    const packed = execFileSync("tar", ["-cz", "-C", copy, chart], { maxBuffer: 2 ** 24 });
-    rmSync(copy, { recursive: true });
-    writeWhole(archive, packed);
-  }
-}
+type Settings = Record<string, unknown>;
 
 /**
- * Makes the secrets of the stack's cluster, once, and a value for each reference in its files. A snapshot of the owner's cluster is read by the keys with
- * which that encrypts its Secrets.
+ * Adapts a stack to the lab in `folder`. It writes nothing.
+ *
+ * @param project - The folder of the stack file.
+ * @throws {ConfigError} If a setting is invalid or encrypted, or points away from this computer.
  */
-export async function makeSecrets(
-  folder: string,
-  stack: string,
-  cluster: Cluster,
-  hasSnapshot: boolean,
-): Promise<void> {
-  const { secrets, talosContract, patches, apps } = cluster;
-  const file = join(folder, "values.json");
-  const values: Record<string, string> = existsSync(file)
-    ? JSON.parse(readFileSync(file, "utf8"))
-    : {};
-  const files = [patches ?? [], apps]
-    .flat()
-    .flatMap((place) => globSync(join(place, "**/*.{yaml,yml}"), { cwd: root }))
-    .map((path) => ({ path, text: withoutSopsMetadata(readFileSync(join(root, path), "utf8")) }));
-  const bundle = typeof secrets === "string" ? join(root, secrets) : undefined;
-  if (bundle && !existsSync(bundle)) {
-    const made = execFileSync(
-      programOf(talosctl()),
-      ["gen", "secrets", "--talos-version", talosContract, "--output-file", "-"],
-      {
-        encoding: "utf8",
-      },
-    );
-    const own = parse(made) as Bundle;
-    if (hasSnapshot) {
-      const source = secretsSourceOf(readStackFile(root, `Pulumi.${stack}.yaml`));
-      // A key that is being exchanged is in a patch.
-      const keys = files.flatMap(({ path, text }) =>
-        /^kind: KubeEtcdEncryptionConfig$/m.test(text) ? referencesIn(path, text) : [],
-      );
-      const opened = await openSecrets(root, source, keys);
-      const { secretboxencryptionsecret, aescbcencryptionsecret } = opened.bundle.secrets;
-      Object.assign(own.secrets, { secretboxencryptionsecret, aescbcencryptionsecret });
-      for (const { reference } of keys) values[reference] = opened.values.get(reference) ?? "";
-    }
-    writeSecret(bundle, stringify(own));
-  }
-  for (const { text } of files) {
-    replaceScalars(text, ({ value }) => {
-      // 32 bytes in base64 serve as a password and as a WireGuard key.
-      if (isReference(value)) values[value] ??= randomBytes(32).toString("base64");
-      return undefined;
-    });
-  }
-  writeSecret(file, JSON.stringify(values, undefined, 2));
+export function deriveStack(folder: string, lab: Lab, project = projectRoot): DerivedStack {
+  const file = `Pulumi.${lab.stack}.yaml`;
+  const overrides = Object.entries(lab.set).map(([key, value]) => [key, parse(value) ?? ""]);
+  const settings: Settings = {
+    ...readStackFile(project, file),
+    ...labSettings(folder, lab),
+    ...Object.fromEntries(overrides),
+  };
+  const problems = findUnusableSettings(settings);
+  if (problems.length > 0) throw new ConfigError(file, problems);
+
+  const declared = parseCluster(settings);
+  const copy = join(folder, file);
+  const previous = existsSync(copy) ? parse(readFileSync(copy, "utf8")) : {};
+  settings.endpoint = chooseEndpoint(declared, previous.config?.["phoebe:endpoint"]);
+  settings.nodes = (settings.nodes as Settings[]).map((node) => ({
+    ...Object.fromEntries(Object.entries(node).filter(([key]) => key !== "maintenanceAddress")),
+    address: toLoopback(String(node.address)),
+  }));
+
+  const config = Object.entries(settings).map(([key, value]) => [`phoebe:${key}`, value]);
+  return {
+    cluster: parseCluster(settings),
+    // Pulumi needs the same salt to decrypt the lab's state.
+    text: stringify({
+      encryptionsalt: previous.encryptionsalt,
+      config: Object.fromEntries(config),
+    }),
+    replacedEndpoint: isIPv4(new URL(declared.endpoint).hostname) ? undefined : declared.endpoint,
+  };
 }
 
-/** Writes a file that its owner alone can read. */
-export function writeSecret(path: string, text: string): void {
-  mkdirSync(join(path, ".."), { recursive: true, mode: 0o700 });
-  if (!existsSync(path)) writeFileSync(path, "", { mode: 0o600 });
-  writeFileSync(path, text);
+function labSettings(folder: string, { stack, factory }: Lab): Settings {
+  const inLab = (name: string) => relative(projectRoot, join(folder, name));
+  return {
+    imageFactoryUrl: `http://${factory}`,
+    chartMirror: sharedMirror,
+    secrets: inLab(`talsecret.${stack}.yaml`),
+    secretValuesFile: inLab("values.json"),
+    backupDir: inLab("backups"),
+  };
+}
+
+function findUnusableSettings(settings: Settings): Problem[] {
+  const encrypted = Object.entries(settings)
+    .filter(([, value]) => isMapping(value) && "secure" in value)
+    .map(([path]) => ({
+      path,
+      repair: "is encrypted, and the lab cannot decrypt it. Override it with --set",
+    }));
+  const remote = ["imageFactoryUrl", "chartMirror"]
+    .filter((key) => /:\/\/(?!127\.)/.test(String(settings[key])))
+    .map((path) => ({
+      path,
+      value: settings[path],
+      repair: "must be a loopback address in the lab",
+    }));
+  return [...encrypted, ...remote];
+}
+
+/** Maps an address into 127.0.0.0/8. IPv4 keeps its last three octets, and IPv6 is hashed. */
+function toLoopback(address: string): string {
+  const octets = isIPv4(address)
+    ? address.split(".").slice(1)
+    : createHash("sha256").update(address).digest().subarray(0, 3);
+  return `127.${octets.join(".")}`;
+}
+
+/** The lab has neither DNS nor IPv6, so a control plane node stands in for such an endpoint. */
+function chooseEndpoint({ endpoint, nodes }: Cluster, previous: unknown): string | undefined {
+  const { hostname } = new URL(endpoint);
+  if (isIPv4(hostname)) return endpoint.replace(hostname, toLoopback(hostname));
+
+  const candidates = nodes
+    .filter(({ role }) => role === "controlplane")
+    .map(({ address }) => `https://${toLoopback(address)}:6443`);
+  // Reordering the nodes must not change the endpoint of a running cluster.
+  return candidates.find((candidate) => candidate === previous) ?? candidates[0];
 }

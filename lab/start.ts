@@ -1,12 +1,13 @@
 /** Starts, stops and resets a lab. Callers hold its lock (`withLabLock`). */
-import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { writeWhole } from "../config/charts.ts";
-import { packageScript, projectRoot } from "../config/paths.ts";
+import { projectRoot } from "../config/paths.ts";
 import type { Cluster } from "../config/schema.ts";
-import { isRunning, order, startMachines } from "./control.ts";
+import { packCharts } from "./chart-mirror.ts";
+import type { LabStack } from "./connect.ts";
+import { callSimulator, isRunning, startMachines } from "./control.ts";
 import {
   type LabOptions,
   labCommand,
@@ -15,35 +16,47 @@ import {
   selectLab,
   writeLab,
 } from "./folder.ts";
+import { assignMachines } from "./hardware.ts";
 import { say, step } from "./log.ts";
 import { prepareTools } from "./prepare.ts";
-import { initStack, processEnvironment, writeShellWrappers } from "./pulumi.ts";
-import { buyMachines, deriveStack, makeSecrets, packCharts } from "./stack.ts";
+import { initStack, writeShellWrappers } from "./pulumi.ts";
+import type { Restored } from "./restore.ts";
+import { ensureSecrets } from "./secrets.ts";
+import { deriveStack } from "./stack.ts";
 
 /** A lab whose machines are running. */
-export interface StartedLab {
-  readonly stack: string;
+export interface StartedLab extends LabStack {
   /** The stack's settings in the lab, with loopback addresses. */
   readonly cluster: Cluster;
   /** The Pulumi plugins that could not be downloaded, for which `lab/plugins` stands in. */
   readonly standIns: readonly string[];
-  /** Lines that describe what was restored from a snapshot, or an empty string. */
-  readonly restoreReport: string;
+  /** Present if it started from a snapshot. */
+  readonly restored?: Restored;
+  /** The declared endpoint, if a control plane node's address replaces it. */
+  readonly replacedEndpoint?: string;
+}
+
+interface StartOptions extends LabOptions {
+  /** The folder of the stack's files. Defaults to the user's project. */
+  readonly project?: string;
+  /** Interrupts restoring a snapshot. */
+  readonly signal?: AbortSignal;
 }
 
 /** Gets any missing tools and starts the lab, or updates a running lab to match its stack. */
-export async function startLab(folder: string, options: LabOptions): Promise<StartedLab> {
+export async function startLab(folder: string, options: StartOptions): Promise<StartedLab> {
+  const { project = projectRoot, signal } = options;
   const lab = await selectLab(folder, options);
   const { stack } = lab;
-  const { cluster, text } = deriveStack(folder, lab);
-  buyMachines(lab, cluster, checkHardware(cluster, options));
+  const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, project);
+  assignMachines(lab, cluster, checkHardware(cluster, options));
   const snapshot = options.snapshot && resolve(options.snapshot);
   if (snapshot) await prepareForSnapshot(folder, stack, snapshot);
 
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const standIns = await prepareTools(folder, cluster.kubernetesVersion);
   await packCharts(stack, cluster);
-  await makeSecrets(folder, stack, cluster, Boolean(snapshot));
+  await ensureSecrets(folder, { project, stack, cluster, snapshot });
 
   const previousStack = readLab(folder)?.stack ?? stack;
   if (previousStack !== stack) say(`Switching from the stack ${previousStack} to ${stack}`);
@@ -51,15 +64,12 @@ export async function startLab(folder: string, options: LabOptions): Promise<Sta
   writeShellWrappers(folder, stack, cluster);
   writeLab(folder, lab);
 
-  if (await isRunning(folder)) await order(folder, "POST", "/refresh");
+  if (await isRunning(folder)) await callSimulator(folder, "POST", "/refresh");
   else await step("Starting the machines", "Started the machines", () => startMachines(folder));
   await initStack(folder, stack);
-  return {
-    stack,
-    cluster,
-    standIns,
-    restoreReport: snapshot ? restore(folder, stack, snapshot) : "",
-  };
+
+  const started = { folder, project, stack, cluster, standIns, replacedEndpoint };
+  return snapshot ? { ...started, restored: await restore(started, snapshot, signal) } : started;
 }
 
 function checkHardware({ nodes }: Cluster, { hardware = new Map() }: LabOptions) {
@@ -85,28 +95,20 @@ async function prepareForSnapshot(folder: string, stack: string, snapshot: strin
   }
 }
 
-function restore(folder: string, stack: string, snapshot: string): string {
-  const { status, stdout } = spawnSync(
-    process.execPath,
-    [packageScript("lab/restore.ts"), snapshot],
-    {
-      cwd: projectRoot,
-      env: processEnvironment(folder, stack),
-      encoding: "utf8",
-      stdio: ["ignore", "pipe", "inherit"],
-    },
-  );
-  if (status === 0) return stdout;
-  throw new UserError(
-    `The snapshot was not restored. To start over:\n  ${labCommand(folder, "reset")}`,
+async function restore(lab: LabStack, snapshot: string, signal?: AbortSignal): Promise<Restored> {
+  // Rarely needed, and slow to load.
+  const { restoreSnapshot } = await import("./restore.ts");
+  return step("Restoring the snapshot", "Restored the snapshot", () =>
+    restoreSnapshot(lab, snapshot, signal),
   );
 }
 
-async function stopMachines(folder: string): Promise<boolean> {
+/** Stops the simulator and everything that it runs. Returns whether it was running. */
+export async function stopMachines(folder: string): Promise<boolean> {
   if (!(await isRunning(folder))) return false;
   // The simulator answers by exiting, which fails the request.
   await step("Stopping the machines", "Stopped the machines", () =>
-    order(folder, "POST", "/stop").catch(() => ""),
+    callSimulator(folder, "POST", "/stop").catch(() => ""),
   );
   return true;
 }
@@ -120,7 +122,7 @@ export async function stopLab(folder: string): Promise<boolean> {
 }
 
 /** Folders in `.lab` that do not belong to the default lab. */
-const sharedFolders = ["bin", "tools", "tests", "charts", "rehearsal-from"];
+const sharedFolders = ["bin", "tools", "tests", "charts", "rehearsal", "rehearsal-from"];
 
 /** Stops the lab and deletes its files, except for tools and other labs inside its folder. */
 export async function resetLab(folder: string): Promise<void> {

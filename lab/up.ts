@@ -17,7 +17,16 @@ import type { StartedLab } from "./start.ts";
  *
  * @throws {UserError} With Pulumi's errors and the path of its log.
  */
-export async function bringUp(
+export async function bringUp(folder: string, lab: StartedLab, signal: AbortSignal): Promise<void> {
+  // Slow to load, and no other lab command needs it.
+  const { withCni } = await import("./cni.ts");
+  const hasSimulatedCni = await withCni(lab, signal, () => runPulumiUp(folder, lab, signal));
+  if (hasSimulatedCni) say("The stack installs no CNI, so the lab simulates one.");
+  await saveClientConfigs(folder, lab.stack);
+  await waitForEndpoint(lab.cluster.endpoint);
+}
+
+async function runPulumiUp(
   folder: string,
   { stack, cluster }: StartedLab,
   signal: AbortSignal,
@@ -41,8 +50,6 @@ export async function bringUp(
   for (const warning of result.warnings) say(`Warning: ${warning}`);
   signal.throwIfAborted();
   if (!result.succeeded) throw new UserError(formatFailure(folder, result));
-  await saveClientConfigs(folder, stack);
-  await waitForEndpoint(cluster.endpoint);
 }
 
 /** Keeps a status line current on a terminal, or prints it every 30 seconds into a pipe. */

@@ -3,7 +3,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } f
 import { dirname, join, resolve } from "node:path";
 import { execa, type Options, type ResultPromise } from "execa";
 import { expect, onTestFinished } from "vitest";
-import { order } from "../../lab/control.ts";
+import { callSimulator } from "../../lab/control.ts";
 
 export const root = resolve(import.meta.dirname, "../..");
 
@@ -333,7 +333,7 @@ export class Lab {
   }
 
   async machines(): Promise<Machine[]> {
-    return JSON.parse(await order(this.folder, "GET", "/machines")) as Machine[];
+    return JSON.parse(await callSimulator(this.folder, "GET", "/machines")) as Machine[];
   }
 
   async machine(name: string): Promise<Machine> {
@@ -342,12 +342,12 @@ export class Lab {
   }
 
   async power(name: string, action: "off" | "on" | "wipe"): Promise<void> {
-    await order(this.folder, "POST", `/machines/${name}/${action}`);
+    await callSimulator(this.folder, "POST", `/machines/${name}/${action}`);
   }
 
   /** Has something go wrong with a machine: `npm run lab -- fault --list`. "mend" ends it. */
   async fault(name: string, kind: string): Promise<void> {
-    await order(this.folder, "POST", `/machines/${name}/${kind}`);
+    await callSimulator(this.folder, "POST", `/machines/${name}/${kind}`);
   }
 
   read(name: string): string {

@@ -6,7 +6,8 @@ import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
 import { projectRoot as root } from "../../config/paths.ts";
-import { buyMachines, deriveStack, type Lab } from "../../lab/stack.ts";
+import { assignMachines } from "../../lab/hardware.ts";
+import { deriveStack, type Lab } from "../../lab/stack.ts";
 
 const lab = (stack: string, set: Record<string, string> = {}): Lab => ({
   ...{ stack, set, factory: "127.0.0.1:20000", endpoint: "", tools: "", build: [], machines: [] },
@@ -45,11 +46,8 @@ test("addresses move to this computer, and all else stays", () => {
 
 test("what would leave this computer, or is a secret, is refused with what to do", () => {
   const refused = (set: Record<string, string>) => () => deriveStack(folder(), lab("lab", set));
-  expect(refused({ endpoint: "https://k8s.example:6443" })).toThrow(
-    /endpoint: .*--set endpoint=https:\/\/<address>:6443/,
-  );
   expect(refused({ chartMirror: "https://charts.example" })).toThrow(
-    /chartMirror: .*the lab reaches nothing else/,
+    /chartMirror: .*must be a loopback address/,
   );
   expect(refused({ drainTimeout: "{ secure: v1:abc }" })).toThrow(/drainTimeout: is encrypted/);
   expect(refused({ nodez: "1" })).toThrow(/nodez: is not a known key; did you mean nodes/);
@@ -72,7 +70,7 @@ test("a reset deletes nothing outside of the project's .lab", async () => {
 test("a machine is what is at an address, whatever its node is called", () => {
   const remembered = lab("lab");
   const { cluster } = deriveStack(folder(), remembered);
-  buyMachines(remembered, cluster, { "lab-k-work-01": "nuc" });
+  assignMachines(remembered, cluster, { "lab-k-work-01": "nuc" });
   expect(remembered.machines).toHaveLength(4);
   expect(remembered.machines[3]).toMatchObject({
     name: "lab-k-work-01",
@@ -84,13 +82,13 @@ test("a machine is what is at an address, whatever its node is called", () => {
   const [first, ...others] = cluster.nodes;
   if (!first) throw new Error("unreachable");
   const renamed = { ...first, hostname: "other", installDisk: "disk.serial == 'S1'" };
-  buyMachines(remembered, { ...cluster, nodes: [renamed, ...others.slice(1)] }, {});
+  assignMachines(remembered, { ...cluster, nodes: [renamed, ...others.slice(1)] }, {});
   expect(remembered.machines.map(({ name, off }) => `${name} ${off}`)).toEqual([
     ...["lab-k-ctrl-01 false", "lab-k-ctrl-02 false", "lab-k-ctrl-03 false", "lab-k-work-01 false"],
   ]);
   expect(remembered.machines[0]?.disk).toEqual({ serial: "S1" });
 
   remembered.stack = "home";
-  buyMachines(remembered, { ...cluster, nodes: [renamed] }, {});
+  assignMachines(remembered, { ...cluster, nodes: [renamed] }, {});
   expect(remembered.machines.map(({ off }) => off)).toEqual([false, true, true, true]);
 });

@@ -41,16 +41,21 @@ describe("what is in the file decides", () => {
         .concat([["op://vault/other/field", "more"]]),
     );
     writeFileSync(join(root, "values.json"), JSON.stringify(stored));
-    vi.stubEnv("PHOEBE_LAB", ".");
-    const opened = await openSecrets(root, "talsecret.yaml", others);
-    vi.unstubAllEnvs();
+    const opened = await openSecrets(root, "talsecret.yaml", others, "values.json");
     expect(opened.bundle.certs.os).toEqual(plain.certs.os);
     expect(opened.values.get("op://vault/other/field")).toBe("more");
   });
 
+  test("a values file must have every reference, and be ignored by git", async () => {
+    const root = project({ "values.json": "{}" });
+    const open = () => openSecrets(root, "talsecret.yaml", [], "values.json");
+    await expect(open()).rejects.toThrow("is not in values.json");
+    execFileSync("git", ["init", "--quiet"], { cwd: root });
+    await expect(open()).rejects.toThrow("git must ignore it");
+  });
+
   test("in a lab's shell, those of a real stack are asked for where they are", async () => {
     const shell = {
-      PHOEBE_LAB: ".lab",
       PULUMI_OPTION_STACK: "lab",
       PULUMI_OPTION_CONFIG_FILE: ".lab/Pulumi.lab.yaml",
     };

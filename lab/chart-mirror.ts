@@ -1,0 +1,62 @@
+/** Provides the lab's charts. The small stand-ins in `lab/charts` need no internet access. */
+import { execFileSync } from "node:child_process";
+import {
+  cpSync,
+  existsSync,
+  globSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { join } from "node:path";
+import { parse, stringify } from "yaml";
+import { type Release, readApps } from "../config/apps.ts";
+import { archiveOf, writeWhole } from "../config/charts.ts";
+import { readStackFile } from "../config/load.ts";
+import { packageRoot, projectRoot } from "../config/paths.ts";
+import type { Cluster } from "../config/schema.ts";
+
+/** The default `chartMirror` of a project's labs. */
+export const sharedMirror = ".lab/charts";
+
+const standInFolder = (chart: string) => join(packageRoot, "lab/charts", chart);
+
+/** Whether the lab has a stand-in for the chart with this name. */
+export const hasStandIn = (chart: string) => existsSync(standInFolder(chart));
+
+/** The path of a release's chart archive in a mirror folder. */
+export const mirrorPath = (mirror: string, { chart, version }: Release) =>
+  join(mirror, `${chart}-${version}.tgz`);
+
+/** Fills the shared mirror, if the stack uses it. Charts without a stand-in are downloaded. */
+export async function packCharts(stack: string, { apps, chartMirror }: Cluster): Promise<void> {
+  if (chartMirror !== sharedMirror) return;
+  const declaredMirror = readStackFile(projectRoot, `Pulumi.${stack}.yaml`).chartMirror;
+  const mirror = join(projectRoot, sharedMirror);
+  for (const release of readApps(projectRoot, apps).releases) {
+    const source = String(declaredMirror ?? release.repository);
+    if (hasStandIn(release.chart)) packStandIn(mirror, release);
+    else writeWhole(mirrorPath(mirror, release), await archiveOf(projectRoot, source, release));
+  }
+}
+
+/** Packs a chart's stand-in under the release's version, unless the archive is up to date. */
+export function packStandIn(mirror: string, release: Release): void {
+  const { chart, version } = release;
+  const source = standInFolder(chart);
+  const archive = mirrorPath(mirror, release);
+  const packedAt = existsSync(archive) ? statSync(archive).mtimeMs : 0;
+  if (globSync(join(source, "**")).every((file) => statSync(file).mtimeMs < packedAt)) return;
+
+  const staging = `${archive}.${process.pid}`;
+  try {
+    cpSync(source, join(staging, chart), { recursive: true });
+    const metadataFile = join(staging, chart, "Chart.yaml");
+    const metadata = parse(readFileSync(metadataFile, "utf8"));
+    writeFileSync(metadataFile, stringify({ appVersion: version, ...metadata, version }));
+    writeWhole(archive, execFileSync("tar", ["-cz", "-C", staging, chart]));
+  } finally {
+    rmSync(staging, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,80 @@
+/** Simulates the CNI of a stack that leaves it to Flux, Argo CD or a manifest URL. */
+import { readApps } from "../config/apps.ts";
+import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
+import type { Cluster } from "../config/schema.ts";
+import { hasCni, listNodes, whyNotReady } from "../rollout/kubernetes.ts";
+import { retryIfAny, waitFor } from "../rollout/wait.ts";
+import { connectToLab, type LabConnection, type LabStack } from "./connect.ts";
+
+/** A simulated node becomes Ready once a pod that mounts this folder runs on it. */
+const cniFolder = "/etc/cni/net.d";
+
+const labels = { "k8s-app": "simulated-cni" };
+const daemonSet = {
+  apiVersion: "apps/v1",
+  kind: "DaemonSet",
+  metadata: { name: "simulated-cni" },
+  spec: {
+    selector: { matchLabels: labels },
+    template: {
+      metadata: { labels },
+      spec: {
+        hostNetwork: true,
+        tolerations: [{ operator: "Exists" }],
+        containers: [{ name: "cni", image: "simulated-cni" }],
+        volumes: [{ name: "cni", hostPath: { path: cniFolder } }],
+      },
+    },
+  },
+};
+
+/**
+ * Runs `bringUp`, and meanwhile installs a simulated CNI unless the stack or a restored snapshot
+ * provides one. It cannot be done afterwards, because releases wait for their pods.
+ *
+ * @returns Whether it installed one.
+ */
+export async function withCni(
+  lab: LabStack & { readonly cluster: Cluster },
+  signal: AbortSignal,
+  bringUp: () => Promise<unknown>,
+): Promise<boolean> {
+  if (readApps(lab.project, lab.cluster.apps).releases.some(({ cni }) => cni)) {
+    await bringUp();
+    return false;
+  }
+
+  const finished = new AbortController();
+  const connection = await connectToLab(lab, AbortSignal.any([signal, finished.signal]));
+  const installation = installIfMissing(connection);
+  // If both fail, the error of `bringUp` names the cause.
+  installation.catch(() => {});
+  try {
+    await bringUp();
+    const installed = await installation;
+    if (installed) await waitForReadyNodes(connection);
+    return installed;
+  } finally {
+    finished.abort();
+  }
+}
+
+async function installIfMissing({ stack, context, node, api }: LabConnection): Promise<boolean> {
+  const config = stack.configs.get(node.hostname) ?? "";
+  if (config.includes(cniFolder) || bootstrapManifests(config).includes("Flannel")) return false;
+
+  const install = async () => {
+    if (await hasCni(api)) return false;
+    const path = "/apis/apps/v1/namespaces/kube-system/daemonsets";
+    await api.request(path, { method: "POST", body: daemonSet });
+    return true;
+  };
+  // Pulumi may download its plugins before it starts the cluster.
+  return waitFor(context, "the API server", install, { timeoutSeconds: 1800, see: "api" });
+}
+
+function waitForReadyNodes({ context, api }: LabConnection): Promise<void> {
+  return waitFor(context, "all nodes to be Ready", async () =>
+    retryIfAny((await listNodes(api)).flatMap((node) => whyNotReady(node) || [])),
+  );
+}

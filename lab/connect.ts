@@ -1,0 +1,41 @@
+/** Connects to a lab's cluster without Pulumi. */
+import type { Kubernetes } from "../clients/kubernetes.ts";
+import { kubernetesCredentials, talosCredentials } from "../config/certificates.ts";
+import { type OpenedStack, openStack, readStack, readStackFile } from "../config/load.ts";
+import { connect, type RealContext } from "../rollout/connect.ts";
+import { settingsOf } from "../rollout/declare.ts";
+import type { NodeRef } from "../rollout/declared.ts";
+
+/** Identifies a stack in a lab. */
+export interface LabStack {
+  /** The lab's folder. */
+  readonly folder: string;
+  readonly stack: string;
+  /** The folder of the stack's files. */
+  readonly project: string;
+}
+
+/** Clients for a lab's cluster, which need not exist yet. */
+export interface LabConnection {
+  readonly stack: OpenedStack;
+  readonly context: RealContext;
+  /** The first control plane node. */
+  readonly node: NodeRef;
+  /** That node's API server. */
+  readonly api: Kubernetes;
+}
+
+/** Opens the lab's copy of a stack file, and issues credentials from its secrets. */
+export async function connectToLab(lab: LabStack, signal?: AbortSignal): Promise<LabConnection> {
+  const file = `Pulumi.${lab.stack}.yaml`;
+  const declared = await readStack(lab.project, file, readStackFile(lab.folder, file));
+  const stack = await openStack(lab.project, declared, { charts: false });
+  const context = connect(settingsOf(stack), {
+    talos: await talosCredentials(stack.bundle),
+    kubernetes: await kubernetesCredentials(stack.bundle),
+    signal,
+    log: () => {},
+  });
+  const node = context.cluster.controlPlane[0] as NodeRef;
+  return { stack, context, node, api: context.kubernetes(node.address) };
+}

@@ -1,0 +1,51 @@
+/** Finds objects in the rehearsed cluster that would cause trouble during or after an upgrade. */
+import type { Kubernetes } from "../../clients/kubernetes.ts";
+import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
+import { removedKinds } from "../../config/removed.ts";
+import { listItems, listNodes } from "../../rollout/kubernetes.ts";
+
+/** Warns of objects that are written through an API version that the upgrade removes. */
+export async function findRemovedApis(
+  api: Kubernetes,
+  runningVersion: string,
+  declaredVersion: string,
+): Promise<string[]> {
+  const removed = removedKinds(runningVersion, declaredVersion);
+  if (removed.size === 0) return [];
+
+  const warnings = new Set<string>();
+  for (const { kind, metadata } of await api.inventory()) {
+    const name = [metadata.namespace, metadata.name].filter(Boolean).join("/");
+    for (const { manager, apiVersion } of metadata.managedFields ?? []) {
+      const removal = removed.get(`${apiVersion} ${kind}`);
+      if (!removal) continue;
+      const remedy = removal.successor ? `Use ${removal.successor}.` : "It has no replacement.";
+      warnings.add(
+        `${kind} ${name}: ${manager} writes it as ${apiVersion}, which Kubernetes ` +
+          `${removal.minor} removed. ${remedy}`,
+      );
+    }
+  }
+  return [...warnings];
+}
+
+interface DisruptionBudget {
+  readonly metadata: { name: string; namespace: string };
+  readonly status: { disruptionsAllowed: number; expectedPods: number };
+}
+
+/** Warns of PodDisruptionBudgets that would block a drain. */
+export async function findBlockingBudgets(api: Kubernetes): Promise<string[]> {
+  const acceptsPods = ({ spec }: KubernetesNode) =>
+    (spec.taints ?? []).every(({ effect }) => effect === "PreferNoSchedule");
+  // A node is drained only if another one can take its pods.
+  if ((await listNodes(api)).filter(acceptsPods).length < 2) return [];
+
+  const budgets = await listItems<DisruptionBudget>(api, "/apis/policy/v1/poddisruptionbudgets");
+  return budgets
+    .filter(({ status }) => status.expectedPods > 0 && status.disruptionsAllowed === 0)
+    .map(
+      ({ metadata: { namespace, name } }) =>
+        `PodDisruptionBudget ${namespace}/${name} allows no evictions, so it would block a drain.`,
+    );
+}

@@ -1,0 +1,146 @@
+/** The report of a rehearsal. */
+import { relative } from "node:path";
+import { formatPlan } from "../../rollout/format.ts";
+import { isKubernetesImagePath } from "../../rollout/kubernetes-versions.ts";
+import type { Plan } from "../../rollout/plan-types.ts";
+import type { MachineStatus } from "../control.ts";
+import type { EngineResult } from "../engine.ts";
+import type { Restored } from "../restore.ts";
+import type { ChartUsage } from "./charts.ts";
+
+/** What the rehearsed cluster consisted of. */
+export interface Fidelity {
+  readonly charts: readonly ChartUsage[];
+  /** Absent if the cluster started empty. */
+  readonly restored?: Restored;
+  readonly hasSimulatedCni: boolean;
+  /** The Pulumi plugins that could not be downloaded. */
+  readonly standInPlugins: readonly string[];
+  /** The declared endpoint, if a control plane node's address replaced it. */
+  readonly replacedEndpoint?: string;
+}
+
+/** Filled in as the rehearsal proceeds, so that a failure still reports what was found. */
+export interface Observations {
+  fidelity?: Fidelity;
+  warnings?: readonly string[];
+  plan?: Plan;
+}
+
+/** The change was applied. */
+export interface Success {
+  readonly type: "success";
+  readonly plan: Plan;
+  readonly before: readonly MachineStatus[];
+  readonly after: readonly MachineStatus[];
+  readonly resources: EngineResult["changes"];
+}
+
+interface Failure {
+  readonly type: "failure";
+  /** The cause is its last line. */
+  readonly message: string;
+  /** Absent if it failed before the lab started. */
+  readonly logFolder?: string;
+}
+
+/** Everything that a rehearsal found. */
+export interface Report extends Observations {
+  readonly outcome: Success | Failure;
+  readonly seconds: number;
+}
+
+/** Formats a report. Its last line is the result, or the cause of the failure. */
+export function formatReport({ plan, warnings = [], fidelity, outcome, seconds }: Report): string {
+  const sections = [
+    plan ? formatPlan(plan) : [],
+    warnings.map((warning) => `Warning: ${warning}`),
+    fidelity ? formatFidelity(fidelity) : [],
+    outcome.type === "success"
+      ? [`Rehearsed: ${listChanges(outcome).join(", ")}. It took ${seconds} s.`]
+      : formatFailure(outcome, seconds),
+  ];
+  return sections
+    .map((lines) => lines.join("\n"))
+    .filter(Boolean)
+    .join("\n\n");
+}
+
+function formatFidelity(fidelity: Fidelity): string[] {
+  const { charts, restored, replacedEndpoint, standInPlugins } = fidelity;
+  const real = ["Pulumi, talosctl, Helm, etcd and the Kubernetes control plane"];
+  const simulated = [
+    "Talos, Image Factory, disks and networks",
+    "pods: no container runs, so Flux, operators, webhooks and storage do nothing",
+  ];
+
+  if (restored) real.push(`the snapshot: ${restored.objects} objects of ${restored.kinds} kinds`);
+  else simulated.push("the data: the cluster started empty");
+  if (standInPlugins.length > 0) simulated.push(`Pulumi's plugins: ${standInPlugins.join(", ")}`);
+  if (fidelity.hasSimulatedCni) simulated.push("the CNI: the stack installs none");
+  if (replacedEndpoint)
+    simulated.push(`the endpoint ${replacedEndpoint}: a node's address was used`);
+  for (const { chart, versions, unreachable } of charts) {
+    const name = `the chart ${chart} ${versions.join(" and ")}`;
+    if (unreachable) simulated.push(`${name}: a stand-in, because ${unreachable} is unreachable`);
+    else real.push(name);
+  }
+
+  const bullet = (item: string) => `  - ${item}`;
+  return ["Real:", ...real.map(bullet), "Simulated:", ...simulated.map(bullet)];
+}
+
+function formatFailure({ message, logFolder }: Failure, seconds: number): string[] {
+  const details = message.trim().split("\n");
+  const cause = details.pop()?.trim();
+  return [
+    ...details,
+    ...(logFolder ? [`Logs: ${relative(".", logFolder)}`] : []),
+    `The rehearsal failed after ${seconds} s: ${cause}`,
+  ];
+}
+
+const countNodes = (count: number) => `${count} ${count === 1 ? "node" : "nodes"}`;
+
+function listChanges({ plan, before, after, resources }: Success): string[] {
+  const events = after.flatMap((machine) => describeMachine(before, machine) ?? []);
+  const changes = [...Map.groupBy(events, (event) => event)].map(
+    ([event, { length }]) => `${countNodes(length)} ${event}`,
+  );
+
+  const reconfigured = countReconfigured(plan);
+  if (reconfigured > 0)
+    changes.push(`${countNodes(reconfigured)} ${reconfigured === 1 ? "was" : "were"} reconfigured`);
+  const upgrade = plan.kubernetesUpgrade;
+  if (upgrade) changes.push(`Kubernetes went from ${upgrade.from} to ${upgrade.to}`);
+
+  const others = nameOtherResources(resources) || (changes.length > 0 ? "nothing else" : "nothing");
+  return [...changes, `${others} changed`];
+}
+
+function describeMachine(before: readonly MachineStatus[], now: MachineStatus): string | undefined {
+  const previous = before.find(({ name }) => name === now.name);
+  if (!previous?.configured) return now.configured ? "joined" : undefined;
+  if (previous.talosVersion !== now.talosVersion)
+    return `went from Talos ${previous.talosVersion} to ${now.talosVersion}`;
+  return now.boots > previous.boots ? "rebooted" : undefined;
+}
+
+/** Images that only follow a new version do not count as a config change. */
+function countReconfigured({ actions }: Plan): number {
+  const edits = actions.filter(
+    (action) =>
+      action.type === "configure" &&
+      action.changes.some(
+        ({ path, effect }) => effect !== "version" && !isKubernetesImagePath(path),
+      ),
+  );
+  return new Set(edits.map(({ hostname }) => hostname)).size;
+}
+
+/** Names the releases, Kubernetes objects and schematics that changed. */
+function nameOtherResources(resources: Success["resources"]): string {
+  const relevant = resources.filter(({ type }) => /^(kubernetes|talos):(?!config)/.test(type));
+  const names = [...new Set(relevant.map(({ name }) => name))];
+  return names.slice(0, 4).join(", ") + (names.length > 4 ? ` and ${names.length - 4} more` : "");
+}

@@ -1,0 +1,77 @@
+/** The two revisions of a stack that a rehearsal compares. */
+import { existsSync } from "node:fs";
+import { join, relative, resolve } from "node:path";
+import { UserError } from "../../clients/errors.ts";
+import { readApps } from "../../config/apps.ts";
+import { readStackFile } from "../../config/load.ts";
+import { projectRoot } from "../../config/paths.ts";
+import type { Cluster } from "../../config/schema.ts";
+import { selectLab } from "../folder.ts";
+import { deriveStack } from "../stack.ts";
+import type { ChartRequest } from "./charts.ts";
+import { checkOut, link } from "./checkout.ts";
+import { checkoutFolder, rehearsalFolder } from "./workspace.ts";
+
+/** The folder of the rehearsal's chart archives. */
+export const rehearsalMirror = join(rehearsalFolder, "charts");
+
+/** A stack before or after the change. */
+export interface Revision {
+  /** The folder of its files. */
+  readonly project: string;
+  readonly stack: string;
+  /** YAML values that override its settings in the lab. */
+  readonly set: ReadonlyMap<string, string>;
+  /** Its settings in the lab. */
+  readonly cluster: Cluster;
+  readonly charts: readonly ChartRequest[];
+}
+
+/** Which revisions to read. */
+export interface RevisionOptions {
+  readonly stack: string;
+  /** The commit that the cluster runs now. */
+  readonly from: string;
+  /** The user's overrides, which apply to both revisions. */
+  readonly set?: ReadonlyMap<string, string>;
+}
+
+/** Reads the stack from the working tree (`target`) and from a commit (`baseline`). */
+export async function readRevisions(options: RevisionOptions) {
+  const { stack, from } = options;
+  const target = await readRevision(projectRoot, options);
+  const project = await checkOut(projectRoot, from, checkoutFolder);
+  if (!existsSync(join(project, `Pulumi.${stack}.yaml`))) {
+    throw new UserError(
+      `${from} has no Pulumi.${stack}.yaml. Commit the stack as it runs now, then make the change.`,
+    );
+  }
+  // The lab's stack file names the lab's files relative to the project.
+  link(rehearsalFolder, join(project, relative(projectRoot, rehearsalFolder)));
+  return { baseline: await readRevision(project, options), target };
+}
+
+async function readRevision(project: string, options: RevisionOptions): Promise<Revision> {
+  const { stack } = options;
+  const set = new Map([
+    // Simulated machines and pods are ready within seconds, or never.
+    ["nodeTimeout", "180"],
+    ["drainTimeout", "60"],
+    ...(options.set ?? []),
+    ["chartMirror", relative(projectRoot, rehearsalMirror)],
+  ]);
+  const lab = await selectLab(rehearsalFolder, { stack, set });
+  const { cluster } = deriveStack(rehearsalFolder, lab, project);
+  // Disk selectors describe hardware that the lab does not have.
+  const nodes = cluster.nodes.map((node) => ({ ...node, installDisk: "/dev/sda" }));
+  set.set("nodes", JSON.stringify(nodes));
+
+  const mirror =
+    options.set?.get("chartMirror") ?? readStackFile(project, `Pulumi.${stack}.yaml`).chartMirror;
+  const charts = readApps(project, cluster.apps).releases.map((release) => {
+    const source = String(mirror ?? release.repository);
+    const isUrl = source.includes("://");
+    return { release, source: isUrl ? source : relative(projectRoot, resolve(project, source)) };
+  });
+  return { project, stack, set, cluster, charts };
+}

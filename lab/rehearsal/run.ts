@@ -1,0 +1,130 @@
+/**
+ * Rehearses a change: brings up the baseline, which is the stack that the cluster runs now, in a
+ * temporary lab, and then applies the target, which is the stack in the working tree.
+ */
+import { join } from "node:path";
+import { UserError } from "../../clients/errors.ts";
+import { readStack } from "../../config/load.ts";
+import { projectRoot } from "../../config/paths.ts";
+import { withCni } from "../cni.ts";
+import { connectToLab } from "../connect.ts";
+import { isRunning, machinesOf } from "../control.ts";
+import { labCommand, labFolder } from "../folder.ts";
+import { ensure } from "../install-tools.ts";
+import { step } from "../log.ts";
+import { prepareTools } from "../prepare.ts";
+import { type StartedLab, startLab } from "../start.ts";
+import { kubernetes } from "../tools.ts";
+import { type ChartUsage, provideCharts } from "./charts.ts";
+import { findBlockingBudgets, findRemovedApis } from "./findings.ts";
+import { preview, up } from "./pulumi.ts";
+import type { Observations, Report, Success } from "./report.ts";
+import { type Revision, type RevisionOptions, readRevisions, rehearsalMirror } from "./revision.ts";
+import { keepLogs, rehearsalFolder, withWorkspace } from "./workspace.ts";
+
+/** Where the rehearsed cluster gets its data. */
+export type DataSource =
+  | { readonly type: "none" }
+  | { readonly type: "file"; readonly path: string }
+  /** `takeSnapshot` saves a snapshot of the real cluster in a folder, and returns its path. */
+  | { readonly type: "cluster"; takeSnapshot(folder: string): Promise<string> };
+
+/** What to rehearse. */
+export interface RehearsalOptions extends RevisionOptions {
+  readonly data: DataSource;
+  readonly signal: AbortSignal;
+}
+
+/** Runs a rehearsal and removes its lab. A failure is part of the report, and keeps the logs. */
+export function runRehearsal(options: RehearsalOptions): Promise<Report> {
+  const start = Date.now();
+  // Makes the simulator exit with this process, even if it is killed.
+  process.env.LAB_OWNER = String(process.pid);
+
+  return withWorkspace(async () => {
+    const observations: Observations = {};
+    const outcome = await rehearse(options, observations).catch((error) => {
+      if (!options.signal.aborted && !(error instanceof UserError)) throw error;
+      const message: string = options.signal.aborted ? "it was interrupted" : error.message;
+      return { type: "failure", message, logFolder: keepLogs() } as const;
+    });
+    return { ...observations, outcome, seconds: Math.round((Date.now() - start) / 1000) };
+  });
+}
+
+async function rehearse(options: RehearsalOptions, observations: Observations): Promise<Success> {
+  const { from, signal } = options;
+  const { baseline, target } = await readRevisions(options);
+  await assertAddressesFree(target);
+  const charts = await prepare(baseline, target);
+  signal.throwIfAborted();
+
+  const snapshot = await getSnapshot(options.data);
+  const lab = await startLab(rehearsalFolder, { ...baseline, snapshot, signal });
+  const hasSimulatedCni = await step(`Bringing up ${from}`, `Brought up ${from}`, () =>
+    withCni(lab, signal, () => up(baseline, signal)),
+  );
+  observations.fidelity = {
+    charts,
+    restored: lab.restored,
+    replacedEndpoint: lab.replacedEndpoint,
+    hasSimulatedCni,
+    standInPlugins: lab.standIns,
+  };
+  observations.warnings = await inspect(lab, target, signal);
+  const before = await machinesOf(rehearsalFolder);
+
+  await startLab(rehearsalFolder, target);
+  const plan = await step("Planning the change", "Planned the change", () =>
+    preview(target, signal),
+  );
+  observations.plan = plan;
+  const { changes } = await step("Applying the change", "Applied the change", () =>
+    up(target, signal),
+  );
+  const after = await machinesOf(rehearsalFolder);
+  return { type: "success", plan, before, after, resources: changes };
+}
+
+async function assertAddressesFree({ cluster }: Revision): Promise<void> {
+  const folder = labFolder({});
+  if (!(await isRunning(folder))) return;
+  const running = (await machinesOf(folder)).filter(({ stage }) => stage !== "off");
+  if (!cluster.nodes.some((node) => running.some(({ address }) => address === node.address)))
+    return;
+  throw new UserError(
+    `The lab is using the addresses that the rehearsal needs. Run: ${labCommand(folder, "stop")}`,
+  );
+}
+
+/** Does everything that can fail without a cluster, before one is started. */
+async function prepare(baseline: Revision, target: Revision): Promise<ChartUsage[]> {
+  await prepareTools(rehearsalFolder, baseline.cluster.kubernetesVersion);
+  await ensure([kubernetes(target.cluster.kubernetesVersion)]);
+
+  const stackFile = `Pulumi.${target.stack}.yaml`;
+  await readStack(projectRoot, stackFile, { ...target.cluster });
+  return step("Getting the charts", "Got the charts", () =>
+    provideCharts(projectRoot, rehearsalMirror, [...baseline.charts, ...target.charts]),
+  );
+}
+
+async function getSnapshot(data: DataSource): Promise<string | undefined> {
+  if (data.type === "none") return undefined;
+  if (data.type === "file") return data.path;
+  return step("Taking an etcd snapshot", "Took an etcd snapshot", () =>
+    data.takeSnapshot(join(rehearsalFolder, "source/backups")),
+  );
+}
+
+async function inspect(lab: StartedLab, target: Revision, signal: AbortSignal): Promise<string[]> {
+  const { api } = await connectToLab(lab, signal);
+  return [
+    ...(await findRemovedApis(
+      api,
+      lab.cluster.kubernetesVersion,
+      target.cluster.kubernetesVersion,
+    )),
+    ...(await findBlockingBudgets(api)),
+  ];
+}

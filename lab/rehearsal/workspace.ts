@@ -1,0 +1,87 @@
+/** A rehearsal's files, which hold real cluster data. Every command loads this module. */
+import { createHash } from "node:crypto";
+import { cpSync, existsSync, globSync, mkdirSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { UserError } from "../../clients/errors.ts";
+import { addIgnorePatterns, removeWorktree } from "../../config/git.ts";
+import { projectRoot } from "../../config/paths.ts";
+
+/** The folder of the rehearsal's lab. */
+export const rehearsalFolder = join(projectRoot, ".lab/rehearsal");
+/** The git worktree of the commit that the cluster runs now. */
+export const checkoutFolder = join(projectRoot, ".lab/rehearsal-from");
+const logFolder = join(projectRoot, ".lab/rehearsal-logs");
+
+/**
+ * Runs an action with an empty rehearsal folder, then stops its lab and deletes its files.
+ *
+ * @throws {UserError} If another rehearsal is running in this project.
+ */
+export async function withWorkspace<T>(action: () => Promise<T>): Promise<T> {
+  if (process.platform !== "linux")
+    throw new UserError("A rehearsal needs Linux. Run it in a container or virtual machine.");
+  const unlock = await tryLock();
+  if (!unlock) throw new UserError("Another rehearsal is running in this project.");
+  try {
+    await removeWorkspace();
+    rmSync(logFolder, { recursive: true, force: true });
+    createPrivateFolder(rehearsalFolder);
+    return await action();
+  } finally {
+    await removeWorkspace().finally(unlock);
+  }
+}
+
+/** Deletes what a killed rehearsal left behind. A running rehearsal is not affected. */
+export async function removeAbandonedRehearsal(): Promise<void> {
+  if (process.platform !== "linux" || ![rehearsalFolder, checkoutFolder].some(existsSync)) return;
+  const unlock = await tryLock();
+  if (!unlock) return;
+  await removeWorkspace().finally(unlock);
+  console.error("Deleted the cluster data that an interrupted rehearsal left behind.");
+}
+
+async function removeWorkspace(): Promise<void> {
+  if (existsSync(join(rehearsalFolder, "control.sock"))) {
+    const { stopMachines } = await import("../start.ts");
+    await stopMachines(rehearsalFolder);
+  }
+  for (const folder of [rehearsalFolder, checkoutFolder])
+    rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
+  removeWorktree(projectRoot, checkoutFolder);
+}
+
+/** Copies the logs to where they stay until the next rehearsal. Returns that folder, if any. */
+export function keepLogs(): string | undefined {
+  const logs = globSync(["logs/*.log", "machines/*/run/log/*.log"], { cwd: rehearsalFolder });
+  if (logs.length === 0) return undefined;
+  createPrivateFolder(logFolder);
+  for (const log of logs) {
+    const name = log.replace(/^(logs|machines)\//, "").replace("/run/log/", "/");
+    try {
+      cpSync(join(rehearsalFolder, log), join(logFolder, name));
+    } catch (error) {
+      // A machine deletes its logs when it reboots.
+      if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+    }
+  }
+  return logFolder;
+}
+
+function createPrivateFolder(folder: string): void {
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  addIgnorePatterns(folder, ["*"]);
+}
+
+/** The lock is an abstract socket, which the kernel releases however the process ends. */
+function tryLock(): Promise<(() => void) | undefined> {
+  const address = `\0rehearsal-${createHash("sha256").update(projectRoot).digest("hex")}`;
+  const server = createServer().unref();
+  return new Promise((resolve, reject) => {
+    server.once("error", (error: NodeJS.ErrnoException) =>
+      error.code === "EADDRINUSE" ? resolve(undefined) : reject(error),
+    );
+    server.listen(address, () => resolve(() => server.close()));
+  });
+}

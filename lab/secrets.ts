@@ -1,0 +1,106 @@
+/** Generates a lab's throwaway secrets. */
+import { randomBytes } from "node:crypto";
+import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { parse, stringify } from "yaml";
+import { runProgram } from "../clients/process.ts";
+import { readApps } from "../config/apps.ts";
+import { readStackFile } from "../config/load.ts";
+import { projectRoot } from "../config/paths.ts";
+import { type Cluster, secretsSourceOf } from "../config/schema.ts";
+import {
+  type Bundle,
+  isReference,
+  openSecrets,
+  referencesIn,
+  withoutSopsMetadata,
+} from "../config/secrets.ts";
+import { replaceScalars } from "../config/yaml.ts";
+
+/** The stack that needs secrets. */
+export interface SecretsRequest {
+  /** The folder of the stack's files. */
+  readonly project: string;
+  readonly stack: string;
+  /** The stack's settings in the lab. */
+  readonly cluster: Cluster;
+  /** The absolute path of an etcd snapshot whose Secrets the lab has to decrypt. */
+  readonly snapshot?: string;
+}
+
+/**
+ * Generates the secrets bundle and a value for each secret reference, keeping those that exist.
+ * Only the etcd encryption keys are ever copied from another cluster, and only for a snapshot.
+ */
+export async function ensureSecrets(folder: string, request: SecretsRequest): Promise<void> {
+  const { project, cluster, snapshot } = request;
+  const valuesFile = join(folder, "values.json");
+  const values = existsSync(valuesFile) ? JSON.parse(readFileSync(valuesFile, "utf8")) : {};
+
+  const bundleFile = typeof cluster.secrets === "string" && resolve(project, cluster.secrets);
+  if (bundleFile && !existsSync(bundleFile)) {
+    const args = ["gen", "secrets", "--talos-version", cluster.talosContract, "--output-file", "-"];
+    const bundle: Bundle = parse(await runProgram("talosctl", args));
+    const keys = snapshot ? await readEncryptionKeys(request, snapshot) : undefined;
+    Object.assign(bundle.secrets, keys?.inBundle);
+    Object.assign(values, keys?.inPatches);
+    writeSecret(bundleFile, stringify(bundle));
+  }
+
+  // 32 bytes in base64 are valid both as a password and as a WireGuard key.
+  for (const reference of listReferences(request))
+    values[reference] ??= randomBytes(32).toString("base64");
+  writeSecret(valuesFile, JSON.stringify(values, undefined, 2));
+}
+
+/** A snapshot in a lab's `backups` folder has that lab's keys, and any other the real cluster's. */
+async function readEncryptionKeys(request: SecretsRequest, snapshot: string) {
+  const stackFile = `Pulumi.${request.stack}.yaml`;
+  const origin = dirname(dirname(snapshot));
+  const isFromLab = ["lab.json", stackFile].every((name) => existsSync(join(origin, name)));
+  const settings = readStackFile(isFromLab ? origin : projectRoot, stackFile);
+
+  // During a key rotation, a patch holds the second key.
+  const references = readPatchFiles(request)
+    .filter(({ text }) => /^kind: KubeEtcdEncryptionConfig$/m.test(text))
+    .flatMap(({ path, text }) => referencesIn(path, text));
+  const { bundle, values } = await openSecrets(
+    projectRoot,
+    secretsSourceOf(settings),
+    references,
+    settings.secretValuesFile as string | undefined,
+  );
+  const { secretboxencryptionsecret, aescbcencryptionsecret } = bundle.secrets;
+  return {
+    inBundle: { secretboxencryptionsecret, aescbcencryptionsecret },
+    inPatches: Object.fromEntries(
+      references.map(({ reference }) => [reference, values.get(reference)]),
+    ),
+  };
+}
+
+function listReferences(request: SecretsRequest): string[] {
+  const inApps = readApps(request.project, request.cluster.apps).references;
+  const references = inApps.map(({ reference }) => reference);
+  for (const { text } of readPatchFiles(request)) {
+    replaceScalars(text, ({ value }) => {
+      if (isReference(value)) references.push(value);
+      return undefined;
+    });
+  }
+  return references;
+}
+
+function readPatchFiles({ project, cluster }: SecretsRequest): { path: string; text: string }[] {
+  if (!cluster.patches) return [];
+  return globSync(join(cluster.patches, "**/*.{yaml,yml}"), { cwd: project }).map((path) => ({
+    path,
+    text: withoutSopsMetadata(readFileSync(join(project, path), "utf8")),
+  }));
+}
+
+/** Writes a file, creating it and its folders so that only the current user can read them. */
+export function writeSecret(path: string, text: string): void {
+  mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
+  writeFileSync(path, text, { mode: 0o600 });
+}
