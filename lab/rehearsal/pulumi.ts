@@ -1,7 +1,8 @@
 /** Runs Pulumi for a rehearsal. */
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, readFileSync } from "node:fs";
+import { join, relative } from "node:path";
 import { UserError } from "../../clients/errors.ts";
+import { packageScript, projectRoot } from "../../config/paths.ts";
 import type { Plan } from "../../rollout/plan-types.ts";
 import { failOnCrashLoop } from "../control.ts";
 import { type EngineResult, runEngine, summarizeEvents } from "../engine.ts";
@@ -29,8 +30,14 @@ async function runPulumi(
   const firstError = new AbortController();
   const result = await runEngine(rehearsalFolder, stack, operation, {
     cwd: project,
-    // Storage never heals in a lab. The plan says what a real run would wait for.
-    env: { PHOEBE_SKIP_GATES: "storage", PHOEBE_PLAN_FILE: planFile },
+    env: {
+      // Storage never heals in a lab. The plan says what a real run would wait for.
+      PHOEBE_SKIP_GATES: "storage",
+      PHOEBE_PLAN_FILE: planFile,
+      PULUMI_LANGUAGE_NODEJS_RUN_PATH: launcherOf(project),
+      // The user's program may create real machines.
+      LAB_PROGRAM: undefined,
+    },
     // Pulumi would wait for its other steps, and the rehearsal's state is discarded anyway.
     signal: AbortSignal.any([signal, firstError.signal]),
     onEvent(event) {
@@ -42,4 +49,11 @@ async function runPulumi(
   // The error of a step contains its whole output, which ends with the cause.
   const [error = ""] = result.errors;
   throw new UserError(error.replace(/^(error: )?(exit status \d+: running .*\n)?/, ""));
+}
+
+/** Prefers the revision's own phoebe, so that an update of phoebe is rehearsed too. */
+function launcherOf(project: string): string {
+  const current = packageScript("lab/run-program.ts");
+  const own = join(project, relative(projectRoot, current));
+  return existsSync(own) ? own : current;
 }
