@@ -36,19 +36,23 @@ export async function packCharts(stack: string, { apps, chartMirror }: Cluster):
   const mirror = join(projectRoot, sharedMirror);
   for (const release of readApps(projectRoot, apps).releases) {
     const source = String(declaredMirror ?? release.repository);
-    if (hasStandIn(release.chart)) packStandIn(mirror, release);
-    else writeWhole(mirrorPath(mirror, release), await archiveOf(projectRoot, source, release));
+    const archive = mirrorPath(mirror, release);
+    if (!hasStandIn(release.chart))
+      writeWhole(archive, await archiveOf(projectRoot, source, release));
+    else if (isOutdated(archive, standInFolder(release.chart))) packStandIn(mirror, release);
   }
 }
 
-/** Packs a chart's stand-in under the release's version, unless the archive is up to date. */
+function isOutdated(archive: string, source: string): boolean {
+  const packedAt = existsSync(archive) ? statSync(archive).mtimeMs : 0;
+  return globSync(join(source, "**")).some((file) => statSync(file).mtimeMs >= packedAt);
+}
+
+/** Packs a chart's stand-in under the release's version. */
 export function packStandIn(mirror: string, release: Release): void {
   const { chart, version } = release;
   const source = standInFolder(chart);
   const archive = mirrorPath(mirror, release);
-  const packedAt = existsSync(archive) ? statSync(archive).mtimeMs : 0;
-  if (globSync(join(source, "**")).every((file) => statSync(file).mtimeMs < packedAt)) return;
-
   const staging = `${archive}.${process.pid}`;
   try {
     cpSync(source, join(staging, chart), { recursive: true });

@@ -1,0 +1,28 @@
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { parse } from "yaml";
+import { parseCluster } from "../../../config/schema.ts";
+import type { Bundle } from "../../../config/secrets.ts";
+import { ensureSecrets } from "../../../lab/secrets.ts";
+import { project, values } from "../../project.ts";
+import { labFolder, stackFile } from "./fixtures.ts";
+
+async function createLab(snapshot?: string): Promise<{ folder: string; bundle: Bundle }> {
+  const folder = labFolder();
+  const secrets = join(folder, "talsecret.home.yaml");
+  writeFileSync(join(folder, "lab.json"), "{}");
+  writeFileSync(join(folder, "Pulumi.home.yaml"), stackFile({ secrets }));
+  const cluster = parseCluster({ ...values, secrets });
+  await ensureSecrets(folder, { project: project(), stack: "home", cluster, snapshot });
+  return { folder, bundle: parse(readFileSync(secrets, "utf8")) };
+}
+
+test("a lab's snapshot brings that lab's encryption key, but not its CAs", async () => {
+  const origin = await createLab();
+  const { bundle } = await createLab(join(origin.folder, "backups/home.db"));
+  expect(bundle.secrets.secretboxencryptionsecret).toBe(
+    origin.bundle.secrets.secretboxencryptionsecret,
+  );
+  expect(bundle.certs.os).not.toEqual(origin.bundle.certs.os);
+});

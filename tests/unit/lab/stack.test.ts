@@ -1,0 +1,116 @@
+import { existsSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import { describe, expect, test } from "vitest";
+import { parse } from "yaml";
+import { packageScript } from "../../../config/paths.ts";
+import { parseCluster } from "../../../config/schema.ts";
+import { assignMachines, type MachineSpec } from "../../../lab/hardware.ts";
+import { deriveStack } from "../../../lab/stack.ts";
+import { project, values } from "../../project.ts";
+import { labFolder, stackFile } from "./fixtures.ts";
+
+function derive(settings: object, set: Record<string, string> = {}, folder = labFolder()) {
+  const lab = {
+    stack: "home",
+    set,
+    factory: "127.0.0.1:20000",
+    tools: "",
+    build: [],
+    machines: [],
+  };
+  return deriveStack(folder, lab, project({ "Pulumi.home.yaml": stackFile(settings) }));
+}
+
+const [c1, w1] = values.nodes;
+const c2 = { ...c1, hostname: "c2", address: "10.0.0.12" };
+
+describe("the lab's stack file", () => {
+  test("moves addresses to loopback and applies overrides", () => {
+    expect(derive({}, { maxUnavailableWorkers: "2" })).toMatchObject({
+      replacedEndpoint: undefined,
+      cluster: {
+        endpoint: "https://127.0.0.8:6443",
+        imageFactoryUrl: "http://127.0.0.1:20000",
+        nodes: [{ address: "127.0.0.11" }, { address: "127.0.0.21" }],
+        maxUnavailableWorkers: 2,
+        patches: "patches",
+      },
+    });
+  });
+
+  test("names no IPv6 or DHCP address of a real machine", () => {
+    const nodes = [{ ...c1, address: "fd00::11", maintenanceAddress: "10.0.0.99" }];
+    const { cluster, text } = derive({ nodes });
+    expect(cluster.nodes[0]?.address).toMatch(/^127\./);
+    expect(text).not.toMatch(/fd00|10\.0\.0/);
+  });
+
+  test.each(["https://api.home.example:443", "https://[fd00::8]:6443", "https://127.example:6443"])(
+    "replaces the endpoint %s with the first control plane node",
+    (endpoint) => {
+      expect(derive({ endpoint, nodes: [w1, c1, c2] })).toMatchObject({
+        replacedEndpoint: endpoint,
+        cluster: { endpoint: "https://127.0.0.11:6443" },
+      });
+    },
+  );
+
+  test("keeps its endpoint and Pulumi's salt when the nodes are reordered", () => {
+    const folder = labFolder();
+    const endpoint = "https://api.home.example:6443";
+    const { text } = derive({ endpoint, nodes: [c1, c2] }, {}, folder);
+    writeFileSync(join(folder, "Pulumi.home.yaml"), `encryptionsalt: v1:salt\n${text}`);
+    expect(parse(derive({ endpoint, nodes: [c2, c1] }, {}, folder).text)).toMatchObject({
+      encryptionsalt: "v1:salt",
+      config: { "phoebe:endpoint": "https://127.0.0.11:6443" },
+    });
+  });
+
+  test.each([
+    ["chartMirror", "https://charts.example", "must be a loopback address"],
+    ["drainTimeout", "{ secure: v1:abc }", "is encrypted"],
+    ["nodez", "1", "did you mean"],
+  ])("refuses %s=%s", (key, value, message) => {
+    expect(() => derive({}, { [key]: value })).toThrow(message);
+  });
+});
+
+describe("the lab's machines", () => {
+  function redeclare(stack: string, nodes: unknown[]): MachineSpec[] {
+    const machines: MachineSpec[] = [];
+    assignMachines({ stack: "home", machines }, parseCluster(values), { w1: "nuc" });
+    assignMachines(
+      { stack, machines },
+      parseCluster({ ...values, talosContract: "v1.14", nodes }),
+      {},
+    );
+    return machines;
+  }
+
+  test("keep running when their node is renamed or no longer declared", () => {
+    expect(redeclare("home", [{ ...c1, hostname: "renamed" }])).toMatchObject([
+      { name: "c1", off: false },
+      { name: "w1", off: false, hardware: "nuc" },
+    ]);
+  });
+
+  test("are powered off if another stack runs and does not declare them", () => {
+    expect(redeclare("other", [c1]).map(({ off }) => off)).toEqual([false, true]);
+  });
+
+  test("have the disk that an expression selects", () => {
+    const installDisk = `disk.serial == 'S1' && disk.model == "M 2"`;
+    expect(redeclare("home", [{ ...c1, installDisk }])[0]?.disk).toEqual({
+      serial: "S1",
+      model: "M 2",
+    });
+  });
+});
+
+test("lab reset refuses a folder outside .lab", async () => {
+  const folder = project({ kept: "" });
+  const reset = execa("node", [packageScript("cli/main.ts"), "lab", "reset", "--dir", folder]);
+  await expect(reset).rejects.toThrow("the folder must be inside");
+  expect(existsSync(join(folder, "kept"))).toBe(true);
+});
