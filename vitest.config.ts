@@ -9,10 +9,6 @@ export default defineConfig({
         test: {
           name: "unit",
           include: ["tests/{unit,simulation}/**/*.test.ts"],
-          env: {
-            // The tests may be started from a lab's shell.
-            PHOEBE_LAB: "",
-          },
           testTimeout: 60_000,
           hookTimeout: 60_000,
         },

@@ -8,6 +8,7 @@ import { packageRoot, projectRoot } from "../config/paths.ts";
 import { assertProjectFits } from "../config/project.ts";
 import { readSecretsFile } from "../config/secrets.ts";
 import { isOlder } from "../config/versions.ts";
+import { labUpCommand } from "../lab/shell.ts";
 import { discoverMachines } from "./init/discover.ts";
 import { formatMachine, formatSummary } from "./init/format.ts";
 import { inspectMachine } from "./init/inspect.ts";
@@ -44,10 +45,7 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
 }
 
 function nextCommand(stack: string): string {
-  // In a lab's shell the lab creates the Pulumi stack, in its own backend.
-  return process.env.PHOEBE_LAB
-    ? `phoebe lab --stack ${stack}`
-    : `pulumi stack init ${stack} && pulumi up`;
+  return labUpCommand(stack) ?? `pulumi stack init ${stack} && pulumi up`;
 }
 
 /** The newest versions among a project's stacks. The first stack gets those of phoebe's lab. */

@@ -53,10 +53,7 @@ async function requirePulumi(tools: readonly ToolName[]): Promise<void> {
 /** Like Pulumi, honours `PULUMI_OPTION_CONFIG_FILE`, which a lab's shell sets for its stack. */
 function locateStack(name: string): StackRef {
   const { PULUMI_OPTION_STACK: selected, PULUMI_OPTION_CONFIG_FILE: file } = process.env;
-  if (!file || (selected && selected !== name)) {
-    delete process.env.PHOEBE_LAB;
-    return stackNamed(name);
-  }
+  if (!file || (selected && selected !== name)) return stackNamed(name);
 
   const path = resolve(projectRoot, file);
   syncLabStackFile(path);

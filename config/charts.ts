@@ -16,11 +16,14 @@ export interface ChartRef extends ChartAddress {
 }
 
 /** The stack's settings for where charts come from and where they are kept. */
-export type ChartSettings = Pick<Cluster, "clusterName" | "chartMirror">;
+export type ChartSettings = Pick<
+  Cluster,
+  "clusterName" | "chartMirror" | "cacheDir" | "verifyChartDigests"
+>;
 
 /** The folder of the managed releases' charts, relative to the project. */
-export const chartFolder = ({ clusterName }: ChartSettings) =>
-  `./${join(process.env.PHOEBE_LAB ?? "", ".charts", clusterName)}`;
+export const chartFolder = ({ clusterName, cacheDir = "" }: ChartSettings) =>
+  `./${join(cacheDir, ".charts", clusterName)}`;
 
 /**
  * The path of a managed release's chart. It is a resource input, so it does not depend on the
@@ -34,7 +37,7 @@ export const chartPath = (
 /** Returns a release's chart with the stack's settings applied. */
 export function resolveChart(settings: ChartSettings, release: ChartRef): ChartRef {
   const { chart, version, manifestDigest } = release;
-  const digest = settings.chartMirror === ".lab/charts" ? undefined : release.digest;
+  const digest = settings.verifyChartDigests === false ? undefined : release.digest;
   const repository = settings.chartMirror ?? release.repository;
   return { repository, chart, version, manifestDigest, digest };
 }

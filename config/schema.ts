@@ -244,6 +244,18 @@ const clusterSchema = z.strictObject({
       "The Image Factory schematic file, which lists system extensions and kernel " +
         "arguments. By default, nodes run the standard Talos image.",
     ),
+  verifyChartDigests: flag()
+    .optional()
+    .describe(
+      "Set to `false` if `chartMirror` repackages charts, so that they cannot match the " +
+        "`digest` in their `release.yaml`. Defaults to `true`.",
+    ),
+  cacheDir: path()
+    .optional()
+    .describe(
+      "The directory for `.charts/<clusterName>` and `.factory`. Set it if two stacks have the " +
+        "same `clusterName`. Defaults to the project's directory.",
+    ),
   backupDir: path()
     .default("backups")
     .describe("The directory for etcd snapshots. They contain secrets, so git must ignore it."),

@@ -114,7 +114,11 @@ export function parseSchematic(file: string, text: string): Schematic {
 /** Warns of unknown extensions, which Image Factory reports only when an image is pulled. */
 export async function extensionWarnings(
   root: string,
-  { imageFactoryUrl, talosVersion }: Pick<Cluster, "imageFactoryUrl" | "talosVersion">,
+  {
+    imageFactoryUrl,
+    talosVersion,
+    cacheDir = "",
+  }: Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "cacheDir">,
   schematics: Iterable<Schematic>,
 ): Promise<string[]> {
   const used = [...schematics].flatMap(({ file, extensions }) =>
@@ -123,7 +127,7 @@ export async function extensionWarnings(
   if (used.length === 0) return [];
   // A released version's list does not change.
   const list = `${new URL(imageFactoryUrl).host.replace(":", "-")}-${talosVersion}.json`;
-  const cache = join(root, process.env.PHOEBE_LAB ?? "", ".factory", list);
+  const cache = join(root, cacheDir, ".factory", list);
   try {
     if (!existsSync(cache)) {
       const response = await get(

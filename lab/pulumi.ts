@@ -1,7 +1,7 @@
 /** Points Pulumi and the other tools at a lab, which has its own state and credentials. */
 import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { join, relative, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { parse } from "yaml";
 import { runProgram } from "../clients/process.ts";
 import { packageRoot, packageScript, projectRoot } from "../config/paths.ts";
@@ -35,7 +35,6 @@ export function environment(folder: string, stack: string): Record<string, strin
     KUBECONFIG: join(folder, `kubeconfig.${stack}`),
     KUBECACHEDIR: join(folder, "kubectl"),
     TALOSCONFIG: join(folder, `talosconfig.${stack}`),
-    PHOEBE_LAB: relative(projectRoot, folder),
   };
 }
 

@@ -1,10 +1,11 @@
 /** Restores an etcd snapshot onto a lab's new machines. The next `pulumi up` adopts the cluster. */
-import { statSync } from "node:fs";
+
 import { ApiError, failedAs, UserError } from "../clients/errors.ts";
 import { sendConfigOnce } from "../rollout/actions/send-config.ts";
 import { declare } from "../rollout/declare.ts";
 import { isControlPlane, nameOf } from "../rollout/declared.ts";
 import { listItems, listNodes } from "../rollout/kubernetes.ts";
+import { type VerifiedSnapshot, verifySnapshot } from "../rollout/recovery/snapshot-file.ts";
 import { waitFor } from "../rollout/wait.ts";
 import { connectToLab, type LabConnection, type LabStack } from "./connect.ts";
 import { failOnCrashLoop } from "./control.ts";
@@ -26,9 +27,10 @@ export function restoreSnapshot(
   interrupt?: AbortSignal,
 ): Promise<Restored> {
   return failOnCrashLoop(target.folder, interrupt, async (signal) => {
+    const verified = await verifySnapshot(snapshot);
     const lab = await connectToLab(target, signal);
     await installControlPlane(lab);
-    await recoverEtcd(lab, snapshot);
+    await recoverEtcd(lab, verified);
     await waitForApiServer(lab, snapshot);
 
     await retry(lab, () => removeAggregatedApis(lab));
@@ -65,19 +67,20 @@ async function installControlPlane({ stack, context }: LabConnection): Promise<v
   await Promise.all(installations);
 }
 
-async function recoverEtcd({ context, node }: LabConnection, snapshot: string): Promise<void> {
+async function recoverEtcd(
+  { context, node }: LabConnection,
+  snapshot: VerifiedSnapshot,
+): Promise<void> {
   const { talos } = context;
   await waitFor(context, `${nameOf(node)} to install Talos`, () =>
     talos.call(node.address, ["version"]),
   );
 
-  const args = ["bootstrap", `--recover-from=${snapshot}`];
-  // A snapshot is whole pages followed by a checksum. A copy of the database file has no checksum.
-  if (statSync(snapshot).size % 4096 === 0) args.push("--recover-skip-hash-check");
   await waitFor(context, "etcd to restore the snapshot", () =>
-    talos.call(node.address, args, { timeout: 600 }).catch((error: Error) => {
-      const isStarting = failedAs(error, "rejected") || /connection refused/.test(error.message);
-      throw isStarting ? error : new UserError(`etcd cannot restore ${snapshot}: ${error.message}`);
+    talos.bootstrap(node.address, snapshot).catch((error: Error) => {
+      // Talos rejects the request until etcd is waiting for it.
+      if (failedAs(error, "rejected")) throw error;
+      throw new UserError(`etcd cannot restore ${snapshot.path}: ${error.message}`);
     }),
   );
 }

@@ -25,3 +25,11 @@ export function syncLabStackFile(path: string): void {
   const { status } = spawnSync(script, { stdio: ["ignore", "ignore", "inherit"] });
   if (status !== 0) throw new UserError("The lab could not be updated to match the stack.");
 }
+
+/** The command that brings up a new stack, if this shell points at a lab. */
+export function labUpCommand(stack: string): string | undefined {
+  const file = process.env.PULUMI_OPTION_CONFIG_FILE;
+  return file && existsSync(syncScriptOf(dirname(file)))
+    ? `phoebe lab --stack ${stack}`
+    : undefined;
+}

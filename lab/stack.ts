@@ -81,6 +81,9 @@ function labSettings(folder: string, { stack, factory }: Lab): Settings {
   return {
     imageFactoryUrl: `http://${factory}`,
     chartMirror: sharedMirror,
+    // Stand-ins cannot match, and real charts are verified when they enter the mirror.
+    verifyChartDigests: false,
+    cacheDir: inLab("."),
     secrets: inLab(`talsecret.${stack}.yaml`),
     secretValuesFile: inLab("values.json"),
     backupDir: inLab("backups"),

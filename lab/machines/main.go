@@ -188,7 +188,7 @@ func (s *server) refresh() error {
 
 		switch {
 		case m != nil && m.Address != b.Address:
-			return fmt.Errorf("machine %s is at %s in this lab, and declared at %s: a machine keeps its address; run `npm run lab:stop` before it is declared elsewhere",
+			return fmt.Errorf("machine %s is at %s in this lab, and declared at %s: a machine keeps its address; run `phoebe lab stop` before it is declared elsewhere",
 				b.Name, m.Address, b.Address)
 		case m == nil && !b.Off:
 			if err := s.add(b.Options); err != nil {

@@ -3,7 +3,7 @@
 import { httpFetch } from "../../clients/http.ts";
 import type { Release } from "../../config/apps.ts";
 import { archiveOf, writeWhole } from "../../config/charts.ts";
-import { ConfigError, UserError } from "../../config/errors.ts";
+import { UserError } from "../../config/errors.ts";
 import { hasStandIn, mirrorPath, packStandIn } from "../chart-mirror.ts";
 
 /** A chart that is needed before or after the change. */
@@ -53,7 +53,7 @@ async function download(project: string, requests: readonly ChartRequest[]) {
     try {
       archives.set(release, await archiveOf(project, source, release));
     } catch (error) {
-      const isDownloadError = error instanceof UserError && !(error instanceof ConfigError);
+      const isDownloadError = error instanceof UserError && source.includes("://");
       if (!isDownloadError || !hasStandIn(release.chart) || (await isReachable(source)))
         throw error;
       return { unreachable: source };

@@ -1,6 +1,8 @@
 /** Finds objects in the rehearsed cluster that would cause trouble during or after an upgrade. */
+import { isDeepStrictEqual } from "node:util";
 import type { Kubernetes } from "../../clients/kubernetes.ts";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
+import type { Release } from "../../config/app-types.ts";
 import { removedKinds } from "../../config/removed.ts";
 import { listItems, listNodes } from "../../rollout/kubernetes.ts";
 
@@ -47,5 +49,22 @@ export async function findBlockingBudgets(api: Kubernetes): Promise<string[]> {
     .map(
       ({ metadata: { namespace, name } }) =>
         `PodDisruptionBudget ${namespace}/${name} allows no evictions, so it would block a drain.`,
+    );
+}
+
+/** Warns of changes to releases that only Flux upgrades, because Flux does not run in the lab. */
+export function findUnrehearsedReleases(
+  before: readonly Release[],
+  after: readonly Release[],
+): string[] {
+  const hasChanged = ({ namespace, name, version, values }: Release) => {
+    const old = before.find((release) => release.namespace === namespace && release.name === name);
+    return old && !isDeepStrictEqual([old.version, old.values], [version, values]);
+  };
+  return after
+    .filter((release) => release.lifecycle !== "managed" && hasChanged(release))
+    .map(
+      ({ namespace, name }) =>
+        `The change to ${namespace}/${name} was not rehearsed: Flux applies it, not pulumi up.`,
     );
 }

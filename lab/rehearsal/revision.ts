@@ -24,7 +24,8 @@ export interface Revision {
   readonly set: ReadonlyMap<string, string>;
   /** Its settings in the lab. */
   readonly cluster: Cluster;
-  readonly charts: readonly ChartRequest[];
+  /** The `chartMirror` that the user declared. */
+  readonly mirror: unknown;
 }
 
 /** Which revisions to read. */
@@ -68,10 +69,14 @@ async function readRevision(project: string, options: RevisionOptions): Promise<
 
   const mirror =
     options.set?.get("chartMirror") ?? readStackFile(project, `Pulumi.${stack}.yaml`).chartMirror;
-  const charts = readApps(project, cluster.apps).releases.map((release) => {
+  return { project, stack, set, cluster, mirror };
+}
+
+/** Lists a revision's charts. Reading its apps may need the lab's tools. */
+export function chartsOf({ project, cluster, mirror }: Revision): ChartRequest[] {
+  return readApps(project, cluster.apps).releases.map((release) => {
     const source = String(mirror ?? release.repository);
     const isUrl = source.includes("://");
     return { release, source: isUrl ? source : relative(projectRoot, resolve(project, source)) };
   });
-  return { project, stack, set, cluster, charts };
 }

@@ -7,19 +7,25 @@ import { UserError } from "../../clients/errors.ts";
 import { readStack } from "../../config/load.ts";
 import { projectRoot } from "../../config/paths.ts";
 import { withCni } from "../cni.ts";
-import { connectToLab } from "../connect.ts";
+import { connectToLab, type LabConnection } from "../connect.ts";
 import { isRunning, machinesOf } from "../control.ts";
 import { labCommand, labFolder } from "../folder.ts";
 import { ensure } from "../install-tools.ts";
 import { step } from "../log.ts";
 import { prepareTools } from "../prepare.ts";
-import { type StartedLab, startLab } from "../start.ts";
+import { startLab } from "../start.ts";
 import { kubernetes } from "../tools.ts";
 import { type ChartUsage, provideCharts } from "./charts.ts";
-import { findBlockingBudgets, findRemovedApis } from "./findings.ts";
+import { findBlockingBudgets, findRemovedApis, findUnrehearsedReleases } from "./findings.ts";
 import { preview, up } from "./pulumi.ts";
 import type { Observations, Report, Success } from "./report.ts";
-import { type Revision, type RevisionOptions, readRevisions, rehearsalMirror } from "./revision.ts";
+import {
+  chartsOf,
+  type Revision,
+  type RevisionOptions,
+  readRevisions,
+  rehearsalMirror,
+} from "./revision.ts";
 import { keepLogs, rehearsalFolder, withWorkspace } from "./workspace.ts";
 
 /** Where the rehearsed cluster gets its data. */
@@ -71,7 +77,7 @@ async function rehearse(options: RehearsalOptions, observations: Observations): 
     hasSimulatedCni,
     standInPlugins: lab.standIns,
   };
-  observations.warnings = await inspect(lab, target, signal);
+  observations.warnings = await inspect(await connectToLab(lab, signal), target);
   const before = await machinesOf(rehearsalFolder);
 
   await startLab(rehearsalFolder, target);
@@ -105,7 +111,7 @@ async function prepare(baseline: Revision, target: Revision): Promise<ChartUsage
   const stackFile = `Pulumi.${target.stack}.yaml`;
   await readStack(projectRoot, stackFile, { ...target.cluster });
   return step("Getting the charts", "Got the charts", () =>
-    provideCharts(projectRoot, rehearsalMirror, [...baseline.charts, ...target.charts]),
+    provideCharts(projectRoot, rehearsalMirror, [baseline, target].flatMap(chartsOf)),
   );
 }
 
@@ -117,14 +123,11 @@ async function getSnapshot(data: DataSource): Promise<string | undefined> {
   );
 }
 
-async function inspect(lab: StartedLab, target: Revision, signal: AbortSignal): Promise<string[]> {
-  const { api } = await connectToLab(lab, signal);
+async function inspect({ api, stack }: LabConnection, target: Revision): Promise<string[]> {
+  const targetReleases = chartsOf(target).map(({ release }) => release);
   return [
-    ...(await findRemovedApis(
-      api,
-      lab.cluster.kubernetesVersion,
-      target.cluster.kubernetesVersion,
-    )),
+    ...(await findRemovedApis(api, stack.kubernetesVersion, target.cluster.kubernetesVersion)),
     ...(await findBlockingBudgets(api)),
+    ...findUnrehearsedReleases(stack.releases, targetReleases),
   ];
 }

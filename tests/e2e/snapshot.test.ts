@@ -105,7 +105,7 @@ test("a snapshot is restored in a lab of another clone", async () => {
   const restored = (secrets: string) =>
     Lab.start("restored", { ...set, secrets }, { snapshot: join(fork, file), project: fork });
   await step("a damaged file is refused at once", () =>
-    expect(restored(key)).rejects.toThrow(/etcd cannot restore .*kept\.db/),
+    expect(restored(key)).rejects.toThrow(/kept\.db cannot be restored/),
   );
   cpSync(snapshot, join(fork, file));
   await step("the key of another cluster is told apart at once", () =>

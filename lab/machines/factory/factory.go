@@ -29,7 +29,8 @@ var releases = map[string]int{"v1.12": 20, "v1.13": 20, "v1.14": 20, "v1.15": 2}
 
 func isReleased(talos string) bool {
 	minor := semver.MajorMinor(talos)
-	patch, err := strconv.Atoi(strings.TrimPrefix(talos, minor+"."))
+	release := strings.TrimSuffix(talos, semver.Prerelease(talos))
+	patch, err := strconv.Atoi(strings.TrimPrefix(release, minor+"."))
 
 	return err == nil && patch < releases[minor]
 }

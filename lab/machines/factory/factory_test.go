@@ -92,6 +92,7 @@ func TestImages(t *testing.T) {
 	for ref, problem := range map[string]string{
 		f.Host + "/metal-installer/" + good + ":v1.13.3":            "",
 		f.Host + "/installer-secureboot/" + good + ":v1.13.3":       "",
+		f.Host + "/metal-installer/" + good + ":v1.14.0-rc.1":       "",
 		f.Host + "/metal-installer/" + good + ":v1.13.99":           "manifest unknown",
 		f.Host + "/metal-installer/" + bad + ":v1.13.3":             `"siderolabs/amdgpus" is not available`,
 		f.Host + "/metal-installer/" + good[:63] + "x" + ":v1.13.3": "schematic not found",

@@ -55,7 +55,7 @@ func (m *Machine) Fault(fault Fault) error {
 		}
 	default:
 		if !slices.ContainsFunc(Faults, func(one struct{ Fault, What string }) bool { return one.Fault == string(fault) }) {
-			return fmt.Errorf("no fault is called %q: `npm run lab -- fault --list` shows all", fault)
+			return fmt.Errorf("no fault is called %q: `phoebe lab fault --list` shows all", fault)
 		}
 
 		m.mutex.Lock()

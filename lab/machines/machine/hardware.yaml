@@ -1,4 +1,4 @@
-# The hardware that a machine of the lab can have: `npm run lab -- --hardware <hostname>=<name>`. Each is what Talos tells of it, by type of
+# The hardware that a machine of the lab can have: `phoebe lab --hardware <hostname>=<name>`. Each is what Talos tells of it, by type of
 # resource.
 
 # Every machine without a name here. It has a disk of each common kind.

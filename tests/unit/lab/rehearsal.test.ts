@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { type Release, readApps } from "../../../config/apps.ts";
 import { provideCharts } from "../../../lab/rehearsal/charts.ts";
 import { checkOut } from "../../../lab/rehearsal/checkout.ts";
+import { findUnrehearsedReleases } from "../../../lab/rehearsal/findings.ts";
 import { formatReport } from "../../../lab/rehearsal/report.ts";
 import { serveChart } from "../../chart-repository.ts";
 import { project } from "../../project.ts";
@@ -105,3 +106,16 @@ test("a failure's report names stand-in charts and the logs, and ends with the c
     "The rehearsal failed after 7 s: c1 cannot be drained",
   ]);
 });
+
+test.each([
+  ["bootstrap", { version: "2.0.0" }, 1],
+  ["bootstrap", { values: { debug: true } }, 1],
+  ["bootstrap", {}, 0],
+  ["managed", { version: "2.0.0" }, 0],
+] as const)(
+  "a %s release with the edit %j has %i unrehearsed changes",
+  (lifecycle, edit, count) => {
+    const release = { ...(readApps(project(), "apps").releases[0] as Release), lifecycle };
+    expect(findUnrehearsedReleases([release], [{ ...release, ...edit }])).toHaveLength(count);
+  },
+);
