@@ -94,9 +94,18 @@ function defineImport(program: PhoebeCommand): void {
     .option("--talosconfig <file>", "the Talos API credentials (default: talosctl's)")
     .option(
       "--address <hostname=ip>",
-      "a node's address, if its file has none (repeatable)",
+      "a node's address, if its config has none or several (repeatable)",
       collectPairs,
     )
+    .option(
+      "--install-disk <hostname=device>",
+      "a node's install disk, if its config has none (repeatable)",
+      collectPairs,
+    )
+    .option("--talos-version <version>", "the running Talos version, when importing files")
+    .option("--kubernetes-version <version>", "the Kubernetes version, if the configs disagree")
+    .option("--image-factory <url>", "the Image Factory, if it cannot be detected")
+    .option("--only", "import only the listed addresses, without looking for other nodes")
     .option(
       "--encrypted <file>",
       "a SOPS file, such as talenv.sops.yaml, whose values are treated as secrets",

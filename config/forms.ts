@@ -4,6 +4,7 @@
  * which a node's patches write it, and otherwise that of the cluster's contract.
  */
 
+import { documentId } from "./machine-config.ts";
 import { minorOf } from "./versions.ts";
 import { isMapping, valueAt } from "./yaml.ts";
 
@@ -177,7 +178,7 @@ export function valueInDocument(document: unknown, path: string): unknown {
 }
 
 /** Builds a patch document that sets a dotted path, whose first part may be `kind name`. */
-export function documentWith(path: string, value: unknown): Record<string, unknown> {
+export function documentWith(path: string, value: unknown): object {
   const [first = "", ...keys] = path.split(".");
   const content = keys.reduceRight((inner, key) => ({ [key]: inner }), value);
   if (!/^[A-Z]/.test(first)) return { [first]: content };
@@ -185,16 +186,16 @@ export function documentWith(path: string, value: unknown): Record<string, unkno
   return { apiVersion: "v1alpha1", kind, ...(name && { name }), ...(content as object) };
 }
 
-/** Merges patch documents' legacy keys into one document, since a patch may have only one. */
-export function mergeLegacyDocuments(documents: readonly object[]): object[] {
+/** Merges documents with the same kind and name, which a patch may contain only once. */
+export function mergeDocuments(documents: readonly object[]): object[] {
   const merge = (left: unknown, right: unknown): unknown => {
     if (!isMapping(left) || !isMapping(right)) return right;
     const merged = Object.entries(right).map(([key, value]) => [key, merge(left[key], value)]);
     return { ...left, ...Object.fromEntries(merged) };
   };
-  const legacy = documents.filter((document) => !("kind" in document));
-  const others = documents.filter((document) => "kind" in document);
-  return legacy.length > 0 ? [legacy.reduce(merge, {}) as object, ...others] : others;
+  return [...Map.groupBy(documents, documentId).values()].map(
+    (same) => same.reduce(merge, {}) as object,
+  );
 }
 
 /** The value with which a patch deletes a key or a document. */

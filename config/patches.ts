@@ -9,7 +9,7 @@ import {
   type Form,
   type Forms,
   formsOf,
-  mergeLegacyDocuments,
+  mergeDocuments,
   type SettingName,
   usagesIn,
   valueInDocument,
@@ -191,7 +191,7 @@ export function basePatch(
 
 /** Encodes generated patch documents. JSON is valid YAML, and much faster to write. */
 export const patchText = (documents: readonly object[]) =>
-  mergeLegacyDocuments(documents)
+  mergeDocuments(documents)
     .map((document) => `${JSON.stringify(document)}\n`)
     .join("---\n");
 

@@ -1,20 +1,15 @@
 /** Kubernetes versions as machine configs state them, so that they are known without the API. */
 
 import { valueAt } from "../config/immutable.ts";
+import {
+  kubernetesImagePaths as imagePaths,
+  tagPattern,
+  versionOfImage,
+} from "../config/kubernetes-images.ts";
 import { documentsIn } from "../config/machine-config.ts";
 import { isOlder } from "../config/versions.ts";
 
-/** Where each image is: up to contract v1.13, and from v1.14 on. */
-const imagePaths = {
-  "kube-apiserver": ["cluster.apiServer.image", "KubeAPIServerConfig.image"],
-  "kube-controller-manager": [
-    "cluster.controllerManager.image",
-    "KubeControllerManagerConfig.image",
-  ],
-  "kube-scheduler": ["cluster.scheduler.image", "KubeSchedulerConfig.image"],
-  "kube-proxy": ["cluster.proxy.image", "KubeProxyConfig.image"],
-  kubelet: ["machine.kubelet.image", "KubeletConfig.image"],
-};
+export { versionOfImage };
 
 export type Component = keyof typeof imagePaths;
 
@@ -26,10 +21,6 @@ export const staticPodComponents = [
 
 export const isKubernetesImagePath = (path: string) =>
   Object.values(imagePaths).flat().includes(path);
-
-const tagPattern = /:(v\d+\.\d+\.\d+(?:-(?:alpha|beta|rc)\.\d+)?)/;
-
-export const versionOfImage = (image = "") => tagPattern.exec(image)?.[1];
 
 const imageIn = (config: string, component: Component) =>
   valueAt(documentsIn(config), imagePaths[component]) as string | undefined;

@@ -1,269 +1,255 @@
 /**
- * What patches have to say so that Talos renders the machine configs that run. Each setting is written once, in the
- * layer of all nodes that have it. Talos's rules for merging are not known here: where a rendered config shows that a
- * patch did not reach its aim, `retry` has it written in a stronger way.
+ * Computes the patches that turn the default configs into the imported ones. Each value is written
+ * once, in the widest layer whose nodes share it. Talos's merge rules are not modelled: where a
+ * rendered config still differs, `escalate` switches to a more forceful way of writing the value.
  */
 import { isDeepStrictEqual as equal } from "node:util";
 import { diffTrees } from "../diff.ts";
-import { normalizeDocuments } from "../machine-config.ts";
+import {
+  deletion,
+  type Form,
+  isPartOf,
+  mergeDocuments,
+  type SettingName,
+  settingNames,
+} from "../forms.ts";
+import { type Documents, normalizeDocuments } from "../machine-config.ts";
+import { layersOf } from "../patches.ts";
 import type { Node } from "../schema.ts";
 import { isMapping } from "../yaml.ts";
+import { commonValue, isForControlPlane, isHardware, isNodeIdentity } from "./sharing.ts";
 
-/** The documents of a machine config by kind and name. The machine config itself has neither. */
-export type Documents = ReadonlyMap<string, unknown>;
-
-/** A node's config as it runs, and as Talos makes it without patches. */
+/** A node's imported config, and its config with only the base patch. */
 export interface ComparedNode extends Pick<Node, "hostname" | "role"> {
   readonly wanted: Documents;
-  readonly made: Documents;
+  readonly base: Documents;
+  readonly formOf: (name: SettingName) => Form;
 }
 
-/** Values by their places: the document and the keys that lead to a value, one a line. Lists are one value. */
-type Settings = Map<string, unknown>;
+/** The patch documents of one folder. */
+export interface Layer {
+  readonly folder: string;
+  readonly members: readonly ComparedNode[];
+  /** Deletes values that Talos would otherwise merge with those in `documents`. */
+  readonly resets: readonly object[];
+  readonly documents: readonly object[];
+}
 
-interface Said {
-  /** What the layers before make of it, where that is the same for all nodes. */
-  readonly before: unknown;
-  /** Undefined where it is removed. */
+/** A document's ID and the keys that lead to a value, joined by newlines: keys may have dots. */
+type Path = string;
+
+/** A config's leaves. A list is one leaf. */
+type Leaves = Map<Path, unknown>;
+
+/** A node while the layers are applied one after another. */
+interface Progress extends ComparedNode {
+  readonly current: Leaves;
+  readonly target: Leaves;
+}
+
+interface Edit {
+  /** Each member's value before this layer. */
+  readonly before: readonly unknown[];
+  /** Undefined deletes the value. */
   readonly value: unknown;
 }
 
-type Layer = Map<string, Said>;
+const parentOf = (path: Path) => path.slice(0, Math.max(0, path.lastIndexOf("\n")));
+const isWithin = (path: Path, outer: Path) => path === outer || path.startsWith(`${outer}\n`);
 
-const parentOf = (place: string) => place.slice(0, Math.max(0, place.lastIndexOf("\n")));
-const isInside = (place: string, other: string) =>
-  place === other || place.startsWith(`${other}\n`);
-const removal = { $patch: "delete" };
+/** A document, or a section such as `machine.kubelet`: the most that a patch deletes at once. */
+const isOutermost = (path: Path) => path.split("\n").length <= (path.startsWith("\n") ? 3 : 1);
 
-export class Layers {
+/** Formats a path as `machine.kubelet.image` or `LinkConfig eth0.mtu`. */
+export const dotted = (path: Path) => path.trimStart().replaceAll("\n", ".");
+
+/** Searches for patches: call `layers`, render them, and `escalate` the `differences`. */
+export class PatchSolver {
   readonly #nodes: readonly ComparedNode[];
-  /** A worker's config without patches, where the cluster has no worker. */
-  readonly #bareWorker: Documents | undefined;
-  /** Places that are written as a whole. So are all documents that only patches make. */
-  readonly #whole = new Set<string>();
-  /** How often a place was written in vain, by its layer and place. */
+  readonly #futureWorker: Documents | undefined;
+  /** Paths that are written as one leaf. */
+  readonly #atomic = new Set<Path>();
+  /** How often a value did not render as wanted, by folder and path. */
   readonly #failures = new Map<string, number>();
-  #layers = new Map<string, Layer>();
+  /** By folder. */
+  readonly #edits = new Map<string, Map<Path, Edit>>();
 
-  constructor(nodes: readonly ComparedNode[], bareWorker: Documents | undefined) {
+  /** @param futureWorker - A worker's base config, if the cluster has no worker. */
+  constructor(nodes: readonly ComparedNode[], futureWorker: Documents | undefined) {
     this.#nodes = nodes;
-    this.#bareWorker = bareWorker;
+    this.#futureWorker = futureWorker;
+    // Part of a document that only patches create may be invalid on a node that lacks the rest.
     for (const id of nodes.flatMap(({ wanted }) => [...wanted.keys()]))
-      if (!nodes.some(({ made }) => made.has(id))) this.#whole.add(id);
+      if (!nodes.some(({ base }) => base.has(id))) this.#atomic.add(id);
   }
 
-  /** The patches of each layer, by its folder. */
-  documents(): Map<string, object[]> {
-    const state = new Map(this.#nodes.map((node) => [node, this.#settingsIn(node.made)]));
-    const wanted = new Map(this.#nodes.map((node) => [node, this.#settingsIn(node.wanted)]));
-    const ofRole = (role: string) => this.#nodes.filter((node) => node.role === role);
-    const folders: [string, readonly ComparedNode[]][] = [
-      ["global", this.#nodes],
-      ["controller", ofRole("controlplane")],
-      ["worker", ofRole("worker")],
-      ...this.#nodes.map((node): [string, ComparedNode[]] => [`nodes/${node.hostname}`, [node]]),
-    ];
-    this.#layers = new Map();
-    for (const [folder, members] of folders) {
-      const layer: Layer = new Map();
-      const [states, aims] = [state, wanted].map((all) =>
-        members.map((node) => all.get(node) as Settings),
-      ) as [Settings[], Settings[]];
-      for (const place of new Set(
-        [...aims, ...states].flatMap((settings) => [...settings.keys()]),
-      )) {
-        const values = members.map(({ role }, index) => ({ role, value: aims[index]?.get(place) }));
-        const isShared = !folder.startsWith("nodes/");
-        if (isShared && !this.#belongs(folder, members, place, values[0]?.value)) continue;
-        const common = isShared ? commonValue(values) : values[0];
-        const before = states.map((settings) => settings.get(place));
-        if (!common || before.every((one) => equal(one, common.value))) continue;
-        if (common.value === undefined) {
-          // An empty section that is filled needs no removal, and only what all have can be removed for all.
-          if (
-            before.includes(undefined) ||
-            aims.some((aim) => [...aim.keys()].some((other) => isInside(other, place)))
-          )
-            continue;
-          layer.set(highestUnused(place, aims), { before: before[0], value: undefined });
-        } else
-          layer.set(place, {
-            before: before.every((one) => equal(one, before[0])) ? before[0] : undefined,
-            value: common.value,
-          });
-        for (const settings of states) settings.set(place, common.value);
-      }
-      if (layer.size > 0) this.#layers.set(folder, layer);
-    }
-    return new Map(
-      [...this.#layers].map(([folder, layer]) => [folder, this.#write(folder, layer)]),
-    );
-  }
-
-  /** The places in which the rendered configs are not yet as they run, by hostname. */
-  differences(rendered: ReadonlyMap<string, Documents>): Map<string, string[]> {
-    const found = this.#nodes.map(({ hostname, wanted }): [string, string[]] => {
-      const places = diffTrees(
-        Object.fromEntries(normalizeDocuments(rendered.get(hostname) ?? new Map())),
-        Object.fromEntries(normalizeDocuments(wanted)),
-      ).map(({ path }) => this.#placeOf(path));
-      return [hostname, [...new Set(places)]];
+  /** Returns the current attempt, in merge order. */
+  layers(): Layer[] {
+    const nodes = this.#nodes.map((node) => ({
+      ...node,
+      current: this.#leavesOf(node.base),
+      target: this.#leavesOf(node.wanted),
+    }));
+    const folders = new Set(["global", "controller", "worker", ...nodes.flatMap(layersOf)]);
+    return [...folders].map((folder) => {
+      const members = nodes.filter((node) => layersOf(node).includes(folder));
+      const edits = this.#applyLayer(folder, members);
+      this.#edits.set(folder, edits);
+      return { folder, members, ...this.#toDocuments(folder, edits) };
     });
-    return new Map(found.filter(([, places]) => places.length > 0));
   }
 
-  /** Has what did not lead to the same config written in another way. */
-  retry(differences: ReadonlyMap<string, readonly string[]>): void {
-    const failed = new Map<string, string>();
-    for (const [hostname, places] of differences) {
-      const { role } = this.#nodes.find((node) => node.hostname === hostname) as ComparedNode;
-      const folders = [`nodes/${hostname}`, role === "worker" ? "worker" : "controller", "global"];
-      for (const place of places) {
-        const writers = folders.flatMap((folder) =>
-          [...(this.#layers.get(folder) ?? [])]
-            .filter(([said]) => isInside(said, place) || isInside(place, said))
-            .map(([said]) => [`${folder}\n${said}`, said] as const),
-        );
-        const [key, said] = writers[0] ?? ["", place];
-        failed.set(key, said);
-      }
-    }
-    for (const [key, place] of failed) {
+  /** Returns the paths in which rendered configs differ from the imported ones, by hostname. */
+  differences(rendered: ReadonlyMap<string, Documents>): Map<string, Path[]> {
+    const treeOf = (documents: Documents = new Map()) =>
+      Object.fromEntries(normalizeDocuments(documents));
+    const found = this.#nodes.map(({ hostname, wanted }): [string, Path[]] => {
+      const differences = diffTrees(treeOf(rendered.get(hostname)), treeOf(wanted));
+      return [hostname, [...new Set(differences.map(({ path }) => this.#leafOf(path)))]];
+    });
+    return new Map(found.filter(([, paths]) => paths.length > 0));
+  }
+
+  /** Makes the next attempt write these values in full, then delete them first, then their parent. */
+  escalate(differences: ReadonlyMap<string, readonly Path[]>): void {
+    const culprits = this.#nodes.flatMap((node) =>
+      (differences.get(node.hostname) ?? []).map((path) => this.#lastEditOf(node, path)),
+    );
+    for (const [key, { folder, path }] of new Map(
+      culprits.map((edit) => [`${edit.folder}\n${edit.path}`, edit]),
+    )) {
       const failures = (this.#failures.get(key) ?? 0) + 1;
       this.#failures.set(key, failures);
-      // What no way of writing reaches is lost by a patch for what is around it.
-      if (
-        (failures > 2 || key === "") &&
-        parentOf(place).split("\n").length > (place.startsWith("\n") ? 2 : 0)
-      )
-        this.#whole.add(parentOf(place));
+      // A value that no layer edits was lost when Talos merged one of its siblings.
+      if ((failures > 2 || !folder) && !isOutermost(path)) this.#atomic.add(parentOf(path));
     }
   }
 
-  /** Has these documents written as a whole: a part of one may not be valid alone. Returns whether that is new. */
-  writeWhole(message: string): boolean {
-    const places = [...this.#layers.values()].flatMap((layer) => [...layer.keys()]);
-    const ids = new Set(
-      places
-        .map((place) => place.split("\n", 1)[0] as string)
-        .filter((id) => id && !this.#whole.has(id)),
-    );
-    const refused = [...ids].filter((id) => message.includes(id.split(" ", 1)[0] as string));
-    for (const id of refused) this.#whole.add(id);
+  /** Writes the documents that a talosctl error names in full. False if they already were. */
+  escalateRefused(message: string): boolean {
+    const refused = [...this.#edits.values()]
+      .flatMap((edits) => [...edits.keys()])
+      .map((path) => path.replace(/\n.*/s, ""))
+      .filter((id) => id && !this.#atomic.has(id) && message.includes(id.replace(/ .*/, "")));
+    for (const id of refused) this.#atomic.add(id);
     return refused.length > 0;
   }
 
-  /** The place of a path, or of its outermost ancestor that is written as a whole. */
-  #placeOf(path: readonly string[]): string {
-    const ancestors = path.map((_, index) => path.slice(0, index + 1).join("\n"));
-    return ancestors.find((place) => this.#whole.has(place)) ?? path.join("\n");
+  #lastEditOf(node: ComparedNode, path: Path): { folder?: string; path: Path } {
+    const edits = layersOf(node).flatMap((folder) =>
+      [...(this.#edits.get(folder)?.keys() ?? [])].map((edited) => ({ folder, path: edited })),
+    );
+    return (
+      edits.findLast((edit) => isWithin(edit.path, path) || isWithin(path, edit.path)) ?? { path }
+    );
   }
 
-  #settingsIn(documents: Documents): Settings {
-    const settings: Settings = new Map();
-    const walk = (value: unknown, place: string): void => {
-      const inner = isMapping(value) && !this.#whole.has(place) ? Object.entries(value) : [];
-      // Older versions of Talos wrote empty sections, which say nothing. Deeper down an empty value can matter.
-      const isEmptySection = /^(\n\w+){0,2}$/.test(place) && isMapping(value);
-      if (inner.length === 0 && !isEmptySection) settings.set(place, value);
-      for (const [key, one] of inner) walk(one, `${place}\n${key}`);
+  #leafOf(keys: readonly string[]): Path {
+    const ancestors = keys.map((_, index) => keys.slice(0, index + 1).join("\n"));
+    return ancestors.find((path) => this.#atomic.has(path)) ?? keys.join("\n");
+  }
+
+  #leavesOf(documents: Documents): Leaves {
+    const leaves: Leaves = new Map();
+    const walk = (value: unknown, path: Path): void => {
+      const children = isMapping(value) && !this.#atomic.has(path) ? Object.entries(value) : [];
+      if (children.length === 0 && !isEncodingArtifact(path, value)) leaves.set(path, value);
+      for (const [key, child] of children) walk(child, `${path}\n${key}`);
     };
     for (const [id, content] of documents) walk(content, id);
-    return settings;
+    return leaves;
   }
 
-  /** Whether a setting may be written for several nodes, where too few of them are there to show it. */
-  #belongs(
-    folder: string,
-    members: readonly ComparedNode[],
-    place: string,
-    value: unknown,
-  ): boolean {
-    // A node that is added later has a name of its own.
-    if (/^HostnameConfig|^\nmachine\nnetwork\nhostname/.test(place)) return false;
-    if (members.length === 1 && isOfMachine(place, value)) return false;
-    if (folder !== "global" || !this.#bareWorker) return true;
-    const [id = "", section, key = ""] = place.split("\n");
-    if (id === "")
-      return (
-        section !== "cluster" ||
-        key in ((this.#bareWorker.get("") as { cluster: object }).cluster ?? {})
-      );
-    return this.#bareWorker.has(id) || (this.#whole.has(id) && !ofControlPlane.test(id));
-  }
+  /** Returns a layer's edits, and advances its members' `current` values. */
+  #applyLayer(folder: string, members: readonly Progress[]): Map<Path, Edit> {
+    const edits = new Map<Path, Edit>();
+    const paths = members.flatMap(({ target, current }) => [...target.keys(), ...current.keys()]);
+    for (const path of new Set(paths)) {
+      const edit = findEdit(path, members);
+      if (!edit) continue;
+      const edited = edit.value === undefined ? widenDeletion(path, members) : path;
+      if (![path, edited].every((part) => this.#isAllowedIn(folder, members, part, edit.value)))
+        continue;
+      if (folder === "global" && !this.#suitsFutureWorker(path, edit)) continue;
 
-  #write(folder: string, layer: Layer): object[] {
-    const [first, then] = [new Map<string, unknown>(), new Map<string, unknown>()];
-    for (const [place, { before, value }] of layer) {
-      const failures = this.#failures.get(`${folder}\n${place}`) ?? 0;
-      const isLonger =
-        Array.isArray(before) &&
-        Array.isArray(value) &&
-        equal(before, value.slice(0, before.length));
-      // Talos adds to most lists.
-      const written = isLonger && failures === 0 ? value.slice(before.length) : (value ?? removal);
-      if (value !== undefined && before !== undefined && failures > (isLonger ? 1 : 0))
-        put(first, place, removal);
-      put(then, place, written);
+      edits.set(edited, edit);
+      for (const { current } of members) current.set(path, edit.value);
     }
-    return [...first.values(), ...then.values()] as object[];
+    return edits;
+  }
+
+  #isAllowedIn(folder: string, members: readonly Progress[], path: Path, value: unknown): boolean {
+    if (folder.startsWith("nodes/")) return true;
+    const name = dotted(path);
+    if (isNodeIdentity(name, value) || (members.length === 1 && isHardware(name, value)))
+      return false;
+    // Deleting the section would also delete the hostname of a later node.
+    if (name === "machine.network") return false;
+    // Writing a setting selects its form, so all members have to agree on that.
+    return settingNames
+      .filter((setting) => isPartOf(setting, name))
+      .every((setting) => new Set(members.map(({ formOf }) => formOf(setting))).size === 1);
+  }
+
+  #suitsFutureWorker(path: Path, { before, value }: Edit): boolean {
+    if (!this.#futureWorker) return true;
+    const hasSameDefault = equal(this.#leavesOf(this.#futureWorker).get(path), before[0]);
+    return hasSameDefault && !isForControlPlane(dotted(path), value);
+  }
+
+  #toDocuments(folder: string, edits: ReadonlyMap<Path, Edit>) {
+    const resets: object[] = [];
+    const documents: object[] = [];
+    for (const [path, edit] of edits) {
+      const { value, resetsFirst } = chooseStrategy(edit, this.#failures.get(`${folder}\n${path}`));
+      if (resetsFirst) resets.push(documentAt(path, deletion));
+      documents.push(documentAt(path, value));
+    }
+    return { resets: mergeDocuments(resets), documents: mergeDocuments(documents) };
   }
 }
 
-/** Documents that only patches make, and that would be wrong on a worker. */
-const ofControlPlane = /^(Layer2VIP|HCloudVIP|Etcd|Kube(?!let|Node|Span|Prism|Network|Cluster))/;
+/** Talos writes some unset legacy fields. Deeper down an empty value can matter, as in `tpm: {}`. */
+const isEncodingArtifact = (path: Path, value: unknown) =>
+  value === null ? /^(\n\w+){1,3}$/.test(path) : equal(value, {}) && /^(\n\w+){0,2}$/.test(path);
 
-/** What is about one machine: its network cards, disks and labels. */
-function isOfMachine(place: string, value: unknown): boolean {
-  return (
-    /^\nmachine\n(node(Labels|Annotations|Taints)|disks|systemDiskEncryption|install|network\ninterfaces)/.test(
-      place,
-    ) ||
-    /^(Link|Bond|VLAN|Bridge|Dummy|DHCP|Wireguard|Ethernet|UnattendedInstall|\w*Volume|Swap)|\n(labels|annotations|taints)\n/.test(
-      place,
-    ) ||
-    /\b(mac\(|link\.)/.test(JSON.stringify(value ?? ""))
+const isWanted = (path: Path, members: readonly Progress[]) =>
+  members.some(({ target }) => [...target.keys()].some((leaf) => isWithin(leaf, path)));
+
+function findEdit(path: Path, members: readonly Progress[]): Edit | undefined {
+  const common = commonValue(
+    members.map(({ role, target }) => ({ role, value: target.get(path) })),
   );
+  const before = members.map(({ current }) => current.get(path));
+  if (!common || before.every((value) => equal(value, common.value))) return undefined;
+  // Talos refuses to delete what is absent, and an empty section that gets filled can stay.
+  if (common.value === undefined && (before.includes(undefined) || isWanted(path, members)))
+    return undefined;
+  return { before, value: common.value };
 }
 
-/** What all of them have, or nearly all of each role: the others then say otherwise. */
-function commonValue(
-  values: readonly { role: string; value: unknown }[],
-): { value: unknown } | undefined {
-  const [first, ...others] = [...Map.groupBy(values, ({ role }) => role).values()].map((alike) =>
-    alike.find(({ value }) => {
-      const count = alike.filter((other) => equal(other.value, value)).length;
-      return (
-        count === alike.length || (value !== undefined && count > Math.max(2, alike.length / 2))
-      );
-    }),
-  );
-  return first && others.every((other) => other && equal(other.value, first.value))
-    ? first
-    : undefined;
+/** Returns the outermost path around a deleted value in which no member keeps anything. */
+function widenDeletion(path: Path, members: readonly Progress[]): Path {
+  if (isOutermost(path) || isWanted(parentOf(path), members)) return path;
+  return widenDeletion(parentOf(path), members);
 }
 
-/** The highest place around one that no config uses. */
-function highestUnused(place: string, aims: readonly Settings[]): string {
-  const parent = parentOf(place);
-  const isTop = place.startsWith("\n") ? parent.split("\n").length < 3 : !place.includes("\n");
-  if (isTop || aims.some((aim) => [...aim.keys()].some((other) => isInside(other, parent))))
-    return place;
-  return highestUnused(parent, aims);
+/** Talos appends to most lists, so the first attempt writes only a list's new items. */
+function chooseStrategy(
+  { before, value }: Edit,
+  failures = 0,
+): { value: unknown; resetsFirst?: boolean } {
+  if (value === undefined) return { value: deletion };
+  const length = Array.isArray(before[0]) ? before[0].length : 0;
+  const isAppended =
+    Array.isArray(value) && before.every((old) => equal(old, value.slice(0, length)));
+  const strategies = [...(isAppended ? [{ value: value.slice(length) }] : []), { value }];
+  return strategies[failures] ?? { value, resetsFirst: !before.includes(undefined) };
 }
 
-/** Puts a value into the document that its place begins with. */
-function put(documents: Map<string, unknown>, place: string, value: unknown): void {
-  const [id = "", ...keys] = place.split("\n");
-  const [kind, name] = id.split(" ");
-  const identity = id ? { apiVersion: "v1alpha1", kind, ...(name ? { name } : {}) } : {};
-  const last = keys.pop();
-  if (last === undefined) return void documents.set(id, { ...identity, ...(value as object) });
-  if (!documents.has(id)) documents.set(id, identity);
-  let parent = documents.get(id) as Record<string, unknown>;
-  for (const key of keys) {
-    parent[key] ??= {};
-    parent = parent[key] as Record<string, unknown>;
-  }
-  parent[last] = value;
+function documentAt(path: Path, value: unknown): object {
+  const [id = "", ...keys] = path.split("\n");
+  const [, kind, name] = /^(\S+)(?: (.*))?$/.exec(id) ?? [];
+  const content = keys.reduceRight((inner, key) => ({ [key]: inner }), value) as object;
+  return kind ? { apiVersion: "v1alpha1", kind, ...(name && { name }), ...content } : content;
 }

@@ -1,54 +1,127 @@
-/** The patches of a layer as files, one for each topic. */
+/** Writes the layers' patch documents as files, one for each topic. */
 import { Document, isScalar, visit } from "yaml";
-import type { Patch } from "../patches.ts";
-import { isMapping } from "../yaml.ts";
+import {
+  defaultForm,
+  documentWith,
+  formsOf,
+  mergeDocuments,
+  settingNames,
+  settings,
+  usagesIn,
+  valueInDocument,
+} from "../forms.ts";
+import { kubernetesImagePaths, versionOfImage } from "../kubernetes-images.ts";
+import { documentId } from "../machine-config.ts";
+import { layersOf, type Patch } from "../patches.ts";
+import { kubernetesVersionPlaceholder } from "../placeholders.ts";
+import type { Cluster } from "../schema.ts";
+import type { ComparedNode, Layer } from "./layers.ts";
 
-/** The first that fits. What stands in the machine config itself is found by its two upper keys. */
-const topics: readonly (readonly [places: RegExp, topic: string])[] = [
-  [
-    /^machine\.network|^(Link|Bond|VLAN|Bridge|Dummy|DHCP|Layer2|HCloudVIP|Resolver|Hostname|StaticHost|Wireguard|Ethernet|Rout|VRF|Network)/,
-    "network",
-  ],
-  [/^machine\.(disks|systemDiskEncryption)|Volume|Swap|Disk|Trim|LVM|RAID/, "storage"],
+/** Matched in order against a document's kind, or a legacy section such as `machine.kubelet`. */
+const topics: readonly (readonly [RegExp, string])[] = [
+  [/^(machine\.network|Link|Bond|VLAN|Bridge|Dummy|DHCP|Layer2|HCloudVIP|Resolver)/, "network"],
+  [/^(Hostname|StaticHost|Wireguard|Ethernet|Rout|VRF|Network)/, "network"],
+  [/^machine\.(disks|systemDiskEncryption)|Volume|Swap|Disk|Filesystem|LVM|RAID/, "storage"],
   [/^cluster|^machine\.(kubelet|node|pods)|^Kube/, "kubernetes"],
-  [/./, "machine"],
 ];
-const topicOf = (place: string) => topics.find(([places]) => places.test(place))?.[1] as string;
 
-/** Returns patches whose file is below the folder of patches. */
-export function patchFiles(folder: string, documents: readonly object[]): Patch[] {
-  // Talos does not keep them in their order, and a second import is to be a short diff.
-  const idOf = (document: object) =>
-    "kind" in document ? [document.kind, "name" in document ? document.name : ""].join(" ") : "";
-  const ordered = documents.toSorted((one, other) => idOf(one).localeCompare(idOf(other), "en"));
-  const parts = ordered.flatMap((document) =>
-    "kind" in document ? [[topicOf(String(document.kind)), document] as const] : split(document),
+/** These files sort before the topics, so they are applied first. */
+const headers: Readonly<Record<string, string>> = {
+  clear: "# Talos would merge these values with the ones in the next files, not replace them.\n",
+  forms: "# Selects the legacy key or the document for these settings, and keeps their defaults.\n",
+};
+
+/** Returns the patch files in merge order, with paths relative to the patches folder. */
+export function patchFiles(layers: readonly Layer[], cluster: Cluster): Patch[] {
+  const written = new Map<string, readonly object[]>();
+  return layers.flatMap((layer) => {
+    const documents = layer.documents.map((document) =>
+      unpinImages(document, cluster.kubernetesVersion),
+    );
+    written.set(layer.folder, documents);
+    const selectors = formSelectors(layer, written, cluster.talosContract);
+    written.set(layer.folder, [...selectors, ...documents]);
+
+    const byName: Record<string, readonly object[] | undefined> = {
+      clear: layer.resets,
+      forms: selectors,
+      ...Object.groupBy(documents.flatMap(splitSections), topicOf),
+    };
+    return Object.keys(byName)
+      .filter((name) => byName[name]?.length)
+      .sort()
+      .map((name) => ({
+        file: `${layer.folder}/${name}.yaml`,
+        text: (headers[name] ?? "") + encode(byName[name] ?? []),
+      }));
+  });
+}
+
+/** Returns empty keys and documents for the forms that the patches so far do not select. */
+function formSelectors(
+  { folder, members }: Layer,
+  written: ReadonlyMap<string, readonly object[]>,
+  contract: string,
+): object[] {
+  const [first] = members;
+  if (!first) return [];
+  const selected = formsOf(usagesIn(layersOf(first).flatMap((layer) => written.get(layer) ?? [])));
+  const isControlPlaneLayer = folder !== "global" && first.role === "controlplane";
+
+  return settingNames.flatMap((name) => {
+    const form = first.formOf(name);
+    const isShared = members.every(({ formOf }: ComparedNode) => formOf(name) === form);
+    if (!isShared || form === (selected[name] ?? defaultForm(name, contract))) return [];
+    if (settings[name].controlPlaneOnly && !isControlPlaneLayer) return [];
+    // This document has no defaults, so a later layer writes it in full.
+    if (name === "discovery" && form === "document") return [];
+    return documentWith(settings[name][form][0], null);
+  });
+}
+
+/** Lets images from another registry follow `kubernetesVersion`. A digest cannot follow it. */
+function unpinImages(document: object, version: string): object {
+  const overrides = Object.values(kubernetesImagePaths)
+    .flat()
+    .flatMap((path) => {
+      const image = String(valueInDocument(document, path));
+      if (versionOfImage(image) !== version || image.includes("@")) return [];
+      return documentWith(path, image.replace(`:${version}`, `:${kubernetesVersionPlaceholder}`));
+    });
+  return mergeDocuments([document, ...overrides])[0] as object;
+}
+
+/** Splits the legacy document into one for each section, such as `machine.kubelet`. */
+function splitSections(document: object): object[] {
+  if ("kind" in document) return [document];
+  return Object.entries(document).flatMap(([root, content]) =>
+    root === "machine"
+      ? Object.entries(content).map(([key, value]) => ({ [root]: { [key]: value } }))
+      : { [root]: content },
   );
-  return [...Map.groupBy(parts, ([topic]) => topic)].sort().map(([topic, own]) => ({
-    file: `${folder}/${topic}.yaml`,
-    text: own.map(([, document]) => textOf(document)).join("---\n"),
-  }));
 }
 
-/** A patch of the machine config itself, by topics. */
-function split(document: object): (readonly [string, object])[] {
-  const byTopic = new Map<string, Record<string, Record<string, unknown>>>();
-  for (const [section, content] of Object.entries(document)) {
-    for (const [key, value] of Object.entries(isMapping(content) ? content : {})) {
-      const topic = topicOf(`${section}.${key}`);
-      const patch = byTopic.get(topic) ?? {};
-      byTopic.set(topic, { ...patch, [section]: { ...patch[section], [key]: value } });
-    }
-  }
-  return [...byTopic];
+function topicOf(document: { kind?: string; machine?: object }): string {
+  const section = [...Object.keys(document), ...Object.keys(document.machine ?? {})].join(".");
+  return topics.find(([pattern]) => pattern.test(document.kind ?? section))?.[1] ?? "machine";
 }
 
-function textOf(content: object): string {
-  const document = new Document(content, { aliasDuplicateObjects: false });
+/** Sorts by kind, so that a second import is a short diff. Within a kind, order can matter. */
+function encode(documents: readonly object[]): string {
+  const kindOf = (document: object) => documentId(document).replace(/ .*/, "");
+  return mergeDocuments(documents)
+    .sort((a, b) => kindOf(a).localeCompare(kindOf(b), "en"))
+    .map(encodeDocument)
+    .join("---\n");
+}
+
+function encodeDocument(content: object): string {
+  // Go reads some plain scalars as YAML 1.1 does, such as 1_000 and 2026-01-02.
+  const document = new Document(content, { aliasDuplicateObjects: false, compat: "yaml-1.1" });
   visit(document, {
     Pair(_, { key, value }) {
-      if (isScalar(key) && key.value === "permissions" && isScalar(value))
-        Object.assign(value, { format: "OCT" });
+      const isFileMode = isScalar(key) && (key.value === "permissions" || key.value === "mode");
+      if (isFileMode && isScalar(value) && typeof value.value === "number") value.format = "OCT";
     },
   });
   return document.toString({ lineWidth: 0 });

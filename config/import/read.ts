@@ -1,107 +1,117 @@
-/** What the machine configs of a cluster say, and what its nodes add to that. */
-
-import { inParallel, runProgram } from "../../clients/process.ts";
+/** Normalizes the machine configs to import, and separates the cluster's secrets from them. */
+import { basename } from "node:path";
+import pMap from "p-map";
+import { stringify } from "yaml";
+import { runProgram } from "../../clients/process.ts";
 import { parseWith, UserError } from "../errors.ts";
-import { contentsIn } from "../machine-config.ts";
-import { placeholdersBySecret as placesBySecret } from "../placeholders.ts";
+import { type Forms, formsOf, usagesIn } from "../forms.ts";
+import { extractSecrets } from "../generate.ts";
+import { roleIn, valueAt } from "../immutable.ts";
+import { contentsIn, type Documents } from "../machine-config.ts";
+import { shortName } from "../patch-checks.ts";
+import { placeholdersBySecret, replaceValues } from "../placeholders.ts";
 import type { Node, Role } from "../schema.ts";
 import { type Bundle, bundleSchema } from "../secrets.ts";
-import { parseDocuments, parseYaml, replaceScalars, valueAt } from "../yaml.ts";
-import type { Documents } from "./layers.ts";
+import { valueAt as fieldAt, parseDocuments } from "../yaml.ts";
 
-/** A machine config as it was found. Only a node that runs knows the rest. */
+/** A machine config with its secrets. The optional facts are known only from a running node. */
 export interface FoundConfig {
-  /** The file, or the node's address. */
+  /** The file's path, or the node's address. */
   readonly source: string;
   readonly text: string;
   readonly hostname?: string;
   readonly address?: string;
   readonly arch?: Node["arch"];
   readonly talosVersion?: string;
-  /** Where Talos thinks that it runs: metal, nocloud, … */
   readonly platform?: string;
-  /** Its schematic's ID, and the text if its image has that. */
+  readonly secureBoot?: boolean;
+  /** The device that Talos is installed on. */
+  readonly systemDisk?: string;
+  /** Newer images carry their schematic's text. */
   readonly schematic?: { readonly id: string; readonly text?: string };
 }
 
-export interface ReadConfig extends FoundConfig {
+/** A node to import. */
+export interface SourceNode extends FoundConfig {
   readonly hostname: string;
+  /** Whether the hostname is only its file's name, which the user has to confirm. */
+  readonly isNamedAfterFile: boolean;
   readonly role: Role;
-  /** The cluster's secrets have the names of their places, such as <certs.os.key>. */
+  /** Its config, with placeholders for the cluster's secrets. */
   readonly documents: Documents;
+  readonly forms: Forms;
 }
 
-/** Reads machine configs, and the secrets of their cluster. */
-export async function readConfigs(
-  found: readonly FoundConfig[],
-): Promise<{ nodes: ReadConfig[]; bundle: Bundle }> {
-  // Talos writes them in its own way: durations, sizes and modes are then alike.
-  const texts = await inParallel(found, 2, (one) =>
-    runProgram("talosctl", ["machineconfig", "patch", "/dev/stdin", "--patch", "machine: {}"], {
-      inputs: [configIn(one)],
-    }).catch(({ message }: Error) => {
-      throw new UserError(`${one.source} is no machine config that talosctl reads: ${message}`);
-    }),
-  );
-  const controlPlane = texts.find((text) => /^ +type: controlplane$/m.test(text));
+/** The nodes to import, and their cluster's secrets. */
+export interface Source {
+  readonly nodes: readonly SourceNode[];
+  /** The first control plane node, which the cluster-wide settings are taken from. */
+  readonly primary: SourceNode;
+  readonly bundle: Bundle;
+}
+
+/** @throws {UserError} A config is unreadable or foreign, or none is a control plane node's. */
+export async function readConfigs(found: readonly FoundConfig[]): Promise<Source> {
+  const configs = await pMap(found.flatMap(unwrapResources), normalize, { concurrency: 2 });
+  const controlPlane = configs.find(({ text }) => roleIn(text) === "controlplane");
   if (!controlPlane)
-    throw new UserError(
-      "The cluster's secrets are in the machine config of a control plane node, and none was given.",
-    );
-  const args = ["gen", "secrets", "--from-controlplane-config", "/dev/stdin", "--output-file", "-"];
-  const secrets = parseYaml(
-    "the secrets",
-    await runProgram("talosctl", args, { inputs: [controlPlane] }),
-    { secret: true },
-  );
-  const bundle = parseWith(
-    bundleSchema,
-    secrets,
-    "the secrets in the control plane's machine config",
-    { secret: true },
-  );
-  const names = placesBySecret(bundle);
-  const nodes = found.map((one, index): ReadConfig => {
-    const documents = contentsIn(
-      replaceScalars(texts[index] ?? "", ({ value }) => names.get(value)),
-    );
-    const main = documents.get("");
-    if (valueAt(main, "machine", "token") !== "<trustdinfo.token>")
-      throw new UserError(
-        `${one.source} is another cluster's: its secrets are not those of the control plane.`,
-      );
-    const hostname: unknown =
-      one.hostname ??
-      valueAt(documents.get("HostnameConfig"), "hostname") ??
-      valueAt(main, "machine", "network", "hostname");
-    // Several nodes have such a file of talosctl gen config.
-    if (!hostname && /^(controlplane|worker)$/.test(fileName(one.source)))
-      throw new UserError(
-        `${one.source} does not say which node it is of. Ask the nodes: phoebe import <address of a control plane node>`,
-      );
-    return {
-      ...one,
-      hostname: stackName(String(hostname ?? fileName(one.source))),
-      role: valueAt(main, "machine", "type") as Role,
-      documents,
-    };
-  });
-  return { nodes, bundle };
+    throw new UserError("Include a control plane node: only its config has the cluster's secrets.");
+
+  const bundle = await secretsOf(controlPlane.text);
+  const primary = readNode(controlPlane, bundle, {});
+  // A legacy setting can be absent, such as the labels of a worker that has none.
+  const legacy = Object.entries(primary.forms).filter(([, form]) => form === "legacy");
+  const nodes = configs.map((config) => readNode(config, bundle, Object.fromEntries(legacy)));
+  return { nodes, primary, bundle };
 }
 
-/** `talosctl get machineconfig -o yaml` prints resources with a config inside. */
-function configIn({ source, text }: FoundConfig): string {
-  if (!/^spec: /m.test(text)) return text;
-  const specs = parseDocuments(source, text, { secret: true }).map(({ content }) =>
-    valueAt(content, "spec"),
-  );
-  return String(specs.find((spec) => typeof spec === "string") ?? text);
+/** Returns the cluster's secrets from a control plane node's config. */
+export async function secretsOf(config: string): Promise<Bundle> {
+  const subject = "the secrets in the control plane's machine config";
+  return parseWith(bundleSchema, await extractSecrets(config), subject, { secret: true });
 }
 
-/** Names as a stack file has them. Where Talos has another one, a patch says so. */
-const stackName = (name: string) => (name.split(".", 1)[0] as string).toLowerCase();
+/** `talosctl get machineconfig -o yaml` prints each node's active and persisted config. */
+function unwrapResources(found: FoundConfig): FoundConfig[] {
+  if (!/^spec:/m.test(found.text)) return [found];
+  const active = parseDocuments(found.source, found.text, { secret: true })
+    .filter(({ content }) => fieldAt(content, "metadata", "id") === "v1alpha1")
+    .map(({ content }) => fieldAt(content, "spec"))
+    .map((spec) => ({ ...found, text: typeof spec === "string" ? spec : stringify(spec) }));
+  return active.length > 0 ? active : [found];
+}
 
-/** The same of a cluster, whose name Talos does not check. */
-export const clusterNameIn = (name: string) => stackName(name).replaceAll("_", "-");
+/** An empty patch makes talosctl encode durations, sizes and modes as it does when rendering. */
+async function normalize(found: FoundConfig): Promise<FoundConfig> {
+  const args = ["machineconfig", "patch", "/dev/stdin", "--patch", "machine: {}"];
+  try {
+    return { ...found, text: await runProgram("talosctl", args, { inputs: [found.text] }) };
+  } catch (error) {
+    throw new UserError(`talosctl cannot read ${found.source}: ${(error as Error).message}`);
+  }
+}
 
-const fileName = (path: string) => (path.split("/").at(-1) as string).replace(/\.ya?ml$/, "");
+function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): SourceNode {
+  const placeholders = placeholdersBySecret(bundle);
+  const documents = contentsIn(replaceValues(found.text, (value) => placeholders.get(value)));
+  if (valueAt(documents, ["machine.token"]) !== "<trustdinfo.token>")
+    throw new UserError(`${found.source} belongs to another cluster: its secrets differ.`);
+
+  const hostname =
+    found.hostname ?? valueAt(documents, ["HostnameConfig.hostname", "machine.network.hostname"]);
+  const usages = usagesIn(documents.values()).filter(({ value }) => value !== null);
+  return {
+    ...found,
+    hostname: shortName(String(hostname ?? basename(found.source))),
+    isNamedAfterFile: hostname === undefined,
+    role: valueAt(documents, ["machine.type"]) === "worker" ? "worker" : "controlplane",
+    documents,
+    forms: { ...inheritedForms, ...formsOf(usages) },
+  };
+}
+
+/** Returns the cluster's name as a stack file allows it. A patch keeps the original spelling. */
+export function clusterNameOf({ primary }: Source): string {
+  const name = valueAt(primary.documents, ["KubeClusterConfig.clusterName", "cluster.clusterName"]);
+  return shortName(String(name ?? "")).replace(/[^a-z0-9]+/g, "-");
+}

@@ -22,6 +22,9 @@ import { parseYaml, valueAt } from "../yaml.ts";
 import type { Imported } from "./stack.ts";
 import { digestOf, identityFile, type Target } from "./target.ts";
 
+/** An import omits these keys when they have their defaults, so earlier values must not remain. */
+const imageKeys = ["talosVersion", "schematic", "platform", "secureBoot"];
+
 const secretsFile = "talsecret.yaml";
 const regeneratedFolders = ["patches", "schematics"];
 
@@ -114,7 +117,11 @@ function updateStackFile(
   if (!document.get("config")) document.set("config", document.createNode({}));
   Object.assign(document.get("config") as object, { flow: false });
   const known = new Map(((before.nodes ?? []) as Node[]).map((node) => [node.hostname, node]));
-  const nodes = (stack.nodes as Node[]).map((node) => ({ ...known.get(node.hostname), ...node }));
+  const nodes = (stack.nodes as Node[]).map((node) => {
+    const entry = Object.entries({ ...known.get(node.hostname), ...node });
+    return Object.fromEntries(entry.filter(([key]) => key in node || !imageKeys.includes(key)));
+  });
+  for (const key of imageKeys) if (!(key in stack)) document.deleteIn(["config", `phoebe:${key}`]);
   for (const [key, value] of Object.entries({ ...stack, nodes })) {
     const isUsersChoice = key === "secrets" && before[key] !== undefined;
     if (!isUsersChoice && !isDeepStrictEqual(before[key], value))

@@ -124,7 +124,7 @@ test("a cluster made by hand keeps its configuration, its boots and its data", a
       "--stack",
       "hand",
     );
-    expect(said).toContain("5 nodes, 0 differences: pulumi up would change nothing on them");
+    expect(said).toContain("5 nodes, 0 differences: the stack reproduces the machine configs");
     // The lab has its own place for secrets and images.
     const { secrets, schematic, imageFactoryUrl, ...imported } = readStackFile(
       root,

@@ -1,4 +1,3 @@
-import { execFileSync } from "node:child_process";
 import {
   appendFileSync,
   cpSync,
@@ -14,30 +13,24 @@ import { describe, expect, test } from "vitest";
 import { parse, stringify } from "yaml";
 import { keyOf } from "../../../config/apps.ts";
 import { readConfigs } from "../../../config/import/read.ts";
-import { importStack, type Known } from "../../../config/import/stack.ts";
 import { inspectTarget } from "../../../config/import/target.ts";
 import { writeStack } from "../../../config/import/write.ts";
 import { openStack, readStack, readStackFile } from "../../../config/load.ts";
-import { changesBetween } from "../../../config/machine-config.ts";
 import { fillConfig, generateSecrets } from "../../../config/render.ts";
 import { secretsSourceOf } from "../../../config/schema.ts";
 import { parseSchematic } from "../../../config/schematic.ts";
 import type { Bundle } from "../../../config/secrets.ts";
 import { replaceScalars } from "../../../config/yaml.ts";
-import { project } from "../../project.ts";
+import { expectFaithfulImport, type Fixture, git, imported, newProject } from "./import/helpers.ts";
 
 const repository = join(import.meta.dirname, "../../..");
 
-interface Cluster extends Known {
-  configs: { source: string; text: string }[];
-  /** In how many lines its owner wrote the same, in the words of Talos. */
+interface Cluster extends Fixture {
+  /** The length of the hand-written patches. */
   lines: number;
 }
 
-const found = (text: string | undefined) =>
-  text === undefined ? undefined : { url: "https://factory.talos.dev", text };
-
-/** Where the secrets stand that render.sh threw away. */
+/** The paths of the secrets that render.sh removed. */
 const places: [RegExp, (bundle: Bundle, key: "crt" | "key") => string | undefined][] = [
   [/^machine\.token$/, ({ trustdinfo }) => trustdinfo.token],
   [/^machine\.ca\./, ({ certs }, key) => certs.os[key]],
@@ -51,7 +44,7 @@ const places: [RegExp, (bundle: Bundle, key: "crt" | "key") => string | undefine
   [/^cluster\.etcd\.ca\./, ({ certs }, key) => certs.etcd[key]],
 ];
 
-/** What talhelper made of one of the clusters in talhelper/, with secrets. */
+/** Returns talhelper's output for one of the clusters in talhelper/, with new secrets. */
 async function talhelper(name: string, lines = 0): Promise<Cluster> {
   const folder = join(import.meta.dirname, "talhelper", name);
   const bundle = await generateSecrets("v1.6");
@@ -83,8 +76,8 @@ async function talhelper(name: string, lines = 0): Promise<Cluster> {
         node.ipAddress.split(",")[0] as string,
       ]),
     ),
-    findSchematic: async (_, id) =>
-      found([...schematics, ...own].find((text) => parseSchematic("", text).id === id)),
+    download: async (url) =>
+      [...schematics, ...own].find((text) => url.endsWith(parseSchematic("", text).id)),
     lines,
   };
 }
@@ -109,8 +102,8 @@ async function ownStack(name: string): Promise<Cluster> {
   return {
     configs: await Promise.all(stack.nodes.map(fill)),
     addresses: new Map(stack.nodes.map(({ hostname, address }) => [hostname, address])),
-    findSchematic: async (_, id) =>
-      found(stack.nodes.find(({ schematic }) => schematic.id === id)?.schematic.text),
+    download: async (url) =>
+      stack.nodes.find(({ schematic }) => url.endsWith(schematic.id))?.schematic.text,
     lines: linesIn(
       globSync(
         join(repository, name === "phoebe" ? "patches" : `stacks/${name}/patches`, "**/*.yaml"),
@@ -119,26 +112,6 @@ async function ownStack(name: string): Promise<Cluster> {
   };
 }
 
-/** Writes the stack of a cluster into a project that git keeps. */
-async function imported(cluster: Cluster, root = newProject(), name = "home") {
-  const found = await importStack(name, cluster.configs, cluster);
-  const target = await inspectTarget(root, name, found.bundle.cluster.id);
-  writeStack(root, name, found, target, found.hasOwnNetwork ? undefined : "kube-system/cilium");
-  return { ...found, root };
-}
-
-function newProject(): string {
-  const root = project({ "apps/kube-system/cilium/values.yaml": "" });
-  cpSync(
-    join(repository, "apps/kube-system/cilium/release.yaml"),
-    join(root, "apps/kube-system/cilium/release.yaml"),
-  );
-  git(root, "init", "--quiet");
-  return root;
-}
-
-const git = (root: string, ...args: string[]) =>
-  execFileSync("git", args, { cwd: root, encoding: "utf8" });
 const linesIn = (texts: Iterable<string>) =>
   [...texts].flatMap((text) => text.split("\n")).filter((line) => /^\s*[^\s#-]|^\s*- /.test(line))
     .length;
@@ -153,31 +126,12 @@ test.each([
   ["homelab", ownStack, 0],
   ["phoebe", ownStack, 0],
 ])(
-  "the stack of %s gives each node the config that it has, in no more lines than its owner wrote",
+  "%s imports faithfully, with patches no longer than the hand-written ones",
   async (name, read, lines) => {
     const cluster = await read(name, lines);
-    const { root, files, values, differences, toDo, hasOwnNetwork } = await imported(cluster);
-    expect([...differences]).toEqual([]);
-    expect(toDo.filter(({ path }) => !path.startsWith("the installer of"))).toEqual([]);
-    const stack = await readStack(
-      root,
-      "Pulumi.home.yaml",
-      readStackFile(root, "Pulumi.home.yaml"),
-    );
-    expect(stack.releases.map(keyOf)).toEqual(hasOwnNetwork ? [] : ["kube-system/cilium"]);
-    const { nodes, bundle } = await readConfigs(cluster.configs);
-    for (const [index, { hostname, role }] of nodes.entries()) {
-      const config = await fillConfig(
-        { hostname, role },
-        stack.configs.get(hostname) ?? "",
-        bundle,
-        values,
-      );
-      const changes = changesBetween(cluster.configs[index]?.text ?? "", config).map(({ path }) =>
-        path.join("."),
-      );
-      expect(changes.filter((path) => path !== "machine.install.image")).toEqual([]);
-    }
+    const { files, notes, declared, hasOwnNetwork } = await expectFaithfulImport(cluster);
+    expect(notes.filter((note) => !note.includes("installer image"))).toEqual([]);
+    expect(declared.releases.map(keyOf)).toEqual(hasOwnNetwork ? [] : ["kube-system/cilium"]);
     const patches = [...files]
       .filter(([path]) => path.startsWith("patches/"))
       .map(([, text]) => text);
@@ -186,7 +140,7 @@ test.each([
 );
 
 describe("a secret", () => {
-  test("never reaches git in clear", async () => {
+  test("is never tracked by git", async () => {
     const cluster = await talhelper("bonds");
     const auth =
       "machine: { registries: { config: { registry.example: { auth: { username: me, password: hunter2 } } } } }\n";
@@ -219,7 +173,7 @@ describe("a secret", () => {
       expect(texts).not.toContain(secret);
     for (const file of ["talsecret.yaml", "patch-secrets.json"])
       expect(statSync(join(root, "stacks/home", file)).mode & 0o777).toBe(0o600);
-    // On this computer they are known without 1Password.
+    // The local values file resolves the references.
     const stack = await readStack(
       root,
       "Pulumi.home.yaml",
@@ -232,11 +186,11 @@ describe("a secret", () => {
   test("of another cluster is refused", async () => {
     const [one, other] = [await talhelper("overrides"), await talhelper("overrides")];
     const configs = [...one.configs.slice(0, 2), ...other.configs.slice(2)];
-    await expect(readConfigs(configs)).rejects.toThrow("is another cluster's");
+    await expect(readConfigs(configs)).rejects.toThrow("belongs to another cluster");
   });
 });
 
-test("what pulumi up would change, or git would show, is named", async () => {
+test("pinned images and plaintext secrets are reported", async () => {
   const cluster = await talhelper("overrides");
   const configs = cluster.configs.map((config, index) => ({
     ...config,
@@ -244,20 +198,17 @@ test("what pulumi up would change, or git would show, is named", async () => {
       "kubelet:v1.35.4",
       index === 3 ? "kubelet:v1.35.3" : "kubelet:v1.35.4",
     ),
-    talosVersion: index === 3 ? "v1.12.3" : "v1.12.4",
   }));
-  const { toDo, differences, stack } = await importStack("home", configs, {
+  const { notes, differences, stack } = await imported({
     ...cluster,
+    configs,
     secrets: ["10.27.0.10", "1"],
   });
   expect([...differences]).toEqual([]);
   expect(stack.kubernetesVersion).toBe("v1.35.4");
-  expect(toDo.map(({ path, repair }) => `${path}: ${repair}`)).toEqual([
-    "weathercock: runs Talos v1.12.3, and a stack has one version: pulumi up installs v1.12.4",
-    expect.stringMatching(/^Pulumi.home.yaml: has a value in clear that was encrypted/),
-    expect.stringMatching(
-      /^stacks\/home\/patches\/nodes\/weathercock\/kubernetes.yaml: keeps kubelet at the version that runs/,
-    ),
+  expect(notes).toEqual([
+    expect.stringMatching(/^weathercock: a patch pins kubelet/),
+    expect.stringMatching(/^Pulumi.home.yaml: may contain a secret/),
   ]);
 });
 
@@ -266,8 +217,8 @@ test("a cluster with Talos's own network has a stack without apps", async () => 
   expect(readFileSync(join(root, "Pulumi.home.yaml"), "utf8")).toContain("\n  phoebe:apps: []\n");
 });
 
-describe("run again", () => {
-  test("it changes nothing that git has, and keeps what is the owner's", async () => {
+describe("a second import", () => {
+  test("changes no tracked file, and keeps the user's keys and comments", async () => {
     const cluster = await talhelper("flannel");
     const { root } = await imported(cluster);
     const file = join(root, "Pulumi.home.yaml");
@@ -283,7 +234,7 @@ describe("run again", () => {
     expect(git(root, "diff")).toBe("");
   });
 
-  test("with another cluster it refuses the stack", async () => {
+  test("refuses another cluster", async () => {
     const { root } = await imported(await talhelper("flannel"));
     await expect(imported(await talhelper("overrides"), root)).rejects.toThrow(
       "Pulumi.home.yaml is the stack of another cluster",
@@ -303,7 +254,7 @@ describe("run again", () => {
     await expect(inspectTarget(root, "home", bundle.cluster.id)).rejects.toThrow("Cannot tell");
   });
 
-  test("it loses no file that git ignores", async () => {
+  test("loses no file that git ignores", async () => {
     const { root, ...found } = await imported(await talhelper("flannel"));
     const path = (file: string) => join(root, "stacks/home", file);
     appendFileSync(path(".gitignore"), "key.yaml\n");
@@ -371,19 +322,12 @@ test("a node that is added later has a name of its own", async () => {
   expect(naming.filter((path) => !path.startsWith("patches/nodes/"))).toEqual([]);
 });
 
-test("a config is also read as talosctl get prints it", async () => {
-  const { configs } = await talhelper("flannel");
-  const text = stringify({ metadata: { id: "v1alpha1" }, spec: configs[0]?.text });
-  const { nodes } = await readConfigs([{ source: "10.0.0.1", text }]);
-  expect(nodes[0]).toMatchObject({ hostname: "spade", role: "controlplane" });
-});
-
-test("nodes whose configs say no address are named", async () => {
+test("every missing address is asked for", async () => {
   const cluster = await talhelper("groups");
   await expect(
-    importStack("home", cluster.configs, {
+    imported({
       ...cluster,
       addresses: new Map([["gull", "10.22.0.2"]]),
     }),
-  ).rejects.toThrow("Add --address heron=<ip> --address lighthouse=<ip>");
+  ).rejects.toThrow(/--address heron=<ip>.*--address lighthouse=<ip>/s);
 });

@@ -1,0 +1,208 @@
+/** Finds every node of a running cluster, and the controllers that an import has to know of. */
+import { isIP } from "node:net";
+import pMap from "p-map";
+import { normalizeAddress } from "../../clients/address.ts";
+import type { KubernetesClient } from "../../clients/kubernetes.ts";
+import type { KubernetesNode, Metadata } from "../../clients/kubernetes-types.ts";
+import { Errors, type Problem, UserError } from "../../config/errors.ts";
+import { roleIn } from "../../config/immutable.ts";
+import type { FoundConfig } from "../../config/import/read.ts";
+import { linksIn } from "../../config/import/stack-values.ts";
+import { documentsIn } from "../../config/machine-config.ts";
+import { shortName } from "../../config/patch-checks.ts";
+import { valueAt } from "../../config/yaml.ts";
+
+/** What a node reports about itself. */
+export interface RunningNode extends FoundConfig {
+  readonly address: string;
+  readonly hostname: string;
+  /** Whether its next boot would use another config. */
+  readonly hasStagedConfig: boolean;
+}
+
+/** A node as Kubernetes, etcd or cluster discovery lists it. */
+export interface Member {
+  readonly hostname: string;
+  readonly addresses: readonly string[];
+}
+
+type KubernetesReader = Pick<KubernetesClient, "get" | "find">;
+
+/** Every request rejects with a `UserError` if it is not answered. */
+export interface ClusterReader {
+  readNode(address: string): Promise<RunningNode>;
+  etcdMembers(address: string): Promise<{ hostname: string; address: string }[]>;
+  discoveredMembers(address: string): Promise<Member[]>;
+  kubernetes(controlPlane: RunningNode): KubernetesReader;
+}
+
+/** The input of an import. */
+export interface Findings {
+  readonly configs: readonly FoundConfig[];
+  readonly notes: readonly Problem[];
+  /** Cilium's Helm release as `namespace/name`, if there is one that Flux does not manage. */
+  readonly ciliumRelease?: string;
+}
+
+const onlyHint = "To import just the nodes whose addresses you list, add --only.";
+
+const uncheckedNote = {
+  path: "--only",
+  repair: "the cluster was not checked for other nodes, Helm releases or tuppr",
+};
+
+/**
+ * Reads the nodes at `addresses` and, unless `only` is set, all the others of their cluster.
+ *
+ * @throws {UserError} A node, or one of the lists of nodes, cannot be read.
+ */
+export async function readCluster(
+  reader: ClusterReader,
+  addresses: readonly string[],
+  { only = false } = {},
+): Promise<Findings> {
+  const given = await pMap(addresses, (address) => reader.readNode(normalizeAddress(address)), {
+    concurrency: 4,
+  });
+  const controlPlane = given.find(({ text }) => roleIn(text) === "controlplane");
+  if (!controlPlane) throw new UserError("Include the address of a control plane node.");
+  if (only) {
+    const shared = given.find((node) => !hasOwnAddress(node));
+    if (shared) throw new UserError(`Use ${shared.hostname}'s own IP, not ${shared.address}.`);
+    return toFindings(given, [uncheckedNote]);
+  }
+
+  const kubernetes = reader.kubernetes(controlPlane);
+  const members = await listMembers(reader, kubernetes, controlPlane.address).catch((error) => {
+    if (!(error instanceof UserError)) throw error;
+    throw new UserError(`Cannot list the cluster's nodes: ${error.message}\n${onlyHint}`);
+  });
+  const nodes = await readMembers(reader, members, given.filter(hasOwnAddress));
+  const [notes, ciliumRelease] = await Promise.all([findTuppr(kubernetes), findCilium(kubernetes)]);
+  return { ...toFindings(nodes, notes), ciliumRelease };
+}
+
+function toFindings(nodes: readonly RunningNode[], notes: readonly Problem[]): Findings {
+  // The stack file is the same whichever node was asked first.
+  const configs = nodes.toSorted((a, b) =>
+    a.hostname.localeCompare(b.hostname, "en", { numeric: true }),
+  );
+  const repair = "has a staged config, which was not imported. pulumi up discards it";
+  const staged = configs.filter(({ hasStagedConfig }) => hasStagedConfig);
+  return {
+    configs,
+    notes: [...notes, ...staged.map(({ hostname }) => ({ path: hostname, repair }))],
+  };
+}
+
+/** A DNS name or a virtual IP may lead to another node tomorrow. */
+function hasOwnAddress({ address, text }: RunningNode): boolean {
+  const virtualIps = linksIn(documentsIn(text)).map((link) =>
+    String(valueAt(link, "kind")).endsWith("VIPConfig")
+      ? valueAt(link, "name")
+      : valueAt(link, "vip", "ip"),
+  );
+  return isIP(address) !== 0 && !virtualIps.some((ip) => normalizeAddress(String(ip)) === address);
+}
+
+/** No list is complete: discovery can be off, etcd lacks workers, and a kubelet may not register. */
+async function listMembers(
+  reader: ClusterReader,
+  kubernetes: KubernetesReader,
+  address: string,
+): Promise<Member[]> {
+  const [{ items }, etcd, discovered] = await Promise.all([
+    kubernetes.get<{ items: KubernetesNode[] }>("/api/v1/nodes"),
+    reader.etcdMembers(address),
+    reader.discoveredMembers(address),
+  ]);
+  const entries = [
+    ...items.map(({ metadata, status }) => ({
+      hostname: metadata.name,
+      addresses: (status.addresses ?? []).map((entry) => entry.address),
+    })),
+    ...etcd.map((member) => ({ hostname: member.hostname, addresses: [member.address] })),
+    ...discovered,
+  ];
+  const byName = Map.groupBy(
+    entries,
+    ({ hostname, addresses }) => shortName(hostname) || String(addresses),
+  );
+  return [...byName].map(([hostname, same]) => ({
+    hostname,
+    addresses: [
+      ...new Set(
+        same
+          .flatMap(({ addresses }) => addresses)
+          .filter(isIP)
+          .map(normalizeAddress),
+      ),
+    ],
+  }));
+}
+
+async function readMembers(
+  reader: ClusterReader,
+  members: readonly Member[],
+  given: readonly RunningNode[],
+): Promise<RunningNode[]> {
+  const errors = new Errors();
+  const missing = members.filter(
+    ({ hostname }) => !given.some((node) => shortName(node.hostname) === hostname),
+  );
+  const others = await pMap(missing, (member) => errors.wait(readMember(reader, member)), {
+    concurrency: 4,
+  });
+  errors.throwIfAny();
+  return [...given, ...(others as RunningNode[])];
+}
+
+/** Tries a member's addresses in order, because some may be on networks that only nodes reach. */
+async function readMember(
+  reader: ClusterReader,
+  { hostname, addresses }: Member,
+): Promise<RunningNode> {
+  const reasons: string[] = [];
+  for (const address of addresses) {
+    try {
+      const node = await reader.readNode(address);
+      if (shortName(node.hostname) !== hostname) reasons.push(`${address} is ${node.hostname}`);
+      else if (hasOwnAddress(node)) return node;
+    } catch (error) {
+      if (!(error instanceof UserError)) throw error;
+      reasons.push(error.message);
+    }
+  }
+  throw new UserError(
+    `${hostname} is in the cluster, but cannot be read (${reasons.join("; ") || "no address"}). ` +
+      `Start it, or also list an address at which it is reachable. ${onlyHint}`,
+  );
+}
+
+type ObjectList = { items: { metadata: Metadata }[] };
+
+/** @see https://github.com/home-operations/tuppr */
+async function findTuppr(kubernetes: KubernetesReader): Promise<Problem[]> {
+  const group = await kubernetes.find<{ preferredVersion: { groupVersion: string } }>(
+    "/apis/tuppr.home-operations.com",
+  );
+  if (!group) return [];
+
+  const repair =
+    "tuppr upgrades this cluster too. Decide which of the two does it from now on: " +
+    "docs/guides/use-with-tuppr.md";
+  const lists = ["TalosUpgrade", "KubernetesUpgrade"].map(async (kind) => {
+    const path = `/apis/${group.preferredVersion.groupVersion}/${kind.toLowerCase()}s`;
+    const { items = [] } = (await kubernetes.find<ObjectList>(path)) ?? {};
+    return items.map(({ metadata }) => ({ path: `${kind} ${metadata.name}`, repair }));
+  });
+  return (await Promise.all(lists)).flat();
+}
+
+async function findCilium(kubernetes: KubernetesReader): Promise<string | undefined> {
+  const selector = encodeURIComponent("owner=helm,status=deployed");
+  const { items } = await kubernetes.get<ObjectList>(`/api/v1/secrets?labelSelector=${selector}`);
+  const release = items.find(({ metadata }) => metadata.labels?.name?.endsWith("cilium"))?.metadata;
+  const isFlux = release?.managedFields?.some(({ manager }) => manager === "helm-controller");
+  return release && !isFlux ? `${release.namespace}/${release.labels?.name}` : undefined;
+}

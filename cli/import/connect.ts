@@ -1,0 +1,71 @@
+/** The read-only requests of an import, made with the user's talosconfig. */
+import { existsSync, readFileSync } from "node:fs";
+import { homedir } from "node:os";
+import { join } from "node:path";
+import type { Credentials } from "../../clients/credentials.ts";
+import { Kubernetes } from "../../clients/kubernetes.ts";
+import type { SystemState } from "../../clients/talos.ts";
+import { Talosctl } from "../../clients/talosctl.ts";
+import { kubernetesCredentials } from "../../config/certificates.ts";
+import { UserError } from "../../config/errors.ts";
+import { secretsOf } from "../../config/import/read.ts";
+import { changesBetween } from "../../config/machine-config.ts";
+import { parseYaml, valueAt } from "../../config/yaml.ts";
+import type { ClusterReader, Member, RunningNode } from "./cluster.ts";
+
+/** @throws {UserError} The talosconfig is missing, or has no client certificate. */
+export function connect(
+  talosconfig = process.env.TALOSCONFIG ?? join(homedir(), ".talos/config"),
+): ClusterReader {
+  const talos = new Talosctl(readCredentials(talosconfig));
+  return {
+    readNode: (address) => readNode(talos, address),
+    etcdMembers: (address) => talos.etcdMembers(address),
+    discoveredMembers: async (address) =>
+      (await talos.get<Partial<Member>>(address, "members")).map(({ spec }) => ({
+        hostname: "",
+        addresses: [],
+        ...spec,
+      })),
+    kubernetes: ({ address, text }) => {
+      const credentials = secretsOf(text).then((bundle) => kubernetesCredentials(bundle));
+      return new Kubernetes(address, () => credentials);
+    },
+  };
+}
+
+function readCredentials(file: string): Credentials {
+  if (!existsSync(file)) throw new UserError(`${file} does not exist. Add --talosconfig <file>`);
+  const content = parseYaml(file, readFileSync(file, "utf8"), { secret: true });
+  const context = String(valueAt(content, "context"));
+  const { ca, crt, key } = (valueAt(content, "contexts", context) ?? {}) as Partial<Credentials>;
+  if (ca && crt && key) return { ca, crt, key };
+  throw new UserError(`The context ${context} in ${file} has no client certificate.`);
+}
+
+async function readNode(talos: Talosctl, address: string): Promise<RunningNode> {
+  const [system] = await talos.systemStates([address]);
+  const { active, persisted, talosVersion, schematicId } = system as SystemState;
+  const [hostname, secureBoot, [platform], [disk], version, extensions] = await Promise.all([
+    talos.hostname(address),
+    talos.usesSecureBoot(address),
+    talos.get<{ platform?: string }>(address, "platformmetadata"),
+    talos.get<{ devPath?: string }>(address, "systemdisk"),
+    talos.call(address, ["version"]),
+    talos.get<{ metadata: { name: string; extraInfo?: string } }>(address, "extensions"),
+  ]);
+  const schematic = extensions.find(({ spec }) => spec.metadata.name === "schematic");
+  return {
+    source: address,
+    address,
+    hostname,
+    text: active,
+    hasStagedConfig: changesBetween(active, persisted).length > 0,
+    arch: /^Server:.*OS\/Arch:\s+linux\/arm64/ms.test(version) ? "arm64" : "amd64",
+    talosVersion,
+    secureBoot,
+    platform: platform?.spec.platform,
+    systemDisk: disk?.spec.devPath,
+    schematic: { id: schematicId, text: schematic?.spec.metadata.extraInfo },
+  };
+}

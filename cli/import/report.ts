@@ -1,0 +1,42 @@
+/** The output of `phoebe import`. */
+import type { Problem } from "../../config/errors.ts";
+import type { Imported } from "../../config/import/stack.ts";
+import { valuesFile } from "../../config/secrets.ts";
+
+/** Says which apps a new stack declares. */
+export function appsNote(name: string, ciliumRelease: string | undefined): Problem {
+  if (!ciliumRelease)
+    return { path: "phoebe:apps", repair: "is empty, so phoebe leaves the CNI and all apps alone" };
+  const repair = `declares ${ciliumRelease} as a bootstrap release, which is left as it runs`;
+  return { path: `stacks/${name}/apps`, repair };
+}
+
+const count = (number: number, noun: string) => `${number} ${noun}${number === 1 ? "" : "s"}`;
+
+/** Formats what was written, what the user should check, and the result of the comparison. */
+export function formatReport(
+  name: string,
+  { stack, values, differences, toDo }: Imported,
+  notes: readonly Problem[],
+): string {
+  const folder = `stacks/${name}`;
+  const details = [
+    ...[...toDo, ...notes].map(({ path, repair }) => `${path}: ${repair}`),
+    ...[...values.keys()].map(
+      (reference) => `${reference}: a secret, kept out of git in ${folder}/${valuesFile}`,
+    ),
+    ...[...differences].map(([hostname, paths]) => `${hostname}: differs in ${paths.join(", ")}`),
+  ];
+  const total = new Set([...differences.values()].flat()).size;
+  const meaning =
+    total === 0
+      ? "the stack reproduces the machine configs"
+      : "pulumi up would change the settings listed above";
+  return [
+    `Wrote Pulumi.${name}.yaml and ${folder}/.`,
+    ...details.map((line) => `  ${line}`),
+    "",
+    `${count((stack.nodes as unknown[]).length, "node")}, ${count(total, "difference")}: ${meaning}`,
+    `Next: phoebe validate --stack ${name}`,
+  ].join("\n");
+}

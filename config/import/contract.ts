@@ -1,0 +1,39 @@
+/** Finds the version contract, which a machine config does not record. */
+import pMap from "p-map";
+import { diffTrees } from "../diff.ts";
+import { contractWithForm, type Form, isPartOf, switchedSettings } from "../forms.ts";
+import { renderDefaults } from "../render.ts";
+import type { Cluster } from "../schema.ts";
+import type { SourceNode } from "./read.ts";
+
+/** Returns the contract whose defaults are closest to a node's config. The newest wins a tie. */
+export async function findContract(
+  cluster: Pick<Cluster, "clusterName" | "endpoint" | "talosVersion" | "kubernetesVersion">,
+  { role, documents, forms }: SourceNode,
+): Promise<string> {
+  const differingPaths = async (talosContract: string) => {
+    const defaults = await renderDefaults({ ...cluster, talosContract, role });
+    const differences = diffTrees(Object.fromEntries(defaults), Object.fromEntries(documents));
+    return differences.map(({ path }) => path.filter(Boolean).join("."));
+  };
+
+  const distanceTo = async (contract: string) => {
+    const switched = switchedSettings(forms, contract, role);
+    const paths = new Set(
+      (await differingPaths(contract)).filter(
+        (path) => !switched.some((name) => isPartOf(name, path)),
+      ),
+    );
+    // A setting in the other form starts from another contract's defaults.
+    for (const name of switched) {
+      const others = await differingPaths(contractWithForm[forms[name] as Form]);
+      for (const path of others) if (isPartOf(name, path)) paths.add(path);
+    }
+    return paths.size + switched.length;
+  };
+
+  const newest = Number(cluster.talosVersion.split(".")[1]);
+  const contracts = Array.from({ length: newest + 1 }, (_, age) => `v1.${newest - age}`);
+  const distances = await pMap(contracts, distanceTo, { concurrency: 2 });
+  return contracts[distances.indexOf(Math.min(...distances))] as string;
+}

@@ -1,0 +1,86 @@
+/** What the user should know or check after an import. */
+import { plainSchematic } from "../../clients/talos.ts";
+import type { Problem } from "../errors.ts";
+import { valueAt } from "../immutable.ts";
+import { kubernetesImagePaths, versionOfImage } from "../kubernetes-images.ts";
+import type { Cluster } from "../schema.ts";
+import { bringsProxy } from "../talos-apps.ts";
+import { installerIn, talosImageOf } from "./images.ts";
+import type { SourceNode } from "./read.ts";
+import { containsSecret } from "./secrets.ts";
+import { endpointOf } from "./stack-values.ts";
+
+/** Returns notes about the nodes. Those with the same note are listed together. */
+export function nodeNotes(
+  cluster: Cluster,
+  nodes: readonly SourceNode[],
+  installerImages: ReadonlyMap<string, string>,
+): Problem[] {
+  const notes = nodes.flatMap((node) =>
+    [
+      ...talosNotes(cluster, node, installerImages.get(node.hostname)),
+      ...kubernetesNotes(cluster, node),
+    ].map((note) => ({ hostname: node.hostname, note })),
+  );
+  return [...Map.groupBy(notes, ({ note }) => note)].map(([repair, same]) => ({
+    path: same.map(({ hostname }) => hostname).join(", "),
+    repair,
+  }));
+}
+
+function* talosNotes(
+  cluster: Cluster,
+  node: SourceNode,
+  declaredImage?: string,
+): Generator<string> {
+  const image = installerIn(node.documents);
+  const { factoryHost, schematicId } = talosImageOf(node);
+  const isCustom = image && !factoryHost && !image.startsWith("ghcr.io/siderolabs/installer:");
+  if (isCustom && schematicId === plainSchematic) {
+    yield `installed from ${image}. Upgrades use Image Factory, so add what that image has to ` +
+      "the schematic";
+  }
+  if (!valueAt(node.documents, ["machine.install", "UnattendedInstallConfig"]))
+    yield "a patch deletes the install section, so installDisk has no effect";
+  else if (image !== declaredImage)
+    yield "pulumi up updates the config's installer image, which does not affect a running node";
+
+  const { talosVersion } = cluster.nodes.find(({ hostname }) => hostname === node.hostname) ?? {};
+  if (talosVersion) {
+    yield `already on Talos ${talosVersion}. To finish the upgrade, raise phoebe:talosVersion ` +
+      "and remove the nodes' own";
+  }
+}
+
+function* kubernetesNotes(cluster: Cluster, { role, documents }: SourceNode): Generator<string> {
+  const endpoint = endpointOf(documents);
+  if (endpoint !== cluster.endpoint) yield `a patch overrides phoebe:endpoint with ${endpoint}`;
+
+  // Patches can only append documents, and configs are compared regardless of document order.
+  const authorizers = [...documents.keys()].filter((id) => id.startsWith("KubeAuthorizerConfig "));
+  const isDefault = authorizers.map((id) => / (node|rbac)$/.test(id));
+  if (isDefault.some((value, index) => value && isDefault[index - 1] === false)) {
+    yield "the patches put your authorizers after node and rbac. To keep the order, delete those " +
+      "two KubeAuthorizerConfigs in one patch, and add them again in a later one";
+  }
+
+  for (const [component, paths] of Object.entries(kubernetesImagePaths)) {
+    if (role === "worker" && component !== "kubelet") continue;
+    if (component === "kube-proxy" && !bringsProxy(documents)) continue;
+    const image = String(valueAt(documents, paths) ?? "Talos's default image");
+    if (versionOfImage(image) !== cluster.kubernetesVersion || image.includes("@"))
+      yield `a patch pins ${component} to ${image}. Remove that before you upgrade Kubernetes`;
+  }
+}
+
+/** Names files that git will track and that hold a secret where no reference is possible. */
+export function plaintextNotes(
+  files: ReadonlyMap<string, string>,
+  secrets: readonly string[],
+): Problem[] {
+  const hasSecret = ([path, text]: [string, string]) =>
+    secrets.some((secret) => secret.length > 3 && text.includes(secret)) ||
+    (path.includes("/schematic") && containsSecret(text));
+  const repair = "may contain a secret in plain text. Review it before you commit it";
+  return [...files].filter(hasSecret).map(([path]) => ({ path, repair }));
+}

@@ -1,0 +1,60 @@
+/** Decides which values may go in a shared layer, where nodes that are added later get them too. */
+import { isDeepStrictEqual } from "node:util";
+
+/** Would override a later node's entry in the stack file. */
+const entryPaths = [
+  /^HostnameConfig(\.hostname)?$/,
+  /^machine\.network\.hostname$/,
+  /^machine\.install(\.disk|$)/,
+  /^UnattendedInstallConfig(\.provisioning\.diskSelector|$)/,
+];
+
+/** Usually describes one machine: its links, disks and labels. */
+const hardwarePaths = [
+  /^machine\.(node(Labels|Annotations|Taints)|disks|systemDiskEncryption|network\.interfaces)/,
+  /^(machine\.install|UnattendedInstall)/,
+  /^(Link|Bond|VLAN|Bridge|Dummy|DHCP|Wireguard|Ethernet|\w*Volume|Swap)/,
+  /^KubeNodeConfig\.(labels|annotations|taints)/,
+];
+
+/** Talos refuses it on a worker, or it would be wrong or useless there. */
+const controlPlanePaths = [
+  /^(Layer2VIP|HCloudVIP|Etcd)/,
+  /^Kube(?!let|Node|Span|Prism|Network|Cluster|CredentialProvider)/,
+  /^cluster\.(?!network|discovery|clusterName|acceptedCAs|externalCloud|controlPlane\.endpoint)/,
+  /^machine\.(controlPlane|pods|features\.kubernetesTalosAPIAccess)/,
+  /node-role\.kubernetes\.io\/(control-plane|master)/,
+];
+
+const matches = (patterns: readonly RegExp[], path: string) =>
+  patterns.some((pattern) => pattern.test(path));
+
+/** Whether a value, or the deletion that `undefined` stands for, must stay in a node's own layer. */
+export const isNodeIdentity = (path: string, value: unknown) =>
+  matches(entryPaths, path) || (path === "HostnameConfig.auto" && value !== undefined);
+
+/** Whether a value that only one node shows should not be assumed for other nodes. */
+export const isHardware = (path: string, value: unknown) =>
+  matches(hardwarePaths, path) || /\b(mac\(|link\.)/.test(JSON.stringify(value ?? ""));
+
+/** Whether a value must be kept from workers, for a cluster that has none to compare with. */
+export const isForControlPlane = (path: string, value: unknown) =>
+  matches(controlPlanePaths, path) || JSON.stringify(value ?? "").includes('"vip":');
+
+/**
+ * Returns the value that all nodes have, or that most nodes of each role have. The others then
+ * override it. A majority is more than half, and at least three.
+ */
+export function commonValue(
+  values: readonly { role: string; value: unknown }[],
+): { value: unknown } | undefined {
+  const [first, ...others] = [...Map.groupBy(values, ({ role }) => role).values()].map((peers) =>
+    peers.find(({ value }) => {
+      const count = peers.filter((peer) => isDeepStrictEqual(peer.value, value)).length;
+      const isMajority = value !== undefined && count > Math.max(2, peers.length / 2);
+      return count === peers.length || isMajority;
+    }),
+  );
+  const agree = others.every((other) => other && isDeepStrictEqual(other.value, first?.value));
+  return agree ? first : undefined;
+}

@@ -1,0 +1,205 @@
+/** Derives the stack file's keys from machine configs, and asks for what they leave open. */
+import { isIP } from "node:net";
+import { normalizeAddress } from "../../clients/address.ts";
+import { Errors, UserError } from "../errors.ts";
+import { defaultForm, settingNames } from "../forms.ts";
+import { valueAt } from "../immutable.ts";
+import { kubernetesImagePaths, versionOfImage } from "../kubernetes-images.ts";
+import type { Documents } from "../machine-config.ts";
+import { controlPlaneTaint, diskExpression } from "../patches.ts";
+import { isOlder, pairProblem } from "../versions.ts";
+import { valueAt as fieldAt } from "../yaml.ts";
+import { mainSchematic, talosImageOf } from "./images.ts";
+import { clusterNameOf, type Source, type SourceNode } from "./read.ts";
+
+/** What the user states, because the machine configs do not. */
+export interface Answers {
+  /** By hostname. */
+  readonly addresses?: ReadonlyMap<string, string>;
+  /** By hostname. */
+  readonly installDisks?: ReadonlyMap<string, string>;
+  readonly talosVersion?: string;
+  readonly kubernetesVersion?: string;
+}
+
+/**
+ * Returns the stack file's keys, except for the contract and the Image Factory.
+ *
+ * @param schematics - Each node's schematic file in the stack's folder, by hostname.
+ * @throws {UserError} Lists everything that is ambiguous, each with the option that settles it.
+ */
+export function stackValuesOf(
+  name: string,
+  source: Source,
+  schematics: ReadonlyMap<string, string>,
+  answers: Answers,
+) {
+  const { nodes, primary } = source;
+  const errors = new Errors();
+  errors.read(() => checkHostnames(nodes, answers));
+  const kubernetesVersion = errors.read(() => kubernetesVersionOf(nodes, answers));
+  const entries = nodes.map((node) => ({
+    hostname: node.hostname,
+    role: node.role,
+    address: errors.read(() => addressOf(node, answers)),
+    installDisk: errors.read(() => installDiskOf(node, answers)),
+    arch: node.arch ?? "amd64",
+    talosVersion: errors.read(() => talosVersionOf(node, kubernetesVersion, answers)) ?? "",
+    platform: talosImageOf(node).platform,
+    secureBoot: talosImageOf(node).secureBoot,
+    schematic: `stacks/${name}/${schematics.get(node.hostname)}`,
+  }));
+  errors.throwIfAny();
+
+  const versions = entries.map((entry) => entry.talosVersion);
+  const talosVersion = versions.reduce((a, b) => (isOlder(b, a) ? b : a));
+  const image = {
+    platform: mostCommon(entries.map(({ platform }) => platform)),
+    secureBoot: entries.every(({ secureBoot }) => secureBoot),
+    schematic: `stacks/${name}/${mainSchematic}`,
+  };
+  return {
+    clusterName: clusterNameOf(source) || name,
+    endpoint: endpointOf(primary.documents),
+    talosVersion,
+    kubernetesVersion: kubernetesVersion as string,
+    nodes: entries.map((entry) =>
+      withoutDefaults(entry, { ...image, talosVersion, arch: "amd64" }),
+    ),
+    // Always explicit, because its default changes with the first worker.
+    allowSchedulingOnControlPlanes: isSchedulable(primary.documents),
+    secrets: `stacks/${name}/talsecret.yaml`,
+    patches: `stacks/${name}/patches`,
+    ...withoutDefaults(image, { platform: "metal", secureBoot: false }),
+  };
+}
+
+const withoutDefaults = (values: object, defaults: Record<string, unknown>): object =>
+  Object.fromEntries(Object.entries(values).filter(([key, value]) => value !== defaults[key]));
+
+const mostCommon = (values: readonly string[]) =>
+  [...Map.groupBy(values, String).values()].sort((a, b) => b.length - a.length)[0]?.[0];
+
+function checkHostnames(nodes: readonly SourceNode[], { addresses, installDisks }: Answers): void {
+  const byHostname = Map.groupBy(nodes, ({ hostname }) => hostname);
+  const duplicates = [...byHostname]
+    .filter(([, same]) => same.length > 1)
+    .map(
+      ([hostname, same]) =>
+        `${same.map(({ source }) => source).join(" and ")} are both ${hostname}. Pass only one.`,
+    );
+  const unknown = [...(addresses?.keys() ?? []), ...(installDisks?.keys() ?? [])]
+    .filter((hostname) => !byHostname.has(hostname))
+    .map((hostname) => `An option names ${hostname}, but the nodes are ${[...byHostname.keys()]}.`);
+  const problems = [...duplicates, ...unknown];
+  if (problems.length > 0) throw new UserError(problems.join("\n"));
+}
+
+/** Returns a config's endpoint as `https://host:port`. */
+export function endpointOf(documents: Documents): string {
+  const endpoint = valueAt(documents, [
+    "KubeClusterConfig.endpoint",
+    "cluster.controlPlane.endpoint",
+  ]);
+  const url = URL.parse(String(endpoint));
+  if (!url) throw new UserError("A machine config has no Kubernetes endpoint.");
+  return `https://${url.hostname}:${url.port || 443}`;
+}
+
+function isSchedulable(documents: Documents): boolean {
+  if (documents.has("KubeNodeConfig"))
+    return fieldAt(documents.get("KubeNodeConfig"), "taints", controlPlaneTaint) === undefined;
+  const paths = ["cluster.allowSchedulingOnControlPlanes", "cluster.allowSchedulingOnMasters"];
+  return valueAt(documents, paths) === true;
+}
+
+function kubernetesVersionOf(nodes: readonly SourceNode[], answers: Answers): string {
+  if (answers.kubernetesVersion) return answers.kubernetesVersion;
+  const paths = [...kubernetesImagePaths["kube-apiserver"], ...kubernetesImagePaths.kubelet];
+  const versions = new Set(
+    nodes
+      .filter(({ role }) => role === "controlplane")
+      .flatMap(({ documents }) => versionOfImage(String(valueAt(documents, paths))) ?? []),
+  );
+  const [version] = versions;
+  if (version && versions.size === 1) return version;
+  const found = version ? `Kubernetes ${[...versions].join(" and ")}` : "no Kubernetes version";
+  throw new UserError(
+    `The control plane's configs name ${found}. Add --kubernetes-version <version>`,
+  );
+}
+
+function talosVersionOf(
+  node: SourceNode,
+  kubernetesVersion: string | undefined,
+  answers: Answers,
+): string {
+  const known = node.talosVersion ?? answers.talosVersion;
+  if (known) return known;
+
+  const fix = "Add --talos-version <version>";
+  const { talosVersion: tag } = talosImageOf(node);
+  if (!tag) throw new UserError(`${node.hostname}: its config names no Talos version. ${fix}`);
+  // An upgrade does not update the installer image in the config.
+  const isStale =
+    (kubernetesVersion && pairProblem(tag, kubernetesVersion)) ||
+    settingNames.some(
+      (name) => node.forms[name] === "document" && defaultForm(name, tag) === "legacy",
+    );
+  if (!isStale) return tag;
+  throw new UserError(
+    `${node.hostname}: its installer is ${tag}, which cannot run its config. ${fix}`,
+  );
+}
+
+function addressOf(node: SourceNode, { addresses }: Answers): string {
+  const { hostname, source, documents } = node;
+  const known = addresses?.get(hostname) ?? node.address;
+  if (known) return normalizeAddress(known);
+  if (node.isNamedAfterFile) {
+    throw new UserError(
+      `${source} has no hostname. If the node is called ${hostname}, add --address ` +
+        `${hostname}=<ip>. Otherwise name the file after the node, or import from the nodes.`,
+    );
+  }
+
+  const links = linksIn(documents);
+  const candidates = links
+    .flatMap((link) => fieldAt(link, "addresses") ?? [])
+    .map((entry) => String(fieldAt(entry, "address") ?? entry).replace(/\/\d+$/, ""))
+    .filter(isIP);
+  const usesDhcp = links.some(
+    (link) => fieldAt(link, "dhcp") || /^DHCP/.test(String(fieldAt(link, "kind"))),
+  );
+  if (candidates[0] && candidates.length === 1 && !usesDhcp) return normalizeAddress(candidates[0]);
+
+  const all = [...candidates, ...(usesDhcp ? ["DHCP"] : [])].join(", ");
+  const found = candidates.length > 0 ? `several addresses (${all})` : "no static address";
+  throw new UserError(`${hostname}: its config has ${found}. Add --address ${hostname}=<ip>`);
+}
+
+/** Returns everything that may configure a link: legacy interfaces, their VLANs, and documents. */
+export function linksIn(documents: Documents): unknown[] {
+  const interfaces = [valueAt(documents, ["machine.network.interfaces"]) ?? []].flat();
+  const vlans = interfaces.flatMap((link) => fieldAt(link, "vlans") ?? []);
+  return [...interfaces, ...vlans, ...documents.values()];
+}
+
+function installDiskOf(
+  { hostname, documents, systemDisk }: SourceNode,
+  { installDisks }: Answers,
+): unknown {
+  const configured = valueAt(documents, [
+    "machine.install.diskSelector",
+    "machine.install.disk",
+    "UnattendedInstallConfig.provisioning.diskSelector.match",
+  ]);
+  const device = /"(\/dev\/[^"]+)"/.exec(String(configured))?.[1];
+  if (device && diskExpression(device) === configured) return device;
+
+  const disk = configured ?? installDisks?.get(hostname) ?? systemDisk;
+  if (disk) return disk;
+  throw new UserError(
+    `${hostname}: its config has no install disk. Add --install-disk ${hostname}=<device>`,
+  );
+}

@@ -1,0 +1,119 @@
+/** Generates machine configs with talosctl, imports them, and checks the resulting stack. */
+import { execFileSync } from "node:child_process";
+import { expect } from "vitest";
+import { stringify } from "yaml";
+import { plainSchematic } from "../../../../clients/talos.ts";
+import { generateSecrets } from "../../../../config/generate.ts";
+import { valueAt } from "../../../../config/immutable.ts";
+import { type FoundConfig, readConfigs } from "../../../../config/import/read.ts";
+import { type ImportOptions, importStack } from "../../../../config/import/stack.ts";
+import { inspectTarget } from "../../../../config/import/target.ts";
+import { writeStack } from "../../../../config/import/write.ts";
+import { readStack, readStackFile } from "../../../../config/load.ts";
+import { changesBetween, documentsIn, placesOf } from "../../../../config/machine-config.ts";
+import { fillConfig } from "../../../../config/render.ts";
+import { parseCluster } from "../../../../config/schema.ts";
+import { project, values } from "../../../project.ts";
+import { generated } from "../../../talosctl.ts";
+
+/** The input of an import. */
+export interface Fixture extends Partial<ImportOptions> {
+  readonly configs: readonly FoundConfig[];
+}
+
+const bundle = await generateSecrets("v1.6");
+
+export const doc = (kind: string, content: object = {}) => ({
+  apiVersion: "v1alpha1",
+  kind,
+  ...content,
+});
+
+export const installer = (repository = "metal-installer", version = "v1.14.1") =>
+  `factory.talos.dev/${repository}/${plainSchematic}:${version}`;
+
+/** Generates the config of a control plane node such as `c1`, or of a worker such as `w2`. */
+export async function nodeConfig(
+  hostname: string,
+  talosContract: string,
+  ...patches: object[]
+): Promise<FoundConfig> {
+  const cluster = parseCluster({ ...values, kubernetesVersion: "v1.36.3", talosContract });
+  const role = hostname.startsWith("c") ? "controlplane" : "worker";
+  const all = [doc("HostnameConfig", { auto: "off", hostname }), ...patches];
+  const text = await generated(
+    cluster,
+    role,
+    all.map((patch) => stringify(patch)),
+    bundle,
+  );
+  return { source: `${hostname}.yaml`, text, address: `10.0.0.1${hostname.slice(1)}` };
+}
+
+export const git = (root: string, ...args: string[]) =>
+  execFileSync("git", args, { cwd: root, encoding: "utf8" });
+
+export function newProject(): string {
+  const root = project();
+  git(root, "init", "--quiet");
+  return root;
+}
+
+/** Imports a fixture as the stack `home`, and writes it. */
+export async function imported(fixture: Fixture, root = newProject()) {
+  const source = await readConfigs(fixture.configs);
+  const target = await inspectTarget(root, "home", source.bundle.cluster.id);
+  const result = await importStack("home", source, { download: async () => undefined, ...fixture });
+  writeStack(root, "home", result, target, result.hasOwnNetwork ? undefined : "kube-system/cilium");
+  return { ...result, root, notes: result.toDo.map(({ path, repair }) => `${path}: ${repair}`) };
+}
+
+export const readImported = (root: string, overrides: object = {}) =>
+  readStack(root, "Pulumi.home.yaml", { ...readStackFile(root, "Pulumi.home.yaml"), ...overrides });
+
+/** Imports a fixture, and checks the written stack: as it is, and after its next changes. */
+export async function expectFaithfulImport(fixture: Fixture) {
+  const result = await imported(fixture);
+  expect([...result.differences]).toEqual([]);
+
+  const stack = await readImported(result.root);
+  for (const [index, node] of stack.nodes.entries()) {
+    const rendered = stack.configs.get(node.hostname) ?? "";
+    const config = await fillConfig(node, rendered, result.bundle, result.values);
+    const changes = placesOf(changesBetween(fixture.configs[index]?.text ?? "", config));
+    expect(changes.filter((path) => !/install(er)?\.image$/.test(path))).toEqual([]);
+  }
+  await expectUpgradeAndGrowth(result.root, stack.configs);
+  return { ...result, declared: stack };
+}
+
+const addedNodes = [
+  { hostname: "new-c", role: "controlplane", address: "10.99.0.1", installDisk: "/dev/vdz" },
+  { hostname: "new-w", role: "worker", address: "10.99.0.2", installDisk: "/dev/vdz" },
+];
+
+/** Raises both versions and adds a node of each role. Reading the stack validates each config. */
+async function expectUpgradeAndGrowth(root: string, before: ReadonlyMap<string, string>) {
+  const { nodes } = parseCluster(readStackFile(root, "Pulumi.home.yaml"));
+  const { configs } = await readImported(root, {
+    talosVersion: "v1.14.9",
+    kubernetesVersion: "v1.37.9",
+    nodes: [...nodes.map(({ talosVersion, ...node }) => node), ...addedNodes],
+  });
+
+  for (const [hostname, config] of configs) {
+    const tags = config.match(/(?<=image: \S+\/(kube[\w-]+|[0-9a-f]{64}):)v[\d.]+/g);
+    expect(new Set(tags), hostname).toEqual(new Set(["v1.14.9", "v1.37.9"]));
+    const changes = placesOf(changesBetween(before.get(hostname) ?? config, config));
+    expect(changes.filter((path) => !path.endsWith(".image"))).toEqual([]);
+  }
+  for (const { hostname } of addedNodes) {
+    const config = configs.get(hostname) ?? "";
+    const setting = (...paths: string[]) => valueAt(documentsIn(config), paths);
+    expect(setting("HostnameConfig.hostname", "machine.network.hostname")).toBe(hostname);
+    expect(setting("machine.install.diskSelector")).toBeUndefined();
+    expect(config).toContain("/dev/vdz");
+    for (const { address } of nodes) expect(config).not.toContain(`${address}/`);
+  }
+  expect(configs.get("new-w")).not.toMatch(/\bvip:|VIPConfig|io\/control-plane|<certs\.\w+\.key/);
+}
