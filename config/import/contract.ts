@@ -1,10 +1,12 @@
 /** Finds the version contract, which a machine config does not record. */
-import pMap from "p-map";
 import { diffTrees } from "../diff.ts";
 import { contractWithForm, type Form, isPartOf, switchedSettings } from "../forms.ts";
 import { renderDefaults } from "../render.ts";
 import type { Cluster } from "../schema.ts";
 import type { SourceNode } from "./read.ts";
+
+/** Defaults accumulate over releases, so the search ends once it is this much worse than its best. */
+const tolerance = 4;
 
 /** Returns the contract whose defaults are closest to a node's config. The newest wins a tie. */
 export async function findContract(
@@ -32,8 +34,12 @@ export async function findContract(
     return paths.size + switched.length;
   };
 
-  const newest = Number(cluster.talosVersion.split(".")[1]);
-  const contracts = Array.from({ length: newest + 1 }, (_, age) => `v1.${newest - age}`);
-  const distances = await pMap(contracts, distanceTo, { concurrency: 2 });
-  return contracts[distances.indexOf(Math.min(...distances))] as string;
+  let best = { contract: "", distance: Number.POSITIVE_INFINITY };
+  for (let minor = Number(cluster.talosVersion.split(".")[1]); minor >= 0; minor--) {
+    const contract = `v1.${minor}`;
+    const distance = await distanceTo(contract);
+    if (distance > best.distance + tolerance) break;
+    if (distance < best.distance) best = { contract, distance };
+  }
+  return best.contract;
 }

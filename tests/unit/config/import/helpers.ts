@@ -1,7 +1,6 @@
 /** Generates machine configs with talosctl, imports them, and checks the resulting stack. */
 import { execFileSync } from "node:child_process";
 import { expect } from "vitest";
-import { stringify } from "yaml";
 import { plainSchematic } from "../../../../clients/talos.ts";
 import { generateSecrets } from "../../../../config/generate.ts";
 import { valueAt } from "../../../../config/immutable.ts";
@@ -44,7 +43,7 @@ export async function nodeConfig(
   const text = await generated(
     cluster,
     role,
-    all.map((patch) => stringify(patch)),
+    all.map((patch) => JSON.stringify(patch)),
     bundle,
   );
   return { source: `${hostname}.yaml`, text, address: `10.0.0.1${hostname.slice(1)}` };

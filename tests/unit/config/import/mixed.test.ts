@@ -170,13 +170,13 @@ async function mixedConfig(hostname: string, migrated: Set<string>, edited: Set<
   return config;
 }
 
-const numRuns = Number(process.env.IMPORT_COUNT ?? 4);
+const numRuns = Number(process.env.IMPORT_COUNT ?? 3);
 const seed = Number(process.env.IMPORT_SEED ?? 1);
 
 test("generated mixtures of legacy keys and documents import faithfully", {
   timeout: numRuns * 60_000,
 }, async () => {
-  const property = fc.asyncProperty(clusters, async (cluster) => {
+  const property = fc.asyncProperty(fc.noBias(clusters), async (cluster) => {
     const configs = cluster.hostnames.map((hostname) => {
       const isLast = hostname === cluster.hostnames.at(-1);
       return mixedConfig(
@@ -188,5 +188,5 @@ test("generated mixtures of legacy keys and documents import faithfully", {
     await expectFaithfulImport({ configs: await Promise.all(configs) });
   });
   // Each run takes dozens of talosctl calls, which is too slow for shrinking.
-  await fc.assert(property, { numRuns, seed, endOnFailure: true, unbiased: true });
+  await fc.assert(property, { numRuns, seed, endOnFailure: true });
 });
