@@ -3,6 +3,7 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { httpFetch } from "../clients/http.ts";
 import { runProgram } from "../clients/process.ts";
+import { checkTools } from "../config/check-tools.ts";
 import { UserError } from "../config/errors.ts";
 import { clusterNameOf, type FoundConfig, readConfigs } from "../config/import/read.ts";
 import { importStack } from "../config/import/stack.ts";
@@ -30,6 +31,7 @@ interface Options {
 
 /** @param sources - Either nodes' addresses, or machine config files and folders. */
 export async function importCluster(sources: string[], options: Options): Promise<number> {
+  await checkTools(["talosctl"]);
   const areFiles = sources.some((path) => existsSync(path) || /\/|\.ya?ml$/.test(path));
   const findings = areFiles
     ? readFiles(sources)

@@ -73,7 +73,7 @@ export function withoutSopsMetadata(text: string): string {
 export function readSecretsFile(root: string, setting: string): { file: string; text: string } {
   const path = resolve(root, setting);
   if (!existsSync(path)) {
-    const repair = `there is no such file. For a new cluster: talosctl gen secrets -o ${setting}. For one that runs: docs/takeover.md. To run a command: { command: [program, argument, …] }`;
+    const repair = `there is no such file. For a new cluster: talosctl gen secrets -o ${setting}. For one that runs: docs/guides/import-a-cluster.md. To run a command: { command: [program, argument, …] }`;
     throw new ConfigError("configuration", [{ path: "secrets", value: setting, repair }]);
   }
   const text = withoutSopsMetadata(readFileSync(path, "utf8"));
