@@ -2,6 +2,7 @@ import { relative } from "node:path";
 import pMap from "p-map";
 import { Talosctl } from "../clients/talosctl.ts";
 import { checkTools } from "../config/check-tools.ts";
+import { locateInRepository } from "../config/git.ts";
 import { readStack, readStackFile, stackFiles } from "../config/load.ts";
 import type { NewStack } from "../config/new-stack.ts";
 import { packageRoot, projectRoot } from "../config/paths.ts";
@@ -9,16 +10,22 @@ import { assertProjectFits } from "../config/project.ts";
 import { readSecretsFile } from "../config/secrets.ts";
 import { isOlder } from "../config/versions.ts";
 import { labUpCommand } from "../lab/shell.ts";
+import type { Integration } from "./ci/definition.ts";
 import { discoverMachines } from "./init/discover.ts";
 import { formatMachine, formatSummary } from "./init/format.ts";
 import { inspectMachine } from "./init/inspect.ts";
 import { askQuestions, type InitOptions } from "./init/questions.ts";
 import { parseStackName, writeNewStack } from "./init/write.ts";
+import { integrate } from "./integrate.ts";
 
 /** `phoebe init`: writes a stack for machines in maintenance mode, without changing them. */
-export async function init(targets: readonly string[], options: InitOptions): Promise<void> {
+export async function init(
+  targets: readonly string[],
+  options: InitOptions & { readonly with?: readonly Integration[] },
+): Promise<void> {
   // Check these before the scan, which takes a while.
   assertProjectFits(projectRoot);
+  if (options.with) locateInRepository(projectRoot);
   if (options.stack) parseStackName(options.stack);
   const secrets = options.secrets && relative(projectRoot, options.secrets);
   if (secrets) readSecretsFile(projectRoot, secrets);
@@ -37,6 +44,7 @@ export async function init(targets: readonly string[], options: InitOptions): Pr
 
   const stack = { ...(await askQuestions(machines, options)), versions, secrets };
   await writeNewStack(stack);
+  if (options.with) await integrate(options.with, { stack: stack.name });
 
   const file = `Pulumi.${stack.name}.yaml`;
   const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));

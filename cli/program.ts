@@ -4,6 +4,7 @@
  */
 import { Option } from "commander";
 import manifest from "../package.json" with { type: "json" };
+import { defineCi, defineIntegrate, integrationsOption } from "./ci/definition.ts";
 import { collectPairs, PhoebeCommand } from "./command.ts";
 import { exitCodeMeanings, exitCodes } from "./exit-codes.ts";
 import { defineLab } from "./lab/definition.ts";
@@ -30,12 +31,14 @@ export function createProgram(): PhoebeCommand {
   defineInit(program);
   defineImport(program);
   defineSecrets(program);
+  defineIntegrate(program);
 
   program.commandsGroup("Check a change:");
   defineValidate(program);
   defineRender(program);
   defineRehearse(program);
   defineLab(program);
+  defineCi(program);
 
   program.commandsGroup("Operate a cluster:");
   defineStatus(program);
@@ -76,6 +79,7 @@ function defineInit(program: PhoebeCommand): void {
     )
     .option("--vip <address>", "an unused IP address for the control plane nodes to share")
     .option("--secrets <file>", "use this secrets file instead of generating one")
+    .addOption(integrationsOption())
     .example("phoebe init 192.168.1.0/24")
     .example("phoebe init 192.168.1.11 --stack home --disk 192.168.1.11=/dev/nvme0n1")
     .runs(async () => (await import("./init.ts")).init);

@@ -1,6 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { appendFileSync, existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { UserError } from "../clients/errors.ts";
 
 /** Whether git confirms that it ignores a path. A tracked file is never ignored. */
 export const isIgnored = (folder: string, path: string): boolean =>
@@ -32,4 +33,17 @@ export function addIgnorePatterns(folder: string, patterns: readonly string[]): 
  */
 export function removeWorktree(root: string, path: string): void {
   spawnSync("git", ["worktree", "remove", "--force", path], { cwd: root });
+}
+
+/**
+ * Returns the repository's top folder, and a folder's path in it: "" or a path that ends in "/".
+ *
+ * @throws {UserError} Outside a git repository.
+ */
+export function locateInRepository(folder: string): { top: string; prefix: string } {
+  const args = ["rev-parse", "--show-toplevel", "--show-prefix"];
+  const { status, stdout } = spawnSync("git", args, { cwd: folder, encoding: "utf8" });
+  if (status !== 0) throw new UserError(`${folder} is not in a git repository. Run git init.`);
+  const [top = "", prefix = ""] = stdout.split("\n");
+  return { top, prefix };
 }

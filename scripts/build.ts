@@ -57,6 +57,6 @@ async function build(): Promise<void> {
   writeFileSync(join(dist, simulatorManifest), JSON.stringify(describeSimulator(), undefined, 2));
 }
 
-// npm also runs `prepare` after it has installed a checkout's dependencies, which needs no build.
+// `npm ci` and `npx phoebe` in a checkout also run `prepare`, but need no build.
 const { npm_command: command = "", npm_config_local_prefix: project } = process.env;
-if (project !== packageRoot || !["ci", "install"].includes(command)) await build();
+if (project !== packageRoot || !["ci", "install", "exec"].includes(command)) await build();

@@ -1,4 +1,5 @@
-# NOT RUN YET. Each night three machines with the official Talos images live a cluster's life in QEMU.
+# Runs the acceptance test every night, on three QEMU machines with the official Talos images.
+# This workflow has not run on GitHub yet.
 name: Acceptance
 on:
   schedule:
@@ -21,7 +22,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     env:
-      # Pulumi asks GitHub's API for the Talos plugin, which answers few questions that are nobody's.
+      # Pulumi downloads the Talos plugin from GitHub's API, which limits anonymous requests.
       GITHUB_TOKEN: ${{ github.token }}
     steps:
       - uses: actions/checkout@1af3b93b6815bc44a9784bd300feb67ff0d1eeb3 # v6.0.0
@@ -32,35 +33,27 @@ jobs:
           node-version: 24
           cache: npm
       - run: npm ci
-      - name: Pulumi, of the version in package.json
+      - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
+      - run: npx --no -- phoebe ci tools /tmp/tools >> "$GITHUB_PATH"
+      - name: Read the declared Talos version
         run: |
-          npx pulumi version
-          echo "$HOME/.pulumi/versions/$(node -p 'require("pulumi/package.json").version')/bin" >> "$GITHUB_PATH"
-      - name: Check that the runner has Helm
-        run: helm version
-      - name: talosctl, of the Talos that is declared
-        run: |
-          version=$(sed -n 's/^ *phoebe:talosVersion: *//p' Pulumi.lab.yaml)
-          echo "TALOS=$version" >> "$GITHUB_ENV"
-          mkdir "$RUNNER_TEMP/bin" && cd "$RUNNER_TEMP/bin"
-          curl -fsSL --remote-name-all "https://github.com/siderolabs/talos/releases/download/$version/"{talosctl-linux-amd64,sha256sum.txt}
-          sha256sum --check --ignore-missing sha256sum.txt
-          mv talosctl-linux-amd64 talosctl && chmod +x talosctl
-          echo "$PWD" >> "$GITHUB_PATH"
-      - name: Three machines in maintenance mode, with the first release of that minor version
+          sed -n 's/^ *phoebe:talosVersion: */TALOS=/p' Pulumi.lab.yaml >> "$GITHUB_ENV"
+      - name: Start three machines in maintenance mode, with the first release of that minor version
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends qemu-system-x86 qemu-utils ovmf
           cd "$RUNNER_TEMP"
-          # It writes machine configs to this folder, which nobody uses.
-          sudo --preserve-env=HOME "$(command -v talosctl)" cluster create qemu --presets iso,maintenance --talos-version "${TALOS%.*}.0" \
-            --controlplanes 3 --workers 0 --memory-controlplanes 3.5GiB --disks virtio:12GiB --talosconfig-destination "$RUNNER_TEMP/talosconfig"
-      - name: A cluster's life
+          # talosctl writes machine configs to this folder. They are not used.
+          sudo --preserve-env=HOME "$(command -v talosctl)" cluster create qemu \
+            --presets iso,maintenance --talos-version "${TALOS%.*}.0" \
+            --controlplanes 3 --workers 0 --memory-controlplanes 3.5GiB --disks virtio:12GiB \
+            --talosconfig-destination "$RUNNER_TEMP/talosconfig"
+      - name: Run the acceptance test
         run: |
           options=(--set "talosVersion=${TALOS%.*}.0")
           [ "$TALOS" = "${TALOS%.*}.0" ] || options+=(--to-talos "$TALOS")
           npm run acceptance -- 10.5.0.2 10.5.0.3 10.5.0.4 "${options[@]}"
-      - name: What Pulumi and the machines said
+      - name: Show the logs
         if: ${{ failure() }}
         run: |
           tail --lines 200 .acceptance/*/*.log

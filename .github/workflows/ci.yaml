@@ -30,20 +30,21 @@ jobs:
       # Pulumi, talosctl, etcd and Kubernetes, which are a gigabyte to download.
       - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
-          path: .lab/tools
-          key: tools-${{ runner.arch }}-${{ hashFiles('lab/tools/**/go.sum') }}
+          path: ~/.cache/phoebe/tools
+          key: tools-${{ runner.arch }}-${{ hashFiles('lab/tools/**') }}
       - run: npm ci
-      # With it `npm test` compares what the lab's plugin and the SDK are made from.
-      - name: The official schema of the Talos package
+      - uses: pulumi/actions@8e5e406f4007fca908480587cb9893c07090f58d # v7.0.0
+      # `npm test` compares it with sdks/talos.schema.json.
+      - name: Get the official schema of the Talos package
         env:
           GITHUB_TOKEN: ${{ github.token }}
         run: |
-          of() { node -p "require('./sdks/talos/package.json').pulumi.$1"; }
-          npx pulumi plugin install resource talos "$(of version)" --server "$(of server)"
-          npx pulumi package get-schema "talos@$(of version)" > "$RUNNER_TEMP/talos.json"
+          plugin() { node -p "require('./sdks/talos/package.json').pulumi.$1"; }
+          pulumi plugin install resource talos "$(plugin version)" --server "$(plugin server)"
+          pulumi package get-schema "talos@$(plugin version)" > "$RUNNER_TEMP/talos.json"
           echo "TALOS_SCHEMA=$RUNNER_TEMP/talos.json" >> "$GITHUB_ENV"
       - run: npm test
-      # The machines are simulated; the plugins are those that owners run.
+      # The machines are simulated, and the Pulumi plugins are the official ones.
       - run: npm run test:e2e
         env:
           GITHUB_TOKEN: ${{ github.token }}

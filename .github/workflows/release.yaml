@@ -1,4 +1,5 @@
-# NOT RUN YET. Each new version in package.json becomes a tag and a release, once CI has passed.
+# Releases each new version in package.json once CI has passed, with the npm package and the lab's
+# machine simulator. This workflow has not run on GitHub yet.
 name: Release
 on:
   workflow_run:
@@ -10,9 +11,11 @@ permissions: {}
 
 jobs:
   release:
-    if: ${{ github.event.workflow_run.conclusion == 'success' && github.event.workflow_run.event == 'push' && !github.event.repository.fork }}
+    if: >-
+      github.event.workflow_run.conclusion == 'success' &&
+      github.event.workflow_run.event == 'push' && !github.event.repository.fork
     runs-on: ubuntu-24.04
-    timeout-minutes: 10
+    timeout-minutes: 30
     permissions:
       contents: write
     steps:
@@ -20,12 +23,35 @@ jobs:
         with:
           ref: ${{ github.event.workflow_run.head_sha }}
           persist-credentials: false
-      - name: A tag and a release, unless that version has them
+      # A release is built without caches, which other workflows can write.
+      - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
+        with: { node-version: 24, package-manager-cache: false }
+      - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
+        with: { go-version-file: lab/machines/go.mod, cache: false }
+      - name: Check whether the version is new
+        env:
+          GITHUB_TOKEN: ${{ github.token }}
+        run: |
+          tag=v$(jq --raw-output .version package.json)
+          gh release view "$tag" || echo "TAG=$tag" >> "$GITHUB_ENV"
+      - name: Build the simulator, then the package, which pins its checksums
+        if: env.TAG
+        run: |
+          export RELEASE_DIR=$RUNNER_TEMP/release
+          export RELEASE_URL=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$TAG
+          for arch in amd64 arm64; do
+            CGO_ENABLED=0 GOARCH=$arch go -C lab/machines build -trimpath -ldflags "-s -w" \
+              -o "$RELEASE_DIR/machines-linux-$arch" .
+          done
+          npm ci --ignore-scripts
+          npm pack --pack-destination "$RELEASE_DIR"
+          cd "$RELEASE_DIR" && sha256sum machines-* phoebe-*.tgz > SHA256SUMS
+      - name: Publish
+        if: env.TAG
         env:
           GITHUB_TOKEN: ${{ github.token }}
           COMMIT: ${{ github.event.workflow_run.head_sha }}
         run: |
-          version=$(jq --raw-output .version package.json)
-          gh release view "v$version" && exit
-          awk -v heading="## $version" '/^## / { on = ($0 == heading); next } on' CHANGELOG.md > "$RUNNER_TEMP/notes.md"
-          gh release create "v$version" --target "$COMMIT" --title "v$version" --notes-file "$RUNNER_TEMP/notes.md"
+          awk -v heading="## ${TAG#v}" '/^## / { on = ($0 == heading); next } on' CHANGELOG.md |
+            gh release create "$TAG" "$RUNNER_TEMP"/release/* \
+              --target "$COMMIT" --title "$TAG" --notes-file -

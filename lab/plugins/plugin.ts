@@ -103,7 +103,7 @@ export const randomId = (prefix: string) => `${prefix}${randomBytes(4).toString(
 
 const cancellation = new AbortController();
 /** Aborted when the engine cancels the run. */
-export const { signal } = cancellation;
+export const signal: AbortSignal = cancellation.signal;
 
 /** Serves a plugin until the engine exits. */
 export function serve(plugin: Plugin): void {

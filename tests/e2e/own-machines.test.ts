@@ -45,7 +45,6 @@ test("a cluster waits for the machines that the same program creates", async () 
     const subnets = "cluster: { network: { serviceSubnets: [10.200.0.0/16] } }\n";
     lab.write("patches/global/subnets.yaml", subnets);
     const output = await lab.fails();
-    console.log(output);
     const diagnostics = output.slice(output.indexOf("\nDiagnostics:"));
     expect(diagnostics.match(/Refused/g), output).toHaveLength(1);
     expect(output).not.toMatch(/deleted|\.ts:\d+/);

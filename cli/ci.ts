@@ -1,0 +1,121 @@
+/** `phoebe ci`: the steps of a pull request pipeline. They exchange files in a results folder. */
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { execa } from "execa";
+import pMap from "p-map";
+import semver from "semver";
+import { UserError } from "../clients/errors.ts";
+import { locateInRepository } from "../config/git.ts";
+import { readStackFile, stackFiles } from "../config/load.ts";
+import { packageScript, projectRoot } from "../config/paths.ts";
+import { downloadInto } from "../lab/download.ts";
+import { helmCli, sops, talosctl } from "../lab/tools.ts";
+import { formatComment, postComment, type ResultFile, sections } from "./ci/comment.ts";
+import type { StackOptions } from "./command.ts";
+import { exitCodes } from "./exit-codes.ts";
+
+/**
+ * Returns the newest Talos version of any stack or node in a project.
+ *
+ * @throws {UserError} If one is invalid. In a URL, "../" would select another repository.
+ */
+export function newestTalosVersion(root: string): string | undefined {
+  const versions = [...stackFiles(root).values()].flatMap((file) => {
+    const { talosVersion, nodes } = readStackFile(root, file);
+    const ofNodes = Array.isArray(nodes) ? nodes.map((node) => node?.talosVersion) : [];
+    const declared = [talosVersion, ...ofNodes].filter((version) => typeof version === "string");
+    const invalid = declared.find((version) => version !== `v${semver.valid(version)}`);
+    if (invalid !== undefined)
+      throw new UserError(`${file}: talosVersion "${invalid}" is not a version like v1.14.1.`);
+    return declared;
+  });
+  return semver.rsort(versions)[0];
+}
+
+/** Downloads the tools. It bypasses the cache, which an untrusted job could have filled. */
+export async function installTools(folder: string): Promise<void> {
+  if (process.platform !== "linux") throw new UserError("phoebe ci tools needs Linux.");
+  const tools = [talosctl(newestTalosVersion(projectRoot)), helmCli(), sops()];
+  mkdirSync(folder, { recursive: true });
+  await pMap(
+    tools.flatMap(({ downloads }) => downloads),
+    (file) => downloadInto(folder, file),
+  );
+  console.log(resolve(folder));
+}
+
+/** Runs the checks that need no credentials, and stops at the first that fails. */
+export async function check(
+  results: string,
+  { base, rehearse }: { base: string; rehearse?: string },
+): Promise<number> {
+  const checks: [ResultFile, string[]][] = [
+    ["validation.txt", ["validate"]],
+    ["rendered.diff", ["render", "--diff", base]],
+  ];
+  if (rehearse)
+    checks.push(["rehearsal.txt", ["rehearse", "--stack", rehearse, "--no-data", "--from", base]]);
+
+  for (const [file] of checks) rmSync(join(results, file), { force: true });
+  for (const [file, args] of checks) {
+    const passed = await record(results, file, process.execPath, [
+      packageScript("cli/main.ts"),
+      ...args,
+    ]);
+    if (!passed) return exitCodes.error;
+  }
+  return exitCodes.success;
+}
+
+/** Runs `pulumi preview`. A pull request can edit the secrets command, so none runs by default. */
+export async function preview(results: string, { stack }: StackOptions): Promise<number> {
+  const env = {
+    PHOEBE_PLAN_FILE: resolve(results, "plan.json"),
+    PHOEBE_ALLOWED_SECRETS_COMMAND: process.env.PHOEBE_ALLOWED_SECRETS_COMMAND || "[]",
+  };
+  rmSync(env.PHOEBE_PLAN_FILE, { force: true });
+  const args = ["preview", "--diff", "--non-interactive", "--color=never"];
+  if (stack) args.push(`--stack=${stack}`);
+  const passed = await record(results, "preview.txt", "pulumi", args, env);
+  return passed ? exitCodes.success : exitCodes.error;
+}
+
+/** Runs a program, shows its output and saves it as a result. Returns whether it succeeded. */
+async function record(
+  results: string,
+  file: ResultFile,
+  program: string,
+  args: readonly string[],
+  env: Record<string, string> = {},
+): Promise<boolean> {
+  mkdirSync(results, { recursive: true });
+  const child = execa(program, args, {
+    cwd: projectRoot,
+    env,
+    all: true,
+    reject: false,
+    stdin: "ignore",
+  });
+  child.all.pipe(process.stdout, { end: false });
+  const { all, failed, code } = await child;
+  if (code === "ENOENT") throw new UserError(`${program} is not installed, or not on the PATH.`);
+  writeFileSync(join(results, file), `${all}\n`);
+  return !failed;
+}
+
+/** Prints the results as Markdown, or posts them on a GitHub pull request. */
+export async function comment(results: string, options: { pullRequest?: string }): Promise<void> {
+  const { GITHUB_REPOSITORY: repository, GITHUB_RUN_ID: run, GITHUB_TOKEN: token } = process.env;
+  const { GITHUB_SERVER_URL: server, GITHUB_API_URL: api = "https://api.github.com" } = process.env;
+  const contents = sections
+    .filter(({ file }) => existsSync(join(results, file)))
+    .map(({ file }) => [file, readFileSync(join(results, file), "utf8")]);
+  const runUrl = run && `${server}/${repository}/actions/runs/${run}`;
+  const text = formatComment(Object.fromEntries(contents), runUrl);
+  if (!options.pullRequest) return console.log(text);
+
+  if (!repository || !token)
+    throw new UserError("--pull-request needs the variables GITHUB_REPOSITORY and GITHUB_TOKEN.");
+  const pull = { repositoryUrl: `${api}/repos/${repository}`, number: options.pullRequest, token };
+  await postComment(pull, locateInRepository(projectRoot).prefix, text);
+}

@@ -1,0 +1,67 @@
+/** `phoebe ci` and `phoebe integrate`, with their options and help. */
+import { Argument, Option } from "commander";
+import type { PhoebeCommand } from "../command.ts";
+
+const integrations = ["github", "renovate", "mise"] as const;
+
+/** A tool for which phoebe can write configuration. */
+export type Integration = (typeof integrations)[number];
+
+/** The option by which `phoebe init` also runs `phoebe integrate`. */
+export const integrationsOption = () =>
+  new Option("--with <tools...>", "also configure these, as phoebe integrate does").choices(
+    integrations,
+  );
+
+/** Adds `integrate` to the program. */
+export function defineIntegrate(program: PhoebeCommand): void {
+  program
+    .command("integrate")
+    .summary("write a GitHub workflow, Renovate rules or mise pins")
+    .description(
+      "Writes a pull request workflow (github), update rules for Talos, Kubernetes and charts " +
+        "(renovate), or tool versions (mise). It never changes an existing file.",
+    )
+    .addArgument(new Argument("<tools...>", "what to configure").choices(integrations))
+    .stackOption("the stack that the workflow rehearses (default: the first)")
+    .example("phoebe integrate github renovate mise")
+    .runs(async () => (await import("../integrate.ts")).integrate);
+}
+
+const load = () => import("../ci.ts");
+const results = ["<results>", "the folder of result files"] as const;
+
+/** Adds `ci` and its subcommands to the program. */
+export function defineCi(program: PhoebeCommand): void {
+  const ci = program
+    .command("ci")
+    .summary("check a pull request in any CI system")
+    .description("Runs the steps of a pull request pipeline. None of them changes the cluster.")
+    .helpCommand(false)
+    .example("phoebe ci check /tmp/results --base main");
+
+  ci.command("tools")
+    .description("download and verify talosctl, Helm and SOPS, and print their folder")
+    .argument("<folder>", "where to put them")
+    .example("phoebe ci tools /tmp/tools")
+    .runs(async () => (await load()).installTools);
+  ci.command("check")
+    .description("validate the stacks and compare their machine configs, without credentials")
+    .argument(...results)
+    .requiredOption("--base <commit>", "the commit that the pull request is based on")
+    .option("--rehearse <stack>", "also rehearse this stack's change in a lab")
+    .example("phoebe ci check /tmp/results --base main --rehearse home")
+    .runs(async () => (await load()).check);
+  ci.command("preview")
+    .description("run pulumi preview, which needs the state and the cluster's secrets")
+    .argument(...results)
+    .stackOption()
+    .example("phoebe ci preview /tmp/results --stack home")
+    .runs(async () => (await load()).preview);
+  ci.command("comment")
+    .description("print the results as Markdown")
+    .argument(...results)
+    .option("--pull-request <number>", "post them on GitHub instead, using GITHUB_TOKEN")
+    .example("phoebe ci comment /tmp/results")
+    .runs(async () => (await load()).comment);
+}

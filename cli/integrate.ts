@@ -1,0 +1,97 @@
+/** `phoebe integrate`. The templates are the workflow and Renovate rules of phoebe's repository. */
+import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join, relative } from "node:path";
+import { parseDocument } from "yaml";
+import { UserError } from "../clients/errors.ts";
+import { locateInRepository } from "../config/git.ts";
+import { readStackFile, stackFiles } from "../config/load.ts";
+import { packageRoot, projectRoot } from "../config/paths.ts";
+import { helmCli, pulumi, talosctl } from "../lab/tools.ts";
+import type { Integration } from "./ci/definition.ts";
+import { newestTalosVersion } from "./ci.ts";
+import type { StackOptions } from "./command.ts";
+
+interface GeneratedFile {
+  /** Absolute. */
+  readonly path: string;
+  readonly text: string;
+  /** What the user has to do for the file to take effect. */
+  readonly nextStep?: string;
+}
+
+const generators: Record<Integration, (stack: string) => GeneratedFile> = {
+  github: generateWorkflow,
+  renovate: generateRenovateRules,
+  mise: generateMisePins,
+};
+
+/** Writes each tool's configuration, unless its file exists. */
+export async function integrate(
+  tools: readonly Integration[],
+  options: StackOptions,
+): Promise<void> {
+  const stack = options.stack ?? [...stackFiles(projectRoot).keys()][0];
+  if (!stack) throw new UserError("Create a stack first, with phoebe init or phoebe import.");
+  // Fails for a mistyped name.
+  readStackFile(projectRoot, `Pulumi.${stack}.yaml`);
+
+  for (const { path, text, nextStep } of tools.map((tool) => generators[tool](stack))) {
+    if (existsSync(path)) {
+      console.log(`Kept ${relative("", path)}. Move it away to generate it again.`);
+      continue;
+    }
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, text);
+    console.log(`Wrote ${relative("", path)}${nextStep ? `. ${nextStep}` : ""}`);
+  }
+}
+
+const readTemplate = (path: string) => readFileSync(join(packageRoot, path), "utf8");
+
+function generateWorkflow(stack: string): GeneratedFile {
+  const { top, prefix } = locateInRepository(projectRoot);
+  const name = ["phoebe", ...prefix.split("/").filter(Boolean)].join("-");
+  const file = `.github/workflows/${name}.yaml`;
+
+  const workflow = parseDocument(readTemplate(".github/workflows/preview.yaml"));
+  workflow.set("name", name);
+  workflow.setIn(["env", "STACK"], stack);
+  if (prefix) {
+    workflow.set("on", workflow.createNode({ pull_request: { paths: [`${prefix}**`, file] } }));
+    workflow.setIn(["defaults", "run", "working-directory"], prefix);
+  }
+  return { path: join(top, file), text: workflow.toString({ lineWidth: 0 }) };
+}
+
+/** A repository that already uses Renovate gets a preset, so that its own file stays unchanged. */
+function generateRenovateRules(): GeneratedFile {
+  const { top, prefix } = locateInRepository(projectRoot);
+  const template = JSON.parse(readTemplate(".github/renovate.json"));
+  const isForUsers = (rule: { description: string }) => !rule.description.startsWith("Lab:");
+  const rules = {
+    $schema: template.$schema,
+    customManagers: template.customManagers.filter(isForUsers),
+    packageRules: template.packageRules.filter(isForUsers),
+  };
+  const text = `${JSON.stringify(rules, undefined, 2)}\n`;
+
+  const [existing] = globSync(["{.,.github,.gitlab}/renovate.json*", ".renovaterc*"], { cwd: top });
+  if (!existing || readFileSync(join(top, existing), "utf8") === text)
+    return { path: join(top, existing ?? "renovate.json"), text };
+  const preset = `local>OWNER/REPOSITORY${prefix ? `//${prefix}` : ":"}renovate-preset`;
+  const nextStep = `Add "${preset}" to "extends" in ${existing}.`;
+  return { path: join(projectRoot, "renovate-preset.json"), text, nextStep };
+}
+
+function generateMisePins(): GeneratedFile {
+  const versions = {
+    node: process.version,
+    pulumi: pulumi().version,
+    talosctl: talosctl(newestTalosVersion(projectRoot)).version,
+    helm: helmCli().version,
+  };
+  const pins = Object.entries(versions).map(([tool, version]) => `${tool} = "${version.slice(1)}"`);
+  const lines = ["[tools]", ...pins, "", "[env]", '_.path = ["./node_modules/.bin"]', ""];
+  const nextStep = "Run mise trust and mise install.";
+  return { path: join(projectRoot, "mise.toml"), text: lines.join("\n"), nextStep };
+}
