@@ -1,4 +1,4 @@
-# yaml-language-server: $schema=./phoebe.schema.json
+# yaml-language-server: $schema=./schemas/phoebe.schema.json
 config:
   phoebe:clusterName: homelab
   # A virtual IP, defined in stacks/homelab/patches/controller/vip.yaml.

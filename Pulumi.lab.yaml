@@ -1,4 +1,4 @@
-# yaml-language-server: $schema=./phoebe.schema.json
+# yaml-language-server: $schema=./schemas/phoebe.schema.json
 config:
   phoebe:clusterName: lab
   # A virtual IP, defined in stacks/lab/patches/controller/vip.yaml.

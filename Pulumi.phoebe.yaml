@@ -1,4 +1,4 @@
-# yaml-language-server: $schema=./phoebe.schema.json
+# yaml-language-server: $schema=./schemas/phoebe.schema.json
 config:
   phoebe:clusterName: phoebe
   # A LoadBalancer Service, which needs Cilium and a route on your router. See

@@ -84,7 +84,7 @@ export function schemaComment(
 ): string {
   // Some package managers link the package from a path that includes its version.
   const linked = join(root, "node_modules/phoebe/dist");
-  const path = join(existsSync(linked) ? linked : packageRoot, `${schema}.schema.json`);
+  const path = join(existsSync(linked) ? linked : packageRoot, `schemas/${schema}.schema.json`);
   return `# yaml-language-server: $schema=${relative(dirname(join(root, file)), path)}\n`;
 }
 

@@ -17,7 +17,9 @@ export function runSecretsCommand(root: string, command: readonly string[]): str
 
   const allowed = process.env[allowedVariable];
   if (allowed !== undefined && !isDeepStrictEqual(parseYaml(allowedVariable, allowed), command))
-    throw failure(`was not run, because it differs from ${allowedVariable}. See docs/preview.md`);
+    throw failure(
+      `was not run, because it differs from ${allowedVariable}. See docs/guides/preview-in-pull-requests.md`,
+    );
 
   const [program = "", ...args] = command;
   try {

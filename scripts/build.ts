@@ -16,7 +16,7 @@ const dist = join(packageRoot, "dist");
 
 /** Files that are read at run time. They keep their paths. */
 const assets = [
-  "*.schema.json",
+  "schemas",
   "config/*.mjs",
   "lab/{charts,tools,go.work.sum}",
   // `phoebe init` takes its templates and default versions from these.

@@ -9,9 +9,9 @@ const release = {
   title: "A Helm release",
 };
 for (const [file, schema] of Object.entries({
-  "phoebe.schema.json": stackFileSchema("phoebe"),
-  "flux.schema.json": z.toJSONSchema(fluxFileSchema, { io: "input", target: "draft-7" }),
-  "release.schema.json": release,
+  "schemas/phoebe.schema.json": stackFileSchema("phoebe"),
+  "schemas/flux.schema.json": z.toJSONSchema(fluxFileSchema, { io: "input", target: "draft-7" }),
+  "schemas/release.schema.json": release,
 })) {
   writeFileSync(file, `${JSON.stringify(schema, null, 2)}\n`);
 }

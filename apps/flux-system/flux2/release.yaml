@@ -1,4 +1,4 @@
-# yaml-language-server: $schema=../../../release.schema.json
+# yaml-language-server: $schema=../../../schemas/release.schema.json
 chart: flux2
 version: 2.18.3
 repository: oci://ghcr.io/fluxcd-community/charts

@@ -1,4 +1,4 @@
-# yaml-language-server: $schema=../../../release.schema.json
+# yaml-language-server: $schema=../../../schemas/release.schema.json
 chart: cilium
 version: 1.20.1
 repository: https://helm.cilium.io

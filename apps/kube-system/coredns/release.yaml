@@ -1,4 +1,4 @@
-# yaml-language-server: $schema=../../../release.schema.json
+# yaml-language-server: $schema=../../../schemas/release.schema.json
 chart: coredns
 version: 1.47.0
 repository: oci://ghcr.io/coredns/charts

@@ -110,11 +110,11 @@ test("a Talos that is newer than this program is warned of, and not refused", ()
 });
 
 test("the committed JSON Schemas are up to date: npm run generate:schema", () => {
-  expect(JSON.parse(readFileSync("phoebe.schema.json", "utf8"))).toEqual(
+  expect(JSON.parse(readFileSync("schemas/phoebe.schema.json", "utf8"))).toEqual(
     JSON.parse(JSON.stringify(stackFileSchema("phoebe"))),
   );
   for (const [name, schema] of Object.entries({ release: releaseSchema, flux: fluxFileSchema })) {
-    expect(JSON.parse(readFileSync(`${name}.schema.json`, "utf8"))).toMatchObject(
+    expect(JSON.parse(readFileSync(`schemas/${name}.schema.json`, "utf8"))).toMatchObject(
       z.toJSONSchema(schema, { io: "input", target: "draft-7" }),
     );
   }
