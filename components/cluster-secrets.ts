@@ -12,9 +12,9 @@ export interface ClusterSecretsArgs {
 /** Talos API client credentials. */
 export class ClusterSecrets extends Component {
   /** For the stack's resources and steps. They change only with the CA. */
-  readonly stack: pulumi.Output<Credentials>;
+  readonly forStack: pulumi.Output<Credentials>;
   /** For users. They are renewed twice a year. */
-  readonly people: pulumi.Output<Credentials>;
+  readonly forUsers: pulumi.Output<Credentials>;
 
   constructor(
     name: string,
@@ -22,8 +22,8 @@ export class ClusterSecrets extends Component {
     opts?: pulumi.ComponentResourceOptions,
   ) {
     super("ClusterSecrets", name, opts);
-    this.stack = pulumi.secret(talosCredentials(bundle));
-    this.people = pulumi.secret(peoplesCredentials(bundle));
+    this.forStack = pulumi.secret(talosCredentials(bundle));
+    this.forUsers = pulumi.secret(peoplesCredentials(bundle));
     this.registerOutputs({ clusterId: bundle.cluster.id });
   }
 }

@@ -25,17 +25,17 @@ export interface KubeconfigArgs {
 /** Kubeconfigs with an administrator's certificate, which the provider renews before it expires. */
 export class Kubeconfig extends Component {
   /** For users. It names the cluster's endpoint. */
-  readonly people: pulumi.Output<string>;
+  readonly forUsers: pulumi.Output<string>;
   /** For the stack. It names a node, because the endpoint may depend on the CNI. */
-  readonly stack: pulumi.Output<string>;
+  readonly forStack: pulumi.Output<string>;
 
   constructor(name: string, args: KubeconfigArgs, opts?: pulumi.ComponentResourceOptions) {
     super("Kubeconfig", name, opts);
     const credentials = pulumi.secret(this.#issueCredentials(name, args));
     const forServer = (server: string) =>
       credentials.apply((issued) => kubeconfigFor(args.clusterName, server, issued));
-    this.people = forServer(args.endpoint);
-    this.stack = forServer(apiServerUrl(args.apiServer));
+    this.forUsers = forServer(args.endpoint);
+    this.forStack = forServer(apiServerUrl(args.apiServer));
     this.registerOutputs();
   }
 

@@ -90,10 +90,10 @@ class ClusterGraph {
 
     const steps = new StepGraph(name, {
       ...args,
-      credentials: this.#secrets.stack,
+      credentials: this.#secrets.forStack,
       prerequisites: this.#createSchematics(),
     });
-    this.kubeconfig = this.#createCluster(steps).people;
+    this.kubeconfig = this.#createCluster(steps).forUsers;
     this.talosconfig = this.#createTalosconfig();
     this.etcdSnapshot = steps.finished.apply(
       () => snapshotsIn(backupDir, clusterName).newest()?.path ?? "",
@@ -132,7 +132,7 @@ class ClusterGraph {
       {
         stack,
         clusterId: stack.bundle.cluster.id,
-        kubeconfig: kubeconfig.stack,
+        kubeconfig: kubeconfig.forStack,
         observed: apps,
         nodeSteps,
       },
@@ -164,7 +164,7 @@ class ClusterGraph {
       {
         clusterName: declared.cluster.name,
         endpoint: stack.endpoint,
-        credentials: this.#secrets.stack,
+        credentials: this.#secrets.forStack,
         node,
         apiServer,
         previewCredentials: isLivePreview ? () => kubernetesCredentials(stack.bundle) : undefined,
@@ -176,7 +176,7 @@ class ClusterGraph {
   #createTalosconfig(): pulumi.Output<string> {
     const { clusterName, nodes } = this.#args.stack;
     const addressesOf = (some: readonly NodeRef[]) => some.map(({ address }) => address);
-    return this.#secrets.people.apply((credentials) =>
+    return this.#secrets.forUsers.apply((credentials) =>
       talosconfigFor(
         clusterName,
         addressesOf(nodes.filter(isControlPlane)),
