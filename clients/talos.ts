@@ -80,7 +80,7 @@ export interface EtcdStatus {
 export interface ExistingInstallation {
   readonly talosVersion: string;
   readonly disk: string;
-  /** The EPHEMERAL partition, which holds etcd's data and local volumes. */
+  /** The EPHEMERAL or ETCD partition, which hold local volumes and etcd's data. */
   readonly dataPartition?: string;
   /** False if the installation was interrupted before the boot partition was formatted. */
   readonly bootable: boolean;

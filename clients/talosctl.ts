@@ -333,7 +333,7 @@ export class Talosctl implements TalosClient {
     return {
       talosVersion: required(version?.spec.version, "Talos version"),
       disk: required(labelled("META", "BOOT", "EFI")[0]?.spec.parent, "system disk"),
-      dataPartition: labelled("EPHEMERAL")[0]?.metadata.id,
+      dataPartition: labelled("EPHEMERAL", "ETCD")[0]?.metadata.id,
       bootable: labelled("BOOT", "EFI").every(({ spec }) => spec.name),
     };
   }

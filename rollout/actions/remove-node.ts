@@ -74,7 +74,8 @@ async function locate(context: Context, { hostname, address: given }: Removal): 
   const address = given ?? (object && internalAddressesOf(object)[0]) ?? member?.address;
   if (!address) {
     throw new RolloutError(
-      `Neither etcd nor Kubernetes knows a node ${hostname}. To reset a machine anyway, add --address <ip>.`,
+      `Neither etcd nor Kubernetes knows a node ${hostname}. ` +
+        "To reset a machine anyway, add --address <ip>.",
     );
   }
   return { hostname, address: normalizeAddress(address), role: member ? "controlplane" : "worker" };
@@ -150,7 +151,8 @@ async function assertLost(context: Context, node: NodeRef): Promise<void> {
     const sign = await findSignOfLife(context, node);
     if (sign) {
       throw new RolloutError(
-        `${nameOf(node)} is not lost: ${sign}. To remove it: phoebe remove-node ${node.hostname} --reset. Nothing was changed.`,
+        `${nameOf(node)} is not lost: ${sign}. ` +
+          `To remove it: phoebe remove-node ${node.hostname} --reset. Nothing was changed.`,
       );
     }
     if (context.clock.now() - start < seconds) throw new RetryableError("no sign of life so far");

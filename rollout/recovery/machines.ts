@@ -102,15 +102,22 @@ const systemLabels = ["STATE", "EPHEMERAL", "ETCD", "CRI", "KUBELET", "LOG"];
 export const systemPartitionsOf = ({ partitions }: Pick<OwnMachine, "partitions">) =>
   partitions.filter(({ label }) => systemLabels.includes(label));
 
-/** Sends a reset until the machine is shutting down or has rebooted. It does not leave etcd. */
+/**
+ * Sends a reset until it has been accepted. The node does not leave etcd.
+ *
+ * @param wipe - A node that keeps its config looks the same afterwards, so it needs `bootId`.
+ * @param confirm - Runs immediately before each request.
+ */
 export function sendWipe(
   context: Context,
   node: NodeRef,
-  { bootId, partitions }: Pick<OwnMachine, "bootId" | "partitions">,
+  wipe: { readonly partitions: readonly Partition[]; readonly bootId?: string },
   confirm?: () => Promise<unknown>,
 ): Promise<void> {
+  const { partitions, bootId } = wipe;
   return waitFor(context, `${nameOf(node)} to accept the reset`, async () => {
-    if ((await readOwnMachine(context, node))?.bootId !== bootId) return;
+    const machine = await readOwnMachine(context, node);
+    if (!machine || (bootId && machine.bootId !== bootId)) return;
     await confirm?.();
     context.log(`wiping ${partitions.map(({ label }) => label).join(", ")} on ${node.hostname}`);
     context.report({ type: "phase", hostname: node.hostname, phase: "resetting" });

@@ -110,7 +110,7 @@ async function hasDataToSave({ talos, overrides }: Context, { address }: NodeSpe
 }
 
 async function wipe(context: Context, targets: readonly Target[]): Promise<void> {
-  for (const target of targets) await sendWipe(context, target.node, target);
+  for (const { node, partitions } of targets) await sendWipe(context, node, { partitions });
   for (const { node } of targets) {
     await waitForMaintenance(context, node);
     context.report({ type: "changed", hostname: node.hostname, change: { type: "reset" } });

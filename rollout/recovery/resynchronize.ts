@@ -39,10 +39,11 @@ export async function resynchronizeNodes(
   nodes: readonly NodeSpec[],
   bootIds: BootIds,
 ): Promise<void> {
-  const peers = nodes.filter(({ hostname, paused }) => !paused && bootIds[hostname]);
-  for (const node of peers) await discardOldChange(context, node, bootIds);
+  const peers = selectNodes(nodes, []);
+  const running = peers.filter(({ hostname }) => bootIds[hostname]);
+  for (const node of running) await discardOldChange(context, node, bootIds);
 
-  for (const node of selectNodes(peers, [])) {
+  for (const node of running) {
     await trackNode(context, node.hostname, async (tracked) => {
       if (!isControlPlane(node) && (await readBootId(context, node)) === bootIds[node.hostname])
         await rebootNode(tracked, node, { peers, disruption: "resync" });
@@ -51,7 +52,7 @@ export async function resynchronizeNodes(
     });
   }
 
-  for (const { hostname } of nodes.filter((node) => !peers.includes(node))) {
+  for (const { hostname } of nodes.filter((node) => !running.includes(node))) {
     context.report({ type: "skipped", hostname });
     context.log(`warning: ${hostname} is paused or down. If it still runs pods, reboot it`);
   }

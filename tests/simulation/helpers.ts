@@ -1,5 +1,6 @@
 /** Assertions and situations that the named tests share. */
 import { expect, onTestFinished } from "vitest";
+import { UserError } from "../../clients/errors.ts";
 import type { RequestOptions } from "../../clients/kubernetes.ts";
 import type { TalosClient } from "../../clients/talos.ts";
 import { formatPlan } from "../../rollout/format.ts";
@@ -62,3 +63,42 @@ export function rewriteTalos<
 export const throwing = (error: Error) => (): never => {
   throw error;
 };
+
+/**
+ * Kills a command after its first call, then on a fresh cluster after its second, and so on until
+ * it finishes first. A kill before a call leaves the same state as one after the previous call,
+ * except for local files, so calls that change something get both.
+ *
+ * @returns The number of kills.
+ */
+export async function killAtEveryCall(
+  arrange: () => Promise<Simulation>,
+  command: (sim: Simulation) => Promise<RunResult>,
+  check: (sim: Simulation) => Promise<void>,
+): Promise<number> {
+  let kills = 0;
+  for (const moment of ["before", "after"] as const) {
+    for (let nth = 0; ; nth++, kills++) {
+      const sim = await arrange();
+      let count = 0;
+      const isDue = (_: string, mutates: boolean) =>
+        (mutates || moment === "after") && count++ === nth;
+      sim[moment](isDue, () => sim.kill());
+      if ((await command(sim)).outcome !== "killed") break;
+      await check(sim);
+    }
+  }
+  return kills;
+}
+
+/** Fails with the simulation's history unless the run succeeded. */
+export async function succeed(sim: Simulation, run: Promise<RunResult>): Promise<RunResult> {
+  const result = await run;
+  sim.assert(result.outcome === "succeeded", `${result.outcome}: ${result.error}`);
+  return result;
+}
+
+/** Makes the user decline every confirmation prompt. */
+export function declineConsent({ operator }: Simulation): void {
+  operator.askConsent = throwing(new UserError("declined"));
+}

@@ -1,0 +1,107 @@
+/** `phoebe reset`, and the bring-up after it. */
+import { expect, test } from "vitest";
+import {
+  converge,
+  declineConsent,
+  expectStopped,
+  killAtEveryCall,
+  smallCluster,
+  succeed,
+} from "./helpers.ts";
+import { Simulation } from "./simulation.ts";
+
+const runningCluster = () => Simulation.running({ workers: 1 });
+
+test("after a reset, the same files create a new cluster", async () => {
+  const sim = await runningCluster();
+  const { changes } = await succeed(sim, sim.reset());
+  expect(changes).toEqual(["reset w1", "reset c1", "reset c2", "reset c3"]);
+  expect((await converge(sim)).changes).toContain("bootstrap c1");
+});
+
+test("after a kill at any call, up creates nothing and reset resumes", { timeout: 0 }, async () => {
+  const resume = async (sim: Simulation) => {
+    expect((await sim.up()).changes).toEqual([]);
+    await succeed(sim, sim.reset());
+    await converge(sim);
+  };
+  expect(await killAtEveryCall(runningCluster, (sim) => sim.reset(), resume)).toBeGreaterThan(50);
+});
+
+test.each(["reset w1", "reset c1", "reset c3"])("it resumes right after %s", async (call) => {
+  const sim = await runningCluster();
+  sim.after(call, () => sim.kill());
+  await sim.reset();
+  expect((await succeed(sim, sim.reset())).changes).not.toContain(call);
+});
+
+test.each<[string, (sim: Simulation) => unknown, string]>([
+  ["the user declines", declineConsent, "declined"],
+  ["a node is unreachable", (sim) => sim.inject("unreachable", "c3"), "silent node"],
+  ["a node is paused", (sim) => Object.assign(sim.stack.node("w1"), { paused: true }), "Paused"],
+  ["a member is not declared", (sim) => sim.stack.remove("c3"), "not declared"],
+  [
+    "an address is another node's",
+    (sim) => Object.assign(sim.stack.node("w1"), { hostname: "w2" }),
+    "is the node w1",
+  ],
+  ["etcd's data cannot be saved", (sim) => sim.inject("snapshotFails"), "PHOEBE_SKIP_GATES"],
+])("nothing is wiped or forgotten if %s", async (_, arrange, reason) => {
+  const sim = await runningCluster();
+  arrange(sim);
+  expectStopped(await sim.reset(), reason);
+  expect(sim.operator.state.has("bootstrap")).toBe(true);
+});
+
+test("the user can skip saving etcd's data", async () => {
+  const sim = await smallCluster();
+  sim.inject("snapshotFails");
+  await succeed(sim, sim.reset({ skipGates: ["snapshot"] }));
+});
+
+test("the cluster is not forgotten if a power cut prevents a wipe", async () => {
+  const sim = await runningCluster();
+  sim.after("reset c3", () => sim.powerCycle("c3"));
+  expect((await sim.reset()).error).toMatch(/c3.* to enter maintenance mode/);
+  expect(sim.operator.state.has("bootstrap")).toBe(true);
+});
+
+test("forgetting a cluster whose disks are already empty needs consent, too", async () => {
+  const sim = await Simulation.running({ controlPlane: 1 });
+  sim.wipe("c1");
+  declineConsent(sim);
+  expectStopped(await sim.reset(), "declined");
+  expect(sim.cluster.snapshots).toHaveLength(1);
+});
+
+test("an undeclared worker is named, and keeps running", async () => {
+  const sim = await smallCluster();
+  sim.stack.remove("w1");
+  sim.operator.askConsent = async ({ warnings }) =>
+    expect(warnings[0]).toMatch("w1 is not declared");
+  expect((await sim.reset()).changes).toEqual(["reset c1"]);
+});
+
+test("a reset followed by a restore takes a working cluster back to a snapshot", async () => {
+  const sim = await runningCluster();
+  const snapshots = [...sim.cluster.snapshots];
+  await succeed(sim, sim.reset());
+  sim.cluster.snapshots.push(...snapshots);
+  await succeed(sim, sim.restore());
+
+  expect((await sim.up()).error).toMatch(/w1.*raise its generation/);
+  sim.stack.node("w1").generation++;
+  await converge(sim);
+});
+
+test.each(["reset", "lost"] as const)("remove-node --%s needs consent", async (how) => {
+  const sim = await smallCluster();
+  declineConsent(sim);
+  expectStopped(await sim.removeNode("w1", how), "declined");
+});
+
+test("a node that reboots while the prompt is open is still wiped", async () => {
+  const sim = await smallCluster();
+  sim.operator.askConsent = async () => sim.powerCycle("w1");
+  await succeed(sim, sim.reset());
+});

@@ -1,0 +1,218 @@
+/** `phoebe restore`. The oracle checks consent, saved data and guarantee 5 at every wipe. */
+import { describe, expect, test } from "vitest";
+import {
+  converge,
+  declineConsent,
+  disruptionsOf,
+  expectStopped,
+  killAtEveryCall,
+  rewriteTalos,
+  smallCluster,
+  succeed,
+  throwing,
+} from "./helpers.ts";
+import { noAnswer } from "./model/process.ts";
+import { type Setup, Simulation } from "./simulation.ts";
+
+function loseQuorum(sim: Simulation): Simulation {
+  sim.wipe("c1");
+  sim.wipe("c2");
+  sim.wait(120);
+  return sim;
+}
+
+/** Only c3 still has etcd's data. */
+const lostCluster = async (setup?: Setup) =>
+  loseQuorum(await Simulation.running({ workers: 1, ...setup }));
+
+async function expectRestored(sim: Simulation): Promise<void> {
+  await succeed(sim, sim.restore());
+  expect(sim.cluster.machines.every(({ isHealthy }) => isHealthy)).toBe(true);
+  expect(sim.machine("w1").bootedAt).toBeGreaterThan(sim.machine("c1").joinedSince);
+  expect((await converge(sim)).changes).toEqual([]);
+}
+
+describe("it restores", () => {
+  test("by wiping the survivor, installing the empty machines and rebooting workers", async () => {
+    const sim = await lostCluster({ storage: "ceph" });
+    expect((await succeed(sim, sim.restore())).changes).toEqual([
+      "reset c3",
+      "applyConfig c1 maintenance",
+      "applyConfig c2 maintenance",
+      "bootstrap c1",
+      "reboot w1",
+    ]);
+    expectStopped(await sim.restore(), "has quorum");
+  });
+
+  test("after a kill at any call", { timeout: 0 }, async () => {
+    const arrange = () => lostCluster({ stack: { nodeTimeoutSeconds: 60 } });
+    const kills = await killAtEveryCall(arrange, (sim) => sim.restore(), expectRestored);
+    expect(kills).toBeGreaterThan(200);
+  });
+
+  test.each(["reset", "applyConfig", "bootstrap", "reboot"])(
+    "although %s is not acknowledged",
+    async (call) => {
+      const sim = await lostCluster();
+      sim.after(call, throwing(noAnswer));
+      await expectRestored(sim);
+    },
+  );
+
+  test("a single member whose etcd does not start, after copying its database", async () => {
+    const sim = await smallCluster();
+    sim.after("reset c1", sim.inject("etcdDown", "c1"));
+    await expectRestored(sim);
+  });
+
+  test("a node that pulumi up has already reinstalled", async () => {
+    const sim = await smallCluster();
+    sim.wipe("c1");
+    sim.stack.node("c1").generation++;
+    expect((await sim.up()).error).toContain("phoebe restore backups/0-first.db");
+    await expectRestored(sim);
+  });
+
+  test("a snapshot from the middle of a rollout, without taking later edits for drift", async () => {
+    const sim = await Simulation.running({ workers: 1, storage: "ceph" });
+    sim.stack.talosVersion = "v1.14.2";
+    sim.stack.patch("reboot");
+    await converge(sim);
+    await succeed(sim, loseQuorum(sim).restore({ path: sim.cluster.snapshots[1]?.path }));
+
+    expect(sim.isCordoned("c1")).toBe(false);
+    sim.stack.revert("reboot");
+    await converge(sim);
+  });
+
+  test("etcd while a worker is unreachable, and reboots the others once it is paused", async () => {
+    const sim = await lostCluster({ workers: 2 });
+    sim.inject("unreachable", "w1");
+    expect((await sim.restore()).error).toMatch(/w1.*paused: true/);
+    expect(sim.cluster.hasApiServer).toBe(true);
+
+    sim.stack.node("w1").paused = true;
+    const run = await succeed(sim, sim.restore());
+    expect(disruptionsOf(run)).toEqual(["reboot w2"]);
+    expect(run.log.join()).toContain("w1 is paused or down");
+  });
+
+  test("with a worker that reboots by itself before the restore resumes", async () => {
+    const sim = await lostCluster();
+    sim.after("bootstrap", () => sim.kill());
+    await sim.restore();
+    sim.powerCycle("w1");
+    expect((await succeed(sim, sim.restore())).changes).toEqual([]);
+  });
+
+  test("only etcd's own partition, if it has one", async () => {
+    const sim = await lostCluster();
+    const volumePaths = ["/var/lib/longhorn/replicas"];
+    Object.assign(sim.machine("c3"), { hasEtcdPartition: true, volumePaths });
+    await expectRestored(sim);
+    expect(sim.machine("c3").volumePaths).toEqual(volumePaths);
+  });
+
+  test("without booting into a config that was staged by hand", async () => {
+    const sim = await lostCluster();
+    sim.drift("c3", "crashEtcd", "staged");
+    await expectRestored(sim);
+  });
+
+  test("onto the survivor, once the dead members are no longer declared", async () => {
+    const sim = await Simulation.running();
+    for (const hostname of ["c2", "c3"]) sim.inject("powerOff", hostname);
+    expectStopped(await sim.restore(), /c2.*c3.*may still have the cluster's data/);
+
+    for (const hostname of ["c2", "c3"]) {
+      sim.wipe(hostname);
+      sim.stack.remove(hostname);
+    }
+    sim.operator.askConsent = async ({ warnings }) =>
+      expect(warnings.join()).toMatch(/c2.*Never start it from its old disk/);
+    await succeed(sim, sim.restore());
+    sim.operator.askConsent = async () => {};
+    await succeed(sim, sim.removeNode("c2", "lost"));
+  });
+});
+
+describe("it changes nothing", () => {
+  test.each<[string, (sim: Simulation) => unknown, string]>([
+    ["only the API is unreachable", (sim) => sim.inject("apiUnreachable"), "has quorum"],
+    ["one member is down", (sim) => sim.inject("etcdDown", "c1"), "has quorum"],
+    [
+      "the members are still booting",
+      (sim) => ["c1", "c2", "c3"].map((name) => sim.powerCycle(name)),
+      "has quorum",
+    ],
+    [
+      "etcd's status is unknown",
+      () => rewriteTalos("etcdStatuses", throwing(noAnswer)),
+      "does not report its etcd as unhealthy",
+    ],
+  ])("if %s", async (_, arrange, reason) => {
+    const sim = await Simulation.running();
+    arrange(sim);
+    expectStopped(await sim.restore(), reason);
+  });
+
+  test.each<[string, (sim: Simulation) => unknown, string]>([
+    ["the user declines", declineConsent, "declined"],
+    ["the survivor is unreachable", (sim) => sim.inject("unreachable", "c3"), "silent node"],
+    [
+      "the survivor is paused",
+      (sim) => Object.assign(sim.stack.node("c3"), { paused: true }),
+      "Paused",
+    ],
+    ["the survivor is not declared", (sim) => sim.stack.remove("c3"), "not declared: c3"],
+    ["its data cannot be saved", (sim) => sim.inject("snapshotFails"), "a copy of the etcd data"],
+    [
+      "a machine is another cluster's",
+      (sim) => Object.assign(sim.machine("c1"), { isForeign: true }),
+      "another cluster",
+    ],
+    ["a machine has an older Talos", (sim) => sim.makeUsed("c2", "v1.13.0"), "on its disk"],
+    [
+      "the volumes are unknown",
+      () => rewriteTalos("listDirectory", throwing(noAnswer)),
+      "the volumes of c3",
+    ],
+  ])("if quorum is lost, but %s", async (_, arrange, reason) => {
+    const sim = await lostCluster();
+    arrange(sim);
+    expectStopped(await sim.restore(), reason);
+  });
+
+  test("if the snapshot has another key", async () => {
+    const sim = await lostCluster();
+    expectStopped(await sim.restore({ findKeyProblem: () => "another key" }), "another key");
+  });
+
+  test.each(["/var/lib/longhorn/replicas", "/var/mnt/local", "/var/from-snapshot"])(
+    "while EPHEMERAL holds %s, until the user wipes it",
+    async (path) => {
+      const sim = await lostCluster();
+      sim.machine("c3").volumePaths = [path];
+      expectStopped(await sim.restore({ volumePaths: ["/var/from-snapshot/"] }), path);
+      expect(sim.cluster.snapshots.at(-1)?.label).toBe("rescued-c3");
+
+      sim.machine("c3").reset(["EPHEMERAL"]);
+      await expectRestored(sim);
+    },
+  );
+
+  test("if quorum returns while the prompt is open", async () => {
+    const sim = await Simulation.running();
+    for (const hostname of ["c1", "c2"]) sim.inject("etcdDown", hostname);
+    sim.operator.askConsent = async () => sim.heal();
+    expectStopped(await sim.restore(), "has quorum");
+  });
+
+  test("if an interrupted restore has started etcd from another snapshot", async () => {
+    const sim = await lostCluster();
+    sim.after("bootstrap", () => sim.kill());
+    await sim.restore();
+    expectStopped(await sim.restore({ path: "other.db" }), "has quorum");
+  });
+});

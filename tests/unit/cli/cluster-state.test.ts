@@ -1,0 +1,19 @@
+import { expect, test } from "vitest";
+import { findDependents } from "../../../cli/cluster-state.ts";
+
+test("reset names the user's resources that leave the state with the cluster", () => {
+  const resource = (type: string, name: string) => ({
+    type,
+    urn: `urn:pulumi:a::b::${type}::${name}`,
+  });
+  const machine = resource("proxmox:Vm", "vm");
+  const cluster = { ...resource("phoebe:index:TalosCluster", "home"), dependencies: [machine.urn] };
+  const child = { ...resource(`${cluster.type}$talos:Kubeconfig`, "admin"), parent: cluster.urn };
+  const provider = { ...resource("pulumi:providers:kubernetes", "own"), dependencies: [child.urn] };
+  const object = { ...resource("kubernetes:ConfigMap", "app"), provider: `${provider.urn}::1` };
+
+  expect(findDependents([machine, cluster, child, provider, object], cluster.urn)).toEqual([
+    "own (pulumi:providers:kubernetes)",
+    "app (kubernetes:ConfigMap)",
+  ]);
+});

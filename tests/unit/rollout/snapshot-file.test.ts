@@ -1,0 +1,139 @@
+/** These snapshots are built by hand. The end-to-end tests read those of a real etcd. */
+import { createCipheriv, hash } from "node:crypto";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { zstdCompressSync } from "node:zlib";
+import { xsalsa20poly1305 } from "@noble/ciphers/salsa.js";
+import { expect, onTestFinished, test } from "vitest";
+import { verifySnapshot } from "../../../rollout/recovery/snapshot-file.ts";
+
+type Bytes = string | Uint8Array;
+type Entry = [key: string, value: Bytes];
+
+const pageSize = 4096;
+const concat = (...parts: Bytes[]) => Buffer.concat(parts.map((part) => Buffer.from(part)));
+const uint32s = (...values: number[]) => Buffer.from(Uint32Array.from(values).buffer);
+
+/** A protobuf field of less than 128 bytes. */
+const field = (number: number, value: Bytes) =>
+  value.length > 0 ? concat(Uint8Array.of(8 * number + 2, value.length), value) : "";
+
+function leafPage(id: number, entries: Entry[]): Buffer {
+  const elements = entries.map(([key, value], index) => {
+    const offset = 16 * (entries.length - index) + concat(...entries.slice(0, index).flat()).length;
+    return uint32s(0, offset, key.length, value.length);
+  });
+  return concat(uint32s(id, 0, 2 + (entries.length << 16), 0), ...elements, ...entries.flat());
+}
+
+/** An empty value is a deletion. */
+function database(...revisions: Entry[]): Buffer {
+  const inline = (entries: Entry[]) => concat(Buffer.alloc(16), leafPage(0, entries));
+  const meta = concat(Buffer.alloc(16), uint32s(0xed0cdaed, 2, pageSize, 0, 2, 0, 0, 0, 0, 0, 3));
+  const root = leafPage(2, [
+    ["key", inline(revisions.map(([key, value]) => ["", concat(field(1, key), field(5, value))]))],
+    ["members", inline([["1", '{"name":"C1","peerURLs":["https://[2001:db8::1]:2380"]}']])],
+  ]);
+  return concat(...[meta, meta, root].map((page) => Buffer.concat([page], pageSize)));
+}
+
+const withChecksum = (data: Buffer) => concat(data, hash("sha256", data, "buffer"));
+
+function verify(content: Bytes) {
+  const folder = mkdtempSync(join(tmpdir(), "snapshot-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  writeFileSync(join(folder, "snapshot.db"), content);
+  return verifySnapshot(join(folder, "snapshot.db"));
+}
+
+const [ownKey, otherKey] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
+const plainSecret = Buffer.from("k8s\0".padEnd(32));
+
+function secretbox(key: Buffer): Buffer {
+  const nonce = Buffer.alloc(24);
+  return concat(
+    "k8s:enc:secretbox:v1:key2:",
+    nonce,
+    xsalsa20poly1305(key, nonce).encrypt(plainSecret),
+  );
+}
+
+function aescbc(key: Buffer): Buffer {
+  const iv = Buffer.alloc(16);
+  const cipher = createCipheriv("aes-256-cbc", key, iv);
+  return concat("k8s:enc:aescbc:v1:key1:", iv, cipher.update(plainSecret), cipher.final());
+}
+
+const configWith = (provider: string, key: Buffer) =>
+  `cluster:\n  ${provider}EncryptionSecret: ${key.toString("base64")}\n`;
+
+const documentWith = (name: string, key: Buffer) =>
+  "apiVersion: v1alpha1\nkind: KubeEtcdEncryptionConfig\nconfig:\n  resources:\n" +
+  `    - providers: [secretbox: { keys: [{ name: ${name}, secret: ${key.toString("base64")} }] }]\n`;
+
+test("a snapshot is told from a copy of the database", async () => {
+  expect(await verify(database())).toMatchObject({ hasChecksum: false });
+  expect(await verify(withChecksum(database()))).toMatchObject({
+    hasChecksum: true,
+    members: [{ hostname: "c1", address: "2001:db8::1" }],
+  });
+});
+
+test.each<[string, Bytes]>([
+  ["missing or empty", ""],
+  ["checksum is wrong", withChecksum(database()).fill(1, 1000, 1001)],
+  ["truncated", database().subarray(0, 2 * pageSize)],
+  ["page 2 is damaged", database().fill(0, 2 * pageSize)],
+  ["not an etcd database", "text".repeat(pageSize)],
+  ["age --decrypt", "age-encryption.org/v1\n".padEnd(100)],
+  ["zstd --decompress", zstdCompressSync(database())],
+])("an unusable file is refused: %s", async (reason, content) => {
+  await expect(verify(content)).rejects.toThrow(reason);
+});
+
+test.each([
+  ["secretbox", secretbox],
+  ["aescbc", aescbc],
+])("only the right %s key fits", async (provider, encrypt) => {
+  const { findKeyProblem } = await verify(database(["/registry/secrets/a/b", encrypt(ownKey)]));
+  expect(findKeyProblem(configWith(provider, ownKey))).toBeUndefined();
+  expect(findKeyProblem(configWith(provider, otherKey))).toContain("another key");
+});
+
+test("a key also needs the name that Kubernetes looks it up by", async () => {
+  const { findKeyProblem } = await verify(database(["/registry/secrets/a/b", secretbox(ownKey)]));
+  expect(findKeyProblem(documentWith("key2", ownKey))).toBeUndefined();
+  expect(findKeyProblem(documentWith("key3", ownKey))).toContain("another key");
+});
+
+test("a retired key matters only for Secrets that still use it", async () => {
+  const { findKeyProblem } = await verify(
+    database(
+      ["/registry/secrets/a/rewritten", secretbox(otherKey)],
+      ["/registry/secrets/a/deleted", secretbox(otherKey)],
+      ["/registry/secrets/a/forgotten", secretbox(otherKey)],
+      ["/registry/secrets/a/rewritten", secretbox(ownKey)],
+      ["/registry/secrets/a/deleted", ""],
+    ),
+  );
+  expect(findKeyProblem(configWith("secretbox", ownKey))).toContain("1 of the snapshot's 2");
+});
+
+test("without encrypted Secrets, the CA identifies the cluster", async () => {
+  const pem = (body: string) => `-----BEGIN CERTIFICATE-----\n${body}\n-----END CERTIFICATE-----\n`;
+  const key = "/registry/configmaps/kube-system/kube-root-ca.crt";
+  const { findKeyProblem } = await verify(database([key, pem("own")]));
+  expect(findKeyProblem(`crt: ${btoa(pem("own"))}`)).toBeUndefined();
+  expect(findKeyProblem(`crt: ${btoa(pem("other"))}`)).toContain("Kubernetes CA");
+});
+
+test("the directories of Longhorn and Rook are read", async () => {
+  const { volumePaths } = await verify(
+    database(
+      ["/registry/longhorn.io/nodes/a/c1", '{"spec":{"disks":{"a":{"path":"/var/disk"}}}}'],
+      ["/registry/ceph.rook.io/cephclusters/a/b", '{"spec":{"dataDirHostPath":"/var/mons"}}'],
+    ),
+  );
+  expect(volumePaths).toEqual(["/var/disk/replicas", "/var/mons"]);
+});
