@@ -144,15 +144,7 @@ async function reconcileNode(context: Context, step: NodeStep): Promise<"done" |
     const round = await planRound(context, step);
     if (!mayProceed(context, step, round)) return "skipped";
     const [task] = round.tasks;
-    if (!task) {
-      if (
-        step.kind === "config" &&
-        isControlPlane(step.node) &&
-        nodeObjectOf(round.observed, step.node)
-      )
-        await assertComponentsStart(context, round.node);
-      return finish(context, step, round, round.node.machineConfig);
-    }
+    if (!task) return finishUnchanged(context, step, round);
 
     // One consent erases one disk once.
     if (hasInstalled && task.operation.type === "install")
@@ -167,11 +159,17 @@ async function reconcileNode(context: Context, step: NodeStep): Promise<"done" |
       return "replan" as const;
     });
     if (outcome === "installing") return "done";
-    if (task.operation.type === "install") await step.afterInstall?.();
     if (outcome === "done" && round.tasks.length === 1)
       return finish(context, step, round, task.config);
   }
   throw new RolloutError(`${nameOf(step.node)} keeps changing. Is another tool managing it?`);
+}
+
+async function finishUnchanged(context: Context, step: NodeStep, round: Round): Promise<"done"> {
+  const { node, observed } = round;
+  if (step.kind === "config" && isControlPlane(node) && nodeObjectOf(observed, node))
+    await assertComponentsStart(context, node);
+  return finish(context, step, round, node.machineConfig);
 }
 
 async function planRound(context: Context, step: NodeStep): Promise<Round> {
@@ -202,19 +200,20 @@ async function planRound(context: Context, step: NodeStep): Promise<Round> {
         );
       // Gaps close within seconds on a machine that is starting. If not, unknown counts as joined,
       // and the gates decide whether the task can do without the API.
-      const details = found?.state === "configured" ? found.details : undefined;
       const isEarly = context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
-      if (isEarly && details && round.tasks.length + round.refusals.length > 0) {
-        if (details.joined === undefined)
-          throw new RetryableError("it is unknown whether it has joined");
-        // After a boot the API server is down, too, and that is no outage.
-        if (details.joined && observed.api.state !== "ready")
-          throw new RetryableError("no API server is ready");
-      }
+      if (isEarly && found?.state === "configured") assertNoGaps(found, round);
       return round;
     },
     { hint: "To go on without it, set paused: true in its entry." },
   );
+}
+
+function assertNoGaps({ details }: ConfiguredNode, { tasks, refusals, observed }: Round): void {
+  if (!details || tasks.length + refusals.length === 0) return;
+  if (details.joined === undefined) throw new RetryableError("it is unknown whether it has joined");
+  // After a boot the API server is down, too, and that is no outage.
+  if (details.joined && observed.api.state !== "ready")
+    throw new RetryableError("no API server is ready");
 }
 
 /** Whether a machine that is about to be installed as new may have a Node that nobody can see. */
@@ -272,12 +271,13 @@ function belongsTo(step: NodeStep, { operation, phase }: Task): boolean {
   return step.kind === "config" || phase === "repair";
 }
 
-/** False for a node that the run's plan had no work for, and that the `ready` step reports. */
+/** False for a node that the run's plan found blocked, and that the `ready` step reports. */
 function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
   const limit = limitOf(step);
   const stop = (reason: string) =>
     new RolloutError(`${nameOf(step.node)} was not changed: ${reason}.`);
-  if (round.refusals.length > 0 || (round.blocked.length > 0 && limit))
+  const wasPlannedAsBlocked = Boolean(step.approval?.blocked.length);
+  if (round.refusals.length > 0 || (round.blocked.length > 0 && !wasPlannedAsBlocked))
     throw stop([...round.refusals, ...round.blocked].join(". "));
   if (round.blocked.length > 0) {
     context.report({ type: "skipped" });
@@ -309,12 +309,14 @@ async function runTask(
   const { node } = round;
   switch (operation.type) {
     case "install":
-      if ((await installNode(context, node, config, operation)) === "started") return "replan";
-      // A node that the cluster is missing has to be back before another one is touched.
-      if (phase !== "repair") return "installing";
-      await waitFor(context, `${nameOf(node)} to install Talos`, () =>
-        assertInstalled(context, node),
-      );
+      if ((await installNode(context, node, config, operation)) === "installing") {
+        // A node that the cluster is missing has to be back before another one is touched.
+        if (phase !== "repair") return "installing";
+        await waitFor(context, `${nameOf(node)} to install Talos`, () =>
+          assertInstalled(context, node),
+        );
+      }
+      await step.afterInstall?.();
       return "replan";
     case "finish-install":
       context.report({ type: "phase", phase: "installing" });

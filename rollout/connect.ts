@@ -1,10 +1,12 @@
 /** Builds the context from real clients. */
+import { relative, resolve } from "node:path";
 import type { Credentials } from "../clients/credentials.ts";
 import { ClientError, UserError } from "../clients/errors.ts";
 import { apiServerUrl, Kubernetes } from "../clients/kubernetes.ts";
 import { canConnect } from "../clients/network.ts";
 import { currentProcess, systemClock } from "../clients/system.ts";
 import { Talosctl } from "../clients/talosctl.ts";
+import { projectRoot } from "../config/paths.ts";
 import type { Context, Overrides } from "./context.ts";
 import type { ClusterSettings } from "./declared.ts";
 import { type Gate, skippableGates } from "./gate-table.ts";
@@ -45,7 +47,11 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     kubernetes: (address) =>
       new Kubernetes(address, connection.kubernetes ?? (() => issue(address)), signal),
     canConnect,
-    snapshots: snapshotsIn(cluster.backupDir, cluster.name),
+    // A command may run in a subfolder of the project.
+    snapshots: snapshotsIn(
+      relative(".", resolve(projectRoot, cluster.backupDir)) || ".",
+      cluster.name,
+    ),
     clock: systemClock,
     operator: currentProcess(),
     log,

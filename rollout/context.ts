@@ -18,7 +18,7 @@ export interface SnapshotStore {
   newest(): { path: string; label: string; ageSeconds: number } | undefined;
   /** Keeps the file only if `write` succeeds. Returns its path. */
   save(label: string, write: (file: string) => Promise<void>): Promise<string>;
-  /** Moves all of them to a subfolder, where they no longer count. Returns it, if there were any. */
+  /** Moves them to a subfolder, where they no longer count. Returns it, if there were any. */
   archive(): string | undefined;
 }
 

@@ -48,7 +48,7 @@ export interface Approval {
   /** The nodes that get a config change after their upgrade, which new extensions may need. */
   readonly configuredAfterUpgrade?: readonly string[];
   readonly held: Plan["held"];
-  /** Why the run has to fail once everything else is done. */
+  /** Why a node's step skips its node, and why the `ready` step fails the run. */
   readonly blocked: Plan["blocked"];
 }
 
@@ -84,11 +84,11 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
   return orderSteps(declared, plan.isNewCluster).map((draft) => {
     const { input } = draft;
     const limits = limitsOf(input, plan);
-    const blocked = input.kind === "ready" ? plan.blocked : [];
+    const blocked = blocksOf(input, plan);
     const configuredAfterUpgrade = limits
       .map(({ hostname }) => hostname)
       .filter((hostname) => isConfiguredAfterUpgrade(hostname, plan));
-    const hasWork = limits.length > 0 || hasClusterWork(input, plan);
+    const hasWork = limits.length + blocked.length > 0 || hasClusterWork(input, plan);
     return {
       ...draft,
       approval: hasWork
@@ -149,6 +149,13 @@ function entryOf(node: NodeSpec): NodeEntry {
   return { ...refOf(node), generation: node.generation, paused: node.paused };
 }
 
+function blocksOf(input: StepInput, { blocked }: Plan): Plan["blocked"] {
+  if (input.kind === "ready") return blocked;
+  return "node" in input
+    ? blocked.filter(({ hostnames }) => hostnames.includes(input.node.hostname))
+    : [];
+}
+
 function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
   const isOwn = ({ phase, hostname, type }: Action) => {
     if (!("node" in input)) return phase === input.kind;
@@ -194,7 +201,7 @@ function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
     case "bootstrap":
       return plan.needsBootstrap;
     case "ready":
-      return plan.needsReadinessCheck || plan.blocked.length > 0;
+      return plan.needsReadinessCheck;
     default:
       return false;
   }

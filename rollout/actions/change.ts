@@ -182,15 +182,23 @@ async function cleanUpAfter(context: Context, node: NodeRef, progress: Progress,
     if (progress.hasBegun && !(error instanceof NotAppliedError)) {
       return isOurs ? { unverified: JSON.stringify({ ...pending, runId: undefined }) } : {};
     }
-    const earlier = isOurs ? progress.inherited : pending;
-    if (!earlier) return { unverified: null, cordoned: null };
-    // The run that began the earlier change may still be relying on the cordon.
-    const isAbandoned = !earlier.runId || context.operator.hasExited(earlier.operatorId);
-    return {
-      unverified: JSON.stringify(earlier),
-      cordoned: isOurs && isAbandoned && !hasRebooted(object) ? null : undefined,
-    };
+    return restoreEarlierChange(context, object, isOurs ? progress.inherited : pending);
   });
+}
+
+function restoreEarlierChange(
+  { operator }: Context,
+  object: KubernetesNode,
+  earlier: PendingChange | undefined,
+): AnnotationUpdate {
+  if (!earlier) return { unverified: null, cordoned: null };
+  const isOurs = pendingChangeOf(object)?.operatorId === operator.id;
+  // The run that began the earlier change may still be relying on the cordon.
+  const isAbandoned = !earlier.runId || operator.hasExited(earlier.operatorId);
+  return {
+    unverified: JSON.stringify(earlier),
+    cordoned: isOurs && isAbandoned && !hasRebooted(object) ? null : undefined,
+  };
 }
 
 /** Annotates if the API answers. For updates that the next run would make up for. */

@@ -135,7 +135,7 @@ describe("a wiped cluster", () => {
       for (const node of sim.stack.nodes) node.generation = 2;
       if (memory === "a snapshot") sim.loseState();
       else sim.cluster.snapshots.length = 0;
-      const advice = /not bootstrapped again.*a-lost-cluster/;
+      const advice = /not bootstrapped again.*restore-a-cluster/;
       expect(await previewText(sim)).toMatch(advice);
       const { error, changes } = await sim.up();
       expect(error).toMatch(advice);

@@ -37,6 +37,15 @@ describe("a canary", () => {
     expectStopped(await sim.up(), "talosVersion in this node's entry");
   });
 
+  test("whose line is removed fails a run that could not reach it while planning", async () => {
+    const sim = await smallCluster();
+    sim.stack.node("w1").talosVersion = "v1.14.2";
+    await converge(sim);
+    sim.stack.node("w1").talosVersion = undefined;
+    sim.later(60, sim.inject("unreachable", "w1"));
+    expectStopped(await sim.up(), "newer than the declared");
+  });
+
   test("that does not come back halts the rest", async () => {
     const sim = await smallCluster();
     sim.inject("hangsOnReboot", "w1");

@@ -155,17 +155,21 @@ export class Cluster {
       machine.etcd.follow(works, works ? 2 : 0);
     }
 
+    this.#countVotes();
+
+    for (const machine of this.machines) {
+      const canJoin = this.#canJoin(machine);
+      machine.mayJoinEtcd.follow(canJoin, canJoin ? 2 : 0);
+    }
+  }
+
+  #countVotes(): void {
     let margin = 0;
     for (const member of this.members) {
       if (member.machine.etcd.value && this.hasQuorum) member.learner = false;
       if (!member.learner) margin += member.machine.etcd.value ? 1 : -1;
     }
     this.hasQuorum = margin > 0;
-
-    for (const machine of this.machines) {
-      const canJoin = this.#canJoin(machine);
-      machine.mayJoinEtcd.follow(canJoin, canJoin ? 2 : 0);
-    }
   }
 
   /** etcd takes one learner at a time, and only while all its members are up. */

@@ -79,18 +79,21 @@ export class Disruptions {
     if (machine.isControlPlane) this.#checkQuorum(process, machine, kind);
 
     const isOutage = machine.isControlPlane && this.isOutage;
-    if (kind !== "rollback" && !isOutage) {
-      const stopsPods = kind !== "restart";
-      if (machine.isControlPlane || (stopsPods && this.#hasStorage)) this.#checkLease(process);
-      if (!this.#isRecent(machine.flawlessSince)) this.#checkNotHalted(process, machine);
-      if (stopsPods) this.#checkStorage(process, machine, "reboot");
-      if (stopsPods && !process.run.isRestore) this.#checkDrained(process, machine, kind);
-    }
+    if (kind !== "rollback" && !isOutage) this.#checkApiGates(process, machine, kind);
     const change = this.noteChange(process, machine);
     change.kind = kind;
     change.disruptedAt = change.at;
     // One answer is good for one reboot.
     if (kind !== "restart") process.askedStorageAt = undefined;
+  }
+
+  /** The gates that need the Kubernetes API. */
+  #checkApiGates(process: Process, machine: Machine, kind: Kind): void {
+    const stopsPods = kind !== "restart";
+    if (machine.isControlPlane || (stopsPods && this.#hasStorage)) this.#checkLease(process);
+    if (!this.#isRecent(machine.flawlessSince)) this.#checkNotHalted(process, machine);
+    if (stopsPods) this.#checkStorage(process, machine, "reboot");
+    if (stopsPods && !process.run.isRestore) this.#checkDrained(process, machine, kind);
   }
 
   checkDrain(process: Process, machine: Machine): void {

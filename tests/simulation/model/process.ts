@@ -80,15 +80,18 @@ export class Process {
   call<T>(call: string, handle: () => T, mutates = false): Promise<T> {
     const { scheduler } = this.#cluster;
     return new Promise((resolve, reject) => {
+      const fail = (error: unknown) => {
+        if (mutates) this.trace(`  failed: ${(error as Error).message}`);
+        if (error === noAnswer) this.sleep(2).then(() => reject(error));
+        else if (!this.exitedAt) reject(error);
+      };
       scheduler.after(scheduler.between(0.01, 0.2), () => {
         if (this.exitedAt) return;
         try {
           const answer = this.#deliver(call, handle, mutates);
           if (!this.exitedAt) resolve(answer);
         } catch (error) {
-          if (mutates) this.trace(`  failed: ${(error as Error).message}`);
-          if (error === noAnswer) this.sleep(2).then(() => reject(error));
-          else if (!this.exitedAt) reject(error);
+          fail(error);
         }
       });
     });

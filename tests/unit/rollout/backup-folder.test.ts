@@ -1,0 +1,24 @@
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { execaNode } from "execa";
+import { expect, onTestFinished, test } from "vitest";
+import { packageScript } from "../../../config/paths.ts";
+
+test("from a subfolder of the project, only this cluster's snapshots are archived", async () => {
+  const project = mkdtempSync(join(tmpdir(), "project-"));
+  onTestFinished(() => rmSync(project, { recursive: true }));
+  const [own, other] = ["home-20260101T000000Z-first.db", "home-lab-20260101T000000Z-first.db"];
+  for (const folder of ["backups", "apps"]) mkdirSync(join(project, folder));
+  for (const file of ["Pulumi.yaml", `backups/${own}`, `backups/${other}`])
+    writeFileSync(join(project, file), "");
+
+  const cwd = join(project, "apps");
+  writeFileSync(
+    join(cwd, "archive.mjs"),
+    `import { connect } from ${JSON.stringify(packageScript("rollout/connect.ts"))};
+    console.log(connect({ name: "home", backupDir: "backups" }, {}).snapshots.archive());`,
+  );
+  const { stdout: archive } = await execaNode("archive.mjs", { cwd });
+  expect(readdirSync(resolve(cwd, archive))).toEqual([".gitignore", own]);
+});
