@@ -117,16 +117,21 @@ export class Kubernetes implements KubernetesClient {
     });
   }
 
-  /** The metadata of every object that can be listed. Unavailable API groups are skipped. */
-  async inventory(): Promise<Listed[]> {
+  /**
+   * The metadata of every object that can be listed. Unavailable API groups are skipped, and so
+   * are resources whose list fails, unless `strict` is set.
+   */
+  async inventory({ strict = false } = {}): Promise<Listed[]> {
     const { groups } = await this.get<{ groups: { preferredVersion: { groupVersion: string } }[] }>(
       "/apis",
     );
     const paths = groups.map(({ preferredVersion }) => `/apis/${preferredVersion.groupVersion}`);
-    return (await Promise.all(["/api/v1", ...paths].map((path) => this.#listGroup(path)))).flat();
+    return (
+      await Promise.all(["/api/v1", ...paths].map((path) => this.#listGroup(path, strict)))
+    ).flat();
   }
 
-  async #listGroup(groupPath: string): Promise<Listed[]> {
+  async #listGroup(groupPath: string, strict: boolean): Promise<Listed[]> {
     type Discovery = { resources: { name: string; kind: string; verbs: string[] }[] };
     type List = { items: { metadata: Metadata }[] | null };
     const accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
@@ -136,7 +141,8 @@ export class Kubernetes implements KubernetesClient {
       .filter(({ name, verbs }) => verbs.includes("list") && !name.includes("/"))
       .map(async ({ name: plural, kind }) => {
         const path = `${groupPath}/${plural}`;
-        const { items } = await this.request<List>(path, { accept }).catch(() => ({ items: [] }));
+        const list = this.request<List>(path, { accept, timeout: strict ? 60_000 : undefined });
+        const { items } = await (strict ? list : list.catch(() => ({ items: [] })));
         return (items ?? []).map(({ metadata }) => ({ path, plural, kind, metadata }));
       });
     return (await Promise.all(lists)).flat();

@@ -5,7 +5,7 @@ import { currentProcess, systemClock } from "../clients/system.ts";
 import { projectRoot } from "../config/paths.ts";
 import type { Declared } from "../rollout/declared.ts";
 import { formatPlan } from "../rollout/format.ts";
-import type { PlannedRun } from "../rollout/plan-run.ts";
+import type { PlannedStack } from "../rollout/plan-stack.ts";
 import { formatActivity, formatCount } from "../rollout/progress/format.ts";
 import {
   createJournal,
@@ -27,14 +27,15 @@ export interface ProgressRows {
 }
 
 /** Starts the run's log and follows its steps until the program exits. Call it before any runs. */
-export function followRun(declared: Declared, planned: PlannedRun, rows: ProgressRows): void {
+export function followRun(declared: Declared, planned: PlannedStack, rows: ProgressRows): void {
   const { cluster } = declared;
-  const created = createJournal(projectRoot, cluster.name, {
+  const start = {
     command: "pulumi up",
     operator: currentProcess().name,
     startedAt: systemClock.now(),
     ...plannedProgress(declared, planned),
-  });
+  };
+  const created = createJournal(projectRoot, cluster.name, start, planned.stack.cacheDir);
   for (const line of formatPlan(planned.plan)) created.log(line);
   shareJournal(projectRoot, cluster, created);
 

@@ -253,8 +253,8 @@ const clusterSchema = z.strictObject({
   cacheDir: path()
     .optional()
     .describe(
-      "The directory for `.charts/<clusterName>` and `.factory`. Set it if two stacks have the " +
-        "same `clusterName`. Defaults to the project's directory.",
+      "The directory for `.charts/<clusterName>`, `.factory` and the logs of `pulumi up`. Set it " +
+        "if two stacks have the same `clusterName`. Defaults to the project's directory.",
     ),
   backupDir: path()
     .default("backups")

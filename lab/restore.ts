@@ -35,7 +35,7 @@ export function restoreSnapshot(
 
     await retry(lab, () => removeAggregatedApis(lab));
     await retry(lab, () => disableConversionWebhooks(lab));
-    const objects = await retry(lab, () => lab.api.inventory());
+    const objects = await retry(lab, () => lab.api.inventory({ strict: true }));
     await replaceNodes(lab);
     await removePodsAndLeases(
       lab,

@@ -16,7 +16,7 @@ export async function findRemovedApis(
   if (removed.size === 0) return [];
 
   const warnings = new Set<string>();
-  for (const { kind, metadata } of await api.inventory()) {
+  for (const { kind, metadata } of await api.inventory({ strict: true })) {
     const name = [metadata.namespace, metadata.name].filter(Boolean).join("/");
     for (const { manager, apiVersion } of metadata.managedFields ?? []) {
       const removal = removed.get(`${apiVersion} ${kind}`);

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { UserError } from "../../clients/errors.ts";
 import { readStack } from "../../config/load.ts";
 import { projectRoot } from "../../config/paths.ts";
+import { waitFor } from "../../rollout/wait.ts";
 import { withCni } from "../cni.ts";
 import { connectToLab, type LabConnection } from "../connect.ts";
 import { isRunning, machinesOf } from "../control.ts";
@@ -123,11 +124,14 @@ async function getSnapshot(data: DataSource): Promise<string | undefined> {
   );
 }
 
-async function inspect({ api, stack }: LabConnection, target: Revision): Promise<string[]> {
+async function inspect(
+  { api, context, stack }: LabConnection,
+  target: Revision,
+): Promise<string[]> {
   const targetReleases = chartsOf(target).map(({ release }) => release);
-  return [
+  return waitFor(context, "the API server", async () => [
     ...(await findRemovedApis(api, stack.kubernetesVersion, target.cluster.kubernetesVersion)),
     ...(await findBlockingBudgets(api)),
     ...findUnrehearsedReleases(stack.releases, targetReleases),
-  ];
+  ]);
 }

@@ -25,18 +25,26 @@ interface Header {
   readonly logFile: string | undefined;
 }
 
-/** Creates a run's log file below the project `root`. Events are kept in memory. */
+/**
+ * Creates a run's log file below the project `root`. Events are kept in memory.
+ *
+ * @param cacheDir - Keeps the log apart from those of another cluster with the same name.
+ */
 export function createJournal(
   root: string,
   clusterName: string,
   start: Omit<RunProgress, "id">,
+  cacheDir = "",
 ): Journal {
   let run = { id: randomUUID() as string, ...start };
   const time = new Date(run.startedAt * 1000).toISOString().replace(/[-:]|\.\d+/g, "");
   const logFile = ignoreErrors(() => {
-    const file = join(logFolder, `${clusterName}-${time}.log`);
-    mkdirSync(join(root, logFolder), { recursive: true, mode: 0o700 });
-    writeFileSync(join(root, logFolder, ".gitignore"), "*\n");
+    const file = join(cacheDir, logFolder, `${clusterName}-${time}.log`);
+    // The shared journal is always in the first of these.
+    for (const folder of [join(root, logFolder), join(root, cacheDir, logFolder)]) {
+      mkdirSync(folder, { recursive: true, mode: 0o700 });
+      writeFileSync(join(folder, ".gitignore"), "*\n");
+    }
     appendFileSync(join(root, file), "", { mode: 0o600 });
     return file;
   });

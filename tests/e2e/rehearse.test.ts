@@ -1,5 +1,13 @@
 /** `phoebe rehearse`. A lab plays the real cluster, whose CNI the stack does not manage. */
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  globSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
@@ -56,7 +64,7 @@ class Project {
 
   async expectNoLeftovers(): Promise<void> {
     expect(readdirSync(join(this.root, ".lab"))).not.toContain("rehearsal");
-    expect(existsSync(join(this.root, "backups"))).toBe(false);
+    expect(globSync(["backups/*", ".phoebe/logs/*.log"], { cwd: this.root })).toEqual([]);
     expect((await git(this.root, "worktree", "list")).split("\n")).toHaveLength(1);
   }
 }

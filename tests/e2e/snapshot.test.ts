@@ -1,4 +1,4 @@
-/** An owner's data comes back in a lab on another computer, and an upgrade runs on top of it. */
+/** `phoebe lab --snapshot` restores a cluster's data, and an upgrade runs on top of it. */
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -16,24 +16,24 @@ const definition = (conversion: object) => ({
     names: { kind: "Book", plural: "books", singular: "book" },
     conversion,
     versions: ["v1", "v2"].map((name) => ({
-      ...{ name, served: true, storage: name === "v1" },
+      name,
+      served: true,
+      storage: name === "v1",
       schema: { openAPIV3Schema: { type: "object", "x-kubernetes-preserve-unknown-fields": true } },
     })),
   },
 });
-/** It would refuse everything, since nobody answers. */
+/** Its Service does not exist, so calling it would reject every request. */
 const webhook = {
   apiVersion: "admissionregistration.k8s.io/v1",
   kind: "ValidatingWebhookConfiguration",
   metadata: { name: "strict" },
   webhooks: [
     {
-      ...{
-        name: "strict.example.org",
-        sideEffects: "None",
-        admissionReviewVersions: ["v1"],
-        failurePolicy: "Fail",
-      },
+      name: "strict.example.org",
+      sideEffects: "None",
+      admissionReviewVersions: ["v1"],
+      failurePolicy: "Fail",
       clientConfig: { service: { name: "strict", namespace: "default" } },
       rules: [{ apiGroups: ["*"], apiVersions: ["*"], operations: ["*"], resources: ["*/*"] }],
     },
@@ -47,74 +47,69 @@ test("a snapshot is restored in a lab of another clone", async () => {
     endpoint: "https://10.156.0.11:6443",
     nodes: nodes("back", "10.156.0", 1, 1),
   };
-  const own = await Lab.start("snapshot", set);
-  await own.up();
-  await own.writeCredentials();
+  const source = await Lab.start("snapshot", set);
+  await source.up();
+  await source.writeCredentials();
   const books = Array.from({ length: 25 }, (_, index) => ({
-    ...{
-      apiVersion: "example.org/v1",
-      kind: "Book",
-      metadata: { name: `book-${index}`, namespace: "default" },
-    },
+    apiVersion: "example.org/v1",
+    kind: "Book",
+    metadata: { name: `book-${index}`, namespace: "default" },
   }));
   const apply = async (...objects: object[]) => {
-    own.write("objects.yaml", objects.map((each) => stringify(each)).join("---\n"));
-    await own.kubectl("apply", "--filename", own.path("objects.yaml"));
+    source.write("objects.yaml", objects.map((object) => stringify(object)).join("---\n"));
+    await source.kubectl("apply", "--filename", source.path("objects.yaml"));
   };
-  const snapshot = await step(
-    "25 objects of an own kind, a Secret, and a webhook that refuses everything",
-    async () => {
-      await own.kubectl("label", "node", "back-w1", "disk=fast");
-      await apply(definition({ strategy: "None" }));
-      await own.kubectl("wait", "--for=condition=Established", "crd/books.example.org");
-      await apply(...books, {
-        apiVersion: "v1",
-        kind: "Secret",
-        metadata: { name: "kept", namespace: "default" },
-        stringData: { a: "b" },
-      });
-      const service = { service: { name: "converter", namespace: "default" } };
-      await apply(
-        definition({
-          strategy: "Webhook",
-          webhook: { clientConfig: service, conversionReviewVersions: ["v1"] },
-        }),
-      );
-      await apply(webhook);
-      const taken = join(root, (await own.run("phoebe", "backup")).trim());
-      await own.kubectl("delete", "validatingwebhookconfiguration", "strict");
-      await own.kubectl("delete", "books.v1.example.org", "book-3", "--namespace=default");
-      return taken;
-    },
-  );
-  await step("the lab's own cluster is taken back to it", async () => {
-    await own.lab("start", "--snapshot", snapshot);
+  const snapshot = await step("backs up custom resources, a Secret and webhooks", async () => {
+    await source.kubectl("label", "node", "back-w1", "disk=fast");
+    await apply(definition({ strategy: "None" }));
+    await source.kubectl("wait", "--for=condition=Established", "crd/books.example.org");
+    await apply(...books, {
+      apiVersion: "v1",
+      kind: "Secret",
+      metadata: { name: "kept", namespace: "default" },
+      stringData: { a: "b" },
+    });
+    const service = { service: { name: "converter", namespace: "default" } };
+    await apply(
+      definition({
+        strategy: "Webhook",
+        webhook: { clientConfig: service, conversionReviewVersions: ["v1"] },
+      }),
+    );
+    await apply(webhook);
+    const taken = join(root, (await source.run("phoebe", "backup")).trim());
+    await source.kubectl("delete", "validatingwebhookconfiguration", "strict");
+    await source.kubectl("delete", "books.v1.example.org", "book-3", "--namespace=default");
+    return taken;
+  });
+  await step("rewinds the lab to its own snapshot", async () => {
+    await source.lab("start", "--snapshot", snapshot);
     expect(
-      (await own.kubectl("get", "books.v1.example.org", "--namespace=default", "--output=name"))
+      (await source.kubectl("get", "books.v1.example.org", "--namespace=default", "--output=name"))
         .trim()
         .split("\n"),
     ).toHaveLength(25);
   });
-  await own.stop();
+  await source.stop();
 
   const { fork } = await makeFork();
   const [file, key, otherKey] = ["kept.db", ".lab/own.yaml", ".lab/other.yaml"] as const;
   writeFileSync(join(fork, file), "no snapshot");
-  cpSync(join(own.folder, "talsecret.lab.yaml"), join(fork, key));
-  await own.run("talosctl", "gen", "secrets", "--output-file", join(fork, otherKey));
+  cpSync(join(source.folder, "talsecret.lab.yaml"), join(fork, key));
+  await source.run("talosctl", "gen", "secrets", "--output-file", join(fork, otherKey));
   const restored = (secrets: string) =>
     Lab.start("restored", { ...set, secrets }, { snapshot: join(fork, file), project: fork });
-  await step("a damaged file is refused at once", () =>
+  await step("refuses a damaged file", () =>
     expect(restored(key)).rejects.toThrow(/kept\.db cannot be restored/),
   );
   cpSync(snapshot, join(fork, file));
-  await step("the key of another cluster is told apart at once", () =>
+  await step("refuses another cluster's encryption key", () =>
     expect(restored(otherKey)).rejects.toThrow(/encrypted with another key/),
   );
-  // As it is on a node's disk: without the checksum at its end.
+  // A database file copied from a node has no checksum at its end.
   writeFileSync(join(fork, file), readFileSync(snapshot).subarray(0, -32));
-  const lab = await step("all of it is there", () => restored(key));
-  await step("taken over, with another Kubernetes", async () => {
+  const lab = await step("restores a database file", () => restored(key));
+  await step("adopts the cluster and upgrades Kubernetes", async () => {
     await lab.declare({ kubernetesVersion: "v1.37.3" });
     await lab.up();
     await lab.writeCredentials();

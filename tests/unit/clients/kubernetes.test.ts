@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer as createHttpsServer } from "node:https";
 import { type AddressInfo, createServer } from "node:net";
 import * as x509 from "@peculiar/x509";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { Kubernetes } from "../../../clients/kubernetes.ts";
 
 test("a request to an API server that never answers times out", async () => {
@@ -58,4 +58,14 @@ test("an error quotes the API server, and only a 404 means that an object is abs
   await expect(kubernetes.get("/readyz")).rejects.toThrow("/readyz answers 500: etcd fails");
   expect(await kubernetes.find("/api/v1/nowhere")).toBeUndefined();
   expect(await kubernetes.get("/cold"), "a 429 is retried").toBe("warm");
+});
+
+test("a strict inventory fails instead of leaving out a resource that cannot be listed", async () => {
+  const kubernetes = new Kubernetes("127.77.0.3", { ca: "", crt: "", key: "" });
+  vi.spyOn(kubernetes, "request").mockImplementation(async (path) => {
+    if (path === "/api/v1/pods") throw new Error("timed out");
+    return { groups: [], resources: [{ name: "pods", kind: "Pod", verbs: ["list"] }] };
+  });
+  expect(await kubernetes.inventory()).toEqual([]);
+  await expect(kubernetes.inventory({ strict: true })).rejects.toThrow("timed out");
 });
