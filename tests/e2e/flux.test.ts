@@ -1,0 +1,133 @@
+/** Apps that are read from Flux's files, and the CRDs of charts. */
+import { join } from "node:path";
+import { execaSync } from "execa";
+import { expect, test } from "vitest";
+import { Lab, nodes, root, step } from "./lab.ts";
+
+const crd = (kind: string, properties = "") => `
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: { name: ${kind.toLowerCase()}s.example.org }
+spec:
+  group: example.org
+  scope: Namespaced
+  names: { kind: ${kind}, plural: ${kind.toLowerCase()}s }
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema: { openAPIV3Schema: { type: object, properties: { ${properties} } } }
+`;
+const instance = (kind: string, fields = "") =>
+  `{ apiVersion: example.org/v1, kind: ${kind}, metadata: { name: one }, ${fields} }`;
+
+const helmRelease = (name: string, version: string, spec: string) => `
+apiVersion: source.toolkit.fluxcd.io/v1
+kind: OCIRepository
+metadata: { name: ${name} }
+spec: { url: "oci://registry.example/${name}", ref: { tag: ${version} } }
+---
+apiVersion: helm.toolkit.fluxcd.io/v2
+kind: HelmRelease
+metadata: { name: ${name} }
+spec: { chartRef: { kind: OCIRepository, name: ${name} }, ${spec} }
+`;
+const watched = (version: string) =>
+  helmRelease("watched", version, `storageNamespace: flux, values: { label: v${version} }`);
+const kettle = (version: string) =>
+  `{ chart: kettle, version: ${version}, repository: "https://a.example", lifecycle: managed }`;
+
+const cilium = `{ chart: cilium, version: 1.0.0, repository: "https://a.example",
+  lifecycle: bootstrap, cni: true }`;
+
+/** The files of each chart, by `<name>-<version>`. */
+const charts = {
+  "watcher-1.0.0": {
+    "crds/probes.yaml": crd("Probe", "label: { type: string }"),
+    "templates/alarms.yaml": `{{ if .Values.alarms }}${crd("Alarm")}{{ end }}`,
+    "templates/alarm.yaml": instance("Alarm"),
+    "charts/sub/Chart.yaml": "{ apiVersion: v2, name: sub, version: 1.0.0 }",
+    "charts/sub/crds/two.yaml": `${crd("Rule")}---${crd("Silence")}`,
+  },
+  "watched-1.0.0": { "templates/probe.yaml": instance("Probe", 'label: "{{ .Values.label }}"') },
+  "kettle-1.0.0": { "crds/crd.yaml": crd("Kettle"), "templates/one.yaml": instance("Kettle") },
+  "kettle-2.0.0": {
+    "crds/crd.yaml": crd("Kettle", "whistle: { type: boolean }"),
+    "templates/one.yaml": instance("Kettle", "whistle: true"),
+  },
+};
+
+function packChart(lab: Lab, id: string, files: Record<string, string>): void {
+  const [name, version] = id.split("-");
+  const metadata = { "Chart.yaml": `{ apiVersion: v2, name: ${name}, version: ${version} }` };
+  for (const [file, text] of Object.entries({ ...metadata, ...files }))
+    lab.write(`charts/${id}/${file}`, text);
+  execaSync("tar", ["-czf", `${id}.tgz`, id], { cwd: join(root, lab.path("charts")) });
+}
+
+const filesFor = (tree: string) => ({
+  "tree/tools/namespace.yaml":
+    "{ apiVersion: v1, kind: Namespace, metadata: { name: _, labels: { team: a } } }",
+  "tree/tools/watcher.yaml": helmRelease("watcher", "1.0.0", "values: { alarms: true }"),
+  "tree/tools/watched.yaml": watched("1.0.0"),
+  "tree/tools/rule.yaml": instance("Rule"),
+  "tree/tools/secrets/kustomization.yaml":
+    "{ namespace: tools, namePrefix: git-, resources: [secret.yaml] }",
+  "tree/tools/secrets/secret.yaml":
+    "apiVersion: v1\nkind: Secret\nmetadata: { name: key }\nstringData:\n  a: |\n    op://a/b/c\n",
+  "apps/flux.yaml": `{ namespaces: ${tree}, manifests: [${tree}/tools/secrets] }`,
+  "apps/tools/watcher/release.yaml": `{ helmRelease: ${tree}/tools/watcher.yaml, lifecycle: crds }`,
+  "apps/tools/watched/release.yaml": `
+    helmRelease: ${tree}/tools/watched.yaml
+    manifests: [${tree}/tools/rule.yaml]`,
+  "apps/tools/kettle/release.yaml": kettle("1.0.0"),
+});
+
+test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgraded", async () => {
+  const lab = await Lab.start("flux", {
+    endpoint: "https://10.190.0.11:6443",
+    nodes: nodes("flux", "10.190.0", 1),
+  });
+  for (const [file, text] of Object.entries(filesFor(lab.path("tree")))) lab.write(file, text);
+  for (const [id, files] of Object.entries(charts)) packChart(lab, id, files);
+  lab.write("apps/kube-system/cilium/release.yaml", cilium);
+  execaSync("tar", ["-czf", lab.path("charts/cilium-1.0.0.tgz"), "-C", "lab/charts", "cilium"]);
+  await lab.declare({ chartMirror: lab.path("charts") });
+  const read = (object: string, path: string) =>
+    lab.kubectl("get", object, "--namespace=tools", `--output=jsonpath={${path}}`);
+
+  await step("namespaces, Secrets, CRDs, releases and follow-up objects are created", async () => {
+    await lab.up();
+    await lab.writeCredentials();
+    expect(await read("namespace/tools", ".metadata.labels.team")).toBe("a");
+    expect(atob(await read("secret/git-key", ".data.a"))).toMatch(/^[^:]{40,}\n$/);
+    expect(await read("probe/one", ".label")).toBe("v1.0.0");
+    expect(await read("rules,alarms,silences", ".items[*].kind")).toBe("Rule");
+    expect(await lab.run("helm", "list", "--short", "--namespace=flux")).toBe("watched");
+  });
+
+  await step("a version bump is not a change, and needs no chart", async () => {
+    lab.write("tree/tools/watched.yaml", watched("2.0.0"));
+    await lab.isSettled();
+  });
+
+  await step("only what is missing is created again, from the current files", async () => {
+    packChart(lab, "watched-2.0.0", charts["watched-1.0.0"]);
+    lab.write("apps/tools/kettle/release.yaml", kettle("2.0.0"));
+    await lab.kubectl("delete", "secrets", "--namespace=flux", "--selector=owner=helm");
+    await lab.kubectl("delete", "crd/probes.example.org");
+    await lab.kubectl("label", "namespace/tools", "team=b", "--overwrite");
+    await lab.up();
+    expect(await read("probe/one", ".label")).toBe("v2.0.0");
+    expect(await read("namespace/tools", ".metadata.labels.team")).toBe("b");
+  });
+
+  await step("the managed release's crds/ were upgraded before its objects", async () => {
+    expect(await read("kettle/one", ".whistle")).toBe("true");
+  });
+
+  await step("Helm can install the chart whose CRDs already exist", async () => {
+    const chart = lab.path("charts/watcher-1.0.0.tgz");
+    await lab.run("helm", "install", "watcher", chart, "--namespace=tools", "--set=alarms=true");
+  });
+});
