@@ -87,6 +87,9 @@ export const releaseSchema = z.union([chartReleaseSchema, fluxReleaseSchema]);
 
 /** `flux.yaml`, at the top of an apps folder. */
 export const fluxFileSchema = z.strictObject({
+  cluster: path
+    .optional()
+    .describe("The folder that Flux syncs for this cluster, if the repository has several"),
   namespaces: path
     .optional()
     .describe("A folder with one subfolder per namespace. Absent namespaces are created"),

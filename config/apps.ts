@@ -39,7 +39,7 @@ export * from "./app-types.ts";
  */
 export function readApps(root: string, folders: string | readonly string[]): Apps {
   const reader = new AppsReader(root);
-  for (const folder of [folders].flat()) reader.readFolder(folder);
+  reader.read([folders].flat());
   return reader.finish();
 }
 
@@ -79,12 +79,18 @@ class AppsReader {
     this.#repository = new Repository(root);
   }
 
-  readFolder(folder: string): void {
+  read(folders: readonly string[]): void {
+    // The `cluster` of any flux.yaml applies to the releases of every folder.
+    for (const folder of folders)
+      this.#errors.read(() => this.#readFluxFile(join(folder, "flux.yaml")));
+    for (const folder of folders) this.#readFolder(folder);
+  }
+
+  #readFolder(folder: string): void {
     if (!this.#exists(folder)) {
       const repair = "the folder does not exist. Use [] to manage no apps";
       throw new ConfigError("configuration", [{ path: "apps", value: folder, repair }]);
     }
-    this.#errors.read(() => this.#readFluxFile(join(folder, "flux.yaml")));
     for (const namespace of listFolders(resolve(this.#root, folder)))
       this.#readNamespaceFolder(join(folder, namespace), namespace);
   }
@@ -174,6 +180,8 @@ class AppsReader {
     const declared = parseWith(fluxFileSchema, this.#readPlainYaml(file), file);
     const context = this.#createFluxContext(file, declared);
     const placement = { namespace: "default", createOnly: true };
+    if (declared.cluster)
+      this.#repository.cluster = this.#resolve(file, "cluster", declared.cluster);
     if (declared.namespaces) {
       const tree = this.#resolve(file, "namespaces", declared.namespaces);
       const namespaces = readNamespaceTree(this.#repository, tree);

@@ -66,7 +66,9 @@ export function locate({ file, text, line }: SourceDocument, ...needles: string[
   let current = line - 1;
   for (const needle of needles) {
     const rest = lines.slice(current);
-    const offset = rest.findIndex((each) => each.includes(needle) || each.startsWith("---"));
+    const offset = rest.findIndex(
+      (each, index) => each.includes(needle) || (index > 0 && each.startsWith("---")),
+    );
     if (!rest[offset]?.includes(needle)) break;
     current += offset;
   }

@@ -1,4 +1,4 @@
-/** What Talos runs in a cluster by itself, unless a release takes its place. */
+/** The add-ons that Talos deploys itself: a CNI, kube-proxy and CoreDNS. */
 import type { Release } from "./apps.ts";
 import { ConfigError, type Problem } from "./errors.ts";
 import { valueAt } from "./immutable.ts";
@@ -7,12 +7,13 @@ import type { Patch } from "./patches.ts";
 
 type Documents = ReadonlyMap<string, unknown>;
 
-/** Whether Talos brings the network, by the machine config of a control plane node. */
+/** Whether a control plane node's machine config has Talos deploy a CNI. */
 export const bringsNetwork = (config: Documents) =>
   valueAt(config, ["KubeFlannelCNIConfig"]) !== undefined ||
   (valueAt(config, ["cluster.network"]) !== undefined &&
     valueAt(config, ["cluster.network.cni.name"]) !== "none");
 
+/** Whether Talos deploys kube-proxy. */
 export const bringsProxy = (config: Documents) =>
   valueAt(config, ["KubeProxyConfig.enabled"]) !== false &&
   valueAt(config, ["cluster.proxy.disabled"]) !== true;
@@ -22,49 +23,55 @@ export const bringsDns = (config: Documents) =>
   valueAt(config, ["KubeCoreDNSConfig.enabled"]) !== false &&
   valueAt(config, ["cluster.coreDNS.disabled"]) !== true;
 
-const apps = [
+const addOns = [
   {
-    name: "a network",
-    isBrought: bringsNetwork,
-    key: "cni|KubeFlannelCNIConfig",
+    name: "a CNI",
+    isDeployed: bringsNetwork,
+    keyPattern: "cni|KubeFlannelCNIConfig",
     isReplacedBy: ({ cni }: Release) => cni,
   },
   {
     name: "kube-proxy",
-    isBrought: bringsProxy,
-    key: "proxy|KubeProxyConfig",
+    isDeployed: bringsProxy,
+    keyPattern: "proxy|KubeProxyConfig",
     isReplacedBy: ({ values }: Release) => String(values.kubeProxyReplacement) === "true",
   },
   {
     name: "CoreDNS",
-    isBrought: bringsDns,
-    key: "coreDNS|KubeCoreDNSConfig",
+    isDeployed: bringsDns,
+    keyPattern: "coreDNS|KubeCoreDNSConfig",
     isReplacedBy: ({ chart }: Release) => chart === "coredns",
   },
 ];
 
-/** Refuses what both Talos and a release would run. */
+/**
+ * Refuses add-ons that both Talos and a release would deploy. Both maps are by hostname.
+ *
+ * @throws {ConfigError} Names the patch that enables each.
+ */
 export function checkTalosApps(
   configs: ReadonlyMap<string, string>,
   patches: ReadonlyMap<string, readonly Patch[]>,
   releases: readonly Release[],
 ): void {
+  const installed = releases.filter(({ lifecycle }) => lifecycle !== "crds");
+  const controlPlane = [...configs].filter(([, config]) => /^ +type: controlplane$/m.test(config));
   const problems = new Map<string, Problem>();
-  for (const [hostname, config] of configs) {
-    if (!/^ +type: controlplane$/m.test(config)) continue; // a worker brings none
+  for (const [hostname, config] of controlPlane) {
     const documents = documentsIn(config);
-    for (const { name, isBrought, key, isReplacedBy } of apps) {
-      const release = releases.find(isReplacedBy);
-      if (!release || !isBrought(documents)) continue;
-      const [, ...written] = patches.get(hostname) ?? []; // the first is phoebe's own, which switches all of them off
-      const path =
-        written.findLast(({ text }) => new RegExp(`^[^#\\n]*\\b(${key})\\b`, "m").test(text))
-          ?.file ?? "Talos's default";
-      problems.set(path + name, {
-        path,
-        repair: `Talos runs ${name}, and ${release.folder} is to take its place. Keep only one of them`,
-      });
+    for (const { name, isDeployed, keyPattern, isReplacedBy } of addOns) {
+      const release = installed.find(isReplacedBy);
+      if (!release || !isDeployed(documents)) continue;
+      const path = findEnablingPatch(patches.get(hostname) ?? [], keyPattern);
+      const repair = `Talos deploys ${name}, which ${release.folder} replaces. Remove one of them`;
+      problems.set(path + name, { path, repair });
     }
   }
   if (problems.size > 0) throw new ConfigError("patches and apps", [...problems.values()]);
+}
+
+function findEnablingPatch(patches: readonly Patch[], keyPattern: string): string {
+  const setting = new RegExp(`^[^#\\n]*\\b(${keyPattern})\\b`, "m");
+  // The first patch is phoebe's own, which disables every add-on.
+  return patches.slice(1).findLast(({ text }) => setting.test(text))?.file ?? "Talos's default";
 }

@@ -3,5 +3,5 @@ kind: Namespace
 metadata:
   name: kube-system
   labels:
-    # Cilium's agents work on the host's network and kernel.
+    # Cilium's agents need host networking and elevated capabilities.
     pod-security.kubernetes.io/enforce: privileged

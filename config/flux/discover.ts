@@ -43,6 +43,9 @@ export function discoverFlux(root: string, clusterName: string): FluxProposal | 
     .search("helm.toolkit.fluxcd.io/", "chart")
     .filter((each) => kindOf(each) === "HelmRelease");
   if (helmReleases.length === 0) return undefined;
+  const folder = `/clusters/${clusterName}/`;
+  const path = [...repository.texts.keys()].find((each) => each.includes(folder));
+  repository.cluster = path?.slice(0, path.lastIndexOf(folder) + folder.length - 1);
   return new Discovery(repository, helmReleases, clusterName).propose();
 }
 
@@ -63,9 +66,8 @@ class Discovery {
   propose(): FluxProposal {
     const folder = this.#attempt("The helmfile", () => this.#findBootstrapFolder());
     const listed = folder ? this.#readHelmfiles(folder) : [];
-    const essential = this.#findEssentialReleases();
     const entries = new Map(
-      (listed.length > 0 ? listed : essential)
+      (listed.length > 0 ? listed : this.#findEssentialReleases())
         // A full install includes the CRDs, so it replaces an entry for those alone.
         .toSorted((a, b) => Number(b.crdsOnly) - Number(a.crdsOnly))
         .map((entry) => [keyOf(entry), entry]),
@@ -80,7 +82,8 @@ class Discovery {
     for (const [key, release] of releases) release.after = orOmit(needsOf(key, entries, releases));
 
     const manifests = orOmit(folder ? this.#findSecrets(folder) : []);
-    const flux = { namespaces: mostCommon(this.#trees), manifests };
+    const cluster = this.#repository.cluster && this.#show(this.#repository.cluster);
+    const flux = { cluster, namespaces: mostCommon(this.#trees), manifests };
     const found = [...entries.values()].map(({ name }) => name);
     return { releases, flux, found, omissions: this.#omissions };
   }
@@ -156,7 +159,7 @@ class Discovery {
     const placed = named.filter((each) =>
       releaseNamespacesOf(this.#repository, each).includes(namespace),
     );
-    return this.#choose(placed.length > 0 ? placed : named, near);
+    return this.#choose(this.#repository.inCluster(placed.length > 0 ? placed : named), near);
   }
 
   /** Returns the files with Secrets, or the outermost kustomizations that include them. */

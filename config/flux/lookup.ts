@@ -26,13 +26,13 @@ export function findConfigMaps(
   repository: Repository,
   name: string,
   from: SourceDocument,
-): ConfigMap[] {
+): readonly ConfigMap[] {
   const generated = repository.search("configMapGenerator", name).flatMap((owner) =>
     listAt(owner.content, "configMapGenerator")
       .filter((generator) => stringAt(generator, "name") === name)
       .map((generator) => generateConfigMap(repository.root, owner, generator)),
   );
-  return [...repository.find("ConfigMap", name, from), ...generated];
+  return repository.inCluster([...repository.find("ConfigMap", name, from), ...generated]);
 }
 
 function generateConfigMap(root: string, owner: SourceDocument, generator: unknown): ConfigMap {
@@ -95,6 +95,6 @@ export function chooseTarget<T extends SourceDocument>(
   const [first, ...others] = nearestTo(from.path, possible);
   const rival = first && others.find((other) => !isDeepStrictEqual(body(other), body(first)));
   if (!rival) return first;
-  const repair = `matches both ${first.file} and ${rival.file}. Rename one, ${declareInstead}`;
+  const repair = `matches both ${first.file} and ${rival.file}. Set cluster in flux.yaml, ${declareInstead}`;
   throw fieldError(from, field, repair);
 }

@@ -15,7 +15,11 @@ export interface NewApps {
 
 /** Returns references to the repository's Flux files. There are none without a Flux tree. */
 export function fluxApps(root: string, clusterName: string): NewApps {
-  return formatProposal(root, discoverFlux(root, clusterName));
+  const proposal = discoverFlux(root, clusterName);
+  const apps = formatProposal(root, proposal);
+  if (!proposal || proposal.found.some((name) => name.includes("flux"))) return apps;
+  const note = "No release installs Flux itself. After a rebuild, bootstrap it as you did before.";
+  return { ...apps, notes: [...apps.notes, note] };
 }
 
 /** Like {@link fluxApps}, plus a CNI, CoreDNS and Flux where the repository declares none. */

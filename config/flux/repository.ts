@@ -35,7 +35,10 @@ export class Repository {
   readonly root: string;
   /** The top of the git repository, or the project if there is none. */
   readonly top: string;
+  /** The folder that Flux syncs for this cluster, if the repository has several. */
+  cluster: string | undefined;
   #texts: Map<string, string> | undefined;
+  #fluxKustomizations: SourceDocument[] | undefined;
   readonly #documents = new Map<string, SourceDocument[]>();
   readonly #parents = new Map<string, SourceDocument[]>();
 
@@ -80,18 +83,39 @@ export class Repository {
   }
 
   /** Returns the objects of a kind and name, preferring those in the same file as `from`. */
-  find(kind: string, name: string, from: SourceDocument): SourceDocument[] {
+  find(kind: string, name: string, from: SourceDocument): readonly SourceDocument[] {
     const matches = (each: SourceDocument) => kindOf(each) === kind && nameOf(each) === name;
     const beside = this.documentsIn(from.path).filter(matches);
-    return beside.length > 0 ? beside : this.search(kind, name).filter(matches);
+    return beside.length > 0 ? beside : this.inCluster(this.search(kind, name).filter(matches));
   }
 
   /** Returns every way in which a file is included. A file that nothing includes has one: []. */
-  chainsTo(path: string, visited: readonly string[] = []): Chain[] {
+  chainsTo(path: string): Chain[] {
+    const chains = this.#findChains(path, []);
+    const own = chains.filter((chain) => chain.some((each) => this.#isInCluster(each.path)));
+    return own.length > 0 ? own : chains;
+  }
+
+  /** Returns the documents that this cluster applies, or all if that is not known of any. */
+  inCluster<T extends SourceDocument>(documents: readonly T[]): readonly T[] {
+    if (!this.cluster) return documents;
+    const own = documents.filter((document) =>
+      [document, ...this.chainsTo(document.path).flat()].some(({ path }) =>
+        this.#isInCluster(path),
+      ),
+    );
+    return own.length > 0 ? own : documents;
+  }
+
+  #isInCluster(path: string): boolean {
+    return this.cluster !== undefined && path.startsWith(this.cluster + sep);
+  }
+
+  #findChains(path: string, visited: readonly string[]): Chain[] {
     const seen = [...visited, path];
     const chains = this.#parentsOf(path)
       .filter((parent) => !seen.includes(parent.path))
-      .flatMap((parent) => this.chainsTo(parent.path, seen).map((rest) => [parent, ...rest]));
+      .flatMap((parent) => this.#findChains(parent.path, seen).map((rest) => [parent, ...rest]));
     return chains.length > 0 ? chains : [[]];
   }
 
@@ -131,7 +155,8 @@ export class Repository {
     const end = above.findIndex((each) => !each.startsWith(this.top) || findKustomization(each));
     const folders = [target, ...above.slice(0, end)];
 
-    return this.search("kustomize.toolkit.fluxcd.io/v", "sourceRef").filter((document) => {
+    this.#fluxKustomizations ??= this.search("kustomize.toolkit.fluxcd.io/v", "sourceRef");
+    return this.#fluxKustomizations.filter((document) => {
       const folder = resolve(join(this.top, stringAt(document.content, "spec.path") ?? ""));
       // Every repository has a top folder, so that path alone does not identify this one.
       const isOwnSource =

@@ -137,7 +137,12 @@ export class Substitution {
 
 function agreeOn(values: readonly Lookup[]): Lookup {
   const distinct = new Set(values.map((value) => JSON.stringify(value)));
-  return distinct.size > 1 ? { unknown: "has different values in the repository" } : values[0];
+  return distinct.size > 1
+    ? {
+        unknown:
+          "has different values in the repository; if that is by cluster, set cluster in flux.yaml",
+      }
+    : values[0];
 }
 
 function readVariables(

@@ -30,7 +30,10 @@ async function startServer() {
   const layer = describeBlob("application/vnd.cncf.helm.chart.content.v1.tar+gzip", archive);
   const configBlob = describeBlob("application/vnd.cncf.helm.config.v1+json", config);
   const manifest = JSON.stringify({ schemaVersion: 2, config: configBlob, layers: [layer] });
-  const { mediaType, digest } = describeBlob("application/vnd.oci.image.manifest.v1+json", manifest);
+  const { mediaType, digest } = describeBlob(
+    "application/vnd.oci.image.manifest.v1+json",
+    manifest,
+  );
   const entries = { app: [{ ...metadata, urls: ["app.tgz"] }] };
   const files: Record<string, Buffer | string> = {
     "index.yaml": JSON.stringify({ apiVersion: "v1", entries }),

@@ -47,6 +47,7 @@ test("phoebe: one node, and an endpoint that Cilium holds", async () => {
   await lab.writeCredentials();
   await expectPatches(lab, "patches", "10.60.0.10");
   expect(lab.read("kubeconfig.phoebe")).toContain("https://127.80.0.8:6443");
+  await lab.kubectl("--server=https://127.60.0.10:6443", "get", "servicemonitors");
   const service = await lab.kubectl(
     "--server=https://127.60.0.10:6443",
     "get",

@@ -1,4 +1,4 @@
-# Nothing here writes to image repositories.
+# Enable these two controllers if you use image update automation.
 imageAutomationController:
   create: false
 imageReflectionController:

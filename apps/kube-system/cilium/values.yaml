@@ -1,6 +1,6 @@
-# Cilium on Talos: it takes kube-proxy's place, and leaves cgroups and kernel modules to Talos.
+# Cilium on Talos: it replaces kube-proxy. Talos mounts cgroups and loads kernel modules.
 kubeProxyReplacement: true
-# KubePrism, Talos's own load balancer in front of the API servers, on every node.
+# KubePrism, the API server load balancer that Talos runs on every node.
 k8sServiceHost: localhost
 k8sServicePort: 7445
 ipam:
@@ -9,15 +9,17 @@ cgroup:
   autoMount:
     enabled: false
   hostRoot: /sys/fs/cgroup
-# The chart's own lists without SYS_MODULE: Talos lets no pod load kernel modules.
+# The chart's defaults without SYS_MODULE, because Talos does not let pods load kernel modules.
 securityContext:
   capabilities:
-    ciliumAgent: [CHOWN, KILL, NET_ADMIN, NET_RAW, IPC_LOCK, SYS_ADMIN, SYS_RESOURCE, DAC_OVERRIDE, FOWNER, SETGID, SETUID, SYSLOG]
+    ciliumAgent:
+      [CHOWN, KILL, NET_ADMIN, NET_RAW, IPC_LOCK, SYS_ADMIN, SYS_RESOURCE, DAC_OVERRIDE,
+       FOWNER, SETGID, SETUID, SYSLOG]
     cleanCiliumState: [NET_ADMIN, SYS_ADMIN, SYS_RESOURCE]
-# Lets policies announce addresses of load balancers in the local network: after/pool.yaml.
+# Announces LoadBalancer addresses on the local network. See after/pool.yaml.
 l2announcements:
   enabled: true
-# A changed configuration restarts the agents; without, it would wait for the next upgrade.
+# Restart the agents when their configuration changes, so that it takes effect.
 rollOutCiliumPods: true
 operator:
   replicas: 1

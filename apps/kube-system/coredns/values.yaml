@@ -1,9 +1,9 @@
 fullnameOverride: coredns
-# What other software looks for, by the names that kubeadm and Talos gave it.
+# Other software expects the label and the Service name that kubeadm and Talos use.
 k8sAppLabelOverride: kube-dns
 service:
   name: kube-dns
-  # The tenth address of Talos's service network: kubelets hand it to every pod.
+  # Must match the kubelet's clusterDNS, by default the tenth address of the service subnet.
   clusterIP: 10.96.0.10
 replicaCount: 2
 priorityClassName: system-cluster-critical

@@ -127,3 +127,39 @@ test("a Secret's reference is replaced by its value", () => {
   const [filled] = fillManifests(manifests, new Map([["op://vault/item/field", "secret"]]));
   expect(filled?.objects[0]?.stringData).toEqual({ a: "secret", b: "plain" });
 });
+
+test("a reference in a | block is resolved, and keeps its newline", () => {
+  const secret = object("Secret", "stringData:\n  a: |\n    op://a/b/c\n");
+  const { manifests, references } = readApps(
+    project({ "apps/a/manifests/a.yaml": secret }),
+    "apps",
+  );
+  const values = new Map(references.map(({ reference }) => [reference, "secret"]));
+  expect(fillManifests(manifests, values)[0]?.objects[0]?.stringData).toEqual({ a: "secret\n" });
+});
+
+describe("manifests/ takes", () => {
+  const item = '{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "x" } }';
+
+  test.each<[string, Record<string, string>, string]>([
+    ["a List", { "a.yaml": `{ apiVersion: v1, kind: List, items: [${item}] }` }, "web"],
+    ["JSON", { "a.json": item }, "web"],
+    [
+      "only the files that a kustomization lists",
+      {
+        "kustomization.yaml": "{ namespace: shop, resources: [a.yaml] }",
+        "a.yaml": item,
+        "b.yaml": item,
+      },
+      "shop",
+    ],
+  ])("%s", (_, files, namespace) => {
+    const entries = Object.entries(files).map(([name, text]) => [
+      `apps/web/manifests/${name}`,
+      text,
+    ]);
+    expect(readApps(project(Object.fromEntries(entries)), "apps").manifests).toMatchObject([
+      { objects: [{ kind: "ConfigMap", metadata: { name: "x", namespace } }] },
+    ]);
+  });
+});

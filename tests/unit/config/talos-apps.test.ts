@@ -13,21 +13,21 @@ const document = (kind: string, content: string) =>
   `apiVersion: v1alpha1\nkind: ${kind}\n${content}\n`;
 
 test.each([
-  ["a network", older, "cluster: { network: { cni: { name: flannel } } }", "cilium"],
+  ["a CNI", older, "cluster: { network: { cni: { name: flannel } } }", "cilium"],
   ["kube-proxy", older, "cluster: { proxy: { disabled: false } }", "cilium"],
   ["CoreDNS", older, "cluster: { coreDNS: { disabled: false } }", "coredns"],
   [
-    "a network",
+    "a CNI",
     newer,
     document("KubeFlannelCNIConfig", "backendType: vxlan\nbackendPort: 4789"),
     "cilium",
   ],
   ["kube-proxy", newer, document("KubeProxyConfig", "$patch: delete"), "cilium"],
   ["CoreDNS", newer, document("KubeCoreDNSConfig", "enabled: true"), "coredns"],
-])("%s is run by Talos or by a release, and not by both", async (name, cluster, patch, release) => {
+])("%s cannot come from both Talos and a release", async (name, cluster, patch, release) => {
   const root = project({ ...files, "patches/controller/own.yaml": patch });
   await expect(readStack(root, "Pulumi.home.yaml", cluster)).rejects.toThrow(
-    `patches/controller/own.yaml: Talos runs ${name}, and apps/kube-system/${release} is to take its place. Keep only one of them`,
+    `patches/controller/own.yaml: Talos deploys ${name}, which apps/kube-system/${release} replaces`,
   );
   await expect(
     readStack(root, "Pulumi.home.yaml", { ...cluster, apps: [] }),

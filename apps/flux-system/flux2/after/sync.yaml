@@ -1,7 +1,9 @@
-# What Flux syncs. Put your repository in and remove the first # of every line below this paragraph. A private one also needs a Secret
-# of its credentials in apps/flux-system/manifests/ (in stringData, each value an op:// reference to 1Password), and `secretRef: { name: … }` in the spec of the source.
+# The repository that Flux syncs. Uncomment the manifests below and set the URL.
 #
-# Like Flux itself these are made once and then left alone: what is changed here later is changed in the repository instead.
+# For a private repository, add a Secret to apps/flux-system/manifests/ with op:// references or
+# SOPS values, and name it in the GitRepository's spec.secretRef.
+#
+# These objects are created once. After that, change them through Flux.
 #---
 #apiVersion: source.toolkit.fluxcd.io/v1
 #kind: GitRepository

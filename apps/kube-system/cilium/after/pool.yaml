@@ -1,5 +1,6 @@
-# Addresses for services of type LoadBalancer, which Cilium answers for in the local network (l2announcements in values.yaml). Put in a range that the
-# router's DHCP leaves alone and remove the first # of every line below this paragraph. Applied once Cilium runs: it makes the kinds.
+# IP addresses for LoadBalancer Services, which Cilium announces on the local network by ARP.
+# Uncomment the manifests below and choose a range outside your DHCP pool.
+# They are in after/ because Cilium registers their CRDs when it starts.
 #---
 #apiVersion: cilium.io/v2
 #kind: CiliumLoadBalancerIPPool
@@ -16,7 +17,7 @@
 #  name: home
 #spec:
 #  loadBalancerIPs: true
-#  # Not by the control plane, unless there is nothing else: remove this where every node is one.
+#  # Announce from workers only. Remove this selector if the cluster has no workers.
 #  nodeSelector:
 #    matchExpressions:
 #      - key: node-role.kubernetes.io/control-plane

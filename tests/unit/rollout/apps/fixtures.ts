@@ -84,7 +84,7 @@ export function fakeClients(
         },
     ),
     find: vi.fn(async (path: string) => paths[path]),
-    request: vi.fn(),
+    request: vi.fn().mockResolvedValue({}),
   };
   let now = 0;
   const sleep = async (seconds: number) => {

@@ -1,4 +1,4 @@
-# Fill in what stands in <>. The two keys are secret: docs/security.md says where to keep them.
+# Replace each <placeholder>. Keep the two S3 keys in 1Password, or encrypt them with SOPS.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -8,7 +8,7 @@ stringData:
   AWS_ACCESS_KEY_ID: op://<vault>/<item>/access-key
   AWS_SECRET_ACCESS_KEY: op://<vault>/<item>/secret-key
 ---
-# Talos makes a Secret of this name, with a client certificate for its API.
+# Talos creates a Secret with the same name, which holds a Talos API client certificate.
 apiVersion: talos.dev/v1alpha1
 kind: ServiceAccount
 metadata:
@@ -42,10 +42,10 @@ spec:
               command: [/talos-backup]
               workingDir: /tmp
               env:
-                - { name: CUSTOM_S3_ENDPOINT, value: "https://<your S3 server>" } # not for AWS itself
+                - { name: CUSTOM_S3_ENDPOINT, value: "https://<your S3 server>" } # omit for AWS
                 - { name: AWS_REGION, value: "<region>" }
                 - { name: BUCKET, value: "<bucket>" }
-                - { name: AGE_X25519_PUBLIC_KEY, value: "<public key of age-keygen>" }
+                - { name: AGE_X25519_PUBLIC_KEY, value: "<age public key>" }
                 - { name: ENABLE_COMPRESSION, value: "true" }
               envFrom:
                 - secretRef: { name: bucket }

@@ -1,0 +1,206 @@
+import { describe, expect, test } from "vitest";
+import { stringify } from "yaml";
+import { readApps } from "../../../../config/apps.ts";
+import {
+  app,
+  type Files,
+  fluxKustomization,
+  fluxProject,
+  helmRelease,
+  source,
+  variable,
+} from "./fixtures.ts";
+
+const file = `${app}/helmrelease.yaml`;
+const kustomization = `${app}/kustomization.yaml`;
+const sync = "apps/tools/greeter/ks.yaml";
+const reference = "talos/apps/tools/greeter/release.yaml";
+const pointer = `helmRelease: ../${file}\n`;
+
+const read = (files: Files) => readApps(fluxProject({ [reference]: pointer, ...files }), "apps");
+const readRelease = (files: Files) => read(files).releases[0];
+const withSpec = (spec: object) => ({ [file]: helmRelease(spec) });
+const withSource = (spec: object) => ({ "apps/tools/sources.yaml": source(spec) });
+const fromConfigMap = (name: string, more = {}) => ({ kind: "ConfigMap", name, ...more });
+const configMap = (name: string, data: object, kind = "ConfigMap") =>
+  stringify({ kind, metadata: { name }, data });
+const generator = `resources: [helmrelease.yaml]
+configMapGenerator: [{ name: first, files: [values.yaml=helm/v.yaml] }]`;
+
+test("the chart comes from an OCIRepository in another folder", () => {
+  expect(readRelease(withSpec({ timeout: "1m30s", install: { crds: "Skip" } }))).toMatchObject({
+    namespace: "tools",
+    name: "greeter",
+    repository: "oci://registry.example/charts",
+    chart: "greeter",
+    version: "1.2.3",
+    lifecycle: "bootstrap",
+    timeout: 90,
+    options: { skipCrds: true },
+  });
+});
+
+test("the chart comes from a HelmRepository", () => {
+  const sourceRef = { kind: "HelmRepository", name: "greeter" };
+  const chart = { spec: { chart: "hello", version: "2.0.0", sourceRef } };
+  const release = readRelease({
+    ...withSpec({ chartRef: undefined, chart }),
+    "repositories/a.yaml": source({ url: "https://a.example/" }, "HelmRepository"),
+  });
+  expect(release).toMatchObject({
+    repository: "https://a.example",
+    chart: "hello",
+    version: "2.0.0",
+  });
+});
+
+test("an OCI digest is not taken for the archive's", () => {
+  const release = readRelease(withSource({ ref: { tag: "1.2.3_a", digest: "sha256:1" } }));
+  expect(release).toMatchObject({ version: "1.2.3+a", manifestDigest: "sha256:1" });
+  expect(release?.digest).toBeUndefined();
+});
+
+test("a closer source in another namespace is not used", () => {
+  const release = readRelease({
+    [`${app}/other/source.yaml`]: source({ ref: { tag: "9.9.9" } }),
+    [`${app}/other/kustomization.yaml`]: "{ namespace: other, resources: [source.yaml] }",
+  });
+  expect(release?.version).toBe("1.2.3");
+});
+
+test("valuesFrom entries merge in order, then values", () => {
+  const valuesFrom = [fromConfigMap("first"), fromConfigMap("second", { valuesKey: "k" })];
+  const release = readRelease({
+    [file]: `${helmRelease({ valuesFrom })}  values: { map: { c: *name } }`.replace(
+      "name:",
+      "name: &name",
+    ),
+    [kustomization]: generator,
+    [`${app}/helm/v.yaml`]: "{ map: { a: 1, b: 1, c: 1 }, list: [1, 1] }",
+    "apps/tools/second.yaml": configMap("second", { k: "{ map: { b: 2, c: 2 }, list: [2] }" }),
+  });
+  expect(release?.values).toEqual({ map: { a: 1, b: 2, c: "greeter" }, list: [2] });
+});
+
+test("with targetNamespace, the history is stored in the HelmRelease's namespace", () => {
+  const spec = { targetNamespace: "tools", releaseName: "greeter" };
+  const apps = read({ [file]: helmRelease(spec, { namespace: "flux" }) });
+  expect(apps.releases).toMatchObject([{ namespace: "tools", storageNamespace: "flux" }]);
+  expect(apps.namespaces.map(({ name }) => name)).toEqual(["tools", "flux"]);
+});
+
+describe("a variable", () => {
+  const defaulted = variable("A:=1");
+  const readValue = (value: string, files: Files = {}) =>
+    readRelease({ ...withSpec({ values: { value } }), ...files })?.values.value;
+  const setting = (A: string) => fluxKustomization({ postBuild: { substitute: { A } } });
+  const from = (kind: string) => ({ postBuild: { substituteFrom: [{ kind, name: "vars" }] } });
+
+  test.each<[string, Files, unknown]>([
+    ["its default, with YAML's type", {}, 1],
+    ["postBuild.substitute", { [sync]: setting("2") }, 2],
+    [
+      "release.yaml first",
+      { [sync]: setting("2"), [reference]: `${pointer}substitute: { A: b }` },
+      "b",
+    ],
+    ["no value if Flux does not substitute", { [sync]: fluxKustomization() }, defaulted],
+  ])("takes %s", (_, files, expected) => {
+    expect(readValue(defaulted, files)).toBe(expected);
+  });
+
+  test("comes from a ConfigMap that a parent Kustomization patches in", () => {
+    const target = { kind: "Kustomization", labelSelector: "disabled notin (true)" };
+    const patches = [{ target, patch: stringify({ spec: from("ConfigMap") }) }];
+    const files = {
+      [kustomization]: "resources: [helmrelease.yaml]",
+      [sync]: fluxKustomization(),
+      "apps/tools/kustomization.yaml": "resources: [greeter/ks.yaml]",
+      "flux/apps.yaml": fluxKustomization({ path: "./apps", patches }),
+      "flux/vars.yaml": configMap("vars", { A: "3" }),
+    };
+    expect(readValue(defaulted, files)).toBe(3);
+  });
+
+  test("that differs between clusters needs the cluster's folder", () => {
+    const files = { "clusters/a/ks.yaml": setting("2"), "clusters/b/ks.yaml": setting("3") };
+    expect(() => readValue(defaulted, files)).toThrow("has different values");
+    const selected = { ...files, "talos/apps/flux.yaml": "cluster: ../clusters/b" };
+    expect(readValue(defaulted, selected)).toBe(3);
+  });
+
+  test("from a Secret is refused even if it has a default", () => {
+    const files = {
+      [sync]: fluxKustomization(from("Secret")),
+      "flux/vars.yaml": configMap("vars", { A: "x" }, "Secret"),
+    };
+    expect(() => readValue(defaulted, files)).toThrow("comes from the Secret vars");
+  });
+
+  test("can be escaped", () => {
+    expect(readValue(`$${variable("A")}`)).toBe(variable("A"));
+  });
+
+  test("may be unknown if only CRDs are installed", () => {
+    const files = { [reference]: `${pointer}lifecycle: crds` };
+    expect(readValue(variable("A"), files)).toBe(variable("A"));
+  });
+});
+
+const patching = (patch: string) =>
+  stringify({
+    resources: ["helmrelease.yaml"],
+    patches: [{ target: { kind: "HelmRelease" }, patch }],
+  });
+
+test("a patch that leaves the chart and values alone is accepted", () => {
+  expect(read({ [kustomization]: patching("spec: { interval: 1h }") }).releases).toHaveLength(1);
+});
+
+test.each<[string, Files, RegExp]>([
+  ["an unset variable", withSpec({ values: { a: variable("A") } }), /yaml:10: .*substitute: \{ A:/],
+  [
+    "an unset variable in a values file",
+    {
+      ...withSpec({ valuesFrom: [fromConfigMap("first")] }),
+      [kustomization]: generator,
+      [`${app}/helm/v.yaml`]: `---\n# ${variable("COMMENT")}\na: ${variable("A")}`,
+    },
+    /one problem\n.*v.yaml:3/,
+  ],
+  ["a string function", withSpec({ values: { a: variable("A/b/c") } }), /is not supported/],
+  ["a version range", withSource({ ref: { semver: "1.x" } }), /sources.yaml:7.*\n.*exact version/],
+  ["a missing source", { "apps/tools/sources.yaml": undefined }, /yaml:6.*\n.*not in the repo/],
+  ["two sources", { "apps/tools/b.yaml": source({ ref: { tag: "2.0.0" } }) }, /matches both/],
+  ["another release name", withSpec({ targetNamespace: "tools" }), /tools\/tools-greeter/],
+  ["another namespace", { [sync]: fluxKustomization({ targetNamespace: "web" }) }, /web\/greeter/],
+  ["values from a Secret", withSpec({ valuesFrom: [{ kind: "Secret", name: "a" }] }), /Secret a/],
+  ["a missing ConfigMap", withSpec({ valuesFrom: [fromConfigMap("a")] }), /ConfigMap a is not/],
+  ["encrypted values", withSpec({ values: { a: "ENC[AES256_GCM,data:a]" } }), /encrypted/],
+  ["a merge patch", { [kustomization]: patching("spec: { values: {} }") }, /tion.yaml:3/],
+  [
+    "a JSON patch",
+    { [kustomization]: patching("- { op: remove, path: /spec/values/a }") },
+    /changes/,
+  ],
+  [
+    "a patch in a component",
+    {
+      [sync]: fluxKustomization({ components: ["../shared"] }),
+      "apps/tools/greeter/shared/kustomization.yaml": patching("spec: { values: {} }"),
+    },
+    /shared\/kustomization.yaml:3/,
+  ],
+  ["a second set of values", { "talos/apps/tools/greeter/values.yaml": "a: 1" }, /is not used/],
+  ["a path outside git", { [reference]: "helmRelease: ../../a.yaml" }, /outside the git/],
+])("%s is refused", (_, files, message) => {
+  expect(() => read(files)).toThrow(message);
+});
+
+test.each<[string, Files]>([
+  ["does not run postRenderers", withSpec({ postRenderers: [{}] })],
+  ["does not verify the chart's signature", withSource({ verify: { provider: "cosign" } })],
+  ["Flux syncs this project's folder", { "flux/sync.yaml": fluxKustomization({ path: "./" }) }],
+])("a warning says: %s", (message, files) => {
+  expect(read(files).warnings).toEqual([expect.stringContaining(message)]);
+});

@@ -1,0 +1,68 @@
+import { expect, test } from "vitest";
+import { createCrds, needsCrds, upgradeCrds } from "../../../../rollout/apps/crds.ts";
+import { byFlux, declare, fakeClients, revision } from "./fixtures.ts";
+
+const group = "/apis/apiextensions.k8s.io/v1";
+const kind = "CustomResourceDefinition";
+const pathOf = (name: string) => `${group}/customresourcedefinitions/${name}`;
+const crd = (name: string) =>
+  `{ apiVersion: apiextensions.k8s.io/v1, kind: ${kind}, metadata: { name: ${name} } }`;
+const rendered = `---
+# Source: app/charts/crds/crds/two.yaml
+${crd("a")}
+---
+${crd("b")}
+---
+# Source: app/templates/crds/c.yaml
+${crd("c")}
+---
+# Source: app/templates/notes.yaml
+{ kind: ConfigMap, metadata: { name: notes }, data: { about: ${kind} } }
+`;
+const release = { ...declare(), chart: declare(), timeoutSeconds: 9 };
+
+/** A cluster in which only the CRD "a" exists at first. */
+function setUp() {
+  const established = { status: { conditions: [{ type: "Established", status: "True" }] } };
+  const context = fakeClients([], {
+    "/apis": { groups: [] },
+    ...Object.fromEntries(["a", "b", "c"].map((name) => [pathOf(name), established])),
+  });
+  const existing: Record<string, object> = {
+    [group]: { resources: [{ name: "customresourcedefinitions", kind }] },
+    [pathOf("a")]: {},
+  };
+  context.api.find.mockImplementation(async (path) => existing[path]);
+  context.helm.hasCrdFiles.mockResolvedValue(true);
+  context.helm.renderChart.mockResolvedValue(rendered);
+  return { context, sent: () => context.api.request.mock.calls.map(([, { body }]) => body) };
+}
+
+test("missing CRDs are created, those from templates with Helm's ownership", async () => {
+  const { context, sent } = setUp();
+  await createCrds(context, release);
+  expect(sent()).toMatchObject([
+    { metadata: { name: "b" } },
+    { metadata: { name: "c", annotations: { "meta.helm.sh/release-name": "app" } } },
+    { kind: "ConfigMap", data: { a: "", b: "", c: "" } },
+  ]);
+});
+
+test("an upgrade applies crds/, and leaves templates to Helm", async () => {
+  const { context, sent } = setUp();
+  await upgradeCrds(context, declare());
+  expect(sent().map(({ metadata }) => metadata.name)).toEqual(["a", "b"]);
+});
+
+test("once Flux runs the release, its chart is not downloaded", async () => {
+  const context = fakeClients([revision(1, "deployed", byFlux)]);
+  await createCrds(context, release);
+  expect(context.fetchChart).not.toHaveBeenCalled();
+});
+
+test("a deleted CRD is noticed without the chart", async () => {
+  const inventory = { "/api/v1/namespaces/system/configmaps/phoebe-crds-app": { data: { a: "" } } };
+  const complete = { ...inventory, [pathOf("a")]: {} };
+  expect(await needsCrds(fakeClients([], inventory).api, release)).toBe(true);
+  expect(await needsCrds(fakeClients([], complete).api, release)).toBe(false);
+});
