@@ -7,7 +7,7 @@
  *   <namespace>/<release>/         release.yaml and values.yaml of a Helm release
  *   <namespace>/<release>/after/   objects that are applied once the release is ready
  */
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { z } from "zod";
 import {
@@ -169,7 +169,7 @@ class AppsReader {
     const placement = { namespace: location.namespace, release: keyOf(location) };
     this.#readReferencedManifests(context, declared, placement);
 
-    const path = this.#resolve(file, "helmRelease", helmRelease);
+    const path = this.#resolve(file, "helmRelease", helmRelease, "file");
     const release = readHelmRelease(context, path, { ...location, lifecycle });
     this.#declareNamespace(release.storageNamespace);
     return { ...release, ...location, lifecycle, cni, after, timeout: timeout ?? release.timeout };
@@ -181,9 +181,9 @@ class AppsReader {
     const context = this.#createFluxContext(file, declared);
     const placement = { namespace: "default", createOnly: true };
     if (declared.cluster)
-      this.#repository.cluster = this.#resolve(file, "cluster", declared.cluster);
+      this.#repository.cluster = this.#resolve(file, "cluster", declared.cluster, "folder");
     if (declared.namespaces) {
-      const tree = this.#resolve(file, "namespaces", declared.namespaces);
+      const tree = this.#resolve(file, "namespaces", declared.namespaces, "folder");
       const namespaces = readNamespaceTree(this.#repository, tree);
       const documents = namespaces.map((each) => substituteAll(context, each));
       this.#addObjects(documents, placement);
@@ -265,11 +265,10 @@ class AppsReader {
     throw new ConfigError(file, [{ path: "the file", repair: "expected a mapping" }]);
   }
 
-  #resolve(file: string, key: string, value: string): string {
+  #resolve(file: string, key: string, value: string, type?: "file" | "folder"): string {
     const path = resolve(this.#root, value);
-    const isOutside = relative(this.#repository.top, path).startsWith("..");
-    if (!isOutside && existsSync(path)) return path;
-    const problem = isOutside ? "is outside the git repository" : "does not exist";
+    const problem = findPathProblem(this.#repository.top, path, type);
+    if (!problem) return path;
     const repair = `${problem}. Paths are relative to the folder of Pulumi.yaml`;
     throw new ConfigError(file, [{ path: key, value, repair }]);
   }
@@ -277,6 +276,13 @@ class AppsReader {
   #exists(path: string): boolean {
     return existsSync(resolve(this.#root, path));
   }
+}
+
+function findPathProblem(top: string, path: string, type?: "file" | "folder"): string | undefined {
+  if (relative(top, path).startsWith("..")) return "is outside the git repository";
+  if (!existsSync(path)) return "does not exist";
+  const actual = statSync(path).isDirectory() ? "folder" : "file";
+  return type && type !== actual ? `is not a ${type}` : undefined;
 }
 
 function assertNoDuplicates({ releases, places }: Pick<Apps, "releases" | "places">): void {

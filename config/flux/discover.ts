@@ -1,6 +1,7 @@
 /** Proposes an apps folder that refers to the Flux tree around a new project. */
+
 import { existsSync } from "node:fs";
-import { dirname, relative, sep } from "node:path";
+import { dirname, relative, resolve, sep } from "node:path";
 import { chartReleaseSchema } from "../app-schemas.ts";
 import { keyOf } from "../app-types.ts";
 import { kindOf, type SourceDocument, stringAt } from "../documents.ts";
@@ -11,6 +12,7 @@ import { referencesIn } from "../secrets.ts";
 import { readHelmRelease, releaseNameOf, releaseNamespacesOf } from "./helm-release.ts";
 import { type BootstrapEntry, isHelmfile, parseHelmfile } from "./helmfile.ts";
 import { nearestTo, Repository } from "./repository.ts";
+import { readNamespaceTree } from "./tree.ts";
 import { type FluxContext, substituteAll } from "./variables.ts";
 
 /** References to the user's Flux files. Each has been read successfully. */
@@ -83,9 +85,19 @@ class Discovery {
 
     const manifests = orOmit(folder ? this.#findSecrets(folder) : []);
     const cluster = this.#repository.cluster && this.#show(this.#repository.cluster);
-    const flux = { cluster, namespaces: mostCommon(this.#trees), manifests };
+    const flux = { cluster, namespaces: this.#findNamespaceTree(), manifests };
     const found = [...entries.values()].map(({ name }) => name);
     return { releases, flux, found, omissions: this.#omissions };
+  }
+
+  #findNamespaceTree(): string | undefined {
+    const tree = mostCommon(this.#trees);
+    if (!tree) return undefined;
+    return this.#attempt(`The namespace tree ${tree}`, () => {
+      const namespaces = readNamespaceTree(this.#repository, resolve(this.#repository.root, tree));
+      for (const each of namespaces) substituteAll(this.#createContext("flux.yaml"), each);
+      return tree;
+    });
   }
 
   #findBootstrapFolder(): string | undefined {
@@ -139,7 +151,7 @@ class Discovery {
       const release = { ...entry.chart, lifecycle, cni };
       const isComplete = chartReleaseSchema.safeParse(release).success;
       if (isComplete && entry.manifests.length === 0) return release;
-      throw new UserError("no HelmRelease has this release name and namespace.");
+      throw new UserError("it has no HelmRelease file. Declare its chart in a release.yaml.");
     }
 
     const context = this.#createContext(`${keyOf(entry)}/release.yaml`);

@@ -101,6 +101,7 @@ export class Substitution {
     const value = this.#context.substitute[name] ?? this.#lookUp(name);
     const advice = `Add substitute: { ${name}: <value> } to ${this.#context.file}`;
     if (typeof value === "object") return { repair: `${value.unknown}. ${advice}` };
+    if (value?.includes("${")) return { repair: `depends on another variable. ${advice}` };
     if (value !== undefined) return value || (fallback ?? "");
     if (fallback === undefined) return { repair: `has no value in the repository. ${advice}` };
 
@@ -117,12 +118,16 @@ export class Substitution {
         const referenced = this.#sourcesOf(scope).map((candidates) =>
           agreeOn(candidates.map((variables) => variables[name])),
         );
-        const inline = scope.map(({ content }) =>
-          mappingAt(content, "spec.postBuild.substitute")[name]?.toString(),
-        );
+        const inline = scope.map((owner) => this.#readInline(owner, name));
         return [...referenced, ...inline].findLast((value) => value !== undefined);
       }),
     );
+  }
+
+  /** A Kustomization is itself subject to its parent's substitution. */
+  #readInline(owner: SourceDocument, name: string): string | undefined {
+    const value = mappingAt(owner.content, "spec.postBuild.substitute")[name]?.toString();
+    return value?.includes("${") ? new Substitution(this.#context, owner).inText(value) : value;
   }
 
   /** For each `substituteFrom` entry, the variables of each object that it may refer to. */
@@ -152,8 +157,10 @@ function readVariables(
 ): Record<string, Lookup>[] {
   const name = stringAt(reference, "name") ?? "";
   if (stringAt(reference, "kind") !== "Secret")
-    return nearestTo(owner.path, findConfigMaps(repository, name, owner)).map(
-      ({ content }) => mappingAt(content, "data") as Record<string, string>,
+    return nearestTo(owner.path, findConfigMaps(repository, name, owner)).map(({ content }) =>
+      Object.fromEntries(
+        Object.entries(mappingAt(content, "data")).map(([key, value]) => [key, String(value)]),
+      ),
     );
 
   const secret = { unknown: `comes from the Secret ${name}, which phoebe does not read` };

@@ -137,6 +137,13 @@ describe("a variable", () => {
     expect(() => readValue(defaulted, files)).toThrow("comes from the Secret vars");
   });
 
+  test("that a Kustomization passes on comes from its parent, or is refused", () => {
+    const files = { "flux/apps/ks.yaml": setting(variable("B")) };
+    expect(() => readValue(defaulted, files)).toThrow("depends on another variable");
+    const parent = fluxKustomization({ path: "flux/apps", postBuild: { substitute: { B: "4" } } });
+    expect(readValue(defaulted, { ...files, "flux/root.yaml": parent })).toBe(4);
+  });
+
   test("can be escaped", () => {
     expect(readValue(`$${variable("A")}`)).toBe(variable("A"));
   });
@@ -192,6 +199,7 @@ test.each<[string, Files, RegExp]>([
     /shared\/kustomization.yaml:3/,
   ],
   ["a second set of values", { "talos/apps/tools/greeter/values.yaml": "a: 1" }, /is not used/],
+  ["a folder", { [reference]: `helmRelease: ../${app}` }, /is not a file/],
   ["a path outside git", { [reference]: "helmRelease: ../../a.yaml" }, /outside the git/],
 ])("%s is refused", (_, files, message) => {
   expect(() => read(files)).toThrow(message);
