@@ -1,10 +1,12 @@
 /** `phoebe import`: writes a stack for a running cluster, without changing its nodes. */
+
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { httpFetch } from "../clients/http.ts";
 import { runProgram } from "../clients/process.ts";
 import { checkTools } from "../config/check-tools.ts";
 import { UserError } from "../config/errors.ts";
+import { fluxApps } from "../config/flux/new-apps.ts";
 import { clusterNameOf, type FoundConfig, readConfigs } from "../config/import/read.ts";
 import { importStack } from "../config/import/stack.ts";
 import { inspectTarget } from "../config/import/target.ts";
@@ -15,7 +17,7 @@ import { parseDocuments } from "../config/yaml.ts";
 import { exitCodes } from "./exit-codes.ts";
 import { type Findings, readCluster } from "./import/cluster.ts";
 import { connect } from "./import/connect.ts";
-import { appsNote, formatReport } from "./import/report.ts";
+import { appsNotes, formatReport } from "./import/report.ts";
 
 interface Options {
   stack?: string;
@@ -52,10 +54,13 @@ export async function importCluster(sources: string[], options: Options): Promis
     download,
   });
   const isNew = target === "new";
-  const release = isNew && !imported.hasOwnNetwork ? findings.ciliumRelease : undefined;
-  writeStack(projectRoot, name, imported, target, release);
+  const flux = isNew ? fluxApps(projectRoot, name) : undefined;
+  const needsCni = isNew && !imported.hasOwnNetwork && !flux?.hasCni;
+  const release = needsCni ? findings.ciliumRelease : undefined;
+  const files = new Map([...imported.files, ...(flux?.files ?? [])]);
+  writeStack(projectRoot, name, { ...imported, files }, target, release);
 
-  const notes = [...findings.notes, ...(isNew ? [appsNote(name, release)] : [])];
+  const notes = [...findings.notes, ...(flux ? appsNotes(name, flux, release) : [])];
   console.log(formatReport(name, imported, notes));
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }

@@ -1,14 +1,20 @@
 /** The output of `phoebe import`. */
+
 import type { Problem } from "../../config/errors.ts";
+import type { NewApps } from "../../config/flux/new-apps.ts";
 import type { Imported } from "../../config/import/stack.ts";
 import { valuesFile } from "../../config/secrets.ts";
 
 /** Says which apps a new stack declares. */
-export function appsNote(name: string, ciliumRelease: string | undefined): Problem {
-  if (!ciliumRelease)
-    return { path: "phoebe:apps", repair: "is empty, so phoebe leaves the CNI and all apps alone" };
-  const repair = `declares ${ciliumRelease} as a bootstrap release, which is left as it runs`;
-  return { path: `stacks/${name}/apps`, repair };
+export function appsNotes(name: string, flux: NewApps, ciliumRelease?: string): Problem[] {
+  const notes = [...flux.notes];
+  if (ciliumRelease)
+    notes.push(`declares ${ciliumRelease} as a bootstrap release, which is left as it runs`);
+  if (notes.length === 0)
+    return [
+      { path: "phoebe:apps", repair: "is empty, so phoebe leaves the CNI and all apps alone" },
+    ];
+  return notes.map((repair) => ({ path: `stacks/${name}/apps`, repair }));
 }
 
 const count = (number: number, noun: string) => `${number} ${noun}${number === 1 ? "" : "s"}`;

@@ -32,7 +32,7 @@ const regeneratedFolders = ["patches", "schematics"];
  * Writes an imported stack. It replaces only files that git can restore.
  *
  * @param target - The result of `inspectTarget`.
- * @param release - Cilium's `namespace/name`, if the stack is to declare it as its only app.
+ * @param release - Cilium's `namespace/name`, if the stack is to declare it with default values.
  */
 export function writeStack(
   root: string,
@@ -63,7 +63,8 @@ export function writeStack(
   for (const [file, text] of secrets) writeSecret(path(file), text);
   for (const [file, text] of files) writeWhole(path(file), text);
 
-  const apps = target === "same-cluster" ? {} : { apps: release ? inFolder("apps") : [] };
+  const hasApps = [...files.keys()].some((file) => file.startsWith("apps/"));
+  const apps = target === "same-cluster" ? {} : { apps: hasApps ? inFolder("apps") : [] };
   updateStackFile(root, stackFile, before, { ...imported.stack, ...apps });
 }
 
