@@ -1,7 +1,7 @@
 /** The declared apps: namespaces, Helm releases and Kubernetes objects. */
 import type { InstallOptions } from "../clients/helm.ts";
 import type { ChartRef } from "./charts.ts";
-import type { Reference } from "./secrets.ts";
+import type { Reference } from "./secret-references.ts";
 
 /** A Helm release, from `release.yaml` and either `values.yaml` or a Flux HelmRelease. */
 export interface Release extends ChartRef {

@@ -26,7 +26,7 @@ import { type FluxContext, substituteAll } from "./flux/variables.ts";
 import { buildManifests } from "./kustomize.ts";
 import { toObject } from "./manifests.ts";
 import { sortReleases } from "./release-order.ts";
-import { referencesIn } from "./secrets.ts";
+import { referencesIn } from "./secret-references.ts";
 import { isMapping, parseYaml } from "./yaml.ts";
 
 export * from "./app-types.ts";

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { relative, resolve } from "node:path";
 import { ConfigError } from "./errors.ts";
-import { withoutSopsMetadata } from "./secrets.ts";
+import { withoutSopsMetadata } from "./secret-references.ts";
 import { isMapping, parseDocuments, valueAt } from "./yaml.ts";
 
 /** One document of a YAML file. */

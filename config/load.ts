@@ -1,11 +1,13 @@
+/** Loads a stack in two stages: `readStack` works offline, and `openStack` adds the secrets. */
 import { existsSync } from "node:fs";
-import { basename, join } from "node:path";
+import { basename, resolve } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { inParallel } from "../clients/process.ts";
 import { type Apps, readApps } from "./apps.ts";
 import { fetchCharts } from "./charts.ts";
 import { clusterWarnings } from "./cluster-checks.ts";
 import { Errors, type Problem } from "./errors.ts";
+import { isIgnored } from "./git.ts";
 import { fillManifests } from "./manifests.ts";
 import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
 import { type Patch, patchWarnings, readPatches } from "./patches.ts";
@@ -13,26 +15,19 @@ import { checkObjects, checkSettings, versionWarnings } from "./removed.ts";
 import { fillConfig, renderConfigs } from "./render.ts";
 import { type Cluster, type Node, parseCluster } from "./schema.ts";
 import { extensionWarnings, installerImage, readSchematics, type Schematic } from "./schematic.ts";
-import {
-  assertOwnSecrets,
-  type Bundle,
-  isElsewhere,
-  openSecrets,
-  plainSecretsIn,
-  readSecretsFile,
-  referencesIn,
-} from "./secrets.ts";
+import { plainSecretsIn, referencesIn } from "./secret-references.ts";
+import { assertOwnSecrets, type Bundle, openSecrets, readSecretsFile } from "./secrets.ts";
 import { checkTalosApps } from "./talos-apps.ts";
 import { minorOf } from "./versions.ts";
 
-/** A node with what its files say. */
+/** A node's entry, with its schematic and patches loaded. */
 export interface DeclaredNode extends Omit<Node, "schematic"> {
   schematic: Schematic;
   installerImage: string;
   patches: readonly Patch[];
 }
 
-/** All that an owner wrote about a cluster, read and checked. Nobody was asked, and no secret was opened. */
+/** A stack's validated settings and files. Secret references are not resolved. */
 export interface Stack extends Omit<Cluster, "nodes" | "apps" | "schematic" | "patches">, Apps {
   nodes: DeclaredNode[];
   /** The machine configs without secrets, by hostname. */
@@ -40,10 +35,10 @@ export interface Stack extends Omit<Cluster, "nodes" | "apps" | "schematic" | "p
   warnings: string[];
 }
 
-/** The same with the cluster's secrets in their places, and the charts on this machine. */
+/** A stack with its secrets resolved. Never print or store it. */
 export interface OpenedStack extends Stack {
   bundle: Bundle;
-  /** The machine configs that nodes get. */
+  /** The machine configs with secrets, by hostname. */
   secretConfigs: ReadonlyMap<string, string>;
   /** The values of the references in patches, for redaction. */
   secretValues: readonly string[];
@@ -56,7 +51,13 @@ const noAppsWarning: Problem = {
     "installed another way",
 };
 
-/** Reads a stack. Throws with everything that is wrong in its files. */
+/**
+ * Reads and validates a stack, and renders its machine configs. It needs no network or secrets.
+ *
+ * @param root - The directory of Pulumi.yaml.
+ * @param values - The stack's settings, without the `phoebe:` prefix.
+ * @throws {UserError} Lists the problems in all of its files.
+ */
 export async function readStack(
   root: string,
   stackFile: string,
@@ -73,21 +74,19 @@ export async function readStack(
   );
   const patches = errors.read(() => readPatches(root, cluster, images));
   const apps = errors.read(() => readApps(root, cluster.apps));
-  const { secrets } = cluster;
-  const withoutSecrets =
-    typeof secrets === "string" &&
-    (values.secrets ? isElsewhere(root, secrets) : !existsSync(join(root, secrets)));
-  if (typeof secrets === "string" && !withoutSecrets)
-    errors.read(() => readSecretsFile(root, secrets));
+  const secretsWarnings = errors.read(() => checkSecretsFile(root, cluster, values)) ?? [];
   errors.read(() => assertOwnSecrets(root, basename(stackFile), cluster.secrets));
-  const references = patches && errors.read(() => inPatches(patches, referencesIn));
+
+  // A check is skipped if its input failed to load.
+  const references = patches && errors.read(() => searchPatches(patches, referencesIn));
   const configs = references && (await errors.wait(renderConfigs(cluster, patches)));
   if (configs) errors.read(() => checkSettings(cluster.kubernetesVersion, configs, patches));
   if (configs && apps) errors.read(() => checkTalosApps(configs, patches, apps.releases));
   if (apps) errors.read(() => checkObjects(cluster.kubernetesVersion, apps.places));
   errors.throwIfAny();
   if (!schematics || !patches || !apps || !configs)
-    throw new Error("what could not be read was not reported");
+    throw new Error("a file failed to load without reporting an error");
+
   const nodes = cluster.nodes.map((node) => ({
     ...node,
     schematic: schematics.get(node.hostname) as Schematic,
@@ -99,36 +98,49 @@ export async function readStack(
     ...nodeVersionWarnings(cluster),
     ...(values.apps === undefined ? [noAppsWarning] : []),
     ...patchWarnings(root, cluster),
-    ...inPatches(patches, plainSecretsIn),
+    ...searchPatches(patches, plainSecretsIn),
     ...kernelArgumentWarnings(cluster, configs),
     ...versionWarnings(cluster.kubernetesVersion),
-    ...(withoutSecrets
-      ? [
-          {
-            path: secrets,
-            repair: "is not on this computer. Only pulumi up and preview need it",
-          },
-        ]
-      : []),
+    ...secretsWarnings,
   ];
   const warnings = problems.map(({ path, repair }) => `${path}: ${repair}`);
   return { ...cluster, ...apps, nodes, configs, warnings: [...warnings, ...apps.warnings] };
 }
 
-/** Newer contracts refuse these arguments by themselves. */
+/**
+ * Validates the secrets file, and returns warnings. It may be missing from a new stack that names
+ * none, and from a checkout in which git ignores it, such as a pull request's.
+ */
+function checkSecretsFile(
+  root: string,
+  { secrets }: Cluster,
+  values: Record<string, unknown>,
+): Problem[] {
+  if (typeof secrets !== "string") return [];
+  if (!existsSync(resolve(root, secrets)) && (!values.secrets || isIgnored(root, secrets))) {
+    const repair = "is not on this computer. It is needed to preview, change or access the cluster";
+    return [{ path: secrets, repair }];
+  }
+  readSecretsFile(root, secrets);
+  return [];
+}
+
+/** From contract v1.12 on, Talos rejects extraKernelArgs itself, so no warning is needed. */
 function kernelArgumentWarnings(
   { talosContract }: Cluster,
   configs: ReadonlyMap<string, string>,
 ): Problem[] {
-  const losing = [...configs]
+  const affected = [...configs]
     .filter(([, config]) => /^ {8}extraKernelArgs:/m.test(config))
     .map(([hostname]) => hostname);
-  if (losing.length === 0 || minorOf(talosContract) >= minorOf("v1.12")) return [];
+  if (affected.length === 0 || minorOf(talosContract) >= minorOf("v1.12")) return [];
   const repair =
-    "is lost when Talos is upgraded. Before that, move it to customization.extraKernelArgs in the schematic, and set machine.install.grubUseUKICmdline to true";
-  return [{ path: `machine.install.extraKernelArgs of ${losing.join(", ")}`, repair }];
+    "is lost when Talos is upgraded. Before that, move it to customization.extraKernelArgs " +
+    "in the schematic, and set machine.install.grubUseUKICmdline to true";
+  return [{ path: `machine.install.extraKernelArgs of ${affected.join(", ")}`, repair }];
 }
 
+/** The options of `openStack`. */
 export interface OpenOptions {
   /** Whether to fetch the charts and check the extensions. The default is true. */
   readonly charts?: boolean;
@@ -136,7 +148,11 @@ export interface OpenOptions {
   readonly onSecrets?: (bundle: Bundle) => Promise<void>;
 }
 
-/** Opens the secrets, by one call to 1Password, and fetches the charts. */
+/**
+ * Resolves the secrets, puts them into the machine configs and manifests, and fetches the charts.
+ *
+ * @throws {UserError} If a secret or a chart is unavailable or invalid.
+ */
 export async function openStack(
   root: string,
   stack: Stack,
@@ -147,7 +163,7 @@ export async function openStack(
     openSecrets(
       root,
       stack.secrets,
-      [...inPatches(patches, referencesIn), ...stack.references],
+      [...searchPatches(patches, referencesIn), ...stack.references],
       stack.secretValuesFile,
     ),
     charts ? checkExtensions(root, stack) : [],
@@ -155,7 +171,7 @@ export async function openStack(
   ]);
   await onSecrets?.(bundle);
   const filled = inParallel(stack.nodes, 2, async (node) => {
-    // Parsing blocks the event loop, which requests that are under way need.
+    // Yield to the event loop, so that pending requests to the cluster do not time out.
     await setImmediate();
     const rendered = stack.configs.get(node.hostname) ?? "";
     return [
@@ -167,7 +183,7 @@ export async function openStack(
     ...stack,
     bundle,
     secretConfigs: new Map(await filled),
-    secretValues: inPatches(patches, referencesIn).flatMap(
+    secretValues: searchPatches(patches, referencesIn).flatMap(
       ({ reference }) => values.get(reference) ?? [],
     ),
     manifests: fillManifests(stack.manifests, values),
@@ -185,8 +201,8 @@ async function checkExtensions(root: string, stack: Stack): Promise<string[]> {
   return (await Promise.all(warnings)).flat();
 }
 
-/** What is found in patches, each of which many nodes may have. */
-function inPatches<T>(
+/** Runs a search once per patch file, however many nodes use the file. */
+function searchPatches<T>(
   patches: ReadonlyMap<string, readonly Patch[]>,
   find: (file: string, text: string) => T[],
 ): T[] {

@@ -2,7 +2,7 @@
 import type { KubernetesObject, Manifests } from "./apps.ts";
 import { fieldError, type SourceDocument, stringAt } from "./documents.ts";
 import { UserError } from "./errors.ts";
-import { isReference, type Values } from "./secrets.ts";
+import { isReference, type Values } from "./secret-references.ts";
 import { isMapping } from "./yaml.ts";
 
 /** Add-ons use k8s.io too, for example gateway.networking.k8s.io and cluster.x-k8s.io. */

@@ -16,7 +16,7 @@ import {
 } from "./forms.ts";
 import { type FileUsage, findFormProblems, findIdentityProblems } from "./patch-checks.ts";
 import type { Cluster, Node } from "./schema.ts";
-import { withoutSopsMetadata } from "./secrets.ts";
+import { withoutSopsMetadata } from "./secret-references.ts";
 import { parseDocuments } from "./yaml.ts";
 
 /** A strategic merge patch. */

@@ -38,7 +38,8 @@ import {
   secretsByPlaceholder,
 } from "./placeholders.ts";
 import type { Cluster, Node } from "./schema.ts";
-import { type Bundle, bundleValues, isReference, type Values } from "./secrets.ts";
+import { isReference, type Values } from "./secret-references.ts";
+import { type Bundle, bundleValues } from "./secrets.ts";
 import { minorOf } from "./versions.ts";
 import { replaceScalars } from "./yaml.ts";
 

@@ -1,46 +1,55 @@
+/** Reads, validates and resolves the secrets bundle that `phoebe:secrets` names. */
 import { spawnSync } from "node:child_process";
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { z } from "zod";
 import { runProgram } from "../clients/process.ts";
 import { ConfigError, type Problem, parseWith, UserError } from "./errors.ts";
 import type { Answers } from "./onepassword.ts";
 import { type SecretsSource, secretsSourceOf, typed } from "./schema.ts";
+import {
+  isEncrypted,
+  isReference,
+  type Reference,
+  referencesIn,
+  type Values,
+  withoutSopsMetadata,
+} from "./secret-references.ts";
 import { runSecretsCommand } from "./secrets-command.ts";
-import { isMapping, parseDocuments, parseYaml, replaceScalars } from "./yaml.ts";
+import { stackFiles } from "./stack-config.ts";
+import { parseDocuments, parseYaml, replaceScalars, scalarsIn, valueAt } from "./yaml.ts";
 
-/**
- * The cluster's secrets, in the format of `talosctl gen secrets`. Values are plain, or references.
- * `phoebe:secrets` names the file, or a command that prints it.
- */
-const value = z.string({ error: "expected a text" }).trim().min(1, { error: "is empty" });
-const pair = z.strictObject({ crt: value, key: value }, { error: "expected crt and key" });
+const field = z.string({ error: "expected a string" }).trim().min(1, { error: "is empty" });
+const keyPair = z.strictObject({ crt: field, key: field }, { error: "expected crt and key" });
+
+/** The format of `talosctl gen secrets`. Each value may be a reference. */
 export const bundleSchema = z.strictObject({
-  cluster: z.strictObject({ id: value, secret: value }),
+  cluster: z.strictObject({ id: field, secret: field }),
   secrets: z
     .strictObject({
-      bootstraptoken: value,
-      secretboxencryptionsecret: value.optional(),
-      aescbcencryptionsecret: value.optional(),
+      bootstraptoken: field,
+      secretboxencryptionsecret: field.optional(),
+      aescbcencryptionsecret: field.optional(),
     })
     .refine((keys) => keys.secretboxencryptionsecret ?? keys.aescbcencryptionsecret, {
       path: ["secretboxencryptionsecret"],
-      error: "expected the key by which Kubernetes encrypts its Secrets",
+      error: "expected the encryption key for Kubernetes Secrets",
     }),
-  trustdinfo: z.strictObject({ token: value }),
+  trustdinfo: z.strictObject({ token: field }),
   certs: z.strictObject({
-    etcd: pair,
-    k8s: pair,
-    k8saggregator: pair,
-    k8sserviceaccount: z.strictObject({ key: value }),
-    os: pair,
+    etcd: keyPair,
+    k8s: keyPair,
+    k8saggregator: keyPair,
+    k8sserviceaccount: z.strictObject({ key: field }),
+    os: keyPair,
   }),
 });
 
+/** A cluster's tokens, keys and CAs. Certificates and their keys are base64-encoded PEM. */
 export type Bundle = z.output<typeof bundleSchema>;
 
-/** The values of a bundle by their keys, such as `certs.os.key`. */
+/** Flattens a bundle into values with dotted keys, such as `certs.os.key`. */
 export function bundleValues(bundle: Bundle): [key: string, value: string][] {
   const walk = (node: unknown, path: string): [string, string][] => {
     if (typeof node === "string") return [[path, node]];
@@ -54,216 +63,151 @@ export function bundleValues(bundle: Bundle): [key: string, value: string][] {
 /** Certificates and the cluster's ID are public. */
 const isPublic = (key: string) => key === "cluster.id" || key.endsWith(".crt");
 
-/** What SOPS makes of a text. */
-const isEncrypted = (text: unknown): text is string =>
-  typeof text === "string" && text.startsWith("ENC[AES256_GCM,");
-
-/** Whether a text stands for a secret: op://… for one in 1Password, ENC[…] for one that SOPS encrypted in that place. */
-export const isReference = (text: unknown): text is string =>
-  isEncrypted(text) || (typeof text === "string" && text.startsWith("op://"));
-
-/** A YAML text without what SOPS writes at the end of each document. Lines keep their numbers. */
-export function withoutSopsMetadata(text: string): string {
-  return text.replace(/^sops:\n(?:[ \t].*\n?|\n)*/gm, (block) =>
-    block.includes(" mac: ENC[") ? block.replace(/.+/g, "") : block,
-  );
-}
-
-/** Reads and validates a secrets file, without resolving its references. */
-export function readSecretsFile(root: string, setting: string): { file: string; text: string } {
-  const path = resolve(root, setting);
+/**
+ * Reads and validates a secrets file, without resolving its references.
+ *
+ * @throws {ConfigError} If it is missing or incomplete, or has plaintext that git could commit.
+ */
+export function readSecretsFile(root: string, file: string): { file: string; text: string } {
+  const path = resolve(root, file);
   if (!existsSync(path)) {
-    const repair = `there is no such file. For a new cluster: talosctl gen secrets -o ${setting}. For one that runs: docs/guides/import-a-cluster.md. To run a command: { command: [program, argument, …] }`;
-    throw new ConfigError("configuration", [{ path: "secrets", value: setting, repair }]);
-  }
-  const text = withoutSopsMetadata(readFileSync(path, "utf8"));
-  const content = parseYaml(setting, text, { secret: true });
-  if (isReference(content)) return { file: setting, text };
-  const bundle = parseWith(bundleSchema, content, setting, { secret: true });
-  const plain = bundleValues(bundle).filter(
-    ([key, written]) => !isPublic(key) && !isReference(written),
-  );
-  if (plain.length > 0 && !isIgnoredByGit(root, path)) {
     const repair =
-      `holds secrets in plain text, and git does not ignore it. Add it to .gitignore, or keep the values in 1Password (phoebe secrets init). ` +
-      "If it was ever committed, they are known";
-    throw new ConfigError(setting, [{ path: "the file", repair }]);
+      `there is no such file. For a new cluster, run talosctl gen secrets -o ${file}. For a ` +
+      "running one, use phoebe import. To run a command, set { command: [program, argument, …] }";
+    throw new ConfigError("configuration", [{ path: "secrets", value: file, repair }]);
   }
-  return { file: setting, text };
-}
 
-/** Whether the secrets file is one that git ignores, so that a pull request is checked without it. */
-export function isElsewhere(root: string, setting: string): boolean {
-  return (
-    !existsSync(join(root, setting)) &&
-    spawnSync("git", ["check-ignore", "--quiet", "--", setting], { cwd: root }).status === 0
+  const text = withoutSopsMetadata(readFileSync(path, "utf8"));
+  const content = parseYaml(file, text, { secret: true });
+  if (isReference(content)) return { file, text };
+
+  const bundle = parseWith(bundleSchema, content, file, { secret: true });
+  const hasPlaintext = bundleValues(bundle).some(
+    ([key, value]) => !isPublic(key) && !isReference(value),
   );
+  if (hasPlaintext && canBeCommitted(root, path)) {
+    const repair =
+      "holds secrets in plain text, and git does not ignore it. Add it to .gitignore, or move " +
+      "the values to 1Password with phoebe secrets init. If it was ever committed, rotate them";
+    throw new ConfigError(file, [{ path: "the file", repair }]);
+  }
+  return { file, text };
 }
 
-/** A file outside of the repository, or without any, cannot be committed by mistake. */
-function isIgnoredByGit(root: string, path: string): boolean {
-  return spawnSync("git", ["check-ignore", "--quiet", path], { cwd: root }).status !== 1;
+/** False for an ignored file, and for one that is outside any repository. */
+function canBeCommitted(root: string, path: string): boolean {
+  return spawnSync("git", ["check-ignore", "--quiet", path], { cwd: root }).status === 1;
 }
 
 /**
- * Refuses two stacks with the same secrets: the second cluster would join the first one's etcd.
- * What would have to be opened first is not compared.
+ * Checks that no other stack has the same secrets, since their nodes would join one etcd cluster.
+ * It compares file names, commands and values as written, and resolves no reference.
+ *
+ * @throws {ConfigError} Names the other stack file.
  */
-export function assertOwnSecrets(root: string, stackFile: string, setting: SecretsSource): void {
-  const own = fingerprint(root, setting);
-  for (const other of readdirSync(root).filter(
-    (name) => /^Pulumi\..+\.yaml$/.test(name) && name !== stackFile,
-  )) {
-    const { config } = (parseYaml(other, readFileSync(join(root, other), "utf8")) ?? {}) as {
-      config?: Record<string, unknown>;
-    };
-    if (!isMapping(config)) continue;
-    const its =
-      config["phoebe:secrets"] ?? secretsSourceOf({ clusterName: config["phoebe:clusterName"] });
-    const source = typeof its === "string" ? typed("secrets", its) : its;
-    if (!fingerprint(root, source).some((mark) => own.includes(mark))) continue;
+export function assertOwnSecrets(root: string, stackFile: string, source: SecretsSource): void {
+  const identifiers = new Set(identifiersOf(root, source));
+  for (const other of stackFiles(root).values()) {
+    if (other === stackFile) continue;
+    if (!identifiersOf(root, readSource(root, other)).some((id) => identifiers.has(id))) continue;
     const repair =
-      `${other} has the same secrets, and two clusters with the same secrets join each other. ` +
-      "Make new ones for the new cluster (talosctl gen secrets -o <file>) and name that file here";
-    throw new ConfigError(stackFile, [{ path: "secrets", value: setting, repair }]);
+      `${other} has the same secrets, so the two clusters would join each other. ` +
+      "Run talosctl gen secrets -o <file> for the new cluster, and name that file here";
+    throw new ConfigError(stackFile, [{ path: "secrets", value: source, repair }]);
   }
 }
 
-function fingerprint(root: string, setting: unknown): string[] {
-  if (typeof setting !== "string") return [JSON.stringify(setting)];
-  const path = join(root, setting);
-  if (!existsSync(path)) return [setting];
-  const marks = [setting];
-  replaceScalars(withoutSopsMetadata(readFileSync(path, "utf8")), ({ value: text, isKey }) => {
-    if (!isKey && text.length > 8) marks.push(text);
-    return undefined;
-  });
-  return marks;
+/** Reads `phoebe:secrets` without validation, so that an invalid setting blocks no other stack. */
+function readSource(root: string, stackFile: string): unknown {
+  const content = parseYaml(stackFile, readFileSync(join(root, stackFile), "utf8"));
+  const source = valueAt(content, "config", "phoebe:secrets");
+  if (typeof source === "string") return typed("secrets", source);
+  return (
+    source ?? secretsSourceOf({ clusterName: valueAt(content, "config", "phoebe:clusterName") })
+  );
 }
 
-/** Values by their references. */
-export type Values = ReadonlyMap<string, string>;
-
-/** A reference, and where it stands. */
-export interface Reference {
-  readonly reference: string;
-  readonly file: string;
-  /** The file, line and key. */
-  readonly where: string;
-}
-
-/** The references in a YAML text. Only whole values are filled in, so others are refused. */
-export function referencesIn(file: string, text: string): Reference[] {
-  const found: Reference[] = [];
-  const problems: Problem[] = [];
-  if (!/op:\/\/|ENC\[/.test(text)) return [];
-  replaceScalars(text, (scalar) => {
-    const { value: written, line, isKey } = scalar;
-    if (!written.includes("op://") && !isEncrypted(written)) return undefined;
-    const where = `${file}:${line}: ${scalar.path}`;
-    const addsSecret =
-      !/^(apiVersion|kind|metadata\b.*)$/.test(scalar.path) && written.endsWith(",type:str]");
-    if (isEncrypted(written) && !addsSecret)
-      problems.push({
-        path: where,
-        repair: "is encrypted, and is no secret. Encrypt the secrets alone: docs/security.md#sops",
-      });
-    else if (isEncrypted(written)) found.push({ reference: written, file, where });
-    else if (isKey || !isReference(written))
-      problems.push({
-        path: where,
-        repair: "op:// stands inside a longer text; a reference has to be the whole value",
-      });
-    else if (!/^op:\/\/[^/?]+(\/[^/?]+){2,3}(\?.*)?$/.test(written))
-      problems.push({ path: where, repair: "expected op://<vault>/<item>/<field>" });
-    else found.push({ reference: written, file, where });
-    return undefined;
-  });
-  if (problems.length > 0) throw new ConfigError("secrets", problems);
-  return found;
-}
-
-/** Words in the names of secrets. */
-export const secretName =
-  /pass(word|phrase)|secret|token|credential|(api|auth|private|shared|access|setup)_?key/i;
-
-/** A key, a Secret, or a password in an address. */
-const secretText = /PRIVATE KEY-----|^kind: Secret$|[?&]\w*token=|:\/\/[^\s/:@]+:[^\s/@]+@/im;
-
-/** Warns of what looks secret in a YAML text, and is no reference. */
-export function plainSecretsIn(file: string, text: string): Problem[] {
-  const found: Problem[] = [];
-  replaceScalars(text, ({ value: written, line, path, isKey }) => {
-    // Some lists have texts such as TOKEN=abc.
-    const [, name = path.split(".").at(-1) ?? "", content = written] =
-      /^(\w+)=(.*)$/.exec(written) ?? [];
-    const isNamedSo =
-      (secretName.test(name) || name === "auth") &&
-      !/^(|\/.*|<[\w.]+>|true|false|\d{1,5}[smh]?|.*\s.*)$/s.test(content);
-    const decoded = written.startsWith("LS0t")
-      ? Buffer.from(written, "base64").toString("utf8")
-      : written;
-    const repair =
-      "looks secret, and previews, stack outputs and the state show it. Write a reference in its place: docs/security.md";
-    if (!isKey && (isNamedSo || secretText.test(decoded)) && !isReference(written))
-      found.push({ path: `${file}:${line}: ${path}`, repair });
-    return undefined;
-  });
-  return found;
+/** Returns strings that two sources have in common only if they share secrets. */
+function identifiersOf(root: string, source: unknown): string[] {
+  if (typeof source !== "string") return [JSON.stringify(source)];
+  const path = resolve(root, source);
+  if (!existsSync(path)) return [path];
+  const values = scalarsIn(withoutSopsMetadata(readFileSync(path, "utf8")))
+    .filter(({ isKey, value }) => !isKey && value.length > 8)
+    .map(({ value }) => value);
+  return [path, ...values];
 }
 
 /**
  * Reads the secrets bundle and resolves further references, with at most one call to 1Password.
  *
  * @param secretValuesFile - A JSON file of values by reference, which replaces 1Password and SOPS.
+ * @throws {UserError} If a reference cannot be resolved, or the bundle is invalid.
  */
 export async function openSecrets(
   root: string,
-  setting: SecretsSource,
+  source: SecretsSource,
   others: readonly Reference[],
   secretValuesFile?: string,
 ): Promise<{ bundle: Bundle; values: Values }> {
   const { file, text } =
-    typeof setting === "string"
-      ? readSecretsFile(root, setting)
+    typeof source === "string"
+      ? readSecretsFile(root, source)
       : {
           file: "the output of the secrets command",
-          text: runSecretsCommand(root, setting.command),
+          text: runSecretsCommand(root, source.command),
         };
-  const folders = [
-    dirname(file),
-    ...others.flatMap((one) => /^(.+)\/patches\//.exec(one.file)?.[1] ?? []),
-  ];
-  const local = folders.map((folder) => join(root, folder, valuesFile)).find(existsSync);
   const references = [...referencesIn(file, text), ...others];
   const values = secretValuesFile
     ? readValuesFile(root, secretValuesFile, references)
-    : await valuesOf(root, references, local);
-  const content = parseYaml(
-    file,
-    replaceScalars(text, ({ value: written }) => values.get(written)),
-    { secret: true },
-  );
-  const whole = isReference(parseYaml(file, text, { secret: true }))
-    ? parseYaml(file, String(content), { secret: true })
-    : content;
-  const bundle = parseWith(bundleSchema, whole, file, { secret: true });
-  const problems = bundleProblems(bundle);
-  if (problems.length > 0) throw new ConfigError(file, problems);
-  return { bundle, values };
+    : await resolveReferences(root, references, readImportedValues(root, file, others));
+  return { bundle: parseBundle(file, text, values), values };
 }
 
-/** Beside the patches: the secrets that an import took out of them, until their owner keeps them elsewhere. */
+function parseBundle(file: string, text: string, values: Values): Bundle {
+  const parse = (yaml: string) => parseYaml(file, yaml, { secret: true });
+  const resolved = parse(replaceScalars(text, ({ value }) => values.get(value)));
+  // The file may be a single reference to a field that holds the entire bundle.
+  const content = isReference(parse(text)) ? parse(String(resolved)) : resolved;
+  const bundle = parseWith(bundleSchema, content, file, { secret: true });
+
+  const problems = (["etcd", "k8s", "k8saggregator", "os"] as const).flatMap((name) => {
+    const repair = checkCertificate(bundle.certs[name]);
+    return repair ? [{ path: `certs.${name}`, repair }] : [];
+  });
+  if (problems.length > 0) throw new ConfigError(file, problems);
+  return bundle;
+}
+
+/** The file in which `phoebe import` stores the secrets that it extracts from patches. */
 export const valuesFile = "patch-secrets.json";
+
+/** Looks for `valuesFile` next to the secrets file, and then next to the patches directory. */
+function readImportedValues(
+  root: string,
+  secretsFile: string,
+  references: readonly Reference[],
+): Values {
+  const patchParents = references.flatMap(({ file }) => /^(.+)\/patches\//.exec(file)?.[1] ?? []);
+  const path = [dirname(secretsFile), ...patchParents]
+    .map((folder) => join(root, folder, valuesFile))
+    .find(existsSync);
+  return path ? parseValuesFile(path) : new Map();
+}
+
+/** JSON.parse would quote the secrets in a syntax error. */
+function parseValuesFile(path: string): Values {
+  const content = parseYaml(path, readFileSync(path, "utf8"), { secret: true });
+  const schema = z.record(z.string(), z.string());
+  return new Map(Object.entries(parseWith(schema, content, path, { secret: true })));
+}
 
 /** Takes every value from one file, so that no secret store is asked. */
 function readValuesFile(root: string, file: string, references: readonly Reference[]): Values {
   const path = resolve(root, file);
-  if (!existsSync(path) || !isIgnoredByGit(root, path))
+  if (!existsSync(path) || canBeCommitted(root, path))
     throw new UserError(`phoebe:secretValuesFile: ${file} must exist, and git must ignore it.`);
-  const content = parseYaml(file, readFileSync(path, "utf8"), { secret: true });
-  const schema = z.record(z.string(), z.string());
-  const values = new Map(Object.entries(parseWith(schema, content, file, { secret: true })));
+  const values = parseValuesFile(path);
 
   const problems = references
     .filter(({ reference }) => !values.has(reference))
@@ -276,79 +220,72 @@ function readValuesFile(root: string, file: string, references: readonly Referen
   return values;
 }
 
-async function valuesOf(root: string, all: readonly Reference[], file = ""): Promise<Values> {
-  const local = new Map(
-    Object.entries(
-      existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Record<string, string>) : {},
-    ),
-  );
-  const references = all.filter(({ reference }) => !local.has(reference));
-  if (references.length === 0) return local;
-  const wanted = [...new Set(references.map(({ reference }) => reference))];
-  const kept = wanted.filter((reference) => !isEncrypted(reference));
-  const answers: Answers = new Map([
-    ...(await decrypt(root, references)),
-    ...(kept.length > 0 ? await (await import("./onepassword.ts")).read(kept) : []),
-  ]);
-  const problems = references.flatMap(({ reference, where }) => {
-    const answer = answers.get(reference) ?? { problem: "was given no answer" };
-    return "problem" in answer ? [{ path: where, value: reference, repair: answer.problem }] : [];
-  });
-  if (problems.length > 0) throw new ConfigError("secrets", problems);
-  return new Map([
-    ...local,
-    ...[...answers].flatMap(([reference, answer]) =>
-      "value" in answer ? [[reference, answer.value] as const] : [],
-    ),
-  ]);
-}
-
-/** Has SOPS open each file in which it encrypted something. */
-async function decrypt(root: string, references: readonly Reference[]): Promise<Answers> {
-  const files = new Set(
-    references.filter(({ reference }) => isEncrypted(reference)).map(({ file }) => file),
-  );
-  const answers = new Map<string, { value: string }>();
-  const compare = (written: unknown, opened: unknown): void => {
-    if (isEncrypted(written)) answers.set(written, { value: String(opened) });
-    else if (typeof written === "object" && written !== null)
-      for (const [key, member] of Object.entries(written))
-        compare(member, (opened as Record<string, unknown>)[key]);
-  };
-  for (const file of files) {
-    const path = resolve(root, file);
-    const opened = await runProgram("sops", ["--decrypt", path]).catch(({ message }: Error) => {
-      const [, reason = message] = /: FAILED *- \|(.*) Recovery failed/.exec(message) ?? [];
-      throw new UserError(`${file}: ${reason.replace(/[ |]+/g, " ").trim()}`);
-    });
-    compare(
-      parseDocuments(file, withoutSopsMetadata(readFileSync(path, "utf8")), { secret: true }),
-      parseDocuments(file, opened, { secret: true }),
-    );
+/** Resolves the references that `known` lacks, through SOPS and 1Password. */
+async function resolveReferences(
+  root: string,
+  references: readonly Reference[],
+  known: Values,
+): Promise<Values> {
+  const values = new Map(known);
+  for (const { reference, file } of references) {
+    if (!isEncrypted(reference) || values.has(reference)) continue;
+    for (const [encrypted, plaintext] of await decryptFile(root, file))
+      values.set(encrypted, plaintext);
   }
-  return answers;
+
+  const pending = references.filter(({ reference }) => !values.has(reference));
+  const requests = [...new Set(pending.map(({ reference }) => reference))].filter(
+    (reference) => !isEncrypted(reference),
+  );
+  const answers: Answers =
+    requests.length > 0 ? await (await import("./onepassword.ts")).read(requests) : new Map();
+
+  const problems: Problem[] = [];
+  for (const { reference, where } of pending) {
+    const answer = answers.get(reference) ?? { problem: "could not be resolved" };
+    if ("value" in answer) values.set(reference, answer.value);
+    else problems.push({ path: where, value: reference, repair: answer.problem });
+  }
+  if (problems.length > 0) throw new ConfigError("secrets", problems);
+  return values;
 }
 
-/** What is wrong with the values of a bundle. No problem shows a value. */
-function bundleProblems({ certs }: Bundle): Problem[] {
-  return (["etcd", "k8s", "k8saggregator", "os"] as const).flatMap((name): Problem[] => {
-    const { crt, key } = certs[name];
-    const path = `certs.${name}`;
-    let certificate: X509Certificate;
-    try {
-      certificate = new X509Certificate(Buffer.from(crt, "base64"));
-      if (!certificate.checkPrivateKey(privateKey(key)))
-        return [{ path, repair: "the key does not belong to the certificate" }];
-    } catch {
-      return [{ path, repair: "is not a certificate and its private key (PEM in base64)" }];
-    }
-    if (certificate.validToDate < new Date())
-      return [{ path, repair: `expired on ${certificate.validToDate.toISOString().slice(0, 10)}` }];
-    return [];
+/** Runs SOPS on a file, and returns each encrypted value with its plaintext. */
+async function decryptFile(root: string, file: string): Promise<[string, string][]> {
+  const path = resolve(root, file);
+  const decrypted = await runProgram("sops", ["--decrypt", path]).catch(({ message }: Error) => {
+    const [, reason = message] = /: FAILED *- \|(.*) Recovery failed/.exec(message) ?? [];
+    throw new UserError(`${file}: ${reason.replace(/[ |]+/g, " ").trim()}`);
   });
+  return pairValues(
+    parseDocuments(file, withoutSopsMetadata(readFileSync(path, "utf8")), { secret: true }),
+    parseDocuments(file, decrypted, { secret: true }),
+  );
 }
 
-/** Talos labels its keys "ED25519 PRIVATE KEY", which Node.js does not know. */
+/** Walks a tree and its decrypted copy in parallel. */
+function pairValues(encrypted: unknown, decrypted: unknown): [string, string][] {
+  if (isEncrypted(encrypted)) return [[encrypted, String(decrypted)]];
+  if (typeof encrypted !== "object" || encrypted === null) return [];
+  return Object.entries(encrypted).flatMap(([key, child]) =>
+    pairValues(child, (decrypted as Record<string, unknown>)[key]),
+  );
+}
+
+/** Returns why a CA is unusable, without quoting it, or undefined if it is valid. */
+function checkCertificate({ crt, key }: { crt: string; key: string }): string | undefined {
+  try {
+    const certificate = new X509Certificate(Buffer.from(crt, "base64"));
+    if (!certificate.checkPrivateKey(privateKey(key)))
+      return "the key does not belong to the certificate";
+    const expiry = certificate.validToDate;
+    return expiry < new Date() ? `expired on ${expiry.toISOString().slice(0, 10)}` : undefined;
+  } catch {
+    return "expected a certificate and its private key, each as base64-encoded PEM";
+  }
+}
+
+/** Parses a base64-encoded PEM key. Node.js rejects Talos's label "ED25519 PRIVATE KEY". */
 export function privateKey(base64: string) {
   return createPrivateKey(
     Buffer.from(base64, "base64").toString("utf8").replaceAll("ED25519 PRIVATE KEY", "PRIVATE KEY"),

@@ -172,6 +172,13 @@ export function replaceScalars(
   );
 }
 
+/** Lists every string key and value in a YAML stream. */
+export function scalarsIn(text: string): Scalar[] {
+  const scalars: Scalar[] = [];
+  replaceScalars(text, (scalar) => void scalars.push(scalar));
+  return scalars;
+}
+
 function pathTo(position: number | string | null, ancestors: readonly unknown[]): string {
   const path = ancestors.flatMap((ancestor, index): PropertyKey[] => {
     if (isPair(ancestor)) return isScalar(ancestor.key) ? [String(ancestor.key.value)] : [];

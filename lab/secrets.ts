@@ -8,13 +8,8 @@ import { readApps } from "../config/apps.ts";
 import { readStackFile } from "../config/load.ts";
 import { projectRoot } from "../config/paths.ts";
 import { type Cluster, secretsSourceOf } from "../config/schema.ts";
-import {
-  type Bundle,
-  isReference,
-  openSecrets,
-  referencesIn,
-  withoutSopsMetadata,
-} from "../config/secrets.ts";
+import { isReference, referencesIn, withoutSopsMetadata } from "../config/secret-references.ts";
+import { type Bundle, openSecrets } from "../config/secrets.ts";
 import { replaceScalars } from "../config/yaml.ts";
 
 /** The stack that needs secrets. */

@@ -8,7 +8,7 @@ import { kindOf, type SourceDocument, stringAt } from "../documents.ts";
 import { UserError } from "../errors.ts";
 import { buildManifests } from "../kustomize.ts";
 import { toObject } from "../manifests.ts";
-import { referencesIn } from "../secrets.ts";
+import { referencesIn } from "../secret-references.ts";
 import { readHelmRelease, releaseNameOf, releaseNamespacesOf } from "./helm-release.ts";
 import { type BootstrapEntry, isHelmfile, parseHelmfile } from "./helmfile.ts";
 import { nearestTo, Repository } from "./repository.ts";

@@ -1,6 +1,6 @@
 /** Compares a release's declared values with those that it runs with. */
 import { isDeepStrictEqual } from "node:util";
-import { secretName } from "../../config/secrets.ts";
+import { secretName } from "../../config/secret-references.ts";
 import type { RevisionContent } from "./revisions.ts";
 
 /** Returns the paths of running values that are not declared and look like secrets. */

@@ -9,15 +9,11 @@ import { project, values } from "../../project.ts";
 
 const [c1, w1] = values.nodes as [(typeof values.nodes)[0], (typeof values.nodes)[0]];
 
-describe("a mistake in a stack file is told with its place and what to do", () => {
+describe("validation names the key and the fix for", () => {
   test.each<[string, object, string]>([
+    ["a misspelled key", { endpiont: "x" }, "endpiont: is not a known key; did you mean endpoint?"],
     [
-      "a word that is no key",
-      { endpiont: "x" },
-      "endpiont: is not a known key; did you mean endpoint?",
-    ],
-    [
-      "a key of a node",
+      "a misspelled node key",
       { nodes: [{ ...c1, adress: "x" }, w1] },
       "nodes[0].adress: is not a known key; did you mean address?",
     ],
@@ -27,7 +23,7 @@ describe("a mistake in a stack file is told with its place and what to do", () =
       "endpoint: is missing: expected https://<host>:<port>",
     ],
     [
-      "an address",
+      "a malformed address",
       { nodes: [{ ...c1, address: "10.0.0" }, w1] },
       'nodes[0].address: "10.0.0": expected an IP address',
     ],
@@ -36,7 +32,7 @@ describe("a mistake in a stack file is told with its place and what to do", () =
       { nodes: [{ ...c1, installDisk: "/dev/sda1" }, w1] },
       "expected a whole disk; this is a partition",
     ],
-    ["an address twice", { nodes: [c1, { ...w1, address: c1.address }] }, "nodes[1].address: "],
+    ["a duplicate address", { nodes: [c1, { ...w1, address: c1.address }] }, "nodes[1].address: "],
     [
       "two spellings of one IPv6 address",
       {
@@ -65,12 +61,12 @@ describe("a mistake in a stack file is told with its place and what to do", () =
       "is the address of the worker w1",
     ],
     [
-      "versions that do not go together",
+      "incompatible versions",
       { kubernetesVersion: "v1.38.0" },
       "Talos 1.14 supports Kubernetes 1.32 to 1.37",
     ],
     [
-      "a contract from the future",
+      "a contract newer than Talos",
       { talosContract: "v1.15" },
       "is newer than talosVersion v1.14.1",
     ],
@@ -79,21 +75,21 @@ describe("a mistake in a stack file is told with its place and what to do", () =
     expect(() => parseCluster({ ...values, ...change })).toThrow(message);
   });
 
-  test("all of them at once", () => {
+  test("several problems at once", () => {
     expect(() =>
       parseCluster({ ...values, endpoint: "x", maxUnavailableWorkers: 0, secureBoot: "no" }),
     ).toThrow(/3 problems/);
   });
 });
 
-test("Pulumi hands values over as text", () => {
+test("settings that Pulumi passes as JSON are decoded", () => {
   expect(typed("maxUnavailableWorkers", "2")).toBe(2);
   expect(typed("secureBoot", "true")).toBe(true);
   expect(typed("nodes", JSON.stringify(values.nodes))).toEqual(values.nodes);
   expect(typed("clusterName", "123")).toBe("123");
 });
 
-test("an even number of control plane nodes is warned of", () => {
+test("an even number of control plane nodes causes a warning", () => {
   const two = parseCluster({
     ...values,
     nodes: [c1, { ...c1, hostname: "c2", address: "10.0.0.12" }, w1],
@@ -102,7 +98,7 @@ test("an even number of control plane nodes is warned of", () => {
   expect(clusterWarnings(parseCluster(values))).toEqual([]);
 });
 
-test("a Talos that is newer than this program is warned of, and not refused", () => {
+test("an untested Talos version causes a warning", () => {
   const newer = parseCluster({ ...values, talosVersion: "v1.99.0", kubernetesVersion: "v1.99.0" });
   expect(clusterWarnings(newer)[0]?.repair).toMatch(
     /^v1.99.0 is newer than v1.\d+, the newest version that phoebe is tested with/,

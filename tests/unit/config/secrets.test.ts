@@ -7,20 +7,15 @@ import { openSelectedStack } from "../../../cli/stack.ts";
 import { openStack, readStack } from "../../../config/load.ts";
 import { generateSecrets } from "../../../config/render.ts";
 import type { SecretsSource } from "../../../config/schema.ts";
-import {
-  assertOwnSecrets,
-  openSecrets,
-  plainSecretsIn,
-  readSecretsFile,
-  referencesIn,
-} from "../../../config/secrets.ts";
+import { plainSecretsIn, referencesIn } from "../../../config/secret-references.ts";
+import { assertOwnSecrets, openSecrets, readSecretsFile } from "../../../config/secrets.ts";
 import { replaceScalars } from "../../../config/yaml.ts";
 import { project, secretsFile, values } from "../../project.ts";
 
 const plain = await generateSecrets("v1.6");
 
-describe("what is in the file decides", () => {
-  test("plain values are taken as they are, where git ignores the file", async () => {
+describe("reading secrets", () => {
+  test("plaintext is accepted only if git ignores the file", async () => {
     const root = project({ "talsecret.yaml": stringify(plain), ".gitignore": "talsecret.yaml\n" });
     execFileSync("git", ["init", "--quiet"], { cwd: root });
     expect((await openSecrets(root, "talsecret.yaml", [])).bundle).toEqual(plain);
@@ -30,7 +25,7 @@ describe("what is in the file decides", () => {
     );
   });
 
-  test("references get their values by one call, for patches too", async () => {
+  test("references in the bundle and in patches are resolved together", async () => {
     const root = project();
     const others = [
       { reference: "op://vault/other/field", file: "patches/a.yaml", where: "patches/a.yaml:1: a" },
@@ -69,7 +64,7 @@ describe("what is in the file decides", () => {
     vi.unstubAllEnvs();
   });
 
-  test("a command prints it", async () => {
+  test("a command can print the bundle", async () => {
     const root = project({ "talsecret.yaml": undefined, "secrets.json": JSON.stringify(plain) });
     expect((await openSecrets(root, { command: ["cat", "secrets.json"] }, [])).bundle).toEqual(
       plain,
@@ -79,7 +74,7 @@ describe("what is in the file decides", () => {
     );
   });
 
-  test("a text with a space is a file name, and is never run", async () => {
+  test("a string with a space is a file name, and is never run", async () => {
     const root = project({ "my secrets.yaml": stringify(plain) });
     await expect(openSecrets(root, "touch ran", [])).rejects.toThrow("there is no such file");
     expect(existsSync(join(root, "ran"))).toBe(false);
@@ -109,7 +104,7 @@ describe("what is in the file decides", () => {
     expect((await openSecrets(root, { command: ["cat", "s.yaml"] }, [])).bundle).toEqual(plain);
   });
 
-  test("SOPS opens what it encrypted, in patches and manifests too", async () => {
+  test("SOPS decrypts the bundle, patches and manifests", async () => {
     const secret = {
       apiVersion: "v1",
       kind: "Secret",
@@ -139,18 +134,16 @@ describe("what is in the file decides", () => {
     expect(manifests[0]?.objects[0]?.data).toEqual({ a: "aHVudGVyMw==" });
   });
 
-  test("what is no secret has to be readable without the key", () => {
+  test("an encrypted kind is refused", () => {
     const patch =
       encrypted("a.yaml", { apiVersion: "v1alpha1", kind: "HostnameConfig", hostname: "a" })[
         "a.yaml"
       ] ?? "";
-    expect(() => referencesIn("a.yaml", patch)).toThrow(
-      "a.yaml:2: kind: is encrypted, and is no secret",
-    );
+    expect(() => referencesIn("a.yaml", patch)).toThrow("a.yaml:2: kind: must not be encrypted");
   });
 });
 
-/** A file as SOPS encrypts it, and beside it what the `sops` of a test prints. */
+/** Returns a file in the format of SOPS, and `<path>.opened` for the fake `sops` to print. */
 function encrypted(path: string, content: object, secrets = /./): Record<string, string> {
   const opened = stringify(content);
   const hidden = replaceScalars(opened, ({ value, path: key, isKey }) =>
@@ -182,14 +175,14 @@ function storedValue(reference: string): string {
 test("no error shows a value", () => {
   const wrong = stringify({ ...plain, hunter2: "hunter3", trustdinfo: { token: ["hunter4"] } });
   const read = () => readSecretsFile(project({ "talsecret.yaml": wrong }), "talsecret.yaml");
-  expect(read).toThrow(/trustdinfo.token: expected a text/);
+  expect(read).toThrow(/trustdinfo.token: expected a string/);
   expect(read).not.toThrow(/hunter/);
   expect(() =>
     readSecretsFile(project({ "talsecret.yaml": "a: hunter2: b" }), "talsecret.yaml"),
   ).not.toThrow(/hunter/);
 });
 
-test("a key that does not belong to its certificate is found before anything is touched", async () => {
+test("a key that does not belong to its certificate is refused", async () => {
   const mixed = {
     ...plain,
     certs: { ...plain.certs, os: { crt: plain.certs.os.crt, key: plain.certs.etcd.key } },
@@ -205,12 +198,12 @@ describe("two stacks with the same secrets are refused", () => {
     `config:\n  phoebe:clusterName: x\n${secrets ? `  phoebe:secrets: ${secrets}\n` : ""}`;
   test.each<[string, Record<string, string>, SecretsSource]>([
     [
-      "by the same file",
+      "with the same file",
       { "Pulumi.a.yaml": stack(), "Pulumi.b.yaml": stack() },
       "stacks/x/talsecret.yaml",
     ],
     [
-      "by the same references in another file",
+      "with the same references in another file",
       {
         "Pulumi.a.yaml": stack("talsecret.yaml"),
         "Pulumi.b.yaml": stack("b.yaml"),
@@ -219,7 +212,7 @@ describe("two stacks with the same secrets are refused", () => {
       "b.yaml",
     ],
     [
-      "by the same command",
+      "with the same command",
       {
         "Pulumi.a.yaml": stack("{ command: [sops, x] }"),
         "Pulumi.b.yaml": stack("{ command: [sops, x] }"),
@@ -232,24 +225,24 @@ describe("two stacks with the same secrets are refused", () => {
     );
   });
 
-  test("others are not", async () => {
-    const files = { "Pulumi.a.yaml": stack(), "Pulumi.b.yaml": stack("b.yaml") };
+  test("unless their references or encrypted values differ", async () => {
+    const files = { "Pulumi.a.yaml": stack("talsecret.yaml"), "Pulumi.b.yaml": stack("b.yaml") };
     assertOwnSecrets(
       project({ ...files, "b.yaml": secretsFile.replaceAll("item", "other") }),
       "Pulumi.b.yaml",
       "b.yaml",
     );
-    const byOneKey = {
+    const sameRecipient = {
       ...encrypted("talsecret.yaml", plain),
       ...encrypted("b.yaml", await generateSecrets("v1.6")),
     };
-    assertOwnSecrets(project({ ...files, ...byOneKey }), "Pulumi.b.yaml", "b.yaml");
+    assertOwnSecrets(project({ ...files, ...sameRecipient }), "Pulumi.b.yaml", "b.yaml");
   });
 });
 
-test("a reference inside a longer text would reach the node as it stands, and is refused", () => {
+test("embedded and incomplete references are refused", () => {
   expect(() => referencesIn("a.yaml", "a: token=op://vault/item/field\n")).toThrow(
-    "a.yaml:1: a: op:// stands inside a longer text",
+    "a.yaml:1: a: an op:// reference must be the entire value",
   );
   expect(() => referencesIn("a.yaml", "a: op://vault/item\n")).toThrow(
     "expected op://<vault>/<item>/<field>",
@@ -284,7 +277,7 @@ test.each<[string, string, string | undefined]>([
     "[0].contents",
   ],
   [
-    "a password in an address",
+    "a password in a URL",
     "machine: { env: { https_proxy: 'http://a:hunter2@proxy:80' } }",
     "env.https_proxy",
   ],
@@ -303,7 +296,7 @@ test.each<[string, string, string | undefined]>([
     "cluster: { apiServer: { extraArgs: { authentication-token-webhook-cache-ttl: 10s, token-auth-file: /a } } }",
     undefined,
   ],
-])("%s in a patch", async (_, text, path) => {
+])("the plaintext warning classifies %s", async (_, text, path) => {
   const found = plainSecretsIn("a.yaml", text);
   expect(found).toEqual(
     path
@@ -316,4 +309,11 @@ test.each<[string, string, string | undefined]>([
       : [],
   );
   expect(JSON.stringify(found)).not.toContain("hunter2");
+});
+
+test("a syntax error in the imported secrets does not quote them", async () => {
+  const root = project({ "patch-secrets.json": "[hunter2" });
+  const error = await openSecrets(root, "talsecret.yaml", []).catch(String);
+  expect(error).toContain("patch-secrets.json");
+  expect(error).not.toContain("hunter2");
 });
