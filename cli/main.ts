@@ -1,4 +1,3 @@
-#!/usr/bin/env node
 /** The entry point of the `phoebe` command. */
 import "../config/check-nodejs.mjs";
 
