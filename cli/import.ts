@@ -33,7 +33,7 @@ interface Options {
 
 /** @param sources - Either nodes' addresses, or machine config files and folders. */
 export async function importCluster(sources: string[], options: Options): Promise<number> {
-  await checkTools(["talosctl"]);
+  await checkTools(options.encrypted ? ["talosctl", "sops"] : ["talosctl"]);
   const areFiles = sources.some((path) => existsSync(path) || /\/|\.ya?ml$/.test(path));
   const findings = areFiles
     ? readFiles(sources)

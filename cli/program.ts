@@ -21,9 +21,7 @@ export function createProgram(): PhoebeCommand {
     .configureHelp({ showGlobalOptions: true, subcommandTerm: (command) => command.name() })
     .helpCommand(false)
     .example("phoebe init 192.168.1.0/24")
-    .option("-w, --watch", "follow a rollout in a live table, until Ctrl-C")
     .example("phoebe status --stack home")
-    .example("phoebe status --watch")
     .example("phoebe backup --help")
     .addHelpText("after", formatExitCodes);
 
@@ -70,7 +68,8 @@ function defineInit(program: PhoebeCommand): void {
     .option("--hostnames <names>", "the hostnames in the machines' order, separated by commas")
     .option(
       "--disk <address=disk>",
-      "a machine's install disk, which pulumi up erases: a serial number, WWID or device (repeatable)",
+      "a machine's install disk, which pulumi up erases: a serial number, WWID or device " +
+        "(repeatable)",
       collectPairs,
     )
     .option(
@@ -206,7 +205,9 @@ function defineStatus(program: PhoebeCommand): void {
     .description("Compares the cluster with the stack. It changes nothing.")
     .stackOption()
     .option("--json", "print JSON")
+    .option("-w, --watch", "follow a rollout in a live table, until Ctrl-C")
     .example("phoebe status --stack home")
+    .example("phoebe status --watch")
     .runs(async () => (await import("./status.ts")).status);
 }
 

@@ -1,4 +1,5 @@
 import { abortOnSignals } from "../clients/system.ts";
+import { checkTools } from "../config/check-tools.ts";
 import { formatReport } from "../lab/rehearsal/report.ts";
 import { type DataSource, runRehearsal } from "../lab/rehearsal/run.ts";
 import { connectStack } from "../rollout/plan-stack.ts";
@@ -17,6 +18,8 @@ interface RehearseOptions extends StackOptions {
 
 /** `phoebe rehearse`: applies the declared change to a simulated copy of the cluster. */
 export async function rehearse(options: RehearseOptions): Promise<number> {
+  // The lab brings all other tools.
+  await checkTools(["git"]);
   const name = options.stack ?? (await selectedStack());
   // The name may be qualified, as in org/project/home.
   const stack = name.replace(/^.*\//, "");

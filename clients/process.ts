@@ -4,7 +4,7 @@ import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { RetryableError, UserError } from "./errors.ts";
-import { installHints, notInstalled } from "./tools.ts";
+import { notInstalled } from "./tools.ts";
 
 export interface ProgramOptions {
   /** What the program reads as /dev/stdin, /dev/fd/3, /dev/fd/4 and so on. */
@@ -20,8 +20,6 @@ export interface ProgramOptions {
 
 /** Why a program failed: the first line of what it printed on standard error, or how it ended. */
 export class ProgramError extends RetryableError {}
-
-export const talosctlReleases = installHints.talosctl;
 
 /** Runs a program to its end and returns what it printed on standard output. */
 export function runProgram(

@@ -42,8 +42,18 @@ export async function checkTools(names: readonly ToolName[], talosVersion?: stri
 const toMinor = (version: string) => version.split(".", 2).join(".");
 const isOlderMinor = (a: string, b: string) => isOlder(`${toMinor(a)}.0`, `${toMinor(b)}.0`);
 
+/** By the tool's path. Every render checks talosctl, and an import renders dozens of times. */
+const versionOutputs = new Map<string, Promise<string>>();
+
+function readVersionOutput(path: string, args: readonly string[]): Promise<string> {
+  const output = versionOutputs.get(path) ?? runProgram(path, args);
+  versionOutputs.set(path, output);
+  return output;
+}
+
 async function findProblem(name: ToolName, declared?: string): Promise<string | undefined> {
-  if (!findTool(name)) return notInstalled(name);
+  const path = findTool(name);
+  if (!path) return notInstalled(name);
   const tool = versioned[name];
   if (!tool) return undefined;
 
@@ -51,7 +61,7 @@ async function findProblem(name: ToolName, declared?: string): Promise<string | 
     declared && isOlderMinor(tool.minimum, declared) ? toMinor(declared) : tool.minimum;
   try {
     // A development build may print no version. It is accepted.
-    const [version] = /v\d+\.\d+\.\d+/.exec(await runProgram(name, tool.args)) ?? [];
+    const [version] = /v\d+\.\d+\.\d+/.exec(await readVersionOutput(path, tool.args)) ?? [];
     if (!version || !isOlderMinor(version, minimum)) return undefined;
     return `${name} ${version} is too old. Install ${minimum} or newer: ${installHints[name]}`;
   } catch (error) {

@@ -6,8 +6,8 @@ import { createHash } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import pMap from "p-map";
-import { runProgram, talosctlReleases } from "../clients/process.ts";
 import { writeWhole } from "./charts.ts";
+import { checkTools } from "./check-tools.ts";
 import { Errors, UserError } from "./errors.ts";
 import {
   contractWithForm,
@@ -130,7 +130,7 @@ async function renderCached(options: RenderOptions, patches: readonly Patch[]): 
   const file = join(projectRoot, "node_modules/.cache/configs", key);
   if (existsSync(file)) return readFileSync(file, "utf8");
 
-  await Promise.all([assertTalosctlSupports(options.talosVersion), throwawaySecrets()]);
+  await Promise.all([checkTools(["talosctl"], options.talosVersion), throwawaySecrets()]);
   const config = await render(options, patches).catch(async (error) => {
     if (!(error instanceof UserError) || patches.length === 0) throw error;
     throw new UserError(`${await findFailingPatch(options, patches)}: ${error.message}`);
@@ -153,22 +153,6 @@ async function findFailingPatch(options: RenderOptions, patches: readonly Patch[
   const error = await errorWith(count);
   while (count > 1 && (await errorWith(count - 1)) === error) count--;
   return patches[count - 1]?.file;
-}
-
-const talosctlVersion = once(async () => {
-  const output = await runProgram("talosctl", ["version", "--client"]);
-  return /^\s*Tag:\s+(\S+)/m.exec(output)?.[1];
-});
-
-async function assertTalosctlSupports(talosVersion: string): Promise<void> {
-  const installed = (await talosctlVersion()) ?? talosVersion;
-  // phoebe drains nodes itself, which talosctl allows from 1.13 on.
-  const required = minorOf(talosVersion) < minorOf("v1.13") ? "v1.13.0" : talosVersion;
-  if (minorOf(installed) >= minorOf(required)) return;
-  throw new UserError(
-    `talosctl ${installed} is too old for this cluster. ` +
-      `Install ${required} or newer: ${talosctlReleases}`,
-  );
 }
 
 // Later contracts have an RSA key, which takes about a second to generate.

@@ -83,7 +83,8 @@ function describeMissing(root: string, file: string): string {
   if (stacks.length === 0)
     return `${file} does not exist in ${root}. Create it with phoebe init or phoebe import.`;
   const name = file.replace(/^Pulumi\.|\.yaml$/g, "");
-  return `${file} does not exist${didYouMean(name, stacks, `. The stacks are ${stacks.join(", ")}.`)}`;
+  const hint = didYouMean(name, stacks, `. The stacks are ${stacks.join(", ")}.`);
+  return `${file} does not exist${hint}`;
 }
 
 function findProblems(stack: Record<string, unknown>, projectName: unknown): Problem[] {
@@ -97,7 +98,7 @@ function findProblems(stack: Record<string, unknown>, projectName: unknown): Pro
   return [
     ...unknown.map((key) => ({
       path: key,
-      repair: `is not a key of a stack file${didYouMean(key, topLevelKeys, "; settings go under config")}`,
+      repair: `is not a known key${didYouMean(key, topLevelKeys, "; settings go under config")}`,
     })),
     ...ignored.map((key) => ({ path: `config.${key}`, repair: `write ${prefix}${key}` })),
   ];

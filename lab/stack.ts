@@ -8,7 +8,6 @@ import { ConfigError, type Problem } from "../config/errors.ts";
 import { readStackFile } from "../config/load.ts";
 import { projectRoot } from "../config/paths.ts";
 import { type Cluster, parseCluster } from "../config/schema.ts";
-import { isMapping } from "../config/yaml.ts";
 import { sharedMirror } from "./chart-mirror.ts";
 import type { MachineSpec } from "./hardware.ts";
 
@@ -92,7 +91,7 @@ function labSettings(folder: string, { stack, factory }: Lab): Settings {
 
 function findUnusableSettings(settings: Settings): Problem[] {
   const encrypted = Object.entries(settings)
-    .filter(([, value]) => isMapping(value) && "secure" in value)
+    .filter(([, value]) => JSON.stringify(value)?.includes('{"secure":'))
     .map(([path]) => ({
       path,
       repair: "is encrypted, and the lab cannot decrypt it. Override it with --set",

@@ -5,6 +5,7 @@ import { UserError } from "../clients/errors.ts";
 import { writeWhole } from "../config/charts.ts";
 import { projectRoot } from "../config/paths.ts";
 import type { Cluster } from "../config/schema.ts";
+import { readStackConfig } from "../config/stack-config.ts";
 import { packCharts } from "./chart-mirror.ts";
 import type { LabStack } from "./connect.ts";
 import { callSimulator, isRunning, startMachines } from "./control.ts";
@@ -48,6 +49,8 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   const { project = projectRoot, signal } = options;
   const lab = await selectLab(folder, options);
   const { stack } = lab;
+  if (readStackConfig(project, `Pulumi.${stack}.yaml`).hasEnvironment)
+    say("Warning: the lab does not read the stack's ESC environment. Add its values with --set.");
   const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, project);
   assignMachines(lab, cluster, checkHardware(cluster, options));
   const snapshot = options.snapshot && resolve(options.snapshot);

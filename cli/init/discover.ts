@@ -32,7 +32,8 @@ export async function discoverMachines(
   if (missing.length === 0) return found;
   throw new UserError(
     `Found no machine in maintenance mode at ${missing.join(", ")}.\n` +
-      "Boot it from the Talos ISO and use the address on its console. Port 50000 must be reachable.",
+      "Boot it from the Talos ISO and use the address on its console. " +
+      "Port 50000 must be reachable.",
   );
 }
 

@@ -10,7 +10,8 @@ import {
 
 /** Describes a disk and its contents in one line. */
 export function formatDisk(disk: Disk): string {
-  const name = `${disk.dev_path}  ${describeDisk(disk)}, ${disk.serial ?? disk.wwid ?? "no serial number"}`;
+  const serial = disk.serial ?? disk.wwid ?? "no serial number";
+  const name = `${disk.dev_path}  ${describeDisk(disk)}, ${serial}`;
   if (hasTalos(disk)) return `${name} (has Talos)`;
   const data = dataOn(disk).join(", ");
   return data ? `${name} (has data: ${data})` : name;

@@ -96,7 +96,8 @@ function checkVersion(resources: Resources, address: string, talosContract: stri
   const oldest = isInstalled ? oldestInstalledTalos : talosContract;
   if (version && minorOf(version) >= minorOf(oldest)) return version;
   throw new UserError(
-    `${address} runs Talos ${version ?? "of an unknown version"}. Boot it from a Talos ${talosContract} image.`,
+    `${address} runs Talos ${version ?? "of an unknown version"}. ` +
+      `Boot it from a Talos ${talosContract} image.`,
   );
 }
 

@@ -107,6 +107,10 @@ test.each(["backup", "status", "validate", "render", "rehearse"])(
   },
 );
 
+test("only --version is a global option, so no command ignores another's flag", () => {
+  expect(createProgram().options.map(({ long }) => long)).toEqual(["--version"]);
+});
+
 test("the top-level help lists the exit codes", async () => {
   expect((await parse("phoebe --help")).stdout).toMatch(/Exit codes:\n {2}0 .*\n {2}130 /s);
 });

@@ -196,7 +196,5 @@ test("a talosctl that is older than the declared Talos is refused", async () => 
     { ...cluster, talosVersion: "v1.99.0" },
     patches("machine: { sysctls: { a: b } }"),
   );
-  await expect(newer).rejects.toThrow(
-    /^talosctl v\d\S+ is too old for this cluster. Install v1\.99\.0/,
-  );
+  await expect(newer).rejects.toThrow(/talosctl v\d\S+ is too old. Install v1\.99 or newer/);
 });
