@@ -1,0 +1,234 @@
+/** phoebe as users get it: a release's tarball, installed in a subfolder of a Flux repository. */
+import { once } from "node:events";
+import {
+  cpSync,
+  createReadStream,
+  globSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { execa } from "execa";
+import { expect, onTestFinished, test } from "vitest";
+import { machinesOf } from "../../lab/control.ts";
+import { machines } from "../../lab/simulator.ts";
+import { arch, cache } from "../../lab/tools.ts";
+import { commit, git } from "./fork.ts";
+import { Lab, nodes, root, step } from "./lab.ts";
+
+const helmRelease = "kubernetes/apps/kube-system/cilium/app/helmrelease.yaml";
+const fluxTree = {
+  "kubernetes/apps/kube-system/namespace.yaml": `apiVersion: v1
+kind: Namespace
+metadata: { name: kube-system }
+`,
+  "kubernetes/flux/repositories/cilium.yaml": `apiVersion: source.toolkit.fluxcd.io/v1
+kind: HelmRepository
+metadata: { name: cilium, namespace: flux-system }
+spec: { url: "https://helm.cilium.io" }
+`,
+  [helmRelease]: `apiVersion: helm.toolkit.fluxcd.io/v2
+kind: HelmRelease
+metadata: { name: cilium, namespace: kube-system }
+spec:
+  chart:
+    spec:
+      chart: cilium
+      version: 1.20.71
+      sourceRef: { kind: HelmRepository, name: cilium, namespace: flux-system }
+  values:
+    kubeProxyReplacement: true
+    k8sServiceHost: 127.0.0.1
+    k8sServicePort: 7445
+    cluster: { name: written-once }
+`,
+};
+
+function edit(path: string, from: string | RegExp, to: string): void {
+  const text = readFileSync(path, "utf8");
+  expect(text).toMatch(from);
+  writeFileSync(path, text.replace(from, to));
+}
+
+/** A user's shell in a project's folder. */
+class Shell {
+  readonly cwd: string;
+  env: Record<string, string> = { LAB_TOOLS: cache, LAB_OWNER: String(process.pid) };
+
+  constructor(cwd: string) {
+    this.cwd = cwd;
+  }
+
+  async run(program: string, ...args: string[]): Promise<string> {
+    return (await execa(program, args, { cwd: this.cwd, env: this.env, stdin: "ignore" })).stdout;
+  }
+
+  phoebe(...args: string[]): Promise<string> {
+    return this.run(join(this.cwd, "node_modules/.bin/phoebe"), ...args);
+  }
+
+  npm(...args: string[]): Promise<string> {
+    return this.run("npm", ...args, "--prefer-offline", "--ignore-scripts", "--no-audit");
+  }
+
+  /** Returns a shell that addresses this project's lab, but runs its own folder's `index.ts`. */
+  async inLab(cwd = this.cwd): Promise<Shell> {
+    const shell = new Shell(cwd);
+    const exports = (await this.phoebe("lab", "env")).matchAll(/^export (\w+)='?(.*?)'?$/gm);
+    for (const [, name = "", value = ""] of exports) shell.env[name] = value;
+    shell.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH = "";
+    return shell;
+  }
+
+  async expectUnchanged(): Promise<void> {
+    const preview = await this.run("pulumi", "preview", "--diff", "--expect-no-changes");
+    expect(preview).toMatch(/\d+ unchanged/);
+  }
+}
+
+/** Packs a release whose simulator is served from this process. `downloads` lists the requests. */
+async function publishRelease(folder: string): Promise<{ tarball: string; downloads: string[] }> {
+  const simulator = join(folder, `machines-linux-${arch}`);
+  cpSync(machines, simulator);
+  const downloads: string[] = [];
+  const server = createServer(({ url = "" }, response) => {
+    downloads.push(url);
+    createReadStream(simulator).pipe(response);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void server.close());
+
+  const { port } = server.address() as AddressInfo;
+  const env = { RELEASE_DIR: folder, RELEASE_URL: `http://127.0.0.1:${port}` };
+  await execa("npm", ["pack", "--pack-destination", folder], { cwd: root, env });
+
+  const { version } = JSON.parse(readFileSync(join(root, "dist/lab/simulator.json"), "utf8"));
+  rmSync(join(root, "dist"), { recursive: true });
+  const evict = () => rmSync(join(cache, `machines-${version}`), { recursive: true, force: true });
+  evict();
+  onTestFinished(evict);
+  return { tarball: globSync(join(folder, "*.tgz"))[0] as string, downloads };
+}
+
+/** Returns the same package under another version number. */
+async function repack(tarball: string, version: string): Promise<string> {
+  const cwd = dirname(tarball);
+  await execa("tar", ["-xzf", tarball], { cwd });
+  for (const manifest of ["package/package.json", "package/dist/package.json"])
+    edit(join(cwd, manifest), /"version": ".*"/, `"version": "${version}"`);
+  await execa("tar", ["-czf", "update.tgz", "package"], { cwd });
+  return join(cwd, "update.tgz");
+}
+
+async function createRepository(repository: string): Promise<Shell> {
+  for (const [path, text] of Object.entries({ ...fluxTree, "talos/package.json": "{}\n" })) {
+    mkdirSync(dirname(join(repository, path)), { recursive: true });
+    writeFileSync(join(repository, path), text);
+  }
+  await git(repository, "init", "--quiet");
+  await commit(repository);
+  return new Shell(join(repository, "talos"));
+}
+
+test("the package runs a cluster from a subfolder of a Flux repository", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "package-"));
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  const repository = join(folder, "home-ops");
+  const shell = await createRepository(repository);
+  const stackFile = join(shell.cwd, "Pulumi.home.yaml");
+  const setTalosVersion = (version: string) => edit(stackFile, /(?<=talosVersion: )\S+/, version);
+
+  const hardware = await Lab.start("package", {
+    endpoint: "https://10.185.0.11:6443",
+    nodes: nodes("home", "10.185.0", 1),
+  });
+  const { tarball, downloads } = await step("pack", () => publishRelease(folder));
+  await step("install", () => shell.npm("install", tarball));
+
+  await step("init writes a small project that repeats nothing from Flux's files", async () => {
+    await shell.phoebe("init", "127.185.0.11", "--stack", "home", "--with", "github");
+    await hardware.stop();
+    setTalosVersion("v1.14.1");
+    await commit(repository);
+
+    const files = (await git(shell.cwd, "ls-files")).split("\n");
+    expect(files.filter((file) => !file.startsWith("stacks/home/"))).toEqual([
+      ".gitignore",
+      "Pulumi.home.yaml",
+      "Pulumi.yaml",
+      "index.ts",
+      "package-lock.json",
+      "package.json",
+    ]);
+    expect(files).not.toContain("stacks/home/talsecret.yaml");
+    expect(await git(repository, "ls-files", ".github")).toContain("phoebe-talos.yaml");
+    expect(await git(repository, "grep", "-lE", "1\\.20\\.71|written-once")).toBe(helmRelease);
+  });
+
+  await step("the program type-checks against the declarations", () =>
+    shell.run("tsc", "--noEmit", "--strict", "--skipLibCheck", "--module", "nodenext", "index.ts"),
+  );
+
+  await step("the lab downloads its simulator and brings the cluster up", async () => {
+    onTestFinished(async () => void (await shell.phoebe("lab", "stop")));
+    await shell.phoebe("lab");
+    expect(downloads).toEqual([`/machines-linux-${arch}`]);
+    expect(await git(repository, "status", "--porcelain")).toBe("");
+  });
+  const lab = await shell.inLab();
+  const helm = (...args: string[]) => lab.run("helm", "--namespace=kube-system", ...args);
+  expect(await helm("list")).toContain("cilium-1.20.71");
+  expect(await helm("get", "values", "cilium")).toContain("written-once");
+
+  await step("pulumi up upgrades Talos", async () => {
+    setTalosVersion("v1.14.2");
+    expect(await shell.phoebe("render", "--diff", "HEAD")).toMatch(/^-.*v1\.14\.1\n\+.*v1\.14\.2/m);
+    await lab.run("pulumi", "up", "--yes", "--skip-preview");
+    expect(await machinesOf(join(shell.cwd, ".lab"))).toMatchObject([{ talosVersion: "v1.14.2" }]);
+  });
+
+  await step("a version bump in the HelmRelease changes nothing", async () => {
+    edit(join(repository, helmRelease), "1.20.71", "1.20.72");
+    await commit(repository);
+    await lab.expectUnchanged();
+  });
+
+  await step("a clone at another path changes nothing, nor does a package update", async () => {
+    await git(folder, "clone", "--quiet", repository, "clone");
+    const clone = await shell.inLab(join(folder, "clone/talos"));
+    // The lab's stack file names its secrets and charts relative to the project.
+    const filter = (path: string) => !/\/(machines|state|[^/]*\.sock)$/.test(path);
+    cpSync(join(shell.cwd, ".lab"), join(clone.cwd, ".lab"), { recursive: true, filter });
+    await clone.npm("ci");
+    await clone.expectUnchanged();
+
+    await clone.npm("install", await repack(tarball, "99.0.0"));
+    expect(await clone.phoebe("--version")).toBe("99.0.0");
+    await clone.expectUnchanged();
+  });
+
+  await step("a rebuild installs the HelmRelease's new version", async () => {
+    await shell.phoebe("lab", "reset");
+    await shell.phoebe("lab");
+    expect(await helm("list")).toContain("cilium-1.20.72");
+  });
+
+  await step("a pull request is previewed and rehearsed", async () => {
+    const results = join(folder, "results");
+    setTalosVersion("v1.14.3");
+    await lab.phoebe("ci", "preview", results);
+    await shell.phoebe("lab", "stop");
+
+    writeFileSync(join(shell.cwd, "index.ts"), 'throw new Error("creates real machines");\n');
+    await shell.phoebe("ci", "check", results, "--base", "HEAD", "--rehearse", "home");
+    expect(await shell.phoebe("ci", "comment", results)).toMatch(
+      />Plan<.*1\.14\.3.*>Rehearsal<.*1\.14\.3.*>Machine configs<.*1\.14\.3.*>Preview</s,
+    );
+  });
+});
