@@ -15,6 +15,14 @@ export declare class Kubeconfig extends pulumi.CustomResource {
      * @param opts Optional settings to control the behavior of the CustomResource.
      */
     static get(name: string, id: pulumi.Input<pulumi.ID>, state?: KubeconfigState, opts?: pulumi.CustomResourceOptions): Kubeconfig;
+    /**
+     * Check whether an existing Kubeconfig resource with the given ID exists.
+     *
+     * @param id The _unique_ provider ID of the resource to check.
+     * @param state Any extra arguments used during the lookup.
+     * @param opts Optional settings to control the behavior of the CustomResource.
+     */
+    static exists(id: pulumi.Input<string>, state?: KubeconfigState, opts?: pulumi.CustomResourceOptions): pulumi.Output<boolean>;
     /** @internal */
     static readonly __pulumiType = "talos:cluster/kubeconfig:Kubeconfig";
     /**

@@ -54,6 +54,16 @@ class Kubeconfig extends pulumi.CustomResource {
     static get(name, id, state, opts) {
         return new Kubeconfig(name, state, { ...opts, id: id });
     }
+    /**
+     * Check whether an existing Kubeconfig resource with the given ID exists.
+     *
+     * @param id The _unique_ provider ID of the resource to check.
+     * @param state Any extra arguments used during the lookup.
+     * @param opts Optional settings to control the behavior of the CustomResource.
+     */
+    static exists(id, state, opts) {
+        return pulumi.runtime.existsResource("talos:cluster/kubeconfig:Kubeconfig", id, state || {}, { ...opts }, undefined);
+    }
     /** @internal */
     static __pulumiType = 'talos:cluster/kubeconfig:Kubeconfig';
     /**

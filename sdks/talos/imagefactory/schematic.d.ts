@@ -13,6 +13,14 @@ export declare class Schematic extends pulumi.CustomResource {
      * @param opts Optional settings to control the behavior of the CustomResource.
      */
     static get(name: string, id: pulumi.Input<pulumi.ID>, state?: SchematicState, opts?: pulumi.CustomResourceOptions): Schematic;
+    /**
+     * Check whether an existing Schematic resource with the given ID exists.
+     *
+     * @param id The _unique_ provider ID of the resource to check.
+     * @param state Any extra arguments used during the lookup.
+     * @param opts Optional settings to control the behavior of the CustomResource.
+     */
+    static exists(id: pulumi.Input<string>, state?: SchematicState, opts?: pulumi.CustomResourceOptions): pulumi.Output<boolean>;
     /** @internal */
     static readonly __pulumiType = "talos:imageFactory/schematic:Schematic";
     /**
