@@ -16,11 +16,11 @@ import {
   selectLab,
   withLabLock,
 } from "../lab/folder.ts";
-import { ensure } from "../lab/install-tools.ts";
-import { say } from "../lab/log.ts";
+import { ensureTools } from "../lab/install-tools.ts";
+import { log } from "../lab/log.ts";
 import { prepareTools } from "../lab/prepare.ts";
 import { environment, processEnvironment, shellCommands } from "../lab/pulumi.ts";
-import { buildMachines, machines } from "../lab/simulator.ts";
+import { ensureSimulator, machines } from "../lab/simulator.ts";
 import { type DerivedStack, deriveStack } from "../lab/stack.ts";
 import { resetLab, type StartedLab, startLab, stopLab } from "../lab/start.ts";
 import { kubernetes, kubernetesVersions } from "../lab/tools.ts";
@@ -65,7 +65,7 @@ export async function start(options: LabOptions): Promise<void> {
 async function startAndReport(folder: string, options: LabOptions): Promise<StartedLab> {
   const started = await startLab(folder, options);
   const names = started.standIns.join(", ");
-  if (names) say(`Using stand-ins for Pulumi plugins that could not be downloaded: ${names}`);
+  if (names) log(`Using stand-ins for Pulumi plugins that could not be downloaded: ${names}`);
   reportEndpoint(started);
   const { restored } = started;
   if (restored) console.log(`Restored ${restored.objects} objects of ${restored.kinds} kinds.`);
@@ -74,7 +74,7 @@ async function startAndReport(folder: string, options: LabOptions): Promise<Star
 
 function reportEndpoint({ cluster, replacedEndpoint }: Omit<DerivedStack, "text">): void {
   if (replacedEndpoint)
-    say(`Using the control plane node at ${cluster.endpoint} instead of ${replacedEndpoint}`);
+    log(`Using the control plane node at ${cluster.endpoint} instead of ${replacedEndpoint}`);
 }
 
 function formatShellHint(folder: string, stack: string): string {
@@ -90,14 +90,14 @@ function formatShellHint(folder: string, stack: string): string {
 export async function stop(options: LabOptions): Promise<void> {
   const folder = labFolder(options);
   const wasRunning = await withLabLock(folder, () => stopLab(folder));
-  say(wasRunning ? "The lab is stopped." : "No lab is running.");
+  log(wasRunning ? "The lab is stopped." : "No lab is running.");
 }
 
 /** Stops the lab and deletes everything except its tools. */
 export async function reset(options: LabOptions): Promise<void> {
   const folder = labFolder(options);
   await withLabLock(folder, () => resetLab(folder));
-  say("Deleted the lab's machines, snapshots and state. Close any shell that used them.");
+  log("Deleted the lab's machines, snapshots and state. Close any shell that used them.");
 }
 
 /** Applies edits of the stack to a running lab. */
@@ -113,14 +113,14 @@ export async function build(
   kubernetesVersion: string | undefined,
   options: LabOptions & { readonly all?: boolean },
 ): Promise<void> {
-  if (kubernetesVersion) return ensure([kubernetes(kubernetesVersion)]);
+  if (kubernetesVersion) return ensureTools([kubernetes(kubernetesVersion)]);
   const folder = labFolder(options);
   const lab = await selectLab(folder, options);
   const { cluster, replacedEndpoint } = deriveStack(folder, lab);
   reportEndpoint({ cluster, replacedEndpoint });
   await prepareTools(folder, cluster.kubernetesVersion);
   await packCharts(lab.stack, cluster);
-  if (options.all) await ensure(kubernetesVersions().map(kubernetes));
+  if (options.all) await ensureTools(kubernetesVersions().map(kubernetes));
 }
 
 /** Prints commands for `eval` that point a shell at the lab. */
@@ -140,7 +140,7 @@ export async function fault(
 ): Promise<void> {
   const folder = labFolder(options);
   if (options.list) {
-    await buildMachines();
+    await ensureSimulator();
     // Without arguments, the simulator prints its faults.
     execFileSync(machines, { stdio: "inherit" });
     return;
@@ -154,5 +154,5 @@ export async function fault(
     "POST",
     encodeURI(`/machines/${machineNameOf(folder, hostname)}/${kind}`),
   );
-  say(`Applied "${kind}" to ${hostname}.`);
+  log(`Applied "${kind}" to ${hostname}.`);
 }

@@ -3,5 +3,14 @@
 import "../config/check-nodejs.mjs";
 import { existsSync } from "node:fs";
 
-const source = new URL("main.ts", import.meta.url);
-await import(existsSync(source) ? source.href : "../dist/cli/main.js");
+const main = ["main.ts", "../dist/cli/main.js"]
+  .map((path) => new URL(path, import.meta.url))
+  .find(existsSync);
+if (!main) {
+  console.error(
+    "phoebe was installed from git without being built. " +
+      "Install it without --ignore-scripts, or from a release's tarball.",
+  );
+  process.exit(1);
+}
+await import(main.href);

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { ProgramError, runProgram } from "../clients/process.ts";
-import { say, step } from "./log.ts";
+import { log, step } from "./log.ts";
 import { writeScript } from "./shell.ts";
 
 /** The `pulumi` entry in an SDK's package.json. */
@@ -79,7 +79,7 @@ async function download(pulumi: string, home: string, plugin: Plugin): Promise<v
     renameSync(dirname(executableOf(temporary, plugin)), target);
   } catch (error) {
     if (!(error instanceof ProgramError)) throw error;
-    say(`Could not download the ${name} plugin: ${error.message}`);
+    log(`Could not download the ${name} plugin: ${error.message}`);
   } finally {
     rmSync(temporary, { recursive: true, force: true });
   }

@@ -5,7 +5,7 @@ import { UserError } from "../clients/errors.ts";
 import { ChecksumError, downloadInto, isOnline } from "./download.ts";
 import { buildInto } from "./go.ts";
 import { lock } from "./lock.ts";
-import { say, step } from "./log.ts";
+import { log, step } from "./log.ts";
 import { cache, folderOf, kubernetesVersions, type Tool } from "./tools.ts";
 
 /** More builds at once would compile the libraries that they share several times. */
@@ -19,7 +19,7 @@ export const isMissing = (tool: Tool) => !existsSync(folderOf(tool));
  *
  * @throws {UserError} If a checksum is wrong, or a tool can be neither downloaded nor built.
  */
-export async function ensure(tools: readonly Tool[]): Promise<void> {
+export async function ensureTools(tools: readonly Tool[]): Promise<void> {
   if (!tools.some(isMissing)) return;
   mkdirSync(cache, { recursive: true, mode: 0o700 });
   const release = await lock(cache, "waiting for another lab to install its tools");
@@ -48,7 +48,7 @@ async function tryDownload(tool: Tool): Promise<void> {
     );
   } catch (error) {
     if (error instanceof ChecksumError) throw error;
-    say(`${tool.name}: ${(error as Error).message}`);
+    log(`${tool.name}: ${(error as Error).message}`);
   }
 }
 

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { createServer } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { say } from "./log.ts";
+import { log } from "./log.ts";
 
 /**
  * Waits for exclusive use of a folder. The lock is an abstract socket, which the kernel releases
@@ -22,7 +22,7 @@ export async function lock(folder: string, waitingMessage: string): Promise<() =
       server.listen(address, () => resolve(true));
     });
     if (isAcquired) return () => server.close();
-    if (attempt === 5) say(waitingMessage);
+    if (attempt === 5) log(waitingMessage);
     await delay(200);
   }
 }

@@ -16,7 +16,7 @@ function showRunning(): void {
 }
 
 /** Prints a line. */
-export function say(line: string): void {
+export function log(line: string): void {
   stderr.write(`${clearLine}${line}\n`);
 }
 
@@ -28,10 +28,10 @@ export async function step<T>(
 ): Promise<T> {
   const start = Date.now();
   running.set(title, start);
-  const timer = stderr.isTTY ? setInterval(showRunning, 1000) : setTimeout(() => say(title), 2000);
+  const timer = stderr.isTTY ? setInterval(showRunning, 1000) : setTimeout(() => log(title), 2000);
   try {
     const result = await task();
-    if (Date.now() - start >= 1500) say(`${doneTitle} in ${formatElapsed(start)}`);
+    if (Date.now() - start >= 1500) log(`${doneTitle} in ${formatElapsed(start)}`);
     return result;
   } finally {
     clearInterval(timer);

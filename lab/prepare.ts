@@ -5,11 +5,11 @@ import { UserError } from "../clients/errors.ts";
 import { packageScript, projectRoot } from "../config/paths.ts";
 import { isOnline } from "./download.ts";
 import { installPlugins, missingPlugins } from "./install-plugins.ts";
-import { ensure, isMissing } from "./install-tools.ts";
-import { say } from "./log.ts";
+import { ensureTools, isMissing } from "./install-tools.ts";
+import { log } from "./log.ts";
 import { environment, pulumiHome } from "./pulumi.ts";
 import { quote, writeScript } from "./shell.ts";
-import { buildMachines, machines, packagedSimulator } from "./simulator.ts";
+import { ensureSimulator, machines, packagedSimulator } from "./simulator.ts";
 import {
   cache,
   etcd,
@@ -39,13 +39,13 @@ export async function prepareTools(folder: string, kubernetesVersion: string): P
   if (!online && plugins.includes("kubernetes")) tools.push(helm());
 
   announce(tools.filter(isMissing), plugins, { online });
-  await ensure(tools);
-  await buildMachines();
+  await ensureTools(tools);
+  await ensureSimulator();
   linkCommands(join(folder, "commands"), kubernetesVersion);
   process.env.PATH = environment(folder, "").PATH;
 
   const standIns = await installPlugins(programOf(pulumi()), pulumiHome, { online });
-  if (standIns.includes("kubernetes")) await ensure([helm()]);
+  if (standIns.includes("kubernetes")) await ensureTools([helm()]);
   return standIns;
 }
 
@@ -59,7 +59,7 @@ function announce(
   if (!existsSync(machines))
     (packagedSimulator?.downloads.length ? downloads : builds).push("the machine simulator");
   for (const { name, version } of tools) (online ? downloads : builds).push(`${name} ${version}`);
-  for (const line of formatSetup(downloads, builds)) say(line);
+  for (const line of formatSetup(downloads, builds)) log(line);
 }
 
 /** Describes the one-time setup. Returns no lines if there is nothing to download or build. */

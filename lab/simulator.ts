@@ -3,7 +3,7 @@ import { globSync, mkdirSync, readFileSync, renameSync, rmSync, statSync } from 
 import { join } from "node:path";
 import { isSourceCheckout, packageRoot } from "../config/paths.ts";
 import { buildInto } from "./go.ts";
-import { ensure } from "./install-tools.ts";
+import { ensureTools } from "./install-tools.ts";
 import { step } from "./log.ts";
 import { arch, programOf, type Tool } from "./tools.ts";
 
@@ -40,8 +40,8 @@ export const machines = packagedSimulator
 const modifiedAt = (path: string) => statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0;
 
 /** Downloads or builds the simulator if it is missing, or older than a checkout's sources. */
-export async function buildMachines(): Promise<void> {
-  if (packagedSimulator) return ensure([packagedSimulator]);
+export async function ensureSimulator(): Promise<void> {
+  if (packagedSimulator) return ensureTools([packagedSimulator]);
   const builtAt = modifiedAt(machines);
   if (simulatorSources().every((file) => modifiedAt(join(packageRoot, file)) <= builtAt)) return;
 

@@ -18,7 +18,7 @@ import {
   writeLab,
 } from "./folder.ts";
 import { assignMachines } from "./hardware.ts";
-import { say, step } from "./log.ts";
+import { log, step } from "./log.ts";
 import { prepareTools } from "./prepare.ts";
 import { initStack, writeShellWrappers } from "./pulumi.ts";
 import type { Restored } from "./restore.ts";
@@ -50,7 +50,7 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   const lab = await selectLab(folder, options);
   const { stack } = lab;
   if (readStackConfig(project, `Pulumi.${stack}.yaml`).hasEnvironment)
-    say("Warning: the lab does not read the stack's ESC environment. Add its values with --set.");
+    log("Warning: the lab does not read the stack's ESC environment. Add its values with --set.");
   const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, project);
   assignMachines(lab, cluster, checkHardware(cluster, options));
   const snapshot = options.snapshot && resolve(options.snapshot);
@@ -62,7 +62,7 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   await ensureSecrets(folder, { project, stack, cluster, snapshot });
 
   const previousStack = readLab(folder)?.stack ?? stack;
-  if (previousStack !== stack) say(`Switching from the stack ${previousStack} to ${stack}`);
+  if (previousStack !== stack) log(`Switching from the stack ${previousStack} to ${stack}`);
   writeWhole(labStackFile(folder, stack), text);
   writeShellWrappers(folder, stack, cluster);
   writeLab(folder, lab);

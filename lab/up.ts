@@ -7,7 +7,7 @@ import { readApps } from "../config/apps.ts";
 import { projectRoot } from "../config/paths.ts";
 import { type EngineResult, runEngine } from "./engine.ts";
 import { labCommand } from "./folder.ts";
-import { say } from "./log.ts";
+import { log } from "./log.ts";
 import { BringUpProgress } from "./progress.ts";
 import { saveClientConfigs } from "./pulumi.ts";
 import type { StartedLab } from "./start.ts";
@@ -21,7 +21,7 @@ export async function bringUp(folder: string, lab: StartedLab, signal: AbortSign
   // Slow to load, and no other lab command needs it.
   const { withCni } = await import("./cni.ts");
   const hasSimulatedCni = await withCni(lab, signal, () => runPulumiUp(folder, lab, signal));
-  if (hasSimulatedCni) say("The stack installs no CNI, so the lab simulates one.");
+  if (hasSimulatedCni) log("The stack installs no CNI, so the lab simulates one.");
   await saveClientConfigs(folder, lab.stack);
   await waitForEndpoint(lab.cluster.endpoint);
 }
@@ -35,19 +35,19 @@ async function runPulumiUp(
     cluster.nodes.map(({ hostname }) => hostname),
     readApps(projectRoot, cluster.apps).releases.length,
   );
-  say(`Running pulumi up for the stack ${stack}. A new cluster takes about a minute.`);
-  signal.addEventListener("abort", () => say("Stopping Pulumi. The machines keep running."));
+  log(`Running pulumi up for the stack ${stack}. A new cluster takes about a minute.`);
+  signal.addEventListener("abort", () => log("Stopping Pulumi. The machines keep running."));
 
   const stopStatus = showStatus(progress);
   const result = await runEngine(folder, stack, "up", {
     signal,
     onEvent(event) {
       const line = progress.record(event);
-      if (line) say(line);
+      if (line) log(line);
     },
   }).finally(stopStatus);
 
-  for (const warning of result.warnings) say(`Warning: ${warning}`);
+  for (const warning of result.warnings) log(`Warning: ${warning}`);
   signal.throwIfAborted();
   if (!result.succeeded) throw new UserError(formatFailure(folder, result));
 }
@@ -58,7 +58,7 @@ function showStatus(progress: BringUpProgress): () => void {
   const start = Date.now();
   const redraw = (line: string) =>
     stderr.write(`\r\x1b[K${line.slice(0, (stderr.columns || 80) - 1)}`);
-  const [print, intervalMs] = stderr.isTTY ? [redraw, 500] : [say, 30_000];
+  const [print, intervalMs] = stderr.isTTY ? [redraw, 500] : [log, 30_000];
   const timer = setInterval(
     () => print(`${progress.status()} (${Math.round((Date.now() - start) / 1000)}s)`),
     intervalMs,

@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import { execa } from "execa";
 import { projectRoot as root } from "../config/paths.ts";
 import { goEnvironment } from "../lab/go.ts";
-import { ensure } from "../lab/install-tools.ts";
+import { ensureTools } from "../lab/install-tools.ts";
 import { cache, programOf, talosctl } from "../lab/tools.ts";
 
 interface Stage {
@@ -74,7 +74,7 @@ async function execute({ command: [program, ...args], tools }: Stage): Promise<b
 }
 
 async function prepareTools(stages: readonly Stage[]): Promise<void> {
-  if (stages.some(({ tools }) => tools === "talosctl")) await ensure([talosctl()]);
+  if (stages.some(({ tools }) => tools === "talosctl")) await ensureTools([talosctl()]);
   if (!stages.some(({ tools }) => tools === "lab")) return;
   if (!(await execute({ command: ["node", "cli/main.ts", "lab", "build", "--all"] })))
     process.exit(1);

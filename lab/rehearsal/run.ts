@@ -11,7 +11,7 @@ import { withCni } from "../cni.ts";
 import { connectToLab, type LabConnection } from "../connect.ts";
 import { isRunning, machinesOf } from "../control.ts";
 import { labCommand, labFolder } from "../folder.ts";
-import { ensure } from "../install-tools.ts";
+import { ensureTools } from "../install-tools.ts";
 import { step } from "../log.ts";
 import { prepareTools } from "../prepare.ts";
 import { startLab } from "../start.ts";
@@ -107,7 +107,7 @@ async function assertAddressesFree({ cluster }: Revision): Promise<void> {
 /** Does everything that can fail without a cluster, before one is started. */
 async function prepare(baseline: Revision, target: Revision): Promise<ChartUsage[]> {
   await prepareTools(rehearsalFolder, baseline.cluster.kubernetesVersion);
-  await ensure([kubernetes(target.cluster.kubernetesVersion)]);
+  await ensureTools([kubernetes(target.cluster.kubernetesVersion)]);
 
   const stackFile = `Pulumi.${target.stack}.yaml`;
   await readStack(projectRoot, stackFile, { ...target.cluster });

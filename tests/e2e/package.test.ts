@@ -19,8 +19,8 @@ import { expect, onTestFinished, test } from "vitest";
 import { machinesOf } from "../../lab/control.ts";
 import { machines } from "../../lab/simulator.ts";
 import { arch, cache } from "../../lab/tools.ts";
-import { commit, git } from "./fork.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
+import { commit, git } from "./repository.ts";
 
 const helmRelease = "kubernetes/apps/kube-system/cilium/app/helmrelease.yaml";
 const fluxTree = {

@@ -14,8 +14,8 @@ import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { readStackFile } from "../../config/load.ts";
 import { serveChart } from "../chart-repository.ts";
-import { commit, git, makeFork } from "./fork.ts";
 import { Lab, nodes, step } from "./lab.ts";
+import { commit, copyRepository, git } from "./repository.ts";
 import { longhorn, longhornObject } from "./storage.ts";
 
 const stackFile = "Pulumi.home.yaml";
@@ -152,7 +152,7 @@ async function rehearseFailure(project: Project): Promise<void> {
 }
 
 test("rehearses an upgrade, reports a failure and leaves no data behind", async () => {
-  const project = new Project((await makeFork()).fork);
+  const project = new Project(await copyRepository());
   const machines = { endpoint: "https://10.157.0.11:6443", nodes: nodes("home", "10.157.0", 1, 1) };
   const lab = await Lab.start("rehearse", machines, { project: project.root });
 

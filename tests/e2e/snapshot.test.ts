@@ -3,8 +3,8 @@ import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
-import { makeFork } from "./fork.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
+import { copyRepository } from "./repository.ts";
 
 const definition = (conversion: object) => ({
   apiVersion: "apiextensions.k8s.io/v1",
@@ -92,22 +92,26 @@ test("a snapshot is restored in a lab of another clone", async () => {
   });
   await source.stop();
 
-  const { fork } = await makeFork();
+  const checkout = await copyRepository();
   const [file, key, otherKey] = ["kept.db", ".lab/own.yaml", ".lab/other.yaml"] as const;
-  writeFileSync(join(fork, file), "no snapshot");
-  cpSync(join(source.folder, "talsecret.lab.yaml"), join(fork, key));
-  await source.run("talosctl", "gen", "secrets", "--output-file", join(fork, otherKey));
+  writeFileSync(join(checkout, file), "no snapshot");
+  cpSync(join(source.folder, "talsecret.lab.yaml"), join(checkout, key));
+  await source.run("talosctl", "gen", "secrets", "--output-file", join(checkout, otherKey));
   const restored = (secrets: string) =>
-    Lab.start("restored", { ...set, secrets }, { snapshot: join(fork, file), project: fork });
+    Lab.start(
+      "restored",
+      { ...set, secrets },
+      { snapshot: join(checkout, file), project: checkout },
+    );
   await step("refuses a damaged file", () =>
     expect(restored(key)).rejects.toThrow(/kept\.db cannot be restored/),
   );
-  cpSync(snapshot, join(fork, file));
+  cpSync(snapshot, join(checkout, file));
   await step("refuses another cluster's encryption key", () =>
     expect(restored(otherKey)).rejects.toThrow(/encrypted with another key/),
   );
   // A database file copied from a node has no checksum at its end.
-  writeFileSync(join(fork, file), readFileSync(snapshot).subarray(0, -32));
+  writeFileSync(join(checkout, file), readFileSync(snapshot).subarray(0, -32));
   const lab = await step("restores a database file", () => restored(key));
   await step("adopts the cluster and upgrades Kubernetes", async () => {
     await lab.declare({ kubernetesVersion: "v1.37.3" });

@@ -15,7 +15,7 @@ afterEach(() => void vi.unstubAllEnvs());
 
 /** Loads the modules with an empty cache, and a mirror whose `.sha256` files hold `checksum`. */
 async function loadWithMirror(checksum = sha256(executable)) {
-  const folder = project({ "release/etcd": "", "release/etcdutl": "" });
+  const folder = project({ "release/etcd": "", "release/etcdutl": "", "release/helm": "" });
   vi.stubEnv("LAB_TOOLS", join(folder, "cache"));
   vi.resetModules();
   const tools = await import("../../lab/tools.ts");
@@ -25,7 +25,8 @@ async function loadWithMirror(checksum = sha256(executable)) {
   const server = createServer(({ url = "" }, response) => {
     if (url.endsWith("SHA256SUMS"))
       return response.end(`${sha256("")}  other.tar.gz\n${sha256(archive)}  ${archiveName}\n`);
-    if (url.endsWith(".sha256")) return response.end(checksum);
+    if (url.endsWith(".sha256sum")) return response.end(sha256(archive));
+    if (/\.(sha256|txt)$/.test(url)) return response.end(checksum);
     return response.end(url.endsWith(".tar.gz") ? archive : executable);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -35,29 +36,41 @@ async function loadWithMirror(checksum = sha256(executable)) {
 }
 
 test("extracts an archive", async () => {
-  const { ensure, etcd, programOf } = await loadWithMirror();
-  await ensure([{ ...etcd(), source: undefined }]);
+  const { ensureTools, etcd, programOf } = await loadWithMirror();
+  await ensureTools([{ ...etcd(), source: undefined }]);
   expect(existsSync(programOf(etcd(), "etcdutl"))).toBe(true);
 });
 
 test("downloads a Kubernetes version that no module pins", async () => {
-  const { ensure, kubernetes, programOf } = await loadWithMirror();
-  await ensure([kubernetes("v1.37.99")]);
+  const { ensureTools, kubernetes, programOf } = await loadWithMirror();
+  await ensureTools([kubernetes("v1.37.99")]);
   const path = programOf(kubernetes("v1.37.99"), "kube-apiserver");
   expect(readFileSync(path, "utf8")).toBe(executable);
   expect(statSync(path).mode & 0o100).toBe(0o100);
 });
 
 test("rejects a download that differs from the published checksum", async () => {
-  const { ensure, kubernetes, isMissing } = await loadWithMirror(sha256("another"));
-  await expect(ensure([kubernetes("v1.37.99")])).rejects.toThrow(/Checksum mismatch.*apiserver/);
+  const { ensureTools, kubernetes, isMissing } = await loadWithMirror(sha256("another"));
+  await expect(ensureTools([kubernetes("v1.37.99")])).rejects.toThrow(
+    /Checksum mismatch.*apiserver/,
+  );
   expect(isMissing(kubernetes("v1.37.99"))).toBe(true);
 });
 
 test("rejects a download that differs from the pinned checksum", async () => {
-  const { ensure, isMissing } = await loadWithMirror();
+  const { ensureTools, isMissing } = await loadWithMirror();
   const downloads = [{ url: "https://releases.example/machines", sha256: sha256("another") }];
   const tool = { name: "machines", version: "1", downloads };
-  await expect(ensure([tool])).rejects.toThrow("Checksum mismatch");
+  await expect(ensureTools([tool])).rejects.toThrow("Checksum mismatch");
   expect(isMissing(tool)).toBe(true);
+});
+
+test("phoebe ci tools installs each tool under its plain name, outside the cache", async () => {
+  const { cache } = await loadWithMirror();
+  const { installTools } = await import("../../cli/ci.ts");
+  const folder = join(project(), "tools");
+  await installTools(folder);
+  for (const name of ["talosctl", "helm", "sops"])
+    expect(existsSync(join(folder, name))).toBe(true);
+  expect(existsSync(cache)).toBe(false);
 });

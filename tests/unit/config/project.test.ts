@@ -33,6 +33,13 @@ describe("writeProject", () => {
     expect(read(".gitignore")).toMatch(/^mine\n.*\.lab\//s);
   });
 
+  test.each(["index.ts", "lab/program.ts"])("writes the same program as %s", (file) => {
+    const root = project();
+    writeProject(root);
+    const ours = readFileSync(file, "utf8").replace(/\.+\/components\/index\.ts/, "phoebe");
+    expect(ours).toContain(readFileSync(join(root, "index.ts"), "utf8"));
+  });
+
   test("keeps the program of an existing project", () => {
     const root = project({ "Pulumi.yaml": "name: mine", "index.ts": "// mine" });
     writeProject(root);
