@@ -6,10 +6,15 @@ import { isSourceCheckout } from "../config/paths.ts";
  * parent does, so no shell may stay between it and the plugin.
  */
 export const stepCommands = isSourceCheckout
-  ? { node: "exec node rollout/run-step.ts", app: "exec node rollout/apps/main.ts" }
+  ? {
+      node: "exec node rollout/run-step.ts",
+      app: "exec node rollout/apps/main.ts",
+      schematic: "exec node rollout/submit-schematic.ts",
+    }
   : {
       node: `exec node --eval 'import("phoebe/node-step")'`,
       app: `exec node --eval 'import("phoebe/app-step")'`,
+      schematic: `exec node --eval 'import("phoebe/schematic-step")'`,
     };
 
 /**

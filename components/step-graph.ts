@@ -17,7 +17,7 @@ export interface StepGraphArgs {
   /** Talos API client credentials. */
   readonly credentials: pulumi.Input<Credentials>;
   /** What every step waits for. */
-  readonly prerequisites: readonly pulumi.Resource[];
+  readonly prerequisites: readonly pulumi.Input<pulumi.Resource>[];
 }
 
 type StepOptions = Pick<pulumi.CustomResourceOptions, "parent" | "protect" | "ignoreChanges"> & {
@@ -63,7 +63,7 @@ export class StepGraph {
     const inputs = { ...this.#inputsOf(step), environment };
     const resource = new Command(stepName, inputs, {
       ...opts,
-      dependsOn: Promise.resolve().then<pulumi.Resource[], never>(() => [
+      dependsOn: Promise.resolve().then<pulumi.Input<pulumi.Resource>[], never>(() => [
         ...predecessors(),
         ...dependsOn,
       ]),

@@ -91,7 +91,7 @@ class ClusterGraph {
     const steps = new StepGraph(name, {
       ...args,
       credentials: this.#secrets.forStack,
-      prerequisites: this.#createSchematics(),
+      prerequisites: this.#createSchematics().map(({ verified }) => verified),
     });
     this.kubeconfig = this.#createCluster(steps).forUsers;
     this.talosconfig = this.#createTalosconfig();
@@ -102,12 +102,13 @@ class ClusterGraph {
   }
 
   #createSchematics(): Schematic[] {
+    const { imageFactoryUrl } = this.#args.stack;
     const distinct = new Map(
       this.#args.stack.nodes.map(({ schematic }) => [schematic.id, schematic]),
     );
     const opts = { parent: this.#parent, provider: this.#provider };
     return [...distinct].map(
-      ([id, schematic]) => new Schematic(id.slice(0, 12), { schematic }, opts),
+      ([id, schematic]) => new Schematic(id.slice(0, 12), { schematic, imageFactoryUrl }, opts),
     );
   }
 

@@ -1,35 +1,35 @@
-/** Part of a machine. Its ID is such as "pci 0300 8086:a7a0 i915": class, vendor, device, driver. */
+/** A hardware component. A PCI ID has class, vendor:device and driver: `pci 0300 8086:a7a0 i915`. */
 export interface Part {
   readonly id: string;
   readonly name: string;
 }
 
-const gpu = "driver and firmware of the GPU";
-const nvidia = "driver of the GPU";
-const network = "firmware of the network card";
+const gpu = "GPU driver and firmware";
+const nvidia = "GPU driver";
+const network = "network card firmware";
 /** Intel's GPUs from Lunar Lake and Battlemage on. */
 const xe = "(64[2ab]0|b0[89ab].|d7[45].|e2..|fd8.)";
 
 /**
  * The system extensions that hardware needs to work, or to work well. Sources:
- * - github.com/siderolabs/extensions: what each of them holds
+ * - github.com/siderolabs/extensions: each extension's contents
  * - include/drm/intel/pciids.h of the kernel: which of Intel's GPUs has which driver
  * - docs.siderolabs.com, hardware and drivers: NVIDIA's GPUs
  */
 const extensions: readonly { readonly name: string; readonly for: RegExp; readonly why: string }[] =
   [
-    { name: "intel-ucode", for: /^cpu .*Intel/, why: "corrections of the processor's microcode" },
+    { name: "intel-ucode", for: /^cpu .*Intel/, why: "CPU microcode updates" },
     {
       name: "amd-ucode",
       for: /^cpu .*(AMD|Advanced Micro Devices)/,
-      why: "corrections of the processor's microcode",
+      why: "CPU microcode updates",
     },
     { name: "i915", for: new RegExp(`^pci 03.. 8086:(?!${xe})`), why: gpu },
     { name: "xe", for: new RegExp(`^pci 03.. 8086:${xe}`), why: gpu },
     {
       name: "mei",
       for: /^pci 03.. 8086:(56|e2)/,
-      why: "the management engine's driver, without which an Intel Arc does not start",
+      why: "Management Engine driver, which Intel Arc GPUs require",
     },
     { name: "amdgpu", for: /^pci 03.. 1002:/, why: gpu },
     { name: "nvidia-open-gpu-kernel-modules-lts", for: /^pci 03.. 10de:(1[ef]|[23])/, why: nvidia },
@@ -45,24 +45,26 @@ const extensions: readonly { readonly name: string; readonly for: RegExp; readon
     {
       name: "qlogic-firmware",
       for: /^pci 0[12c].. 1077:/,
-      why: "firmware of the network or storage adapter",
+      why: "network or storage adapter firmware",
     },
-    { name: "chelsio-drivers", for: /^pci 02.. 1425:/, why: "driver of the network card" },
+    { name: "chelsio-drivers", for: /^pci 02.. 1425:/, why: "network card driver" },
     { name: "chelsio-firmware", for: /^pci 02.. 1425:/, why: network },
-    { name: "gasket-driver", for: /^pci .... 1ac1:089a/, why: "driver of the accelerator" },
-    { name: "hailort", for: /^pci .... 1e60:/, why: "driver of the accelerator" },
+    { name: "gasket-driver", for: /^pci .... 1ac1:089a/, why: "accelerator driver" },
+    { name: "hailort", for: /^pci .... 1e60:/, why: "accelerator driver" },
     {
       name: "qemu-guest-agent",
       for: /^pci .... 1af4:(1003|1043)/,
-      why: "by which the virtual machine's host shuts it down",
+      why: "lets the hypervisor shut down the virtual machine",
     },
   ];
 
+/** A recommended system extension, with the reason to show to the user. */
 export interface Extension {
   readonly name: string;
   readonly why: string;
 }
 
+/** Recommends system extensions for a machine's hardware. */
 export function extensionsFor(parts: readonly Part[]): Extension[] {
   return extensions.flatMap(({ name, for: pattern, why }) => {
     const part = parts.find(({ id }) => pattern.test(id));

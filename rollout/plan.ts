@@ -232,7 +232,8 @@ function checkCluster(
     edited.some(({ node, found }) => hasNewForm(found.active) !== hasNewForm(node.machineConfig))
   ) {
     warnings.push(
-      "talosContract has changed. It names the Talos version that created the cluster: see docs/runbook.md#upgrades",
+      "the configs switch between legacy keys and documents. If talosContract has changed, " +
+        "revert it: it names the Talos version that created the cluster",
     );
   }
   const rebootsMember = actions.some(

@@ -5,6 +5,7 @@ import { parse } from "yaml";
 import { httpFetch } from "../../clients/http.ts";
 import { Talosctl } from "../../clients/talosctl.ts";
 import { secret, serve, signal, type Values } from "./plugin.ts";
+import { reencodeSchematic } from "./talos-schematic.ts";
 
 const [schematic, kubeconfig] = [
   "talos:imageFactory/schematic:Schematic",
@@ -18,25 +19,25 @@ serve({
     imageFactory = settings["talos:config:imageFactoryUrl"] ?? "";
   },
   outdated: (type, outputs) =>
-    type === kubeconfig && expires(outputs) ? "kubernetesClientConfiguration" : undefined,
+    type === kubeconfig && expiresSoon(outputs) ? "kubernetesClientConfiguration" : undefined,
   async apply({ type, inputs, before, preview }) {
-    if (type === kubeconfig && before && !expires(before))
+    if (type === kubeconfig && before && !expiresSoon(before))
       return { outputs: { ...before, ...inputs } };
     if (preview) return {};
     if (type === kubeconfig) return fetchKubeconfig(inputs);
     if (type !== schematic) throw new Error(`the lab's plugin has no ${type}`);
-    const answer = await httpFetch(`${imageFactory}/schematics`, {
+    const response = await httpFetch(`${imageFactory}/schematics`, {
       method: "POST",
-      body: inputs.schematic,
+      body: reencodeSchematic(inputs.schematic),
       signal,
     });
-    const text = await answer.text();
-    if (!answer.ok) throw new Error(`${imageFactory}: ${answer.status} ${text}`);
+    const text = await response.text();
+    if (!response.ok) throw new Error(`${imageFactory}: ${response.status} ${text}`);
     return { id: JSON.parse(text).id };
   },
 });
 
-/** Asks a node until it has one, for ten minutes. */
+/** Retries for ten minutes, like the official plugin. */
 async function fetchKubeconfig({
   node,
   clientConfiguration,
@@ -69,8 +70,8 @@ async function fetchKubeconfig({
   }
 }
 
-/** Whether the client's certificate ends within 30 days. */
-function expires({ kubernetesClientConfiguration: client }: Values): boolean {
+/** Whether the client certificate expires within 30 days. */
+function expiresSoon({ kubernetesClientConfiguration: client }: Values): boolean {
   const certificate =
     client && new X509Certificate(Buffer.from(client.clientCertificate, "base64"));
   return !certificate || certificate.validToDate.getTime() - Date.now() < 720 * 3_600_000;

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { readStack, readStackFile } from "../../config/load.ts";
 import { inLab, Lab, nodes, root, step } from "./lab.ts";
 
-test("a cluster made by hand keeps its configuration, its boots and its data", async () => {
+test("a cluster created with talosctl is adopted without changes or reboots, then upgraded", async () => {
   const declared = nodes("hand", "10.150.0", 3, 2);
   const allReady = Object.fromEntries(declared.map(({ hostname }) => [hostname, "Ready"]));
   const endpoint = "https://10.150.0.11:6443";
@@ -69,7 +69,8 @@ test("a cluster made by hand keeps its configuration, its boots and its data", a
             ...(role === "worker" ? { disks: [disk] } : {}),
           },
         },
-        { machine: { network: { hostname } } },
+        // Without discovery, the import has to find the other nodes through Kubernetes and etcd.
+        { machine: { network: { hostname } }, cluster: { discovery: { enabled: false } } },
       ];
       const made = await generate(
         role,
@@ -115,7 +116,7 @@ test("a cluster made by hand keeps its configuration, its boots and its data", a
   onTestFinished(forget);
   await step("imported from the address of one node", async () => {
     const talosconfig = join(lab.folder, "talosconfig.lab");
-    const said = await lab.run(
+    const output = await lab.run(
       "phoebe",
       "import",
       inLab("10.150.0.11"),
@@ -124,16 +125,18 @@ test("a cluster made by hand keeps its configuration, its boots and its data", a
       "--stack",
       "hand",
     );
-    expect(said).toContain("5 nodes, 0 differences: the stack reproduces the machine configs");
+    expect(output).toContain("5 nodes, 0 differences: the stack reproduces the machine configs");
     // The lab has its own place for secrets and images.
     const { secrets, schematic, imageFactoryUrl, ...imported } = readStackFile(
       root,
       "Pulumi.hand.yaml",
     );
+    expect(imageFactoryUrl).toBe(stack.imageFactoryUrl);
+    expect(imported.talosContract).toBe("v1.11");
     rmSync(join(root, "Pulumi.hand.yaml")); // two stacks cannot have the same secrets
     await lab.declare(imported);
   });
-  await step("taken over", () => lab.up());
+  await step("adopted", () => lab.up());
   expect([await boots(), await configs()]).toEqual(before);
   expect(await lab.nodes()).toEqual(allReady);
   expect(
@@ -152,7 +155,12 @@ test("a cluster made by hand keeps its configuration, its boots and its data", a
   await lab.isSettled();
 
   await step("upgraded", async () => {
-    await lab.declare({ talosVersion: "v1.14.2" });
+    // The Talos plugin would drop this key.
+    writeFileSync(
+      join(root, "stacks/hand/schematic.yaml"),
+      "customization: { secureboot: { enrollKeys: force } }",
+    );
+    await lab.declare({ talosVersion: "v1.14.2", schematic: "stacks/hand/schematic.yaml" });
     await lab.up();
     expect((await lab.machines()).map(({ talosVersion }) => talosVersion)).toEqual(
       declared.map(() => "v1.14.2"),

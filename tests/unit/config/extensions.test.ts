@@ -7,8 +7,8 @@ const names = (...ids: string[]) =>
   );
 
 test.each([
-  ["a processor", ["cpu Intel(R) Corporation"], ["intel-ucode"]],
-  ["another one", ["cpu Advanced Micro Devices, Inc."], ["amd-ucode"]],
+  ["an Intel CPU", ["cpu Intel(R) Corporation"], ["intel-ucode"]],
+  ["an AMD CPU", ["cpu Advanced Micro Devices, Inc."], ["amd-ucode"]],
   [
     "Intel's integrated GPU, and a card that needs nothing",
     ["pci 0300 8086:a7a0 ", "pci 0200 8086:125c igc"],
@@ -28,11 +28,7 @@ test.each([
     ["pci 0300 10de:1c03 "],
     ["nonfree-kmod-nvidia-lts", "nvidia-container-toolkit-lts"],
   ],
-  [
-    "Realtek in the machine and at USB",
-    ["pci 0200 10ec:8125 r8169", "link r8152"],
-    ["realtek-firmware"],
-  ],
+  ["Realtek on PCI and USB", ["pci 0200 10ec:8125 r8169", "link r8152"], ["realtek-firmware"]],
   [
     "E810, BCM5709 and a Broadcom that needs nothing",
     ["pci 0200 8086:1592 ice", "pci 0200 14e4:1639 bnx2", "pci 0200 14e4:165f tg3"],
@@ -49,6 +45,6 @@ test.each([
 
 test("each extension has its reason", () => {
   expect(extensionsFor([{ id: "cpu AMD", name: "Ryzen 7" }])).toEqual([
-    { name: "siderolabs/amd-ucode", why: "corrections of the processor's microcode: Ryzen 7" },
+    { name: "siderolabs/amd-ucode", why: "CPU microcode updates: Ryzen 7" },
   ]);
 });

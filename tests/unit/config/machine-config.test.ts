@@ -80,7 +80,7 @@ test("a change in a named document carries the name", () => {
   ]);
 });
 
-test("the place of a change is told, and no value", () => {
+test("a change is reported by its path, without its value", () => {
   const changes = changesBetween(
     yaml(base),
     yaml(machine({ registries: { config: { "ghcr.io": { auth: { password: "hunter2" } } } } })),
@@ -88,14 +88,14 @@ test("the place of a change is told, and no value", () => {
   expect(placesOf(changes)).toEqual(["machine.registries.config"]);
 });
 
-describe("what takes effect at the next boot only", () => {
+describe("changes that need a reboot", () => {
   test("files, which Talos writes at boot", () => {
     expect(
       reboots("v1.14.0", [base], [machine({ files: [{ path: "/var/x", content: "x" }] })]),
     ).toEqual(["machine.files"]);
   });
 
-  test("up to Talos 1.13 what is not in its own list, and from 1.14 on only what is in Talos's", () => {
+  test("unknown settings, up to Talos 1.13", () => {
     expect(reboots("v1.13.3", [base], [machine({ tomorrow: true })])).toEqual(["machine.tomorrow"]);
     expect(reboots("v1.14.0", [base], [machine({ tomorrow: true })])).toEqual([]);
     expect(reboots("v1.14.0", [base], [base, { kind: "TomorrowConfig" }])).toEqual([]);

@@ -41,7 +41,7 @@ describe("the ID is the one that Image Factory gives", () => {
   });
 });
 
-test("a text that looks like something else is quoted as the factory does", () => {
+test("ambiguous strings are quoted as Image Factory quotes them", () => {
   const { text } = parseSchematic(
     "schematic.yaml",
     'customization: { extraKernelArgs: ["on", "12:30", "iommu=pt"] }',

@@ -1,0 +1,25 @@
+import * as pulumi from "@pulumi/pulumi";
+import { beforeAll, expect, test } from "vitest";
+import { Schematic } from "../../../components/schematic.ts";
+import { parseSchematic } from "../../../config/schematic.ts";
+import { reencodeSchematic } from "../../../lab/plugins/talos-schematic.ts";
+
+const idOf = (text: string) => parseSchematic("", text).id;
+
+function newResource({ inputs }: pulumi.runtime.MockResourceArgs) {
+  if (inputs.schematic) return { id: idOf(reencodeSchematic(inputs.schematic)), state: inputs };
+  return { id: "id", state: { stdout: inputs.stdin && idOf(JSON.parse(inputs.stdin).text) } };
+}
+
+beforeAll(() => pulumi.runtime.setMocks({ newResource, call: () => ({}) }, "p", "s", false));
+
+test.each([
+  "extraKernelArgs: [iommu=pt]",
+  "secureboot: { enrollKeys: force }",
+  "diskImage: { sectorSize: 4096 }",
+  "embeddedMachineConfiguration: 'kind: HostnameConfig'",
+])("Image Factory receives %s", async (customization) => {
+  const schematic = parseSchematic("schematic.yaml", `customization: { ${customization} }`);
+  const { id } = new Schematic(schematic.id, { schematic, imageFactoryUrl: "https://a.example" });
+  expect(await new Promise((resolve) => id.apply(resolve))).toBe(schematic.id);
+});
