@@ -49,8 +49,16 @@ async function renderStack(ref: StackRef): Promise<RenderedConfig[]> {
 }
 
 function formatBootImages(stack: Stack, node: DeclaredNode): string {
-  const { imageFactoryUrl, talosVersion, secureBoot, schematic, arch } = { ...stack, ...node };
-  const image = `${schematic.id}/${talosVersion}/metal-${arch}${secureBoot ? "-secureboot" : ""}`;
+  const { imageFactoryUrl, talosVersion, secureBoot, platform, schematic, arch } = {
+    ...stack,
+    ...node,
+  };
+  // Each cloud has its own disk image format.
+  if (platform !== "metal" && platform !== "nocloud")
+    return `# Image: ${platform}, with schematic ${schematic.id}, from ${imageFactoryUrl}`;
+
+  const variant = `${platform}-${arch}${secureBoot ? "-secureboot" : ""}`;
+  const image = `${schematic.id}/${talosVersion}/${variant}`;
   // The official Image Factory serves PXE from a separate host.
   const pxeUrl =
     imageFactoryUrl === officialFactory ? "https://pxe.factory.talos.dev" : imageFactoryUrl;

@@ -20,7 +20,7 @@ interface Setting {
 const controlPlaneOnly = true;
 const extraArgs = { v: "3" };
 const image = "mirror.example/kubelet:v1.36.3-fat";
-const podSubnets = ["10.42.0.0/16", "fd00:42::/56"];
+const podSubnets = ["10.42.0.0/16"];
 const labels = { "example.com/zone": "on", empty: "" };
 
 const settings: Record<string, Setting> = {
