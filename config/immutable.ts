@@ -132,7 +132,7 @@ export function findImmutableChanges(
     const [from, to] = [valueAt(before, paths), valueAt(after, paths)];
     if (isDeepStrictEqual(normalizeSubnets(from), normalizeSubnets(to))) return [];
     if (!optional && (from === undefined || to === undefined)) return [];
-    if (secret) return [reason];
+    if (secret) return toPem(from) === toPem(to) ? [] : [reason];
 
     const file = fileWith?.(formatValue([to].flat()[0]));
     const source = file ? ` in ${file}` : "";
@@ -208,3 +208,9 @@ export const endpointIn = (machineConfig: string) =>
     "cluster.controlPlane.endpoint",
     "KubeClusterConfig.endpoint",
   ]) as string | undefined;
+
+/** Legacy keys hold PEM in base64, and documents hold it as text. */
+function toPem(value: unknown): string {
+  const decoded = Buffer.from(String(value), "base64").toString("utf8");
+  return (decoded.startsWith("-----BEGIN") ? decoded : String(value)).trim();
+}

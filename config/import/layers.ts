@@ -67,6 +67,8 @@ export const dotted = (path: Path) => path.trimStart().replaceAll("\n", ".");
 export class PatchSolver {
   readonly #nodes: readonly ComparedNode[];
   readonly #futureWorker: Documents | undefined;
+  /** Default documents that are deleted and written again, to change their position. */
+  readonly #reordered: readonly string[];
   /** Paths that are written as one leaf. */
   readonly #atomic = new Set<Path>();
   /** How often a value did not render as wanted, by folder and path. */
@@ -76,11 +78,15 @@ export class PatchSolver {
 
   /** @param futureWorker - A worker's base config, if the cluster has no worker. */
   constructor(nodes: readonly ComparedNode[], futureWorker: Documents | undefined) {
-    this.#nodes = nodes;
+    this.#reordered = [...new Set(nodes.flatMap(reorderedDefaults))];
+    this.#nodes = nodes.map((node) => ({
+      ...node,
+      base: new Map([...node.base].filter(([id]) => !this.#reordered.includes(id))),
+    }));
     this.#futureWorker = futureWorker;
     // Part of a document that only patches create may be invalid on a node that lacks the rest.
     for (const id of nodes.flatMap(({ wanted }) => [...wanted.keys()]))
-      if (!nodes.some(({ base }) => base.has(id))) this.#atomic.add(id);
+      if (!this.#nodes.some(({ base }) => base.has(id))) this.#atomic.add(id);
   }
 
   /** Returns the current attempt, in merge order. */
@@ -198,7 +204,8 @@ export class PatchSolver {
   }
 
   #toDocuments(folder: string, edits: ReadonlyMap<Path, Edit>) {
-    const resets: object[] = [];
+    const resets =
+      folder === "controller" ? this.#reordered.map((id) => documentAt(id, deletion)) : [];
     const documents: object[] = [];
     for (const [path, edit] of edits) {
       const { value, resetsFirst } = chooseStrategy(edit, this.#failures.get(`${folder}\n${path}`));
@@ -252,4 +259,12 @@ function documentAt(path: Path, value: unknown): object {
   const [, kind, name] = /^(\S+)(?: (.*))?$/.exec(id) ?? [];
   const content = keys.reduceRight((inner, key) => ({ [key]: inner }), value) as object;
   return kind ? { apiVersion: "v1alpha1", kind, ...(name && { name }), ...content } : content;
+}
+
+/** The API server asks authorizers in document order, and a patch can only append documents. */
+function reorderedDefaults({ base, wanted }: ComparedNode): string[] {
+  const authorizersIn = (documents: Documents) =>
+    [...documents.keys()].filter((id) => id.startsWith("KubeAuthorizerConfig "));
+  const kept = authorizersIn(base).filter((id) => wanted.has(id));
+  return equal(kept, authorizersIn(wanted).slice(0, kept.length)) ? [] : kept;
 }

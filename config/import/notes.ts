@@ -56,14 +56,6 @@ function* kubernetesNotes(cluster: Cluster, { role, documents }: SourceNode): Ge
   const endpoint = endpointOf(documents);
   if (endpoint !== cluster.endpoint) yield `a patch overrides phoebe:endpoint with ${endpoint}`;
 
-  // Patches can only append documents, and configs are compared regardless of document order.
-  const authorizers = [...documents.keys()].filter((id) => id.startsWith("KubeAuthorizerConfig "));
-  const isDefault = authorizers.map((id) => / (node|rbac)$/.test(id));
-  if (isDefault.some((value, index) => value && isDefault[index - 1] === false)) {
-    yield "the patches put your authorizers after node and rbac. To keep the order, delete those " +
-      "two KubeAuthorizerConfigs in one patch, and add them again in a later one";
-  }
-
   for (const [component, paths] of Object.entries(kubernetesImagePaths)) {
     if (role === "worker" && component !== "kubelet") continue;
     if (component === "kube-proxy" && !bringsProxy(documents)) continue;

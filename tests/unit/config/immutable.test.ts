@@ -34,6 +34,14 @@ test("moving settings to Talos 1.14 documents is not a change", () => {
   expect(findImmutableChanges(older(), newer())).toEqual([]);
 });
 
+test("a CA is compared by its content, not by its encoding", () => {
+  const pem = (body: string) => `-----BEGIN CERTIFICATE-----\n${body}\n`;
+  const legacy = yaml({ cluster: { ca: { crt: btoa(pem("a")) } } });
+  const document = (cert: string) => yaml({ kind: "KubeAPIServerCAConfig", issuingCA: { cert } });
+  expect(findImmutableChanges(legacy, document(pem("a")))).toEqual([]);
+  expect(findImmutableChanges(legacy, document(pem("b")))).toHaveLength(1);
+});
+
 test("a refusal names both values and the patch", () => {
   const [problem, ...others] = findImmutableChanges(newer(), newer({ pods: "10.42.0.0/16" }), {
     fileWith: (value) => `the file with ${value}`,

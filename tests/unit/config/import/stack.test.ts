@@ -42,6 +42,13 @@ test("a patch names the cluster's encryption key by its placeholder", async () =
   expect(declared.warnings.join()).not.toContain("secret");
 });
 
+test("authorizers keep their order", async () => {
+  const node = (content: object) => doc("KubeAuthorizerConfig", { name: "node", ...content });
+  const config = await nodeConfig("c1", "v1.14", node(deleted), node({ type: "Node" }));
+  const { configs } = await readImported((await imported({ configs: [config] })).root);
+  expect(configs.get("c1")).toMatch(/type: RBAC.*type: Node/s);
+});
+
 test("each node keeps its platform, SecureBoot and Talos version, until they change", async () => {
   const images = [
     installer("metal-installer-secureboot"),
