@@ -1,4 +1,4 @@
-/** A hardware component. A PCI ID has class, vendor:device and driver: `pci 0300 8086:a7a0 i915`. */
+/** A hardware component. PCI IDs are class, vendor:device, driver: `pci 0300 8086:a7a0 i915`. */
 export interface Part {
   readonly id: string;
   readonly name: string;

@@ -144,12 +144,11 @@ export async function extensionWarnings(
     const unknown = used.filter(({ name }) => !known.includes(name));
     return unknown.map(
       ({ file, name }) =>
-        `${file}: Image Factory lists no extension ${name} for Talos ${talosVersion}${didYouMean(name, known)}`,
+        `${file}: Image Factory lists no extension ${name} for Talos ${talosVersion}` +
+        didYouMean(name, known),
     );
   } catch (error) {
-    return [
-      `Whether Image Factory has the system extensions was not checked: ${(error as Error).message}`,
-    ];
+    return [`Cannot check the system extensions with Image Factory: ${(error as Error).message}`];
   }
 }
 

@@ -105,7 +105,7 @@ function hasOwnAddress({ address, text }: RunningNode): boolean {
   return isIP(address) !== 0 && !virtualIps.some((ip) => normalizeAddress(String(ip)) === address);
 }
 
-/** No list is complete: discovery can be off, etcd lacks workers, and a kubelet may not register. */
+/** No list is complete: discovery can be off, etcd lacks workers, and a Node can be missing. */
 async function listMembers(
   reader: ClusterReader,
   kubernetes: KubernetesReader,

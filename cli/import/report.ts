@@ -33,6 +33,7 @@ export function formatReport(
     ),
     ...[...differences].map(([hostname, paths]) => `${hostname}: differs in ${paths.join(", ")}`),
   ];
+  const nodes = count((stack.nodes as unknown[]).length, "node");
   const total = new Set([...differences.values()].flat()).size;
   const meaning =
     total === 0
@@ -42,7 +43,7 @@ export function formatReport(
     `Wrote Pulumi.${name}.yaml and ${folder}/.`,
     ...details.map((line) => `  ${line}`),
     "",
-    `${count((stack.nodes as unknown[]).length, "node")}, ${count(total, "difference")}: ${meaning}`,
+    `${nodes}, ${count(total, "difference")}: ${meaning}`,
     `Next: phoebe validate --stack ${name}`,
   ].join("\n");
 }

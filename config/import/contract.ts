@@ -5,7 +5,7 @@ import { renderDefaults } from "../render.ts";
 import type { Cluster } from "../schema.ts";
 import type { SourceNode } from "./read.ts";
 
-/** Defaults accumulate over releases, so the search ends once it is this much worse than its best. */
+/** Defaults accumulate over releases, so the search stops this many paths past its best. */
 const tolerance = 4;
 
 /** Returns the contract whose defaults are closest to a node's config. The newest wins a tie. */

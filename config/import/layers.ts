@@ -116,7 +116,7 @@ export class PatchSolver {
     return new Map(found.filter(([, paths]) => paths.length > 0));
   }
 
-  /** Makes the next attempt write these values in full, then delete them first, then their parent. */
+  /** Moves these values one strategy on: write in full, delete first, write the whole parent. */
   escalate(differences: ReadonlyMap<string, readonly Path[]>): void {
     const culprits = this.#nodes.flatMap((node) =>
       (differences.get(node.hostname) ?? []).map((path) => this.#lastEditOf(node, path)),
@@ -216,7 +216,7 @@ export class PatchSolver {
   }
 }
 
-/** Talos writes some unset legacy fields. Deeper down an empty value can matter, as in `tpm: {}`. */
+/** Talos writes some unset legacy fields. Deeper down an empty value can matter: `tpm: {}`. */
 const isEncodingArtifact = (path: Path, value: unknown) =>
   value === null ? /^(\n\w+){1,3}$/.test(path) : equal(value, {}) && /^(\n\w+){0,2}$/.test(path);
 

@@ -29,7 +29,7 @@ const controlPlanePaths = [
 const matches = (patterns: readonly RegExp[], path: string) =>
   patterns.some((pattern) => pattern.test(path));
 
-/** Whether a value, or the deletion that `undefined` stands for, must stay in a node's own layer. */
+/** Whether a value, which is undefined for a deletion, must stay in a node's own layer. */
 export const isNodeIdentity = (path: string, value: unknown) =>
   matches(entryPaths, path) || (path === "HostnameConfig.auto" && value !== undefined);
 

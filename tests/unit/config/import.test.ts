@@ -142,17 +142,14 @@ test.each([
 describe("a secret", () => {
   test("is never tracked by git", async () => {
     const cluster = await talhelper("bonds");
-    const auth =
-      "machine: { registries: { config: { registry.example: { auth: { username: me, password: hunter2 } } } } }\n";
-    const configs = await Promise.all(
-      cluster.configs.map(async ({ source, text }) => ({
-        source,
-        text: text.replace(
-          /^machine:\n/m,
-          `machine:\n  env: { NB_SETUP_KEY: "48151623", PLAIN: known-elsewhere, JOIN: join with ${/token: "?([^"\n]+)/.exec(text)?.[1]} now }\n  registries: ${JSON.stringify(parse(auth).machine.registries)}\n`,
-        ),
-      })),
-    );
+    const auth = { username: "me", password: "hunter2" };
+    const registries = JSON.stringify({ config: { "registry.example": { auth } } });
+    const configs = cluster.configs.map(({ source, text }) => {
+      const JOIN = `join with ${/token: "?([^"\n]+)/.exec(text)?.[1]} now`;
+      const env = JSON.stringify({ NB_SETUP_KEY: "48151623", PLAIN: "known-elsewhere", JOIN });
+      const added = `machine:\n  env: ${env}\n  registries: ${registries}\n`;
+      return { source, text: text.replace(/^machine:\n/m, added) };
+    });
     const { root, values, bundle } = await imported({
       ...cluster,
       configs,
@@ -224,8 +221,9 @@ describe("a second import", () => {
     const file = join(root, "Pulumi.home.yaml");
     writeFileSync(
       file,
-      `${readFileSync(file, "utf8").replace("  phoebe:nodes", "  # in the cellar\n  phoebe:nodes")}  phoebe:maxUnavailableWorkers: 2\nencryptionsalt: v1:abc\n`,
+      readFileSync(file, "utf8").replace("  phoebe:nodes", "  # in the cellar\n$&"),
     );
+    appendFileSync(file, "  phoebe:maxUnavailableWorkers: 2\nencryptionsalt: v1:abc\n");
     await expect(imported(cluster, root)).rejects.toThrow(
       "git does not have them as they are: git add Pulumi.home.yaml stacks/home",
     );

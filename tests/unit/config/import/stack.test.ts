@@ -16,7 +16,7 @@ import {
 const deleted = { $patch: "delete" };
 const installedFrom = (image: string) => ({ machine: { install: { image } } });
 
-test("a half-migrated control plane without workers imports, and keeps its VIP from workers", async () => {
+test("a half-migrated control plane imports, and later workers get no VIP", async () => {
   const patches = [
     { machine: { install: deleted, kubelet: deleted, nodeLabels: deleted } },
     { machine: { network: { interfaces: [{ interface: "eth0", vip: { ip: "10.0.0.8" } }] } } },
