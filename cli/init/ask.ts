@@ -68,5 +68,13 @@ function prompt({ message, suggested, choices, parse }: Question<unknown>) {
       throw error;
     }
   };
-  return text({ ...common, placeholder: suggested, defaultValue: suggested, validate });
+  // Unlike the lists, a text field does not indent the further lines of its message.
+  const indented = message.replaceAll("\n", "\n   ");
+  return text({
+    ...common,
+    message: indented,
+    placeholder: suggested,
+    defaultValue: suggested,
+    validate,
+  });
 }
