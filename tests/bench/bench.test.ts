@@ -12,7 +12,7 @@ import { fillConfig } from "../../config/render.ts";
 import { openSecrets } from "../../config/secrets.ts";
 import { goEnvironment } from "../../lab/go.ts";
 import { programOf, pulumi as pulumiTool } from "../../lab/tools.ts";
-import { inLab, Lab, nodes, root, virtualIp } from "../e2e/lab.ts";
+import { Lab, nodes, root, toLoopback, virtualIpPatch } from "../e2e/lab.ts";
 
 async function seconds(action: () => Promise<unknown>): Promise<number> {
   const start = performance.now();
@@ -41,7 +41,7 @@ new Namespace("namespace", { metadata: { name: "bench" } }, { provider, retainOn
 
 // The stack phoebe has one node, and lab has four.
 test.each(["phoebe", "lab"])("a preview of %s", async (stack) => {
-  const files = virtualIp("10.90.0.10");
+  const files = virtualIpPatch("10.90.0.10");
   const lab = await Lab.start(`bench-${stack}`, stack === "lab" ? { apps: "apps" } : {}, {
     stack,
     files,
@@ -70,7 +70,7 @@ test.each(["phoebe", "lab"])("a preview of %s", async (stack) => {
   // The lab's own `pulumi` looks at the stack file first, which is no part of a preview.
   const program = programOf(pulumiTool());
   const pulumi = async (args: string[], options = {}) => {
-    const { exitCode, all } = await lab.begin(program, [...args, "--non-interactive"], options);
+    const { exitCode, all } = await lab.spawn(program, [...args, "--non-interactive"], options);
     if (exitCode !== 0) throw new Error(all);
   };
   await pulumi(["stack", "init", "small"], inFolder);
@@ -106,7 +106,7 @@ async function peakMegabytes(lab: Lab): Promise<number> {
     `if (process.argv.includes("--monitor")) process.on("exit", () =>
       require("fs").writeFileSync(${JSON.stringify(result)}, String(process.resourceUsage().maxRSS)));`,
   );
-  await lab.begin("pulumi", ["preview", "--non-interactive"], {
+  await lab.spawn("pulumi", ["preview", "--non-interactive"], {
     env: { NODE_OPTIONS: `--require=${probe}` },
   });
   return Number(readFileSync(result, "utf8")) / 1024;
@@ -146,7 +146,7 @@ test("from bare machines to Flux, and a Talos upgrade", async () => {
     nodes: nodes("bench", "10.162.0", 3, 1),
     apps: "apps",
   };
-  const lab = await Lab.start("bench", set, { files: virtualIp("10.162.0.8") });
+  const lab = await Lab.start("bench", set, { files: virtualIpPatch("10.162.0.8") });
   const stack = await seconds(() => lab.up());
 
   // The same cluster by a plain script, as fast as its commands can follow each other.
@@ -170,7 +170,7 @@ test("from bare machines to Flux, and a Talos upgrade", async () => {
       }
     }
   });
-  await lab.declare({ talosVersion: "v1.14.2" });
+  await lab.configure({ talosVersion: "v1.14.2" });
   const upgrade = await seconds(() => lab.up());
   print("4 nodes rebooted by hand, one after the other", `${reboots.toFixed(1)} s`);
   print("4 nodes upgraded by pulumi up", `${upgrade.toFixed(1)} s`);
@@ -195,10 +195,10 @@ async function plainScript(lab: Lab): Promise<number> {
     );
     writeFileSync(join(lab.folder, `${node.hostname}.yaml`), config, { mode: 0o600 });
   }
-  const first = inLab("10.162.0.11");
+  const first = toLoopback("10.162.0.11");
   const server = `https://${first}:6443`;
   const until = async (name: string, ...args: string[]) => {
-    while ((await lab.begin(name, args)).exitCode !== 0) await delay(100);
+    while ((await lab.spawn(name, args)).exitCode !== 0) await delay(100);
   };
   const install = async (namespace: string, name: string) => {
     const values = join(root, "apps", namespace, name, "values.yaml");

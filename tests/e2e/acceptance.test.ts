@@ -3,7 +3,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
-import { inLab, Lab, nodes, root, says, step } from "./lab.ts";
+import { Lab, nodes, root, step, toLoopback, waitForOutput } from "./lab.ts";
 
 test("two machines live a cluster's life, with an interruption, and are given back", async () => {
   const machines = nodes("acc", "10.170.0", 1, 1);
@@ -18,9 +18,14 @@ test("two machines live a cluster's life, with an interruption, and are given ba
   const settings = ["imageFactoryUrl", "chartMirror", "talosVersion"].map(
     (key) => `--set=${key}=${config[`phoebe:${key}`]}`,
   );
-  const args = [...machines.map(({ address }) => inLab(address)), "--to-talos", newer, ...settings];
+  const args = [
+    ...machines.map(({ address }) => toLoopback(address)),
+    "--to-talos",
+    newer,
+    ...settings,
+  ];
   const begin = (...more: string[]) =>
-    lab.begin("node", ["tests/acceptance/run.ts", ...args, ...more]);
+    lab.spawn("node", ["tests/acceptance/run.ts", ...args, ...more]);
 
   const { exitCode, all } = await begin();
   expect([exitCode, all]).toEqual([
@@ -30,7 +35,7 @@ test("two machines live a cluster's life, with an interruption, and are given ba
 
   const stopped = await step("stopped by Ctrl-C", async () => {
     const run = begin("--disk=/dev/sda");
-    await says(run, /\/7 live-change/);
+    await waitForOutput(run, /\/7 live-change/);
     run.kill("SIGINT");
     return run;
   });

@@ -25,7 +25,7 @@ test("an empty state adopts releases and objects, and then makes them match the 
   await lab.up();
   await lab.writeCredentials();
   rmSync(join(lab.folder, "state"), { recursive: true });
-  await lab.declare({});
+  await lab.configure({});
 
   await step("the preview imports a matching release without updating it", async () => {
     const output = await preview();
@@ -37,7 +37,7 @@ test("an empty state adopts releases and objects, and then makes them match the 
     const release = lab.read(`files/${releaseFile}`);
     lab.write(releaseFile, release.replace(/^version: \S+/m, "version: 1.99.0"));
     lab.write(secretFile, secretWith("kept: op://lab/web/kept"));
-    await lab.declare({});
+    await lab.configure({});
     await lab.up();
 
     expect

@@ -2,7 +2,7 @@
 import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { Lab, nodes, says, step } from "./lab.ts";
+import { Lab, nodes, step, waitForOutput } from "./lab.ts";
 
 const object = (kind: string, name: string, more = "", apiVersion = "v1") =>
   `apiVersion: ${apiVersion}\nkind: ${kind}\nmetadata: { name: ${name} }\n${more}`;
@@ -54,7 +54,7 @@ test("manifests and releases move, change and go", async () => {
       );
     expect(await namespaceOf("ciliumnetworkpolicy/policy")).toBe("kube-system");
     expect(await namespaceOf("ciliumloadbalancerippool/pool")).toBe("");
-    await lab.isSettled();
+    await lab.expectNoChanges();
   });
   const uids = async () =>
     (
@@ -81,13 +81,13 @@ test("manifests and releases move, change and go", async () => {
         object("Secret", "secret", "stringData: { a: op://lab/apps/b }\n"),
       );
       lab.write("apps/web/manifests/scaler.yaml", budget("autoscaling/v2"));
-      await lab.declare({}); // which makes a value for the new reference
+      await lab.configure({}); // which makes a value for the new reference
       await lab.up();
       expect(await uids()).toEqual(before);
       expect(
         await lab.kubectl("get", "configmap/map", "--namespace=web", "--output=jsonpath={.data.a}"),
       ).toBe("2");
-      await lab.isSettled();
+      await lab.expectNoChanges();
       expect(await uids()).toEqual(before);
     },
   );
@@ -99,13 +99,13 @@ test("manifests and releases move, change and go", async () => {
     );
     await lab.up();
     expect(await uids()).toEqual(before);
-    const status = await lab.begin("phoebe", ["status"]);
+    const status = await lab.spawn("phoebe", ["status"]);
     expect([status.exitCode, status.all]).toEqual([
       2,
       expect.stringContaining("any data it holds: kubectl delete -n web configmaps map"),
     ]);
     expect(status.all).not.toContain("cilium");
-    await lab.isSettled();
+    await lab.expectNoChanges();
   });
 
   await step("put back, it is taken over", async () => {
@@ -162,9 +162,9 @@ test("manifests and releases move, change and go", async () => {
       const before = await records();
       await lab.fault("apps-c1", "drop");
       rmSync(join(lab.folder, "state"), { recursive: true });
-      await lab.lab("start");
-      const run = lab.beginUp();
-      await says(run, /waiting for .*apps-c1/);
+      await lab.command("start");
+      const run = lab.spawnUp();
+      await waitForOutput(run, /waiting for .*apps-c1/);
       await lab.fault("apps-c1", "mend");
       const { exitCode, all } = await run;
       expect(exitCode, all).toBe(0);

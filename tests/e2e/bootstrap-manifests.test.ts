@@ -33,7 +33,7 @@ test("a Kubernetes upgrade keeps the objects of a removed inline manifest", asyn
   });
 
   await step("the upgrade deletes nothing", async () => {
-    await lab.declare({ kubernetesVersion: "v1.37.3" });
+    await lab.configure({ kubernetesVersion: "v1.37.3" });
     expect(await preview()).toMatch(/re-applies.*: kept$/im);
     await lab.up();
     expect(await phase()).toBe("Active");

@@ -56,7 +56,7 @@ test("a bootstrap release belongs to whoever upgrades it", async () => {
       "main",
       before,
     ]);
-    await lab.isSettled();
+    await lab.expectNoChanges();
   });
 
   await step("up --refresh keeps an upgrade that was made outside", async () => {

@@ -4,12 +4,12 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { type Bundle, bundleValues } from "../../config/secrets.ts";
-import { Lab, nodes, root, step, virtualIp } from "./lab.ts";
+import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
 
 test("from bare machines to Flux, and what an owner tries next", async () => {
   // A secret in a patch and one in a manifest: the lab makes values for both.
   const files = {
-    ...virtualIp("10.102.0.8"),
+    ...virtualIpPatch("10.102.0.8"),
     "patches/global/env.yaml": "machine: { env: { TOKEN: op://lab/patch/token } }\n",
     "more/kube-system/manifests/secret.yaml":
       "apiVersion: v1\nkind: Secret\nmetadata: { name: s }\nstringData: { a: op://lab/manifest/a }\n",
@@ -22,11 +22,13 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
   const lab = await Lab.start("bring-up", set, { files });
   const seen: string[] = [];
   const watching = setInterval(() => seen.push(...processes()), 200);
-  const text = await step("npm run lab", () => lab.lab()).finally(() => clearInterval(watching));
+  const text = await step("npm run lab", () => lab.command()).finally(() =>
+    clearInterval(watching),
+  );
   expect(text).toContain("[10/10] ");
   expect(text).not.toContain("command:local:Command");
   await lab.writeCredentials();
-  expect(await lab.nodes()).toEqual({
+  expect(await lab.nodeStatuses()).toEqual({
     "first-c1": "Ready",
     "first-c2": "Ready",
     "first-c3": "Ready",
@@ -44,8 +46,8 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
     expect.stringMatching(/-first\.db$/),
   ]);
 
-  await step("a second run changes nothing", () => lab.isSettled());
-  const status = await lab.begin("phoebe", ["status"]);
+  await step("a second run changes nothing", () => lab.expectNoChanges());
+  const status = await lab.spawn("phoebe", ["status"]);
   expect([status.exitCode, status.all]).toEqual([0, expect.stringContaining("first-c1")]);
 
   await step("no secret is readable anywhere", async () => {
@@ -72,12 +74,14 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
   });
 
   await step("pulumi destroy stops before anything is gone", async () => {
-    const { exitCode, all } = await lab.begin("pulumi", ["destroy", "--yes", "--non-interactive"]);
+    const { exitCode, all } = await lab.spawn("pulumi", ["destroy", "--yes", "--non-interactive"]);
     expect([exitCode === 0, all]).toEqual([false, expect.stringContaining("protect")]);
-    expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
+    expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
   });
 
-  await step("with its state lost, the cluster is taken over as it is", () => lab.loseState());
+  await step("with its state lost, the cluster is taken over as it is", () =>
+    lab.expectAdoptedAfterStateLoss(),
+  );
 });
 
 /** The cluster's own secrets and those that stand in the place of 1Password's, by their names. */

@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
-import { Lab, type LabNode, nodes, step, virtualIp } from "./lab.ts";
+import { Lab, type LabNode, nodes, step, virtualIpPatch } from "./lab.ts";
 
 const declared = nodes("edit", "10.120.0", 3, 1);
 const withNode = (hostname: string, change: Partial<LabNode>) =>
@@ -108,7 +108,7 @@ test("what a running cluster does not survive is never made", async () => {
     talosVersion: "v1.14.1",
     kubernetesVersion: "v1.37.3",
   };
-  const lab = await Lab.start("edits", set, { files: virtualIp("10.120.0.8") });
+  const lab = await Lab.start("edits", set, { files: virtualIpPatch("10.120.0.8") });
   await step("three control plane nodes and a worker", () => lab.up());
   await lab.writeCredentials();
   const token = (
@@ -129,7 +129,7 @@ test("what a running cluster does not survive is never made", async () => {
     for (const { address, role } of declared) {
       if (role === "worker") continue;
       const server = `--server=https://${address.replace(/^\d+/, "127")}:6443`;
-      const known = await lab.begin("kubectl", [
+      const known = await lab.spawn("kubectl", [
         "auth",
         "whoami",
         `--token=${token}`,
@@ -155,16 +155,16 @@ test("what a running cluster does not survive is never made", async () => {
           await lab.run("talosctl", "gen", "secrets", "--talos-version=v1.13", "--output-file=-"),
         );
       for (const [file, text] of Object.entries(files)) lab.write(file, text);
-      await lab.declare(more);
-      const preview = await lab.begin("pulumi", ["preview", "--non-interactive", "--color=never"]);
+      await lab.configure(more);
+      const preview = await lab.spawn("pulumi", ["preview", "--non-interactive", "--color=never"]);
       expect(preview.all).toMatch(refused ?? said ?? /^$/);
       expect(preview.exitCode === 0).toBe(refused === undefined);
       expect(preview.all).not.toMatch(/TalosCluster \S+ (delete|replace)/);
-      if (refused) expect(await lab.fails()).toMatch(refused);
+      if (refused) expect(await lab.expectUpFails()).toMatch(refused);
       else await lab.up();
       for (const file of Object.keys(files)) lab.remove(file);
       writeFileSync(secrets, ownSecrets, { mode: 0o600 });
-      await lab.declare(set);
+      await lab.configure(set);
       if (!refused) await lab.up();
       const boots = (machines: typeof before) =>
         machines.map(({ name, boots: count }) => `${name} ${count}`);
@@ -172,7 +172,7 @@ test("what a running cluster does not survive is never made", async () => {
       await isWell(`pod-${index}`);
     });
   }
-  await lab.isSettled();
+  await lab.expectNoChanges();
 });
 
 test("the key by which Secrets are encrypted is changed as the runbook says", async () => {
@@ -211,7 +211,7 @@ test("the key by which Secrets are encrypted is changed as the runbook says", as
     writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(oldKey, newKey));
 
   exchange();
-  expect(await lab.fails()).toMatch(/Secrets are encrypted with a key/);
+  expect(await lab.expectUpFails()).toMatch(/Secrets are encrypted with a key/);
   writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(newKey, oldKey));
   patchWith(newKey);
   await lab.up();
@@ -257,19 +257,19 @@ test("a control plane node that runs as a worker is repaired as the message says
     .poll(async () => (await lab.machine("role-c3")).bootID !== bootID, { timeout: 30_000 })
     .toBe(true);
 
-  const status = async () => (await lab.begin("phoebe", ["status"])).all;
+  const status = async () => (await lab.spawn("phoebe", ["status"])).all;
   await expect.poll(status, { timeout: 60_000 }).toMatch(/role-c3.*(worker|machine\.type)/);
-  expect(await lab.fails()).toMatch(
+  expect(await lab.expectUpFails()).toMatch(
     /role-c3.*a node's role cannot change.*Remove its entry.*remove-node/s,
   );
 
-  await lab.declare({ nodes: declared.filter(({ hostname }) => hostname !== "role-c3") });
+  await lab.configure({ nodes: declared.filter(({ hostname }) => hostname !== "role-c3") });
   await lab.up();
   await lab.run("phoebe", "remove-node", "role-c3", "--reset", "--yes");
-  await lab.declare({ nodes: declared });
+  await lab.configure({ nodes: declared });
   await lab.up();
   expect((await lab.talosctl("10.122.0.11", "etcd", "members")).match(/role-c\d/g)?.sort()).toEqual(
     ["role-c1", "role-c2", "role-c3"],
   );
-  await lab.isSettled();
+  await lab.expectNoChanges();
 });

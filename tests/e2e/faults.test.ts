@@ -2,14 +2,14 @@
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { awayTogether, Lab, nodes, step, virtualIp } from "./lab.ts";
+import { Lab, nodes, overlappingDowntimes, step, virtualIpPatch } from "./lab.ts";
 
 test("an upgrade meets one fault after the other", async () => {
   const set = { endpoint: "https://10.127.0.8:6443", nodes: nodes("fault", "10.127.0", 3, 1) };
-  const lab = await Lab.start("faults", set, { files: virtualIp("10.127.0.8") });
+  const lab = await Lab.start("faults", set, { files: virtualIpPatch("10.127.0.8") });
   await step("three control plane nodes and a worker", () => lab.up());
   await lab.writeCredentials();
-  await lab.declare({ talosVersion: "v1.14.2" });
+  await lab.configure({ talosVersion: "v1.14.2" });
 
   /** Runs an up against a node with a fault, and mends it. Says which machines were upgraded. */
   const faulty = (
@@ -25,7 +25,7 @@ test("an upgrade meets one fault after the other", async () => {
         (await lab.machines()).map((machine) => [machine.name, machine.upgrades]),
       );
       await lab.fault(name, kind);
-      expect(await lab.fails(seconds)).toMatch(says);
+      expect(await lab.expectUpFails(seconds)).toMatch(says);
       const after = await lab.machines();
       expect(
         after
@@ -74,17 +74,17 @@ test("an upgrade meets one fault after the other", async () => {
   );
 
   await step("the node without a disk joins again, and the worker follows", async () => {
-    await lab.declare({
+    await lab.configure({
       nodes: set.nodes.map((node) =>
         node.hostname === "fault-c3" ? { ...node, generation: 2 } : node,
       ),
     });
     await lab.up();
-    await lab.isSettled();
+    await lab.expectNoChanges();
     const machines = await lab.machines();
     expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(machines.map(() => "v1.14.2"));
-    expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
-    expect(awayTogether(machines.filter(({ name }) => name.includes("-c")))).toEqual([]);
+    expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
+    expect(overlappingDowntimes(machines.filter(({ name }) => name.includes("-c")))).toEqual([]);
   });
 });
 
@@ -95,14 +95,14 @@ test("a machine whose installation was interrupted is never taken for installed"
     allowSchedulingOnControlPlanes: true,
   });
   await lab.fault("half-c1", "interrupt-install");
-  const said = await lab.fails(40);
+  const said = await lab.expectUpFails(40);
   expect(said).toMatch(/The installation of Talos on 127\.128\.0\.11 was interrupted/);
   const [, command = ""] = /talosctl (-n \S+ wipe disk .*? --skip-volume-check)/.exec(said) ?? [];
   await lab.fault("half-c1", "mend");
   await lab.run("talosctl", ...command.split(" "));
   await lab.power("half-c1", "off");
   await lab.power("half-c1", "on");
-  await lab.declare({ nodes: [{ ...nodes("half", "10.128.0", 1)[0], generation: 2 }] });
+  await lab.configure({ nodes: [{ ...nodes("half", "10.128.0", 1)[0], generation: 2 }] });
   await lab.up();
 });
 
@@ -120,14 +120,14 @@ test("a machine that cannot install Talos says why, and takes the correction", a
     "patches/global/time.yaml",
     "apiVersion: v1alpha1\nkind: TimeSyncConfig\nntp: { servers: [time.example] }\n",
   );
-  expect(await lab.fails(15)).toMatch(
+  expect(await lab.expectUpFails(15)).toMatch(
     /wrong-c1 .*it cannot install Talos: no disk matched the selector/,
   );
-  await lab.declare({ nodes: [node, { ...worker, installDisk: "/dev/sdz" }] });
-  expect(await lab.fails(60)).toMatch(
+  await lab.configure({ nodes: [node, { ...worker, installDisk: "/dev/sdz" }] });
+  expect(await lab.expectUpFails(60)).toMatch(
     /wrong-w1 .*it cannot install Talos: no disk matched the selector/,
   );
-  await lab.declare({ nodes: [node, worker] });
+  await lab.configure({ nodes: [node, worker] });
   await lab.up();
-  await lab.isSettled();
+  await lab.expectNoChanges();
 });

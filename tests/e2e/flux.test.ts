@@ -92,7 +92,7 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
   for (const [id, files] of Object.entries(charts)) packChart(lab, id, files);
   lab.write("apps/kube-system/cilium/release.yaml", cilium);
   execaSync("tar", ["-czf", lab.path("charts/cilium-1.0.0.tgz"), "-C", "lab/charts", "cilium"]);
-  await lab.declare({ chartMirror: lab.path("charts") });
+  await lab.configure({ chartMirror: lab.path("charts") });
   const read = (object: string, path: string) =>
     lab.kubectl("get", object, "--namespace=tools", `--output=jsonpath={${path}}`);
 
@@ -108,7 +108,7 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
 
   await step("a version bump is not a change, and needs no chart", async () => {
     lab.write("tree/tools/watched.yaml", watched("2.0.0"));
-    await lab.isSettled();
+    await lab.expectNoChanges();
   });
 
   await step("only what is missing is created again, from the current files", async () => {

@@ -25,7 +25,7 @@ test("new machines become a cluster", async () => {
     hardware: { "table-1": "nuc", "table-2": "ryzen", "table-3": "rpi" },
   });
   const init = (...args: string[]) =>
-    lab.begin("phoebe", ["init", "127.142.0.0/24", "--stack", "table", ...args]);
+    lab.spawn("phoebe", ["init", "127.142.0.0/24", "--stack", "table", ...args]);
   const answers = [
     "--disk",
     "127.142.0.12=50026B76856F1A9C",
@@ -87,10 +87,10 @@ test("new machines become a cluster", async () => {
   });
 
   await step("its stack comes up, and each machine runs from its disk", async () => {
-    await lab.select("table");
+    await lab.selectStack("table");
     await lab.up();
     await lab.writeCredentials();
-    expect(await lab.nodes()).toEqual({
+    expect(await lab.nodeStatuses()).toEqual({
       "table-1": "Ready",
       "table-2": "Ready",
       "table-3": "Ready",
@@ -109,7 +109,7 @@ test("new machines become a cluster", async () => {
   await step("an edit of the stack file shows in status and in the next preview", async () => {
     await lab.run("pulumi", "config", "set", "talosVersion", "v1.14.8");
     expect(readFileSync(stackFile, "utf8")).toContain("phoebe:talosVersion: v1.14.8");
-    expect((await lab.begin("phoebe", ["status"])).all).toContain("1.14.7 → 1.14.8");
+    expect((await lab.spawn("phoebe", ["status"])).all).toContain("1.14.7 → 1.14.8");
     expect(await lab.run("pulumi", "preview", "--non-interactive", "--color=never")).toContain(
       "Talos 1.14.7 → 1.14.8: reboots",
     );

@@ -108,7 +108,7 @@ export class Lab {
           }
         : {};
     lab.#set = { ...own, ...set };
-    await lab.declare({}, ...(snapshot ? ["--snapshot", snapshot] : []));
+    await lab.configure({}, ...(snapshot ? ["--snapshot", snapshot] : []));
     if (snapshot) return lab;
     const booting = async () =>
       (await lab.machines()).filter(({ stage }) => stage !== "maintenance");
@@ -131,9 +131,9 @@ export class Lab {
   }
 
   /** Changes the stack file. There is a machine for each node that is new; the others run on. */
-  async declare(set: Record<string, unknown>, ...args: string[]): Promise<void> {
+  async configure(set: Record<string, unknown>, ...args: string[]): Promise<void> {
     this.#set = { ...this.#set, ...set };
-    await this.lab("start", ...args);
+    await this.command("start", ...args);
     const exports = await this.#program(["env", "--dir", this.folder]);
     this.#environment = Object.fromEntries(
       [...exports.matchAll(/^export ([A-Z_]+)='(.*)'$/gm)].map(([, key, value]) => [key, value]),
@@ -141,14 +141,14 @@ export class Lab {
   }
 
   /** Goes on with another stack of the project, whose nodes are machines of this lab. */
-  async select(stack: string): Promise<void> {
+  async selectStack(stack: string): Promise<void> {
     this.#stack = stack;
     this.#set = {};
-    await this.declare({});
+    await this.configure({});
   }
 
   /** `npm run lab -- <arguments>` for this lab. */
-  lab(...args: string[]): Promise<string> {
+  command(...args: string[]): Promise<string> {
     const set = Object.entries(this.#set).flatMap(([key, value]) => [
       "--set",
       `${key}=${JSON.stringify(value)}`,
@@ -187,7 +187,7 @@ export class Lab {
   }
 
   /** Begins a program in the lab's environment. It never rejects. */
-  begin(
+  spawn(
     name: string,
     args: readonly string[],
     options: Options = {},
@@ -208,14 +208,14 @@ export class Lab {
 
   /** What a program prints that has to succeed. */
   async run(name: string, ...args: string[]): Promise<string> {
-    const { exitCode, stdout, all } = await this.begin(name, args);
+    const { exitCode, stdout, all } = await this.spawn(name, args);
     if (exitCode !== 0)
       throw new Error(`${name} ${args.join(" ")} ended with ${exitCode}:\n${all}`);
     return stdout;
   }
 
-  beginUp(env: Record<string, string> = {}): ResultPromise<{ reject: false; all: true }> {
-    return this.begin(
+  spawnUp(env: Record<string, string> = {}): ResultPromise<{ reject: false; all: true }> {
+    return this.spawn(
       "pulumi",
       ["up", "--yes", "--skip-preview", "--non-interactive", "--color=never"],
       { env },
@@ -224,7 +224,7 @@ export class Lab {
 
   /** `pulumi up`, which has to succeed. */
   async up(env: Record<string, string> = {}): Promise<Up> {
-    const { exitCode, all: text } = await this.beginUp(env);
+    const { exitCode, all: text } = await this.spawnUp(env);
     if (exitCode !== 0)
       throw new Error(
         `pulumi up ended with ${exitCode}:\n${text.slice(Math.max(0, text.indexOf("\nDiagnostics:")))}`,
@@ -233,14 +233,14 @@ export class Lab {
   }
 
   /** `pulumi up`, which has to fail; what it printed. Nodes are waited for so many seconds. */
-  async fails(seconds = 25): Promise<string> {
-    const { exitCode, all: text } = await this.beginUp({ NODE_TIMEOUT: String(seconds) });
+  async expectUpFails(seconds = 25): Promise<string> {
+    const { exitCode, all: text } = await this.spawnUp({ NODE_TIMEOUT: String(seconds) });
     if (exitCode === 0) throw new Error(`pulumi up succeeded:\n${text}`);
     return text;
   }
 
   /** A further `pulumi up` finds nothing to do, and no machine notices it. */
-  async isSettled(): Promise<void> {
+  async expectNoChanges(): Promise<void> {
     const before = await this.machines();
     const { changes, text } = await this.up();
     expect(Object.keys(changes), text).toEqual(["unchanged"]);
@@ -248,13 +248,13 @@ export class Lab {
   }
 
   /** Loses Pulumi's state. The next `pulumi up` takes the cluster over, and nothing in it changes. */
-  async loseState(): Promise<void> {
+  async expectAdoptedAfterStateLoss(): Promise<void> {
     const before = await this.#traces();
     rmSync(join(this.folder, "state"), { recursive: true });
-    await this.lab("start");
+    await this.command("start");
     const { text } = await this.up();
     expect(await this.#traces(), text).toEqual(before);
-    await this.isSettled();
+    await this.expectNoChanges();
   }
 
   /** What a reboot, another configuration, a Helm revision or a new object would change. */
@@ -292,7 +292,7 @@ export class Lab {
   }
 
   async talosctl(address: string, ...args: string[]): Promise<string> {
-    const node = inLab(address);
+    const node = toLoopback(address);
     return this.run("talosctl", ...args, "--nodes", node, "--endpoints", node);
   }
 
@@ -310,7 +310,7 @@ export class Lab {
   }
 
   /** Each Kubernetes Node: "Ready" or "NotReady", and ", cordoned" where nothing new is scheduled. */
-  async nodes(): Promise<Record<string, string>> {
+  async nodeStatuses(): Promise<Record<string, string>> {
     interface Node {
       metadata: { name: string };
       spec: { unschedulable?: boolean };
@@ -364,7 +364,7 @@ function changesIn(text: string): Record<string, number> {
 }
 
 /** Where the lab has an address. */
-export const inLab = (address: string) => address.replace(/^\d+/, "127");
+export const toLoopback = (address: string) => address.replace(/^\d+/, "127");
 
 /** Nodes of a test's own: `<name>-c1` at <network>.11 and so on, workers `<name>-w1` at <network>.21. */
 export function nodes(name: string, network: string, controlPlane: number, workers = 0): LabNode[] {
@@ -379,7 +379,7 @@ export function nodes(name: string, network: string, controlPlane: number, worke
 }
 
 /** A patch by which the control plane nodes keep the endpoint's address among them. */
-export const virtualIp = (address: string) => ({
+export const virtualIpPatch = (address: string) => ({
   "patches/controller/vip.yaml": `apiVersion: v1alpha1\nkind: Layer2VIPConfig\nname: ${address}\nlink: eth0\n`,
 });
 
@@ -387,7 +387,7 @@ export const virtualIp = (address: string) => ({
  * Two nodes that were away at the same time, by the lab's own record. With `healing`, in milliseconds, a node counts as
  * away for so long after its return.
  */
-export function awayTogether(machines: readonly Machine[], healing = 0): string[] {
+export function overlappingDowntimes(machines: readonly Machine[], healing = 0): string[] {
   const times = machines.flatMap(({ name, absences }) =>
     absences.map(({ since, until }) => ({
       name,
@@ -408,7 +408,7 @@ export function awayTogether(machines: readonly Machine[], healing = 0): string[
 }
 
 /** Waits until a run prints something. It fails when the run ends without. */
-export async function says(run: ReturnType<Lab["begin"]>, moment: RegExp): Promise<void> {
+export async function waitForOutput(run: ReturnType<Lab["spawn"]>, moment: RegExp): Promise<void> {
   let text = "";
   const said = new Promise<void>((done) => {
     run.all.on("data", (more: Buffer) => {
@@ -423,13 +423,13 @@ export async function says(run: ReturnType<Lab["begin"]>, moment: RegExp): Promi
 }
 
 /** Runs `pulumi up` until it says something, and kills the engine alone, as a crash would. */
-export async function killedAt(
+export async function killUpAt(
   lab: Lab,
   moment: RegExp,
   env: Record<string, string> = {},
 ): Promise<void> {
-  const run = lab.beginUp(env);
-  await says(run, moment);
+  const run = lab.spawnUp(env);
+  await waitForOutput(run, moment);
   run.kill("SIGKILL");
   await run;
   await expect

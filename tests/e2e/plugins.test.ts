@@ -57,7 +57,7 @@ test("commands, objects and releases", async () => {
   );
   const options = { cwd: folder, env: { PULUMI_OPTION_STACK: "", PULUMI_OPTION_CONFIG_FILE: "" } };
   const pulumi = async (...args: string[]) =>
-    lab.begin("pulumi", [...args, "--non-interactive", "--color=never"], options);
+    lab.spawn("pulumi", [...args, "--non-interactive", "--color=never"], options);
   const up = async (resources: string) => {
     writeFileSync(join(folder, "index.ts"), program(resources));
     const { exitCode, all } = await pulumi("up", "--yes", "--skip-preview");

@@ -65,10 +65,10 @@ test("ten changes of a cluster, each previewed", async () => {
   await change(
     "another Talos",
     /etcd snapshot\n.*said-c1 +Talos 1\.14\.0 → 1\.14\.1: reboots \(the Kubernetes API is down meanwhile/,
-    () => lab.declare({ talosVersion: "v1.14.1" }),
+    () => lab.configure({ talosVersion: "v1.14.1" }),
   );
   await change("another Kubernetes", /Kubernetes 1\.36\.3 → 1\.37\.3: API servers one by one/, () =>
-    lab.declare({ kubernetesVersion: "v1.37.3" }),
+    lab.configure({ kubernetesVersion: "v1.37.3" }),
   );
   await change("another schematic", /said-w2 +new schematic: reboots/, () =>
     lab.write("schematic.yaml", "customization: { extraKernelArgs: [quiet] }\n"),
@@ -76,12 +76,12 @@ test("ten changes of a cluster, each previewed", async () => {
   await change(
     "a node that is no longer declared",
     /said-w2 +no longer managed; it keeps running/,
-    () => lab.declare({ nodes: [c1, w1] }),
+    () => lab.configure({ nodes: [c1, w1] }),
   );
   await change(
     "the same node, declared again",
     /said-w2 +already running: adopted without a change/,
-    () => lab.declare({ nodes: [c1, w1, w2] }),
+    () => lab.configure({ nodes: [c1, w1, w2] }),
   );
   await change("an app alone", /^$/, () =>
     lab.write(
@@ -95,10 +95,10 @@ test("ten changes of a cluster, each previewed", async () => {
     async () => {
       lab.write("schematic.yaml", "customization: { extraKernelArgs: [debug] }\n");
       lab.remove("patches/nodes/said-w1/environment.yaml");
-      await lab.declare({ talosVersion: "v1.14.2" });
+      await lab.configure({ talosVersion: "v1.14.2" });
     },
   );
-  await lab.isSettled();
+  await lab.expectNoChanges();
 });
 
 test("a Talos that is newer than this program comes up, with a warning", async () => {

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { parse, stringify } from "yaml";
 import { startSocksProxy } from "../proxies.ts";
-import { awayTogether, inLab, Lab, nodes, step } from "./lab.ts";
+import { Lab, nodes, overlappingDowntimes, step, toLoopback } from "./lab.ts";
 import { Storage } from "./storage.ts";
 
 const healingMs = 4000;
@@ -82,20 +82,20 @@ test("a cluster is installed and upgraded through a SOCKS proxy", async () => {
 
   // The test's own clients connect directly.
   await lab.writeCredentials();
-  const direct = inLab("10.200.0.11");
+  const direct = toLoopback("10.200.0.11");
   const kubeconfig = lab.read("kubeconfig.lab").replace(`[${addresses[0]}]`, direct);
   writeFileSync(join(lab.folder, "kubeconfig.lab"), kubeconfig);
   expect(await lab.kubectl("get", "service", "kubernetes")).toContain("fd00:2::1");
   await new Storage(lab, direct, healingMs).install("Longhorn");
 
-  await lab.declare({ talosVersion: "v1.14.2", kubernetesVersion: "v1.37.3" });
+  await lab.configure({ talosVersion: "v1.14.2", kubernetesVersion: "v1.37.3" });
   await step("upgrade Talos and Kubernetes", () => upThrough(proxy, lab));
 
   const machines = await lab.machines();
   expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(Array(3).fill("v1.14.2"));
   expect(await lab.kubectl("get", "--raw=/version")).toContain("v1.37.3");
-  expect(awayTogether(machines, healingMs)).toEqual([]);
-  expect(Object.values(await lab.nodes())).toEqual(Array(3).fill("Ready"));
+  expect(overlappingDowntimes(machines, healingMs)).toEqual([]);
+  expect(Object.values(await lab.nodeStatuses())).toEqual(Array(3).fill("Ready"));
   expect(readdirSync(join(lab.folder, "backups")).join()).toContain("before-talos-v1.14.2");
 
   // 127.0.0.1 has the proxy, Pulumi's engine and the lab's Image Factory.

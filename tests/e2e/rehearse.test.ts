@@ -158,10 +158,10 @@ test("rehearses an upgrade, reports a failure and leaves no data behind", async 
 
   await step("brings up a stack with a DNS endpoint, kube-proxy and no CNI", async () => {
     await declareStack(project, lab);
-    await lab.select("home");
-    await lab.declare({ secrets: "stacks/home/talsecret.yaml" });
-    await lab.lab("up");
-    expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready"]);
+    await lab.selectStack("home");
+    await lab.configure({ secrets: "stacks/home/talsecret.yaml" });
+    await lab.command("up");
+    expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready"]);
     await lab.kubectl("get", "daemonset", "kube-proxy", "--namespace=kube-system");
     await addData(lab);
   });

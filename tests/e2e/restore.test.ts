@@ -3,7 +3,7 @@ import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { verifySnapshot } from "../../rollout/recovery/snapshot-file.ts";
-import { Lab, nodes, says, step } from "./lab.ts";
+import { Lab, nodes, step, waitForOutput } from "./lab.ts";
 
 test("a cluster that has lost quorum is restored with its data", async () => {
   const lab = await Lab.start("restore", {
@@ -31,7 +31,7 @@ test("a cluster that has lost quorum is restored with its data", async () => {
     await lab.power("rest-c1", "off");
     return (await lab.run("phoebe", "backup")).trim();
   });
-  const restore = () => lab.begin("phoebe", ["restore", snapshot, "--yes"]);
+  const restore = () => lab.spawn("phoebe", ["restore", snapshot, "--yes"]);
 
   await step("a cluster with quorum is refused", async () => {
     expect((await restore()).all).toContain("has quorum");
@@ -56,7 +56,7 @@ test("a cluster that has lost quorum is restored with its data", async () => {
   await step("the restore is killed after etcd has started, and resumes", async () => {
     const { bootID } = await lab.machine("rest-w1");
     const killed = restore();
-    await says(killed, /waiting for (the Kubernetes API|.* to be healthy)/);
+    await waitForOutput(killed, /waiting for (the Kubernetes API|.* to be healthy)/);
     killed.kill("SIGKILL");
     expect((await killed).all).toMatch(/rest-c3.*\n +erases \/dev\/\w+ \(EPHEMERAL\)\n/);
 
@@ -69,7 +69,7 @@ test("a cluster that has lost quorum is restored with its data", async () => {
     const answer = await lab.kubectl("get", "secret", "kept", "--output=jsonpath={.data.answer}");
     expect(atob(answer)).toBe("42");
     expect(await lab.kubectl("get", "configmaps", "--output=name")).not.toContain("later");
-    expect(Object.values(await lab.nodes())).toEqual(Array(4).fill("Ready"));
+    expect(Object.values(await lab.nodeStatuses())).toEqual(Array(4).fill("Ready"));
 
     const before = await lab.machines();
     await lab.run("pulumi", "up", "--refresh", "--yes", "--skip-preview");

@@ -2,7 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { inLab, Lab, nodes, step } from "./lab.ts";
+import { Lab, nodes, step, toLoopback } from "./lab.ts";
 
 test("new certificate authorities get from the cluster into the stack", async () => {
   const [first, second] = nodes("rotate", "10.159.0", 1, 1);
@@ -22,9 +22,9 @@ test("new certificate authorities get from the cluster into the stack", async ()
   await step("talosctl exchanges them", async () => {
     const members = [
       "--control-plane-nodes",
-      inLab(first.address),
+      toLoopback(first.address),
       "--worker-nodes",
-      inLab(second.address),
+      toLoopback(second.address),
     ];
     await lab.talosctl(
       first.address,
@@ -57,7 +57,7 @@ test("new certificate authorities get from the cluster into the stack", async ()
     await lab.up();
     expect((await lab.machines()).map(({ bootID }) => bootID)).toEqual(boots);
     await lab.writeCredentials();
-    expect(await lab.nodes()).toEqual({ "rotate-c1": "Ready", "rotate-w1": "Ready" });
-    await lab.isSettled();
+    expect(await lab.nodeStatuses()).toEqual({ "rotate-c1": "Ready", "rotate-w1": "Ready" });
+    await lab.expectNoChanges();
   });
 });

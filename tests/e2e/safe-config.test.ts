@@ -1,7 +1,7 @@
 /** Edits that Talos rejects, accepts without effect, or that would lock the user out. */
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
-import { killedAt, Lab, nodes, step } from "./lab.ts";
+import { killUpAt, Lab, nodes, step } from "./lab.ts";
 
 const document = (kind: string, content: object) =>
   stringify({ apiVersion: "v1alpha1", kind, ...content });
@@ -28,25 +28,25 @@ test("a bad edit leaves the node on its previous config", async () => {
 
   await step("Talos rejects it at run time", async () => {
     edit(document("VolumeConfig", { name: "LOG", provisioning: { maxSize: "1GiB" } }));
-    const output = await lab.fails(60);
+    const output = await lab.expectUpFails(60);
     expect(output).toMatch(/rejects the config: .*"LOG" system volume cannot be changed/);
     expect(output).not.toContain("Rolling back");
   });
 
   await step("Talos accepts it and cannot carry it out", async () => {
     edit(document("SysctlConfig", { params: { "vm.swapiness": "10" } }));
-    expect(await lab.fails(60)).toMatch(/was rolled back.*vm\.swapiness/);
+    expect(await lab.expectUpFails(60)).toMatch(/was rolled back.*vm\.swapiness/);
     expect(await workerConfig()).toBe(original);
   });
 
   await step("it cuts the connection", async () => {
     edit(document("NetworkDefaultActionConfig", { ingress: "block" }));
-    expect(await lab.fails(20)).toMatch(/safe-w1 .* has reverted to its previous one/);
+    expect(await lab.expectUpFails(20)).toMatch(/safe-w1 .* has reverted to its previous one/);
     expect(await workerConfig()).toBe(original);
   });
 
   await step("it cuts the connection, and the run is killed", async () => {
-    await killedAt(lab, /trying the config on safe-w1/, { NODE_TIMEOUT: "20" });
+    await killUpAt(lab, /trying the config on safe-w1/, { NODE_TIMEOUT: "20" });
     await expect
       .poll(() => workerConfig().catch(String), { timeout: 90_000, interval: 2000 })
       .toBe(original);
@@ -70,7 +70,7 @@ test("a bad edit leaves the node on its previous config", async () => {
       "--output=jsonpath={..taints[*].key}",
     );
     expect(taints).toContain("gpu");
-    await lab.isSettled();
+    await lab.expectNoChanges();
   });
 
   await step("the only API server does not start with it", async () => {
@@ -78,7 +78,7 @@ test("a bad edit leaves the node on its previous config", async () => {
       "patches/controller/api.yaml",
       document("KubeAPIServerConfig", { extraArgs: { "no-such-flag": "1" } }),
     );
-    expect(await lab.fails(600)).toMatch(
+    expect(await lab.expectUpFails(600)).toMatch(
       /was rolled back.*kube-apiserver failed: .*unknown flag: --no-such-flag/,
     );
   });

@@ -83,7 +83,7 @@ test("a snapshot is restored in a lab of another clone", async () => {
     return taken;
   });
   await step("rewinds the lab to its own snapshot", async () => {
-    await source.lab("start", "--snapshot", snapshot);
+    await source.command("start", "--snapshot", snapshot);
     expect(
       (await source.kubectl("get", "books.v1.example.org", "--namespace=default", "--output=name"))
         .trim()
@@ -114,11 +114,11 @@ test("a snapshot is restored in a lab of another clone", async () => {
   writeFileSync(join(checkout, file), readFileSync(snapshot).subarray(0, -32));
   const lab = await step("restores a database file", () => restored(key));
   await step("adopts the cluster and upgrades Kubernetes", async () => {
-    await lab.declare({ kubernetesVersion: "v1.37.3" });
+    await lab.configure({ kubernetesVersion: "v1.37.3" });
     await lab.up();
     await lab.writeCredentials();
   });
-  expect(await lab.nodes()).toEqual({ "back-c1": "Ready", "back-w1": "Ready" });
+  expect(await lab.nodeStatuses()).toEqual({ "back-c1": "Ready", "back-w1": "Ready" });
   expect(await lab.kubectl("get", "nodes", "--selector=disk=fast", "--output=name")).toBe(
     "node/back-w1",
   );
@@ -136,5 +136,5 @@ test("a snapshot is restored in a lab of another clone", async () => {
       "--output=jsonpath={.data.a}",
     ),
   ).toBe("Yg==");
-  await lab.isSettled();
+  await lab.expectNoChanges();
 });

@@ -39,7 +39,7 @@ test("phoebe: one node, and an endpoint that Cilium holds", async () => {
   const client = new Client(lab.read("kubeconfig.phoebe"));
   await client.begin();
   onTestFinished(async () => void (await client.end()));
-  await lab.declare({ talosVersion, kubernetesVersion });
+  await lab.configure({ talosVersion, kubernetesVersion });
   await step("it is upgraded to those that it declares", () => lab.up());
   expect(await client.end(), "confirmed writes that are lost").toEqual([]);
   expect(client.confirmed.length).toBeGreaterThan(10);
@@ -63,8 +63,10 @@ test("phoebe: one node, and an endpoint that Cilium holds", async () => {
     .split("\n")
     .filter((line) => /kube-apiserver.*127\.60\.0\.10/.test(line));
   expect(running.join()).toContain("--enable-aggregator-routing=true");
-  await lab.isSettled();
-  await step("with its state lost, the cluster is taken over as it is", () => lab.loseState());
+  await lab.expectNoChanges();
+  await step("with its state lost, the cluster is taken over as it is", () =>
+    lab.expectAdoptedAfterStateLoss(),
+  );
 });
 
 test("homelab: three machines of two architectures, each control plane and worker", async () => {
@@ -72,7 +74,9 @@ test("homelab: three machines of two architectures, each control plane and worke
   await step("homelab comes up", () => lab.up());
   await lab.writeCredentials();
   await expectPatches(lab, "stacks/homelab/patches", "192.168.1.103");
-  expect(await lab.nodes()).toEqual({ intel: "Ready", m1: "Ready", ryzen: "Ready" });
-  await lab.isSettled();
-  await step("with its state lost, the cluster is taken over as it is", () => lab.loseState());
+  expect(await lab.nodeStatuses()).toEqual({ intel: "Ready", m1: "Ready", ryzen: "Ready" });
+  await lab.expectNoChanges();
+  await step("with its state lost, the cluster is taken over as it is", () =>
+    lab.expectAdoptedAfterStateLoss(),
+  );
 });

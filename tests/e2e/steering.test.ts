@@ -1,7 +1,7 @@
 /** Canaries, paused nodes, `phoebe reboot` and `phoebe reset`, on one cluster. */
 import { globSync } from "node:fs";
 import { expect, test } from "vitest";
-import { awayTogether, Lab, nodes, step } from "./lab.ts";
+import { Lab, nodes, overlappingDowntimes, step } from "./lab.ts";
 
 const [c1, w1, w2] = nodes("steer", "10.175.0", 1, 2);
 const [older, newer] = ["v1.14.1", "v1.14.2"];
@@ -14,7 +14,7 @@ test("a cluster is rebooted, upgraded in stages, reset and created again", async
   const versions = async () => (await lab.machines()).map(({ talosVersion }) => talosVersion);
   const backups = (pattern: string) => globSync(`backups/${pattern}`, { cwd: lab.folder });
   const expectReady = async () =>
-    expect(Object.values(await lab.nodes())).toEqual(Array(3).fill("Ready"));
+    expect(Object.values(await lab.nodeStatuses())).toEqual(Array(3).fill("Ready"));
   await step("a control plane node and two workers", () => lab.up());
   await lab.writeCredentials();
 
@@ -22,36 +22,36 @@ test("a cluster is rebooted, upgraded in stages, reset and created again", async
     await lab.run("phoebe", "reboot");
     const machines = await lab.machines();
     expect(machines.map(({ absences }) => absences.length)).toEqual([1, 1, 1]);
-    expect(awayTogether(machines)).toEqual([]);
+    expect(overlappingDowntimes(machines)).toEqual([]);
     await expectReady();
   });
 
   await step("a canary worker is upgraded alone, after a snapshot", async () => {
-    await lab.declare({ nodes: [c1, { ...w1, talosVersion: newer }, w2] });
+    await lab.configure({ nodes: [c1, { ...w1, talosVersion: newer }, w2] });
     await lab.up();
     expect(await versions()).toEqual([older, newer, older]);
     expect(backups(`*before-talos-${newer}.db`)).toHaveLength(1);
   });
 
   await step("the rest follow, except a paused worker that is switched off", async () => {
-    await lab.declare({ talosVersion: newer, nodes: [c1, w1, { ...w2, paused: true }] });
+    await lab.configure({ talosVersion: newer, nodes: [c1, w1, { ...w2, paused: true }] });
     await lab.power("steer-w2", "off");
     await lab.up();
     expect((await lab.machines()).map(({ upgrades }) => upgrades)).toEqual([1, 1, 0]);
-    expect((await lab.begin("phoebe", ["status"])).all).toMatch(
+    expect((await lab.spawn("phoebe", ["status"])).all).toMatch(
       /steer-w2 +paused; pending: Talos 1.14.1 → 1.14.2/,
     );
   });
 
   await step("the paused worker catches up", async () => {
     await lab.power("steer-w2", "on");
-    await lab.declare({ nodes: [c1, w1, w2] });
+    await lab.configure({ nodes: [c1, w1, w2] });
     await lab.up();
     expect(await versions()).toEqual([newer, newer, newer]);
   });
 
   await step("without a terminal, phoebe reset needs --yes", async () => {
-    const { exitCode, all } = await lab.begin("phoebe", ["reset"]);
+    const { exitCode, all } = await lab.spawn("phoebe", ["reset"]);
     expect(exitCode).toBe(1);
     expect(all).toMatch(/Cluster steering.*steer-w2.*erases \/dev\/sda.*--yes/s);
     await lab.kubectl("create", "configmap", "old");

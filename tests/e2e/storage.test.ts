@@ -1,6 +1,6 @@
 /** A node is disrupted only while replicated storage is healthy. */
 import { expect, test } from "vitest";
-import { awayTogether, inLab, killedAt, Lab, nodes, step } from "./lab.ts";
+import { killUpAt, Lab, nodes, overlappingDowntimes, step, toLoopback } from "./lab.ts";
 import { longhornObject, postgres, postgresApi, Storage } from "./storage.ts";
 
 /** Milliseconds that data takes to heal after a node's return. HEALING=120 makes it as slow as real data. */
@@ -23,13 +23,13 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
   );
   await step("a control plane node and three workers", () => lab.up());
   await lab.writeCredentials();
-  const storage = new Storage(lab, inLab("10.116.0.11"), healing);
+  const storage = new Storage(lab, toLoopback("10.116.0.11"), healing);
   const upgraded = async (version: string) =>
     (await lab.machines()).filter(({ talosVersion }) => talosVersion === version).length;
   const fails = async () => {
-    const { exitCode, all } = await lab.beginUp(env);
+    const { exitCode, all } = await lab.spawnUp(env);
     expect(exitCode, all).not.toBe(0);
-    expect(Object.values(await lab.nodes()), "nothing is cordoned").toEqual([
+    expect(Object.values(await lab.nodeStatuses()), "nothing is cordoned").toEqual([
       "Ready",
       "Ready",
       "Ready",
@@ -39,17 +39,17 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
   };
   /** The turn of a run that was killed ends by itself after two minutes: tests/e2e/upgrade.test.ts waits for that. */
   const killed = async (moment: RegExp) => {
-    await killedAt(lab, moment, env);
+    await killUpAt(lab, moment, env);
     await lab.kubectl("delete", "lease", "phoebe", "--namespace=kube-system");
   };
   /** Makes a change that all nodes reboot for. None leaves before the data of the one before has healed. */
   const changesAll = async (said: RegExp) => {
     const { text } = await lab.up(env);
     expect(text).toMatch(said);
-    expect(awayTogether(await lab.machines(), healing)).toEqual([]);
+    expect(overlappingDowntimes(await lab.machines(), healing)).toEqual([]);
   };
 
-  await lab.declare({ talosVersion: "v1.14.1" });
+  await lab.configure({ talosVersion: "v1.14.1" });
   await step("an error is not taken for an answer", async () => {
     await storage.define(postgresApi({ fails: false }));
     await storage.apply(postgres("db", 3));
@@ -80,10 +80,10 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
   );
 
   await step("killed while it waits", async () => {
-    storage.isHeld = true;
+    storage.isRebuildPaused = true;
     await killed(/waiting for healthy storage/);
     expect(await upgraded("v1.14.1")).toBe(0);
-    storage.isHeld = false;
+    storage.isRebuildPaused = false;
   });
 
   await step("killed while it drains a worker", async () => {
@@ -115,10 +115,10 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
       "--namespace=default",
       "--timeout=60s",
     );
-    await lab.declare({ maxUnavailableWorkers: 1 }); // so that the last one has its turn after data-w2
+    await lab.configure({ maxUnavailableWorkers: 1 }); // so that the last one has its turn after data-w2
     await killed(/budget default\/slow allows no eviction from data-w2 now[\s\S]*draining data-w2/);
-    await lab.declare({ maxUnavailableWorkers: 3 });
-    expect(await lab.nodes()).toMatchObject({ "data-w2": "Ready, cordoned" });
+    await lab.configure({ maxUnavailableWorkers: 3 });
+    expect(await lab.nodeStatuses()).toMatchObject({ "data-w2": "Ready, cordoned" });
     await lab.kubectl("delete", "poddisruptionbudget", "slow", "--namespace=default");
   });
 
@@ -132,14 +132,14 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
     async () => {
       const spec = { volumeName: "media", nodeID: "data-w1", healthyAt: "2026-01-01T00:00:00Z" };
       await storage.apply(longhornObject("Replica", "media-r-0", { spec }));
-      await lab.declare({ talosVersion: "v1.14.2" });
+      await lab.configure({ talosVersion: "v1.14.2" });
       await storage.install("Ceph");
       const text = await fails();
       expect(text).toMatch(
         /data-w1 .* cannot be drained\. Longhorn: it holds the last replica of media.*node-drain-policy is allow-if/,
       );
       expect(text).toMatch(/waiting for healthy storage: Ceph: Degraded data redundancy: \d+/);
-      expect(awayTogether(await lab.machines(), healing)).toEqual([]);
+      expect(overlappingDowntimes(await lab.machines(), healing)).toEqual([]);
       await storage.apply(
         longhornObject("Setting", "node-drain-policy", { value: "allow-if-replica-is-stopped" }),
       );
@@ -168,16 +168,16 @@ test("no node leaves while data lacks a copy", { timeout: healing * 150 }, async
   });
 
   await step("a node that is removed waits, too, and the gate can be skipped", async () => {
-    storage.isHeld = true;
-    await lab.declare({ nodes: declared.slice(0, 3) });
+    storage.isRebuildPaused = true;
+    await lab.configure({ nodes: declared.slice(0, 3) });
     const remove = (env: Record<string, string>) =>
-      lab.begin("phoebe", ["remove-node", "data-w3", "--reset", "--yes"], {
+      lab.spawn("phoebe", ["remove-node", "data-w3", "--reset", "--yes"], {
         env,
       });
     expect((await remove({ STORAGE_TIMEOUT: "6" })).all).toMatch(
       /data-w3 .* was not touched, because storage is degraded: CloudNativePG/,
     );
-    expect(await lab.nodes()).toMatchObject({ "data-w3": "Ready" });
+    expect(await lab.nodeStatuses()).toMatchObject({ "data-w3": "Ready" });
     const { exitCode, all } = await remove({ PHOEBE_SKIP_GATES: "storage" });
     expect(all).toMatch(/skipping the storage gate for data-w3/);
     expect(exitCode, all).toBe(0);

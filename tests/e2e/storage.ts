@@ -94,7 +94,7 @@ const simulated = {
 
 export class Storage {
   /** Keeps the data from healing. */
-  isHeld = false;
+  isRebuildPaused = false;
   readonly #lab: Lab;
   readonly #kubernetes: Kubernetes;
   readonly #healing: number;
@@ -162,7 +162,7 @@ export class Storage {
     const machines = await this.#lab.machines();
     const cordoned = (await listNodes(this.#kubernetes)).some(({ spec }) => spec.unschedulable);
     const absences = machines.flatMap((machine) => machine.absences);
-    const isAway = cordoned || this.isHeld || absences.some(({ until }) => !until);
+    const isAway = cordoned || this.isRebuildPaused || absences.some(({ until }) => !until);
     if (isAway) this.#stopped = Date.now();
     const begun = Math.max(this.#stopped, ...absences.map(({ until = "" }) => Date.parse(until)));
     const isCopied = !isAway && Date.now() - begun < this.#healing;

@@ -3,7 +3,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { Client } from "./client.ts";
-import { awayTogether, killedAt, Lab, nodes, step, virtualIp } from "./lab.ts";
+import { killUpAt, Lab, nodes, overlappingDowntimes, step, virtualIpPatch } from "./lab.ts";
 
 const older = { talosVersion: "v1.13.3", talosContract: "v1.13", kubernetesVersion: "v1.36.3" };
 const newer = { talosVersion: "v1.14.1", kubernetesVersion: "v1.37.3" };
@@ -30,7 +30,7 @@ test("three control plane nodes and a worker", async () => {
     nodes: nodes("up", "10.121.0", 3, 1),
     ...older,
   };
-  const lab = await Lab.start("upgrade", set, { files: virtualIp("10.121.0.8") });
+  const lab = await Lab.start("upgrade", set, { files: virtualIpPatch("10.121.0.8") });
   await step("a cluster on the older versions", () => lab.up());
   await lab.writeCredentials();
   const client = new Client(lab.read("kubeconfig.lab"));
@@ -41,12 +41,12 @@ test("three control plane nodes and a worker", async () => {
     "schematic.yaml",
     "customization: { systemExtensions: { officialExtensions: [siderolabs/iscsi-tools] } }\n",
   );
-  await lab.declare(newer);
+  await lab.configure(newer);
   for (const moment of moments) {
-    await step(`killed at ${moment}`, () => killedAt(lab, moment));
+    await step(`killed at ${moment}`, () => killUpAt(lab, moment));
   }
   await step("the last run finishes it", () => lab.up());
-  await lab.isSettled();
+  await lab.expectNoChanges();
 
   const machines = await lab.machines();
   expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(
@@ -57,8 +57,8 @@ test("three control plane nodes and a worker", async () => {
     machines.map(({ absences }) => absences.length),
     "no node was away twice",
   ).toEqual([1, 1, 1, 1]);
-  expect(awayTogether(machines)).toEqual([]);
-  expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
+  expect(overlappingDowntimes(machines)).toEqual([]);
+  expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
   const versions = await lab.kubectl(
     "get",
     "nodes",

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { StackStatus } from "../../cli/status/read.ts";
-import { inLab, Lab, nodes, root, says, step } from "./lab.ts";
+import { Lab, nodes, root, step, toLoopback, waitForOutput } from "./lab.ts";
 import { Storage } from "./storage.ts";
 
 /** Healthy storage is confirmed after 5 s, and storage that does not heal fails after 25 s. */
@@ -23,38 +23,41 @@ test("a rollout is visible while it runs, after Ctrl-C and after a failure", asy
     );
   });
   await lab.writeCredentials();
-  const storage = new Storage(lab, inLab("10.180.0.11"), 1000);
+  const storage = new Storage(lab, toLoopback("10.180.0.11"), 1000);
   await storage.install("Longhorn");
-  await lab.declare({ talosVersion: "v1.14.2" });
-  storage.isHeld = true;
+  await lab.configure({ talosVersion: "v1.14.2" });
+  storage.isRebuildPaused = true;
 
   await step("a failure is in the summary and in the log", async () => {
-    const { all } = await lab.beginUp({ STORAGE_TIMEOUT: "6" });
+    const { all } = await lab.spawnUp({ STORAGE_TIMEOUT: "6" });
     expect(all).toMatch(/watch-c1 +failed .*\s+watch-w1 +not started/);
     expect(readLog(all)).toMatch(/^\d{4}-\S+Z watch-c1: failed: .*storage is degraded/m);
   });
 
-  const watcher = lab.begin("phoebe", ["status", "--watch"]);
+  const watcher = lab.spawn("phoebe", ["status", "--watch"]);
   onTestFinished(() => void watcher.kill());
-  await says(watcher, /0 of 3 nodes done/);
-  const run = lab.beginUp(env);
+  await waitForOutput(watcher, /0 of 3 nodes done/);
+  const run = lab.spawnUp(env);
 
   await step("Pulumi and status --watch show what a node waits for", async () => {
     await Promise.all([
-      says(run, /TalosNode watch-c1 .*awaiting storage: Longhorn/),
-      says(watcher, /watch-c1 +v1.14.1 → v1.14.2 .* checking +\w+ +healthy storage/),
+      waitForOutput(run, /TalosNode watch-c1 .*awaiting storage: Longhorn/),
+      waitForOutput(watcher, /watch-c1 +v1.14.1 → v1.14.2 .* checking +\w+ +healthy storage/),
     ]);
-    storage.isHeld = false;
+    storage.isRebuildPaused = false;
   });
 
   await step("Ctrl-C names the cordoned node, and the progress goes stale", async () => {
-    await says(run, /installing Talos v1.14.2 on watch-w1/);
-    const isStale = says(watcher, /1 of 3 nodes done, no report for[\s\S]*watch-w1 .* unknown/);
+    await waitForOutput(run, /installing Talos v1.14.2 on watch-w1/);
+    const isStale = waitForOutput(
+      watcher,
+      /1 of 3 nodes done, no report for[\s\S]*watch-w1 .* unknown/,
+    );
     run.kill("SIGINT");
     const { all } = await run;
     expect(all).toContain("signal: killed");
     expect(all).toMatch(/Still cordoned: watch-w1\..*\s+To resume, run pulumi up again/);
-    expect((await lab.nodes())["watch-w1"]).toContain("cordoned");
+    expect((await lab.nodeStatuses())["watch-w1"]).toContain("cordoned");
     await isStale;
     watcher.kill("SIGINT");
     expect((await watcher).exitCode).toBe(130);

@@ -2,15 +2,15 @@
 import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { Lab, nodes, step, virtualIp } from "./lab.ts";
+import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 
 const [c1, c2, c3, c4, c5, c6, w1] = nodes("used", "10.113.0", 6, 1);
 
 test("machines with another Talos, another schematic or another cluster's data on their disks", async () => {
   const set = { endpoint: "https://10.113.0.8:6443", nodes: [c1, c2, c3, w1], nodeTimeout: 100 };
-  const lab = await Lab.start("used", set, { files: virtualIp("10.113.0.8") });
+  const lab = await Lab.start("used", set, { files: virtualIpPatch("10.113.0.8") });
   const isAsDeclared = async () => {
-    const status = await lab.begin("phoebe", ["status"]);
+    const status = await lab.spawn("phoebe", ["status"]);
     expect(status.exitCode, status.all).toBe(0);
   };
 
@@ -23,14 +23,14 @@ test("machines with another Talos, another schematic or another cluster's data o
   });
 
   await step("a fifth one joins", async () => {
-    await lab.declare({ nodes: [c1, c2, c3, c4, w1] });
+    await lab.configure({ nodes: [c1, c2, c3, c4, w1] });
     await lab.fault("used-c4", "used@v1.14.0");
     await lab.up();
     await isAsDeclared();
   });
 
   await step("an older Talos cannot join, and the command that is printed helps", async () => {
-    await lab.declare({ nodes: [c1, c2, c3, c4, c5, w1] });
+    await lab.configure({ nodes: [c1, c2, c3, c4, c5, w1] });
     await lab.fault("used-c5", "used@v1.13.3");
     await doAsTold(lab, /talosctl (-n \S+ wipe disk .*? --skip-volume-check)/);
     await lab.power("used-c5", "off");
@@ -66,7 +66,7 @@ test("machines with another Talos, another schematic or another cluster's data o
       cpSync(join(another.folder, "machines/used-c6"), join(lab.folder, "machines/used-c6"), {
         recursive: true,
       });
-      await lab.declare({ nodes: [c1, c2, c3, c4, c5, c6, w1] });
+      await lab.configure({ nodes: [c1, c2, c3, c4, c5, c6, w1] });
       await doAsTold(lab, /talosctl (-n \S+ wipe disk .*? --drop-partition)/);
       await lab.up();
       await isAsDeclared();
@@ -76,7 +76,7 @@ test("machines with another Talos, another schematic or another cluster's data o
 
 /** `pulumi up` fails and says by which command it is mended, which is run. */
 async function doAsTold(lab: Lab, command: RegExp): Promise<void> {
-  const said = await lab.fails();
+  const said = await lab.expectUpFails();
   const [, args = expect.unreachable(said)] = command.exec(said) ?? [];
   await lab.run("talosctl", ...args.split(" "));
 }

@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { readStack, readStackFile } from "../../config/load.ts";
-import { inLab, Lab, nodes, root, step } from "./lab.ts";
+import { Lab, nodes, root, step, toLoopback } from "./lab.ts";
 
 test("a cluster created with talosctl is adopted without changes or reboots, then upgraded", async () => {
   const declared = nodes("hand", "10.150.0", 3, 2);
@@ -27,7 +27,7 @@ test("a cluster created with talosctl is adopted without changes or reboots, the
           "gen",
           "config",
           stack.clusterName,
-          `https://${inLab("10.150.0.11")}:6443`,
+          `https://${toLoopback("10.150.0.11")}:6443`,
           "--output-types",
           type,
           "--output",
@@ -83,19 +83,21 @@ test("a cluster created with talosctl is adopted without changes or reboots, the
         "apply-config",
         "--insecure",
         "--nodes",
-        inLab(address),
+        toLoopback(address),
         "--file",
         file,
       );
     }
     await expect
-      .poll(() => lab.begin("talosctl", at("bootstrap")), { timeout: 60_000 })
+      .poll(() => lab.spawn("talosctl", at("bootstrap")), { timeout: 60_000 })
       .toMatchObject({ exitCode: 0, all: expect.anything() });
     const kubeconfig = at("kubeconfig", "--force", join(lab.folder, "kubeconfig.lab"));
     await expect
-      .poll(() => lab.begin("talosctl", kubeconfig), { timeout: 60_000 })
+      .poll(() => lab.spawn("talosctl", kubeconfig), { timeout: 60_000 })
       .toMatchObject({ exitCode: 0, all: expect.anything() });
-    await expect.poll(() => lab.nodes().catch(() => ({})), { timeout: 180_000 }).toEqual(allReady);
+    await expect
+      .poll(() => lab.nodeStatuses().catch(() => ({})), { timeout: 180_000 })
+      .toEqual(allReady);
     await lab.kubectl("create", "configmap", "kept", "--namespace=default");
   });
 
@@ -119,7 +121,7 @@ test("a cluster created with talosctl is adopted without changes or reboots, the
     const output = await lab.run(
       "phoebe",
       "import",
-      inLab("10.150.0.11"),
+      toLoopback("10.150.0.11"),
       "--talosconfig",
       talosconfig,
       "--stack",
@@ -134,11 +136,11 @@ test("a cluster created with talosctl is adopted without changes or reboots, the
     expect(imageFactoryUrl).toBe(stack.imageFactoryUrl);
     expect(imported.talosContract).toBe("v1.11");
     rmSync(join(root, "Pulumi.hand.yaml")); // two stacks cannot have the same secrets
-    await lab.declare(imported);
+    await lab.configure(imported);
   });
   await step("adopted", () => lab.up());
   expect([await boots(), await configs()]).toEqual(before);
-  expect(await lab.nodes()).toEqual(allReady);
+  expect(await lab.nodeStatuses()).toEqual(allReady);
   expect(
     await lab.kubectl(
       "get",
@@ -152,7 +154,7 @@ test("a cluster created with talosctl is adopted without changes or reboots, the
   expect(
     await lab.kubectl("get", "configmap", "kept", "--namespace=default", "--output=name"),
   ).toContain("kept");
-  await lab.isSettled();
+  await lab.expectNoChanges();
 
   await step("upgraded", async () => {
     // The Talos plugin would drop this key.
@@ -160,19 +162,19 @@ test("a cluster created with talosctl is adopted without changes or reboots, the
       join(root, "stacks/hand/schematic.yaml"),
       "customization: { secureboot: { enrollKeys: force } }",
     );
-    await lab.declare({ talosVersion: "v1.14.2", schematic: "stacks/hand/schematic.yaml" });
+    await lab.configure({ talosVersion: "v1.14.2", schematic: "stacks/hand/schematic.yaml" });
     await lab.up();
     expect((await lab.machines()).map(({ talosVersion }) => talosVersion)).toEqual(
       declared.map(() => "v1.14.2"),
     );
-    expect(await lab.nodes()).toEqual(allReady);
+    expect(await lab.nodeStatuses()).toEqual(allReady);
   });
 });
 
 const at = (...args: string[]) => [
   ...args,
   "--nodes",
-  inLab("10.150.0.11"),
+  toLoopback("10.150.0.11"),
   "--endpoints",
-  inLab("10.150.0.11"),
+  toLoopback("10.150.0.11"),
 ];

@@ -1,7 +1,15 @@
 /** Reboots, and what can go wrong during them. */
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
-import { awayTogether, Lab, type LabNode, nodes, says, step, virtualIp } from "./lab.ts";
+import {
+  Lab,
+  type LabNode,
+  nodes,
+  overlappingDowntimes,
+  step,
+  virtualIpPatch,
+  waitForOutput,
+} from "./lab.ts";
 
 const common = { allowSchedulingOnControlPlanes: true };
 
@@ -10,7 +18,7 @@ test("what a node had before it has again, or the rollout stops there", async ()
   const lab = await Lab.start(
     "back",
     { endpoint: "https://10.114.0.8:6443", nodes: declared },
-    { files: virtualIp("10.114.0.8") },
+    { files: virtualIpPatch("10.114.0.8") },
   );
   const apply = async (...objects: object[]) => {
     lab.write("objects.yaml", objects.map((object) => stringify(object)).join("---\n"));
@@ -43,7 +51,7 @@ test("what a node had before it has again, or the rollout stops there", async ()
     (await lab.machines())
       .filter(({ talosVersion }) => talosVersion === "v1.14.2")
       .map(({ name }) => name);
-  await lab.declare({ talosVersion: "v1.14.2" });
+  await lab.configure({ talosVersion: "v1.14.2" });
   for (const [fault, lacks] of [
     ["lose-disk", /back-c1 .* since it rebooted it lacks the disk \/dev\/\w+ \(Simulated/],
     ["lose-device", /back-c1 .* since it rebooted it lacks the resource \S+\/\S+/],
@@ -56,9 +64,9 @@ test("what a node had before it has again, or the rollout stops there", async ()
         await lab.power("back-c1", "off");
         await lab.power("back-c1", "on");
       }
-      expect(await lab.fails()).toMatch(lacks);
+      expect(await lab.expectUpFails()).toMatch(lacks);
       expect(await upgraded(), "no further node was touched").toEqual(["back-c1"]);
-      expect((await lab.begin("phoebe", ["status"])).all).toContain(
+      expect((await lab.spawn("phoebe", ["status"])).all).toContain(
         "back-c1: an unfinished run cordoned it",
       );
       await lab.fault("back-c1", "mend");
@@ -69,13 +77,15 @@ test("what a node had before it has again, or the rollout stops there", async ()
 
   await step("an installer that fails says why, and the node takes pods as before", async () => {
     await lab.fault("back-c2", "installer-fails");
-    expect(await lab.fails()).toMatch(/back-c2 .* did not install .*no space left on device/);
-    expect(await lab.nodes()).toMatchObject({ "back-c1": "Ready", "back-c2": "Ready" });
+    expect(await lab.expectUpFails()).toMatch(
+      /back-c2 .* did not install .*no space left on device/,
+    );
+    expect(await lab.nodeStatuses()).toMatchObject({ "back-c1": "Ready", "back-c2": "Ready" });
   });
 
   await step("a shutdown that fails takes the installation back", async () => {
     await lab.fault("back-c2", "busy-volume");
-    expect(await lab.fails()).toMatch(
+    expect(await lab.expectUpFails()).toMatch(
       /back-c2 .* came back with its previous system.*Talos reverted the installation/,
     );
     expect(await upgraded()).toEqual(["back-c1"]);
@@ -85,7 +95,7 @@ test("what a node had before it has again, or the rollout stops there", async ()
     "a machine that hangs in its firmware is found out alone, and can be upgraded without it",
     async () => {
       await lab.fault("back-c3", "no-firmware-boot");
-      expect(await lab.fails(30)).toMatch(
+      expect(await lab.expectUpFails(30)).toMatch(
         /back-c3 .* to come back.*set reboot: kexec in its entry/,
       );
       await lab.fault("back-c3", "mend");
@@ -93,10 +103,10 @@ test("what a node had before it has again, or the rollout stops there", async ()
       const kexec = (node: LabNode) =>
         node.hostname === "back-w1" ? { ...node, reboot: "kexec" } : node;
       await lab.kubectl("cordon", "back-w1");
-      await lab.declare({ nodes: declared.map(kexec) });
+      await lab.configure({ nodes: declared.map(kexec) });
       await lab.up();
       expect(await upgraded()).toHaveLength(4);
-      expect(await lab.nodes(), "its owner had cordoned it").toMatchObject({
+      expect(await lab.nodeStatuses(), "its owner had cordoned it").toMatchObject({
         "back-c3": "Ready",
         "back-w1": "Ready, cordoned",
       });
@@ -108,13 +118,13 @@ test("two runs at once never take two control plane nodes away", async () => {
   const lab = await Lab.start(
     "race",
     { ...common, endpoint: "https://10.115.0.8:6443", nodes: nodes("race", "10.115.0", 3) },
-    { files: virtualIp("10.115.0.8") },
+    { files: virtualIpPatch("10.115.0.8") },
   );
   await step("three control plane nodes", () => lab.up());
   await lab.writeCredentials();
 
   await step("two reboots at the same time", async () => {
-    const runs = ["race-c1", "race-c2"].map((name) => lab.begin("phoebe", ["reboot", name]));
+    const runs = ["race-c1", "race-c2"].map((name) => lab.spawn("phoebe", ["reboot", name]));
     const ended = await Promise.all(runs);
     expect(
       ended.map(({ exitCode }) => exitCode),
@@ -123,14 +133,14 @@ test("two runs at once never take two control plane nodes away", async () => {
     expect(ended.map(({ all }) => all).join("\n")).toMatch(
       /waiting for the lease: it is held by .*, working on race-c\d/,
     );
-    expect(awayTogether(await lab.machines())).toEqual([]);
+    expect(overlappingDowntimes(await lab.machines())).toEqual([]);
   });
 
   await step("the half-finished upgrade is previewed as the node that remains", async () => {
     const [c1, c2, c3] = nodes("race", "10.115.0", 3);
-    await lab.declare({ talosVersion: "v1.14.2", nodes: [c1, c2, { ...c3, paused: true }] });
+    await lab.configure({ talosVersion: "v1.14.2", nodes: [c1, c2, { ...c3, paused: true }] });
     await lab.up();
-    await lab.declare({ nodes: [c1, c2, c3] });
+    await lab.configure({ nodes: [c1, c2, c3] });
     const preview = await lab.run("pulumi", "preview", "--non-interactive");
     expect([...new Set(preview.match(/race-c\d(?= +Talos 1\.14\.1 → 1\.14\.2)/g))]).toEqual([
       "race-c3",
@@ -166,8 +176,8 @@ test("two runs at once never take two control plane nodes away", async () => {
         "--timeout=60s",
       );
       const { boots } = await lab.machine("race-c3");
-      const run = lab.beginUp({ NODE_TIMEOUT: "15" });
-      await says(run, /draining race-c3/);
+      const run = lab.spawnUp({ NODE_TIMEOUT: "15" });
+      await waitForOutput(run, /draining race-c3/);
       await lab.power("race-c1", "off");
       await lab.kubectl(
         "delete",
@@ -182,7 +192,7 @@ test("two runs at once never take two control plane nodes away", async () => {
       expect(await lab.machine("race-c3")).toMatchObject({ talosVersion: "v1.14.1", boots });
       await lab.power("race-c1", "on");
       await lab.up();
-      expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready"]);
+      expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready"]);
     },
   );
 });

@@ -12,7 +12,7 @@ test("a stack without any release comes up and is upgraded", async () => {
   await step("a new cluster waits for no network that nobody declares", async () => {
     expect((await lab.up()).text).toContain("will be Ready once you install a CNI");
     await lab.writeCredentials();
-    expect(await lab.nodes()).toEqual({ "own-c1": "NotReady", "own-w1": "NotReady" });
+    expect(await lab.nodeStatuses()).toEqual({ "own-c1": "NotReady", "own-w1": "NotReady" });
   });
 
   await step("its owner installs one", async () => {
@@ -36,20 +36,20 @@ test("a stack without any release comes up and is upgraded", async () => {
     );
     await lab.kubectl("apply", "--filename", lab.path("network.yaml"));
     await expect
-      .poll(() => lab.nodes(), { timeout: 60_000 })
+      .poll(() => lab.nodeStatuses(), { timeout: 60_000 })
       .toEqual({ "own-c1": "Ready", "own-w1": "Ready" });
   });
 
   await step("another Talos", async () => {
-    await lab.declare({ talosVersion: "v1.14.2" });
+    await lab.configure({ talosVersion: "v1.14.2" });
     await lab.up();
     expect((await lab.machines()).map(({ talosVersion }) => talosVersion)).toEqual([
       "v1.14.2",
       "v1.14.2",
     ]);
-    const status = await lab.begin("phoebe", ["status"]);
+    const status = await lab.spawn("phoebe", ["status"]);
     expect(status.exitCode, status.all).toBe(0);
   });
 
-  await step("taken over without its state", () => lab.loseState());
+  await step("taken over without its state", () => lab.expectAdoptedAfterStateLoss());
 });

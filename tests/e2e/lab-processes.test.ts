@@ -59,7 +59,7 @@ test("a lab that is killed", async () => {
   });
 
   await step("started again, the cluster is there", async () => {
-    await lab.lab("start");
+    await lab.command("start");
     expect((await lab.up()).changes).toEqual({ unchanged: expect.any(Number) });
     await expect
       .poll(async () => (await lab.machine("life-c1")).stage, { timeout: 60_000 })

@@ -1,10 +1,10 @@
 /** Patches change on a running cluster, and one that breaks a node never reaches the next. */
 import { expect, test } from "vitest";
-import { awayTogether, killedAt, Lab, nodes, step, virtualIp } from "./lab.ts";
+import { killUpAt, Lab, nodes, overlappingDowntimes, step, virtualIpPatch } from "./lab.ts";
 
 test("from a label to a configuration that stops etcd", async () => {
   const set = { endpoint: "https://10.130.0.8:6443", nodes: nodes("conf", "10.130.0", 3, 1) };
-  const lab = await Lab.start("configuration", set, { files: virtualIp("10.130.0.8") });
+  const lab = await Lab.start("configuration", set, { files: virtualIpPatch("10.130.0.8") });
   await step("three control plane nodes and a worker", () => lab.up());
   await lab.writeCredentials();
   const boots = async () => (await lab.machines()).map((machine) => machine.boots);
@@ -38,8 +38,8 @@ test("from a label to a configuration that stops etcd", async () => {
     );
     await lab.up();
     expect(await boots()).toEqual(before.map((count) => count + 1));
-    expect(awayTogether(await lab.machines())).toEqual([]);
-    expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
+    expect(overlappingDowntimes(await lab.machines())).toEqual([]);
+    expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
   });
 
   await step(
@@ -49,13 +49,13 @@ test("from a label to a configuration that stops etcd", async () => {
         "patches/controller/etcd.yaml",
         'cluster: { etcd: { extraArgs: { no-such-argument: "1" } } }\n',
       );
-      const said = await lab.fails(120);
+      const said = await lab.expectUpFails(120);
       expect(said).toMatch(
         /conf-c1 .* failed verification with its new config \(cluster\.etcd\.extraArgs.*\), and was rolled back.*etcd failed: .*no-such-argument/,
       );
       const others = (await boots()).slice(1);
       expect(others).toEqual(before.slice(1).map((count) => count + 1));
-      expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
+      expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
     },
   );
 
@@ -75,8 +75,8 @@ test("from a label to a configuration that stops etcd", async () => {
         'cluster: { apiServer: { extraArgs: { no-such-argument: "1" } } }\n',
       );
 
-      await killedAt(lab, /conf-c1 .* to be healthy/);
-      expect(await lab.fails(30)).toMatch(/conf-c1 .* to be healthy: .*kube-apiserver/);
+      await killUpAt(lab, /conf-c1 .* to be healthy/);
+      expect(await lab.expectUpFails(30)).toMatch(/conf-c1 .* to be healthy: .*kube-apiserver/);
       expect(
         await lab.talosctl("10.130.0.12", "get", "machineconfig", "v1alpha1", "--output=yaml"),
       ).not.toContain("no-such-argument");
@@ -92,10 +92,10 @@ test("from a label to a configuration that stops etcd", async () => {
       /conf-c1 +config: applied live/,
     );
     await lab.up();
-    expect(Object.values(await lab.nodes())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
-    expect((await lab.begin("phoebe", ["status"])).exitCode).toBe(0);
+    expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
+    expect((await lab.spawn("phoebe", ["status"])).exitCode).toBe(0);
     await lab.up(); // the stack speaks to the first API server again
-    await lab.isSettled();
+    await lab.expectNoChanges();
   });
 
   await step(
@@ -109,7 +109,7 @@ test("from a label to a configuration that stops etcd", async () => {
         "--patch",
         "machine: { sysctls: { vm.swappiness: '10' } }",
       );
-      const status = await lab.begin("phoebe", ["status"]);
+      const status = await lab.spawn("phoebe", ["status"]);
       expect([status.exitCode, status.all]).toEqual([
         2,
         expect.stringContaining("machine.sysctls.vm.swappiness"),
@@ -119,8 +119,8 @@ test("from a label to a configuration that stops etcd", async () => {
           /conf-w1 +config: applied live\s+machine.sysctls.vm.swappiness: "10" → \(unset\)/,
         );
       }
-      await lab.isSettled();
-      expect((await lab.begin("phoebe", ["status"])).exitCode).toBe(0);
+      await lab.expectNoChanges();
+      expect((await lab.spawn("phoebe", ["status"])).exitCode).toBe(0);
     },
   );
 });

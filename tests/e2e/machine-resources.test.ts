@@ -38,13 +38,13 @@ test("a cluster waits for the machines that the same program creates", async () 
 
   await step("up creates the machine, then the cluster", async () => {
     await lab.up();
-    await lab.isSettled();
+    await lab.expectNoChanges();
   });
 
   await step("a refusal is printed once, and deletes nothing", async () => {
     const subnets = "cluster: { network: { serviceSubnets: [10.200.0.0/16] } }\n";
     lab.write("patches/global/subnets.yaml", subnets);
-    const output = await lab.fails();
+    const output = await lab.expectUpFails();
     const diagnostics = output.slice(output.indexOf("\nDiagnostics:"));
     expect(diagnostics.match(/Refused/g), output).toHaveLength(1);
     expect(output).not.toMatch(/deleted|\.ts:\d+/);
@@ -53,15 +53,17 @@ test("a cluster waits for the machines that the same program creates", async () 
   });
 
   await step("a new node gets a machine", async () => {
-    await lab.declare({ nodes: allNodes });
+    await lab.configure({ nodes: allNodes });
     await lab.power("vm-w1", "off");
     await lab.up();
     await lab.writeCredentials();
-    expect(await lab.nodes()).toEqual({ "vm-c1": "Ready", "vm-w1": "Ready" });
+    expect(await lab.nodeStatuses()).toEqual({ "vm-c1": "Ready", "vm-w1": "Ready" });
   });
 
   await step("removing a node does not delete its protected machine", async () => {
-    await lab.declare({ nodes: allNodes.slice(0, 1) });
-    expect(await lab.fails()).toMatch(/vm-w1.* cannot be deleted\s+because it is protected/);
+    await lab.configure({ nodes: allNodes.slice(0, 1) });
+    expect(await lab.expectUpFails()).toMatch(
+      /vm-w1.* cannot be deleted\s+because it is protected/,
+    );
   });
 });
