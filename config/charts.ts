@@ -1,12 +1,12 @@
 /** Downloads, verifies and caches chart archives. */
-import { createHash, randomUUID } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { createHash } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
 import { type ChartAddress, pullChart } from "../clients/helm-charts.ts";
-import { httpFetch } from "../clients/http.ts";
 import { ProgramError } from "../clients/process.ts";
 import type { Release } from "./app-types.ts";
 import { ConfigError, Errors, UserError } from "./errors.ts";
+import { writeAtomically } from "./files.ts";
 import type { Cluster } from "./schema.ts";
 
 /** A chart. With `chartMirror`, its repository may be a folder of archives. */
@@ -53,7 +53,7 @@ export async function fetchCharts(
   for (const release of managed) {
     const archive = readFileSync(await fetchChart(root, resolveChart(settings, release)));
     const path = join(root, chartPath(settings, release));
-    if (!existsSync(path) || !readFileSync(path).equals(archive)) writeWhole(path, archive);
+    if (!existsSync(path) || !readFileSync(path).equals(archive)) writeAtomically(path, archive);
   }
 }
 
@@ -73,7 +73,7 @@ export async function prefetchCharts(
   errors.throwIfAny();
 }
 
-/** Returns the absolute path of a chart's archive. A download is cached only once it is verified. */
+/** Returns the absolute path of a chart's archive. Only verified downloads are cached. */
 export async function fetchChart(root: string, ref: ChartRef): Promise<string> {
   const { repository, manifestDigest = "" } = ref;
   const file = `${ref.chart}-${ref.version}.tgz`;
@@ -89,7 +89,7 @@ export async function fetchChart(root: string, ref: ChartRef): Promise<string> {
   if (existsSync(path) && matchesDigest(ref, readFileSync(path))) return path;
   const archive = await download(ref);
   assertDigest(ref, archive);
-  writeWhole(path, archive);
+  writeAtomically(path, archive);
   return path;
 }
 
@@ -122,29 +122,4 @@ function assertDigest(ref: ChartRef, archive: Buffer): void {
     `The chart ${ref.chart} ${ref.version} has the digest sha256:${sha256(archive)}, but its ` +
       `release.yaml expects ${ref.digest}. Find out why before you update the digest.`,
   );
-}
-
-/** Makes a file appear whole or not at all, even when another run does the same. */
-export function writeWhole(path: string, content: string | Buffer): void {
-  mkdirSync(dirname(path), { recursive: true });
-  const unfinished = `${path}.${randomUUID()}`;
-  writeFileSync(unfinished, content);
-  renameSync(unfinished, path);
-}
-
-export async function get(
-  url: string,
-  headers: Record<string, string> = {},
-  seconds = 60,
-): Promise<Response> {
-  const response = await httpFetch(url, {
-    headers,
-    signal: AbortSignal.timeout(seconds * 1000),
-  }).catch((error: Error) => {
-    throw new Error(
-      `${url}: ${error.cause instanceof Error ? error.cause.message : error.message}`,
-    );
-  });
-  if (!response.ok) throw new Error(`${url}: ${response.status} ${response.statusText}`);
-  return response;
 }

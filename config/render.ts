@@ -6,9 +6,9 @@ import { createHash } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import pMap from "p-map";
-import { writeWhole } from "./charts.ts";
 import { checkTools } from "./check-tools.ts";
 import { Errors, UserError } from "./errors.ts";
+import { writeAtomically } from "./files.ts";
 import {
   contractWithForm,
   defaultForm,
@@ -135,7 +135,7 @@ async function renderCached(options: RenderOptions, patches: readonly Patch[]): 
     if (!(error instanceof UserError) || patches.length === 0) throw error;
     throw new UserError(`${await findFailingPatch(options, patches)}: ${error.message}`);
   });
-  writeWhole(file, config);
+  writeAtomically(file, config);
   return config;
 }
 

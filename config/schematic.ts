@@ -4,8 +4,9 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Document, parse, visit } from "yaml";
 import { z } from "zod";
-import { get, writeWhole } from "./charts.ts";
+import { httpFetch } from "../clients/http.ts";
 import { ConfigError, didYouMean, Errors, parseWith } from "./errors.ts";
+import { writeAtomically } from "./files.ts";
 import type { Cluster } from "./schema.ts";
 import { parseYaml } from "./yaml.ts";
 
@@ -130,12 +131,10 @@ export async function extensionWarnings(
   const cache = join(root, cacheDir, ".factory", list);
   try {
     if (!existsSync(cache)) {
-      const response = await get(
-        `${imageFactoryUrl}/version/${talosVersion}/extensions/official`,
-        {},
-        10,
-      );
-      writeWhole(
+      const url = `${imageFactoryUrl}/version/${talosVersion}/extensions/official`;
+      const response = await httpFetch(url, { signal: AbortSignal.timeout(10_000) });
+      if (!response.ok) throw new Error(`${url}: ${response.status} ${response.statusText}`);
+      writeAtomically(
         cache,
         JSON.stringify(((await response.json()) as { name: string }[]).map(({ name }) => name)),
       );

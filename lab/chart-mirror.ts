@@ -12,7 +12,8 @@ import {
 import { join } from "node:path";
 import { parse, stringify } from "yaml";
 import { type Release, readApps } from "../config/apps.ts";
-import { archiveOf, writeWhole } from "../config/charts.ts";
+import { archiveOf } from "../config/charts.ts";
+import { writeAtomically } from "../config/files.ts";
 import { readStackFile } from "../config/load.ts";
 import { packageRoot, projectRoot } from "../config/paths.ts";
 import type { Cluster } from "../config/schema.ts";
@@ -38,7 +39,7 @@ export async function packCharts(stack: string, { apps, chartMirror }: Cluster):
     const source = String(declaredMirror ?? release.repository);
     const archive = mirrorPath(mirror, release);
     if (!hasStandIn(release.chart))
-      writeWhole(archive, await archiveOf(projectRoot, source, release));
+      writeAtomically(archive, await archiveOf(projectRoot, source, release));
     else if (isOutdated(archive, standInFolder(release.chart))) packStandIn(mirror, release);
   }
 }
@@ -59,7 +60,7 @@ export function packStandIn(mirror: string, release: Release): void {
     const metadataFile = join(staging, chart, "Chart.yaml");
     const metadata = parse(readFileSync(metadataFile, "utf8"));
     writeFileSync(metadataFile, stringify({ appVersion: version, ...metadata, version }));
-    writeWhole(archive, execFileSync("tar", ["-cz", "-C", staging, chart]));
+    writeAtomically(archive, execFileSync("tar", ["-cz", "-C", staging, chart]));
   } finally {
     rmSync(staging, { recursive: true, force: true });
   }

@@ -3,8 +3,8 @@ import { randomInt } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join, relative, resolve } from "node:path";
-import { writeWhole } from "../config/charts.ts";
 import { didYouMean, UserError } from "../config/errors.ts";
+import { writeAtomically } from "../config/files.ts";
 import { readStackFile, stackFiles } from "../config/load.ts";
 import { packageScript, projectRoot } from "../config/paths.ts";
 import type { Node } from "../config/schema.ts";
@@ -68,7 +68,7 @@ export function readLab(folder: string): Lab | undefined {
 
 /** Saves the lab's settings, which the machine simulator also reads. */
 export function writeLab(folder: string, lab: Lab): void {
-  writeWhole(join(folder, "lab.json"), `${JSON.stringify(lab, undefined, 2)}\n`);
+  writeAtomically(join(folder, "lab.json"), `${JSON.stringify(lab, undefined, 2)}\n`);
 }
 
 /** Combines the saved settings with a command's options, without saving them. */

@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { UserError } from "../clients/errors.ts";
-import { writeWhole } from "../config/charts.ts";
+import { writeAtomically } from "../config/files.ts";
 import { projectRoot } from "../config/paths.ts";
 import type { Cluster } from "../config/schema.ts";
 import { readStackConfig } from "../config/stack-config.ts";
@@ -63,7 +63,7 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
 
   const previousStack = readLab(folder)?.stack ?? stack;
   if (previousStack !== stack) log(`Switching from the stack ${previousStack} to ${stack}`);
-  writeWhole(labStackFile(folder, stack), text);
+  writeAtomically(labStackFile(folder, stack), text);
   writeShellWrappers(folder, stack, cluster);
   writeLab(folder, lab);
 

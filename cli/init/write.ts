@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:f
 import { dirname, join } from "node:path";
 import { stringify } from "yaml";
 import { UserError } from "../../clients/errors.ts";
-import { writeWhole } from "../../config/charts.ts";
+import { writeAtomically } from "../../config/files.ts";
 import { appsForNewCluster } from "../../config/flux/new-apps.ts";
 import { filesOf, type NewStack } from "../../config/new-stack.ts";
 import { projectRoot } from "../../config/paths.ts";
@@ -42,6 +42,6 @@ export async function writeNewStack(stack: NewStack): Promise<void> {
     writeFileSync(join(staging, path), text, { mode: path === secretsFile ? 0o600 : 0o666 });
   }
   renameSync(staging, join(projectRoot, `stacks/${stack.name}`));
-  writeWhole(join(projectRoot, `Pulumi.${stack.name}.yaml`), stackFile);
+  writeAtomically(join(projectRoot, `Pulumi.${stack.name}.yaml`), stackFile);
   for (const note of apps.notes) console.log(note);
 }

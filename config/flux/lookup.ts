@@ -95,6 +95,6 @@ export function chooseTarget<T extends SourceDocument>(
   const [first, ...others] = nearestTo(from.path, possible);
   const rival = first && others.find((other) => !isDeepStrictEqual(body(other), body(first)));
   if (!rival) return first;
-  const repair = `matches both ${first.file} and ${rival.file}. Set cluster in flux.yaml, ${declareInstead}`;
-  throw fieldError(from, field, repair);
+  const problem = `matches both ${first.file} and ${rival.file}`;
+  throw fieldError(from, field, `${problem}. Set cluster in flux.yaml, ${declareInstead}`);
 }

@@ -11,8 +11,8 @@ import {
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parseDocument, stringify } from "yaml";
-import { writeWhole } from "../charts.ts";
 import { UserError } from "../errors.ts";
+import { writeAtomically } from "../files.ts";
 import { addIgnorePatterns, listFiles } from "../git.ts";
 import { readStackFile } from "../load.ts";
 import { schemaComment, starterApps, writeProject } from "../project.ts";
@@ -62,7 +62,7 @@ export function writeStack(
   mkdirSync(path("patches"), { recursive: true });
   addIgnorePatterns(path("."), [`/${secretsFile}`, `/${valuesFile}`, "/*.bak"]);
   for (const [file, text] of secrets) writeSecret(path(file), text);
-  for (const [file, text] of files) writeWhole(path(file), text);
+  for (const [file, text] of files) writeAtomically(path(file), text);
 
   const hasApps = [...files.keys()].some((file) => file.startsWith("apps/"));
   const apps = target === "same-cluster" ? {} : { apps: hasApps ? inFolder("apps") : [] };
@@ -129,7 +129,7 @@ function updateStackFile(
     if (!isUsersChoice && !isDeepStrictEqual(before[key], value))
       document.setIn(["config", `phoebe:${key}`], document.createNode(value));
   }
-  writeWhole(path, document.toString({ lineWidth: 0 }));
+  writeAtomically(path, document.toString({ lineWidth: 0 }));
 }
 
 /** Refuses to replace files that git cannot restore. */

@@ -2,8 +2,9 @@
 
 import { httpFetch } from "../../clients/http.ts";
 import type { Release } from "../../config/apps.ts";
-import { archiveOf, writeWhole } from "../../config/charts.ts";
+import { archiveOf } from "../../config/charts.ts";
 import { UserError } from "../../config/errors.ts";
+import { writeAtomically } from "../../config/files.ts";
 import { hasStandIn, mirrorPath, packStandIn } from "../chart-mirror.ts";
 
 /** A chart that is needed before or after the change. */
@@ -38,7 +39,7 @@ export async function provideCharts(
     const { archives, unreachable } = await download(project, group);
     for (const { release } of group) {
       const archive = archives?.get(release);
-      if (archive) writeWhole(mirrorPath(mirror, release), archive);
+      if (archive) writeAtomically(mirrorPath(mirror, release), archive);
       else packStandIn(mirror, release);
     }
     const versions = [...new Set(group.map(({ release }) => release.version))];

@@ -1,7 +1,8 @@
 import { basename, join } from "node:path";
 import { stringify } from "yaml";
 import { keyOf, type Release } from "../../config/apps.ts";
-import { type ChartSettings, chartFolder, chartPath, writeWhole } from "../../config/charts.ts";
+import { type ChartSettings, chartFolder, chartPath } from "../../config/charts.ts";
+import { writeAtomically } from "../../config/files.ts";
 import type { ObservedApps } from "./observe.ts";
 
 /** Points the provider at the stack's own list of Helm repositories instead of the user's. */
@@ -31,9 +32,9 @@ export function writeChartIndex(
   }
 
   const folder = chartFolder(stack);
-  writeWhole(
+  writeAtomically(
     join(root, helmRepositories(stack).repositoryConfigPath),
     stringify({ apiVersion: "v1", repositories: [{ name: folder, url: folder }] }),
   );
-  writeWhole(join(root, `${folder}-index.yaml`), stringify({ apiVersion: "v1", entries }));
+  writeAtomically(join(root, `${folder}-index.yaml`), stringify({ apiVersion: "v1", entries }));
 }

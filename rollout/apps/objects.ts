@@ -19,7 +19,7 @@ export async function objectExists(api: ApiReader, object: KubernetesObject): Pr
   return (await api.find(`${collection}/${object.metadata.name}`)) !== undefined;
 }
 
-/** Creates the objects that do not exist, namespaces and CRDs first. Returns how many it created. */
+/** Creates the absent objects, namespaces and CRDs first. Returns how many it created. */
 export async function createIfAbsent(
   context: ApiContext,
   objects: readonly KubernetesObject[],
@@ -58,7 +58,8 @@ async function findCollection(api: ApiReader, { apiVersion, kind, metadata }: Ku
   const list = await api.find<ResourceList>(base);
   const resource = list?.resources.find((each) => each.kind === kind && !each.name.includes("/"));
   if (!resource) return undefined;
-  return `${base}/${resource.namespaced ? `namespaces/${metadata.namespace}/` : ""}${resource.name}`;
+  const scope = resource.namespaced ? `namespaces/${metadata.namespace}/` : "";
+  return `${base}/${scope}${resource.name}`;
 }
 
 async function findCollectionInAnyVersion(api: ApiReader, object: KubernetesObject) {

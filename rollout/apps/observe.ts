@@ -210,4 +210,5 @@ const fluxWarning = ({ folder, version }: Release, running: string) =>
 
 const secretsWarning = (paths: readonly string[]) =>
   `runs with undeclared values that look like secrets: ${paths.join(", ")}. It cannot be ` +
-  "adopted, because previews would show them. See docs/guides/import-a-cluster.md#secrets-in-helm-values";
+  "adopted, because previews would show them. " +
+  "See docs/guides/import-a-cluster.md#secrets-in-helm-values";

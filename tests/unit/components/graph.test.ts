@@ -1,15 +1,14 @@
 /** The order of a rollout, and what no deletion may touch, as the engine is told of them. */
+
 import * as pulumi from "@pulumi/pulumi";
 import type {
   RegisterResourceRequest,
   RegisterResourceResponse,
 } from "@pulumi/pulumi/proto/resource_pb.js";
 import * as settings from "@pulumi/pulumi/runtime/settings.js";
-
 import { beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { kubeconfigFor } from "../../../clients/credentials.ts";
 import { Kubernetes } from "../../../clients/kubernetes.ts";
-
 import { TalosCluster } from "../../../components/talos-cluster.ts";
 import type { OpenedStack } from "../../../config/load.ts";
 import { fillConfig, generateSecrets, renderConfigs } from "../../../config/render.ts";
@@ -17,6 +16,7 @@ import { parseCluster } from "../../../config/schema.ts";
 import { parseSchematic } from "../../../config/schematic.ts";
 import { type Bundle, bundleValues } from "../../../config/secrets.ts";
 import { connect as connectProvider } from "../../../lab/plugins/kubernetes/connect.ts";
+import { absentApps, type ObservedApps } from "../../../rollout/apps/observe.ts";
 import { declare } from "../../../rollout/declare.ts";
 import type { Observed } from "../../../rollout/observe.ts";
 import { plan } from "../../../rollout/plan.ts";
@@ -130,10 +130,12 @@ function observedCluster(drifted?: string): Observed {
 }
 
 /** Runs the program until the engine knows all resources. */
-async function register(observed = observedCluster()): Promise<void> {
+async function register(
+  observed = observedCluster(),
+  apps: ObservedApps = { releases: new Map(), warnings: [], refusals: [] },
+): Promise<void> {
   registrations.clear();
   const declared = declare(stack);
-  const apps = { releases: new Map(), warnings: [], refusals: [] };
   const planned = { stack, declared, observed, apps, plan: plan(declared, observed) };
   new TalosCluster("home", { stack: { ...stack, plan: async () => planned } });
   let seen = -1;
@@ -331,6 +333,34 @@ test("a bootstrap release and its objects are steps, which a refresh cannot reve
   expect(waitsFor("web/site-after", "web/site-install")).toBe(true);
   expect(get("web/site-after").all).toContain(planted);
   expect(get("web/site-after").inputs).not.toContain(planted);
+});
+
+test("an install step ignores its task only while the release is known to exist", async () => {
+  const installed = { lifecycle: "bootstrap", needsInstall: false, missingObjects: [] } as const;
+  const absent = absentApps(stack);
+  await register(undefined, { ...absent, releases: new Map([["web/site", installed]]) });
+  expect(get("web/site-install").ignoreChanges).toContain("stdin");
+  expect(get("kube-system/cilium-install").ignoreChanges).toEqual([]);
+
+  await register(undefined, absent);
+  expect(get("web/site-install").ignoreChanges).toEqual([]);
+});
+
+test("Flux's namespaces, then CRDs, then bootstrap Secrets precede the CNI", async () => {
+  const objects = ["Secret", "Namespace"].map((kind) => ({
+    apiVersion: "v1",
+    kind,
+    metadata: { name: "web" },
+  }));
+  const releases = stack.releases.map((each) =>
+    each.cni ? each : { ...each, lifecycle: "crds" as const },
+  );
+  stack = { ...stack, namespaces: [], releases, manifests: [{ createOnly: true, objects }] };
+  await register();
+  expect(waitsFor("flux-namespaces", "bootstrap")).toBe(true);
+  expect(waitsFor("web/site-install", "flux-namespaces")).toBe(true);
+  expect(waitsFor("flux-manifests", "web/site-install")).toBe(true);
+  expect(waitsFor("kube-system/cilium-install", "flux-manifests")).toBe(true);
 });
 
 test("a stack without apps is done when its nodes are", async () => {
