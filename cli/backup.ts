@@ -7,6 +7,6 @@ import { openSelectedStack } from "./stack.ts";
 /** `phoebe backup`: takes a verified etcd snapshot. Only its path goes to standard output. */
 export async function backup(options: StackOptions): Promise<void> {
   const stack = await openSelectedStack(options.stack);
-  const context = await connectStack(stack, { signal: abortOnSignals() });
+  const context = connectStack(stack, { signal: abortOnSignals() });
   console.log(await takeSnapshot(context, "by-hand"));
 }

@@ -14,7 +14,7 @@ export async function reboot(named: string[], options: { stack?: string }): Prom
 
   const commandFor = (hostnames: string[]) => ["phoebe reboot", ...hostnames].join(" ");
   await withProgress(
-    await connectStack(stack, { signal: abortOnSignals() }),
+    connectStack(stack, { signal: abortOnSignals() }),
     {
       command: commandFor(named),
       resume: commandFor,

@@ -41,7 +41,7 @@ function chooseData({ stack, snapshot, data }: RehearseOptions, signal: AbortSig
       // Read the user's stack file, even in a shell that points Pulumi at another one.
       delete process.env.PULUMI_OPTION_CONFIG_FILE;
       const opened = { ...(await openSelectedStack(stack)), backupDir };
-      return takeSnapshot(await connectStack(opened, { signal, log: () => {} }), "rehearsal");
+      return takeSnapshot(connectStack(opened, { signal, log: () => {} }), "rehearsal");
     },
   };
 }

@@ -45,7 +45,7 @@ export async function removeNodeCommand(hostname: string, options: Options): Pro
     askConsent: promptForConsent(stack.clusterName, [consequences[how]], options),
   } as const;
   await withProgress(
-    await connectStack(stack, { signal: abortOnSignals() }),
+    connectStack(stack, { signal: abortOnSignals() }),
     { command: `phoebe remove-node ${hostname} --${how}`, hostnames: [hostname] },
     (context) => trackNode(context, hostname, (tracked) => removeNode(tracked, removal)),
   );

@@ -21,7 +21,7 @@ export async function reset(options: { stack?: string; yes?: boolean }): Promise
   const askConsent = promptForConsent(stack.clusterName, consequences, options);
 
   await withProgress(
-    await connectStack(stack, { signal: abortOnSignals() }),
+    connectStack(stack, { signal: abortOnSignals() }),
     { command: "phoebe reset", hostnames: nodes.map(({ hostname }) => hostname) },
     (context) => resetCluster(context, { nodes, askConsent, forgetCluster: recorded.forget }),
   );

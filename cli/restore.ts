@@ -33,7 +33,7 @@ export async function restore(
 
   const hostnames = nodes.filter(({ paused }) => !paused).map(({ hostname }) => hostname);
   await withProgress(
-    await connectStack(stack, { signal: abortOnSignals() }),
+    connectStack(stack, { signal: abortOnSignals() }),
     { command: `phoebe restore ${file}`, hostnames },
     (context) => restoreCluster(context, request),
   );

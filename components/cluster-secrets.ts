@@ -1,6 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
 import type { Credentials } from "../clients/credentials.ts";
-import { peoplesCredentials, talosCredentials } from "../config/certificates.ts";
+import { talosCredentials, userCredentials } from "../config/certificates.ts";
 import type { Bundle } from "../config/secrets.ts";
 import { Component } from "./component.ts";
 
@@ -23,7 +23,7 @@ export class ClusterSecrets extends Component {
   ) {
     super("ClusterSecrets", name, opts);
     this.forStack = pulumi.secret(talosCredentials(bundle));
-    this.forUsers = pulumi.secret(peoplesCredentials(bundle));
+    this.forUsers = pulumi.secret(userCredentials(bundle));
     this.registerOutputs({ clusterId: bundle.cluster.id });
   }
 }

@@ -19,7 +19,7 @@ export interface KubeconfigArgs {
    * Issues Kubernetes credentials for a preview in which the node has not issued any yet. Without
    * them, the Kubernetes provider cannot read the releases that it is about to import.
    */
-  readonly previewCredentials?: () => Promise<Credentials>;
+  readonly previewCredentials?: () => Credentials;
 }
 
 /** Kubeconfigs with an administrator's certificate, which the provider renews before it expires. */

@@ -36,6 +36,8 @@ export interface LoadedStack {
   readonly clusterName: string;
   /** The URL of the Kubernetes API, such as `https://192.168.1.10:6443`. */
   readonly endpoint: string;
+  /** The URL of the Image Factory that builds the nodes' images. */
+  readonly imageFactoryUrl: string;
   /** The entries of `phoebe:nodes`. */
   readonly nodes: readonly ClusterNode[];
   /**
@@ -59,6 +61,7 @@ export async function loadStack(): Promise<LoadedStack> {
   return {
     clusterName: stack.clusterName,
     endpoint: stack.endpoint,
+    imageFactoryUrl: stack.imageFactoryUrl,
     nodes: stack.nodes.map(({ hostname, role, address, arch }) => ({
       hostname,
       role,
@@ -104,8 +107,8 @@ async function checkProgramTools(cluster: Cluster): Promise<void> {
 async function openAndSurvey() {
   const declared = await readSelectedStack();
   let survey: Survey | undefined;
-  const onSecrets = async (bundle: Bundle) => {
-    survey = await startSurvey(declared, bundle, { log });
+  const onSecrets = (bundle: Bundle) => {
+    survey = startSurvey(declared, bundle, { log });
   };
   const stack = await openStack(projectRoot, declared, { onSecrets });
   for (const warning of stack.warnings) pulumi.log.warn(warning);
@@ -114,7 +117,7 @@ async function openAndSurvey() {
 
 async function planAndReport(stack: OpenedStack, started?: Survey): Promise<PlannedStack> {
   const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
-  const survey = started ?? (await startSurvey(stack, stack.bundle, { log }));
+  const survey = started ?? startSurvey(stack, stack.bundle, { log });
   const planned = await planStack(stack, mode, survey);
   // Otherwise a preview reports later, when Pulumi has shown what it recorded.
   if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);

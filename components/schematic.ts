@@ -40,9 +40,11 @@ export class Schematic extends Component {
       return new talos.imagefactory.Schematic(name, { schematic: text }, this.child).id;
 
     const stdin = JSON.stringify({ imageFactoryUrl, text });
-    const opts = { ...this.child, provider: undefined };
-    return new Command(name, { create: stepCommands.schematic, stdin, logging: "stderr" }, opts)
-      .stdout;
+    return new Command(
+      name,
+      { create: stepCommands.schematic, stdin, logging: "stderr" },
+      this.child,
+    ).stdout;
   }
 }
 

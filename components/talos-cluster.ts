@@ -1,22 +1,9 @@
+import { Provider as CommandProvider } from "@pulumi/command/provider.js";
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
-import { talosconfigFor } from "../clients/credentials.ts";
-import { kubernetesCredentials } from "../config/certificates.ts";
-import { readOverrides } from "../rollout/connect.ts";
-import { isControlPlane, type NodeRef, sortByHostname } from "../rollout/declared.ts";
 import type { PlannedStack } from "../rollout/plan-stack.ts";
-import { addAppFindings } from "../rollout/plan-types.ts";
-import { planWithRecord, type RecordedStep } from "../rollout/recorded.ts";
-import { snapshotsIn } from "../rollout/snapshot-store.ts";
-import { Bootstrap } from "./bootstrap.ts";
-import { ClusterApps } from "./cluster-apps.ts";
-import { ClusterSecrets } from "./cluster-secrets.ts";
-import { Kubeconfig } from "./kubeconfig.ts";
+import { ClusterGraph } from "./cluster-graph.ts";
 import type { LoadedStack } from "./load-stack.ts";
-import { reportPlan } from "./report.ts";
-import { Schematic } from "./schematic.ts";
-import { StepGraph } from "./step-graph.ts";
-import { TalosNode } from "./talos-node.ts";
 
 /** The arguments of a {@link TalosCluster}. */
 export interface TalosClusterArgs {
@@ -47,7 +34,12 @@ export class TalosCluster extends pulumi.ComponentResource {
   readonly #graph: Promise<ClusterGraph>;
 
   constructor(name: string, { stack }: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
-    super("phoebe:index:TalosCluster", name, {}, opts);
+    // They are registered first, so that their plugins start while the cluster is observed.
+    const providers = [
+      new talos.Provider("phoebe", { imageFactoryUrl: stack.imageFactoryUrl }),
+      new CommandProvider("phoebe"),
+    ];
+    super("phoebe:index:TalosCluster", name, {}, pulumi.mergeOptions(opts, { providers }));
     this.#graph = this.#plan(stack, opts).then((planned) => new ClusterGraph(name, planned, this));
     this.kubeconfig = pulumi.secret(this.#graph.then(({ kubeconfig }) => kubeconfig));
     this.talosconfig = pulumi.secret(this.#graph.then(({ talosconfig }) => talosconfig));
@@ -67,133 +59,5 @@ export class TalosCluster extends pulumi.ComponentResource {
     // A resource gets its URN after its dependencies have been created.
     if (awaitsMachines) await new Promise((resolve) => this.urn.apply(resolve));
     return stack.plan(awaitsMachines);
-  }
-}
-
-/** The children of a `TalosCluster`, which are created once the plan is known. */
-class ClusterGraph {
-  readonly kubeconfig: pulumi.Output<string>;
-  readonly talosconfig: pulumi.Output<string>;
-  readonly etcdSnapshot: pulumi.Output<string>;
-
-  readonly #parent: TalosCluster;
-  readonly #args: PlannedStack;
-  readonly #provider: talos.Provider;
-  readonly #secrets: ClusterSecrets;
-
-  constructor(name: string, args: PlannedStack, parent: TalosCluster) {
-    const { imageFactoryUrl, bundle, backupDir, clusterName } = args.stack;
-    this.#parent = parent;
-    this.#args = args;
-    this.#provider = new talos.Provider("talos", { imageFactoryUrl }, { parent: this.#parent });
-    this.#secrets = new ClusterSecrets("secrets", { bundle }, { parent: this.#parent });
-
-    const steps = new StepGraph(name, {
-      ...args,
-      credentials: this.#secrets.forStack,
-      prerequisites: this.#createSchematics().map(({ verified }) => verified),
-    });
-    this.kubeconfig = this.#createCluster(steps).forUsers;
-    this.talosconfig = this.#createTalosconfig();
-    this.etcdSnapshot = steps.finished.apply(
-      () => snapshotsIn(backupDir, clusterName).newest()?.path ?? "",
-    );
-    if (pulumi.runtime.isDryRun()) steps.onRecorded((recorded) => this.#reportPreview(recorded));
-  }
-
-  #createSchematics(): Schematic[] {
-    const { imageFactoryUrl } = this.#args.stack;
-    const distinct = new Map(
-      this.#args.stack.nodes.map(({ schematic }) => [schematic.id, schematic]),
-    );
-    const opts = { parent: this.#parent, provider: this.#provider };
-    return [...distinct].map(
-      ([id, schematic]) => new Schematic(id.slice(0, 12), { schematic, imageFactoryUrl }, opts),
-    );
-  }
-
-  #createCluster(steps: StepGraph): Kubeconfig {
-    const { stack, apps } = this.#args;
-    const opts = { parent: this.#parent };
-    steps.create("repair", opts);
-    steps.create("kubernetes", opts);
-    const nodes = new Map(
-      stack.nodes.map((node) => [
-        node.hostname,
-        new TalosNode(node.hostname, { node, steps }, opts),
-      ]),
-    );
-    const nodeSteps = [...nodes.values()].map(({ configured }) => configured);
-    if (!pulumi.runtime.isDryRun()) void this.#showProgress(nodes);
-    const bootstrap = new Bootstrap("bootstrap", { steps }, opts).step;
-
-    const kubeconfig = this.#createKubeconfig(bootstrap);
-    const { cni } = new ClusterApps(
-      "apps",
-      {
-        stack,
-        clusterId: stack.bundle.cluster.id,
-        kubeconfig: kubeconfig.forStack,
-        observed: apps,
-        nodeSteps,
-      },
-      { ...opts, dependsOn: bootstrap },
-    );
-
-    steps.create("ready", { ...opts, dependsOn: cni ? [cni] : [] });
-    // Only the first snapshot: later ones are taken before versions change.
-    steps.create("backup", { ...opts, ignoreChanges: ["stdin"] });
-    return kubeconfig;
-  }
-
-  /** Loaded on demand, because a preview does not need it. */
-  async #showProgress(nodes: ReadonlyMap<string, TalosNode>): Promise<void> {
-    const { followRun } = await import("./progress.ts");
-    followRun(this.#args.declared, this.#args, { cluster: this.#parent, nodes });
-  }
-
-  #createKubeconfig(bootstrap: pulumi.Resource): Kubeconfig {
-    const { stack, declared, observed } = this.#args;
-    // The same order as in the bootstrap and in the observation, so that the choice is stable.
-    const controlPlane = sortByHostname(stack.nodes.filter(isControlPlane));
-    const { address: node } = (controlPlane.find(({ paused }) => !paused) ??
-      controlPlane[0]) as NodeRef;
-    const apiServer = observed.api.state === "ready" ? observed.api.address : node;
-    const isLivePreview = pulumi.runtime.isDryRun() && observed.api.state === "ready";
-    return new Kubeconfig(
-      "kubeconfig",
-      {
-        clusterName: declared.cluster.name,
-        endpoint: stack.endpoint,
-        credentials: this.#secrets.forStack,
-        node,
-        apiServer,
-        previewCredentials: isLivePreview ? () => kubernetesCredentials(stack.bundle) : undefined,
-      },
-      { parent: this.#parent, provider: this.#provider, dependsOn: bootstrap },
-    );
-  }
-
-  #createTalosconfig(): pulumi.Output<string> {
-    const { clusterName, nodes } = this.#args.stack;
-    const addressesOf = (some: readonly NodeRef[]) => some.map(({ address }) => address);
-    return this.#secrets.forUsers.apply((credentials) =>
-      talosconfigFor(
-        clusterName,
-        addressesOf(nodes.filter(isControlPlane)),
-        addressesOf(nodes),
-        credentials,
-      ),
-    );
-  }
-
-  #reportPreview(recorded: readonly RecordedStep[]): void {
-    const { declared, apps } = this.#args;
-    reportPlan(
-      addAppFindings(
-        planWithRecord(declared, this.#args, recorded, readOverrides(process.env)),
-        apps,
-      ),
-    );
   }
 }

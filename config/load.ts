@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { inParallel } from "../clients/process.ts";
+import pMap from "p-map";
 import { type Apps, readApps } from "./apps.ts";
 import { fetchCharts } from "./charts.ts";
 import { clusterWarnings } from "./cluster-checks.ts";
@@ -145,7 +145,7 @@ export interface OpenOptions {
   /** Whether to fetch the charts and check the extensions. The default is true. */
   readonly charts?: boolean;
   /** Called as soon as the secrets are known, so that the cluster can be observed meanwhile. */
-  readonly onSecrets?: (bundle: Bundle) => Promise<void>;
+  readonly onSecrets?: (bundle: Bundle) => void;
 }
 
 /**
@@ -169,16 +169,20 @@ export async function openStack(
     charts ? checkExtensions(root, stack) : [],
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
   ]);
-  await onSecrets?.(bundle);
-  const filled = inParallel(stack.nodes, 2, async (node) => {
-    // Yield to the event loop, so that pending requests to the cluster do not time out.
-    await setImmediate();
-    const rendered = stack.configs.get(node.hostname) ?? "";
-    return [
-      node.hostname,
-      await fillConfig({ platform: stack.platform, ...node }, rendered, bundle, values),
-    ] as const;
-  });
+  onSecrets?.(bundle);
+  const filled = pMap(
+    stack.nodes,
+    async (node) => {
+      // Yield to the event loop, so that pending requests to the cluster do not time out.
+      await setImmediate();
+      const rendered = stack.configs.get(node.hostname) ?? "";
+      return [
+        node.hostname,
+        await fillConfig({ platform: stack.platform, ...node }, rendered, bundle, values),
+      ] as const;
+    },
+    { concurrency: 2 },
+  );
   return {
     ...stack,
     bundle,

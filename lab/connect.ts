@@ -31,8 +31,8 @@ export async function connectToLab(lab: LabStack, signal?: AbortSignal): Promise
   const declared = await readStack(lab.project, file, readStackFile(lab.folder, file));
   const stack = await openStack(lab.project, declared, { charts: false });
   const context = connect(settingsOf(stack), {
-    talos: await talosCredentials(stack.bundle),
-    kubernetes: await kubernetesCredentials(stack.bundle),
+    talos: talosCredentials(stack.bundle),
+    kubernetes: kubernetesCredentials(stack.bundle),
     signal,
     log: () => {},
   });

@@ -1,6 +1,7 @@
 /** The one way through the safety checks of `gate-table.ts`. */
+
+import pMap from "p-map";
 import { RetryableError } from "../clients/errors.ts";
-import { inParallel } from "../clients/process.ts";
 import type { Context } from "./context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "./declared.ts";
 import { drainNode, removeStaleCordons } from "./drain.ts";
@@ -226,7 +227,7 @@ async function readPeerBoots({ talos }: Context, { node, peers }: GateRequest): 
   const others = peers.filter(({ hostname }) => hostname !== node.hostname);
   const read = async (peer: NodeRef) =>
     [peer, await orUnknown(talos.bootId(peer.address))] as const;
-  return new Map(await inParallel(others, 8, read));
+  return new Map(await pMap(others, read, { concurrency: 8 }));
 }
 
 /**

@@ -1,7 +1,8 @@
 /** Reads the state of a cluster. It changes nothing, waits for nothing, and is bounded in time. */
+
+import pMap from "p-map";
 import { ClientError, failedAs, RetryableError } from "../clients/errors.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
-import { inParallel } from "../clients/process.ts";
 import type { Probe, SystemState } from "../clients/talos.ts";
 import { endpointIn, roleIn } from "../config/immutable.ts";
 import { changesBetween } from "../config/machine-config.ts";
@@ -111,9 +112,8 @@ async function surveyNodes(
       ? await orUnknown(context.talos.systemStates(batch.map(({ address }) => address)))
       : [];
 
-  const states = await inParallel(
+  const states = await pMap(
     [...nodes.entries()],
-    concurrency,
     async ([index, node]): Promise<[string, ObservedNode]> => {
       const system = systems?.[batch.indexOf(node)];
       return [
@@ -121,6 +121,7 @@ async function surveyNodes(
         system ? { state: "configured", ...system } : await locate(context, node, probes[index]),
       ];
     },
+    { concurrency },
   );
   return new Map(states);
 }
@@ -211,9 +212,8 @@ export async function addDetails(
   nodes: readonly Subject[],
   surveyed: Observed,
 ): Promise<Observed> {
-  const entries = await inParallel(
+  const entries = await pMap(
     nodes,
-    concurrency,
     async (node): Promise<[string, ObservedNode]> => {
       const found = surveyed.nodes.get(node.hostname) as ObservedNode;
       const object = nodeObjectOf(surveyed, node);
@@ -228,6 +228,7 @@ export async function addDetails(
         details instanceof RetryableError ? unreachable(details.message) : { ...found, details },
       ];
     },
+    { concurrency },
   );
   const states = new Map(entries);
 

@@ -20,11 +20,8 @@ export interface PlannedStack extends PlannedRun {
 type Options = Pick<Connection, "log" | "signal">;
 
 /** A context for commands that apply steps. Talos issues its Kubernetes credentials. */
-export async function connectStack(
-  stack: OpenedStack,
-  options: Options = {},
-): Promise<RealContext> {
-  return connect(settingsOf(stack), { ...options, talos: await talosCredentials(stack.bundle) });
+export function connectStack(stack: OpenedStack, options: Options = {}): RealContext {
+  return connect(settingsOf(stack), { ...options, talos: talosCredentials(stack.bundle) });
 }
 
 /** An observation that is under way. */
@@ -34,15 +31,9 @@ export interface Survey {
 }
 
 /** Starts to read the cluster. That takes the secrets, but no machine config. */
-export async function startSurvey(
-  stack: Stack,
-  bundle: Bundle,
-  options: Options = {},
-): Promise<Survey> {
-  const [talos, kubernetes] = await Promise.all([
-    talosCredentials(bundle),
-    kubernetesCredentials(bundle),
-  ]);
+export function startSurvey(stack: Stack, bundle: Bundle, options: Options = {}): Survey {
+  const talos = talosCredentials(bundle);
+  const kubernetes = kubernetesCredentials(bundle);
   const context = connect(settingsOf(stack), { ...options, talos, kubernetes });
   const result = survey(context, stack.nodes);
   // `planStack` reports a failure, which must not count as unhandled until then.
@@ -56,7 +47,7 @@ export async function planStack(
   mode: "up" | "preview",
   started?: Survey,
 ): Promise<PlannedStack> {
-  const { context, result } = started ?? (await startSurvey(stack, stack.bundle));
+  const { context, result } = started ?? startSurvey(stack, stack.bundle);
   const declared = declare(stack);
   const { plan, observed, hasSnapshot } = await planRun(context, declared, mode, result);
   const { api } = observed;

@@ -34,7 +34,7 @@ export function steeringOf({ talosVersion, paused }: NodeImage, stackVersion: st
 
 /** Observes the cluster once. */
 export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> {
-  const survey = await startSurvey(stack, stack.bundle);
+  const survey = startSurvey(stack, stack.bundle);
   const planned = await planStack(stack, "preview", survey);
   const { context } = survey;
   const { declared, observed } = planned;

@@ -31,7 +31,7 @@ export async function watchStack(stack: OpenedStack, json: boolean): Promise<num
 
 async function watch(stack: OpenedStack, json: boolean, signal: AbortSignal): Promise<void> {
   const { nodes } = declare(stack);
-  const { context, result } = await startSurvey(stack, stack.bundle, { signal });
+  const { context, result } = startSurvey(stack, stack.bundle, { signal });
   const reports = followReports(context);
   await reports.refresh();
   let observed = await result;

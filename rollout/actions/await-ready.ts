@@ -1,6 +1,7 @@
 /** The last word on the nodes: all are Ready, and new ones are verified for the first time. */
+
+import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
-import { inParallel } from "../../clients/process.ts";
 import { annotate, configHashesOf, generationOf, isUnverified } from "../annotations.ts";
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
@@ -44,7 +45,7 @@ export async function awaitReadyNodes(
     if (isUnverified(findNode(objects, node))) await resumeVerification(context, node);
   }
   const fresh = nodes.filter((node) => configHashesOf(findNode(objects, node)).length === 0);
-  await inParallel(fresh, 8, (node) => completeFirstCheck(context, node));
+  await pMap(fresh, (node) => completeFirstCheck(context, node), { concurrency: 8 });
 
   context.log(
     canBeReady
@@ -58,13 +59,17 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
   const objects = await listNodes(api);
   const canBeReady = expectsCni || (await hasCni(api));
 
-  const problems = await inParallel(nodes, 8, async (node) => {
-    const object = findNode(objects, node);
-    const problem = object
-      ? canBeReady && whyNotReady(object)
-      : ((await attempt(assertInstalled(context, node)))?.message ?? "it has not joined yet");
-    return problem ? [`${nameOf(node)}: ${problem}`] : [];
-  });
+  const problems = await pMap(
+    nodes,
+    async (node) => {
+      const object = findNode(objects, node);
+      const problem = object
+        ? canBeReady && whyNotReady(object)
+        : ((await attempt(assertInstalled(context, node)))?.message ?? "it has not joined yet");
+      return problem ? [`${nameOf(node)}: ${problem}`] : [];
+    },
+    { concurrency: 8 },
+  );
   retryIfAny(problems.flat());
 
   const voters = (await readMembership(context)).members.filter(({ learner }) => !learner);

@@ -1,6 +1,6 @@
 /** The last-replica check for a cluster whose Kubernetes API is gone. */
 import { posix } from "node:path";
-import { inParallel } from "../../clients/process.ts";
+import pMap from "p-map";
 import type { Partition } from "../../clients/talos.ts";
 import type { ReadContext } from "../context.ts";
 import type { NodeRef } from "../declared.ts";
@@ -40,6 +40,8 @@ export async function findLocalVolumes(
     // /opt is an overlay whose writable layer is under /var.
     .filter((path) => isWithin(path, "/var") || isWithin(path, "/opt"))
     .filter((path) => !otherMounts.some((mount) => isWithin(path, mount)));
-  const contents = await inParallel(candidates, 4, (path) => talos.listDirectory(address, path));
+  const contents = await pMap(candidates, (path) => talos.listDirectory(address, path), {
+    concurrency: 4,
+  });
   return candidates.filter((_, index) => contents[index]?.length);
 }

@@ -1,6 +1,7 @@
 /** What `restore`, `reset` and `remove-node` have in common: identifying machines to be wiped. */
+
+import pMap from "p-map";
 import { RetryableError } from "../../clients/errors.ts";
-import { inParallel } from "../../clients/process.ts";
 import type { Partition } from "../../clients/talos.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
@@ -69,7 +70,7 @@ export function readAll<Node extends NodeRef, T>(
   read: (node: Node) => Promise<T>,
 ): Promise<T[]> {
   const readOnce = async () => {
-    const answers = await inParallel(nodes, 8, (node) => attempt(read(node)));
+    const answers = await pMap(nodes, (node) => attempt(read(node)), { concurrency: 8 });
     retryIfAny(
       nodes.flatMap((node, index) => {
         const answer = answers[index];

@@ -1,6 +1,6 @@
 /** The end of a restore: brings the nodes in line with an etcd that has gone back in time. */
 
-import { inParallel } from "../../clients/process.ts";
+import pMap from "p-map";
 import { changesBetween } from "../../config/machine-config.ts";
 import { recordConfig } from "../actions/await-ready.ts";
 import { rebootNode, selectNodes } from "../actions/reboot.ts";
@@ -16,11 +16,15 @@ type BootIds = Readonly<Record<string, string>>;
 
 /** By hostname, for the control plane and for the running workers that are not paused. */
 export async function readBootIds(context: Context, nodes: readonly NodeSpec[]): Promise<BootIds> {
-  const entries = await inParallel(nodes, 8, async (node) => {
-    const isRunning =
-      isControlPlane(node) || (await context.talos.probe(node.address)) === "trusted";
-    return isRunning && !node.paused ? [[node.hostname, await readBootId(context, node)]] : [];
-  });
+  const entries = await pMap(
+    nodes,
+    async (node) => {
+      const isRunning =
+        isControlPlane(node) || (await context.talos.probe(node.address)) === "trusted";
+      return isRunning && !node.paused ? [[node.hostname, await readBootId(context, node)]] : [];
+    },
+    { concurrency: 8 },
+  );
   return Object.fromEntries(entries.flat());
 }
 

@@ -1,8 +1,9 @@
 /** Asks all installed storage systems. */
+
+import pMap from "p-map";
 import { RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { Pod } from "../../clients/kubernetes-types.ts";
-import { inParallel } from "../../clients/process.ts";
 import type { ReadContext } from "../context.ts";
 import { listItems, listNodes, listPodsOn } from "../kubernetes.ts";
 import { attempt } from "../wait.ts";
@@ -72,7 +73,7 @@ export async function describeStorageProblems(
   const describe = async () => {
     if ((await findStorageSystems(api)).length === 0) return [];
     const { problems } = await readStorage(context, api);
-    const blockers = await inParallel(hostnames, 4, blockersOf);
+    const blockers = await pMap(hostnames, blockersOf, { concurrency: 4 });
     return [
       ...problems.filter(({ outlook }) => outlook !== "lost").map(({ message }) => message),
       ...blockers.flat(),

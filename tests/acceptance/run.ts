@@ -568,7 +568,7 @@ async function look(
   );
 
   const boots: Record<string, string> = {};
-  const talos = new Talosctl(await talosCredentials(bundle));
+  const talos = new Talosctl(talosCredentials(bundle));
   for (const node of runs) {
     const { hostname } = node;
     for (const system of await talos.systemStates([node.address])) {
