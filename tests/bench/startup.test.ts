@@ -1,6 +1,7 @@
 /** The CLI's start-up time, relative to that of Node.js itself. */
 import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";
+import { median, report } from "./measure.ts";
 
 const rounds = 31;
 
@@ -9,8 +10,6 @@ function measureMs(args: readonly string[]): number {
   execFileSync(process.execPath, args);
   return performance.now() - start;
 }
-
-const median = (times: number[]) => times.toSorted((a, b) => a - b)[(rounds - 1) / 2] as number;
 
 test("phoebe --help takes at most 3 times a bare Node.js start", () => {
   // Alternating the two exposes both to the same load.
@@ -22,6 +21,6 @@ test("phoebe --help takes at most 3 times a bare Node.js start", () => {
   const help = median(samples.map((sample) => sample.help));
 
   const figure = `${help.toFixed(0)} ms, ${(help / bare).toFixed(2)} times a bare Node.js start`;
-  process.stdout.write(`${"phoebe --help".padEnd(60)}${figure}\n`);
+  report("phoebe --help", figure);
   expect(help / bare).toBeLessThanOrEqual(3);
 });

@@ -1,0 +1,101 @@
+/** The time that bring-up and an upgrade take, compared with plain talosctl and Helm. */
+import { writeFileSync } from "node:fs";
+import { join, relative } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { test } from "vitest";
+import { fetchChart, resolveChart } from "../../config/charts.ts";
+import { type OpenedStack, openStack, readStack, readStackFile } from "../../config/load.ts";
+import { Lab, nodes, root, toLoopback, virtualIpPatch } from "../e2e/lab.ts";
+import { measureSeconds, median, report } from "./measure.ts";
+
+const firstNode = toLoopback("10.162.0.11");
+const server = `https://${firstNode}:6443`;
+
+function startFourMachines(): Promise<Lab> {
+  const settings = {
+    endpoint: "https://10.162.0.8:6443",
+    nodes: nodes("bench", "10.162.0", 3, 1),
+    apps: "apps",
+  };
+  return Lab.start("bench", settings, { files: virtualIpPatch("10.162.0.8") });
+}
+
+async function poll(condition: () => Promise<boolean>): Promise<void> {
+  while (!(await condition())) await delay(100);
+}
+
+/** Wipes the machines and writes their configs to files. The baseline does not pay for this. */
+async function prepareScript(lab: Lab): Promise<OpenedStack> {
+  await lab.writeCredentials();
+  for (const { name } of await lab.machines()) await lab.power(name, "wipe");
+  await poll(async () => (await lab.machines()).every(({ stage }) => stage === "maintenance"));
+
+  const file = relative(root, join(lab.folder, "Pulumi.lab.yaml"));
+  const stack = await openStack(root, await readStack(root, file, readStackFile(root, file)));
+  for (const [hostname, config] of stack.secretConfigs)
+    writeFileSync(join(lab.folder, `${hostname}.yaml`), config, { mode: 0o600 });
+  return stack;
+}
+
+/** The baseline: the fewest commands that lead to Flux, with no checks and no snapshot. */
+async function runScript(lab: Lab, stack: OpenedStack): Promise<void> {
+  const retry = (program: string, ...args: string[]) =>
+    poll(async () => (await lab.spawn(program, args)).exitCode === 0);
+
+  const installs = stack.nodes.map(({ address, hostname }) => {
+    const file = join(lab.folder, `${hostname}.yaml`);
+    return lab.run("talosctl", "apply-config", "--insecure", "--nodes", address, "--file", file);
+  });
+  await Promise.all(installs);
+  await retry("talosctl", "bootstrap", "--nodes", firstNode, "--endpoints", firstNode);
+  await retry("kubectl", "get", "--raw", "/readyz", "--server", server);
+
+  for (const release of stack.releases) {
+    const chart = await fetchChart(root, resolveChart(stack, release));
+    const target = ["--namespace", release.namespace, "--kube-apiserver", server];
+    const flags = ["--values", join(release.folder, "values.yaml"), "--create-namespace", "--wait"];
+    await lab.run("helm", "install", release.name, chart, ...target, ...flags);
+    if (!release.cni) continue;
+    for (const { hostname } of stack.nodes)
+      await retry("kubectl", "wait", `node/${hostname}`, "--for=condition=Ready", "-s", server);
+  }
+}
+
+test("bring-up from bare machines to Flux", async () => {
+  const phoebe: number[] = [];
+  const script: number[] = [];
+  // Helm polls every two seconds, which makes a single sample unreliable.
+  for (let round = 0; round < 3; round++) {
+    const lab = await startFourMachines();
+    phoebe.push(await measureSeconds(() => lab.up()));
+    const stack = await prepareScript(lab);
+    script.push(await measureSeconds(() => runScript(lab, stack)));
+  }
+  report("4 bare machines to Flux, pulumi up", `${median(phoebe).toFixed(1)} s`);
+  report("4 bare machines to Flux, talosctl and Helm", `${median(script).toFixed(1)} s`);
+  report("  ratio (target: 1.40)", (median(phoebe) / median(script)).toFixed(2));
+});
+
+/** The baseline. It reboots through the firmware, as an upgrade does. */
+async function rebootOneByOne(lab: Lab): Promise<void> {
+  for (const { name, address, bootID } of await lab.machines()) {
+    await lab.talosctl(address, "reboot", "--mode=powercycle", "--wait=false");
+    await poll(async () => {
+      const machine = await lab.machine(name);
+      return machine.stage === "running" && machine.bootID !== bootID;
+    });
+  }
+}
+
+test("a Talos upgrade", async () => {
+  const lab = await startFourMachines();
+  await lab.up();
+  await lab.writeCredentials();
+  const reboots = await measureSeconds(() => rebootOneByOne(lab));
+
+  await lab.configure({ talosVersion: "v1.14.2" });
+  const upgrade = await measureSeconds(() => lab.up());
+  report("4 nodes rebooted with talosctl, one by one", `${reboots.toFixed(1)} s`);
+  report("4 nodes upgraded by pulumi up", `${upgrade.toFixed(1)} s`);
+  report("  overhead per node", `${((upgrade - reboots) / 4).toFixed(1)} s`);
+});
