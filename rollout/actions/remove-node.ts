@@ -106,7 +106,12 @@ async function resetMachine(
   });
   const partitions = machine ? systemPartitionsOf(machine) : [];
   await askConsent({ nodes: [{ ...located, partitions }], warnings: [] });
-  if (!machine) return;
+  if (!machine) {
+    // A machine in maintenance mode has no identity, so the node may be running elsewhere.
+    return waitFor(context, `${located.hostname} to stop`, () => assertSilent(context, located), {
+      hint: `The machine in maintenance mode at ${located.address} may be another one.`,
+    });
+  }
 
   // A node whose role was changed by hand runs as a worker, and still has a member in etcd.
   const node = { ...located, role: roleIn(machine.config) };
@@ -134,9 +139,13 @@ async function resetMachine(
 }
 
 /** @throws {RetryableError} While Talos, etcd or Kubernetes still see the node. */
-async function assertDeparted(context: Context, node: NodeRef): Promise<void> {
+async function assertSilent(context: Context, node: NodeRef): Promise<void> {
   const sign = await findSignOfLife(context, node);
   if (sign) throw new RetryableError(sign);
+}
+
+async function assertDeparted(context: Context, node: NodeRef): Promise<void> {
+  await assertSilent(context, node);
   context.log(
     `${node.hostname} accepted the reset and released its static address. ` +
       "Check on its console that it is in maintenance mode.",
@@ -161,21 +170,27 @@ async function assertLost(context: Context, node: NodeRef): Promise<void> {
 
 async function findSignOfLife(context: Context, node: NodeRef): Promise<string | undefined> {
   const { member, through } = await findMember(context, node.hostname);
-  for (const gateway of [node.address, through]) {
-    const answer = await attempt(context.talos.hostname(node.address, gateway));
-    const speaksTls = failedAs(answer, "untrusted") || failedAs(answer, "certificate");
-    if (
-      answer === node.hostname ||
-      (speaksTls && (await identify(context, node)).state !== "maintenance")
-    ) {
-      return `it answers at ${node.address}`;
-    }
+  const object = await findObject(context, node.hostname);
+  // `--address` may be mistyped.
+  const registered = (object && internalAddressesOf(object)[0]) ?? member?.address ?? node.address;
+  for (const address of new Set([node.address, normalizeAddress(registered)])) {
+    if (await answers(context, { ...node, address }, through)) return `it answers at ${address}`;
   }
   if (member && (await isMemberHealthy(context, member, through))) return "its etcd member answers";
-  const object = await findObject(context, node.hostname);
   return object && !whyNotReady(object)
     ? "its Node is Ready, so its kubelet reported recently"
     : undefined;
+}
+
+/** Asks the node's Talos API directly, and through the control plane node at `through`. */
+async function answers(context: Context, node: NodeRef, through: string): Promise<boolean> {
+  for (const gateway of [node.address, through]) {
+    const answer = await attempt(context.talos.hostname(node.address, gateway));
+    if (answer === node.hostname) return true;
+    const speaksTls = failedAs(answer, "untrusted") || failedAs(answer, "certificate");
+    if (speaksTls && (await identify(context, node)).state !== "maintenance") return true;
+  }
+  return false;
 }
 
 async function isMemberHealthy(

@@ -63,6 +63,24 @@ export async function readOwnMachine(
   );
 }
 
+/** Where a node's machine answers while it is in maintenance mode. */
+export async function maintenanceAddressOf(context: Context, node: NodeRef): Promise<string> {
+  const found = await locate(context, node);
+  return (found.state === "maintenance" && found.address) || node.address;
+}
+
+/**
+ * Warns if a node is taken to be empty only because of the machine at its `maintenanceAddress`.
+ * DHCP may have given that address to another machine, and only the user can tell.
+ */
+export function warnIfElsewhere(node: NodeRef, address: string): string[] {
+  if (address === node.address) return [];
+  return [
+    `${nameOf(node)} does not answer. Continue only if it is the machine in maintenance mode ` +
+      `at ${address}, and not switched off with its data.`,
+  ];
+}
+
 /** Asks all nodes until each has answered in the same round. Errors name every silent node. */
 export function readAll<Node extends NodeRef, T>(
   context: Context,

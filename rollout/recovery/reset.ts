@@ -13,12 +13,14 @@ import { assertNoUndeclaredMembers } from "./control-plane.ts";
 import {
   type AskConsent,
   assertNonePaused,
+  maintenanceAddressOf,
   type OwnMachine,
   readAll,
   readOwnMachine,
   saveEtcdData,
   sendWipe,
   systemPartitionsOf,
+  warnIfElsewhere,
 } from "./machines.ts";
 
 export interface ResetRequest {
@@ -43,13 +45,16 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
   const targets = await findTargets(context, nodes);
   const controlPlane = targets.filter(({ node }) => isControlPlane(node));
   await assertControlPlaneDeclared(context, controlPlane);
+  const warnings = await findUndeclaredNodes(context, nodes);
+  for (const node of nodes.filter(({ maintenanceAddress }) => maintenanceAddress))
+    warnings.push(...warnIfElsewhere(node, await maintenanceAddressOf(context, node)));
   await request.askConsent({
     nodes: nodes.map((node) => ({
       ...refOf(node),
       partitions:
         targets.find((target) => target.node.hostname === node.hostname)?.partitions ?? [],
     })),
-    warnings: await findUndeclaredNodes(context, nodes),
+    warnings,
   });
 
   for (const { node } of controlPlane) {

@@ -11,7 +11,6 @@ import { persistActiveConfig } from "../actions/send-config.ts";
 import { waitForReboot } from "../actions/verify.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf, sortByHostname } from "../declared.ts";
-import { locate } from "../observe.ts";
 import { RolloutError, runbook, waitFor } from "../wait.ts";
 import {
   assertNoUndeclaredMembers,
@@ -21,7 +20,15 @@ import {
   watchMembers,
 } from "./control-plane.ts";
 import { findLocalVolumes } from "./local-volumes.ts";
-import { type AskConsent, assertNonePaused, readAll, saveEtcdData, sendWipe } from "./machines.ts";
+import {
+  type AskConsent,
+  assertNonePaused,
+  maintenanceAddressOf,
+  readAll,
+  saveEtcdData,
+  sendWipe,
+  warnIfElsewhere,
+} from "./machines.ts";
 import { readBootIds, resynchronizeNodes } from "./resynchronize.ts";
 import type { VerifiedSnapshot } from "./snapshot-file.ts";
 
@@ -51,6 +58,8 @@ interface Restore extends RestoreRequest {
 
 /** A member, and what has to be erased on it. */
 interface PlannedMember extends Member {
+  /** Where its machine answered. The user consents to erasing that machine, and no other. */
+  readonly address: string;
   readonly partitions: readonly Partition[];
 }
 
@@ -97,17 +106,13 @@ function assertKeyFits({ snapshot }: Restore, node: NodeSpec, config: string, so
 
 /** Runs every check, saves the remaining data and asks the user. It changes no node. */
 async function prepare(context: Context, restore: Restore): Promise<PlannedMember[]> {
-  const members = (await watchMembers(context, restore.controlPlane)).map((member) => ({
-    ...member,
-    partitions: partitionsToWipe(restore, member),
-  }));
-  for (const { node, machine } of members) {
+  const members: PlannedMember[] = [];
+  for (const member of await watchMembers(context, restore.controlPlane)) {
+    const { node, machine } = member;
+    const address = machine ? node.address : await maintenanceAddressOf(context, node);
+    members.push({ ...member, address, partitions: partitionsToWipe(restore, member) });
     if (machine) assertKeyFits(restore, node, machine.config, "running");
-    else
-      await assertEmptyAndInstallable(context, {
-        ...node,
-        address: await addressOf(context, node),
-      });
+    else await assertEmptyAndInstallable(context, { ...node, address });
   }
   await assertAllDeclared(context, restore, members);
 
@@ -116,9 +121,9 @@ async function prepare(context: Context, restore: Restore): Promise<PlannedMembe
   }
   await assertNoVolumesLost(context, restore, members);
   await restore.askConsent({
-    nodes: members.map(({ node, machine, partitions }) => ({
+    nodes: members.map(({ node, machine, address, partitions }) => ({
       hostname: node.hostname,
-      address: node.address,
+      address,
       role: node.role,
       partitions,
       installDisk: machine ? undefined : node.installDisk,
@@ -179,13 +184,14 @@ async function assertNoVolumesLost(
   );
 }
 
-function findWarnings(restore: Restore, members: readonly Member[]): string[] {
+function findWarnings(restore: Restore, members: readonly PlannedMember[]): string[] {
   const withData = members.filter(({ etcd }) => etcd === "down").length;
   return [
     2 * withData > Math.max(members.length, restore.snapshot.members.length) &&
       "Most members still have their data. If the cause is the network or an etcd setting, " +
         "fix that instead: it loses nothing.",
     !restore.snapshot.hasChecksum && "The file has no checksum. Only its structure was verified.",
+    ...members.flatMap(({ node, address }) => warnIfElsewhere(node, address)),
     ...undeclaredMembersOf(restore).map(
       (member) => `${nameOf(member)} was an etcd member. Never start it from its old disk.`,
     ),
@@ -212,22 +218,17 @@ async function emptyControlPlane(
     await sendWipe(context, node, { ...machine, partitions }, assertStillLost);
     await waitForReboot(reportingFor(context, node), node, machine.bootId);
   }
-  const unconfigured = members.filter(({ machine }) => !machine).map(({ node }) => node);
-  for (const node of unconfigured) {
+  const unconfigured = members.filter(({ machine }) => !machine);
+  for (const { node, address } of unconfigured) {
     await installNode(reportingFor(context, node), node, node.machineConfig, {
       type: "install",
       disk: node.installDisk,
       reinstall: false,
-      maintenanceAddress: await addressOf(context, node),
+      maintenanceAddress: address,
     });
   }
-  await readAll(context, unconfigured, (node) => assertInstalled(context, node));
-}
-
-/** Where a machine in maintenance mode answers. */
-async function addressOf(context: Context, node: NodeSpec): Promise<string> {
-  const found = await locate(context, node);
-  return (found.state === "maintenance" && found.address) || node.address;
+  const installed = unconfigured.map(({ node }) => node);
+  await readAll(context, installed, (node) => assertInstalled(context, node));
 }
 
 /** Attributes progress to a node that is not finished afterwards. */

@@ -120,3 +120,18 @@ test.each(["c3", "w1"])(
     expect(sim.nodeObject(name)).toBeUndefined();
   },
 );
+
+test.each(["reset", "restore"] as const)(
+  "%s warns that the machine at a silent node's maintenanceAddress may be another one",
+  async (command) => {
+    const sim = new Simulation({ controlPlane: 1, workers: 0 });
+    const lease = makeStatic(sim, "c1");
+    await converge(sim);
+    sim.wipe("c1");
+    sim.wait(120);
+    const shown: string[] = [];
+    sim.operator.askConsent = async ({ warnings }) => void shown.push(...warnings);
+    expect((await sim[command]()).error).toBeFalsy();
+    expect(shown.join()).toContain(`machine in maintenance mode at ${lease}`);
+  },
+);

@@ -1,5 +1,6 @@
 /** `phoebe reset`, and the bring-up after it. */
 import { expect, test } from "vitest";
+import { removeNode } from "../../rollout/actions/remove-node.ts";
 import {
   converge,
   declineConsent,
@@ -105,3 +106,16 @@ test("a node that reboots while the prompt is open is still wiped", async () => 
   sim.operator.askConsent = async () => sim.powerCycle("w1");
   await succeed(sim, sim.reset());
 });
+
+test.each(["reset", "lost"] as const)(
+  "remove-node --%s keeps a running node if --address names an empty machine",
+  async (how) => {
+    const sim = await smallCluster();
+    sim.addNode("w2");
+    const { address } = sim.stack.node("w2");
+    sim.stack.remove("w1");
+    const removal = { hostname: "w1", how, address, peers: [], askConsent: async () => {} };
+    const result = await sim.command((context) => removeNode(context, removal));
+    expectStopped(result, "it answers at");
+  },
+);
