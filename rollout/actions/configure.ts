@@ -99,6 +99,7 @@ async function applyAndVerify(
   try {
     await verify(context, change, {
       config,
+      replaced: found.active,
       effects: touchedEffects(found.active, config),
       knownFailures: mayBeCrashLooping && !previousBootId ? undefined : knownFailures,
       timeoutSeconds: context.cluster.nodeTimeoutSeconds + backOffSeconds,
@@ -224,6 +225,7 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
   }
   await verify(context, change, {
     config: previous,
+    replaced: config,
     timeoutSeconds: context.cluster.nodeTimeoutSeconds + maxBackOffSeconds,
   });
 }

@@ -32,6 +32,8 @@ type Subject = NodeRef & Partial<Pick<NodeSpec, "secretValues">>;
 
 export interface Expectation extends HealthOptions {
   readonly config: string;
+  /** The config that `config` replaces. A component's error may still quote its secrets. */
+  readonly replaced?: string;
   /** The IDs of settings that have to take effect, besides those in the Node's annotation. */
   readonly effects?: readonly string[];
   /** The failures from before the change. If given, any other ends the wait at once. */
@@ -181,12 +183,13 @@ async function assertConfigEffective(
 const diagnosisIntervalSeconds = 5;
 
 /** Returns a function that adds the components' own errors to a failed health check. */
-function failureExplainer(context: Context, node: Subject, { config, knownFailures }: Expectation) {
+function failureExplainer(context: Context, node: Subject, expected: Expectation) {
+  const { config, replaced = config, knownFailures } = expected;
   let readAt = context.clock.now();
   let failures: readonly ComponentFailure[] = [];
   const quote = (some: readonly ComponentFailure[]) =>
     some.map(({ component, error }) =>
-      redactMessage(`${component} failed: ${error}`, [config], node.secretValues),
+      redactMessage(`${component} failed: ${error}`, [config, replaced], node.secretValues),
     );
   const isNew = ({ component, instance }: ComponentFailure) =>
     knownFailures?.every((known) => known.component !== component || known.instance !== instance);

@@ -176,3 +176,19 @@ test("a preview hides the value of a removed reference under a public path", asy
   sim.stack.revert(patch);
   expect(JSON.stringify(await sim.preview())).not.toContain(referencedSecret);
 });
+
+test("the old pod's error does not reveal a secret of the replaced config", async () => {
+  const sim = await Simulation.running();
+  const patch = { cluster: { apiServer: { extraArgs: { "oidc-client-secret": "hunter2-old" } } } };
+  sim.drift("c1", patch);
+  sim.wait(300);
+
+  const failures = [{ component: "kube-apiserver", instance: "old", error: "bad hunter2-old" }];
+  sim.before("applyConfig c1", () => {
+    rewriteTalos("componentFailures", () => failures);
+    rewriteTalos("staticPods", () => []);
+  });
+  const { error } = await sim.up();
+  expect(error).toContain("kube-apiserver failed: bad (redacted)");
+  expect(sim.history()).not.toContain("bad hunter2-old");
+});
