@@ -142,7 +142,12 @@ function defineSecrets(program: PhoebeCommand): void {
     .requiredOption("--vault <vault>", "the vault's name or ID")
     .requiredOption("--item <item>", "the name of the new item")
     .option("--from <file>", "existing secrets, as written by talosctl gen secrets or talhelper")
-    .option("--talos <version>", "the Talos version for new secrets (default: the newest known)")
+    .addOption(
+      new Option(
+        "--talos <version>",
+        "the Talos version for new secrets (default: the newest known)",
+      ).conflicts("from"),
+    )
     .example("phoebe secrets init stacks/home/references.yaml --vault homelab --item talos")
     .runs(async () => (await import("./secrets.ts")).initSecrets);
 }

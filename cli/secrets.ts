@@ -1,15 +1,14 @@
 /** `phoebe secrets`: checks a cluster's secrets, or stores them in 1Password. */
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { accessSync, constants, existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import type { Client, ItemCategory, ItemFieldType } from "@1password/sdk";
 import { Document } from "yaml";
 import { checkTools } from "../config/check-tools.ts";
-import { parseWith, UserError } from "../config/errors.ts";
+import { UserError } from "../config/errors.ts";
 import { callSdk, connect } from "../config/onepassword.ts";
 import { generateSecrets } from "../config/render.ts";
-import { type Bundle, bundleSchema, bundleValues } from "../config/secrets.ts";
+import { type Bundle, bundleValues, readBundleFile } from "../config/secrets.ts";
 import { newestTalos } from "../config/versions.ts";
-import { parseYaml } from "../config/yaml.ts";
 import type { StackOptions } from "./command.ts";
 import { openSelectedStack } from "./stack.ts";
 
@@ -30,23 +29,35 @@ export async function checkSecrets(options: StackOptions): Promise<void> {
 export async function initSecrets(file: string, options: InitSecretsOptions): Promise<void> {
   const { vault, item, from, talos = newestTalos } = options;
   if (existsSync(file)) throw new UserError(`${file} already exists. Choose another file.`);
-  if (/[/?]/.test(vault + item))
-    throw new UserError("References cannot contain / or ?. Use the vault's ID, or another name.");
+  if (![vault, item].every((name) => /^[\w .-]+$/.test(name)))
+    throw new UserError(
+      "Names in a reference can have only letters, digits, spaces, -, _ and periods. " +
+        "Use the vault's ID, or another name.",
+    );
   if (!from) await checkTools(["talosctl"], talos);
 
-  const bundle = from ? readBundle(from) : await generateSecrets(talos);
+  const bundle = await (from ? readBundle(from) : generateSecrets(talos));
+  // A second attempt would find the item, so a wrong path has to fail first.
+  prepareFolder(dirname(file));
   await createItem(vault, item, bundle);
 
   const itemUrl = `op://${vault}/${item}`;
-  mkdirSync(dirname(file), { recursive: true });
   writeFileSync(file, formatReferences(itemUrl, bundle), { flag: "wx" });
   console.log(`Stored the secrets in ${itemUrl}. Commit ${file}, which only refers to them.`);
 }
 
-function readBundle(file: string): Bundle {
+function prepareFolder(folder: string): void {
+  try {
+    mkdirSync(folder, { recursive: true });
+    accessSync(folder, constants.W_OK);
+  } catch (error) {
+    throw new UserError(`Cannot write to ${folder}: ${(error as Error).message}`);
+  }
+}
+
+function readBundle(file: string): Promise<Bundle> {
   if (!existsSync(file)) throw new UserError(`--from ${file}: the file does not exist.`);
-  const content = parseYaml(file, readFileSync(file, "utf8"), { secret: true });
-  return parseWith(bundleSchema, content, file, { secret: true });
+  return readBundleFile(file);
 }
 
 function formatReferences(itemUrl: string, bundle: Bundle): string {

@@ -164,6 +164,17 @@ export async function openSecrets(
   return { bundle: parseBundle(file, text, values), values };
 }
 
+/**
+ * Reads a bundle in order to store it elsewhere. Unlike {@link openSecrets}, it accepts plaintext
+ * that git does not ignore.
+ *
+ * @throws {UserError} If a reference cannot be resolved, or the bundle is invalid.
+ */
+export async function readBundleFile(path: string): Promise<Bundle> {
+  const text = withoutSopsMetadata(readFileSync(path, "utf8"));
+  return parseBundle(path, text, await resolveReferences(".", referencesIn(path, text), new Map()));
+}
+
 function parseBundle(file: string, text: string, values: Values): Bundle {
   const parse = (yaml: string) => parseYaml(file, yaml, { secret: true });
   const resolved = parse(replaceScalars(text, ({ value }) => values.get(value)));

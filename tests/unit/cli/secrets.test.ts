@@ -1,0 +1,77 @@
+/** `phoebe secrets init`, against an in-memory 1Password. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { stringify } from "yaml";
+import { initSecrets } from "../../../cli/secrets.ts";
+import { generateSecrets } from "../../../config/render.ts";
+import { bundleValues, openSecrets } from "../../../config/secrets.ts";
+import { cliProject } from "./phoebe.ts";
+
+interface Item {
+  readonly title: string;
+  readonly fields: readonly { title: string; value: string }[];
+}
+
+let items: Item[];
+
+vi.mock("@1password/sdk", () => {
+  const responsesOf = ({ title, fields }: Item) =>
+    fields.map((field) => [
+      `op://home/${title}/${field.title}`,
+      { content: { secret: field.value } },
+    ]);
+  const client = {
+    vaults: { list: async () => [{ id: "1", title: "home" }] },
+    items: { list: async () => items, create: async (item: Item) => items.push(item) },
+    secrets: {
+      resolveAll: async () => ({
+        individualResponses: Object.fromEntries(items.flatMap(responsesOf)),
+      }),
+    },
+  };
+  return { default: { createClient: async () => client } };
+});
+
+beforeEach(() => {
+  items = [];
+  vi.stubEnv("OP_SERVICE_ACCOUNT_TOKEN", "ops_test");
+});
+afterEach(() => void vi.unstubAllEnvs());
+
+const target = { vault: "home", item: "talos" };
+
+test("new secrets can be read back through the references, and are never overwritten", async () => {
+  const { root } = cliProject();
+  const file = join(root, "new/references.yaml");
+  await initSecrets(file, target);
+  const { bundle } = await openSecrets(root, file, []);
+  for (const [, value] of bundleValues(bundle))
+    expect(readFileSync(file, "utf8")).not.toContain(value);
+
+  await expect(initSecrets(file, { ...target, item: "other" })).rejects.toThrow("already exists");
+  await expect(initSecrets(`${file}.2`, target)).rejects.toThrow("already exists");
+  expect(items).toHaveLength(1);
+});
+
+test("talhelper's SOPS file is stored decrypted", async () => {
+  const bundle = await generateSecrets("v1.6");
+  const token = "ENC[AES256_GCM,data:YQ==,iv:YQ==,tag:YQ==,type:str]";
+  const { root } = cliProject(
+    { "old.yaml": stringify({ ...bundle, trustdinfo: { token }, sops: { mac: token } }) },
+    { sops: `printf %s '${JSON.stringify(bundle)}'` },
+  );
+  vi.stubEnv("PATH", join(root, "bin"));
+  await initSecrets(join(root, "new.yaml"), { ...target, from: join(root, "old.yaml") });
+  expect((await openSecrets(root, "new.yaml", [])).bundle).toEqual(bundle);
+});
+
+test.each([
+  ["Pulumi.yaml/new.yaml", "talos", "Cannot write"],
+  ["new.yaml", "Talos (home)", "only letters"],
+])("no item is created for the file %s and the name %s", async (file, item, message) => {
+  await expect(initSecrets(join(cliProject().root, file), { ...target, item })).rejects.toThrow(
+    message,
+  );
+  expect(items).toEqual([]);
+});
