@@ -22,8 +22,9 @@ const clusterType = "phoebe:index:TalosCluster";
  *
  * @throws {UserError} If the state cannot be read, or has several clusters.
  */
-export async function findClusterInState(stack: string | undefined) {
-  const exported = JSON.parse(await runPulumi(stack, ["stack", "export"]));
+export async function findClusterInState(stack: string) {
+  // `forget` needs the stack's passphrase or key, which a plain export would not ask for.
+  const exported = JSON.parse(await runPulumi(stack, ["stack", "export", "--show-secrets"]));
   const resources: StateResource[] = exported.deployment?.resources ?? [];
   const [cluster, ...others] = resources.filter(({ type }) => type === clusterType);
   if (others.length > 0)
@@ -51,8 +52,8 @@ export function findDependents(resources: readonly StateResource[], clusterUrn: 
     .map(({ urn, type }) => `${urn.split("::").at(-1)} (${type})`);
 }
 
-async function runPulumi(stack: string | undefined, args: readonly string[]): Promise<string> {
-  const flags = ["--non-interactive", ...(stack ? ["--stack", stack] : [])];
+async function runPulumi(stack: string, args: readonly string[]): Promise<string> {
+  const flags = ["--non-interactive", "--stack", stack];
   const result = await execa("pulumi", [...args, ...flags], { cwd: projectRoot, reject: false });
   if (!result.failed) return result.stdout;
   throw new UserError(`pulumi ${args[0]} ${args[1]} failed: ${result.stderr || result.code}`);

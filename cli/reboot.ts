@@ -18,6 +18,8 @@ export async function reboot(named: string[], options: { stack?: string }): Prom
     {
       command: commandFor(named),
       resume: commandFor,
+      stack: options.stack,
+      cacheDir: stack.cacheDir,
       hostnames: selected.map(({ hostname }) => hostname),
     },
     (context) => rebootNodes(context, nodes, selected),

@@ -44,9 +44,15 @@ export async function removeNodeCommand(hostname: string, options: Options): Pro
     peers: stack.nodes.filter(({ paused }) => !paused),
     askConsent: promptForConsent(stack.clusterName, [consequences[how]], options),
   } as const;
+  const addressOption = options.address ? ` --address ${options.address}` : "";
   await withProgress(
     connectStack(stack, { signal: abortOnSignals() }),
-    { command: `phoebe remove-node ${hostname} --${how}`, hostnames: [hostname] },
+    {
+      command: `phoebe remove-node ${hostname} --${how}${addressOption}`,
+      stack: options.stack,
+      cacheDir: stack.cacheDir,
+      hostnames: [hostname],
+    },
     (context) => trackNode(context, hostname, (tracked) => removeNode(tracked, removal)),
   );
 }

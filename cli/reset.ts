@@ -6,12 +6,14 @@ import { withProgress } from "../rollout/progress/run.ts";
 import { resetCluster } from "../rollout/recovery/reset.ts";
 import { findClusterInState } from "./cluster-state.ts";
 import { promptForConsent } from "./consent.ts";
-import { openSelectedStack } from "./stack.ts";
+import { openSelectedStack, selectedStack } from "./stack.ts";
 
 /** Reads the state first, so that an unreachable backend stops it before anything is erased. */
 export async function reset(options: { stack?: string; yes?: boolean }): Promise<undefined> {
-  const stack = await openSelectedStack(options.stack, ["pulumi"]);
-  const recorded = await findClusterInState(options.stack);
+  // Another stack may be selected by the time the nodes are wiped.
+  const stackName = options.stack ?? (await selectedStack());
+  const stack = await openSelectedStack(stackName, ["pulumi"]);
+  const recorded = await findClusterInState(stackName);
   const { nodes } = declare(stack);
   const consequences = [
     "This destroys the cluster, including all volumes and replicas on these partitions.",
@@ -22,7 +24,12 @@ export async function reset(options: { stack?: string; yes?: boolean }): Promise
 
   await withProgress(
     connectStack(stack, { signal: abortOnSignals() }),
-    { command: "phoebe reset", hostnames: nodes.map(({ hostname }) => hostname) },
+    {
+      command: "phoebe reset",
+      stack: options.stack,
+      cacheDir: stack.cacheDir,
+      hostnames: nodes.map(({ hostname }) => hostname),
+    },
     (context) => resetCluster(context, { nodes, askConsent, forgetCluster: recorded.forget }),
   );
   console.log("All nodes are in maintenance mode. To create a new cluster, run pulumi up.");

@@ -34,7 +34,12 @@ export async function restore(
   const hostnames = nodes.filter(({ paused }) => !paused).map(({ hostname }) => hostname);
   await withProgress(
     connectStack(stack, { signal: abortOnSignals() }),
-    { command: `phoebe restore ${file}`, hostnames },
+    {
+      command: `phoebe restore ${file}`,
+      stack: options.stack,
+      cacheDir: stack.cacheDir,
+      hostnames,
+    },
     (context) => restoreCluster(context, request),
   );
   console.log("The cluster is restored. To apply newer changes, run pulumi up --refresh.");

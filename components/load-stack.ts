@@ -13,6 +13,8 @@ import type { Bundle } from "../config/secrets.ts";
 import { settingsFrom } from "../config/stack-config.ts";
 import { pendingInstalls } from "../rollout/apps/observe.ts";
 import { type PlannedStack, planStack, type Survey, startSurvey } from "../rollout/plan-stack.ts";
+import { safeMessageOf } from "../rollout/progress/events.ts";
+import { logRefusedRun } from "./progress.ts";
 import { reportPlan } from "./report.ts";
 
 /** The stack's keys have this prefix, whatever the project is called. */
@@ -57,7 +59,15 @@ export interface LoadedStack {
  * @throws {pulumi.RunError} If a file is invalid or the secrets cannot be read.
  */
 export async function loadStack(): Promise<LoadedStack> {
-  const { stack, survey } = await openAndSurvey().catch(throwAsRunError);
+  const declared = await readSelectedStack().catch(throwAsRunError);
+  const refuse = (error: unknown) => {
+    logRefusedRun(
+      declared,
+      error instanceof pulumi.RunError ? error.message : safeMessageOf(error),
+    );
+    return throwAsRunError(error);
+  };
+  const { stack, survey } = await openAndSurvey(declared).catch(refuse);
   return {
     clusterName: stack.clusterName,
     endpoint: stack.endpoint,
@@ -68,8 +78,7 @@ export async function loadStack(): Promise<LoadedStack> {
       address,
       arch,
     })),
-    plan: (observeAgain) =>
-      planAndReport(stack, observeAgain ? undefined : survey).catch(throwAsRunError),
+    plan: (observeAgain) => planAndReport(stack, observeAgain ? undefined : survey).catch(refuse),
   };
 }
 
@@ -104,8 +113,7 @@ async function checkProgramTools(cluster: Cluster): Promise<void> {
 }
 
 /** Observes the cluster while the machine configs are being completed. */
-async function openAndSurvey() {
-  const declared = await readSelectedStack();
+async function openAndSurvey(declared: Stack) {
   let survey: Survey | undefined;
   const onSecrets = (bundle: Bundle) => {
     survey = startSurvey(declared, bundle, { log });

@@ -2,6 +2,7 @@
 import { writeSync } from "node:fs";
 import * as pulumi from "@pulumi/pulumi";
 import { currentProcess, systemClock } from "../clients/system.ts";
+import type { Stack } from "../config/load.ts";
 import { projectRoot } from "../config/paths.ts";
 import type { Declared } from "../rollout/declared.ts";
 import { formatPlan } from "../rollout/format.ts";
@@ -15,7 +16,12 @@ import {
 } from "../rollout/progress/journal.ts";
 import { plannedProgress } from "../rollout/progress/planned.ts";
 import { summarize } from "../rollout/progress/run.ts";
-import { hasWork, type Progress, type RunProgress } from "../rollout/progress/state.ts";
+import {
+  hasWork,
+  initialProgress,
+  type Progress,
+  type RunProgress,
+} from "../rollout/progress/state.ts";
 
 const refreshIntervalMs = 500;
 
@@ -29,12 +35,7 @@ export interface ProgressRows {
 /** Starts the run's log and follows its steps until the program exits. Call it before any runs. */
 export function followRun(declared: Declared, planned: PlannedStack, rows: ProgressRows): void {
   const { cluster } = declared;
-  const start = {
-    command: "pulumi up",
-    operator: currentProcess().name,
-    startedAt: systemClock.now(),
-    ...plannedProgress(declared, planned),
-  };
+  const start = { ...describeRun(), ...plannedProgress(declared, planned) };
   const created = createJournal(projectRoot, cluster.name, start, planned.stack.cacheDir);
   for (const line of formatPlan(planned.plan)) created.log(line);
   shareJournal(projectRoot, cluster, created);
@@ -52,6 +53,19 @@ export function followRun(declared: Declared, planned: PlannedStack, rows: Progr
     removeSharedJournal(projectRoot, cluster);
     if (hasWork(journal.read())) printNow(summary);
   });
+}
+
+/** Writes the log of a run that stops before its first step. */
+export function logRefusedRun({ clusterName, cacheDir }: Stack, reason: string): void {
+  // An interactive `pulumi up` is refused in its preview, which the program cannot tell apart.
+  const command = pulumi.runtime.isDryRun() ? "pulumi preview or up" : "pulumi up";
+  const start = { ...describeRun(), command, nodes: [], cluster: initialProgress("failed") };
+  const journal = createJournal(projectRoot, clusterName, start, cacheDir);
+  journal.log(`${reason}\nSummary: stopped before any node was changed`);
+}
+
+function describeRun() {
+  return { command: "pulumi up", operator: currentProcess().name, startedAt: systemClock.now() };
 }
 
 function createDisplay(rows: ProgressRows): (run: RunProgress) => void {

@@ -42,13 +42,16 @@ const shortConditions: Readonly<Record<string, string>> = {
   lease: "lease",
   api: "API",
   halted: "peers",
+  drain: "pods",
+  unreachable: "node",
+  unhealthy: "health",
 };
 
-/** One line whose first 16 characters suffice, because Pulumi cuts it at the terminal's edge. */
+/** Omits a wait's reason, because Pulumi leaves about 27 of 100 columns and cuts off the rest. */
 export function formatActivity({ phase, waitingFor }: Activity): string {
-  if (!waitingFor) return phase;
-  const condition = phase === "checking" && shortConditions[waitingFor.topic];
-  return `${condition ? `awaiting ${condition}` : phase}: ${waitingFor.reason}`;
+  const condition = waitingFor && shortConditions[waitingFor.topic];
+  if (!condition) return phase;
+  return phase === "checking" ? `awaiting ${condition}` : `${phase}, awaiting ${condition}`;
 }
 
 const changeNames = {

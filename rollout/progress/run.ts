@@ -14,6 +14,10 @@ export interface CommandRun {
   readonly hostnames: readonly string[];
   /** The command for the remaining nodes, if `command` would repeat finished work. */
   readonly resume?: (hostnames: string[]) => string;
+  /** The value of `--stack`. Without it, the command to resume could reach another cluster. */
+  readonly stack?: string;
+  /** The stack's `cacheDir`, which holds the log. */
+  readonly cacheDir?: string;
   /** The project's folder. The default is the current project. */
   readonly root?: string;
 }
@@ -21,17 +25,18 @@ export interface CommandRun {
 /** Runs a command that changes nodes: logs it, publishes its progress and prints its summary. */
 export async function withProgress<C extends Context, T>(
   context: C,
-  { command, hostnames, resume, root = projectRoot }: CommandRun,
+  { command, hostnames, resume, stack, cacheDir, root = projectRoot }: CommandRun,
   work: (context: C) => Promise<T>,
 ): Promise<T> {
-  const journal = createJournal(root, context.cluster.name, {
+  const start = {
     command,
     operator: context.operator.name,
     startedAt: context.clock.now(),
     isTentative: true,
     nodes: hostnames.map((hostname) => ({ hostname, ...initialProgress("pending") })),
     cluster: initialProgress("unchanged"),
-  });
+  };
+  const journal = createJournal(root, context.cluster.name, start, cacheDir);
   const run = (recording: C) =>
     work(recording).catch((error) => {
       if (!context.signal.aborted && stateOf(journal.read()) !== "failed")
@@ -44,7 +49,8 @@ export async function withProgress<C extends Context, T>(
   } finally {
     const { isTentative, nodes } = journal.read();
     const remaining = nodes.flatMap((node) => (node.outcome === "done" ? [] : node.hostname));
-    if (!isTentative) context.log(summarize(journal, context.clock.now(), resume?.(remaining)));
+    const resumeCommand = `${resume?.(remaining) ?? command}${stack ? ` --stack ${stack}` : ""}`;
+    if (!isTentative) context.log(summarize(journal, context.clock.now(), resumeCommand));
   }
 }
 

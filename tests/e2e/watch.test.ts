@@ -41,7 +41,7 @@ test("a rollout is visible while it runs, after Ctrl-C and after a failure", asy
 
   await step("Pulumi and status --watch show what a node waits for", async () => {
     await Promise.all([
-      waitForOutput(run, /TalosNode watch-c1 .*awaiting storage: Longhorn/),
+      waitForOutput(run, /TalosNode watch-c1 .*awaiting storage/),
       waitForOutput(watcher, /watch-c1 +v1.14.1 → v1.14.2 .* checking +\w+ +healthy storage/),
     ]);
     storage.isRebuildPaused = false;

@@ -10,6 +10,7 @@ import { ClientError, UserError } from "../../../clients/errors.ts";
 import type { RequestOptions } from "../../../clients/kubernetes.ts";
 import type { Context } from "../../../rollout/context.ts";
 import { trackNode } from "../../../rollout/progress/events.ts";
+import { formatActivity } from "../../../rollout/progress/format.ts";
 import { limitOutput } from "../../../rollout/progress/output-limit.ts";
 import { progressAnnotation } from "../../../rollout/progress/publish.ts";
 import { withProgress } from "../../../rollout/progress/run.ts";
@@ -77,7 +78,10 @@ test("a command that is declined publishes nothing, and does not offer to resume
   const declined = withProgress(
     createContext(),
     { command: "phoebe reset", hostnames: ["w1"], root },
-    (context) => trackNode(context, "w1", () => Promise.reject(new UserError("Cancelled."))),
+    (context) => {
+      context.report({ type: "waiting" });
+      return trackNode(context, "w1", () => Promise.reject(new UserError("Cancelled.")));
+    },
   );
   await expect(declined).rejects.toThrow("Cancelled.");
   expect([lease, printed]).toEqual([undefined, []]);
@@ -92,11 +96,11 @@ describe("the summary", () => {
     expect(printed.join()).toMatch(/w1 +done .*removed\nLog/);
   });
 
-  test("resumes with the nodes that are not done", async () => {
+  test("resumes with the nodes that are not done, on the same stack", async () => {
     const resume = (hostnames: string[]) => `phoebe reboot ${hostnames.join(" ")}`;
-    const run = { command: "phoebe reboot", hostnames: ["w1", "w2"], resume, root };
+    const run = { command: "phoebe reboot", hostnames: ["w1", "w2"], resume, stack: "test", root };
     await withProgress(createContext(), run, (context) => trackNode(context, "w1", async () => {}));
-    expect(printed.join()).toContain("run phoebe reboot w2");
+    expect(printed.join()).toContain("run phoebe reboot w2 --stack test again");
   });
 });
 
@@ -217,3 +221,12 @@ test("a step's output fits into the environment of its next run", () => {
   expect(spawnSync("/bin/sh", ["-c", ":"], { env }).status).toBe(0);
   expect(printed.at(-1)).toContain("the run's log");
 });
+
+test.each(["storage", "etcd", "lease", "api", "halted", "drain", "unreachable", "unhealthy"])(
+  "the status of a wait for %s fits into what Pulumi leaves of 100 columns",
+  (topic) => {
+    const waitingFor = { topic, condition: "it", reason: "Longhorn: 1 volume is rebuilding" };
+    for (const phase of ["checking", "draining", "verifying"] as const)
+      expect(formatActivity({ phase, since: 0, waitingFor })).toMatch(/^[\w ,]{8,27}$/);
+  },
+);

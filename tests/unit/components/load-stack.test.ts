@@ -1,0 +1,31 @@
+import { globSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import { expect, test } from "vitest";
+import { packageScript } from "../../../config/paths.ts";
+import { values } from "../../project.ts";
+import { cliProject } from "../cli/phoebe.ts";
+
+test("a run that stops before its first step leaves a log with the reason", async () => {
+  const { root } = cliProject({}, { helm: "", kubectl: "" });
+  const settings = { ...values, apps: [], secrets: { command: ["no-such-vault"] } };
+  const config = Object.entries(settings).map(([key, value]) => [
+    `phoebe:${key}`,
+    typeof value === "string" ? value : JSON.stringify(value),
+  ]);
+  const env = {
+    PATH: join(root, "bin"),
+    PULUMI_CONFIG: JSON.stringify(Object.fromEntries(config)),
+    PULUMI_NODEJS_STACK: "home",
+  };
+  const script = packageScript("components/load-stack.ts");
+  const program = `import("${script}").then(({ loadStack }) => loadStack())`;
+  const { stderr } = await execa(process.execPath, ["--eval", program], {
+    cwd: root,
+    env,
+    reject: false,
+  });
+
+  const logs = globSync(join(root, ".phoebe/logs/*.log")).map((file) => readFileSync(file, "utf8"));
+  expect(logs.join(), stderr).toMatch(/pulumi up started.*no-such-vault.*before any node/s);
+});
