@@ -20,6 +20,7 @@ import { ensureTools } from "../lab/install-tools.ts";
 import { log } from "../lab/log.ts";
 import { prepareTools } from "../lab/prepare.ts";
 import { environment, processEnvironment, shellCommands } from "../lab/pulumi.ts";
+import { readDeclaredSettings } from "../lab/settings.ts";
 import { ensureSimulator, machines } from "../lab/simulator.ts";
 import { type DerivedStack, deriveStack } from "../lab/stack.ts";
 import { resetLab, type StartedLab, startLab, stopLab } from "../lab/start.ts";
@@ -116,10 +117,11 @@ export async function build(
   if (kubernetesVersion) return ensureTools([kubernetes(kubernetesVersion)]);
   const folder = labFolder(options);
   const lab = await selectLab(folder, options);
-  const { cluster, replacedEndpoint } = deriveStack(folder, lab);
+  const declared = await readDeclaredSettings(folder, lab);
+  const { cluster, replacedEndpoint } = deriveStack(folder, lab, declared);
   reportEndpoint({ cluster, replacedEndpoint });
   await prepareTools(folder, cluster.kubernetesVersion);
-  await packCharts(lab.stack, cluster);
+  await packCharts(cluster, declared.settings);
   if (options.all) await ensureTools(kubernetesVersions().map(kubernetes));
 }
 

@@ -25,7 +25,7 @@ export async function rehearse(options: RehearseOptions): Promise<number> {
   const stack = name.replace(/^.*\//, "");
   const signal = abortOnSignals();
   const data = chooseData({ ...options, stack: name }, signal);
-  const report = await runRehearsal({ ...options, stack, data, signal });
+  const report = await runRehearsal({ ...options, stack, qualifiedName: name, data, signal });
 
   console.log(formatReport(report));
   if (signal.aborted) return Number(process.exitCode);

@@ -2,9 +2,9 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { checkTools } from "../config/check-tools.ts";
 import type { DeclaredNode, Stack } from "../config/load.ts";
+import { redact, type StackRef } from "../config/resolve-settings.ts";
 import { officialFactory } from "../config/schema.ts";
 import type { StackOptions } from "./command.ts";
-import { redact, type StackRef } from "./settings.ts";
 import { namedOrAllStacks, readStackOffline } from "./stack.ts";
 
 interface RenderOptions extends StackOptions {

@@ -6,10 +6,16 @@ import { checkTools, toolsToOpen } from "../config/check-tools.ts";
 import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
 import { declaredTalosVersions } from "../config/node-versions.ts";
 import { projectRoot } from "../config/paths.ts";
+import {
+  needsPulumi,
+  redact,
+  resolveSettings,
+  runPulumi,
+  type StackRef,
+} from "../config/resolve-settings.ts";
 import { parseCluster } from "../config/schema.ts";
 import { readStackConfig, stackFiles } from "../config/stack-config.ts";
 import { syncLabStackFile } from "../lab/shell.ts";
-import { needsPulumi, redact, resolveSettings, runPulumi, type StackRef } from "./settings.ts";
 
 const stackNamed = (name: string): StackRef => ({
   name,
@@ -53,7 +59,14 @@ async function requirePulumi(tools: readonly ToolName[]): Promise<void> {
 /** Like Pulumi, honours `PULUMI_OPTION_CONFIG_FILE`, which a lab's shell sets for its stack. */
 function locateStack(name: string): StackRef {
   const { PULUMI_OPTION_STACK: selected, PULUMI_OPTION_CONFIG_FILE: file } = process.env;
-  if (!file || (selected && selected !== name)) return stackNamed(name);
+  if (!file) return stackNamed(name);
+  // Pulumi would still use that file. The named stack's own file may describe a real cluster.
+  if (selected && stackNamed(selected).file !== stackNamed(name).file) {
+    throw new UserError(
+      `This shell uses the stack ${selected} (PULUMI_OPTION_CONFIG_FILE). ` +
+        `To use ${name}, open another shell.`,
+    );
+  }
 
   const path = resolve(projectRoot, file);
   syncLabStackFile(path);

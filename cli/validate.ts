@@ -1,9 +1,9 @@
 import { styleText } from "node:util";
 import { UserError } from "../clients/errors.ts";
 import { checkTools } from "../config/check-tools.ts";
+import { redact, type StackRef } from "../config/resolve-settings.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
-import { redact, type StackRef } from "./settings.ts";
 import { namedOrAllStacks, readStackOffline } from "./stack.ts";
 
 /** One entry of `stacks` in the output of `--json`. */

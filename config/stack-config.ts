@@ -4,7 +4,7 @@
  * @see https://www.pulumi.com/docs/iac/concepts/config/
  */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { ConfigError, didYouMean, type Problem, UserError } from "./errors.ts";
 import { isKey, typed } from "./schema.ts";
 import { isMapping, parseYaml } from "./yaml.ts";
@@ -23,8 +23,13 @@ export interface StackConfig {
   readonly hasEnvironment: boolean;
 }
 
-/** Returns the project's stack files by stack name. */
+/**
+ * Returns the project's stack files by stack name.
+ *
+ * @throws {UserError} If the project sets `stackConfigDir`.
+ */
 export function stackFiles(root: string): Map<string, string> {
+  readProject(root);
   const files = readdirSync(root).filter((file) => /^Pulumi\..+\.yaml$/.test(file));
   return new Map(files.sort().map((file) => [file.slice("Pulumi.".length, -".yaml".length), file]));
 }
@@ -48,7 +53,7 @@ export function settingsFrom(config: Readonly<Record<string, unknown>>): Setting
  */
 export function readStackConfig(root: string, file: string): StackConfig {
   if (!existsSync(join(root, file))) throw new UserError(describeMissing(root, file));
-  const project = readMapping(root, "Pulumi.yaml");
+  const project = readProject(root);
   const stack = readMapping(root, file);
   const problems = findProblems(stack, project.name);
   if (problems.length > 0) throw new ConfigError(file, problems);
@@ -71,6 +76,17 @@ export function readStackConfig(root: string, file: string): StackConfig {
 /** Returns only the settings of {@link readStackConfig}. */
 export const readStackFile = (root: string, file: string): Settings =>
   readStackConfig(root, file).settings;
+
+function readProject(root: string): Record<string, unknown> {
+  const project = readMapping(root, "Pulumi.yaml");
+  // Older projects name the folder in `config`.
+  const key = typeof project.config === "string" ? "config" : "stackConfigDir";
+  if (resolve(root, String(project[key] ?? ".")) === resolve(root)) return project;
+  throw new UserError(
+    `Pulumi.yaml: ${key}: ${project[key]} is not supported. Remove it, and move the stack ` +
+      "files next to Pulumi.yaml.",
+  );
+}
 
 function readMapping(root: string, file: string): Record<string, unknown> {
   const path = join(root, file);

@@ -14,9 +14,9 @@ import { parse, stringify } from "yaml";
 import { type Release, readApps } from "../config/apps.ts";
 import { archiveOf } from "../config/charts.ts";
 import { writeAtomically } from "../config/files.ts";
-import { readStackFile } from "../config/load.ts";
 import { packageRoot, projectRoot } from "../config/paths.ts";
 import type { Cluster } from "../config/schema.ts";
+import type { Settings } from "../config/stack-config.ts";
 
 /** The default `chartMirror` of a project's labs. */
 export const sharedMirror = ".lab/charts";
@@ -31,12 +31,14 @@ export const mirrorPath = (mirror: string, { chart, version }: Release) =>
   join(mirror, `${chart}-${version}.tgz`);
 
 /** Fills the shared mirror, if the stack uses it. Charts without a stand-in are downloaded. */
-export async function packCharts(stack: string, { apps, chartMirror }: Cluster): Promise<void> {
+export async function packCharts(
+  { apps, chartMirror }: Cluster,
+  declared: Settings,
+): Promise<void> {
   if (chartMirror !== sharedMirror) return;
-  const declaredMirror = readStackFile(projectRoot, `Pulumi.${stack}.yaml`).chartMirror;
   const mirror = join(projectRoot, sharedMirror);
   for (const release of readApps(projectRoot, apps).releases) {
-    const source = String(declaredMirror ?? release.repository);
+    const source = String(declared.chartMirror ?? release.repository);
     const archive = mirrorPath(mirror, release);
     if (!hasStandIn(release.chart))
       writeAtomically(archive, await archiveOf(projectRoot, source, release));

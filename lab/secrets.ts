@@ -5,11 +5,11 @@ import { dirname, join, resolve } from "node:path";
 import { parse, stringify } from "yaml";
 import { runProgram } from "../clients/process.ts";
 import { readApps } from "../config/apps.ts";
-import { readStackFile } from "../config/load.ts";
 import { projectRoot } from "../config/paths.ts";
 import { type Cluster, secretsSourceOf } from "../config/schema.ts";
 import { isReference, referencesIn, withoutSopsMetadata } from "../config/secret-references.ts";
 import { type Bundle, openSecrets } from "../config/secrets.ts";
+import { readStackFile, type Settings } from "../config/stack-config.ts";
 import { replaceScalars } from "../config/yaml.ts";
 
 /** The stack that needs secrets. */
@@ -21,6 +21,8 @@ export interface SecretsRequest {
   readonly cluster: Cluster;
   /** The absolute path of an etcd snapshot whose Secrets the lab has to decrypt. */
   readonly snapshot?: string;
+  /** The real cluster's settings, which name the secrets with the snapshot's keys. */
+  readonly keySettings: Settings;
 }
 
 /**
@@ -53,7 +55,7 @@ async function readEncryptionKeys(request: SecretsRequest, snapshot: string) {
   const stackFile = `Pulumi.${request.stack}.yaml`;
   const origin = dirname(dirname(snapshot));
   const isFromLab = ["lab.json", stackFile].every((name) => existsSync(join(origin, name)));
-  const settings = readStackFile(isFromLab ? origin : projectRoot, stackFile);
+  const settings = isFromLab ? readStackFile(origin, stackFile) : request.keySettings;
 
   // During a key rotation, a patch holds the second key.
   const references = readPatchFiles(request)

@@ -26,10 +26,13 @@ export function syncLabStackFile(path: string): void {
   if (status !== 0) throw new UserError("The lab could not be updated to match the stack.");
 }
 
+/** Whether `phoebe lab env` has pointed this shell at a lab. */
+export function isLabShell(): boolean {
+  const file = process.env.PULUMI_OPTION_CONFIG_FILE;
+  return Boolean(file && existsSync(syncScriptOf(dirname(file))));
+}
+
 /** The command that brings up a new stack, if this shell points at a lab. */
 export function labUpCommand(stack: string): string | undefined {
-  const file = process.env.PULUMI_OPTION_CONFIG_FILE;
-  return file && existsSync(syncScriptOf(dirname(file)))
-    ? `phoebe lab --stack ${stack}`
-    : undefined;
+  return isLabShell() ? `phoebe lab --stack ${stack}` : undefined;
 }

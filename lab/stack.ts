@@ -4,9 +4,9 @@ import { existsSync, readFileSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { join, relative } from "node:path";
 import { parse, stringify } from "yaml";
-import { ConfigError, type Problem } from "../config/errors.ts";
-import { readStackFile } from "../config/load.ts";
+import { ConfigError, type Problem, UserError } from "../config/errors.ts";
 import { projectRoot } from "../config/paths.ts";
+import { type ResolvedSettings, redact } from "../config/resolve-settings.ts";
 import { type Cluster, parseCluster } from "../config/schema.ts";
 import { sharedMirror } from "./chart-mirror.ts";
 import type { MachineSpec } from "./hardware.ts";
@@ -40,14 +40,24 @@ type Settings = Record<string, unknown>;
 /**
  * Adapts a stack to the lab in `folder`. It writes nothing.
  *
- * @param project - The folder of the stack file.
- * @throws {ConfigError} If a setting is invalid or encrypted, or points away from this computer.
+ * @param resolved - From `readDeclaredSettings`. Its secrets are redacted from messages.
+ * @throws {UserError} If a setting is invalid or encrypted, or points away from this computer.
  */
-export function deriveStack(folder: string, lab: Lab, project = projectRoot): DerivedStack {
+export function deriveStack(folder: string, lab: Lab, resolved: ResolvedSettings): DerivedStack {
+  const hide = (text: string) => redact(text, resolved.secrets);
+  try {
+    const { replacedEndpoint, ...derived } = adapt(folder, lab, resolved.settings);
+    return { ...derived, replacedEndpoint: replacedEndpoint && hide(replacedEndpoint) };
+  } catch (error) {
+    throw error instanceof UserError ? new UserError(hide(error.message)) : error;
+  }
+}
+
+function adapt(folder: string, lab: Lab, original: Settings): DerivedStack {
   const file = `Pulumi.${lab.stack}.yaml`;
   const overrides = Object.entries(lab.set).map(([key, value]) => [key, parse(value) ?? ""]);
   const settings: Settings = {
-    ...readStackFile(project, file),
+    ...original,
     ...labSettings(folder, lab),
     ...Object.fromEntries(overrides),
   };
@@ -94,7 +104,9 @@ function findUnusableSettings(settings: Settings): Problem[] {
     .filter(([, value]) => JSON.stringify(value)?.includes('{"secure":'))
     .map(([path]) => ({
       path,
-      repair: "is encrypted, and the lab cannot decrypt it. Override it with --set",
+      repair:
+        "is encrypted. Run this in a shell where pulumi config --show-secrets reads it, which a " +
+        "lab's shell cannot, or override it with --set",
     }));
   const remote = ["imageFactoryUrl", "chartMirror"]
     .filter((key) => /:\/\/(?!127\.)/.test(String(settings[key])))

@@ -4,8 +4,9 @@ import { join, resolve } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { writeAtomically } from "../config/files.ts";
 import { projectRoot } from "../config/paths.ts";
+import type { ResolvedSettings } from "../config/resolve-settings.ts";
 import type { Cluster } from "../config/schema.ts";
-import { readStackConfig } from "../config/stack-config.ts";
+import type { Settings } from "../config/stack-config.ts";
 import { packCharts } from "./chart-mirror.ts";
 import type { LabStack } from "./connect.ts";
 import { callSimulator, isRunning, startMachines } from "./control.ts";
@@ -23,6 +24,7 @@ import { prepareTools } from "./prepare.ts";
 import { initStack, writeShellWrappers } from "./pulumi.ts";
 import type { Restored } from "./restore.ts";
 import { ensureSecrets } from "./secrets.ts";
+import { readDeclaredSettings } from "./settings.ts";
 import { deriveStack } from "./stack.ts";
 
 /** A lab whose machines are running. */
@@ -40,6 +42,10 @@ export interface StartedLab extends LabStack {
 interface StartOptions extends LabOptions {
   /** The folder of the stack's files. Defaults to the user's project. */
   readonly project?: string;
+  /** The stack's settings, if the caller has already read them. */
+  readonly declared?: ResolvedSettings;
+  /** The settings that name the secrets for `snapshot`, if not this stack's. */
+  readonly keySettings?: Settings;
   /** Interrupts restoring a snapshot. */
   readonly signal?: AbortSignal;
 }
@@ -49,17 +55,17 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   const { project = projectRoot, signal } = options;
   const lab = await selectLab(folder, options);
   const { stack } = lab;
-  if (readStackConfig(project, `Pulumi.${stack}.yaml`).hasEnvironment)
-    log("Warning: the lab does not read the stack's ESC environment. Add its values with --set.");
-  const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, project);
+  const declared = options.declared ?? (await readDeclaredSettings(folder, { stack, project }));
+  const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, declared);
   assignMachines(lab, cluster, checkHardware(cluster, options));
   const snapshot = options.snapshot && resolve(options.snapshot);
   if (snapshot) await prepareForSnapshot(folder, stack, snapshot);
 
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const standIns = await prepareTools(folder, cluster.kubernetesVersion);
-  await packCharts(stack, cluster);
-  await ensureSecrets(folder, { project, stack, cluster, snapshot });
+  await packCharts(cluster, declared.settings);
+  const { keySettings = declared.settings } = options;
+  await ensureSecrets(folder, { project, stack, cluster, snapshot, keySettings });
 
   const previousStack = readLab(folder)?.stack ?? stack;
   if (previousStack !== stack) log(`Switching from the stack ${previousStack} to ${stack}`);

@@ -22,10 +22,19 @@ export function formatMachine(machine: Machine): string {
   const details = [
     `Talos ${machine.talosVersion}, MAC address ${machine.mac}`,
     ...machine.disks.map(formatDisk),
-    ...formatLeftoverData(machine),
     ...machine.extensions.map(({ name, why }) => `${name} (${why})`),
   ];
-  return [`${machine.address}  ${machine.title}`, ...details].join("\n  ");
+  const lines = [`${machine.address}  ${machine.title}`, ...details.map((line) => `  ${line}`)];
+  // A command has to stay on one line.
+  return [...lines.map(wrap), ...formatLeftoverData(machine)].join("\n");
+}
+
+/** Breaks a line between words at 100 columns, and indents the rest. */
+function wrap(line: string): string {
+  const indent = "      ";
+  const end = line.lastIndexOf(" ", 100);
+  if (line.length <= 100 || end < indent.length) return line;
+  return `${line.slice(0, end)}\n${wrap(indent + line.slice(end + 1))}`;
 }
 
 function formatLeftoverData({ address, disks }: Machine): string[] {
@@ -34,8 +43,8 @@ function formatLeftoverData({ address, disks }: Machine): string[] {
     .find((volume) => volume.partition_label === "EPHEMERAL");
   if (!ephemeral) return [];
   return [
-    "It still has data from a previous cluster. To erase that data:",
-    `  talosctl -n ${address} wipe disk ${ephemeral.id} --insecure --drop-partition`,
+    "  It still has data from a previous cluster. To erase that data:",
+    `    talosctl -n ${address} wipe disk ${ephemeral.id} --insecure --drop-partition`,
   ];
 }
 
@@ -53,5 +62,7 @@ export function formatSummary({ name, nodes, secrets }: NewStack): string {
     ...nodes.map(
       ({ hostname, machine, disk }) => `  ${hostname} (${machine.address})  ${formatDisk(disk)}`,
     ),
-  ].join("\n");
+  ]
+    .map(wrap)
+    .join("\n");
 }

@@ -1,5 +1,7 @@
 /** The report of a rehearsal. */
+
 import { relative } from "node:path";
+import { redact } from "../../config/resolve-settings.ts";
 import { formatPlan } from "../../rollout/format.ts";
 import { isKubernetesImagePath } from "../../rollout/kubernetes-versions.ts";
 import type { Plan } from "../../rollout/plan-types.ts";
@@ -25,6 +27,8 @@ export interface Observations {
   fidelity?: Fidelity;
   warnings?: readonly string[];
   plan?: Plan;
+  /** Decrypted settings, which the report must not show. */
+  secrets?: readonly string[];
 }
 
 /** The change was applied. */
@@ -51,7 +55,8 @@ export interface Report extends Observations {
 }
 
 /** Formats a report. Its last line is the result, or the cause of the failure. */
-export function formatReport({ plan, warnings = [], fidelity, outcome, seconds }: Report): string {
+export function formatReport(report: Report): string {
+  const { plan, warnings = [], fidelity, outcome, seconds, secrets = [] } = report;
   const sections = [
     plan ? formatPlan(plan) : [],
     warnings.map((warning) => `Warning: ${warning}`),
@@ -61,7 +66,7 @@ export function formatReport({ plan, warnings = [], fidelity, outcome, seconds }
       : formatFailure(outcome, seconds),
   ];
   return sections
-    .map((lines) => lines.join("\n"))
+    .map((lines) => redact(lines.join("\n"), secrets))
     .filter(Boolean)
     .join("\n\n");
 }

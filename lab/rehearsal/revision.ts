@@ -3,10 +3,11 @@ import { existsSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { UserError } from "../../clients/errors.ts";
 import { readApps } from "../../config/apps.ts";
-import { readStackFile } from "../../config/load.ts";
 import { projectRoot } from "../../config/paths.ts";
+import type { ResolvedSettings } from "../../config/resolve-settings.ts";
 import type { Cluster } from "../../config/schema.ts";
 import { selectLab } from "../folder.ts";
+import { readDeclaredSettings, type SettingsSource } from "../settings.ts";
 import { deriveStack } from "../stack.ts";
 import type { ChartRequest } from "./charts.ts";
 import { checkOut, link } from "./checkout.ts";
@@ -22,6 +23,8 @@ export interface Revision {
   readonly stack: string;
   /** YAML values that override its settings in the lab. */
   readonly set: ReadonlyMap<string, string>;
+  /** Its settings as `pulumi up` would see them. */
+  readonly declared: ResolvedSettings;
   /** Its settings in the lab. */
   readonly cluster: Cluster;
   /** The `chartMirror` that the user declared. */
@@ -29,8 +32,7 @@ export interface Revision {
 }
 
 /** Which revisions to read. */
-export interface RevisionOptions {
-  readonly stack: string;
+export interface RevisionOptions extends Omit<SettingsSource, "project"> {
   /** The commit that the cluster runs now. */
   readonly from: string;
   /** The user's overrides, which apply to both revisions. */
@@ -62,14 +64,14 @@ async function readRevision(project: string, options: RevisionOptions): Promise<
     ["chartMirror", relative(projectRoot, rehearsalMirror)],
   ]);
   const lab = await selectLab(rehearsalFolder, { stack, set });
-  const { cluster } = deriveStack(rehearsalFolder, lab, project);
+  const declared = await readDeclaredSettings(rehearsalFolder, { ...options, project });
+  const { cluster } = deriveStack(rehearsalFolder, lab, declared);
   // Disk selectors describe hardware that the lab does not have.
   const nodes = cluster.nodes.map((node) => ({ ...node, installDisk: "/dev/sda" }));
   set.set("nodes", JSON.stringify(nodes));
 
-  const mirror =
-    options.set?.get("chartMirror") ?? readStackFile(project, `Pulumi.${stack}.yaml`).chartMirror;
-  return { project, stack, set, cluster, mirror };
+  const mirror = options.set?.get("chartMirror") ?? declared.settings.chartMirror;
+  return { project, stack, set, declared, cluster, mirror };
 }
 
 /** Lists a revision's charts. Reading its apps may need the lab's tools. */

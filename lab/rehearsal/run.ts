@@ -62,12 +62,14 @@ export function runRehearsal(options: RehearsalOptions): Promise<Report> {
 async function rehearse(options: RehearsalOptions, observations: Observations): Promise<Success> {
   const { from, signal } = options;
   const { baseline, target } = await readRevisions(options);
+  observations.secrets = [...baseline.declared.secrets, ...target.declared.secrets];
   await assertAddressesFree(target);
   const charts = await prepare(baseline, target);
   signal.throwIfAborted();
 
   const snapshot = await getSnapshot(options.data);
-  const lab = await startLab(rehearsalFolder, { ...baseline, snapshot, signal });
+  const keySettings = target.declared.settings;
+  const lab = await startLab(rehearsalFolder, { ...baseline, snapshot, keySettings, signal });
   const hasSimulatedCni = await step(`Bringing up ${from}`, `Brought up ${from}`, () =>
     withCni(lab, signal, () => up(baseline, signal)),
   );

@@ -1,7 +1,10 @@
 import { renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { formatMachine } from "../../../cli/init/format.ts";
+import { openSelectedStack } from "../../../cli/stack.ts";
+import type { Machine } from "../../../config/new-stack.ts";
 import { readStackFile } from "../../../config/stack-config.ts";
 import { values } from "../../project.ts";
 import { cliProject, stackFile } from "./phoebe.ts";
@@ -132,4 +135,27 @@ test("render --diff works in a subfolder of the repository, and leaves no worktr
   const { stdout } = await run`node ${join(process.cwd(), "cli/main.ts")} render --diff HEAD`;
   expect(stdout).toMatch(/\+\+\+ after\/home\/c1.yaml.*\n- +- time.example\n\+ +- new\n/s);
   expect((await run`git worktree list`).stdout.split("\n")).toHaveLength(1);
+});
+
+test.each(["validate", "backup --stack home"])("%s refuses stackConfigDir", async (command) => {
+  const { run } = cliProject({ "Pulumi.yaml": "name: infra\nstackConfigDir: config\n" });
+  expect((await run(...command.split(" "))).stderr).toContain("stackConfigDir: config is not");
+});
+
+test.each([
+  ["home", "open another shell"],
+  ["org/infra/test", ".lab/none/Pulumi.test.yaml"],
+])("in a lab's shell, --stack %s does not reach a real cluster", async (name, message) => {
+  vi.stubEnv("PULUMI_OPTION_STACK", "test");
+  vi.stubEnv("PULUMI_OPTION_CONFIG_FILE", ".lab/none/Pulumi.test.yaml");
+  onTestFinished(() => void vi.unstubAllEnvs());
+  await expect(openSelectedStack(name)).rejects.toThrow(message);
+});
+
+test("init wraps hardware at 100 columns, without losing a word", () => {
+  const why = "Alder Lake-P Integrated Graphics Controller ".repeat(5).trim();
+  const machine = { disks: [], extensions: [{ name: "siderolabs/i915", why }] };
+  const text = formatMachine(machine as unknown as Machine);
+  expect(text).not.toMatch(/.{101}/);
+  expect(text.replace(/\s+/g, " ")).toContain(why);
 });

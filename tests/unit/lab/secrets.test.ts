@@ -14,7 +14,13 @@ async function createLab(snapshot?: string): Promise<{ folder: string; bundle: B
   writeFileSync(join(folder, "lab.json"), "{}");
   writeFileSync(join(folder, "Pulumi.home.yaml"), stackFile({ secrets }));
   const cluster = parseCluster({ ...values, secrets });
-  await ensureSecrets(folder, { project: project(), stack: "home", cluster, snapshot });
+  await ensureSecrets(folder, {
+    project: project(),
+    stack: "home",
+    cluster,
+    snapshot,
+    keySettings: values,
+  });
   return { folder, bundle: parse(readFileSync(secrets, "utf8")) };
 }
 

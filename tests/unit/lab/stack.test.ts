@@ -8,7 +8,7 @@ import { parseCluster } from "../../../config/schema.ts";
 import { assignMachines, type MachineSpec } from "../../../lab/hardware.ts";
 import { deriveStack } from "../../../lab/stack.ts";
 import { project, values } from "../../project.ts";
-import { labFolder, stackFile } from "./fixtures.ts";
+import { labFolder } from "./fixtures.ts";
 
 function derive(settings: object, set: Record<string, string> = {}, folder = labFolder()) {
   const lab = {
@@ -19,7 +19,10 @@ function derive(settings: object, set: Record<string, string> = {}, folder = lab
     build: [],
     machines: [],
   };
-  return deriveStack(folder, lab, project({ "Pulumi.home.yaml": stackFile(settings) }));
+  return deriveStack(folder, lab, {
+    settings: { ...values, ...settings },
+    secrets: ["hidden.example"],
+  });
 }
 
 const [c1, w1] = values.nodes;
@@ -55,6 +58,12 @@ describe("the lab's stack file", () => {
       });
     },
   );
+
+  test("does not show decrypted values in messages", () => {
+    const { replacedEndpoint } = derive({ endpoint: "https://hidden.example:6443" });
+    expect(replacedEndpoint).toBe("https://[secret]:6443");
+    expect(() => derive({ nodeTimeout: "hidden.example" })).toThrow('"[secret]"');
+  });
 
   test("keeps its endpoint and Pulumi's salt when the nodes are reordered", () => {
     const folder = labFolder();

@@ -1,15 +1,10 @@
 /** Resolves the settings that only Pulumi can read: `secure:` values and ESC environments. */
 import { join } from "node:path";
 import { runProgram } from "../clients/process.ts";
-import { pathOf, UserError } from "../config/errors.ts";
-import { projectRoot } from "../config/paths.ts";
-import {
-  readStackConfig,
-  type Settings,
-  type StackConfig,
-  settingsFrom,
-} from "../config/stack-config.ts";
-import { isMapping } from "../config/yaml.ts";
+import { pathOf, UserError } from "./errors.ts";
+import { projectRoot } from "./paths.ts";
+import { readStackConfig, type Settings, type StackConfig, settingsFrom } from "./stack-config.ts";
+import { isMapping } from "./yaml.ts";
 
 export interface StackRef {
   /** As Pulumi takes it, possibly qualified: `home` or `org/project/home`. */
@@ -28,7 +23,11 @@ export interface ResolvedSettings {
 
 /** Runs Pulumi in the project and returns its standard output. */
 export function runPulumi(...args: string[]): Promise<string> {
-  return runProgram("pulumi", [...args, "--non-interactive", "--cwd", projectRoot]);
+  return runPulumiIn(projectRoot, args);
+}
+
+function runPulumiIn(root: string, args: readonly string[]): Promise<string> {
+  return runProgram("pulumi", [...args, "--non-interactive", "--cwd", root]);
 }
 
 /** Whether a stack has settings that only Pulumi can read. */
@@ -40,11 +39,14 @@ export const needsPulumi = (config: StackConfig) => listUnresolved(config).lengt
  * If Pulumi fails, as it does without a backend, the result has a `warning` and defaults in place
  * of the unresolved values. Such settings must not be used to reach a cluster.
  */
-export async function resolveSettings(stack: StackRef): Promise<ResolvedSettings> {
-  const config = readStackConfig(projectRoot, stack.file);
+export async function resolveSettings(
+  stack: StackRef,
+  root = projectRoot,
+): Promise<ResolvedSettings> {
+  const config = readStackConfig(root, stack.file);
   if (!needsPulumi(config)) return { settings: config.settings, secrets: [] };
   try {
-    return await askPulumi(stack, config);
+    return await askPulumi(root, stack, config);
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     return {
@@ -55,9 +57,13 @@ export async function resolveSettings(stack: StackRef): Promise<ResolvedSettings
   }
 }
 
-async function askPulumi({ name, file }: StackRef, config: StackConfig): Promise<ResolvedSettings> {
-  const target = ["--stack", name, "--config-file", join(projectRoot, file)];
-  const output = await runPulumi("config", "--json", "--show-secrets", ...target);
+async function askPulumi(
+  root: string,
+  { name, file }: StackRef,
+  config: StackConfig,
+): Promise<ResolvedSettings> {
+  const target = ["--stack", name, "--config-file", join(root, file)];
+  const output = await runPulumiIn(root, ["config", "--json", "--show-secrets", ...target]);
   const entries = Object.entries<{ value: string; secret: boolean }>(JSON.parse(output));
   const decode = (some: typeof entries) =>
     settingsFrom(Object.fromEntries(some.map(([key, { value }]) => [key, value])));

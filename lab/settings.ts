@@ -1,0 +1,70 @@
+/** Gives a lab the settings that only the user's Pulumi backend can read. */
+import { chmodSync, existsSync, mkdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import { addIgnorePatterns } from "../config/git.ts";
+import { projectRoot } from "../config/paths.ts";
+import { needsPulumi, type ResolvedSettings, resolveSettings } from "../config/resolve-settings.ts";
+import { readStackConfig, type Settings } from "../config/stack-config.ts";
+import { log } from "./log.ts";
+import { writeSecret } from "./secrets.ts";
+import { isLabShell } from "./shell.ts";
+
+/** Pulumi's last answer, with the settings as they were written at that time. */
+interface SavedSettings extends ResolvedSettings {
+  readonly written: Settings;
+}
+
+/** The stack whose settings to read. */
+export interface SettingsSource {
+  readonly stack: string;
+  /** The name in the user's backend, such as `org/project/home`. Defaults to `stack`. */
+  readonly qualifiedName?: string;
+  /** The folder of the stack file. Defaults to the user's project. */
+  readonly project?: string;
+}
+
+/**
+ * Reads a stack's settings with their `secure:` and ESC values. A lab's shell cannot reach the
+ * user's backend, so these are saved in `folder`, which is first closed to other users and to git.
+ * Values that cannot be read stay encrypted.
+ */
+export async function readDeclaredSettings(
+  folder: string,
+  { stack, qualifiedName = stack, project = projectRoot }: SettingsSource,
+): Promise<ResolvedSettings> {
+  const file = `Pulumi.${stack}.yaml`;
+  const config = readStackConfig(project, file);
+  const written = config.settings;
+  if (!needsPulumi(config)) return { settings: written, secrets: [] };
+
+  const savedFile = join(folder, `decrypted.${stack}.json`);
+  if (!isLabShell()) {
+    const resolved = await resolveSettings({ name: qualifiedName, file }, project);
+    if (!resolved.warning) {
+      makePrivate(folder);
+      writeSecret(savedFile, JSON.stringify({ ...resolved, written } satisfies SavedSettings));
+      return resolved;
+    }
+    log(`Warning: ${resolved.warning}`);
+  }
+
+  if (existsSync(savedFile)) return reuse(JSON.parse(readFileSync(savedFile, "utf8")), written);
+  if (config.hasEnvironment) log("Warning: the lab runs without the stack's ESC environment.");
+  return { settings: written, secrets: [] };
+}
+
+/** Uses the saved value of each setting that has not been edited since. */
+function reuse(saved: SavedSettings, written: Settings): ResolvedSettings {
+  const unchanged = Object.entries(saved.settings).filter(([key]) =>
+    isDeepStrictEqual(saved.written[key], written[key]),
+  );
+  return { settings: { ...written, ...Object.fromEntries(unchanged) }, secrets: saved.secrets };
+}
+
+/** The values also reach the lab's stack file, state and machines, which are all in this folder. */
+function makePrivate(folder: string): void {
+  mkdirSync(folder, { recursive: true });
+  chmodSync(folder, 0o700);
+  addIgnorePatterns(folder, ["*"]);
+}
