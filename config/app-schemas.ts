@@ -40,7 +40,7 @@ const installation = {
 };
 
 const installOnce =
-  "bootstrap: installed if absent, then left to Flux. crds: only missing CRDs are created";
+  "`bootstrap`: installed if absent, then left to Flux. `crds`: only missing CRDs are created";
 
 /** A `release.yaml` that names its chart. */
 export const chartReleaseSchema = z.strictObject({
@@ -65,7 +65,7 @@ export const chartReleaseSchema = z.strictObject({
     .describe("The SHA-256 of the chart archive (not of an OCI manifest). A mismatch is an error"),
   lifecycle: z
     .enum(["managed", "bootstrap", "crds"])
-    .describe(`managed: changes are rolled out. ${installOnce}`),
+    .describe(`\`managed\`: changes are rolled out. ${installOnce}`),
   ...installation,
 });
 

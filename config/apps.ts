@@ -7,6 +7,7 @@
  *   <namespace>/<release>/         release.yaml and values.yaml of a Helm release
  *   <namespace>/<release>/after/   objects that are applied once the release is ready
  */
+
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { z } from "zod";
@@ -25,6 +26,7 @@ import { listFolders, readNamespaceTree, syncedProjectWarnings } from "./flux/tr
 import { type FluxContext, substituteAll } from "./flux/variables.ts";
 import { buildManifests } from "./kustomize.ts";
 import { toObject } from "./manifests.ts";
+import { docLink } from "./paths.ts";
 import { sortReleases } from "./release-order.ts";
 import { referencesIn } from "./secret-references.ts";
 import { isMapping, parseYaml } from "./yaml.ts";
@@ -144,7 +146,7 @@ class AppsReader {
       if (releases.some((release) => keyOf(release) === keyOf(location))) return;
       const repair =
         "is missing. If this folder belongs to Flux, do not list it in phoebe:apps: " +
-        "see docs/guides/use-your-flux-repository.md";
+        `see ${docLink("guides/use-your-flux-repository.md")}`;
       throw new ConfigError(location.folder, [{ path: "release.yaml", repair }]);
     }
 

@@ -1,7 +1,9 @@
 /** Settings that Talos lets you change, but whose change breaks a running cluster. */
+
 import { isDeepStrictEqual } from "node:util";
 import { normalizeAddress } from "../clients/address.ts";
 import { documentsIn } from "./machine-config.ts";
+import { docLink } from "./paths.ts";
 import type { Role } from "./schema.ts";
 import { textsIn, valueAt as valueIn } from "./yaml.ts";
 
@@ -37,7 +39,7 @@ const certificateAuthority = (name: string, ...paths: string[]): ImmutableSettin
   paths,
   reason:
     `the ${name} CA differs from the running one. ${secretsHint}. ` +
-    "To rotate it, see docs/security.md#a-leaked-credential",
+    `To rotate it, see ${docLink("guides/rotate-credentials.md")}`,
   secret: true,
 });
 
@@ -162,7 +164,7 @@ function checkEncryptionKey(before: Documents, declared: string): string[] {
   if (!primaryKey || declared.includes(primaryKey) || !/secretbox|aescbc/.test(declared)) return [];
   return [
     "Secrets are encrypted with a key that is no longer declared, and would become unreadable. " +
-      "To rotate it, see docs/runbook.md#another-encryption-key",
+      `To rotate it, see ${docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key")}`,
   ];
 }
 

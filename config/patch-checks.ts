@@ -1,6 +1,8 @@
 /** Finds mistakes in a node's patches that talosctl would accept, or would not explain. */
+
 import { apiServerPort } from "../clients/credentials.ts";
 import { defaultForm, documentSince, settings, type Usage, valueInDocument } from "./forms.ts";
+import { docLink } from "./paths.ts";
 import type { Node } from "./schema.ts";
 import { isMapping } from "./yaml.ts";
 
@@ -41,7 +43,7 @@ const replacements: Readonly<Record<string, string>> = {
   "cluster.coreDNS.disabled": "KubeCoreDNSConfig.enabled",
 };
 
-export const formsGuide = "docs/guides/edit-the-machine-config.md#legacy-keys-and-documents";
+export const formsGuide = docLink("guides/edit-the-machine-config.md#legacy-keys-and-documents");
 
 /** Reports settings that are written in both forms, and documents that this Talos lacks. */
 export function findFormProblems(usages: readonly FileUsage[], talosVersion: string): string[] {

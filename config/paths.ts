@@ -1,7 +1,7 @@
 /** Locates the user's project, phoebe's own files and the cache. */
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { dirname, join, resolve } from "node:path";
+import { dirname, join, relative, resolve } from "node:path";
 
 /** Whether this is a checkout of phoebe's repository, as opposed to the compiled npm package. */
 export const isSourceCheckout = import.meta.filename.endsWith(".ts");
@@ -36,4 +36,16 @@ export const projectRoot = findProjectRoot(process.cwd());
 /** Returns phoebe's folder in the user's cache directory, which all projects share. */
 export function userCacheDir(): string {
   return join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "phoebe");
+}
+
+/**
+ * Returns where the user finds a page of the documentation, relative to the project. For an
+ * installed package that is usually in `node_modules/phoebe/docs`.
+ *
+ * @param page - A path below `docs/`, optionally with an anchor. Pass a string literal, so that
+ *   the documentation's tests can check it.
+ */
+export function docLink(page: string): string {
+  const docs = isSourceCheckout ? "docs" : relative(projectRoot, join(packageRoot, "../docs"));
+  return `${docs}/${page}`;
 }

@@ -1,5 +1,7 @@
 /** Finds the placeholders for secrets in YAML files, and secrets that lack one. */
+
 import { ConfigError, type Problem } from "./errors.ts";
+import { docLink } from "./paths.ts";
 import { type Scalar, scalarsIn } from "./yaml.ts";
 
 /** One occurrence of a secret reference. */
@@ -58,7 +60,10 @@ function checkReference({ value, path, isKey }: Scalar): string | undefined {
     // Files are validated without the key, which needs their identity and non-string values.
     const isIdentity = /^(apiVersion|kind|metadata\b.*)$/.test(path);
     if (!isIdentity && value.endsWith(",type:str]")) return undefined;
-    return "must not be encrypted. Encrypt only secret strings: see docs/security.md#sops";
+    return (
+      `must not be encrypted. Encrypt only secret strings: ` +
+      `see ${docLink("guides/secrets.md#use-sops")}`
+    );
   }
   if (isKey || !isReference(value)) return "an op:// reference must be the entire value";
   const isComplete = /^op:\/\/[^/?]+(\/[^/?]+){2,3}(\?.*)?$/.test(value);
@@ -79,7 +84,7 @@ const harmlessValue = /^(|\/.*|<[\w.]+>|true|false|\d{1,5}[smh]?|.*\s.*)$/s;
 export function plainSecretsIn(file: string, text: string): Problem[] {
   const repair =
     "looks like a secret, and is visible in previews, stack outputs and the state. " +
-    "Replace it with a reference: see docs/security.md";
+    `Replace it with a reference: see ${docLink("guides/secrets.md")}`;
   return scalarsIn(text)
     .filter(looksSecret)
     .map((scalar) => ({ path: locationOf(file, scalar), repair }));

@@ -1,6 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { isDeepStrictEqual } from "node:util";
 import { ConfigError } from "./errors.ts";
+import { docLink } from "./paths.ts";
 import { parseYaml } from "./yaml.ts";
 
 const allowedVariable = "PHOEBE_ALLOWED_SECRETS_COMMAND";
@@ -18,7 +19,8 @@ export function runSecretsCommand(root: string, command: readonly string[]): str
   const allowed = process.env[allowedVariable];
   if (allowed !== undefined && !isDeepStrictEqual(parseYaml(allowedVariable, allowed), command))
     throw failure(
-      `was not run, because it differs from ${allowedVariable}. See docs/guides/preview-in-pull-requests.md`,
+      `was not run, because it differs from ${allowedVariable}. ` +
+        `See ${docLink("guides/preview-in-pull-requests.md")}`,
     );
 
   const [program = "", ...args] = command;

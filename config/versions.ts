@@ -1,10 +1,12 @@
 /**
  * Version comparison, compatibility and upgrade paths.
  *
- * @see docs/decisions.md#when-a-new-minor-version-comes
+ * @see CONTRIBUTING.md#support-a-new-minor-version
  */
 // Every step loads this file, and one function loads much faster than the whole package.
+
 import coerce from "semver/functions/coerce.js";
+import { docLink } from "./paths.ts";
 
 /** A full version, such as v1.14.1 or v1.14.0-rc.1. */
 export const versionPattern = /^v(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z.-]+)?$/;
@@ -58,7 +60,7 @@ export function talosPathProblem(running: string, declared: string): string | un
   if (!isOlder(declared, running)) return checkSkippedMinors("Talos", running, declared);
   return (
     `Talos ${declared} is older than the running ${running}. ` +
-    "To downgrade, see docs/runbook.md#an-older-talos"
+    `To downgrade, see ${docLink("guides/upgrade.md#downgrade-talos")}`
   );
 }
 

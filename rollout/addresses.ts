@@ -1,8 +1,10 @@
 /** Checks that a node will be reachable at its declared address. */
+
 import { isIP } from "node:net";
 import { subnetContains } from "../clients/address.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { addressOfCidr, enablesDhcp, staticAddressesIn, staticCidrsIn } from "../config/network.ts";
+import { docLink } from "../config/paths.ts";
 import type { ReadContext } from "./context.ts";
 import type { NodeSpec } from "./declared.ts";
 import { internalAddressesOf } from "./kubernetes.ts";
@@ -10,7 +12,7 @@ import type { Subject, UnreachableNode } from "./observe.ts";
 import { orUnknown } from "./wait.ts";
 
 /** The page that explains how to change a node's address. */
-export const moveGuide = "docs/guides/static-addresses.md#move-a-running-node";
+export const moveGuide = docLink("guides/static-addresses.md#move-a-running-node");
 
 /** Explains the manual steps. A node that moves cannot be rolled back over the old connection. */
 export const describeMove = (from: string, to: string) =>
@@ -36,7 +38,7 @@ export function checkFirstAddress(
   if (current !== address) {
     const refusal =
       `it is at ${current}, and no patch assigns it ${address}. Add one, or set ` +
-      `address: ${current}. See docs/guides/static-addresses.md`;
+      `address: ${current}. See ${docLink("guides/static-addresses.md")}`;
     return { refusal };
   }
   // This is no refusal, because the declared address may be translated by NAT.

@@ -4,6 +4,7 @@ import { hostOf, subnetContains } from "../clients/address.ts";
 import { endpointIn, valueAt as settingAt } from "../config/immutable.ts";
 import { documentsIn } from "../config/machine-config.ts";
 import { staticAddressesIn, virtualIpsIn } from "../config/network.ts";
+import { docLink } from "../config/paths.ts";
 import { valueAt } from "../config/yaml.ts";
 import { moveGuide } from "./addresses.ts";
 import type { NodeSpec } from "./declared.ts";
@@ -48,7 +49,7 @@ export function findLostVolumeKeys(active: string, declared: string): string[] {
     if (!kept || kept.length > 0) return [];
     return [
       `${volume} would lose every key that opens it. Add the new key in another slot first. ` +
-        "See docs/runbook.md#rotating-a-disk-encryption-key",
+        `See ${docLink("guides/rotate-credentials.md#rotate-a-disk-encryption-key")}`,
     ];
   });
 }

@@ -2,6 +2,7 @@
 
 import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
 import { hasNewForm } from "../config/immutable.ts";
+import { docLink } from "../config/paths.ts";
 import { isOlder, kubernetesPathProblem, minorOf } from "../config/versions.ts";
 import { configHashesOf, hasOurCordon, isUnverified, pendingChangeOf } from "./annotations.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "./declared.ts";
@@ -265,7 +266,7 @@ function findTalosDowngrade(running: readonly Running[]): string[] {
   const version = first.found.talosVersion;
   return [
     `Talos ${first.node.talosVersion} is older than ${version}, which runs. Set ` +
-      `phoebe:talosVersion to ${version}, or see docs/runbook.md#an-older-talos`,
+      `phoebe:talosVersion to ${version}, or see ${docLink("guides/upgrade.md#downgrade-talos")}`,
   ];
 }
 

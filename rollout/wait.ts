@@ -1,5 +1,7 @@
 /** Bounded waits, and the error that ends a step. */
+
 import { RetryableError, UserError } from "../clients/errors.ts";
+import { docLink } from "../config/paths.ts";
 import type { Clock, ReadContext } from "./context.ts";
 
 /** Ends a step. Its message says what is wrong and what to do. */
@@ -8,18 +10,18 @@ export class RolloutError extends UserError {}
 /** A wait reached its limit. */
 export class TimeoutError extends RolloutError {}
 
-/** The runbook's section for each way in which a wait can end. */
+/** The troubleshooting section for each way in which a wait can end. */
 export const runbook = {
-  unreachable: "docs/runbook.md#a-node-is-unreachable",
-  unhealthy: "docs/runbook.md#a-node-fails-verification",
-  api: "docs/runbook.md#the-kubernetes-api-is-unavailable",
-  etcd: "docs/runbook.md#etcd-is-unhealthy",
-  lease: "docs/runbook.md#another-run-holds-the-lease",
-  halted: "docs/runbook.md#the-rollout-is-halted",
-  storage: "docs/runbook.md#storage-is-degraded",
-  drain: "docs/runbook.md#a-node-that-cannot-be-drained",
-  drift: "docs/runbook.md#drift",
-  lostCluster: "docs/guides/back-up-and-restore.md#restore-a-cluster",
+  unreachable: docLink("guides/troubleshoot.md#a-node-is-unreachable"),
+  unhealthy: docLink("guides/troubleshoot.md#a-node-fails-verification"),
+  api: docLink("guides/troubleshoot.md#the-kubernetes-api-is-unavailable"),
+  etcd: docLink("guides/troubleshoot.md#etcd-is-unhealthy"),
+  lease: docLink("guides/troubleshoot.md#another-run-holds-the-lease"),
+  halted: docLink("guides/troubleshoot.md#the-rollout-is-halted"),
+  storage: docLink("guides/troubleshoot.md#storage-is-degraded"),
+  drain: docLink("guides/troubleshoot.md#a-node-cannot-be-drained"),
+  drift: docLink("guides/drift.md"),
+  lostCluster: docLink("guides/back-up-and-restore.md#restore-a-cluster"),
 } as const;
 
 export interface WaitOptions {
@@ -42,7 +44,7 @@ const logIntervalSeconds = 15;
  * Retries `check` while it throws a `RetryableError`, and logs why.
  *
  * @param what - Completes "waiting for …".
- * @throws {TimeoutError} With the last cause and a runbook section.
+ * @throws {TimeoutError} With the last cause and a link to the documentation.
  */
 export async function waitFor<T>(
   context: WaitContext,

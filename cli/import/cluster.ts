@@ -1,4 +1,5 @@
 /** Finds every node of a running cluster, and the controllers that an import has to know of. */
+
 import { isIP } from "node:net";
 import pMap from "p-map";
 import { normalizeAddress } from "../../clients/address.ts";
@@ -10,6 +11,7 @@ import type { FoundConfig } from "../../config/import/read.ts";
 import { linksIn } from "../../config/import/stack-values.ts";
 import { documentsIn } from "../../config/machine-config.ts";
 import { shortName } from "../../config/patch-checks.ts";
+import { docLink } from "../../config/paths.ts";
 import { valueAt } from "../../config/yaml.ts";
 
 /** What a node reports about itself. */
@@ -190,7 +192,7 @@ async function findTuppr(kubernetes: KubernetesReader): Promise<Problem[]> {
 
   const repair =
     "tuppr upgrades this cluster too. Decide which of the two does it from now on: " +
-    "docs/guides/use-with-tuppr.md";
+    docLink("guides/use-with-tuppr.md");
   const lists = ["TalosUpgrade", "KubernetesUpgrade"].map(async (kind) => {
     const path = `/apis/${group.preferredVersion.groupVersion}/${kind.toLowerCase()}s`;
     const { items = [] } = (await kubernetes.find<ObjectList>(path)) ?? {};

@@ -1,6 +1,8 @@
 /** The apps folder that `phoebe init` and `phoebe import` write in a Flux repository. */
+
 import { join } from "node:path";
 import { stringify } from "yaml";
+import { docLink } from "../paths.ts";
 import { schemaComment, starterApps } from "../project.ts";
 import { cniName, discoverFlux, type FluxProposal } from "./discover.ts";
 
@@ -63,7 +65,7 @@ function formatProposal(root: string, proposal: FluxProposal | undefined): NewAp
   if (Object.values(flux).some(Boolean)) files.push(format("apps/flux.yaml", "flux", flux));
   const summary =
     `Found Flux's files, and read ${releases.size} of ${found.length} bootstrap releases. ` +
-    "Review the stack's apps/ folder: see docs/guides/use-your-flux-repository.md";
+    `Review the stack's apps/ folder: see ${docLink("guides/use-your-flux-repository.md")}`;
   return {
     files,
     notes: [summary, ...omissions],

@@ -1,3 +1,4 @@
+import { docLink } from "../../config/paths.ts";
 import {
   type Apps,
   identityOf,
@@ -200,7 +201,7 @@ function statusWarnings([newest]: readonly Revision[]): string[] {
   if (!newest || isDeployed(newest)) return [];
   return [
     `revision ${newest.number} by ${authorOf(newest)} has the status ${newest.status}. ` +
-      "See docs/runbook.md#a-failed-or-pending-release",
+      `See ${docLink("guides/troubleshoot.md#a-helm-release-is-failed-or-pending")}`,
   ];
 }
 
@@ -211,4 +212,4 @@ const fluxWarning = ({ folder, version }: Release, running: string) =>
 const secretsWarning = (paths: readonly string[]) =>
   `runs with undeclared values that look like secrets: ${paths.join(", ")}. It cannot be ` +
   "adopted, because previews would show them. " +
-  "See docs/guides/import-a-cluster.md#secrets-in-helm-values";
+  `See ${docLink("guides/import-a-cluster.md#secrets-in-helm-values")}`;

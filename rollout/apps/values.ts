@@ -1,5 +1,7 @@
 /** Compares a release's declared values with those that it runs with. */
+
 import { isDeepStrictEqual } from "node:util";
+import { docLink } from "../../config/paths.ts";
 import { secretName } from "../../config/secret-references.ts";
 import type { RevisionContent } from "./revisions.ts";
 
@@ -65,7 +67,10 @@ export function describeChange({ path, running, declared, breaking }: PodNetwork
   const advice = breaking
     ? "Running pods would lose their network. Restore the value in values.yaml."
     : "Running pods keep their addresses. Check that the new value still covers them.";
-  return `${path} changes from ${from} to ${to}. ${advice} See docs/runbook.md#the-pod-network`;
+  return (
+    `${path} changes from ${from} to ${to}. ${advice} ` +
+    `See ${docLink("guides/add-an-app.md#change-the-pod-network")}`
+  );
 }
 
 function valueAt(values: unknown, path: string): unknown {

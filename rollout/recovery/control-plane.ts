@@ -1,5 +1,7 @@
 /** Establishes that etcd is lost, and who still has its data. Silence proves neither. */
+
 import { RetryableError } from "../../clients/errors.ts";
+import { docLink } from "../../config/paths.ts";
 import { findUndeclaredControlPlane } from "../actions/bootstrap.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
@@ -69,7 +71,8 @@ async function readEtcdState(context: Context, node: NodeRef): Promise<Member["e
 const quorumError = (node: NodeRef) =>
   new QuorumError(
     `etcd on ${nameOf(node)} has quorum, and a working cluster is never restored. To repair ` +
-      "one node, see docs/guides/add-or-replace-a-node.md. To discard the cluster and its " +
+      `one node, ` +
+      `see ${docLink("guides/add-or-replace-a-node.md")}. To discard the cluster and its ` +
       "volumes for a snapshot, run phoebe reset first.",
   );
 

@@ -1,4 +1,4 @@
-/** A leaked credential: docs/security.md. */
+/** A leaked credential: docs/guides/rotate-credentials.md. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";

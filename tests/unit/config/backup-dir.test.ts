@@ -29,11 +29,11 @@ test("snapshots are ignored in a repository that is created later", () => {
   expect(isIgnored(root, "home.db")).toBe(true);
 });
 
-test("snapshots that the runbook writes by hand are ignored in any folder", () => {
+test("snapshots that the guide writes by hand are ignored in any folder", () => {
   const root = project({ ".gitignore": readFileSync(".gitignore", "utf8") });
   execFileSync("git", ["init", "--quiet"], { cwd: root });
-  const runbook = readFileSync("docs/runbook.md", "utf8");
-  const names = runbook.match(/(?<=backups\/)(rescued|restored)[^\s`)]*/g) ?? [];
+  const guide = readFileSync("docs/guides/back-up-and-restore.md", "utf8");
+  const names = guide.match(/(?<=backups\/)(rescued|restored)[^\s`)]*/g) ?? [];
   expect(names).not.toEqual([]);
   expect(names.filter((name) => !isIgnored(root, `elsewhere/${name}`))).toEqual([]);
 });

@@ -303,7 +303,7 @@ test.each<[string, string, string | undefined]>([
       ? [
           {
             path: expect.stringContaining(path),
-            repair: expect.stringContaining("docs/security.md"),
+            repair: expect.stringContaining("docs/guides/secrets.md"),
           },
         ]
       : [],

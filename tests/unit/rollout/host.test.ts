@@ -181,7 +181,7 @@ describe("a step's process", () => {
 
   test("says what it waits for, and fails with advice instead of a stack trace", async () => {
     const { code, stderr } = await start(waiting, { NODE_TIMEOUT: "1" }).finish();
-    expect(stderr).toMatch(/^waiting for .*\nTimed out .*no connection.*runbook.md#\S+\n$/);
+    expect(stderr).toMatch(/^waiting for .*\nTimed out .*no connection.*troubleshoot.md#\S+\n$/);
     expect(code).toBe(1);
   });
 

@@ -1,0 +1,24 @@
+/**
+ * Descriptions of phoebe's Kubernetes annotations and labels, by section of the reference.
+ * A test fails if the code uses a key that is not here, or no longer uses one that is.
+ */
+export const annotations: Record<string, Record<string, string>> = {
+  "Node annotations": {
+    "phoebe.dev/cordoned": "Marks a cordon as phoebe's. A manual cordon is never removed",
+    "phoebe.dev/unverified":
+      "Describes a change, as JSON, from before it starts until the node passes verification. " +
+      "Delete it only when an error message tells you to",
+    "phoebe.dev/config-hashes":
+      "Hashes of the machine configs that phoebe applied. Any other running config is drift",
+    "phoebe.dev/generation": "The node's `generation` at its last installation. Defaults to 1",
+  },
+  "Lease annotations": {
+    "phoebe.dev/holder": "On `kube-system/phoebe`: who holds the lease, and for which node",
+    "phoebe.dev/progress": "On `kube-system/phoebe-progress`: what `phoebe status --watch` shows",
+  },
+  "Labels that you set": {
+    "phoebe.dev/ignore":
+      "Excludes a Longhorn volume, a Ceph cluster or a CloudNativePG cluster from the " +
+      "[storage health check](../guides/troubleshoot.md#storage-is-degraded)",
+  },
+};

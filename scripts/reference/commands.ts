@@ -1,0 +1,42 @@
+/** Documents the `phoebe` command from its help. */
+import { type Command, Help } from "commander";
+import type { PhoebeCommand } from "../../cli/command.ts";
+import { code, sentence, table } from "./markdown.ts";
+
+const help = new Help();
+
+const fullName = (command: Command): string =>
+  command.parent ? `${fullName(command.parent)} ${command.name()}` : command.name();
+
+/** Returns Markdown blocks for a command and, recursively, its visible subcommands. */
+export function documentCommand(command: PhoebeCommand): string[] {
+  const subcommands = help.visibleCommands(command) as PhoebeCommand[];
+  const overview = subcommands.map((subcommand) => [
+    `[${code(subcommand.name())}](#${fullName(subcommand).replaceAll(" ", "-")})`,
+    sentence(help.subcommandDescription(subcommand)),
+  ]);
+
+  return [
+    `${command.parent?.parent ? "###" : "##"} ${fullName(command)}`,
+    sentence(command.description()),
+    ["```text", help.commandUsage(command), "```"].join("\n"),
+    table(["Command", "Description"], overview),
+    table(["Argument or option", "Description"], parameterRows(command)),
+    ["```sh", ...command.examples, "```"].join("\n"),
+    ...subcommands.flatMap(documentCommand),
+  ];
+}
+
+function parameterRows({ registeredArguments, options }: Command): string[][] {
+  const argumentRows = registeredArguments.map((argument) => [
+    code(argument.name()),
+    sentence(help.argumentDescription(argument)),
+  ]);
+  const optionRows = options
+    .filter(({ hidden }) => !hidden)
+    .map((option) => [
+      code(option.flags),
+      sentence(help.optionDescription(option)) + (option.mandatory ? " **Required.**" : ""),
+    ]);
+  return [...argumentRows, ...optionRows];
+}

@@ -1,0 +1,51 @@
+/** Documents the keys of a JSON Schema. */
+import { code, sentence, table } from "./markdown.ts";
+
+/** The JSON Schema keywords that the reference shows. */
+export interface JsonSchema {
+  readonly type?: string;
+  readonly description?: string;
+  readonly default?: unknown;
+  readonly enum?: readonly string[];
+  readonly anyOf?: readonly JsonSchema[];
+  readonly items?: JsonSchema;
+  readonly properties?: Readonly<Record<string, JsonSchema>>;
+  readonly required?: readonly string[];
+}
+
+/**
+ * Returns Markdown blocks: a table of the schema's keys, then a section for each nested mapping.
+ *
+ * @param path - The schema's position in the file, such as `nodes[]`. Empty at the top level.
+ * @throws If a key has no description.
+ */
+export function documentKeys(schema: JsonSchema, path = ""): string[] {
+  if (schema.anyOf) return schema.anyOf.flatMap((variant) => documentKeys(variant, path));
+  if (schema.items) return documentKeys(schema.items, `${path}[]`);
+  if (!schema.properties) return [];
+
+  const properties = Object.entries(schema.properties);
+  const pathOf = (key: string) => (path ? `${path}.${key}` : key);
+  const rows = properties.map(([key, value]) => {
+    if (!value.description) throw new Error(`${pathOf(key)} needs .describe() in its schema`);
+    const fallback = schema.required?.includes(key) ? "**required**" : formatDefault(value.default);
+    return [code(key), formatType(value), fallback, sentence(value.description)];
+  });
+  return [
+    path && `### ${code(path)}`,
+    table(["Key", "Type", "Default", "Description"], rows),
+    ...properties.flatMap(([key, value]) => documentKeys(value, pathOf(key))),
+  ];
+}
+
+function formatDefault(value: unknown): string {
+  if (value === undefined) return "";
+  return code(typeof value === "string" ? value : JSON.stringify(value));
+}
+
+function formatType(schema: JsonSchema): string {
+  if (schema.enum) return schema.enum.map(code).join(", ");
+  if (schema.anyOf) return schema.anyOf.map(formatType).join(" or ");
+  if (schema.items) return `list (${formatType(schema.items)})`;
+  return schema.type === "object" ? "mapping" : (schema.type ?? "any");
+}

@@ -1,0 +1,59 @@
+/**
+ * Descriptions of the environment variables that phoebe reads, by section of the reference.
+ * A test fails if the code reads a variable that is not here, or no longer reads one that is.
+ */
+export const variables: Record<string, Record<string, string>> = {
+  Rollouts: {
+    PHOEBE_SKIP_GATES:
+      "[Safety checks to skip](../guides/troubleshoot.md#skip-a-safety-check), separated by commas",
+    PHOEBE_OVERWRITE_DRIFT:
+      "Hostnames whose [manual changes](../guides/drift.md) may be reverted, separated by commas",
+    PHOEBE_PLAN_FILE: "A file to which `pulumi preview` and `pulumi up` write the plan as JSON",
+    NODE_TIMEOUT: "Overrides `phoebe:nodeTimeout`, in seconds",
+    STORAGE_TIMEOUT: "Seconds to wait for replicated storage to become healthy. Defaults to 3600",
+  },
+  Credentials: {
+    OP_SERVICE_ACCOUNT_TOKEN: "The token of a 1Password service account",
+    OP_ACCOUNT: "Your account name in the 1Password desktop app. Used if there is no token",
+    PHOEBE_ALLOWED_SECRETS_COMMAND:
+      "The only command that `phoebe:secrets` may name, as an argument list. If this is not " +
+      "set, `phoebe ci preview` allows none, and other commands allow any",
+    TALOSCONFIG: "The credentials for `phoebe import`. Defaults to `~/.talos/config`",
+  },
+  "Stack selection": {
+    PULUMI_STACK: "The stack to use when `--stack` is not given",
+    PULUMI_OPTION_STACK: "Takes precedence over `PULUMI_STACK`. Set by `phoebe lab env`",
+    PULUMI_OPTION_CONFIG_FILE: "The stack file of `PULUMI_OPTION_STACK`. Set by `phoebe lab env`",
+  },
+  "Network and tools": {
+    HTTPS_PROXY: "The [proxy](../guides/connect-through-a-proxy.md) for nodes and `https://` URLs",
+    HTTP_PROXY: "The proxy for `http://` URLs",
+    NO_PROXY: "Addresses, subnets and domains to connect to directly",
+    PATH: "Where phoebe looks for talosctl, Pulumi, kubectl, Helm and SOPS",
+  },
+  "The lab": {
+    LAB_TOOLS:
+      "The folder for the lab's tools. Defaults to the project's `.lab/tools` if that exists, " +
+      "and otherwise to `phoebe/tools` in the cache directory",
+    XDG_CACHE_HOME: "The cache directory. Defaults to `~/.cache`",
+    LAB_PUBLISHERS: "The URL of a mirror that serves `https://dl.k8s.io/x` as `/dl.k8s.io/x`",
+    LAB_PROGRAM:
+      "A Pulumi program to run in the lab, such as `index.ts`. **It can create real resources.** " +
+      "By default, the lab runs a program that has only the cluster",
+  },
+  "GitHub Actions": {
+    GITHUB_TOKEN: "The token with which `phoebe ci comment` posts",
+    GITHUB_REPOSITORY: "The pull request's repository, as `owner/name`",
+    GITHUB_API_URL: "The URL of GitHub's API. Defaults to `https://api.github.com`",
+    GITHUB_SERVER_URL: "The server in the comment's link to the workflow run",
+    GITHUB_RUN_ID: "The workflow run that the comment links to",
+  },
+  "Internal (do not set)": {
+    RUN: "What the plan allows a step to do. A new value makes Pulumi run the step",
+    PULUMI_COMMAND_STDOUT: "The output of a step's previous run",
+    PHOEBE_EXEC_CREDENTIAL: "Passes Kubernetes credentials to Helm",
+    PULUMI_LANGUAGE_NODEJS_RUN_PATH: "Makes Pulumi start the lab's program",
+    LAB_OWNER: "The ID of a process whose exit stops the simulated machines",
+    LAB_SYNCED: "Tells the lab's `pulumi` wrapper that the lab already matches the stack file",
+  },
+};

@@ -1,0 +1,64 @@
+/** Validates every YAML example with the code that reads such a file. */
+import { expect, test } from "vitest";
+import { parse } from "yaml";
+import { fluxFileSchema, releaseSchema } from "../../../config/app-schemas.ts";
+import { readApps } from "../../../config/apps.ts";
+import { readStack } from "../../../config/load.ts";
+import { parseCluster } from "../../../config/schema.ts";
+import { readSchematics } from "../../../config/schematic.ts";
+import { readStackFile, settingsFrom } from "../../../config/stack-config.ts";
+import { project, values } from "../../project.ts";
+import { codeBlocks } from "./pages.ts";
+
+const stackFile = "Pulumi.home.yaml";
+
+/** A valid stack, to which examples that show only a part are added. */
+const base = { ...values, talosContract: "v1.14", nodes: values.nodes.slice(0, 1) };
+
+function validateStackFile(text: string) {
+  const root = project({ [stackFile]: text });
+  return readStack(root, stackFile, readStackFile(root, stackFile));
+}
+
+const validateSettings = (config: Record<string, unknown>) =>
+  parseCluster({ ...base, ...settingsFrom(config) });
+
+const validatePatch = (text: string) =>
+  readStack(project({ "patches/controller/example.yaml": text }), stackFile, base);
+
+/** The first entry whose pattern matches an example validates it. */
+const validators: [pattern: RegExp, validate: (text: string) => unknown][] = [
+  [/^(apiVersion: v1alpha1|machine:|cluster:)$/m, validatePatch],
+  [/^runtime:/m, (text) => validateSettings(parse(text).config)],
+  [/^config:/m, validateStackFile],
+  [/^phoebe:/m, (text) => validateSettings(parse(text))],
+  [/^- hostname:/m, (text) => parseCluster({ ...base, nodes: [...base.nodes, ...parse(text)] })],
+  [/^(chart|helmRelease):/m, (text) => releaseSchema.parse(parse(text))],
+  [/^(namespaces|manifests):/m, (text) => fluxFileSchema.parse(parse(text))],
+  [/^kind:/m, (text) => readApps(project({ "apps/example/manifests/a.yaml": text }), "apps")],
+  [
+    /^customization:/m,
+    (text) => readSchematics(project({ "schematic.yaml": text }), parseCluster(base)),
+  ],
+];
+
+const examples = codeBlocks.filter(({ language }) => language === "yaml");
+
+test.each(examples.map(({ location, text }) => [location, text]))(
+  "%s is valid",
+  async (_, text) => {
+    const [, validate] = validators.find(([pattern]) => pattern.test(text)) ?? [];
+    if (!validate) expect.unreachable("Add a validator for this kind of example.");
+    await validate(text);
+  },
+);
+
+test("the README shows a complete stack file", () => {
+  const example = examples.find(({ location }) => location.startsWith("README.md"));
+  expect(example?.text).toMatch(/^config:/m);
+});
+
+test("every code block names a known language, so that none escapes its check", () => {
+  const languages = ["yaml", "sh", "text", "ts", "go", "mermaid"];
+  expect(codeBlocks.filter(({ language }) => !languages.includes(language))).toEqual([]);
+});

@@ -1,0 +1,33 @@
+/** Reads the documentation and the source files that it describes. */
+import { globSync, readFileSync } from "node:fs";
+
+/** The paths of all Markdown pages. */
+export const pages = globSync(["*.md", "lab/*.md", "docs/**/*.md"]).sort();
+
+/** The paths of the code that users run, without tests and maintainers' scripts. */
+export const sourceFiles = globSync([
+  "{cli,clients,components,config,rollout}/**/*.{ts,mjs}",
+  "lab/**/*.{ts,mjs,go}",
+]).filter((file) => !/_test\.go$|node_modules/.test(file));
+
+/** Reads a text file. */
+export const read = (file: string) => readFileSync(file, "utf8");
+
+/** Returns the first capture group of each match. */
+export const captures = (text: string, pattern: RegExp) =>
+  [...text.matchAll(pattern)].map(([, capture = ""]) => capture);
+
+const fence = /^( *)```(\w*)\n(.*?)^\1```$/gms;
+
+/** Returns a page without its code blocks. */
+export const proseOf = (page: string) => read(page).replace(fence, "");
+
+/** The code blocks of all pages, unindented. `location` is `<page>:<line>`. */
+export const codeBlocks = pages.flatMap((page) =>
+  [...read(page).matchAll(fence)].map((match) => {
+    const [, indent, language = "", body = ""] = match;
+    const line = match.input.slice(0, match.index).split("\n").length;
+    const text = body.replace(new RegExp(`^${indent}`, "gm"), "");
+    return { location: `${page}:${line}`, language, text };
+  }),
+);

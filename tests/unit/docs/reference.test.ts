@@ -1,0 +1,41 @@
+import { globSync } from "node:fs";
+import { expect, test } from "vitest";
+import { skippableGates } from "../../../rollout/gate-table.ts";
+import { annotations } from "../../../scripts/reference/annotations.ts";
+import { referencePages } from "../../../scripts/reference/pages.ts";
+import { variables } from "../../../scripts/reference/variables.ts";
+import { captures, read, sourceFiles } from "./pages.ts";
+
+const sources = sourceFiles.map(read);
+const namesIn = (sections: Record<string, object>) =>
+  new Set(Object.values(sections).flatMap(Object.keys));
+
+/** Finds the uppercase environment variables that TypeScript or Go source code reads. */
+function variablesReadBy(source: string): string[] {
+  const destructured = captures(source, /\{([^{}]*)\} =\s+(?:process\.)?env(?:ironment)?;/g);
+  return [
+    ...captures(source, /\benv(?:ironment)?\??\.([A-Z][A-Z\d_]+)\b(?! = )/g),
+    ...captures(source, /(?:\benv, |\benv\[|Getenv\(|LookupEnv\()"([A-Z][A-Z\d_]+)"/g),
+    ...captures(destructured.join(), /\b([A-Z][A-Z\d_]+)\b/g),
+    ...captures(source, /\b((?:PHOEBE|LAB)_[A-Z_]+)\b/g),
+  ];
+}
+
+test("docs/reference is up to date (npm run generate:reference)", () => {
+  const committed = new Map(globSync("docs/reference/*").map((file) => [file, read(file)]));
+  expect(committed).toEqual(referencePages());
+});
+
+test("scripts/reference/variables.ts lists exactly the variables that the code reads", () => {
+  expect(namesIn(variables)).toEqual(new Set(sources.flatMap(variablesReadBy)));
+});
+
+test("scripts/reference/annotations.ts lists exactly the keys that the code uses", () => {
+  // Go import paths have the same domain, but more segments.
+  const used = sources.flatMap((source) => captures(source, /(phoebe\.dev\/[\w-]+)(?![\w/-])/g));
+  expect(namesIn(annotations)).toEqual(new Set(used));
+});
+
+test.each(skippableGates)("the troubleshooting guide explains the %s gate", (gate) => {
+  expect(read("docs/guides/troubleshoot.md")).toContain(`\n| \`${gate}\` |`);
+});
