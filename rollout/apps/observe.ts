@@ -1,4 +1,3 @@
-import { docLink } from "../../config/paths.ts";
 import {
   type Apps,
   identityOf,
@@ -6,6 +5,7 @@ import {
   keyOf,
   type Release,
 } from "../../config/apps.ts";
+import { docLink } from "../../config/paths.ts";
 import { orUnknown } from "../wait.ts";
 import { type ApiReader, statusOf } from "./api.ts";
 import { needsCrds } from "./crds.ts";
