@@ -1,0 +1,122 @@
+/** The changes that the acceptance test makes, in order. */
+import { writeFileSync } from "node:fs";
+import { UserError } from "../../clients/errors.ts";
+import { runProgram } from "../../clients/process.ts";
+import { type Machine, readDisks } from "./machines.ts";
+import type { Options, Settings } from "./options.ts";
+import { kubectl, runLogged } from "./programs.ts";
+import type { Patch } from "./stack.ts";
+
+/** One change. Its settings and patch stay in effect for later steps. */
+export interface Step {
+  readonly name: string;
+  readonly description: string;
+  readonly skipReason?: string;
+  readonly settings?: Settings;
+  readonly patch?: Patch;
+  /** Runs after `pulumi up`. It may be retried, so it must be idempotent. */
+  readonly afterUp?: (logFile: string) => Promise<void>;
+  /** If true, every node must reboot. Otherwise none may. */
+  readonly reboots?: boolean;
+  /** The cluster's nodes afterwards. Defaults to the declared ones. */
+  readonly expectedNodes?: readonly Machine[];
+}
+
+/**
+ * Returns all steps, including skipped ones.
+ *
+ * @throws {UserError} If `--skip` names an unknown step, or the bring-up.
+ */
+export function defineSteps(
+  folder: string,
+  machines: readonly Machine[],
+  options: Options,
+): Step[] {
+  const { skip = [] } = options;
+  const optional = [...changeSteps(folder, options), ...removalSteps(machines)];
+  const names = optional.map(({ name }) => name);
+  const unknown = skip.find((name) => !names.includes(name));
+  if (unknown) throw new UserError(`--skip ${unknown}: expected one of ${names.join(", ")}.`);
+
+  return [
+    { name: "bring-up", description: "create the cluster", afterUp: () => seedCluster(folder) },
+    ...optional.map((step) =>
+      skip.includes(step.name) ? { ...step, skipReason: "--skip" } : step,
+    ),
+  ];
+}
+
+function changeSteps(folder: string, { toSchematic, toTalos }: Options): Step[] {
+  return [
+    {
+      name: "live-change",
+      description: "change a kernel parameter without a reboot",
+      patch: { swappiness: "11" },
+    },
+    {
+      name: "reboot",
+      description: "set an environment variable, which reboots every node",
+      patch: { swappiness: "12", environment: { ACCEPTANCE: "true" } },
+      reboots: true,
+    },
+    {
+      name: "schematic",
+      description: "change the schematic",
+      settings: { schematic: toSchematic ?? `${folder}/other-schematic.yaml` },
+      reboots: true,
+    },
+    {
+      name: "upgrade",
+      description: `upgrade to Talos ${toTalos}`,
+      skipReason: toTalos ? undefined : "needs --to-talos <version>",
+      settings: { talosVersion: toTalos },
+      reboots: true,
+    },
+  ];
+}
+
+function removalSteps(machines: readonly Machine[]): Step[] {
+  const last = machines.at(-1) as Machine;
+  const settings = { nodes: machines.slice(0, -1) };
+  const skipReason = machines.length > 1 ? undefined : "needs a second machine";
+  return [
+    {
+      name: "undeclare",
+      description: `remove ${last.hostname} from the stack file, which leaves it running`,
+      skipReason,
+      settings,
+      expectedNodes: machines,
+    },
+    {
+      name: "remove-node",
+      description: `run phoebe remove-node ${last.hostname} --reset`,
+      skipReason,
+      settings,
+      afterUp: (logFile) => removeNode(last, logFile),
+    },
+  ];
+}
+
+/** Saves the kubeconfig, and writes a ConfigMap that must survive all later steps. */
+async function seedCluster(folder: string): Promise<void> {
+  const args = ["stack", "output", "kubeconfig", "--show-secrets", "--stack=acceptance"];
+  writeFileSync(`${folder}/kubeconfig`, await runProgram("pulumi", args));
+  const marker = {
+    apiVersion: "v1",
+    kind: "ConfigMap",
+    metadata: { name: "acceptance" },
+    data: { folder },
+  };
+  await runProgram("kubectl", ["apply", "--filename=/dev/stdin"], {
+    inputs: [JSON.stringify(marker)],
+  });
+}
+
+async function removeNode({ hostname, address }: Machine, logFile: string): Promise<void> {
+  // An interrupted run may already have removed it.
+  if (await kubectl("get", "node", hostname, "--ignore-not-found", "--output=name")) {
+    const args = ["cli/main.ts", "remove-node", hostname, "--reset", "--yes"];
+    await runLogged(logFile, process.execPath, args);
+  }
+  await readDisks(address); // Succeeds only in maintenance mode.
+}

@@ -1,0 +1,96 @@
+/** Compares the cluster with the stack by asking Talos and Kubernetes directly. */
+import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
+import { Talosctl } from "../../clients/talosctl.ts";
+import { readTable } from "../../clients/talosctl-output.ts";
+import { talosCredentials } from "../../config/certificates.ts";
+import type { OpenedStack } from "../../config/load.ts";
+import { changesBetween, placesOf } from "../../config/machine-config.ts";
+import { retryIfAny } from "../../rollout/wait.ts";
+import type { Machine } from "./machines.ts";
+import { kubectl, talosctl } from "./programs.ts";
+import type { Progress } from "./progress.ts";
+import type { Step } from "./steps.ts";
+
+const mismatch = (subject: string, actual: unknown, expected: unknown): string[] =>
+  actual === expected ? [] : [`${subject}: expected ${expected}, found ${actual}`];
+
+const sortedList = (names: readonly string[]) => names.toSorted().join(", ");
+const hostnamesOf = (nodes: readonly Machine[]) => sortedList(nodes.map((node) => node.hostname));
+
+/**
+ * Checks the outcome of a step, and returns the boot IDs by hostname.
+ *
+ * @throws {RetryableError} Lists every difference.
+ */
+export async function verifyCluster(
+  stack: OpenedStack,
+  step: Step,
+  progress: Progress,
+): Promise<Record<string, string>> {
+  const { expectedNodes: nodes = stack.nodes, reboots = false, patch } = step;
+  const talos = new Talosctl(await talosCredentials(stack.bundle));
+  const problems = [
+    ...(await checkKubernetes(nodes, stack.kubernetesVersion)),
+    ...(await checkMarker(progress.folder)),
+    ...(await checkEtcd(nodes)),
+  ];
+
+  const bootIds: Record<string, string> = {};
+  for (const node of nodes) {
+    const { hostname, address } = node;
+    problems.push(...(await checkTalos(talos, stack, node)));
+    if (patch) problems.push(...(await checkSwappiness(node, patch.swappiness)));
+
+    const previous = progress.bootIds[hostname];
+    bootIds[hostname] = await talos.bootId(address);
+    if (previous)
+      problems.push(...mismatch(`${hostname} rebooted`, bootIds[hostname] !== previous, reboots));
+  }
+  retryIfAny(problems);
+  return bootIds;
+}
+
+async function checkKubernetes(nodes: readonly Machine[], version: string): Promise<string[]> {
+  const items: KubernetesNode[] = JSON.parse(await kubectl("get", "nodes", "--output=json")).items;
+  const names = sortedList(items.map(({ metadata }) => metadata.name));
+  const problems = items.flatMap(({ metadata: { name }, spec, status }) => {
+    const ready = status.conditions?.find(({ type }) => type === "Ready");
+    return [
+      ...mismatch(`${name} Ready`, ready?.status, "True"),
+      ...mismatch(`${name} cordoned`, spec.unschedulable ?? false, false),
+      ...mismatch(`${name} kubelet`, status.nodeInfo.kubeletVersion, version),
+    ];
+  });
+  return [...mismatch("Kubernetes nodes", names, hostnamesOf(nodes)), ...problems];
+}
+
+async function checkMarker(folder: string): Promise<string[]> {
+  const output = "--output=jsonpath={.data.folder}";
+  const value = await kubectl("get", "configmap", "acceptance", "--ignore-not-found", output);
+  return mismatch("the ConfigMap written after bring-up", value, folder);
+}
+
+async function checkEtcd(nodes: readonly Machine[]): Promise<string[]> {
+  const controlPlane = nodes.filter(({ role }) => role === "controlplane");
+  const rows = readTable(await talosctl(controlPlane[0]?.address ?? "", "etcd", "members"));
+  const members = sortedList(rows.map((row) => row.HOSTNAME ?? ""));
+  return mismatch("etcd members", members, hostnamesOf(controlPlane));
+}
+
+async function checkTalos(talos: Talosctl, stack: OpenedStack, node: Machine): Promise<string[]> {
+  const { hostname, address } = node;
+  return (await talos.systemStates([address])).flatMap(({ talosVersion, schematicId, active }) => {
+    // An undeclared node has no config to compare with.
+    const paths = placesOf(changesBetween(active, stack.secretConfigs.get(hostname) ?? active));
+    return [
+      ...mismatch(`${hostname} Talos version`, talosVersion, stack.talosVersion),
+      ...mismatch(`${hostname} schematic`, schematicId, stack.nodes[0]?.schematic.id),
+      ...paths.map((path) => `${hostname}: its config differs in ${path}`),
+    ];
+  });
+}
+
+async function checkSwappiness(node: Machine, expected: string): Promise<string[]> {
+  const actual = await talosctl(node.address, "read", "/proc/sys/vm/swappiness");
+  return mismatch(`${node.hostname} vm.swappiness`, actual.trim(), expected);
+}
