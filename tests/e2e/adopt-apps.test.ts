@@ -1,6 +1,4 @@
-/** Behaviour that depends on the quirks of the official Kubernetes plugin. */
-import { rmSync } from "node:fs";
-import { join } from "node:path";
+/** Behavior that depends on the quirks of the official Kubernetes plugin. */
 import { expect, test } from "vitest";
 import { Lab, nodes, step } from "./lab.ts";
 
@@ -9,11 +7,10 @@ const secretWith = (data: string) =>
 const secretFile = "apps/web/manifests/secret.yaml";
 const releaseFile = "apps/kube-system/cilium/release.yaml";
 
-test("an empty state adopts releases and objects, and then makes them match the files", async () => {
+test("an empty state adopts releases and objects, then makes them match the files", async () => {
   const settings = {
     endpoint: "https://10.210.0.11:6443",
     nodes: nodes("adopt", "10.210.0", 1),
-    allowSchedulingOnControlPlanes: true,
   };
   const files = {
     [secretFile]: secretWith("kept: op://lab/web/kept, removed: op://lab/web/removed"),
@@ -21,14 +18,12 @@ test("an empty state adopts releases and objects, and then makes them match the 
       "{ apiVersion: cilium.io/v2, kind: CiliumLoadBalancerIPPool, metadata: { name: pool } }",
   };
   const lab = await Lab.start("adopt-apps", settings, { files });
-  const preview = () => lab.run("pulumi", "preview", "--non-interactive");
   await lab.up();
   await lab.writeCredentials();
-  rmSync(join(lab.folder, "state"), { recursive: true });
-  await lab.configure({});
+  await lab.deleteState();
 
   await step("the preview imports a matching release without updating it", async () => {
-    const output = await preview();
+    const output = await lab.preview();
     expect.soft(output).toContain("1 to import");
     expect.soft(output).not.toMatch(/to update|warning/);
   });
@@ -49,6 +44,6 @@ test("an empty state adopts releases and objects, and then makes them match the 
 
   await step("an offline preview replaces no cluster-scoped custom resource", async () => {
     await lab.power("adopt-c1", "off");
-    expect(await preview()).not.toMatch(/to (replace|update)/);
+    expect(await lab.preview()).not.toMatch(/to (replace|update)/);
   });
 });

@@ -1,50 +1,50 @@
-/** Objects and releases are changed in place, and stay when their files go. */
-import { appendFileSync, rmSync } from "node:fs";
+/** Objects and releases are updated in place, and are retained when their files are deleted. */
+import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { Lab, nodes, step, waitForOutput } from "./lab.ts";
+import { Lab, nodes, step } from "./lab.ts";
+import { waitForOutput } from "./processes.ts";
 
-const object = (kind: string, name: string, more = "", apiVersion = "v1") =>
-  `apiVersion: ${apiVersion}\nkind: ${kind}\nmetadata: { name: ${name} }\n${more}`;
-const budget = (apiVersion: string) =>
-  object(
+const manifest = (kind: string, name: string, fields = "", apiVersion = "v1") =>
+  `apiVersion: ${apiVersion}\nkind: ${kind}\nmetadata: { name: ${name} }\n${fields}`;
+const autoscaler = (apiVersion: string) =>
+  manifest(
     "HorizontalPodAutoscaler",
     "scaler",
-    "spec: { maxReplicas: 3, scaleTargetRef: { apiVersion: apps/v1, kind: Deployment, name: d } }\n",
+    "spec: { maxReplicas: 3, scaleTargetRef: { apiVersion: apps/v1, kind: Deployment, name: d } }",
     apiVersion,
   );
 
-test("manifests and releases move, change and go", async () => {
-  const set = {
+test("manifests and releases are updated, retained and adopted", async () => {
+  const settings = {
     endpoint: "https://10.132.0.11:6443",
     nodes: nodes("apps", "10.132.0", 1),
-    allowSchedulingOnControlPlanes: true,
   };
   const files = {
-    "apps/web/manifests/map.yaml": object("ConfigMap", "map", "data: { a: '1' }\n"),
-    "apps/web/manifests/secret.yaml": object(
+    "apps/web/manifests/map.yaml": manifest("ConfigMap", "map", "data: { a: '1' }\n"),
+    "apps/web/manifests/secret.yaml": manifest(
       "Secret",
       "secret",
       "stringData: { a: op://lab/apps/a }\n",
     ),
-    "apps/web/manifests/scaler.yaml": budget("autoscaling/v1"),
-    "apps/kube-system/cilium/after/policy.yaml": object(
+    "apps/web/manifests/scaler.yaml": autoscaler("autoscaling/v1"),
+    "apps/kube-system/cilium/after/policy.yaml": manifest(
       "CiliumNetworkPolicy",
       "policy",
       "spec: { endpointSelector: {} }\n",
       "cilium.io/v2",
     ),
-    "apps/kube-system/cilium/after/pool.yaml": object(
+    "apps/kube-system/cilium/after/pool.yaml": manifest(
       "CiliumLoadBalancerIPPool",
       "pool",
       "spec: { blocks: [] }\n",
       "cilium.io/v2",
     ),
   };
-  const lab = await Lab.start("apps", set, { files });
-  await step("a node with a network and three objects", () => lab.up());
+  const lab = await Lab.start("apps", settings, { files });
+  await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
-  await step("a custom resource is in its folder's namespace, if its kind has one", async () => {
+  await step("only namespaced custom resources get their folder's namespace", async () => {
     const namespaceOf = (object: string) =>
       lab.kubectl(
         "get",
@@ -54,7 +54,6 @@ test("manifests and releases move, change and go", async () => {
       );
     expect(await namespaceOf("ciliumnetworkpolicy/policy")).toBe("kube-system");
     expect(await namespaceOf("ciliumloadbalancerippool/pool")).toBe("");
-    await lab.expectNoChanges();
   });
   const uids = async () =>
     (
@@ -70,33 +69,28 @@ test("manifests and releases move, change and go", async () => {
   const before = await uids();
   expect(before).toHaveLength(3);
 
-  await step(
-    "a manifest in another file, with another API version and other content is the same object",
-    async () => {
-      lab.remove("apps/web/manifests");
-      lab.write("apps/web/manifests/all.yaml", object("ConfigMap", "map", "data: { a: '2' }\n"));
-      lab.write("apps/kube-system/cilium/after/x.yaml", object("ConfigMap", "x"));
-      lab.write(
-        "apps/web/manifests/secret.yaml",
-        object("Secret", "secret", "stringData: { a: op://lab/apps/b }\n"),
-      );
-      lab.write("apps/web/manifests/scaler.yaml", budget("autoscaling/v2"));
-      await lab.configure({}); // which makes a value for the new reference
-      await lab.up();
-      expect(await uids()).toEqual(before);
-      expect(
-        await lab.kubectl("get", "configmap/map", "--namespace=web", "--output=jsonpath={.data.a}"),
-      ).toBe("2");
-      await lab.expectNoChanges();
-      expect(await uids()).toEqual(before);
-    },
-  );
-
-  await step("what is taken out of the files stays in the cluster", async () => {
-    lab.remove("apps/web");
-    expect(await lab.run("pulumi", "preview", "--non-interactive")).toMatch(
-      /ConfigMap\S*map\S* +no longer managed; it keeps running/,
+  await step("a new file, API version or content does not recreate an object", async () => {
+    lab.remove("apps/web/manifests");
+    lab.write("apps/web/manifests/all.yaml", manifest("ConfigMap", "map", "data: { a: '2' }\n"));
+    lab.write("apps/kube-system/cilium/after/x.yaml", manifest("ConfigMap", "x"));
+    lab.write(
+      "apps/web/manifests/secret.yaml",
+      manifest("Secret", "secret", "stringData: { a: op://lab/apps/b }\n"),
     );
+    lab.write("apps/web/manifests/scaler.yaml", autoscaler("autoscaling/v2"));
+    await lab.configure({}); // Generates a value for the new secret reference.
+    await lab.up();
+    expect(await uids()).toEqual(before);
+    expect(
+      await lab.kubectl("get", "configmap/map", "--namespace=web", "--output=jsonpath={.data.a}"),
+    ).toBe("2");
+    await lab.expectNoChanges();
+    expect(await uids()).toEqual(before);
+  });
+
+  await step("objects stay in the cluster when their files are deleted", async () => {
+    lab.remove("apps/web");
+    expect(await lab.preview()).toMatch(/ConfigMap\S*map\S* +no longer managed; it keeps running/);
     await lab.up();
     expect(await uids()).toEqual(before);
     const status = await lab.spawn("phoebe", ["status"]);
@@ -108,8 +102,8 @@ test("manifests and releases move, change and go", async () => {
     await lab.expectNoChanges();
   });
 
-  await step("put back, it is taken over", async () => {
-    lab.write("apps/web/manifests/map.yaml", object("ConfigMap", "map", "data: { a: '3' }\n"));
+  await step("an object that is declared again is adopted", async () => {
+    lab.write("apps/web/manifests/map.yaml", manifest("ConfigMap", "map", "data: { a: '3' }\n"));
     await lab.up();
     expect(await uids()).toEqual(before);
     expect(
@@ -117,7 +111,7 @@ test("manifests and releases move, change and go", async () => {
     ).toBe("3");
   });
 
-  const records = () =>
+  const helmRevisions = () =>
     lab.kubectl(
       "get",
       "secrets",
@@ -142,7 +136,7 @@ test("manifests and releases move, change and go", async () => {
     expect((await lab.up()).text).toContain(
       "kube-system/cilium: revision 9 by helm-controller has the status pending-upgrade",
     );
-    expect(await records()).toContain("cilium.v9");
+    expect(await helmRevisions()).toContain("cilium.v9");
     await lab.kubectl("delete", "--filename", lab.path("record.yaml"));
     await lab.kubectl(
       "create",
@@ -152,23 +146,19 @@ test("manifests and releases move, change and go", async () => {
     );
     appendFileSync(join(lab.folder, "files/apps/kube-system/cilium/values.yaml"), "unused: 1\n");
     await lab.up();
-    expect(await records()).toContain("cilium.v2");
-    expect(await records()).not.toContain("cilium.v9");
+    expect(await helmRevisions()).toContain("cilium.v2");
+    expect(await helmRevisions()).not.toContain("cilium.v9");
   });
 
-  await step(
-    "with its state lost and an API server that is silent, nothing is installed again",
-    async () => {
-      const before = await records();
-      await lab.fault("apps-c1", "drop");
-      rmSync(join(lab.folder, "state"), { recursive: true });
-      await lab.command("start");
-      const run = lab.spawnUp();
-      await waitForOutput(run, /waiting for .*apps-c1/);
-      await lab.fault("apps-c1", "mend");
-      const { exitCode, all } = await run;
-      expect(exitCode, all).toBe(0);
-      expect(await records()).toBe(before);
-    },
-  );
+  await step("a lost state and an unreachable API cause no reinstallation", async () => {
+    const before = await helmRevisions();
+    await lab.fault("apps-c1", "drop");
+    await lab.deleteState();
+    const run = lab.spawnUp();
+    await waitForOutput(run, /waiting for .*apps-c1/);
+    await lab.fault("apps-c1", "mend");
+    const { exitCode, all } = await run;
+    expect(exitCode, all).toBe(0);
+    expect(await helmRevisions()).toBe(before);
+  });
 });

@@ -1,3 +1,4 @@
+/** Talos's inline manifests, which a Kubernetes upgrade applies again. */
 import { expect, test } from "vitest";
 import { Lab, nodes, step } from "./lab.ts";
 
@@ -15,11 +16,9 @@ test("a Kubernetes upgrade keeps the objects of a removed inline manifest", asyn
   const settings = {
     endpoint: "https://10.163.0.11:6443",
     nodes: nodes("inline", "10.163.0", 1, 0),
-    allowSchedulingOnControlPlanes: true,
     kubernetesVersion: "v1.36.3",
   };
   const lab = await Lab.start("bootstrap-manifests", settings);
-  const preview = () => lab.run("pulumi", "preview", "--non-interactive", "--color=never");
   const phase = () => lab.kubectl("get", "namespace/moved", "--output=jsonpath={.status.phase}");
   lab.write(patchFile, inlineNamespaces("kept", "moved"));
   await step("one node with two inline manifests", () => lab.up());
@@ -28,13 +27,15 @@ test("a Kubernetes upgrade keeps the objects of a removed inline manifest", asyn
 
   await step("one manifest is removed", async () => {
     lab.write(patchFile, inlineNamespaces("kept"));
-    expect(await preview()).toMatch(/inlineManifests.*next Kubernetes upgrade/);
+    expect(await lab.preview()).toMatch(/inlineManifests.*next Kubernetes upgrade/);
     await lab.up();
   });
 
   await step("the upgrade deletes nothing", async () => {
     await lab.configure({ kubernetesVersion: "v1.37.3" });
-    expect(await preview()).toMatch(/re-applies.*: kept$/im);
+    const preview = await lab.preview();
+    expect(preview).toContain("Kubernetes 1.36.3 → 1.37.3: API servers one by one");
+    expect(preview).toMatch(/re-applies.*: kept$/im);
     await lab.up();
     expect(await phase()).toBe("Active");
   });

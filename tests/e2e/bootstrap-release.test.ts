@@ -15,7 +15,6 @@ test("a bootstrap release belongs to whoever upgrades it", async () => {
   const settings = {
     endpoint: "https://10.177.0.11:6443",
     nodes: nodes("once", "10.177.0", 1),
-    allowSchedulingOnControlPlanes: true,
   };
   const files = {
     [`${folder}/release.yaml`]: releaseFile("bootstrap"),

@@ -1,29 +1,38 @@
-/** The first hour: `npm run lab`, a look around, a second run, a lost state, and a destroy that is refused. */
+/** A new user's first steps: `phoebe lab`, a second run, a refused destroy and a lost state. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { parse } from "yaml";
+import { parse, stringify } from "yaml";
 import { type Bundle, bundleValues } from "../../config/secrets.ts";
+import { expectAdoptedAfterStateLoss } from "./assertions.ts";
 import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
+import { listProcesses } from "./processes.ts";
 
-test("from bare machines to Flux, and what an owner tries next", async () => {
-  // A secret in a patch and one in a manifest: the lab makes values for both.
+test("bare machines become a cluster with Flux, and no secret leaks", async () => {
+  // The lab generates values for the secret references in this patch and this manifest.
   const files = {
     ...virtualIpPatch("10.102.0.8"),
     "patches/global/env.yaml": "machine: { env: { TOKEN: op://lab/patch/token } }\n",
-    "more/kube-system/manifests/secret.yaml":
-      "apiVersion: v1\nkind: Secret\nmetadata: { name: s }\nstringData: { a: op://lab/manifest/a }\n",
+    "more/kube-system/manifests/secret.yaml": stringify({
+      apiVersion: "v1",
+      kind: "Secret",
+      metadata: { name: "s" },
+      stringData: { a: "op://lab/manifest/a" },
+    }),
   };
-  const set = {
+  const settings = {
     endpoint: "https://10.102.0.8:6443",
     nodes: nodes("first", "10.102.0", 3, 1),
     apps: ["apps", ".lab/tests/bring-up/files/more"],
   };
-  const lab = await Lab.start("bring-up", set, { files });
-  const seen: string[] = [];
-  const watching = setInterval(() => seen.push(...processes()), 200);
-  const text = await step("npm run lab", () => lab.command()).finally(() =>
-    clearInterval(watching),
+  const lab = await Lab.start("bring-up", settings, { files });
+  const commandLines: string[] = [];
+  const sampler = setInterval(
+    () => commandLines.push(...listProcesses().map(({ command }) => command)),
+    200,
+  );
+  const text = await step("phoebe lab brings up the cluster", () => lab.command()).finally(() =>
+    clearInterval(sampler),
   );
   expect(text).toContain("[10/10] ");
   expect(text).not.toContain("command:local:Command");
@@ -51,7 +60,7 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
   expect([status.exitCode, status.all]).toEqual([0, expect.stringContaining("first-c1")]);
 
   await step("no secret is readable anywhere", async () => {
-    const secrets = secretsOf(lab);
+    const secrets = readSecrets(lab);
     expect(secrets.length).toBeGreaterThan(14);
     const printed = {
       up: text + lab.read("logs/pulumi-up.log"),
@@ -59,7 +68,7 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
       render: await lab.run("phoebe", "render", "--stack", "lab"),
       outputs: await lab.run("pulumi", "stack", "output", "--json"),
       status: status.all,
-      arguments: seen.join("\n"),
+      arguments: commandLines.join("\n"),
       state: stateFiles(lab)
         .map((file) => readFileSync(file, "utf8"))
         .join("\n"),
@@ -73,45 +82,32 @@ test("from bare machines to Flux, and what an owner tries next", async () => {
       expect(statSync(join(lab.folder, name)).mode & 0o077).toBe(0);
   });
 
-  await step("pulumi destroy stops before anything is gone", async () => {
+  await step("pulumi destroy is refused before it deletes anything", async () => {
     const { exitCode, all } = await lab.spawn("pulumi", ["destroy", "--yes", "--non-interactive"]);
     expect([exitCode === 0, all]).toEqual([false, expect.stringContaining("protect")]);
     expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
   });
 
-  await step("with its state lost, the cluster is taken over as it is", () =>
-    lab.expectAdoptedAfterStateLoss(),
-  );
+  await step("adopts the cluster after the state is lost", () => expectAdoptedAfterStateLoss(lab));
 });
 
-/** The cluster's own secrets and those that stand in the place of 1Password's, by their names. */
-function secretsOf(lab: Lab): [string, string][] {
+/** Returns the secrets bundle and the values of secret references, as [name, value] pairs. */
+function readSecrets(lab: Lab): [string, string][] {
   const stackFile = parse(lab.read("Pulumi.lab.yaml")) as { config: Record<string, string> };
   const bundle = parse(
     readFileSync(join(root, stackFile.config["phoebe:secrets"] ?? ""), "utf8"),
   ) as Bundle;
   const values = JSON.parse(lab.read("values.json")) as Record<string, string>;
-  const own = bundleValues(bundle).filter(([key]) => key !== "cluster.id" && !key.endsWith(".crt"));
-  // A key is known by a line of its PEM, too.
-  const lines = own.flatMap(([key, value]): [string, string][] =>
+  const bundleSecrets = bundleValues(bundle).filter(
+    ([key]) => key !== "cluster.id" && !key.endsWith(".crt"),
+  );
+  // Also detect a decoded key, by the first line of its PEM body.
+  const lines = bundleSecrets.flatMap(([key, value]): [string, string][] =>
     key.endsWith(".key")
       ? [[`${key} as PEM`, Buffer.from(value, "base64").toString("utf8").split("\n")[1] ?? ""]]
       : [],
   );
-  return [...own, ...lines, ...Object.entries(values)];
-}
-
-/** The arguments of all processes. */
-function processes(): string[] {
-  return readdirSync("/proc")
-    .filter((name) => /^\d+$/.test(name))
-    .flatMap((pid) => {
-      try {
-        return readFileSync(`/proc/${pid}/cmdline`, "utf8").replaceAll("\0", " ");
-      } catch {
-        return [];
-      }
-    });
+  return [...bundleSecrets, ...lines, ...Object.entries(values)];
 }
 
 function stateFiles(lab: Lab): string[] {

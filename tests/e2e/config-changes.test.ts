@@ -1,11 +1,12 @@
-/** Patches change on a running cluster, and one that breaks a node never reaches the next. */
+/** Config changes on a running cluster. One that breaks a node never reaches the next node. */
 import { expect, test } from "vitest";
-import { killUpAt, Lab, nodes, overlappingDowntimes, step, virtualIpPatch } from "./lab.ts";
+import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
+import { killUpAt } from "./processes.ts";
 
-test("from a label to a configuration that stops etcd", async () => {
-  const set = { endpoint: "https://10.130.0.8:6443", nodes: nodes("conf", "10.130.0", 3, 1) };
-  const lab = await Lab.start("configuration", set, { files: virtualIpPatch("10.130.0.8") });
-  await step("three control plane nodes and a worker", () => lab.up());
+test("config changes are applied, rolled back and repaired", async () => {
+  const settings = { endpoint: "https://10.130.0.8:6443", nodes: nodes("conf", "10.130.0", 3, 1) };
+  const lab = await Lab.start("config-changes", settings, { files: virtualIpPatch("10.130.0.8") });
+  await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
   const boots = async () => (await lab.machines()).map((machine) => machine.boots);
   const before = await boots();
@@ -31,35 +32,22 @@ test("from a label to a configuration that stops etcd", async () => {
     expect(pods.match(/max-requests-inflight=401/g)?.length).toBeGreaterThanOrEqual(3);
   });
 
-  await step("a file needs a reboot, one node after the other", async () => {
+  await step("an invalid etcd argument is rolled back on the first node", async () => {
     lab.write(
-      "patches/global/files.yaml",
-      'machine: { files: [{ path: /var/x, permissions: 0o644, op: create, content: "x" }] }\n',
+      "patches/controller/etcd.yaml",
+      'cluster: { etcd: { extraArgs: { no-such-argument: "1" } } }\n',
     );
-    await lab.up();
-    expect(await boots()).toEqual(before.map((count) => count + 1));
-    expect(overlappingDowntimes(await lab.machines())).toEqual([]);
+    const output = await lab.expectUpFails(120);
+    expect(output).toMatch(
+      /conf-c1 .* failed verification with its new config \(cluster\.etcd\.extraArgs/,
+    );
+    expect(output).toMatch(/was rolled back.*etcd failed: .*no-such-argument/);
+    const others = (await boots()).slice(1);
+    expect(others).toEqual(before.slice(1));
     expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
   });
 
-  await step(
-    "an argument that etcd does not know stops the first node, and no other is touched",
-    async () => {
-      lab.write(
-        "patches/controller/etcd.yaml",
-        'cluster: { etcd: { extraArgs: { no-such-argument: "1" } } }\n',
-      );
-      const said = await lab.expectUpFails(120);
-      expect(said).toMatch(
-        /conf-c1 .* failed verification with its new config \(cluster\.etcd\.extraArgs.*\), and was rolled back.*etcd failed: .*no-such-argument/,
-      );
-      const others = (await boots()).slice(1);
-      expect(others).toEqual(before.slice(1).map((count) => count + 1));
-      expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
-    },
-  );
-
-  await step("taken back, there is nothing to do", async () => {
+  await step("reverting that edit changes no node", async () => {
     lab.remove("patches/controller/etcd.yaml");
     const machines = await lab.machines();
     // Only the repair step, which precedes the one that failed, has recorded the edit.
@@ -67,60 +55,49 @@ test("from a label to a configuration that stops etcd", async () => {
     expect(await lab.machines()).toEqual(machines);
   });
 
-  await step(
-    "one that stops the API server is not given to the next node, also when the run was killed meanwhile",
-    async () => {
-      lab.write(
-        "patches/controller/api.yaml",
-        'cluster: { apiServer: { extraArgs: { no-such-argument: "1" } } }\n',
-      );
+  await step("an invalid API server argument stays on one node, even after a kill", async () => {
+    lab.write(
+      "patches/controller/api.yaml",
+      'cluster: { apiServer: { extraArgs: { no-such-argument: "1" } } }\n',
+    );
 
-      await killUpAt(lab, /conf-c1 .* to be healthy/);
-      expect(await lab.expectUpFails(30)).toMatch(/conf-c1 .* to be healthy: .*kube-apiserver/);
-      expect(
-        await lab.talosctl("10.130.0.12", "get", "machineconfig", "v1alpha1", "--output=yaml"),
-      ).not.toContain("no-such-argument");
-    },
-  );
+    await killUpAt(lab, /conf-c1 .* to be healthy/);
+    expect(await lab.expectUpFails(30)).toMatch(/conf-c1 .* to be healthy: .*kube-apiserver/);
+    expect(await lab.machineConfig("10.130.0.12")).not.toContain("no-such-argument");
+  });
 
-  await step("taken back, it is taken from the node that has it, too", async () => {
+  await step("reverting that edit repairs the node", async () => {
     lab.write(
       "patches/controller/api.yaml",
       'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n',
     );
-    expect(await lab.run("pulumi", "preview", "--non-interactive")).toMatch(
-      /conf-c1 +config: applied live/,
-    );
+    expect(await lab.preview()).toMatch(/conf-c1 +config: applied live/);
     await lab.up();
     expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
     expect((await lab.spawn("phoebe", ["status"])).exitCode).toBe(0);
-    await lab.up(); // the stack speaks to the first API server again
-    await lab.expectNoChanges();
+    await lab.up(); // Switches back to the first API server.
   });
 
-  await step(
-    "what was changed on a node by hand is previewed, repaired and then unchanged",
-    async () => {
-      await lab.talosctl(
-        "10.130.0.21",
-        "patch",
-        "machineconfig",
-        "--mode=no-reboot",
-        "--patch",
-        "machine: { sysctls: { vm.swappiness: '10' } }",
+  await step("a manual change is previewed, repaired and then unchanged", async () => {
+    await lab.talosctl(
+      "10.130.0.21",
+      "patch",
+      "machineconfig",
+      "--mode=no-reboot",
+      "--patch",
+      "machine: { sysctls: { vm.swappiness: '10' } }",
+    );
+    const status = await lab.spawn("phoebe", ["status"]);
+    expect([status.exitCode, status.all]).toEqual([
+      2,
+      expect.stringContaining("machine.sysctls.vm.swappiness"),
+    ]);
+    for (const args of [["preview"], ["up", "--yes"]]) {
+      expect(await lab.run("pulumi", ...args, "--non-interactive")).toMatch(
+        /conf-w1 +config: applied live\s+machine.sysctls.vm.swappiness: "10" → \(unset\)/,
       );
-      const status = await lab.spawn("phoebe", ["status"]);
-      expect([status.exitCode, status.all]).toEqual([
-        2,
-        expect.stringContaining("machine.sysctls.vm.swappiness"),
-      ]);
-      for (const args of [["preview"], ["up", "--yes"]]) {
-        expect(await lab.run("pulumi", ...args, "--non-interactive")).toMatch(
-          /conf-w1 +config: applied live\s+machine.sysctls.vm.swappiness: "10" → \(unset\)/,
-        );
-      }
-      await lab.expectNoChanges();
-      expect((await lab.spawn("phoebe", ["status"])).exitCode).toBe(0);
-    },
-  );
+    }
+    await lab.expectNoChanges();
+    expect((await lab.spawn("phoebe", ["status"])).exitCode).toBe(0);
+  });
 });

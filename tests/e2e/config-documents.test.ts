@@ -12,7 +12,7 @@ import { documents, generated } from "../talosctl.ts";
 const cluster = parseCluster(values);
 const bundle = await generateSecrets("v1.14");
 
-describe("documents of every kind that Talos has can be patches", async () => {
+describe("every kind of Talos document works as a patch", async () => {
   const module = ["mod", "download", "-json", "github.com/siderolabs/talos/pkg/machinery"];
   const { Dir: machinery } = JSON.parse(
     await runProgram("go", ["-C", join(root, "lab"), ...module]),
@@ -24,16 +24,16 @@ describe("documents of every kind that Talos has can be patches", async () => {
     properties?: { kind?: { enum?: string[] } };
   }[];
   const kinds = definitions.flatMap(({ properties }) => properties?.kind?.enum ?? []);
-  // Talos's own examples, and some for kinds of which it has none that passes its own checks.
-  const document = (kind: string, rest: string): [string, string[]] => [
+  // For these kinds, Talos's source code has no example that passes validation.
+  const example = (kind: string, rest: string): [string, string[]] => [
     kind,
     [`apiVersion: v1alpha1\nkind: ${kind}\n${rest}`],
   ];
   const examples = new Map<string, string[]>([
-    document("ContainerConfig", "name: web\nimage: docker.io/library/nginx:1.27"),
-    document("ExtensionServiceConfig", "name: nut-client\nenvironment: [A=b]"),
-    document("KmsgLogConfig", "name: logs\nurl: tcp://10.0.0.1:3000"),
-    document("RegistryTLSConfig", "name: registry.example\ninsecureSkipVerify: true"),
+    example("ContainerConfig", "name: web\nimage: docker.io/library/nginx:1.27"),
+    example("ExtensionServiceConfig", "name: nut-client\nenvironment: [A=b]"),
+    example("KmsgLogConfig", "name: logs\nurl: tcp://10.0.0.1:3000"),
+    example("RegistryTLSConfig", "name: registry.example\ninsecureSkipVerify: true"),
   ]);
   for (const file of globSync("config/types/*/testdata/**/*.yaml", { cwd: machinery })) {
     for (const text of readFileSync(join(machinery, file), "utf8").split(/^---$/m)) {
@@ -44,13 +44,13 @@ describe("documents of every kind that Talos has can be patches", async () => {
   const [node] = cluster.nodes as [Cluster["nodes"][0]];
   const newest = { ...cluster, talosContract: "v1.14", nodes: [node] };
 
-  const ofSecrets = [
+  const secretKinds = [
     "DiscoveryIdentityConfig",
     "KubeAPIServerCAConfig",
     "KubeAggregatorCAConfig",
     "KubeServiceAccountConfig",
   ];
-  test.each(ofSecrets)("%s cannot bring other secrets than the cluster's", async (kind) => {
+  test.each(secretKinds)("%s cannot replace the cluster's secrets", async (kind) => {
     const patch = {
       file: kind,
       text: examples.get(kind)?.find((text) => /key|secret/i.test(text)) ?? "",
@@ -62,10 +62,10 @@ describe("documents of every kind that Talos has can be patches", async () => {
   });
 
   // KubeSpanEndpoints is what the schema calls KubeSpanEndpointsConfig.
-  const others = [...new Set([...kinds, ...examples.keys()])].filter(
-    (kind) => !ofSecrets.includes(kind) && kind !== "KubeSpanEndpoints",
+  const otherKinds = [...new Set([...kinds, ...examples.keys()])].filter(
+    (kind) => !secretKinds.includes(kind) && kind !== "KubeSpanEndpoints",
   );
-  test.each(others)("%s", async (kind) => {
+  test.each(otherKinds)("%s", async (kind) => {
     const problems: string[] = [];
     for (const text of examples.get(kind) ?? []) {
       const patch = { file: kind, text };

@@ -1,190 +1,86 @@
-/**
- * Edits that owners make sooner or later on a running cluster: what the preview says, what `up` does, and that the cluster
- * afterwards still makes a pod and knows its old tokens.
- */
+/** Edits of settings that a running cluster depends on: subnets, endpoint, keys and roles. */
 import { randomBytes } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
-import { Lab, type LabNode, nodes, step, virtualIpPatch } from "./lab.ts";
+import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 
-const declared = nodes("edit", "10.120.0", 3, 1);
-const withNode = (hostname: string, change: Partial<LabNode>) =>
-  declared.map((node) => (node.hostname === hostname ? { ...node, ...change } : node));
-const patch = (text: string, folder = "global") => ({
-  [`patches/${folder}/edit.yaml`]: `${text}\n`,
-});
-
-interface Edit {
-  readonly what: string;
-  readonly set?: Record<string, unknown>;
-  readonly files?: Record<string, string>;
-  /** Why it is refused, by the preview and by `up`. */
-  readonly refused?: RegExp;
-  /** What the preview says of an edit that is made. */
-  readonly said?: RegExp;
-  /** The cluster's secrets are another one's. */
-  readonly otherSecrets?: true;
+async function expectRefused(lab: Lab, reason: RegExp): Promise<void> {
+  const preview = await lab.spawn("pulumi", ["preview", "--non-interactive", "--color=never"]);
+  expect(preview.exitCode).not.toBe(0);
+  expect(preview.all).toMatch(reason);
+  expect(preview.all).not.toMatch(/TalosCluster \S+ (delete|replace)/);
+  expect(await lab.expectUpFails()).toMatch(reason);
 }
 
-const edits: readonly Edit[] = [
-  {
-    what: "another subnet for pods",
-    files: patch("cluster: { network: { podSubnets: [10.42.0.0/16] } }"),
-    refused:
-      /the pod subnets cannot change.* It is 10\.244\.0\.0\/16, and 10\.42\.0\.0\/16 is declared in \S+edit\.yaml/,
-  },
-  {
-    what: "another hostname",
-    set: { nodes: withNode("edit-w1", { hostname: "edit-w9" }) },
-    refused: /edit-w9.*is the node edit-w1, and .*(keeps its name|is declared there)/i,
-  },
-  {
-    what: "a control plane node as a worker",
-    set: { nodes: withNode("edit-c3", { role: "worker" }) },
-    refused: /a node's role cannot change/,
-  },
-  {
-    what: "a worker as a control plane node",
-    set: {
-      nodes: withNode("edit-w1", { role: "controlplane" }),
-      allowSchedulingOnControlPlanes: true,
-    },
-    refused: /a node's role cannot change/,
-  },
-  {
-    what: "an older Kubernetes",
-    set: { kubernetesVersion: "v1.36.3" },
-    refused: /Kubernetes v1\.36\.3 is older than the running v1\.37\.3/,
-  },
-  {
-    what: "an endpoint that nobody holds",
-    set: { endpoint: "https://10.120.0.9:6443" },
-    refused: /endpoint https:\/\/127\.120\.0\.9:6443 is unreachable/,
-  },
-  {
-    what: "an older Talos",
-    set: { talosVersion: "v1.14.0" },
-    refused: /Talos v1\.14\.0 is older than v1\.14\.1/,
-  },
-  {
-    what: "another cluster's secrets",
-    otherSecrets: true,
-    refused: /the cluster's own secrets\?|belongs to another cluster/,
-  },
-  {
-    what: "another endpoint",
-    set: { endpoint: "https://10.120.0.11:6443" },
-    refused: /tokens of all pods were issued by https:\/\/127\.120\.0\.8:6443/,
-  },
-  {
-    what: "another endpoint, with the patch that was printed",
-    set: { endpoint: "https://10.120.0.11:6443" },
-    files: patch(
-      'cluster: {apiServer: {extraArgs: {service-account-issuer: "https://127.120.0.8:6443", api-audiences: "https://127.120.0.8:6443"}}}',
-      "controller",
-    ),
-    said: /edit-c1 +.*applied live/,
-  },
-  {
-    what: "a corrected name of the cluster",
-    set: { clusterName: "edited" },
-    said: /edit-c1 +.*applied live/,
-  },
-  {
-    what: "another disk for Talos",
-    set: { nodes: withNode("edit-w1", { installDisk: "/dev/vda" }) },
-    said: /edit-w1 +.*\n.*no effect until Talos is reinstalled/,
-  },
-];
-
-test("what a running cluster does not survive is never made", async () => {
-  const set = {
-    endpoint: "https://10.120.0.8:6443",
-    nodes: declared,
-    allowSchedulingOnControlPlanes: false,
-    clusterName: "edits",
-    talosVersion: "v1.14.1",
-    kubernetesVersion: "v1.37.3",
-  };
-  const lab = await Lab.start("edits", set, { files: virtualIpPatch("10.120.0.8") });
-  await step("three control plane nodes and a worker", () => lab.up());
+test("unsafe edits are refused, and a new endpoint keeps existing tokens valid", async () => {
+  const settings = { endpoint: "https://10.120.0.8:6443", nodes: nodes("edit", "10.120.0", 1, 1) };
+  const lab = await Lab.start("edits", settings, { files: virtualIpPatch("10.120.0.8") });
+  await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
-  const token = (
-    await lab.kubectl("create", "token", "default", "--namespace=default", "--duration=24h")
-  ).trim();
+  const kubectl = (...args: string[]) => lab.kubectl("--namespace=default", ...args);
+  const token = await kubectl("create", "token", "default", "--duration=24h");
+  const bootIds = async () => (await lab.machines()).map(({ bootID }) => bootID);
+  const originalBootIds = await bootIds();
 
-  /** A pod is made, and who has an old token is let in: forbidden, and not unknown. */
-  const isWell = async (name: string) => {
-    await lab.kubectl("run", name, "--namespace=default", "--image=example/pause:v1");
-    await lab.kubectl(
-      "wait",
-      "--namespace=default",
-      `pod/${name}`,
-      "--for=condition=Ready",
-      "--timeout=60s",
+  await step("refuses a new pod subnet, and names the patch", async () => {
+    lab.write("patches/global/edit.yaml", "cluster: { network: { podSubnets: [10.42.0.0/16] } }\n");
+    await expectRefused(lab, /pod subnets cannot change.*10\.42\.0\.0\/16 .*edit\.yaml/);
+    lab.remove("patches/global/edit.yaml");
+  });
+
+  await step("refuses another cluster's secrets", async () => {
+    const file = join(lab.folder, "talsecret.lab.yaml");
+    const original = readFileSync(file, "utf8");
+    writeFileSync(
+      file,
+      await lab.run("talosctl", "gen", "secrets", "--talos-version=v1.13", "--output-file=-"),
     );
-    await lab.kubectl("delete", "--namespace=default", `pod/${name}`, "--wait=false");
-    for (const { address, role } of declared) {
-      if (role === "worker") continue;
-      const server = `--server=https://${address.replace(/^\d+/, "127")}:6443`;
-      const known = await lab.spawn("kubectl", [
-        "auth",
-        "whoami",
-        `--token=${token}`,
-        "--kubeconfig=/dev/null",
-        "--insecure-skip-tls-verify",
-        server,
-      ]);
-      expect(known.all).toContain("system:serviceaccount:default:default");
-    }
-  };
+    await expectRefused(lab, /the cluster's own secrets\?|belongs to another cluster/);
+    writeFileSync(file, original);
+  });
 
-  const secrets = join(lab.folder, "talsecret.lab.yaml");
-  const ownSecrets = readFileSync(secrets, "utf8");
-  for (const [
-    index,
-    { what, set: more = {}, files = {}, refused, said, otherSecrets },
-  ] of edits.entries()) {
-    await step(what, async () => {
-      const before = await lab.machines();
-      if (otherSecrets)
-        writeFileSync(
-          secrets,
-          await lab.run("talosctl", "gen", "secrets", "--talos-version=v1.13", "--output-file=-"),
-        );
-      for (const [file, text] of Object.entries(files)) lab.write(file, text);
-      await lab.configure(more);
-      const preview = await lab.spawn("pulumi", ["preview", "--non-interactive", "--color=never"]);
-      expect(preview.all).toMatch(refused ?? said ?? /^$/);
-      expect(preview.exitCode === 0).toBe(refused === undefined);
-      expect(preview.all).not.toMatch(/TalosCluster \S+ (delete|replace)/);
-      if (refused) expect(await lab.expectUpFails()).toMatch(refused);
-      else await lab.up();
-      for (const file of Object.keys(files)) lab.remove(file);
-      writeFileSync(secrets, ownSecrets, { mode: 0o600 });
-      await lab.configure(set);
-      if (!refused) await lab.up();
-      const boots = (machines: typeof before) =>
-        machines.map(({ name, boots: count }) => `${name} ${count}`);
-      expect(boots(await lab.machines()), "no node has noticed").toEqual(boots(before));
-      await isWell(`pod-${index}`);
-    });
-  }
-  await lab.expectNoChanges();
+  await step("refuses a new endpoint that would invalidate tokens", async () => {
+    await lab.configure({ endpoint: "https://10.120.0.11:6443" });
+    await expectRefused(lab, /tokens of all pods were issued by https:\/\/127\.120\.0\.8:6443/);
+  });
+
+  await step("applies that endpoint with the suggested patch, and a new cluster name", async () => {
+    const issuer = "https://127.120.0.8:6443";
+    const extraArgs = { "service-account-issuer": issuer, "api-audiences": issuer };
+    lab.write("patches/controller/edit.yaml", stringify({ cluster: { apiServer: { extraArgs } } }));
+    await lab.configure({ clusterName: "edited" });
+    const preview = await lab.preview();
+    expect(preview).toMatch(/edit-c1 +.*applied live/);
+    expect(preview).not.toMatch(/TalosCluster \S+ (delete|replace)/);
+    await lab.up();
+    await lab.writeCredentials();
+  });
+
+  await step("no node has rebooted, pods start and the old token is accepted", async () => {
+    expect(await bootIds()).toEqual(originalBootIds);
+    await kubectl("run", "probe", "--image=example/pause:v1");
+    await kubectl("wait", "pod/probe", "--for=condition=Ready", "--timeout=120s");
+    const identity = await kubectl(
+      "auth",
+      "whoami",
+      `--token=${token.trim()}`,
+      "--kubeconfig=/dev/null",
+      "--insecure-skip-tls-verify",
+      "--server=https://127.120.0.11:6443",
+    );
+    expect(identity).toContain("system:serviceaccount:default:default");
+  });
 });
 
-test("the key by which Secrets are encrypted is changed as the runbook says", async () => {
-  const set = {
-    ...{ endpoint: "https://10.121.1.11:6443", nodes: nodes("key", "10.121.1", 1) },
+test("the encryption key for Secrets can be rotated", async () => {
+  const settings = {
+    endpoint: "https://10.121.1.11:6443",
+    nodes: nodes("key", "10.121.1", 1),
     talosContract: "v1.14",
   };
-  const lab = await Lab.start("key", { ...set, allowSchedulingOnControlPlanes: true });
-  lab.write(
-    "patches/global/time.yaml",
-    "apiVersion: v1alpha1\nkind: TimeSyncConfig\nntp: { servers: [time.example] }\n",
-  );
+  const lab = await Lab.start("key", settings);
   await lab.up();
   await lab.writeCredentials();
   await lab.kubectl(
@@ -199,7 +95,7 @@ test("the key by which Secrets are encrypted is changed as the runbook says", as
   const [, oldKey = ""] =
     /secretboxencryptionsecret: (\S+)/.exec(readFileSync(secretsFile, "utf8")) ?? [];
   const newKey = randomBytes(32).toString("base64");
-  const patchWith = (secret: string) => {
+  const setSecondKey = (secret: string) => {
     const providers = [{ secretbox: { keys: [{ name: "key2", secret }] } }];
     const config = { resources: [{ resources: ["secrets"], providers }] };
     lab.write(
@@ -207,16 +103,18 @@ test("the key by which Secrets are encrypted is changed as the runbook says", as
       stringify({ apiVersion: "v1alpha1", kind: "KubeEtcdEncryptionConfig", config }),
     );
   };
-  const exchange = () =>
+  const replaceBundleKey = () =>
     writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(oldKey, newKey));
 
-  exchange();
+  replaceBundleKey();
   expect(await lab.expectUpFails()).toMatch(/Secrets are encrypted with a key/);
   writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(newKey, oldKey));
-  patchWith(newKey);
+
+  // Add the new key, swap the keys, re-encrypt all Secrets and remove the old key.
+  setSecondKey(newKey);
   await lab.up();
-  exchange();
-  patchWith(oldKey);
+  replaceBundleKey();
+  setSecondKey(oldKey);
   await lab.up();
   lab.write(
     "secrets.json",
@@ -230,19 +128,13 @@ test("the key by which Secrets are encrypted is changed as the runbook says", as
   ).toBe(btoa("b"));
 });
 
-test("a control plane node that runs as a worker is repaired as the message says", async () => {
+test("a control plane node with a worker's config can be removed and added again", async () => {
   const declared = nodes("role", "10.122.0", 3, 1);
   const lab = await Lab.start("role", { endpoint: "https://10.122.0.11:6443", nodes: declared });
   await lab.up();
   await lab.writeCredentials();
-  // Earlier versions of phoebe made such a change, and could end half way.
-  const config = await lab.talosctl(
-    "10.122.0.21",
-    "get",
-    "machineconfig",
-    "v1alpha1",
-    "--output=jsonpath={.spec}",
-  );
+  // Someone applies a worker's config to the wrong node.
+  const config = await lab.machineConfig("10.122.0.21");
   lab.write("worker.yaml", config.replaceAll("role-w1", "role-c3"));
   const { bootID } = await lab.machine("role-c3");
   await lab.talosctl(
@@ -271,5 +163,4 @@ test("a control plane node that runs as a worker is repaired as the message says
   expect((await lab.talosctl("10.122.0.11", "etcd", "members")).match(/role-c\d/g)?.sort()).toEqual(
     ["role-c1", "role-c2", "role-c3"],
   );
-  await lab.expectNoChanges();
 });

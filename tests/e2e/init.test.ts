@@ -1,4 +1,4 @@
-/** Three machines on the table: `phoebe init` looks at them, and the stack that it writes comes up. */
+/** `phoebe init` inspects three different machines, and writes a stack that comes up. */
 import { existsSync, readFileSync, rmSync, statSync, watch } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
@@ -7,21 +7,25 @@ import { Lab, root, step } from "./lab.ts";
 
 const stackFile = join(root, "Pulumi.table.yaml");
 const folder = join(root, "stacks/table");
-const forget = () => {
+const deleteStackFiles = () => {
   for (const path of [stackFile, folder, join(root, "stacks/.table")])
     rmSync(path, { recursive: true, force: true });
 };
 
 test("new machines become a cluster", async () => {
-  forget();
-  onTestFinished(forget);
+  deleteStackFiles();
+  onTestFinished(deleteStackFiles);
   const addresses = ["10.142.0.11", "10.142.0.12", "10.142.0.13"];
   const nodes = addresses.map((address, index) => {
-    const own = { hostname: `table-${index + 1}`, address, arch: index === 2 ? "arm64" : "amd64" };
-    return { ...own, role: "controlplane", installDisk: "/dev/sda" };
+    const identity = {
+      hostname: `table-${index + 1}`,
+      address,
+      arch: index === 2 ? "arm64" : "amd64",
+    };
+    return { ...identity, role: "controlplane", installDisk: "/dev/sda" };
   });
-  const set = { endpoint: "https://10.142.0.11:6443", nodes, allowSchedulingOnControlPlanes: true };
-  const lab = await Lab.start("init", set, {
+  const settings = { endpoint: "https://10.142.0.11:6443", nodes };
+  const lab = await Lab.start("init", settings, {
     hardware: { "table-1": "nuc", "table-2": "ryzen", "table-3": "rpi" },
   });
   const init = (...args: string[]) =>
@@ -35,7 +39,7 @@ test("new machines become a cluster", async () => {
     "127.142.0.11,127.142.0.12,127.142.0.13",
   ];
 
-  await step("without a terminal it says what nobody can propose, and writes nothing", async () => {
+  await step("without a terminal, it lists the missing options and writes nothing", async () => {
     const { exitCode, all } = await init();
     expect([exitCode, all]).toEqual([
       1,
@@ -44,18 +48,18 @@ test("new machines become a cluster", async () => {
     expect([existsSync(stackFile), existsSync(folder)]).toEqual([false, false]);
   });
 
-  await step("killed while it writes, it leaves nothing half-written", async () => {
+  await step("a kill leaves no partial files", async () => {
     const killed = init(...answers);
     const watcher = watch(join(root, "stacks"), () => killed.kill("SIGKILL"));
     expect((await killed.finally(() => watcher.close())).signal).toBe("SIGKILL");
     if (existsSync(stackFile)) expect(existsSync(folder)).toBe(true);
     if (existsSync(folder)) expect(existsSync(join(folder, "talsecret.yaml"))).toBe(true);
-    const seen = await lab.run("git", "ls-files", "--others", "--exclude-standard", "stacks");
-    expect(seen).not.toContain("talsecret.yaml");
+    const untracked = await lab.run("git", "ls-files", "--others", "--exclude-standard", "stacks");
+    expect(untracked).not.toContain("talsecret.yaml");
     for (const path of [stackFile, folder]) rmSync(path, { recursive: true, force: true });
   });
 
-  await step("it proposes a disk and extensions for each", async () => {
+  await step("it selects a disk and extensions for each machine", async () => {
     const { exitCode, all } = await init(...answers);
     expect([exitCode, all]).toEqual([0, expect.stringContaining("Next: phoebe lab --stack table")]);
     const { config } = parse(readFileSync(stackFile, "utf8")) as {
@@ -72,14 +76,14 @@ test("new machines become a cluster", async () => {
     const schematics = [1, 2, 3].map((number) =>
       parse(readFileSync(join(folder, `schematics/table-${number}.yaml`), "utf8")),
     );
-    const having = (...names: string[]) => ({
+    const withExtensions = (...names: string[]) => ({
       customization: {
         systemExtensions: { officialExtensions: names.map((name) => `siderolabs/${name}`) },
       },
     });
     expect(schematics).toMatchObject([
-      having("intel-ucode", "i915"),
-      having("amd-ucode", "amdgpu", "realtek-firmware"),
+      withExtensions("intel-ucode", "i915"),
+      withExtensions("amd-ucode", "amdgpu", "realtek-firmware"),
       { overlay: { name: "rpi_generic" } },
     ]);
     expect(statSync(join(folder, "talsecret.yaml")).mode & 0o077).toBe(0);
@@ -110,8 +114,6 @@ test("new machines become a cluster", async () => {
     await lab.run("pulumi", "config", "set", "talosVersion", "v1.14.8");
     expect(readFileSync(stackFile, "utf8")).toContain("phoebe:talosVersion: v1.14.8");
     expect((await lab.spawn("phoebe", ["status"])).all).toContain("1.14.7 → 1.14.8");
-    expect(await lab.run("pulumi", "preview", "--non-interactive", "--color=never")).toContain(
-      "Talos 1.14.7 → 1.14.8: reboots",
-    );
+    expect(await lab.preview()).toContain("Talos 1.14.7 → 1.14.8: reboots");
   });
 });

@@ -19,7 +19,7 @@ export const { kubeconfig, talosconfig } = cluster;
 
 test("a cluster waits for the machines that the same program creates", async () => {
   const allNodes = nodes("vm", "10.153.0", 1, 1);
-  const lab = await Lab.start("own-machines", {
+  const lab = await Lab.start("machine-resources", {
     endpoint: "https://10.153.0.11:6443",
     allowSchedulingOnControlPlanes: true,
     nodes: allNodes.slice(0, 1),
@@ -30,7 +30,7 @@ test("a cluster waits for the machines that the same program creates", async () 
   await lab.power("vm-c1", "off");
 
   await step("a preview shows the machine and the installation", async () => {
-    const preview = await lab.run("pulumi", "preview", "--non-interactive", "--color=never");
+    const preview = await lab.preview();
     expect(preview).toContain("machine-vm-c1 create");
     expect(preview).toMatch(/vm-c1 +new: installs Talos/);
     expect(await lab.machine("vm-c1")).toMatchObject({ stage: "off" });

@@ -1,17 +1,20 @@
-/** What the project asks of Pulumi's plugins. The official ones answer alike: they are here where they can be downloaded. */
+/** Plugin behavior that phoebe relies on. Uses the official plugins if they can be downloaded. */
 import { execFileSync } from "node:child_process";
-import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { Lab, nodes, root, step } from "./lab.ts";
+import { Lab, nodes, step } from "./lab.ts";
 
 const chart = {
   "Chart.yaml": "apiVersion: v2\nname: simple\nversion: 1.2.3\n",
-  "templates/object.yaml": `{{ if .Values.endless }}
+  "templates/object.yaml": `{{ if .Values.unbound }}
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: { name: endless }
-spec: { accessModes: [ReadWriteOnce], storageClassName: none, resources: { requests: { storage: 1Gi } } }
+metadata: { name: unbound }
+spec:
+  accessModes: [ReadWriteOnce]
+  storageClassName: none
+  resources: { requests: { storage: 1Gi } }
 {{ else }}
 apiVersion: v1
 kind: ConfigMap
@@ -27,18 +30,41 @@ import { Provider } from "@pulumi/kubernetes/provider.js";
 import { ConfigMap } from "@pulumi/kubernetes/core/v1/configMap.js";
 import { Namespace } from "@pulumi/kubernetes/core/v1/namespace.js";
 import { Release } from "@pulumi/kubernetes/helm/v3/release.js";
-const settings = { clusterIdentifier: "one", upsertExistingObjects: true, enableSecretMutable: true, enableConfigMapMutable: true };
-const provider = new Provider("provider", { kubeconfig: readFileSync(process.env.KUBECONFIG, "utf8"), ...settings });
+const provider = new Provider("provider", {
+  kubeconfig: readFileSync(process.env.KUBECONFIG, "utf8"),
+  clusterIdentifier: "one",
+  upsertExistingObjects: true,
+  enableSecretMutable: true,
+  enableConfigMapMutable: true,
+});
 const options = { provider, retainOnDelete: true };
 ${resources}`;
 
-test("commands, objects and releases", async () => {
+/** Returns the source code that declares a resource. */
+const resource = (type: string, name: string, args: object) =>
+  `new ${type}("${name}", ${JSON.stringify(args)}, options);`;
+
+const configMap = (data: object, annotations = {}) =>
+  resource("ConfigMap", "map", {
+    metadata: { name: "map", namespace: "plug", annotations },
+    data,
+  }) + resource("Namespace", "plug", { metadata: { name: "plug" } });
+const forcedConfigMap = configMap({ a: "2" }, { "pulumi.com/patchForce": "true" });
+
+const release = (values: object, timeout = 0) =>
+  resource("Release", "r", {
+    name: "r",
+    namespace: "plug",
+    chart: "./simple.tgz",
+    version: "1.2.3",
+    timeout,
+    values,
+  });
+
+test("the plugins handle commands, objects and releases as phoebe expects", async () => {
   const lab = await Lab.start("plugins", {
-    ...{
-      endpoint: "https://10.154.0.11:6443",
-      nodes: nodes("plug", "10.154.0", 1),
-      allowSchedulingOnControlPlanes: true,
-    },
+    endpoint: "https://10.154.0.11:6443",
+    nodes: nodes("plug", "10.154.0", 1),
   });
   await lab.up();
   await lab.writeCredentials();
@@ -55,7 +81,15 @@ test("commands, objects and releases", async () => {
     join(folder, "package.json"),
     '{ "name": "program", "type": "module", "main": "index.ts" }\n',
   );
-  const options = { cwd: folder, env: { PULUMI_OPTION_STACK: "", PULUMI_OPTION_CONFIG_FILE: "" } };
+  // Run this folder's program and stack instead of the lab's.
+  const options = {
+    cwd: folder,
+    env: {
+      PULUMI_OPTION_STACK: "",
+      PULUMI_OPTION_CONFIG_FILE: "",
+      PULUMI_LANGUAGE_NODEJS_RUN_PATH: "",
+    },
+  };
   const pulumi = async (...args: string[]) =>
     lab.spawn("pulumi", [...args, "--non-interactive", "--color=never"], options);
   const up = async (resources: string) => {
@@ -67,46 +101,37 @@ test("commands, objects and releases", async () => {
   const dataOf = (name: string, key: string) =>
     lab.kubectl("get", "configmap", name, "--namespace=plug", `--output=jsonpath={.data.${key}}`);
 
-  await step("a command is told what it printed before, and shown when it fails", async () => {
-    const run = (line: string) =>
+  await step("a command receives its previous output, and is quoted when it fails", async () => {
+    const command = (line: string) =>
       `new Command("one", { create: "echo first", update: ${JSON.stringify(line)} });`;
-    expect(await up(run("true"))).toMatch(/^0: /);
-    expect(await up(run("echo again after $PULUMI_COMMAND_STDOUT; exit 3"))).toMatch(
+    expect(await up(command("true"))).toMatch(/^0: /);
+    expect(await up(command("echo again after $PULUMI_COMMAND_STDOUT; exit 3"))).toMatch(
       /exit status 3: running "echo again .*":\s+again after first/,
     );
   });
 
-  const map = (data: object, annotations = {}) =>
-    `new ConfigMap("map", { metadata: { name: "map", namespace: "plug", annotations: ${JSON.stringify(annotations)} }, data: ${JSON.stringify(data)} }, options);
-     new Namespace("plug", { metadata: { name: "plug" } }, options);`;
-  await step(
-    "an object waits for its namespace, and takes a foreign field over only when it is told to",
-    async () => {
-      expect(await up(map({ a: "1" }))).toMatch(/^0: /);
-      await lab.kubectl(
-        "patch",
-        "configmap",
-        "map",
-        "--namespace=plug",
-        "--patch",
-        '{"data":{"a":"foreign"}}',
-        "--field-manager=somebody",
-      );
-      expect(await up(map({ a: "2" }))).toMatch(/conflict/);
-      expect(await dataOf("map", "a")).toBe("foreign");
-      expect(await up(map({ a: "2" }, { "pulumi.com/patchForce": "true" }))).toMatch(/^0: /);
-      expect(await dataOf("map", "a")).toBe("2");
-    },
-  );
+  await step("an object waits for its namespace, and a conflict needs patchForce", async () => {
+    expect(await up(configMap({ a: "1" }))).toMatch(/^0: /);
+    await lab.kubectl(
+      "patch",
+      "configmap",
+      "map",
+      "--namespace=plug",
+      "--patch",
+      '{"data":{"a":"foreign"}}',
+      "--field-manager=somebody",
+    );
+    expect(await up(configMap({ a: "2" }))).toMatch(/conflict/);
+    expect(await dataOf("map", "a")).toBe("foreign");
+    expect(await up(forcedConfigMap)).toMatch(/^0: /);
+    expect(await dataOf("map", "a")).toBe("2");
+  });
 
-  const release = (values: object, timeout = 0) =>
-    `new Release("r", { name: "r", namespace: "plug", chart: "./simple.tgz", version: "1.2.3", timeout: ${timeout}, values: ${JSON.stringify(values)} }, options);`;
-  await step("a release that fails stays in the state, and the next run mends it", async () => {
-    const kept = map({ a: "2" }, { "pulumi.com/patchForce": "true" });
-    const failed = await up(kept + release({ endless: true }, 2));
+  await step("a failed release stays in the state, and the next run fixes it", async () => {
+    const failed = await up(forcedConfigMap + release({ unbound: true }, 2));
     expect(failed).toMatch(/^(?!0: )/);
     expect((await pulumi("stack", "--show-urns")).all, failed).toContain("Release::r");
-    expect(await up(kept + release({ greeting: "hello" }))).toMatch(/^0: /);
+    expect(await up(forcedConfigMap + release({ greeting: "hello" }))).toMatch(/^0: /);
     expect(await dataOf("r", "greeting")).toBe("hello");
   });
 
@@ -114,18 +139,16 @@ test("commands, objects and releases", async () => {
     const chart = join(folder, "simple.tgz");
     await lab.run("helm", "upgrade", "r", chart, "--namespace=plug", "--set=greeting=outside");
     await pulumi("refresh", "--yes", "--skip-preview");
-    const kept = map({ a: "2" }, { "pulumi.com/patchForce": "true" });
     const ignoring = release({ greeting: "hello" }).replace(
       "options",
       '{ ...options, ignoreChanges: ["values"] }',
     );
-    expect(await up(kept + ignoring)).toMatch(/^0: /);
+    expect(await up(forcedConfigMap + ignoring)).toMatch(/^0: /);
     expect(await dataOf("r", "greeting")).toBe("hello");
   });
 
-  await step("a refresh notices what is gone", async () => {
+  await step("a refresh detects a deleted object", async () => {
     await lab.kubectl("delete", "configmap", "map", "--namespace=plug");
     expect((await pulumi("refresh", "--yes", "--skip-preview")).all).toMatch(/1 deleted/);
   });
-  rmSync(join(root, ".charts/plugins"), { recursive: true, force: true });
 });

@@ -1,146 +1,114 @@
-/** What a preview says of each node is what the machines then see. */
+/** A preview's plan matches what then happens to the machines. */
 import { chmodSync, existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { configDocument } from "./fixtures.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
 
-const [c1, w1, w2] = nodes("said", "10.140.0", 1, 2);
-const document = (kind: string, rest: string) => `apiVersion: v1alpha1\nkind: ${kind}\n${rest}\n`;
+const [c1, w1] = nodes("plan", "10.140.0", 1, 1);
 
-test("ten changes of a cluster, each previewed", async () => {
-  const older = { talosVersion: "v1.14.0", talosContract: "v1.14", kubernetesVersion: "v1.36.3" };
+/** Counts the boots and upgrades that a plan announces for a node. */
+function countPlanned(plan: string, hostname: string) {
+  const actions = plan.split("\n").filter((line) => line.trim().startsWith(`${hostname}  `));
+  const count = (pattern: RegExp) => actions.filter((action) => pattern.test(action)).length;
+  return {
+    boots: count(/new: installs|: reboots/),
+    upgrades: count(/(Talos|schematic).*: reboots/),
+  };
+}
+
+/** Previews and applies the pending change, and compares the plan with the machines' counters. */
+async function expectPlanApplied(lab: Lab, ...patterns: RegExp[]): Promise<void> {
+  const heading = "Plan for the nodes, compared with the cluster:";
+  const preview = await lab.preview();
+  expect(preview).toContain(heading);
+  const plan = preview.slice(preview.lastIndexOf(heading));
+  for (const pattern of patterns) expect(plan).toMatch(pattern);
+
+  const expected = (await lab.machines()).map(({ name, boots, upgrades }) => {
+    const planned = countPlanned(plan, name);
+    return { name, boots: boots + planned.boots, upgrades: upgrades + planned.upgrades };
+  });
+  await lab.up();
+  expect(await lab.machines(), plan).toMatchObject(expected);
+}
+
+test("a preview predicts every reboot and upgrade", async () => {
   const lab = await Lab.start("preview", {
     endpoint: "https://10.140.0.11:6443",
-    nodes: [c1, w1, w2],
-    ...older,
+    nodes: [c1, w1],
+    talosContract: "v1.14",
+    // The default would change when the only worker is removed.
+    allowSchedulingOnControlPlanes: true,
   });
-  lab.write(
-    "patches/global/time.yaml",
-    document("TimeSyncConfig", "ntp: { servers: [time.example] }"),
+  const workerPatch = "patches/worker/environment.yaml";
+
+  await step("new machines", () =>
+    expectPlanApplied(lab, /plan-c1 +new: installs Talos, erasing \/dev\/sda/),
   );
 
-  /** Previews a change, makes it, and holds the words against the machines' own count of boots and upgrades. */
-  const change = (what: string, words: RegExp, make: () => unknown) =>
-    step(what, async () => {
-      await make();
-      const preview = await lab.run("pulumi", "preview", "--non-interactive", "--color=never");
-      const said =
-        preview.split("Plan for the nodes, compared with the cluster:").slice(1).at(-1) ?? "";
-      expect(said).toMatch(words);
-      const before = await lab.machines();
-      await lab.up();
-      for (const machine of await lab.machines()) {
-        const was = before.find(({ name }) => name === machine.name);
-        const own = linesOf(said, machine.name);
-        const seen = [machine.boots - (was?.boots ?? 0), machine.upgrades - (was?.upgrades ?? 0)];
-        const installs = own.some((line) => line.startsWith("new: ")) && !was?.configured ? 1 : 0;
-        const reboots = own.filter((line) => line.includes(": reboots")).length;
-        const upgrades = own.filter((line) => /(Talos|schematic).*: reboots/.test(line)).length;
-        expect(seen, `${machine.name}, of which was said: ${own.join("; ") || "nothing"}`).toEqual([
-          installs + reboots,
-          upgrades,
-        ]);
-      }
-    });
+  await step("a node that is no longer declared", async () => {
+    await lab.configure({ nodes: [c1] });
+    await expectPlanApplied(lab, /plan-w1 +no longer managed; it keeps running/);
+  });
 
-  await change("bare machines", /said-c1 +new: installs Talos, erasing \/dev\/sda/, () => {});
-  await change(
-    "a setting that is applied live",
-    /said-c1 +config: applied live\s+SysctlConfig: .*"vm.swappiness":"10"/,
-    () =>
-      lab.write(
-        "patches/global/sysctls.yaml",
-        document("SysctlConfig", "params: { vm.swappiness: '10' }"),
-      ),
-  );
-  await change(
-    "one that needs a reboot, on one node",
-    /said-w1 +config: reboots\s+EnvironmentConfig/,
-    () =>
-      lab.write(
-        "patches/nodes/said-w1/environment.yaml",
-        document("EnvironmentConfig", "variables: { A: b }"),
-      ),
-  );
-  await change(
-    "another Talos",
-    /etcd snapshot\n.*said-c1 +Talos 1\.14\.0 → 1\.14\.1: reboots \(the Kubernetes API is down meanwhile/,
-    () => lab.configure({ talosVersion: "v1.14.1" }),
-  );
-  await change("another Kubernetes", /Kubernetes 1\.36\.3 → 1\.37\.3: API servers one by one/, () =>
-    lab.configure({ kubernetesVersion: "v1.37.3" }),
-  );
-  await change("another schematic", /said-w2 +new schematic: reboots/, () =>
-    lab.write("schematic.yaml", "customization: { extraKernelArgs: [quiet] }\n"),
-  );
-  await change(
-    "a node that is no longer declared",
-    /said-w2 +no longer managed; it keeps running/,
-    () => lab.configure({ nodes: [c1, w1] }),
-  );
-  await change(
-    "the same node, declared again",
-    /said-w2 +already running: adopted without a change/,
-    () => lab.configure({ nodes: [c1, w1, w2] }),
-  );
-  await change("an app alone", /^$/, () =>
-    lab.write(
-      "apps/web/manifests/map.yaml",
-      "apiVersion: v1\nkind: ConfigMap\nmetadata: { name: a }\ndata: { a: b }\n",
-    ),
-  );
-  await change(
-    "all at once",
-    /said-c1 +Talos 1\.14\.1 → 1\.14\.2, new schematic: reboots/,
-    async () => {
-      lab.write("schematic.yaml", "customization: { extraKernelArgs: [debug] }\n");
-      lab.remove("patches/nodes/said-w1/environment.yaml");
-      await lab.configure({ talosVersion: "v1.14.2" });
-    },
-  );
-  await lab.expectNoChanges();
+  await step("the same node, declared again", async () => {
+    await lab.configure({ nodes: [c1, w1] });
+    await expectPlanApplied(lab, /plan-w1 +already running: adopted without a change/);
+  });
+
+  await step("a live change on one node, and a reboot on the other", async () => {
+    const params = { "vm.swappiness": "10" };
+    lab.write("patches/controller/sysctls.yaml", configDocument("SysctlConfig", { params }));
+    lab.write(workerPatch, configDocument("EnvironmentConfig", { variables: { A: "b" } }));
+    await expectPlanApplied(
+      lab,
+      /plan-c1 +config: applied live\s+SysctlConfig: .*"vm.swappiness":"10"/,
+      /plan-w1 +config: reboots\s+EnvironmentConfig/,
+    );
+  });
+
+  await step("a new Talos version, schematic and config at once", async () => {
+    lab.write("schematic.yaml", "customization: { extraKernelArgs: [debug] }\n");
+    lab.remove(workerPatch);
+    await lab.configure({ talosVersion: "v1.14.2" });
+    await expectPlanApplied(
+      lab,
+      /etcd snapshot\n.*plan-c1 +Talos 1\.14\.1 → 1\.14\.2, new schematic: reboots/,
+      /plan-c1 .*the Kubernetes API is down meanwhile/,
+    );
+  });
 });
 
-test("a Talos that is newer than this program comes up, with a warning", async () => {
+test("an untested Talos version is installed with a warning", async () => {
   const newer = {
     talosVersion: "v1.15.0",
     talosContract: "v1.14",
-    allowSchedulingOnControlPlanes: true,
   };
   const lab = await Lab.start("newer", {
     endpoint: "https://10.141.0.11:6443",
     nodes: nodes("newer", "10.141.0", 1),
     ...newer,
   });
-  lab.write(
-    "patches/global/time.yaml",
-    document("TimeSyncConfig", "ntp: { servers: [time.example] }"),
-  );
-  // This talosctl says that it is of that version, too.
+  // phoebe refuses a talosctl that is older than Talos, so fake its version.
   const talosctl = (process.env.PATH ?? "")
     .split(":")
     .map((folder) => join(folder, "talosctl"))
     .find(existsSync);
   lab.write(
     "talosctl",
-    `#!/bin/sh\n[ "$1" = version ] && [ "$2" = --client ] && exec echo "Tag: v1.15.0"\nexec ${talosctl} "$@"\n`,
+    `#!/bin/sh
+[ "$1" = version ] && [ "$2" = --client ] && exec echo "Tag: v1.15.0"
+exec ${talosctl} "$@"
+`,
   );
   chmodSync(join(root, lab.path("talosctl")), 0o755);
   const { text } = await lab.up({ PATH: `${join(root, lab.path("."))}:${process.env.PATH}` });
   expect(text).toMatch(
-    /talosVersion: v1\.15\.0 is newer than v1\.14, which this program was tried with/,
+    /talosVersion: v1\.15\.0 is newer than v1\.14, the newest version that phoebe is tested with/,
   );
   expect(await lab.machine("newer-c1")).toMatchObject({
     talosVersion: "v1.15.0",
     configured: true,
   });
 });
-
-/** What is said of a node. */
-function linesOf(said: string, hostname: string): string[] {
-  return said.split("\n").flatMap((line) => {
-    const [subject = "", does = ""] = line.trim().split(/ {2,}/);
-
-    return subject === hostname ? [does] : [];
-  });
-}

@@ -4,10 +4,11 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { parse, stringify } from "yaml";
 import { startSocksProxy } from "../proxies.ts";
-import { Lab, nodes, overlappingDowntimes, step, toLoopback } from "./lab.ts";
-import { Storage } from "./storage.ts";
+import { overlappingDowntimes } from "./assertions.ts";
+import { Lab, nodes, step, toLoopback } from "./lab.ts";
+import { SimulatedStorage } from "./storage.ts";
 
-const healingMs = 4000;
+const rebuildMs = 4000;
 const labNodes = nodes("far", "10.200.0", 3);
 
 /**
@@ -86,7 +87,7 @@ test("a cluster is installed and upgraded through a SOCKS proxy", async () => {
   const kubeconfig = lab.read("kubeconfig.lab").replace(`[${addresses[0]}]`, direct);
   writeFileSync(join(lab.folder, "kubeconfig.lab"), kubeconfig);
   expect(await lab.kubectl("get", "service", "kubernetes")).toContain("fd00:2::1");
-  await new Storage(lab, direct, healingMs).install("Longhorn");
+  await new SimulatedStorage(lab, direct, rebuildMs).install("Longhorn");
 
   await lab.configure({ talosVersion: "v1.14.2", kubernetesVersion: "v1.37.3" });
   await step("upgrade Talos and Kubernetes", () => upThrough(proxy, lab));
@@ -94,7 +95,7 @@ test("a cluster is installed and upgraded through a SOCKS proxy", async () => {
   const machines = await lab.machines();
   expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(Array(3).fill("v1.14.2"));
   expect(await lab.kubectl("get", "--raw=/version")).toContain("v1.37.3");
-  expect(overlappingDowntimes(machines, healingMs)).toEqual([]);
+  expect(overlappingDowntimes(machines, rebuildMs)).toEqual([]);
   expect(Object.values(await lab.nodeStatuses())).toEqual(Array(3).fill("Ready"));
   expect(readdirSync(join(lab.folder, "backups")).join()).toContain("before-talos-v1.14.2");
 

@@ -16,7 +16,7 @@ import { readStackFile } from "../../config/load.ts";
 import { serveChart } from "../chart-repository.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { commit, copyRepository, git } from "./repository.ts";
-import { longhorn, longhornObject } from "./storage.ts";
+import { longhornCrds, longhornObject } from "./storage.ts";
 
 const stackFile = "Pulumi.home.yaml";
 const releaseFile = "stacks/home/apps/web/hello/release.yaml";
@@ -96,11 +96,7 @@ async function declareStack(project: Project, lab: Lab): Promise<void> {
 
 /** Adds an object of an API version that Kubernetes 1.37 removes, and a degraded volume. */
 async function addData(lab: Lab): Promise<void> {
-  const apply = (...objects: object[]) => {
-    lab.write("objects.yaml", objects.map((object) => stringify(object)).join("---\n"));
-    return lab.kubectl("apply", "--filename", lab.path("objects.yaml"));
-  };
-  await apply(...longhorn, {
+  await lab.apply(...longhornCrds, {
     apiVersion: "storage.k8s.io/v1beta1",
     kind: "VolumeAttributesClass",
     metadata: { name: "fast" },
@@ -108,7 +104,7 @@ async function addData(lab: Lab): Promise<void> {
     parameters: { speed: "fast" },
   });
   await lab.kubectl("wait", "--for=condition=Established", "crd/volumes.longhorn.io");
-  await apply(longhornObject("Volume", "media", { status: { robustness: "degraded" } }));
+  await lab.apply(longhornObject("Volume", "media", { status: { robustness: "degraded" } }));
 }
 
 async function rehearseUpgrade(project: Project, lab: Lab): Promise<void> {

@@ -3,7 +3,8 @@ import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 import { verifySnapshot } from "../../rollout/recovery/snapshot-file.ts";
-import { Lab, nodes, step, waitForOutput } from "./lab.ts";
+import { Lab, nodes, step } from "./lab.ts";
+import { waitForOutput } from "./processes.ts";
 
 test("a cluster that has lost quorum is restored with its data", async () => {
   const lab = await Lab.start("restore", {
@@ -11,7 +12,7 @@ test("a cluster that has lost quorum is restored with its data", async () => {
     nodes: nodes("rest", "10.145.0", 3, 1),
     nodeTimeout: 120,
   });
-  await step("three control plane nodes and a worker", () => lab.up());
+  await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
   await lab.kubectl("create", "secret", "generic", "kept", "--from-literal=answer=42");
   const volume = {

@@ -1,15 +1,15 @@
-/** A leaked credential: docs/guides/rotate-credentials.md. */
+/** Rotating the CAs after a leak, as in docs/guides/rotate-credentials.md. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { Lab, nodes, step, toLoopback } from "./lab.ts";
 
-test("new certificate authorities get from the cluster into the stack", async () => {
-  const [first, second] = nodes("rotate", "10.159.0", 1, 1);
-  if (!first || !second) throw new Error("unreachable");
+test("the stack adopts CAs that talosctl has rotated", async () => {
+  const [controlPlane, worker] = nodes("rotate", "10.159.0", 1, 1);
+  if (!controlPlane || !worker) throw new Error("unreachable");
   const lab = await Lab.start("rotate-ca", {
     endpoint: "https://10.159.0.11:6443",
-    nodes: [first, second],
+    nodes: [controlPlane, worker],
   });
   await lab.up();
   await lab.writeCredentials();
@@ -19,15 +19,15 @@ test("new certificate authorities get from the cluster into the stack", async ()
     join(lab.folder, "controlplane.yaml"),
     join(lab.folder, "talsecret.lab.yaml"),
   ];
-  await step("talosctl exchanges them", async () => {
+  await step("talosctl rotates the CAs", async () => {
     const members = [
       "--control-plane-nodes",
-      toLoopback(first.address),
+      toLoopback(controlPlane.address),
       "--worker-nodes",
-      toLoopback(second.address),
+      toLoopback(worker.address),
     ];
     await lab.talosctl(
-      first.address,
+      controlPlane.address,
       "rotate-ca",
       "--dry-run=false",
       ...members,
@@ -36,11 +36,11 @@ test("new certificate authorities get from the cluster into the stack", async ()
     );
   });
 
-  await step("the stack gets the new secrets", async () => {
+  await step("pulumi up accepts the new secrets without a reboot", async () => {
     const options = ["--talosconfig", talosconfig, "--output", "jsonpath={.spec}"];
     writeFileSync(
       machineConfig,
-      await lab.talosctl(first.address, "get", "machineconfig", "v1alpha1", ...options),
+      await lab.talosctl(controlPlane.address, "get", "machineconfig", "v1alpha1", ...options),
       { mode: 0o600 },
     );
     await lab.run(

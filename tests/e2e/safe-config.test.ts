@@ -1,46 +1,40 @@
 /** Edits that Talos rejects, accepts without effect, or that would lock the user out. */
 import { expect, test } from "vitest";
-import { stringify } from "yaml";
-import { killUpAt, Lab, nodes, step } from "./lab.ts";
-
-const document = (kind: string, content: object) =>
-  stringify({ apiVersion: "v1alpha1", kind, ...content });
+import { configDocument } from "./fixtures.ts";
+import { Lab, nodes, step } from "./lab.ts";
+import { killUpAt } from "./processes.ts";
 
 test("a bad edit leaves the node on its previous config", async () => {
-  const set = {
+  const settings = {
     endpoint: "https://10.171.0.11:6443",
     nodes: nodes("safe", "10.171.0", 1, 1),
     talosContract: "v1.14",
   };
-  const files = {
-    "patches/global/time.yaml": document("TimeSyncConfig", { ntp: { servers: ["time.example"] } }),
-  };
-  const lab = await Lab.start("safe-config", set, { files });
+  const lab = await Lab.start("safe-config", settings);
   await lab.up();
   await lab.writeCredentials();
 
   const edit = (...documents: string[]) =>
     lab.write("patches/worker/edit.yaml", documents.join("---\n"));
-  const workerConfig = () =>
-    lab.talosctl("10.171.0.21", "get", "machineconfig", "v1alpha1", "--output=jsonpath={.spec}");
+  const workerConfig = () => lab.machineConfig("10.171.0.21");
   const original = await workerConfig();
   const { boots } = await lab.machine("safe-w1");
 
   await step("Talos rejects it at run time", async () => {
-    edit(document("VolumeConfig", { name: "LOG", provisioning: { maxSize: "1GiB" } }));
+    edit(configDocument("VolumeConfig", { name: "LOG", provisioning: { maxSize: "1GiB" } }));
     const output = await lab.expectUpFails(60);
     expect(output).toMatch(/rejects the config: .*"LOG" system volume cannot be changed/);
     expect(output).not.toContain("Rolling back");
   });
 
-  await step("Talos accepts it and cannot carry it out", async () => {
-    edit(document("SysctlConfig", { params: { "vm.swapiness": "10" } }));
+  await step("Talos accepts it, but it has no effect", async () => {
+    edit(configDocument("SysctlConfig", { params: { "vm.swapiness": "10" } }));
     expect(await lab.expectUpFails(60)).toMatch(/was rolled back.*vm\.swapiness/);
     expect(await workerConfig()).toBe(original);
   });
 
   await step("it cuts the connection", async () => {
-    edit(document("NetworkDefaultActionConfig", { ingress: "block" }));
+    edit(configDocument("NetworkDefaultActionConfig", { ingress: "block" }));
     expect(await lab.expectUpFails(20)).toMatch(/safe-w1 .* has reverted to its previous one/);
     expect(await workerConfig()).toBe(original);
   });
@@ -55,9 +49,9 @@ test("a bad edit leaves the node on its previous config", async () => {
 
   await step("a harmless network edit, a reboot, and a worker's role and taint", async () => {
     edit(
-      document("ResolverConfig", { nameservers: [{ address: "127.0.0.53" }] }),
-      document("EnvironmentConfig", { variables: { A: "b" } }),
-      document("KubeNodeConfig", {
+      configDocument("ResolverConfig", { nameservers: [{ address: "127.0.0.53" }] }),
+      configDocument("EnvironmentConfig", { variables: { A: "b" } }),
+      configDocument("KubeNodeConfig", {
         labels: { "node-role.kubernetes.io/gpu": "" },
         taints: { gpu: "true:NoSchedule" },
       }),
@@ -76,7 +70,7 @@ test("a bad edit leaves the node on its previous config", async () => {
   await step("the only API server does not start with it", async () => {
     lab.write(
       "patches/controller/api.yaml",
-      document("KubeAPIServerConfig", { extraArgs: { "no-such-flag": "1" } }),
+      configDocument("KubeAPIServerConfig", { extraArgs: { "no-such-flag": "1" } }),
     );
     expect(await lab.expectUpFails(600)).toMatch(
       /was rolled back.*kube-apiserver failed: .*unknown flag: --no-such-flag/,
@@ -85,7 +79,7 @@ test("a bad edit leaves the node on its previous config", async () => {
 
   await step("without access to the cluster, a preview compares with the record", async () => {
     for (const name of ["safe-c1", "safe-w1"]) await lab.power(name, "off");
-    const preview = await lab.run("pulumi", "preview", "--non-interactive");
+    const preview = await lab.preview();
     expect(preview).toMatch(
       /compared with the last recorded run.*\s+safe-c1 +config: .*\s+KubeAPIServerConfig.extraArgs/,
     );

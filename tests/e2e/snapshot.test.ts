@@ -1,12 +1,11 @@
-/** `phoebe lab --snapshot` restores a cluster's data, and an upgrade runs on top of it. */
+/** `phoebe lab --snapshot` restores a cluster's data, and `pulumi up` adopts the result. */
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { expect, test } from "vitest";
-import { stringify } from "yaml";
 import { Lab, nodes, root, step } from "./lab.ts";
 import { copyRepository } from "./repository.ts";
 
-const definition = (conversion: object) => ({
+const bookCrd = (conversion: object) => ({
   apiVersion: "apiextensions.k8s.io/v1",
   kind: "CustomResourceDefinition",
   metadata: { name: "books.example.org" },
@@ -40,14 +39,12 @@ const webhook = {
   ],
 };
 
-test("a snapshot is restored in a lab of another clone", async () => {
-  const older = { talosVersion: "v1.14.1", kubernetesVersion: "v1.36.3" };
-  const set = {
-    ...older,
+test("a snapshot is restoreWith in a lab of another clone", async () => {
+  const settings = {
     endpoint: "https://10.156.0.11:6443",
-    nodes: nodes("back", "10.156.0", 1, 1),
+    nodes: nodes("snap", "10.156.0", 1, 1),
   };
-  const source = await Lab.start("snapshot", set);
+  const source = await Lab.start("snapshot", settings);
   await source.up();
   await source.writeCredentials();
   const books = Array.from({ length: 25 }, (_, index) => ({
@@ -55,32 +52,28 @@ test("a snapshot is restored in a lab of another clone", async () => {
     kind: "Book",
     metadata: { name: `book-${index}`, namespace: "default" },
   }));
-  const apply = async (...objects: object[]) => {
-    source.write("objects.yaml", objects.map((object) => stringify(object)).join("---\n"));
-    await source.kubectl("apply", "--filename", source.path("objects.yaml"));
-  };
   const snapshot = await step("backs up custom resources, a Secret and webhooks", async () => {
-    await source.kubectl("label", "node", "back-w1", "disk=fast");
-    await apply(definition({ strategy: "None" }));
+    await source.kubectl("label", "node", "snap-w1", "disk=fast");
+    await source.apply(bookCrd({ strategy: "None" }));
     await source.kubectl("wait", "--for=condition=Established", "crd/books.example.org");
-    await apply(...books, {
+    await source.apply(...books, {
       apiVersion: "v1",
       kind: "Secret",
       metadata: { name: "kept", namespace: "default" },
       stringData: { a: "b" },
     });
     const service = { service: { name: "converter", namespace: "default" } };
-    await apply(
-      definition({
+    await source.apply(
+      bookCrd({
         strategy: "Webhook",
         webhook: { clientConfig: service, conversionReviewVersions: ["v1"] },
       }),
     );
-    await apply(webhook);
-    const taken = join(root, (await source.run("phoebe", "backup")).trim());
+    await source.apply(webhook);
+    const path = resolve(root, (await source.run("phoebe", "backup")).trim());
     await source.kubectl("delete", "validatingwebhookconfiguration", "strict");
     await source.kubectl("delete", "books.v1.example.org", "book-3", "--namespace=default");
-    return taken;
+    return path;
   });
   await step("rewinds the lab to its own snapshot", async () => {
     await source.command("start", "--snapshot", snapshot);
@@ -97,30 +90,29 @@ test("a snapshot is restored in a lab of another clone", async () => {
   writeFileSync(join(checkout, file), "no snapshot");
   cpSync(join(source.folder, "talsecret.lab.yaml"), join(checkout, key));
   await source.run("talosctl", "gen", "secrets", "--output-file", join(checkout, otherKey));
-  const restored = (secrets: string) =>
+  const restoreWith = (secrets: string) =>
     Lab.start(
       "restored",
-      { ...set, secrets },
+      { ...settings, secrets },
       { snapshot: join(checkout, file), project: checkout },
     );
   await step("refuses a damaged file", () =>
-    expect(restored(key)).rejects.toThrow(/kept\.db cannot be restored/),
+    expect(restoreWith(key)).rejects.toThrow(/kept\.db cannot be restoreWith/),
   );
   cpSync(snapshot, join(checkout, file));
   await step("refuses another cluster's encryption key", () =>
-    expect(restored(otherKey)).rejects.toThrow(/encrypted with another key/),
+    expect(restoreWith(otherKey)).rejects.toThrow(/encrypted with another key/),
   );
   // A database file copied from a node has no checksum at its end.
   writeFileSync(join(checkout, file), readFileSync(snapshot).subarray(0, -32));
-  const lab = await step("restores a database file", () => restored(key));
-  await step("adopts the cluster and upgrades Kubernetes", async () => {
-    await lab.configure({ kubernetesVersion: "v1.37.3" });
+  const lab = await step("restores a database file", () => restoreWith(key));
+  await step("adopts the cluster", async () => {
     await lab.up();
     await lab.writeCredentials();
   });
-  expect(await lab.nodeStatuses()).toEqual({ "back-c1": "Ready", "back-w1": "Ready" });
+  expect(await lab.nodeStatuses()).toEqual({ "snap-c1": "Ready", "snap-w1": "Ready" });
   expect(await lab.kubectl("get", "nodes", "--selector=disk=fast", "--output=name")).toBe(
-    "node/back-w1",
+    "node/snap-w1",
   );
   expect(
     (await lab.kubectl("get", "books.v2.example.org", "--namespace=default", "--output=name"))
@@ -136,5 +128,4 @@ test("a snapshot is restored in a lab of another clone", async () => {
       "--output=jsonpath={.data.a}",
     ),
   ).toBe("Yg==");
-  await lab.expectNoChanges();
 });

@@ -1,7 +1,8 @@
 /** Canaries, paused nodes, `phoebe reboot` and `phoebe reset`, on one cluster. */
 import { globSync } from "node:fs";
 import { expect, test } from "vitest";
-import { Lab, nodes, overlappingDowntimes, step } from "./lab.ts";
+import { overlappingDowntimes } from "./assertions.ts";
+import { Lab, nodes, step } from "./lab.ts";
 
 const [c1, w1, w2] = nodes("steer", "10.175.0", 1, 2);
 const [older, newer] = ["v1.14.1", "v1.14.2"];

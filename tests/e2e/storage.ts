@@ -1,7 +1,6 @@
-/** Longhorn, Rook-Ceph and CloudNativePG as the API shows them: their data heals some time after each node's return. */
+/** Simulates the custom resources of Longhorn, Rook-Ceph and CloudNativePG. */
 import { setTimeout as delay } from "node:timers/promises";
 import { onTestFinished } from "vitest";
-import { stringify } from "yaml";
 import { readKubeconfig } from "../../clients/credentials.ts";
 import { RetryableError } from "../../clients/errors.ts";
 import { Kubernetes } from "../../clients/kubernetes.ts";
@@ -10,14 +9,14 @@ import type { Lab } from "./lab.ts";
 
 const namespace = "default";
 
-const resource = (group: string, version: string, kind: string, more: object = {}) => {
+const crd = (group: string, version: string, kind: string, fields: object = {}) => {
   const names = { kind, plural: `${kind.toLowerCase()}s`, singular: kind.toLowerCase() };
   const schema = {
     openAPIV3Schema: { type: "object", "x-kubernetes-preserve-unknown-fields": true },
   };
   const versions = [{ name: version, served: true, storage: true, schema }];
   const metadata = { name: `${names.plural}.${group}` };
-  const spec = { group, scope: "Namespaced", names, versions, ...more };
+  const spec = { group, scope: "Namespaced", names, versions, ...fields };
   return {
     apiVersion: "apiextensions.k8s.io/v1",
     kind: "CustomResourceDefinition",
@@ -25,9 +24,10 @@ const resource = (group: string, version: string, kind: string, more: object = {
     spec,
   };
 };
-/** The API of CloudNativePG. Where it `fails`, it answers every question about objects of the older version with an error. */
-export function postgresApi({ fails }: { fails: boolean }): ReturnType<typeof resource> {
-  const [version] = resource("postgresql.cnpg.io", "v1", "Cluster").spec.versions;
+
+/** CloudNativePG's CRD. With `fails`, a broken conversion webhook makes reading v1 objects fail. */
+export function postgresCrd({ fails }: { fails: boolean }): ReturnType<typeof crd> {
+  const [version] = crd("postgresql.cnpg.io", "v1", "Cluster").spec.versions;
   const versions = [
     { ...version, storage: false },
     { ...version, name: "v0" },
@@ -37,86 +37,89 @@ export function postgresApi({ fails }: { fails: boolean }): ReturnType<typeof re
     conversionReviewVersions: ["v1"],
   };
   const conversion = fails ? { strategy: "Webhook", webhook } : { strategy: "None" };
-  return resource("postgresql.cnpg.io", "v1", "Cluster", { versions, conversion });
+  return crd("postgresql.cnpg.io", "v1", "Cluster", { versions, conversion });
 }
 
-export const longhorn = ["Volume", "Engine", "Replica", "Setting"].map((kind) =>
-  resource("longhorn.io", "v1beta2", kind),
+/** The Longhorn CRDs that the storage gate reads. */
+export const longhornCrds = ["Volume", "Engine", "Replica", "Setting"].map((kind) =>
+  crd("longhorn.io", "v1beta2", kind),
 );
-const object = (apiVersion: string, kind: string, name: string, more: object) => ({
+
+const customResource = (apiVersion: string, kind: string, name: string, fields: object) => ({
   apiVersion,
   kind,
   metadata: { name, namespace },
-  ...more,
+  ...fields,
 });
 
-export const longhornObject = (kind: string, name: string, more: object) =>
-  object("longhorn.io/v1beta2", kind, name, more);
+/** Returns a Longhorn custom resource. */
+export const longhornObject = (kind: string, name: string, fields: object) =>
+  customResource("longhorn.io/v1beta2", kind, name, fields);
+
+/** Returns a healthy CloudNativePG cluster. */
 export const postgres = (name: string, instances: number) =>
-  object("postgresql.cnpg.io/v0", "Cluster", name, {
+  customResource("postgresql.cnpg.io/v0", "Cluster", name, {
     spec: { instances },
     status: { readyInstances: instances },
   });
 
-/** What is installed for each, and what its status is while the data is whole, and while it is not. */
-const simulated = {
+/** Each system's CRDs, objects, and statuses by API path, in which % stands for the namespace. */
+const storageSystems = {
   Longhorn: {
-    definitions: longhorn,
+    definitions: longhornCrds,
     objects: [
       longhornObject("Volume", "media", { status: { actualSize: 2 ** 31 } }),
       longhornObject("Engine", "media-e-0", { spec: { volumeName: "media" } }),
     ],
-    status: (isWhole: boolean, isCopied: boolean) => ({
-      "longhorn.io/v1beta2/%/volumes/media": { robustness: isWhole ? "healthy" : "degraded" },
+    status: (isHealthy: boolean, isRebuilding: boolean) => ({
+      "longhorn.io/v1beta2/%/volumes/media": { robustness: isHealthy ? "healthy" : "degraded" },
       "longhorn.io/v1beta2/%/engines/media-e-0": {
-        replicaModeMap: { one: "RW", other: isCopied ? "WO" : null },
+        replicaModeMap: { one: "RW", other: isRebuilding ? "WO" : null },
       },
     }),
   },
   Ceph: {
-    definitions: [resource("ceph.rook.io", "v1", "CephCluster")],
-    objects: [object("ceph.rook.io/v1", "CephCluster", "rook-ceph", { spec: {} })],
-    status: (isWhole: boolean, isCopied: boolean) => {
-      const message = `Degraded data redundancy: ${isCopied ? Date.now() % 10_000 : "10000"}/10000 objects degraded`;
-      const details = { PG_DEGRADED: isWhole ? null : { severity: "HEALTH_WARN", message } };
+    definitions: [crd("ceph.rook.io", "v1", "CephCluster")],
+    objects: [customResource("ceph.rook.io/v1", "CephCluster", "rook-ceph", { spec: {} })],
+    status: (isHealthy: boolean, isRebuilding: boolean) => {
+      const degraded = isRebuilding ? Date.now() % 10_000 : 10_000;
+      const message = `Degraded data redundancy: ${degraded}/10000 objects degraded`;
+      const details = { PG_DEGRADED: isHealthy ? null : { severity: "HEALTH_WARN", message } };
       const lastChecked = new Date().toISOString();
       return { "ceph.rook.io/v1/%/cephclusters/rook-ceph": { ceph: { lastChecked, details } } };
     },
   },
   CloudNativePG: {
-    definitions: [postgresApi({ fails: false })],
+    definitions: [postgresCrd({ fails: false })],
     objects: [postgres("db", 3)],
-    status: (isWhole: boolean) => ({
-      "postgresql.cnpg.io/v1/%/clusters/db": { readyInstances: isWhole ? 3 : 2 },
+    status: (isHealthy: boolean) => ({
+      "postgresql.cnpg.io/v1/%/clusters/db": { readyInstances: isHealthy ? 3 : 2 },
     }),
   },
 };
 
-export class Storage {
-  /** Keeps the data from healing. */
+/** Storage that degrades while a node is down, and rebuilds after it returns. */
+export class SimulatedStorage {
+  /** While set, the storage is degraded and does not rebuild. */
   isRebuildPaused = false;
   readonly #lab: Lab;
   readonly #kubernetes: Kubernetes;
-  readonly #healing: number;
-  /** When something last kept data from healing. */
-  #stopped = 0;
-  #end = async () => {};
+  readonly #rebuildMs: number;
+  /** When a rebuild was last prevented, in milliseconds since the epoch. */
+  #lastBlockedAt = 0;
+  #stopUpdates = async () => {};
 
-  /** `healing` is the time in milliseconds that the data takes after a node's return. Asked is one API server. */
-  constructor(lab: Lab, address: string, healing: number) {
+  /** `address` is an API server's. `rebuildMs` is how long a rebuild takes after a node returns. */
+  constructor(lab: Lab, address: string, rebuildMs: number) {
     this.#lab = lab;
-    this.#healing = healing;
-    onTestFinished(() => this.#end());
+    this.#rebuildMs = rebuildMs;
+    onTestFinished(() => this.#stopUpdates());
     this.#kubernetes = new Kubernetes(address, readKubeconfig(lab.read("kubeconfig.lab")));
   }
 
-  async apply(...objects: object[]): Promise<void> {
-    this.#lab.write("storage.yaml", objects.map((each) => stringify(each)).join("---\n"));
-    await this.#lab.kubectl("apply", "--filename", this.#lab.path("storage.yaml"));
-  }
-
-  async define(...definitions: ReturnType<typeof resource>[]): Promise<void> {
-    await this.apply(...definitions);
+  /** Creates or updates CRDs, and waits until they are served. */
+  async define(...definitions: ReturnType<typeof crd>[]): Promise<void> {
+    await this.#lab.apply(...definitions);
     await this.#lab.kubectl(
       "wait",
       "--for=condition=Established",
@@ -124,48 +127,52 @@ export class Storage {
     );
   }
 
-  /** Installs one, whose data suffers from now on when a node is away. That of others is whole. */
-  async install(name: keyof typeof simulated): Promise<void> {
-    await this.#end();
-    const { definitions, objects, status } = simulated[name];
+  /** Installs a system and keeps its status current. The previous one is left healthy. */
+  async install(name: keyof typeof storageSystems): Promise<void> {
+    await this.#stopUpdates();
+    const { definitions, objects, status } = storageSystems[name];
     await this.define(...definitions);
-    await this.apply(...objects);
-    const ended = new AbortController();
-    const write = async (isWhole: boolean, isCopied: boolean) => {
-      for (const [path, value] of Object.entries(status(isWhole, isCopied)))
+    await this.#lab.apply(...objects);
+    const abort = new AbortController();
+    const writeStatus = async (isHealthy: boolean, isRebuilding: boolean) => {
+      for (const [path, value] of Object.entries(status(isHealthy, isRebuilding)))
         await this.#kubernetes.request(`/apis/${path.replace("%", `namespaces/${namespace}`)}`, {
           method: "PATCH",
           body: { status: value },
         });
     };
-    const keep = async () => {
-      while (!ended.signal.aborted) {
-        await this.#look()
-          .then((now) => write(...now))
+    const updateContinuously = async () => {
+      while (!abort.signal.aborted) {
+        await this.#readHealth()
+          .then((health) => writeStatus(...health))
           .catch((error) => {
-            if (!(error instanceof RetryableError)) throw error; // the API server is away with its node
+            // The API server is down while its node reboots.
+            if (!(error instanceof RetryableError)) throw error;
           });
-        await delay(300, undefined, { signal: ended.signal }).catch(() => {});
+        await delay(300, undefined, { signal: abort.signal }).catch(() => {});
       }
     };
-    await write(true, false);
-    const kept = keep();
-    this.#end = async () => {
-      ended.abort();
-      await kept;
-      await write(true, false);
+    await writeStatus(true, false);
+    const updates = updateContinuously();
+    this.#stopUpdates = async () => {
+      abort.abort();
+      await updates;
+      await writeStatus(true, false);
     };
   }
 
-  /** Whether all data is there, and whether what is not is being copied. A cordon keeps copies from starting. */
-  async #look(): Promise<[isWhole: boolean, isCopied: boolean]> {
+  /** As in the real systems, a cordon prevents a rebuild. */
+  async #readHealth(): Promise<[isHealthy: boolean, isRebuilding: boolean]> {
     const machines = await this.#lab.machines();
     const cordoned = (await listNodes(this.#kubernetes)).some(({ spec }) => spec.unschedulable);
     const absences = machines.flatMap((machine) => machine.absences);
-    const isAway = cordoned || this.isRebuildPaused || absences.some(({ until }) => !until);
-    if (isAway) this.#stopped = Date.now();
-    const begun = Math.max(this.#stopped, ...absences.map(({ until = "" }) => Date.parse(until)));
-    const isCopied = !isAway && Date.now() - begun < this.#healing;
-    return [!isAway && !isCopied, isCopied];
+    const isBlocked = cordoned || this.isRebuildPaused || absences.some(({ until }) => !until);
+    if (isBlocked) this.#lastBlockedAt = Date.now();
+    const rebuildStart = Math.max(
+      this.#lastBlockedAt,
+      ...absences.map(({ until = "" }) => Date.parse(until)),
+    );
+    const isRebuilding = !isBlocked && Date.now() - rebuildStart < this.#rebuildMs;
+    return [!isBlocked && !isRebuilding, isRebuilding];
   }
 }

@@ -1,18 +1,20 @@
-/** Talos, Kubernetes and the schematic change in one `pulumi up`, which is killed again and again. */
+/** Talos, Kubernetes and the schematic change in one `pulumi up`, which is killed repeatedly. */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { Client } from "./client.ts";
-import { killUpAt, Lab, nodes, overlappingDowntimes, step, virtualIpPatch } from "./lab.ts";
+import { overlappingDowntimes } from "./assertions.ts";
+import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
+import { killUpAt } from "./processes.ts";
+import { TrafficClient } from "./traffic-client.ts";
 
 const older = { talosVersion: "v1.13.3", talosContract: "v1.13", kubernetesVersion: "v1.36.3" };
 const newer = { talosVersion: "v1.14.1", kubernetesVersion: "v1.37.3" };
 
 /**
- * What the run says when it is killed. A node may have rebooted by the time that the next run looks at it, so no moment
- * waits for one that an earlier run has begun with.
+ * The output at which each run is killed. A node may finish rebooting between two runs, so no
+ * pattern depends on a reboot that an earlier run started.
  */
-const moments = [
+const killPoints = [
   /taking a snapshot/,
   /draining up-c1/,
   /installing Talos/,
@@ -24,26 +26,26 @@ const moments = [
   /installing Talos .* on up-w1/,
 ];
 
-test("three control plane nodes and a worker", async () => {
-  const set = {
+test("an upgrade resumes after each kill, and loses no acknowledged write", async () => {
+  const settings = {
     endpoint: "https://10.121.0.8:6443",
     nodes: nodes("up", "10.121.0", 3, 1),
     ...older,
   };
-  const lab = await Lab.start("upgrade", set, { files: virtualIpPatch("10.121.0.8") });
-  await step("a cluster on the older versions", () => lab.up());
+  const lab = await Lab.start("upgrade", settings, { files: virtualIpPatch("10.121.0.8") });
+  await step("brings up the older versions", () => lab.up());
   await lab.writeCredentials();
-  const client = new Client(lab.read("kubeconfig.lab"));
-  await client.begin();
-  onTestFinished(async () => void (await client.end()));
+  const client = new TrafficClient(lab.read("kubeconfig.lab"));
+  await client.start();
+  onTestFinished(async () => void (await client.stop()));
 
   lab.write(
     "schematic.yaml",
     "customization: { systemExtensions: { officialExtensions: [siderolabs/iscsi-tools] } }\n",
   );
   await lab.configure(newer);
-  for (const moment of moments) {
-    await step(`killed at ${moment}`, () => killUpAt(lab, moment));
+  for (const pattern of killPoints) {
+    await step(`killed at ${pattern}`, () => killUpAt(lab, pattern));
   }
   await step("the last run finishes it", () => lab.up());
   await lab.expectNoChanges();
@@ -52,10 +54,10 @@ test("three control plane nodes and a worker", async () => {
   expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(
     machines.map(() => newer.talosVersion),
   );
-  // One that was killed between the installation and the reboot is installed again.
+  // A kill between installation and reboot repeats the installation, so count downtimes instead.
   expect(
     machines.map(({ absences }) => absences.length),
-    "no node was away twice",
+    "each node was down once",
   ).toEqual([1, 1, 1, 1]);
   expect(overlappingDowntimes(machines)).toEqual([]);
   expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
@@ -74,9 +76,9 @@ test("three control plane nodes and a worker", async () => {
     ),
   ).not.toEqual([]);
 
-  expect(await client.end(), "confirmed writes that are lost").toEqual([]);
-  expect(client.confirmed.length).toBeGreaterThan(100);
+  expect(await client.stop(), "lost writes").toEqual([]);
+  expect(client.acknowledged.length).toBeGreaterThan(100);
   console.log(
-    `${client.confirmed.length} writes; the longest time without a read was ${Math.round(client.longestGap)} ms`,
+    `${client.acknowledged.length} writes, max read gap ${client.longestReadGapMs.toFixed()} ms`,
   );
 });

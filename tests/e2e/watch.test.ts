@@ -3,8 +3,9 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { StackStatus } from "../../cli/status/read.ts";
-import { Lab, nodes, root, step, toLoopback, waitForOutput } from "./lab.ts";
-import { Storage } from "./storage.ts";
+import { Lab, nodes, root, step, toLoopback } from "./lab.ts";
+import { waitForOutput } from "./processes.ts";
+import { SimulatedStorage } from "./storage.ts";
 
 /** Healthy storage is confirmed after 5 s, and storage that does not heal fails after 25 s. */
 const env = { STORAGE_TIMEOUT: "300" };
@@ -23,7 +24,7 @@ test("a rollout is visible while it runs, after Ctrl-C and after a failure", asy
     );
   });
   await lab.writeCredentials();
-  const storage = new Storage(lab, toLoopback("10.180.0.11"), 1000);
+  const storage = new SimulatedStorage(lab, toLoopback("10.180.0.11"), 1000);
   await storage.install("Longhorn");
   await lab.configure({ talosVersion: "v1.14.2" });
   storage.isRebuildPaused = true;

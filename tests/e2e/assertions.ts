@@ -1,0 +1,53 @@
+/** Checks that rely on the simulator's records and the cluster, not on phoebe's output. */
+import { expect } from "vitest";
+import type { Lab, Machine } from "./lab.ts";
+
+/**
+ * Lists the pairs of nodes that were down at the same time.
+ *
+ * @param rebuildMs - How long a node still counts as down after it has returned.
+ */
+export function overlappingDowntimes(machines: readonly Machine[], rebuildMs = 0): string[] {
+  const downtimes = machines.flatMap(({ name, absences }) =>
+    absences.map(({ since, until }) => ({
+      name,
+      start: Date.parse(since),
+      end: until ? Date.parse(until) + rebuildMs : Number.POSITIVE_INFINITY,
+    })),
+  );
+  return downtimes.flatMap((first, index) =>
+    downtimes
+      .slice(index + 1)
+      .filter(
+        ({ name, start, end }) => name !== first.name && start < first.end && first.start < end,
+      )
+      .map((second) => `${first.name} and ${second.name}`),
+  );
+}
+
+/** Deletes Pulumi's state, and checks that `pulumi up` adopts the cluster without changing it. */
+export async function expectAdoptedAfterStateLoss(lab: Lab): Promise<void> {
+  const before = await fingerprintCluster(lab);
+  await lab.deleteState();
+  const { text } = await lab.up();
+  expect(await fingerprintCluster(lab), text).toEqual(before);
+  await lab.expectNoChanges();
+}
+
+/** The result changes with any reboot, config change, Helm revision or recreated object. */
+async function fingerprintCluster(lab: Lab) {
+  const machines = await lab.machines();
+  const list = (kinds: string, columns: string, ...args: string[]) =>
+    lab.kubectl("get", kinds, "--all-namespaces", `--output=custom-columns=${columns}`, ...args);
+  const identity = "NAME:.metadata.name,UID:.metadata.uid";
+  return {
+    boots: machines.map(({ name, bootID }) => `${name} ${bootID}`),
+    configs: await Promise.all(machines.map(({ address }) => lab.machineConfig(address))),
+    releases: await list(
+      "secrets",
+      `${identity},VERSION:.metadata.resourceVersion`,
+      "--selector=owner=helm",
+    ),
+    objects: await list("namespaces,services,deployments,daemonsets,configmaps,crds", identity),
+  };
+}

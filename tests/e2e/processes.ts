@@ -1,0 +1,68 @@
+/** Watches and kills the processes of a test. */
+import { readdirSync, readFileSync } from "node:fs";
+import { expect } from "vitest";
+import type { Lab, Subprocess } from "./lab.ts";
+
+/** Waits for output that matches a pattern. Rejects if the process exits without printing it. */
+export async function waitForOutput(subprocess: Subprocess, pattern: RegExp): Promise<void> {
+  let output = "";
+  const matched = new Promise<void>((resolve) => {
+    subprocess.all.on("data", (chunk: Buffer) => {
+      output += String(chunk);
+      if (pattern.test(output)) resolve();
+    });
+  });
+  const exited = subprocess.then(({ all }) => {
+    if (!pattern.test(all)) throw new Error(`Exited without printing ${pattern}:\n${all}`);
+  });
+  await Promise.race([matched, exited]);
+}
+
+/**
+ * Runs `pulumi up` until its output matches, then kills only the engine, as a crash would.
+ * Checks that its steps exit by themselves, and unlocks the stack.
+ */
+export async function killUpAt(
+  lab: Lab,
+  pattern: RegExp,
+  env: Record<string, string> = {},
+): Promise<void> {
+  const run = lab.spawnUp(env);
+  await waitForOutput(run, pattern);
+  run.kill("SIGKILL");
+  await run;
+  await expect
+    .poll(() => findLabProcesses(lab, "rollout/"), { timeout: 10_000, message: "orphaned steps" })
+    .toEqual([]);
+  await lab.run("pulumi", "cancel", "--yes");
+}
+
+/** Lists the other processes on this computer. */
+export function listProcesses(): { pid: number; command: string }[] {
+  return readdirSync("/proc")
+    .map(Number)
+    .filter((pid) => Number.isInteger(pid) && pid !== process.pid)
+    .map((pid) => ({ pid, command: readProcFile(pid, "cmdline") }))
+    .filter(({ command }) => command !== "");
+}
+
+/**
+ * Lists the processes whose arguments or environment mention a lab's folder.
+ *
+ * @param substring - What their command line must contain.
+ */
+export function findLabProcesses(lab: Lab, substring = "") {
+  return listProcesses()
+    .filter(({ command }) => command.includes(substring))
+    .filter(({ pid, command }) =>
+      `${command} ${readProcFile(pid, "environ")}`.includes(lab.folder),
+    );
+}
+
+function readProcFile(pid: number, file: string): string {
+  try {
+    return readFileSync(`/proc/${pid}/${file}`, "utf8").replaceAll("\0", " ");
+  } catch {
+    return ""; // The process has exited, or belongs to another user.
+  }
+}
