@@ -1,3 +1,4 @@
+import { UserError } from "../clients/errors.ts";
 import type { AskConsent, WipePlan } from "../rollout/recovery/machines.ts";
 import { confirmWipe } from "./confirm.ts";
 
@@ -7,8 +8,13 @@ export function promptForConsent(
   consequences: readonly string[],
   options: { readonly yes?: boolean },
 ): AskConsent {
-  return ({ nodes, warnings }) => {
-    const consequence = [...consequences, ...warnings.map((text) => `Warning: ${text}`)].join("\n");
+  return async ({ nodes, warnings, doubts = [] }) => {
+    if (options.yes && doubts.length > 0) {
+      const advice = "Nothing was changed. To confirm this, use a terminal and omit --yes.";
+      throw new UserError([...doubts, advice].join("\n"));
+    }
+    const warningLines = [...warnings, ...doubts].map((text) => `Warning: ${text}`);
+    const consequence = [...consequences, ...warningLines].join("\n");
     const described = nodes.map((node) => ({ ...node, disks: describeDisks(node) }));
     return confirmWipe({ clusterName, consequence, nodes: described }, options);
   };

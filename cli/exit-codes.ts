@@ -5,6 +5,7 @@ export const exitCodes = {
   different: 2,
   unknown: 3,
   interrupted: 130,
+  brokenPipe: 141,
 } as const;
 
 /** What each exit code means, for `--help` and the reference. */
@@ -14,4 +15,5 @@ export const exitCodeMeanings: Record<keyof typeof exitCodes, string> = {
   different: "the cluster differs from the stack (status, import)",
   unknown: "part of the cluster could not be checked (status)",
   interrupted: "interrupted by Ctrl-C (other signals: 128 plus the signal's number)",
+  brokenPipe: "standard output was closed before the command had finished",
 };

@@ -10,9 +10,9 @@ export class CancelledError extends UserError {}
  * @param action - Resolves to an exit code, or to nothing on success.
  */
 export async function runCommand(action: () => Promise<unknown>): Promise<void> {
-  // Exit quietly on EPIPE, as in `phoebe render | head`.
+  // Exit quietly on EPIPE, as in `phoebe render | head`, but do not claim success.
   process.stdout.on("error", ({ code }: NodeJS.ErrnoException) =>
-    process.exit(code === "EPIPE" ? exitCodes.success : exitCodes.error),
+    process.exit(code === "EPIPE" ? exitCodes.brokenPipe : exitCodes.error),
   );
   try {
     const result = await action();

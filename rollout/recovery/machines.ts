@@ -19,6 +19,8 @@ export interface WipePlan {
   })[];
   /** Whole sentences. */
   readonly warnings: readonly string[];
+  /** Warnings that a person has to judge, so that consent cannot be given in advance. */
+  readonly doubts?: readonly string[];
 }
 
 /** Rejects unless the user agrees. It may take any time, so check everything again afterwards. */

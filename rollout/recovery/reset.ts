@@ -46,8 +46,9 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
   const controlPlane = targets.filter(({ node }) => isControlPlane(node));
   await assertControlPlaneDeclared(context, controlPlane);
   const warnings = await findUndeclaredNodes(context, nodes);
+  const doubts: string[] = [];
   for (const node of nodes.filter(({ maintenanceAddress }) => maintenanceAddress))
-    warnings.push(...warnIfElsewhere(node, await maintenanceAddressOf(context, node)));
+    doubts.push(...warnIfElsewhere(node, await maintenanceAddressOf(context, node)));
   await request.askConsent({
     nodes: nodes.map((node) => ({
       ...refOf(node),
@@ -55,6 +56,7 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
         targets.find((target) => target.node.hostname === node.hostname)?.partitions ?? [],
     })),
     warnings,
+    doubts,
   });
 
   for (const { node } of controlPlane) {

@@ -129,6 +129,7 @@ async function prepare(context: Context, restore: Restore): Promise<PlannedMembe
       installDisk: machine ? undefined : node.installDisk,
     })),
     warnings: findWarnings(restore, members),
+    doubts: members.flatMap(({ node, address }) => warnIfElsewhere(node, address)),
   });
   return members;
 }
@@ -191,7 +192,6 @@ function findWarnings(restore: Restore, members: readonly PlannedMember[]): stri
       "Most members still have their data. If the cause is the network or an etcd setting, " +
         "fix that instead: it loses nothing.",
     !restore.snapshot.hasChecksum && "The file has no checksum. Only its structure was verified.",
-    ...members.flatMap(({ node, address }) => warnIfElsewhere(node, address)),
     ...undeclaredMembersOf(restore).map(
       (member) => `${nameOf(member)} was an etcd member. Never start it from its old disk.`,
     ),

@@ -130,7 +130,7 @@ test.each(["reset", "restore"] as const)(
     sim.wipe("c1");
     sim.wait(120);
     const shown: string[] = [];
-    sim.operator.askConsent = async ({ warnings }) => void shown.push(...warnings);
+    sim.operator.askConsent = async ({ doubts = [] }) => void shown.push(...doubts);
     expect((await sim[command]()).error).toBeFalsy();
     expect(shown.join()).toContain(`machine in maintenance mode at ${lease}`);
   },

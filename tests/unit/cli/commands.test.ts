@@ -117,6 +117,12 @@ test("validate suggests a mistyped stack, without colour in a pipe", async () =>
   );
 });
 
+test("a closed pipe ends a command quietly, but not with success", async () => {
+  const command = cliProject().run("validate", "--stack", "hone");
+  command.stdout?.destroy();
+  expect(await command).toMatchObject({ exitCode: 141, stderr: "" });
+});
+
 test("validate fails in a project without stacks", async () => {
   const result = await cliProject({ "Pulumi.home.yaml": undefined }).run("validate");
   expect(result).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("phoebe init") });

@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { confirmWipe } from "../../../cli/confirm.ts";
+import { promptForConsent } from "../../../cli/consent.ts";
 import { askQuestions } from "../../../cli/init/questions.ts";
 import { CancelledError } from "../../../cli/run-command.ts";
 import type { Machine, Volume } from "../../../config/new-stack.ts";
@@ -28,6 +29,12 @@ describe("confirming a wipe", () => {
     const write = fakeStreams({ isTTY: false });
     await confirmWipe(wipe, { yes: true });
     expect(write.mock.calls.join()).toMatch(/home.*c1 \(192.0.2.1\).*\/dev\/sda.*erased/s);
+  });
+
+  test("refuses --yes if a machine's identity is in doubt", async () => {
+    const askConsent = promptForConsent("home", [], { yes: true });
+    const plan = { nodes: [], warnings: [], doubts: ["c1 does not answer."] };
+    await expect(askConsent(plan)).rejects.toThrow(/c1 does not answer.*omit --yes/s);
   });
 
   test("needs --yes without a terminal", async () => {
