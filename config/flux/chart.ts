@@ -14,6 +14,10 @@ import { assertUnpatched, declareInstead } from "./patches.ts";
 import type { ReleaseContext } from "./values.ts";
 import { substituteAll } from "./variables.ts";
 
+const sourceFields = ["url", "ref", "chart", "version", "sourceRef", "valuesFiles"].map(
+  (key) => `spec.${key}`,
+);
+
 /** @throws {ConfigError} Unless the repository names one exact version of a packaged chart. */
 export function readChart(context: ReleaseContext): ChartRef {
   const { document } = context;
@@ -45,7 +49,7 @@ function findSource(
     const missing = `the ${kind} ${namespace}/${name} is not in the repository`;
     throw fieldError(from, field, `${missing}. Add its manifest, ${declareInstead}`);
   }
-  assertUnpatched(repository, source, ["spec.url", "spec.ref", "spec.chart", "spec.version"]);
+  assertUnpatched(repository, source, sourceFields);
   return substituteAll(context, source);
 }
 

@@ -71,7 +71,8 @@ export function readHelmRelease(flux: FluxContext, path: string, declared: Decla
   const chart = errors.read(() => readChart(context));
   const values = errors.read(() => readValues(context));
   if (!crdsOnly) errors.read(() => substitution.assertResolved(fields(valuesFields)));
-  const patchable = [...identityFields, ...valuesFields].map(inSpec);
+  const specFields = [...identityFields, ...valuesFields, "kubeConfig"].map(inSpec);
+  const patchable = ["metadata.name", "metadata.namespace", ...specFields];
   errors.read(() => assertUnpatched(repository, written, patchable));
   errors.throwIfAny();
   if (!chart || !values) throw new Error("an unreadable HelmRelease was not reported");

@@ -92,7 +92,7 @@ export function chooseTarget<T extends SourceDocument>(
     return namespaces.length === 0 || namespaces.includes(namespace);
   });
   const body = ({ content }: T) => fieldAt(content, "spec") ?? fieldAt(content, "data");
-  const [first, ...others] = nearestTo(from.path, possible);
+  const [first, ...others] = nearestTo(from.path, repository.withoutUnlisted(possible));
   const rival = first && others.find((other) => !isDeepStrictEqual(body(other), body(first)));
   if (!rival) return first;
   const problem = `matches both ${first.file} and ${rival.file}`;

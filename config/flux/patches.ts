@@ -12,7 +12,7 @@ import {
   stringAt,
 } from "../documents.ts";
 import { findKustomization, includedPaths } from "../kustomize.ts";
-import { parseDocuments } from "../yaml.ts";
+import { parseDocuments, textsIn } from "../yaml.ts";
 import { buildersIn, type Chain, isFluxKustomization, type Repository } from "./repository.ts";
 
 /** The way out of everything in Flux's files that phoebe cannot evaluate. */
@@ -21,51 +21,69 @@ export const declareInstead =
 
 const patchKeys = ["patches", "spec.patches", "patchesStrategicMerge", "patchesJson6902"];
 
-/**
- * Returns the patches that select an object, each at the location of its kustomization.
- * JSON patches are converted to the shape of merge patches.
- */
-function patchesFor(repository: Repository, object: SourceDocument, chain: Chain): Chain {
-  return transformersIn(repository, chain).flatMap((owner) =>
+/** A patch at the location of its kustomization, in the shape of a merge patch. */
+export interface Patch extends SourceDocument {
+  /** The operation and the dotted paths that it changes, if it was written as a JSON patch. */
+  readonly operation?: { readonly op: string; readonly paths: readonly string[] };
+}
+
+/** Returns the patches that select an object, in the order in which they are applied. */
+function patchesFor(repository: Repository, object: SourceDocument, chain: Chain): Patch[] {
+  const owners = transformersIn(repository, chain);
+  return owners.flatMap((owner, index) =>
     patchKeys
       .flatMap((key) => listAt(owner.content, key))
       .flatMap((entry) =>
-        readPatch(repository, owner, entry).filter((patch) =>
-          selects(fieldAt(entry, "target") ?? implicitTarget(patch), object),
-        ),
+        readPatch(repository, owner, entry).filter((patch) => {
+          const target = fieldAt(entry, "target") ?? implicitTarget(patch);
+          return selects(target, object, owners.slice(0, index));
+        }),
       )
-      .flatMap((patch) => (Array.isArray(patch) ? patch.map(toMergePatch) : [patch]))
-      .map((content) => ({ ...owner, content })),
+      .flatMap((patch) => (Array.isArray(patch) ? patch.map(fromJsonPatch) : [{ content: patch }]))
+      .map((patch) => ({ ...owner, ...patch })),
   );
 }
 
+/** Whether a patch sets, replaces or removes anything at a dotted path. */
+export function changesField({ content, operation }: Patch, field: string): boolean {
+  if (operation) return operation.paths.some((path) => overlaps(path, field));
+  // In a merge patch, the name and namespace only identify the target.
+  if (field.startsWith("metadata.")) return false;
+  const replacesParent = ["$patch", "spec.$patch"].some(
+    (directive) => fieldAt(content, directive) === "replace",
+  );
+  return replacesParent || fieldAt(content, field) !== undefined;
+}
+
+const overlaps = (a: string, b: string) => `${a}.`.startsWith(`${b}.`) || b.startsWith(`${a}.`);
+
 /** Returns the chain's first Flux Kustomization, followed by the patches that its parent adds. */
-export function fluxKustomizationIn(repository: Repository, chain: Chain): Chain {
+export function fluxKustomizationIn(repository: Repository, chain: Chain): readonly Patch[] {
   const index = chain.findIndex(isFluxKustomization);
   const found = chain[index];
   return found ? [found, ...patchesFor(repository, found, chain.slice(index + 1))] : [];
 }
 
+/** Returns the kustomizations that transform a chain's file. Components precede their owner. */
 function transformersIn(repository: Repository, chain: Chain): Chain {
+  const visited = new Set<string>();
+  const withComponents = (owner: SourceDocument): Chain => [
+    ...includedPaths(owner, ["components"]).flatMap(readComponent),
+    owner,
+  ];
+  const readComponent = (folder: string): Chain => {
+    const path = visited.has(folder) ? undefined : findKustomization(folder);
+    visited.add(folder);
+    return path ? repository.documentsIn(path).flatMap(withComponents) : [];
+  };
+
   const files = buildersIn(chain).filter((each) => !isFluxKustomization(each));
   const flux = fluxKustomizationIn(repository, chain);
   const base = resolve(repository.top, stringAt(flux[0]?.content, "spec.path") ?? "");
-  const folders = new Set([
-    ...files.flatMap((file) => includedPaths(file, ["components"])),
-    ...flux
-      .flatMap(({ content }) => listAt(content, "spec.components"))
-      .map((entry) => resolve(base, String(entry))),
-  ]);
-
-  const components: SourceDocument[] = [];
-  for (const folder of folders) {
-    const path = findKustomization(folder);
-    const [component] = path ? repository.documentsIn(path) : [];
-    if (!component) continue;
-    components.push(component);
-    for (const nested of includedPaths(component, ["components"])) folders.add(nested);
-  }
-  return [...files, ...components, ...flux];
+  const fluxComponents = flux
+    .flatMap(({ content }) => listAt(content, "spec.components"))
+    .map((entry) => resolve(base, String(entry)));
+  return [...files.flatMap(withComponents), ...fluxComponents.flatMap(readComponent), ...flux];
 }
 
 function readPatch(repository: Repository, owner: SourceDocument, entry: unknown): unknown[] {
@@ -82,28 +100,48 @@ const implicitTarget = (patch: unknown) => ({
   name: stringAt(patch, "metadata.name"),
 });
 
-function toMergePatch(operation: unknown): unknown {
-  const keys = (stringAt(operation, "path") ?? "").split("/").slice(1);
-  return keys.reduceRight<unknown>(
+function fromJsonPatch(entry: unknown): Pick<Patch, "content" | "operation"> {
+  const keysOf = (pointer: string) => (stringAt(entry, pointer) ?? "").split("/").slice(1);
+  const content = keysOf("path").reduceRight<unknown>(
     (value, key) => (/^(-|\d+)$/.test(key) ? [value] : { [key]: value }),
-    fieldAt(operation, "value") ?? null,
+    fieldAt(entry, "value") ?? null,
   );
+  const op = stringAt(entry, "op") ?? "";
+  const pointers = op === "move" ? ["path", "from"] : ["path"];
+  return { content, operation: { op, paths: pointers.map((each) => keysOf(each).join(".")) } };
 }
 
-/** Criteria that are not evaluated count as matching, so that no patch is overlooked. */
-function selects(target: unknown, object: SourceDocument): boolean {
+/**
+ * Criteria that are not evaluated count as matching, so that no patch is overlooked.
+ *
+ * @param earlier - The kustomizations that have already added their metadata to the object.
+ */
+function selects(target: unknown, object: SourceDocument, earlier: Chain): boolean {
   const matches = (key: string, value = "") =>
     new RegExp(`^(${stringAt(target, key) ?? ".*"})$`).test(value);
-  const labels = mappingAt(object.content, "metadata.labels");
-  const requirements = stringAt(target, "labelSelector")?.split(/,(?![^(]*\))/) ?? [];
+  const meets = (key: string, sources: readonly object[]) =>
+    (stringAt(target, key)?.split(/,(?![^(]*\))/) ?? []).every((requirement) =>
+      meetsRequirement(Object.assign({}, ...sources), requirement),
+    );
+
+  const added = earlier.map(({ content }) => content);
+  const labels = added.flatMap((content) => [
+    ...listAt(content, "labels").map((entry) => mappingAt(entry, "pairs")),
+    mappingAt(content, "commonLabels"),
+  ]);
+  const annotations = added.map((content) => mappingAt(content, "commonAnnotations"));
   return (
     matches("kind", kindOf(object)) &&
     matches("name", nameOf(object)) &&
-    requirements.every((requirement) => meetsRequirement(labels, requirement))
+    meets("labelSelector", [mappingAt(object.content, "metadata.labels"), ...labels]) &&
+    meets("annotationSelector", [mappingAt(object.content, "metadata.annotations"), ...annotations])
   );
 }
 
 function meetsRequirement(labels: Record<string, unknown>, requirement: string): boolean {
+  const [, negation, name] = /^\s*(!?)([\w./-]+)\s*$/.exec(requirement) ?? [];
+  if (name) return negation ? !(name in labels) : name in labels;
+
   const [, key, operator = "", list = ""] =
     /^\s*([\w./-]+)\s*(!=|==?| notin | in )(.*)$/s.exec(requirement) ?? [];
   if (!key) return true;
@@ -122,38 +160,69 @@ export function assertUnpatched(
   object: SourceDocument,
   fields: readonly string[],
 ): void {
+  const change = findChange(repository, object, fields);
+  if (!change) return;
   const repair =
     `changes the ${kindOf(object)} ${nameOf(object)}, and phoebe does not evaluate that. ` +
     `Move the change to ${object.file}, ${declareInstead}`;
-
-  for (const chain of repository.chainsTo(object.path)) {
-    const patch = patchesFor(repository, object, chain).find(({ content }) =>
-      fields.some((field) => fieldAt(content, field) !== undefined),
-    );
-    if (patch) throw fieldError(patch, "patches", repair);
-
-    for (const owner of transformersIn(repository, chain)) {
-      const key = renamingKeys.find((each) => fieldAt(owner.content, each));
-      if (key) throw fieldError(owner, key, repair);
-      if (replacesAny(repository, owner, object, fields))
-        throw fieldError(owner, "replacements", repair);
-    }
-  }
+  throw fieldError(change.owner, change.key, repair);
 }
 
-const renamingKeys = ["namePrefix", "nameSuffix", "spec.namePrefix", "spec.nameSuffix"];
-
-function replacesAny(
+/** Returns a kustomization that may change one of an object's fields, and its key that does. */
+export function findChange(
   repository: Repository,
-  owner: SourceDocument,
   object: SourceDocument,
   fields: readonly string[],
-): boolean {
-  return listAt(owner.content, "replacements")
+): { owner: SourceDocument; key: string } | undefined {
+  for (const chain of repository.chainsTo(object.path)) {
+    const patch = patchesFor(repository, object, chain).find((each) =>
+      fields.some((field) => changesField(each, field)),
+    );
+    const [, ...parentPatches] = fluxKustomizationIn(repository, chain);
+    const move = parentPatches.find(
+      (each) => fields.includes("metadata.namespace") && changesField(each, "spec.targetNamespace"),
+    );
+    const patcher = patch ?? move;
+    if (patcher) return { owner: patcher, key: "patches" };
+
+    const owners = transformersIn(repository, chain);
+    for (const owner of owners) {
+      const key = findTransformingKey(repository, owner, { object, fields, owners });
+      if (key) return { owner, key };
+    }
+  }
+  return undefined;
+}
+
+/** These rename every object, or may change anything. */
+const opaqueKeys = [
+  "namePrefix",
+  "nameSuffix",
+  "spec.namePrefix",
+  "spec.nameSuffix",
+  "transformers",
+];
+
+function findTransformingKey(
+  repository: Repository,
+  owner: SourceDocument,
+  subject: { object: SourceDocument; fields: readonly string[]; owners: Chain },
+): string | undefined {
+  const { object, fields, owners } = subject;
+  const isReplaced = listAt(owner.content, "replacements")
     .flatMap((entry) => (fieldAt(entry, "path") ? readPatch(repository, owner, entry) : [entry]))
     .flat()
     .flatMap((replacement) => listAt(replacement, "targets"))
-    .filter((target) => selects(fieldAt(target, "select"), object))
+    .filter((target) => selects(fieldAt(target, "select"), object, owners))
     .flatMap((target) => listAt(target, "fieldPaths"))
-    .some((path) => fields.some((field) => String(path).startsWith(field)));
+    .some((path) => fields.some((field) => overlaps(String(path), field)));
+  if (isReplaced) return "replacements";
+
+  const images = fields
+    .flatMap((field) => textsIn(fieldAt(object.content, field)))
+    .map((text) => text.replace(/(:[^/@]*)?(@.*)?$/, ""));
+  const imageKey = ["images", "spec.images"].find((key) =>
+    listAt(owner.content, key).some((entry) => images.includes(String(fieldAt(entry, "name")))),
+  );
+  return imageKey ?? opaqueKeys.find((key) => textsIn(fieldAt(owner.content, key)).some(Boolean));
 }

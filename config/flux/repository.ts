@@ -107,6 +107,17 @@ export class Repository {
     return own.length > 0 ? own : documents;
   }
 
+  /** Leaves out files that the kustomization beside them omits, unless there are no others. */
+  withoutUnlisted<T extends SourceDocument>(documents: readonly T[]): readonly T[] {
+    const listed = documents.filter(
+      ({ path }) =>
+        isKustomizationFile(path) ||
+        !findKustomization(dirname(path)) ||
+        this.#parentsOf(path).length > 0,
+    );
+    return listed.length > 0 ? listed : documents;
+  }
+
   #isInCluster(path: string): boolean {
     return this.cluster !== undefined && path.startsWith(this.cluster + sep);
   }

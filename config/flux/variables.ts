@@ -5,10 +5,10 @@
  */
 import { fieldAt, listAt, locate, mappingAt, type SourceDocument, stringAt } from "../documents.ts";
 import { ConfigError, type Problem } from "../errors.ts";
-import { isMapping, parseYaml } from "../yaml.ts";
+import { isMapping, parseYaml, textsIn } from "../yaml.ts";
 import { findConfigMaps } from "./lookup.ts";
-import { fluxKustomizationIn } from "./patches.ts";
-import { type Chain, nearestTo, type Repository } from "./repository.ts";
+import { changesField, findChange, fluxKustomizationIn, type Patch } from "./patches.ts";
+import { nearestTo, type Repository } from "./repository.ts";
 
 /** What it takes to read Flux's files for one `release.yaml` or `flux.yaml`. */
 export interface FluxContext {
@@ -23,6 +23,11 @@ export interface FluxContext {
 /** The value of a variable, or why it cannot be known. Undefined if it is not set. */
 type Lookup = string | { readonly unknown: string } | undefined;
 
+/** A Flux Kustomization, followed by the patches that change it. */
+type Scope = readonly Patch[];
+
+const substituteFrom = "spec.postBuild.substituteFrom";
+
 const expressions = /\$\$|\$\{([^}]*)\}/g;
 
 /** Strings that YAML emitters quote. Flux substitutes in emitted YAML, so others change type. */
@@ -33,7 +38,7 @@ export class Substitution {
   readonly #context: FluxContext;
   readonly #document: SourceDocument;
   /** For each way in which the document is included, its Flux Kustomization and the patches. */
-  readonly #scopes: readonly Chain[];
+  readonly #scopes: readonly Scope[];
   readonly #unresolved = new Map<string, Problem>();
 
   constructor(context: FluxContext, document: SourceDocument) {
@@ -63,8 +68,10 @@ export class Substitution {
   /** Substitutes in a text that was written in `source`. */
   inText(text: string, source = this.#document): string {
     if (!text.includes("$") || !this.#isEnabled()) return text;
-    return text.replace(expressions, (expression, body?: string) => {
-      if (body === undefined) return "$";
+    return text.replace(expressions, (expression, body: string | undefined, offset: number) => {
+      // In a file that Flux does not apply, such as a bootstrap Secret, "pa$$word" is literal.
+      const isEscape = this.#scopes.length > 0 || text[offset + 2] === "{";
+      if (body === undefined) return isEscape ? "$" : expression;
       const location = locate(source, expression);
       const value = this.#evaluate(body, location);
       if (typeof value === "string") return value;
@@ -91,7 +98,10 @@ export class Substitution {
       .some((entries) => entries["kustomize.toolkit.fluxcd.io/substitute"] === "disabled");
     if (isDisabled) return false;
     if (this.#scopes.length === 0 || Object.keys(this.#context.substitute).length > 0) return true;
-    return this.#scopes.flat().some(({ content }) => fieldAt(content, "spec.postBuild"));
+    // Without any variable, Flux does not even apply defaults.
+    return this.#scopes
+      .flat()
+      .some(({ content }) => textsIn(fieldAt(content, "spec.postBuild")).length > 0);
   }
 
   #evaluate(body: string, location: string): string | { repair: string } {
@@ -102,10 +112,14 @@ export class Substitution {
     const advice = `Add substitute: { ${name}: <value> } to ${this.#context.file}`;
     if (typeof value === "object") return { repair: `${value.unknown}. ${advice}` };
     if (value?.includes("${")) return { repair: `depends on another variable. ${advice}` };
-    if (value !== undefined) return value || (fallback ?? "");
+    if (value !== undefined) return value.replaceAll("\n", "") || (fallback ?? "");
     if (fallback === undefined) return { repair: `has no value in the repository. ${advice}` };
 
-    if (this.#scopes.some((scope) => this.#sourcesOf(scope).some((found) => found.length === 0))) {
+    if (
+      this.#scopes.some((scope) =>
+        this.#candidatesFor(name, scope).some((found) => found.length === 0),
+      )
+    ) {
       const message = `${name} gets its default, but substituteFrom may set it in the cluster`;
       this.#context.warn(location, `${message}. ${advice}`);
     }
@@ -115,9 +129,11 @@ export class Substitution {
   #lookUp(name: string): Lookup {
     return agreeOn(
       this.#scopes.map((scope) => {
-        const referenced = this.#sourcesOf(scope).map((candidates) =>
-          agreeOn(candidates.map((variables) => variables[name])),
+        const removal = scope.find((patch, index) =>
+          removesVariables(patch, scope.slice(0, index)),
         );
+        if (removal) return { unknown: `may be changed by ${locate(removal, "patches:")}` };
+        const referenced = this.#candidatesFor(name, scope).map(agreeOn);
         const inline = scope.map((owner) => this.#readInline(owner, name));
         return [...referenced, ...inline].findLast((value) => value !== undefined);
       }),
@@ -130,14 +146,31 @@ export class Substitution {
     return value?.includes("${") ? new Substitution(this.#context, owner).inText(value) : value;
   }
 
-  /** For each `substituteFrom` entry, the variables of each object that it may refer to. */
-  #sourcesOf(scope: Chain): Record<string, Lookup>[][] {
-    return scope.flatMap((owner) =>
-      listAt(owner.content, "spec.postBuild.substituteFrom").map((reference) =>
-        readVariables(this.#context.repository, owner, reference),
-      ),
+  /** For each `substituteFrom` entry, the variable's value in each object that it may refer to. */
+  #candidatesFor(name: string, scope: Scope): Lookup[][] {
+    // A merge patch replaces a custom resource's list instead of adding to it.
+    const start = scope.findLastIndex(
+      ({ content, operation }) => !operation && fieldAt(content, substituteFrom),
     );
+    return scope
+      .slice(Math.max(start, 0))
+      .flatMap((owner) =>
+        listAt(owner.content, substituteFrom).map((reference) =>
+          readVariable(this.#context.repository, owner, reference, name),
+        ),
+      );
   }
+}
+
+/** Whether a patch does more to `postBuild` than set variables and sources. */
+function removesVariables(patch: Patch, earlier: Scope): boolean {
+  if (earlier.length === 0 || !changesField(patch, "spec.postBuild")) return false;
+  const postBuild = JSON.stringify(fieldAt(patch.content, "spec.postBuild") ?? null);
+  if (/(^|[:[])null|"\$patch"/.test(postBuild)) return true;
+
+  const [path] = patch.operation?.paths ?? [];
+  if (!path || /\.(substitute\.\w+|substituteFrom\.-)$/.test(path)) return false;
+  return earlier.some(({ content }) => fieldAt(content, path.replace(/\.\d.*/, "")));
 }
 
 function agreeOn(values: readonly Lookup[]): Lookup {
@@ -150,23 +183,32 @@ function agreeOn(values: readonly Lookup[]): Lookup {
     : values[0];
 }
 
-function readVariables(
+function readVariable(
   repository: Repository,
   owner: SourceDocument,
   reference: unknown,
-): Record<string, Lookup>[] {
+  variable: string,
+): Lookup[] {
   const name = stringAt(reference, "name") ?? "";
-  if (stringAt(reference, "kind") !== "Secret")
-    return nearestTo(owner.path, findConfigMaps(repository, name, owner)).map(({ content }) =>
-      Object.fromEntries(
-        Object.entries(mappingAt(content, "data")).map(([key, value]) => [key, String(value)]),
-      ),
+  if (stringAt(reference, "kind") === "Secret") {
+    const secret = { unknown: `comes from the Secret ${name}, which phoebe does not read` };
+    return nearestTo(owner.path, repository.find("Secret", name, owner)).map(({ content }) =>
+      ["data", "stringData"].some((key) => variable in mappingAt(content, key))
+        ? secret
+        : undefined,
     );
+  }
 
-  const secret = { unknown: `comes from the Secret ${name}, which phoebe does not read` };
-  return nearestTo(owner.path, repository.find("Secret", name, owner)).map(({ content }) => {
-    const keys = ["data", "stringData"].flatMap((field) => Object.keys(mappingAt(content, field)));
-    return Object.fromEntries(keys.map((key) => [key, secret]));
+  const field = `data.${variable}`;
+  const configMaps = repository.withoutUnlisted(findConfigMaps(repository, name, owner));
+  const overlay = configMaps.find(
+    (each) => each.isOverlay && fieldAt(each.content, field) !== undefined,
+  );
+  return nearestTo(owner.path, configMaps).map((configMap) => {
+    const changedBy = overlay ?? findChange(repository, configMap, [field])?.owner;
+    if (changedBy) return { unknown: `may be changed by ${locate(changedBy)}` };
+    if (configMap.isOverlay) return { unknown: `may come from the base of ${locate(configMap)}` };
+    return fieldAt(configMap.content, field)?.toString();
   });
 }
 

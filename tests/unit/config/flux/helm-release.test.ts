@@ -68,6 +68,14 @@ test("a closer source in another namespace is not used", () => {
   expect(release?.version).toBe("1.2.3");
 });
 
+test("a closer source that its kustomization does not list is not used", () => {
+  const release = readRelease({
+    [`${app}/old.yaml`]: source({ ref: { tag: "0.0.1" } }),
+    [kustomization]: "resources: [helmrelease.yaml]",
+  });
+  expect(release?.version).toBe("1.2.3");
+});
+
 test("valuesFrom entries merge in order, then values", () => {
   const valuesFrom = [fromConfigMap("first"), fromConfigMap("second", { valuesKey: "k" })];
   const release = readRelease({
@@ -144,6 +152,54 @@ describe("a variable", () => {
     expect(readValue(defaulted, { ...files, "flux/root.yaml": parent })).toBe(4);
   });
 
+  const patchedBy = (patch: unknown, target: object = {}) =>
+    stringify({
+      resources: ["greeter/ks.yaml", "vars.yaml"],
+      patches: [{ target: { kind: "Kustomization", ...target }, patch: stringify(patch) }],
+    });
+  const parent = "apps/tools/kustomization.yaml";
+  const withVariables = {
+    [sync]: fluxKustomization(from("ConfigMap")),
+    "apps/tools/vars.yaml": configMap("vars", { A: "3" }),
+    "apps/tools/other.yaml": configMap("other", { B: "4" }),
+  };
+  const otherSource = { spec: { postBuild: { substituteFrom: [fromConfigMap("other")] } } };
+
+  test.each<[string, Files, unknown]>([
+    ["a patch that replaces substituteFrom", { [parent]: patchedBy(otherSource) }, 1],
+    ["a line break", { [sync]: setting("a\nb") }, "ab"],
+    ["an empty postBuild", { [sync]: fluxKustomization({ postBuild: {} }) }, defaulted],
+    ...["labelSelector", "annotationSelector"].map((key): [string, Files, unknown] => [
+      `a ${key} that does not match`,
+      { [parent]: patchedBy({ spec: { postBuild: { substitute: { A: "5" } } } }, { [key]: "a" }) },
+      3,
+    ]),
+  ])("follows Flux in the case of %s", (_, files, expected) => {
+    expect(readValue(defaulted, { ...withVariables, ...files })).toBe(expected);
+  });
+
+  test.each<[string, Files]>([
+    [
+      "patched in its ConfigMap",
+      { [parent]: patchedBy({ data: { A: "4" } }, { kind: "ConfigMap" }) },
+    ],
+    ["removed by a patch", { [parent]: patchedBy([{ op: "remove", path: "/spec/postBuild" }]) }],
+    [
+      "overridden by a generator",
+      {
+        "main/kustomization.yaml":
+          "configMapGenerator: [{ name: vars, behavior: merge, literals: [A=4] }]",
+      },
+    ],
+  ])("that is %s is refused", (_, files) => {
+    expect(() => readValue(defaulted, { ...withVariables, ...files })).toThrow("may be changed by");
+  });
+
+  test("is not seen in two dollar signs, unless Flux substitutes", () => {
+    expect(readValue("pa$$word")).toBe("pa$$word");
+    expect(readValue("pa$$word", withVariables)).toBe("pa$word");
+  });
+
   test("can be escaped", () => {
     expect(readValue(`$${variable("A")}`)).toBe(variable("A"));
   });
@@ -197,6 +253,49 @@ test.each<[string, Files, RegExp]>([
       "apps/tools/greeter/shared/kustomization.yaml": patching("spec: { values: {} }"),
     },
     /shared\/kustomization.yaml:3/,
+  ],
+  ...[
+    "- { op: replace, path: /metadata/name, value: other }",
+    "- { op: add, path: /metadata/namespace, value: other }",
+    "- { op: move, from: /spec/values/a, path: /spec/test }",
+  ].map((patch): [string, Files, RegExp] => [
+    patch,
+    { [kustomization]: patching(patch) },
+    /changes/,
+  ]),
+  [
+    "a transformer",
+    { [kustomization]: "{ resources: [helmrelease.yaml], transformers: [a.yaml] }" },
+    /transformers/,
+  ],
+  [
+    "an image override",
+    {
+      ...withSpec({ values: { initContainers: [{ image: "busybox:1" }] } }),
+      [sync]: fluxKustomization({ images: [{ name: "busybox", newTag: "2" }] }),
+    },
+    /spec.images/,
+  ],
+  [
+    "a patch that selects a label which kustomize adds",
+    {
+      [kustomization]: "{ resources: [helmrelease.yaml], labels: [{ pairs: { a: b } }] }",
+      [sync]: fluxKustomization({
+        patches: [{ target: { labelSelector: "a=b" }, patch: "spec: { values: {} }" }],
+      }),
+    },
+    /changes/,
+  ],
+  [
+    "a patched targetNamespace",
+    {
+      [sync]: fluxKustomization(),
+      "apps/tools/kustomization.yaml": stringify({
+        resources: ["greeter/ks.yaml"],
+        patches: [{ target: { name: "sync" }, patch: "spec: { targetNamespace: web }" }],
+      }),
+    },
+    /changes/,
   ],
   ["a second set of values", { "talos/apps/tools/greeter/values.yaml": "a: 1" }, /is not used/],
   ["a folder", { [reference]: `helmRelease: ../${app}` }, /is not a file/],
