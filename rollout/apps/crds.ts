@@ -2,8 +2,10 @@
 import { parse } from "yaml";
 import type { HelmTemplate } from "../../clients/helm-charts.ts";
 import type { KubernetesObject } from "../../config/app-types.ts";
+import { UserError } from "../../config/errors.ts";
 import { orUnknown, retryIfAny } from "../wait.ts";
 import { type ApiContext, type ApiReader, waitForApi } from "./api.ts";
+import { type Crd, findPrunedFields } from "./crd-pruning.ts";
 import { createIfAbsent, isDefinition, type ResourceList } from "./objects.ts";
 import type { AppsContext, BootstrapRelease } from "./releases.ts";
 import { listRevisionsAnywhere, type ReleaseRef } from "./revisions.ts";
@@ -49,17 +51,46 @@ export async function createCrds(context: AppsContext, release: BootstrapRelease
 }
 
 /**
- * Applies the `crds/` of a chart and its enabled subcharts, which Helm never upgrades.
+ * Applies the `crds/` of a chart and its enabled subcharts, which Helm never upgrades. A CRD with
+ * another owner is left alone: charts often bundle an older copy of a shared one.
  *
+ * @throws {UserError} Before any change, if existing objects would lose data.
  * @see https://helm.sh/docs/chart_best_practices/custom_resource_definitions/
  */
 export async function upgradeCrds(context: AppsContext, release: Renderable): Promise<void> {
   if (!(await context.helm.hasCrdFiles(release.chart))) return;
   const rendered = await renderCrds(context, release);
-  const crds = rendered.filter(({ isTemplate }) => !isTemplate).map(({ crd }) => crd);
+  const crds: KubernetesObject[] = [];
+  const losses: string[] = [];
+  for (const { crd } of rendered.filter(({ isTemplate }) => !isTemplate)) {
+    await waitForApi(context, `the objects of ${crd.metadata.name}`, async () => {
+      const running = await context.api.find<Crd>(crdPath(crd.metadata.name));
+      if (running && hasOtherOwner(running, release)) return;
+      if (running) losses.push(...(await findPrunedFields(context.api, running, crd as Crd)));
+      crds.push(crd);
+    });
+  }
+  if (losses.length > 0) throw new UserError(describeLosses(release, losses));
+
   for (const crd of crds) await apply(context, crdPath(crd.metadata.name), crd);
   await waitUntilEstablished(context, crds);
 }
+
+/** Whether a CRD comes from `manifests/`, from Flux, or from another Helm release. */
+function hasOtherOwner({ metadata }: Crd, { name }: ReleaseRef): boolean {
+  const keys = { ...metadata.labels, ...metadata.annotations };
+  const release = keys["meta.helm.sh/release-name"] ?? keys["helm.toolkit.fluxcd.io/name"] ?? name;
+  const isManifest =
+    "pulumi.com/patchFieldManager" in keys || "kustomize.toolkit.fluxcd.io/name" in keys;
+  return isManifest || release !== name;
+}
+
+const describeLosses = ({ namespace, name }: ReleaseRef, losses: readonly string[]) =>
+  [
+    `${namespace}/${name}: the chart's CRDs would delete these fields from existing objects:`,
+    ...losses.map((loss) => `  ${loss}`),
+    "Remove the fields, or put the version of the CRD that you want in a manifests/ folder.",
+  ].join("\n");
 
 async function renderCrds(context: AppsContext, release: Renderable) {
   const cluster = await waitForApi(context, "API discovery", () => readCapabilities(context.api));
@@ -117,10 +148,10 @@ function apply(context: ApiContext, path: string, body: KubernetesObject): Promi
 }
 
 async function waitUntilEstablished(context: ApiContext, crds: readonly KubernetesObject[]) {
-  type Crd = { status?: { conditions?: { type: string; status: string }[] } };
+  type CrdStatus = { status?: { conditions?: { type: string; status: string }[] } };
   for (const { metadata } of crds) {
     await waitForApi(context, `the CRD ${metadata.name}`, async () => {
-      const { status } = await context.api.get<Crd>(crdPath(metadata.name));
+      const { status } = await context.api.get<CrdStatus>(crdPath(metadata.name));
       const condition = status?.conditions?.find(({ type }) => type === "Established");
       retryIfAny(condition?.status === "True" ? [] : ["it is not established"]);
     });

@@ -30,7 +30,7 @@ function setUp() {
   });
   const existing: Record<string, object> = {
     [group]: { resources: [{ name: "customresourcedefinitions", kind }] },
-    [pathOf("a")]: {},
+    [pathOf("a")]: { metadata: { name: "a" }, spec: { versions: [] } },
   };
   context.api.find.mockImplementation(async (path) => existing[path]);
   context.helm.hasCrdFiles.mockResolvedValue(true);
@@ -65,4 +65,49 @@ test("a deleted CRD is noticed without the chart", async () => {
   const complete = { ...inventory, [pathOf("a")]: {} };
   expect(await needsCrds(fakeClients([], inventory).api, release)).toBe(true);
   expect(await needsCrds(fakeClients([], complete).api, release)).toBe(false);
+});
+
+/** An upgrade from a CRD with `size` and `zone` to one with only `size`. */
+function setUpNarrowing(disk: object, metadata: object = {}) {
+  const define = (properties: object) => {
+    const openAPIV3Schema = { properties: { disks: { items: { properties } } } };
+    const versions = [{ name: "v1", served: true, storage: true, schema: { openAPIV3Schema } }];
+    const spec = { group: "example.com", names: { plural: "pools" }, versions };
+    return { kind, metadata: { name: "a", ...metadata }, spec };
+  };
+  const status = { conditions: [{ type: "Established", status: "True" }] };
+  const context = fakeClients([], {
+    "/apis": { groups: [] },
+    "/apis/example.com/v1/pools": {
+      items: [{ metadata: { name: "fast" }, disks: [disk], status }],
+    },
+    [pathOf("a")]: { ...define({ size: {}, zone: {} }), status },
+  });
+  context.helm.hasCrdFiles.mockResolvedValue(true);
+  context.helm.renderChart.mockResolvedValue(
+    `# Source: app/crds/a.yaml\n${JSON.stringify(define({ size: {} }))}`,
+  );
+  return context;
+}
+
+test("an upgrade that would prune a field in use is refused", async () => {
+  const context = setUpNarrowing({ size: 1, zone: "east" });
+  await expect(upgradeCrds(context, declare())).rejects.toThrow("a: .disks[].zone (fast)");
+  expect(context.api.request).not.toHaveBeenCalled();
+});
+
+test("an upgrade may remove a field that no object uses", async () => {
+  const context = setUpNarrowing({ size: 1 });
+  await upgradeCrds(context, declare());
+  expect(context.api.request).toHaveBeenCalledOnce();
+});
+
+test.each([
+  { labels: { "kustomize.toolkit.fluxcd.io/name": "crds" } },
+  { annotations: { "meta.helm.sh/release-name": "other" } },
+  { annotations: { "pulumi.com/patchFieldManager": "pulumi-phoebe" } },
+])("an upgrade leaves a CRD with %j to its owner", async (metadata) => {
+  const context = setUpNarrowing({ zone: "east" }, metadata);
+  await upgradeCrds(context, declare());
+  expect(context.api.request).not.toHaveBeenCalled();
 });
