@@ -21,6 +21,20 @@ if (!isSupported) {
   );
   process.exit(1);
 }
+
+// A lab replaces the user's program, which may create real machines, through a variable that Pulumi
+// does not document. Stop if the language host has ignored it.
+const isLabLauncher = (path = "") => /\/lab\/run-program\.[jt]s$/.test(path);
+const isLabProgram =
+  process.argv.includes("--monitor") && isLabLauncher(process.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH);
+if (isLabProgram && !isLabLauncher(process.argv[1])) {
+  process.stderr.write(
+    "This version of Pulumi would run the project's own program in the lab. " +
+      "Use the lab's pulumi, which phoebe lab env puts on the PATH.\n",
+  );
+  process.exit(1);
+}
+
 // Compiled code is kept between runs, which halves the time that Node.js takes to start.
 module.enableCompileCache(`${nodeModules}/.cache/node`);
 
