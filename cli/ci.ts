@@ -1,11 +1,19 @@
 /** `phoebe ci`: the steps of a pull request pipeline. They exchange files in a results folder. */
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join, resolve } from "node:path";
 import { execa } from "execa";
 import pMap from "p-map";
 import semver from "semver";
 import { UserError } from "../clients/errors.ts";
-import { locateInRepository } from "../config/git.ts";
+import { findRepositoryTop, isInside, listFiles, locateInRepository } from "../config/git.ts";
 import { readStackFile, stackFiles } from "../config/load.ts";
 import { packageScript, projectRoot } from "../config/paths.ts";
 import { downloadInto } from "../lab/download.ts";
@@ -69,6 +77,7 @@ export async function check(
 
 /** Runs `pulumi preview`. A pull request can edit the secrets command, so none runs by default. */
 export async function preview(results: string, { stack }: StackOptions): Promise<number> {
+  assertNoOutsideLinks(findRepositoryTop(projectRoot));
   const env = {
     PHOEBE_PLAN_FILE: resolve(results, "plan.json"),
     PHOEBE_ALLOWED_SECRETS_COMMAND: process.env.PHOEBE_ALLOWED_SECRETS_COMMAND || "[]",
@@ -78,6 +87,17 @@ export async function preview(results: string, { stack }: StackOptions): Promise
   if (stack) args.push(`--stack=${stack}`);
   const passed = await record(results, "preview.txt", "pulumi", args, env);
   return passed ? exitCodes.success : exitCodes.error;
+}
+
+/** A `values.yaml` that links to the runner's credentials would put them in the comment. */
+function assertNoOutsideLinks(top: string): void {
+  const targetOf = (link: string) =>
+    existsSync(link) ? realpathSync.native(link) : resolve(dirname(link), readlinkSync(link));
+  const links = listFiles(top, "--stage")
+    .flatMap((entry) => /^120000 .*?\t(.*)$/s.exec(entry)?.[1] ?? [])
+    .filter((file) => !isInside(top, targetOf(join(top, file))));
+  if (links.length > 0)
+    throw new UserError(`Remove the links to files outside the repository: ${links.join(", ")}`);
 }
 
 /** Runs a program, shows its output and saves it as a result. Returns whether it succeeded. */

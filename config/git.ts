@@ -1,6 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { appendFileSync, existsSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join, relative, sep } from "node:path";
 import { UserError } from "../clients/errors.ts";
 
 /** Whether git confirms that it ignores a path. A tracked file is never ignored. */
@@ -12,6 +12,8 @@ export function listFiles(folder: string, ...args: string[]): string[] {
   const { stdout } = spawnSync("git", ["ls-files", "-z", ...args], {
     cwd: folder,
     encoding: "utf8",
+    // The default would silently truncate the list in a large repository.
+    maxBuffer: Number.POSITIVE_INFINITY,
   });
   return (stdout ?? "").split("\0").filter(Boolean);
 }
@@ -47,3 +49,15 @@ export function locateInRepository(folder: string): { top: string; prefix: strin
   const [top = "", prefix = ""] = stdout.split("\n");
   return { top, prefix };
 }
+
+/** Returns the top of the git repository around an absolute path, or that path if there is none. */
+export function findRepositoryTop(start: string): string {
+  for (let folder = start; ; folder = dirname(folder)) {
+    if (existsSync(join(folder, ".git"))) return folder;
+    if (folder === dirname(folder)) return start;
+  }
+}
+
+/** Whether a path is a folder or below it. Symbolic links are not resolved. */
+export const isInside = (folder: string, path: string) =>
+  relative(folder, path).split(sep)[0] !== "..";

@@ -1,7 +1,7 @@
 /** Reads what `kubectl apply` takes: a file, a folder or a kustomization. */
 import { spawnSync } from "node:child_process";
-import { existsSync, readdirSync, statSync } from "node:fs";
-import { basename, dirname, join, resolve } from "node:path";
+import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
+import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import {
   fieldError,
   kindOf,
@@ -12,6 +12,7 @@ import {
   stringAt,
 } from "./documents.ts";
 import { Errors, UserError } from "./errors.ts";
+import { findRepositoryTop, isInside } from "./git.ts";
 import { isMapping, parseDocuments } from "./yaml.ts";
 
 /** The result of reading manifests. */
@@ -24,6 +25,11 @@ export interface Build {
 const kustomizationFiles = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 const includeKeys = ["resources", "bases", "components"];
 const simpleKeys = ["apiVersion", "kind", "metadata", "namespace", ...includeKeys];
+
+/** The keys, at any depth, whose strings are paths. kustomize ignores the case of keys. */
+const pathKey = /^(resources|bases|components|crds|configurations|patches\w*|path|files|envs?)$/iu;
+/** These configure plugins, whose own paths cannot be checked without running kustomize. */
+const pluginKey = /^(generators|transformers|validators)$/iu;
 
 /** Kinds in which kustomize's `namespace` changes more than the metadata. */
 const refersToNamespaces = /RoleBinding|WebhookConfiguration|APIService|CustomResourceDefinition/;
@@ -72,17 +78,56 @@ function buildKustomization(root: string, path: string, parents: string[]): Buil
   if (!kustomization) return { objects: [], sources: [] };
   if (parents.includes(path))
     throw fieldError(kustomization, "resources", "includes itself; remove the cycle");
+  assertPathsInRepository(root, kustomization);
 
   const local = includedPaths(kustomization).filter((each) => existsSync(each));
   const included = buildAll(root, local, [...parents, path]);
   const sources = [kustomization, ...included.sources];
   // Components cannot be built alone, so only the outermost kustomization runs kustomize.
   if (parents.length === 0 && sources.some(needsKustomize))
-    return { objects: runKustomize(kustomization), sources };
+    return { objects: runKustomize(kustomization, sources), sources };
 
   const namespace = stringAt(kustomization.content, "namespace");
   const objects = included.objects.map((each) => (namespace ? inNamespace(each, namespace) : each));
   return { objects, sources };
+}
+
+/**
+ * Like Flux, confines a kustomization to the repository. Otherwise a pull request could generate a
+ * ConfigMap from /proc/self/environ, and read the job's credentials in the preview.
+ *
+ * @throws {ConfigError} If it names a file elsewhere.
+ */
+export function assertPathsInRepository(root: string, kustomization: SourceDocument): void {
+  const top = realpathSync(findRepositoryTop(resolve(root)));
+  const folder = realpathSync(dirname(kustomization.path));
+  for (const { key, path } of pathsIn(kustomization.content, "")) {
+    if (!isAbsolute(path) && isInside(top, resolve(folder, path))) continue;
+    throw fieldError(
+      kustomization,
+      key,
+      `${path} must be a relative path within the git repository`,
+    );
+  }
+}
+
+function pathsIn(value: unknown, key: string): { key: string; path: string }[] {
+  if (Array.isArray(value)) return value.flatMap((item) => pathsIn(item, key));
+  if (/^(pairs|labels|annotations|common\w+)$/.test(key)) return [];
+  if (isMapping(value)) return Object.entries(value).flatMap(([name, item]) => pathsIn(item, name));
+  if (typeof value !== "string" || !pathKey.test(key)) return [];
+  // A generator's file may be written as <key>=<path>.
+  return [{ key, path: /^files$/iu.test(key) ? value.replace(/^[^=]*=/, "") : value }];
+}
+
+/** Whether kustomize may find paths in a file that {@link assertPathsInRepository} did not see. */
+function hasUncheckedPaths({ path, text, content }: SourceDocument): boolean {
+  if (!isKustomizationFile(path)) return false;
+  const isUnchecked = (key: string) =>
+    pluginKey.test(key) || (pathKey.test(key) && !/^([a-z]+$|patches)/.test(key));
+  const hasYamlTag = /(^|[\s,:[{])![^\s=]/.test(text);
+  const isLinked = realpathSync(dirname(path)) !== dirname(path);
+  return hasYamlTag || isLinked || Object.keys(content as object).some(isUnchecked);
 }
 
 function needsKustomize(document: SourceDocument): boolean {
@@ -108,10 +153,14 @@ export function inNamespace(document: SourceDocument, namespace: string): Source
   return { ...document, content: { ...content, metadata } };
 }
 
-function runKustomize(kustomization: SourceDocument): SourceDocument[] {
+function runKustomize(
+  kustomization: SourceDocument,
+  sources: readonly SourceDocument[],
+): SourceDocument[] {
   const { path, file } = kustomization;
-  // Like Flux, allow files outside the kustomization's folder.
-  const args = ["kustomize", "--load-restrictor=LoadRestrictionsNone", dirname(path)];
+  // Like Flux, allow files outside the kustomization's folder, if all of them have been checked.
+  const restriction = sources.some(hasUncheckedPaths) ? "RootOnly" : "None";
+  const args = ["kustomize", `--load-restrictor=LoadRestrictions${restriction}`, dirname(path)];
   const { status, stdout, stderr, error } = spawnSync("kubectl", args, {
     encoding: "utf8",
     maxBuffer: 2 ** 28,

@@ -10,6 +10,7 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
+import { assertPathsInRepository } from "../kustomize.ts";
 import { declareInstead } from "./patches.ts";
 import { nearestTo, type Repository } from "./repository.ts";
 
@@ -36,6 +37,7 @@ export function findConfigMaps(
 }
 
 function generateConfigMap(root: string, owner: SourceDocument, generator: unknown): ConfigMap {
+  assertPathsInRepository(root, owner);
   const read = (location: string): SourceDocument => {
     const path = resolve(dirname(owner.path), location);
     if (!existsSync(path))

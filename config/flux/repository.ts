@@ -3,7 +3,7 @@ import { existsSync, globSync, readFileSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve, sep } from "node:path";
 import { kindOf, nameOf, readDocuments, type SourceDocument, stringAt } from "../documents.ts";
 import { UserError } from "../errors.ts";
-import { listFiles } from "../git.ts";
+import { findRepositoryTop, listFiles } from "../git.ts";
 import { findKustomization, includedPaths, isKustomizationFile } from "../kustomize.ts";
 
 /** The kustomization files and Flux Kustomizations that lead to a file, innermost first. */
@@ -44,7 +44,7 @@ export class Repository {
 
   constructor(root: string) {
     this.root = resolve(root);
-    this.top = foldersFrom(this.root).find((each) => existsSync(join(each, ".git"))) ?? this.root;
+    this.top = findRepositoryTop(this.root);
   }
 
   /** The text of every YAML file and template that is neither ignored nor hidden, by path. */

@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { chmodSync, existsSync, readFileSync } from "node:fs";
+import { chmodSync, existsSync, readFileSync, symlinkSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
@@ -34,6 +34,16 @@ test("a failed check is recorded, and fails the job", async () => {
   expect((await phoebe(root, ["ci", "check", "out", "--base", "HEAD"])).exitCode).toBe(1);
   expect(readFileSync(join(root, "out/validation.txt"), "utf8")).toContain("endpoint");
   expect(existsSync(join(root, "out/rendered.diff"))).toBe(false);
+});
+
+test("a preview refuses a link to a file outside the repository", async () => {
+  const cwd = project();
+  symlinkSync(join(project(), "talsecret.yaml"), join(cwd, "values.yaml"));
+  symlinkSync("schematic.yaml", join(cwd, "inside.yaml"));
+  await execa("git", ["init"], { cwd });
+  await execa("git", ["add", "."], { cwd });
+  const { stderr } = await phoebe(cwd, ["ci", "preview", "out"]);
+  expect(stderr).toContain("outside the repository: values.yaml");
 });
 
 test("a preview allows no secrets command by default", async () => {
