@@ -59,6 +59,7 @@ function upThrough(proxy: string, lab: Lab) {
     NO_PROXY: "",
     no_proxy: "",
     NODE_TIMEOUT: "180",
+    STORAGE_TIMEOUT: "360", // shortens the pause between storage checks from 60 to 6 seconds
     NODE_OPTIONS: `--import=${new URL("record-connections.ts", import.meta.url)}`,
     CONNECTION_LOG: join(lab.folder, "connections.log"),
   });
