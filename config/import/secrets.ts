@@ -5,16 +5,38 @@ import { isMapping, textsIn } from "../yaml.ts";
 
 const secretPaths = [
   /(pass(word|wd|phrase)|token|secret|credentials?|auth(key|orization)?)$/i,
-  /(api|access|setup|private|preshared)_?key$/i,
+  /(api|access|auth|setup|secret|encryption|private|preshared)[-_]?key$/i,
+  /_(PASS|PSK|KEY)$/,
   /\.(clientIdentity|ca|\w+CA|serviceAccount)\.key$/,
   // A service's file can hold a password in any syntax: `MONITOR ups@host 1 user <password>`.
   /^ExtensionServiceConfig .*\.configFiles\.\d+\.content$/,
 ];
 
-/** A private key, a password in a URL, a Kubernetes Secret, or Docker credentials. */
-const secretContent = /PRIVATE KEY-|:\/\/[^/\s:@]+:[^/\s@]+@|\bkind"?: *["']?Secret\b|"auth"\s*:/;
+const secretContents = [
+  /PRIVATE KEY-|AGE-SECRET-KEY-/,
+  /\bkind"?: *["']?Secret\b/,
+  // A password in a URL.
+  /:\/\/[^/\s:@]*:[^/\s@]+@/,
+  // Registry credentials for Docker and containerd.
+  /"auth"\s*:|\bauth *= *["']/,
+  /\bauthorization\W+(bearer|basic) +\w/i,
+  // A flag whose value is the next argument.
+  /--[\w-]*(password|token|(api|auth)-?key)["',]*\s+(- +)?["']?\w/,
+  // A password in a BGP configuration or a .netrc file.
+  /^ *((neighbor|machine) .* )?password +[^\s=:]+$/m,
+];
 
-const secretWord = /pass(word|wd|phrase)|token|secret|\w_key|(api|auth|access)-?key|credential/i;
+/** A PEM block in base64, as in a kubeconfig. */
+const encodedPem = /LS0tLS1CRUdJTi[\w+/]+/g;
+
+const secretWords = [
+  /pass(word|wd|phrase)|token|secret|credential/i,
+  /\w_key|(api|auth|access|setup|encryption|private|preshared)-?key/i,
+  /_(PASS|PSK)$/,
+];
+
+const matchesAny = (patterns: readonly RegExp[], text: string) =>
+  patterns.some((pattern) => pattern.test(text));
 
 /** A key that refers to a secret or configures its use, such as `secretName` or `tokenFile`. */
 const referringKey = /(name|namespace|ref|file|path|dir|seconds|ttl)$/i;
@@ -31,15 +53,15 @@ const variable = /\bname"?: *["']?([\w-]+)["']?,?\s+"?value"?:\s*(.*)/g;
 
 /** Whether a file, manifest or argument appears to contain a secret. */
 export function containsSecret(text: string): boolean {
-  if (secretContent.test(text)) return true;
+  const decoded = text.replace(encodedPem, (pem) => Buffer.from(pem, "base64").toString());
+  if (matchesAny(secretContents, decoded)) return true;
   return [...text.matchAll(assignment), ...text.matchAll(variable)].some(
     ([, key = "", value = ""]) =>
-      secretWord.test(key) && !referringKey.test(key) && !harmlessValue.test(value),
+      matchesAny(secretWords, key) && !referringKey.test(key) && !harmlessValue.test(value),
   );
 }
 
-/** A boolean, a port or an address. */
-const neverSecret = /^(true|false|\d{0,5}|[\d.:/]*[.:/][\d.:/]*)$/;
+const portOrAddress = /^(\d{1,5}|[\d.:/]*[.:/][\d.:/]*)$/;
 
 /** Replaces secrets with references. Equal values share one, so nodes can still share a patch. */
 export class SecretExtractor {
@@ -72,9 +94,10 @@ export class SecretExtractor {
   }
 
   #isSecret(value: string, path: string): boolean {
-    if (neverSecret.test(value) || isPlaceholder(value)) return false;
+    if (["", "true", "false"].includes(value) || isPlaceholder(value)) return false;
+    if (matchesAny(secretPaths, path)) return true;
+    if (portOrAddress.test(value)) return false;
     return (
-      secretPaths.some((pattern) => pattern.test(path)) ||
       containsSecret(value) ||
       this.#known.some(
         (secret) => value === secret || (secret.length > 3 && value.includes(secret)),

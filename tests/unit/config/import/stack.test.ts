@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import { findImageFactory } from "../../../../config/import/images.ts";
 import { readConfigs } from "../../../../config/import/read.ts";
-import { containsSecret } from "../../../../config/import/secrets.ts";
+import { containsSecret, SecretExtractor } from "../../../../config/import/secrets.ts";
 import {
   doc,
   expectFaithfulImport,
@@ -129,6 +129,10 @@ describe("an inline manifest or file", () => {
     "- name: TOKEN\n  valueFrom:\n    secretKeyRef: { name: a, key: token }\n",
     "- --token-file=/run/token\n- --password=$(PASSWORD)\n",
     "resources: [secrets]\n",
+    "topologyKey: zone\nkey: role\nbypass: all\nproxy_pass: upstream\n",
+    "- --authorization-mode=Node\n- --client-key=/etc/tls.key\n",
+    "# The password is read from a file\n",
+    `ca.crt: ${btoa("-----BEGIN CERTIFICATE-----\nabc")}`,
   ])("stays readable with %j", (text) => expect(containsSecret(text)).toBe(false));
 
   test.each([
@@ -142,5 +146,31 @@ describe("an inline manifest or file", () => {
     "- name: DB_PASSWORD\n  value: hunter2\n",
     "args: [--api-token=abc]",
     "url: https://me:hunter2@example.com",
+    "url: redis://:hunter2@example.com",
+    "[Interface]\nPrivateKey = abc=\n",
+    "PresharedKey = abc=",
+    '[registry.configs."ghcr.io".auth]\n  auth = "bWU6aHVudGVyMg=="\n',
+    "Authorization: Bearer abc",
+    "DB_PASS=hunter2",
+    "agent --token abc",
+    "args:\n  - --password\n  - hunter2\n",
+    "neighbor 10.0.0.1 password hunter2\n",
+    "AGE-SECRET-KEY-1ABC",
+    `client-key-data: ${btoa("-----BEGIN EC PRIVATE KEY-----\nabc")}`,
   ])("is a secret with %j", (text) => expect(containsSecret(text)).toBe(true));
+});
+
+test.each([
+  ["password", "1234", true],
+  ["passphrase", "24.12.1990", true],
+  ["X-Api-Key", "abc", true],
+  ["MINIO_SECRET_KEY", "abc", true],
+  ["DB_PASS", "abc", true],
+  ["enable-bootstrap-token-auth", "true", false],
+  ["publicKey", "abc", false],
+  ["password", "", false],
+])("the setting %s: %j is a secret: %s", (key, value, isSecret) => {
+  const extractor = new SecretExtractor("home", []);
+  extractor.extract(new Map([["Document", { [key]: value }]]), new Map());
+  expect([...extractor.values.values()]).toEqual(isSecret ? [value] : []);
 });
