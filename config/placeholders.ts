@@ -1,5 +1,6 @@
 /** Placeholders such as `<certs.os.key>`, which stand for the cluster's secrets in configs. */
 import { type Bundle, bundleValues } from "./secrets.ts";
+import { quoteScalar } from "./yaml.ts";
 
 /** Stands for the declared Kubernetes version anywhere in a patch, such as in an image's tag. */
 export const kubernetesVersionPlaceholder = "<kubernetesVersion>";
@@ -48,7 +49,7 @@ export function replaceValues(
     const source = lines.slice(start, end);
     const replacement = replace(isBlock ? dedent(source.slice(1)) : unquote(value));
     output.push(
-      replacement === undefined ? source.join("\n") : indent + key + JSON.stringify(replacement),
+      replacement === undefined ? source.join("\n") : indent + key + quoteScalar(replacement),
     );
     start = end;
   }

@@ -155,12 +155,12 @@ export function replaceScalars(
           },
         };
         const replacement = replace(scalar);
-        // A JSON string is valid YAML. The range of a block scalar includes its final newline.
+        // The range of a block scalar includes its final newline.
         if (replacement !== undefined)
           edits.push({
             start,
             end,
-            replacement: JSON.stringify(replacement) + (isBlock ? "\n" : ""),
+            replacement: quoteScalar(replacement) + (isBlock ? "\n" : ""),
           });
       },
     });
@@ -198,3 +198,11 @@ export function textsIn(value: unknown): string[] {
 /** Follows keys through nested mappings. Returns undefined if one is missing. */
 export const valueAt = (value: unknown, ...path: string[]): unknown =>
   path.reduce((inner, key) => (isMapping(inner) ? inner[key] : undefined), value);
+
+/** Quotes a string as JSON, and also escapes what Go's YAML parser would fold as a line break. */
+export function quoteScalar(value: string): string {
+  return JSON.stringify(value).replace(
+    /[\u0085\u2028\u2029]/g,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
+}

@@ -5,6 +5,7 @@ import type { DeclaredNode, OpenedStack, Stack } from "../config/load.ts";
 import { documentsIn } from "../config/machine-config.ts";
 import { talosVersionOf } from "../config/node-versions.ts";
 import { bringsNetwork } from "../config/talos-apps.ts";
+import { quoteScalar } from "../config/yaml.ts";
 import {
   type ClusterSettings,
   type Declared,
@@ -66,9 +67,9 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
     generation: node.generation,
     installDisk: typeof installDisk === "string" ? installDisk : JSON.stringify(installDisk),
     machineConfig,
-    // References are filled in as JSON strings.
+    // References are filled in as quoted strings.
     secretValues: stack.secretValues
-      .filter((value) => machineConfig.includes(JSON.stringify(value)))
+      .filter((value) => machineConfig.includes(quoteScalar(value)))
       .sort(),
   };
 }

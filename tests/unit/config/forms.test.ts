@@ -95,3 +95,7 @@ test("a placeholder is replaced as a whole value, and never inside a file or a s
     `${untouched}    - key: "x"\n      pem: "x"\n    - "x"\n`,
   );
 });
+
+test("characters that Talos would fold as line breaks are escaped in a secret", () => {
+  expect(replaceValues("key: a", () => "\u0085 \u2028")).toBe('key: "\\u0085 \\u2028"');
+});
