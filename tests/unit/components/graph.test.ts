@@ -372,3 +372,18 @@ test("a stack without apps is done when its nodes are", async () => {
   for (const name of ["bootstrap", "c3-config", "w3-config"])
     expect(waitsFor("ready", name), name).toBe(true);
 });
+
+// This test is last, because Pulumi's runtime does not recover from a failed registration.
+test("no step is created if Image Factory assigns another schematic ID", async () => {
+  const errors = new Set<string>();
+  const collect = (error: Error) => errors.add(error.message);
+  process.on("unhandledRejection", collect);
+  onTestFinished(() => void process.off("unhandledRejection", collect));
+  const schematic = parseSchematic("other.yaml", "customization: { extraKernelArgs: [quiet] }");
+  stack = { ...stack, nodes: stack.nodes.map((node) => ({ ...node, schematic })) };
+
+  await register();
+  await expect.poll(() => [...errors].join()).toContain("other.yaml: Image Factory assigned");
+  const types = [...registrations.values()].map(({ type }) => type);
+  expect(types).not.toContain("command:local:Command");
+});
