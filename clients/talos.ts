@@ -124,6 +124,8 @@ export interface TalosQueries {
   /** In the order of `addresses`. Fails if any node fails. */
   machineStatuses(addresses: readonly string[], through?: string): Promise<MachineStatus[]>;
   services(address: string): Promise<Service[]>;
+  /** The running Talos platform, such as `metal` or `nocloud`. */
+  platform(address: string): Promise<string>;
   usesSecureBoot(address: string): Promise<boolean>;
   /** Undefined once Talos is installed, and before Talos 1.14, which does not report it. */
   pendingInstallation(address: string): Promise<{ error?: string } | undefined>;

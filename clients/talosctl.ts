@@ -190,6 +190,14 @@ export class Talosctl implements TalosClient {
     }));
   }
 
+  async platform(address: string) {
+    const [metadata] = await this.get<{ platform?: string }>(address, "platformmetadata");
+    if (metadata?.spec.platform) return metadata.spec.platform;
+    // The resource is missing until the platform's metadata service has answered.
+    const commandLine = await this.call(address, ["read", "/proc/cmdline"]);
+    return required(/\btalos\.platform=(\S+)/.exec(commandLine)?.[1], "platform");
+  }
+
   async usesSecureBoot(address: string) {
     type Spec = { secureBoot?: boolean; pcrSigningKeyFingerprint?: string };
     const [state] = await this.get<Spec>(address, "securitystate");

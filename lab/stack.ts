@@ -37,6 +37,9 @@ export interface DerivedStack {
 
 type Settings = Record<string, unknown>;
 
+/** The keys of a node's entry that apply only to the real machine. */
+const realNodeKeys = ["maintenanceAddress", "platform"];
+
 /**
  * Adapts a stack to the lab in `folder`. It writes nothing.
  *
@@ -69,7 +72,7 @@ function adapt(folder: string, lab: Lab, original: Settings): DerivedStack {
   const previous = existsSync(copy) ? parse(readFileSync(copy, "utf8")) : {};
   settings.endpoint = chooseEndpoint(declared, previous.config?.["phoebe:endpoint"]);
   settings.nodes = (settings.nodes as Settings[]).map((node) => ({
-    ...Object.fromEntries(Object.entries(node).filter(([key]) => key !== "maintenanceAddress")),
+    ...Object.fromEntries(Object.entries(node).filter(([key]) => !realNodeKeys.includes(key))),
     address: toLoopback(String(node.address)),
   }));
 
@@ -89,6 +92,8 @@ function labSettings(folder: string, { stack, factory }: Lab): Settings {
   const inLab = (name: string) => relative(projectRoot, join(folder, name));
   return {
     imageFactoryUrl: `http://${factory}`,
+    // Simulated machines report this platform, and an upgrade to another one is refused.
+    platform: "metal",
     chartMirror: sharedMirror,
     // Stand-ins cannot match, and real charts are verified when they enter the mirror.
     verifyChartDigests: false,

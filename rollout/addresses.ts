@@ -20,6 +20,16 @@ export const describeMove = (from: string, to: string) =>
   `the address with talosctl -e ${from} -n ${from} edit machineconfig, declare the new one in ` +
   `the stack file and in the patch, and run pulumi up. See ${moveGuide}`;
 
+/** Refuses to choose between the machines at a node's two addresses. */
+export const describeAmbiguity = ({ address, maintenanceAddress }: NodeSpec) =>
+  `a machine is in maintenance mode at both ${address} and ${maintenanceAddress}. To install the ` +
+  "first, remove maintenanceAddress. To install the second, choose a free address";
+
+/** DHCP may have given an installed node's former address to another machine. */
+export const describeStaleLease = ({ address, maintenanceAddress }: NodeSpec) =>
+  `${address} does not answer, and the machine in maintenance mode at ${maintenanceAddress} may ` +
+  "be another one. Compare maintenanceAddress with the address on the node's console";
+
 /**
  * Checks that the first config of a machine leaves it at its declared address.
  *

@@ -6,7 +6,7 @@ import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "./declared.ts";
 import { anyApiServer, findNode, hasRegistered, listNodes } from "./kubernetes.ts";
 import { assertVerifiable } from "./node-health.ts";
-import { identify } from "./observe.ts";
+import { locate } from "./observe.ts";
 import { attempt, retryIfAny } from "./wait.ts";
 
 interface Scope {
@@ -49,7 +49,7 @@ async function findPeerProblems(
   object: KubernetesNode | undefined,
 ): Promise<string[]> {
   const probe = await context.talos.probe(peer.address);
-  const state = probe === "trusted" ? "configured" : (await identify(context, peer, probe)).state;
+  const state = probe === "trusted" ? "configured" : (await locate(context, peer, probe)).state;
   if (state === "maintenance")
     return hasRegistered(object) ? [`${nameOf(peer)} is in maintenance mode`] : [];
   if (state !== "configured") return [`${nameOf(peer)} is ${state}`];

@@ -34,6 +34,8 @@ export interface NodeDetails {
   readonly installation?: { readonly error?: string };
   /** Read only if the node needs another image. */
   readonly secureBoot?: boolean;
+  /** Read only if the node needs another image. */
+  readonly platform?: string;
   /** Whether the declared endpoint accepts connections. Read only if it is a new one. */
   readonly newEndpointAnswers?: boolean;
 }
@@ -52,11 +54,19 @@ export interface UnreachableNode {
   readonly movesFrom?: string;
 }
 
+/** A machine without a config. Nothing but its address says which node it is. */
+export interface MaintenanceNode {
+  readonly state: "maintenance";
+  /** Set if the machine was found at the node's `maintenanceAddress`. */
+  readonly address?: string;
+  /** Whether both of the node's addresses answer in maintenance mode. */
+  readonly isAmbiguous?: boolean;
+}
+
 export type ObservedNode =
   | ConfiguredNode
   | UnreachableNode
-  /** `address` is set if the machine was found at its `maintenanceAddress`. */
-  | { readonly state: "maintenance"; readonly address?: string }
+  | MaintenanceNode
   /** Its certificate is from another CA. */
   | { readonly state: "foreign" };
 
@@ -127,7 +137,7 @@ async function surveyNodes(
 }
 
 /**
- * Like `identify`, but if the node's address is silent, also looks at its `maintenanceAddress`.
+ * Like `identify`, but unless the node is installed, also looks at its `maintenanceAddress`.
  * DHCP may have reassigned that address, so anything there but maintenance mode is ignored.
  */
 export async function locate(
@@ -136,12 +146,13 @@ export async function locate(
   knownProbe?: Probe,
 ): Promise<ObservedNode> {
   const probe = knownProbe ?? (await context.talos.probe(node.address));
+  const found = await identify(context, node, probe);
   const address = node.maintenanceAddress;
-  if (probe === "unreachable" && address) {
-    const { state } = await identify(context, { address });
-    if (state === "maintenance") return { state, address };
-  }
-  return identify(context, node, probe);
+  if (!address || (probe !== "unreachable" && found.state !== "maintenance")) return found;
+
+  const { state } = await identify(context, { address });
+  if (state !== "maintenance") return found;
+  return probe === "unreachable" ? { state, address } : { state, isAmbiguous: true };
 }
 
 /** Finds out what is at a node's address. */
@@ -280,11 +291,11 @@ async function readDetails(
 ): Promise<NodeDetails> {
   const { talos } = context;
   const { address } = node;
-  const [hostname, bootId, [machine], secureBoot, newEndpointAnswers] = await Promise.all([
+  const [hostname, bootId, [machine], variant, newEndpointAnswers] = await Promise.all([
     talos.hostname(address),
     talos.bootId(address),
     talos.machineStatuses([address]),
-    needsImage(node, found) ? talos.usesSecureBoot(address) : undefined,
+    needsImage(node, found) ? readImageVariant(context, node) : {},
     probeNewEndpoint(context, node, found),
   ]);
   if (!machine || !isUp(machine.stage)) throw new RetryableError(`it is ${machine?.stage}`);
@@ -311,9 +322,18 @@ async function readDetails(
     problems,
     ...causes,
     installation,
-    secureBoot,
+    ...variant,
     newEndpointAnswers,
   };
+}
+
+/** The properties of a node's image that an upgrade has to keep. */
+async function readImageVariant({ talos }: ReadContext, { address }: NodeRef) {
+  const [secureBoot, platform] = await Promise.all([
+    talos.usesSecureBoot(address),
+    talos.platform(address),
+  ]);
+  return { secureBoot, platform };
 }
 
 /** What decides the order of an unhealthy node's repair. */

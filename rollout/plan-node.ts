@@ -8,7 +8,13 @@ import {
 } from "../config/immutable.ts";
 import { changesBetween, placesOf } from "../config/machine-config.ts";
 import { isOlder, minorOf, pairProblem, talosPathProblem } from "../config/versions.ts";
-import { checkFirstAddress, describeMove, findMoveRefusals } from "./addresses.ts";
+import {
+  checkFirstAddress,
+  describeAmbiguity,
+  describeMove,
+  describeStaleLease,
+  findMoveRefusals,
+} from "./addresses.ts";
 import {
   configHashesOf,
   generationOf,
@@ -78,6 +84,7 @@ export function planNode(node: NodeSpec, situation: Situation): NodePlan {
     case "foreign":
       return { ...nothing, refusals: [foreignRefusal] };
     case "maintenance":
+      if (found.isAmbiguous) return { ...nothing, refusals: [describeAmbiguity(node)] };
       return planInstall(node, found.address ?? node.address, situation);
     case "configured":
       return planConfigured(node, found, situation);
@@ -98,9 +105,11 @@ export const reinstallAdvice = (address: string) =>
 function planInstall(node: NodeSpec, address: string, situation: Situation): NodePlan {
   const object = nodeObjectOf(situation.observed, node);
   const installed = Math.max(object ? generationOf(object) : 0, situation.recordedGeneration ?? 0);
+  const doubt = installed > 0 && address !== node.address ? describeStaleLease(node) : undefined;
   if (node.generation <= installed) {
-    const message = `it was installed before, and is now in maintenance mode. ${reinstallAdvice(address)} to ${installed + 1}`;
-    return { ...nothing, blocked: [message] };
+    const state = doubt ? `but ${doubt}` : "and is now in maintenance mode";
+    const advice = `${reinstallAdvice(address)} to ${installed + 1}`;
+    return { ...nothing, blocked: [`it was installed before, ${state}. ${advice}`] };
   }
 
   const { refusal, warning } = checkFirstAddress(node, address);
@@ -115,7 +124,7 @@ function planInstall(node: NodeSpec, address: string, situation: Situation): Nod
   return {
     ...nothing,
     tasks: firstConfigTasks(node, operation, situation),
-    warnings: warning ? [warning] : [],
+    warnings: [warning, doubt].filter((message) => message !== undefined),
   };
 }
 
@@ -314,7 +323,13 @@ function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
     );
   }
 
-  const secureBoot = found.details?.secureBoot;
+  const { secureBoot, platform } = found.details ?? {};
+  if (platform !== undefined && !node.installerImage.includes(`/${platform}-installer`)) {
+    refusals.push(
+      `it runs on the platform ${platform}, and the upgrade would install another platform's ` +
+        `image. Set platform to ${platform}, or reinstall the machine`,
+    );
+  }
   if (secureBoot !== undefined && secureBoot !== node.installerImage.includes("-secureboot/")) {
     refusals.push(
       `it was installed ${secureBoot ? "with" : "without"} SecureBoot, which no upgrade changes. ` +

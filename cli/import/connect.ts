@@ -46,10 +46,10 @@ function readCredentials(file: string): Credentials {
 async function readNode(talos: Talosctl, address: string): Promise<RunningNode> {
   const [system] = await talos.systemStates([address]);
   const { active, persisted, talosVersion, schematicId } = system as SystemState;
-  const [hostname, secureBoot, [platform], [disk], version, extensions] = await Promise.all([
+  const [hostname, secureBoot, platform, [disk], version, extensions] = await Promise.all([
     talos.hostname(address),
     talos.usesSecureBoot(address),
-    talos.get<{ platform?: string }>(address, "platformmetadata"),
+    talos.platform(address),
     talos.get<{ devPath?: string }>(address, "systemdisk"),
     talos.call(address, ["version"]),
     talos.get<{ metadata: { name: string; extraInfo?: string } }>(address, "extensions"),
@@ -64,7 +64,7 @@ async function readNode(talos: Talosctl, address: string): Promise<RunningNode> 
     arch: /^Server:.*OS\/Arch:\s+linux\/arm64/ms.test(version) ? "arm64" : "amd64",
     talosVersion,
     secureBoot,
-    platform: platform?.spec.platform,
+    platform,
     systemDisk: disk?.spec.devPath,
     schematic: { id: schematicId, text: schematic?.spec.metadata.extraInfo },
   };

@@ -84,7 +84,32 @@ test("another machine that inherits the DHCP lease of an unreachable node is not
   sim.stack.remove("w3");
   sim.inject("unreachable", "w2");
   sim.loseState();
-  expectStopped(await sim.up(), "it was installed before");
+  expectStopped(await sim.up(), /it was installed before.*192.0.2.122 may be another one/);
+});
+
+test("a reinstallation at a maintenanceAddress warns that it may erase another machine", async () => {
+  const sim = await clusterWithNewWorker();
+  await converge(sim);
+  sim.wipe("w2");
+  sim.wait(120);
+  sim.stack.node("w2").generation = 2;
+  expect(JSON.stringify((await sim.preview()).warnings)).toContain("may be another one");
+  await converge(sim);
+});
+
+test("another machine that waits at a new node's static address is not erased", async () => {
+  const sim = await clusterWithNewWorker();
+  sim.addNode("w3").dhcpAddress = "192.0.2.22";
+  sim.stack.remove("w3");
+  expectStopped(await sim.up(), "at both 192.0.2.22 and 192.0.2.122");
+});
+
+test.each(["w2", "c4"])("a new %s at its DHCP address does not halt an upgrade", async (name) => {
+  const sim = await smallCluster({ controlPlane: 3 });
+  sim.addNode(name);
+  makeStatic(sim, name);
+  sim.stack.talosVersion = "v1.14.2";
+  await converge(sim);
 });
 
 test.each([

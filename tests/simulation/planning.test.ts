@@ -149,6 +149,11 @@ describe("preview and up refuse alike, before any upgrade", () => {
       "another cluster",
     ],
     ["dropping SecureBoot", () => rewriteTalos("usesSecureBoot", () => true), "with SecureBoot"],
+    [
+      "the metal image for a cloud machine",
+      () => rewriteTalos("platform", () => "nocloud"),
+      "Set platform to nocloud",
+    ],
   ])("%s", async (_, change, reason) => {
     const sim = await smallCluster();
     sim.stack.talosVersion = "v1.14.2";
@@ -158,6 +163,13 @@ describe("preview and up refuse alike, before any upgrade", () => {
     expect(run.steps).toEqual([]);
     expect(formatRefusals((await sim.preview()).refusals)).toBe(run.error);
   });
+});
+
+test("a config change does not depend on the platform", async () => {
+  const sim = await smallCluster();
+  rewriteTalos("platform", () => expect.unreachable("the platform was read"));
+  sim.stack.patch("volume");
+  await converge(sim);
 });
 
 test("a refusal is named once, with all of its nodes", async () => {

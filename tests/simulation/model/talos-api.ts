@@ -111,6 +111,10 @@ export class FakeTalosQueries implements TalosQueries {
     );
   }
 
+  platform(address: string) {
+    return this.ask("platform", address, () => "metal");
+  }
+
   usesSecureBoot(address: string) {
     return this.ask("usesSecureBoot", address, () => false);
   }

@@ -231,3 +231,12 @@ NODE        MEMBER             DB SIZE   IN USE            LEADER             RA
     });
   });
 });
+
+test("the platform comes from its metadata or the kernel arguments, and has no default", async () => {
+  answer({ "get platformmetadata": resources({ platformmetadata: { platform: "hcloud" } }) });
+  expect(await talos.platform(c1)).toBe("hcloud");
+  answer({ "read /proc/cmdline": "quiet talos.platform=nocloud\n" });
+  expect(await talos.platform(c1)).toBe("nocloud");
+  answer();
+  await expect(talos.platform(c1)).rejects.toThrow("platform");
+});

@@ -42,6 +42,11 @@ describe("the lab's stack file", () => {
     });
   });
 
+  test("declares the platform that the simulated machines report", () => {
+    const { cluster } = derive({ platform: "hcloud", nodes: [{ ...c1, platform: "nocloud" }] });
+    expect({ ...cluster, ...cluster.nodes[0] }.platform).toBe("metal");
+  });
+
   test("names no IPv6 or DHCP address of a real machine", () => {
     const nodes = [{ ...c1, address: "fd00::11", maintenanceAddress: "10.0.0.99" }];
     const { cluster, text } = derive({ nodes });
