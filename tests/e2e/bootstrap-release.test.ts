@@ -69,6 +69,8 @@ test("a bootstrap release belongs to whoever upgrades it", async () => {
   });
 
   await step("a preview without access to the cluster shows no changes", async () => {
+    // Changed values do not count, because the release is only installed once.
+    lab.write(`${folder}/values.yaml`, "notificationController: { create: false }\nnote: new\n");
     await lab.fault("once-c1", "drop");
     await pulumi("preview", "--expect-no-changes");
     await lab.fault("once-c1", "mend");

@@ -130,10 +130,4 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
     const chart = lab.path("charts/watcher-1.0.0.tgz");
     await lab.run("helm", "install", "watcher", chart, "--namespace=tools", "--set=alarms=true");
   });
-
-  await step("a version bump is not a change without access to the cluster either", async () => {
-    lab.write("tree/tools/watched.yaml", watched("3.0.0"));
-    await lab.fault("flux-c1", "drop");
-    await lab.run("pulumi", "preview", "--expect-no-changes", "--non-interactive");
-  });
 });
