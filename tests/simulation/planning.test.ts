@@ -45,7 +45,10 @@ describe("drift", () => {
     const advice = /c1: .*set phoebe:talosVersion to v1.14.2/;
     expect(await previewText(sim)).toMatch(advice);
     expectStopped(await sim.up(), advice);
-    expectStopped(await targetedUp(sim, "c1"), advice);
+    // The node's own steps skip it. Only the `ready` step fails the run.
+    const targeted = await targetedUp(sim, "c1");
+    expect(targeted.changes).toEqual([]);
+    expect(targeted.log.join("\n")).toMatch(advice);
 
     sim.stack.talosVersion = "v1.14.2";
     expect((await previewText(sim)).match(/^\w+(?=.*reboots)/gm)).toEqual(["w1"]);

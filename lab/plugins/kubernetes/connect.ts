@@ -23,6 +23,8 @@ export async function connect(settings: Readonly<Record<string, string>>): Promi
   const { server, ...credentials } = readKubeconfig(kubeconfig);
   const api = new Kubernetes(hostOf(server), credentials);
 
+  // Whatever the timeout, client-go allows ten seconds for the TLS handshake.
+  await api.certificateNames();
   const { timeout = discoveryTimeoutSeconds } = JSON.parse(setting("kubeClientSettings"));
   const accept = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
   await api.request("/openapi/v2", { accept, timeout: timeout * 1000 });

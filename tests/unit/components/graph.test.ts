@@ -218,6 +218,7 @@ function waitsFor(later: string, earlier: string): boolean {
 }
 
 test("the Kubernetes provider waits for an API server that takes a minute to answer", async () => {
+  vi.spyOn(Kubernetes.prototype, "certificateNames").mockResolvedValueOnce([]);
   const request = vi.spyOn(Kubernetes.prototype, "request");
   onTestFinished(() => request.mockRestore());
   request.mockImplementation(async (_path, { timeout = 0 } = {}) => {

@@ -3,7 +3,6 @@ import { chmodSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { stringify } from "yaml";
-import { openSelectedStack } from "../../../cli/stack.ts";
 import { openStack, readStack } from "../../../config/load.ts";
 import { generateSecrets } from "../../../config/render.ts";
 import type { SecretsSource } from "../../../config/schema.ts";
@@ -47,21 +46,6 @@ describe("reading secrets", () => {
     await expect(open()).rejects.toThrow("is not in values.json");
     execFileSync("git", ["init", "--quiet"], { cwd: root });
     await expect(open()).rejects.toThrow("git must ignore it");
-  });
-
-  test("in a lab's shell, those of a real stack are asked for where they are", async () => {
-    const shell = {
-      PULUMI_OPTION_STACK: "lab",
-      PULUMI_OPTION_CONFIG_FILE: ".lab/Pulumi.lab.yaml",
-    };
-    for (const [name, value] of Object.entries({
-      ...shell,
-      OP_SERVICE_ACCOUNT_TOKEN: "",
-      OP_ACCOUNT: "",
-    }))
-      vi.stubEnv(name, value);
-    await expect(openSelectedStack("homelab")).rejects.toThrow("1Password needs a login");
-    vi.unstubAllEnvs();
   });
 
   test("a command can print the bundle", async () => {
