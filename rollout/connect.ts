@@ -40,7 +40,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
   return {
     cluster: {
       ...cluster,
-      nodeTimeoutSeconds: readSeconds(env, "NODE_TIMEOUT", cluster.nodeTimeoutSeconds),
+      nodeTimeoutSeconds: readSeconds(env, "PHOEBE_NODE_TIMEOUT", cluster.nodeTimeoutSeconds),
     },
     overrides: readOverrides(env),
     talos,
@@ -88,7 +88,7 @@ export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
   return {
     skipGates,
     overwriteDrift: list(env.PHOEBE_OVERWRITE_DRIFT),
-    storageTimeoutSeconds: readSeconds(env, "STORAGE_TIMEOUT", 3600),
+    storageTimeoutSeconds: readSeconds(env, "PHOEBE_STORAGE_TIMEOUT", 3600),
   };
 }
 

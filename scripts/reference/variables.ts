@@ -9,8 +9,9 @@ export const variables: Record<string, Record<string, string>> = {
     PHOEBE_OVERWRITE_DRIFT:
       "Hostnames whose [manual changes](../guides/drift.md) may be reverted, separated by commas",
     PHOEBE_PLAN_FILE: "A file to which `pulumi preview` and `pulumi up` write the plan as JSON",
-    NODE_TIMEOUT: "Overrides `phoebe:nodeTimeout`, in seconds",
-    STORAGE_TIMEOUT: "Seconds to wait for replicated storage to become healthy. Defaults to 3600",
+    PHOEBE_NODE_TIMEOUT: "Overrides `phoebe:nodeTimeout`, in seconds",
+    PHOEBE_STORAGE_TIMEOUT:
+      "Seconds to wait for replicated storage to become healthy. Defaults to 3600",
   },
   Credentials: {
     OP_SERVICE_ACCOUNT_TOKEN: "The token of a 1Password service account",

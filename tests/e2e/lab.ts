@@ -252,7 +252,7 @@ export class Lab {
   /** Runs `pulumi up`, which must fail, and returns its output. */
   async expectUpFails(nodeTimeoutSeconds = 25): Promise<string> {
     const { exitCode, all: text } = await this.spawnUp({
-      NODE_TIMEOUT: String(nodeTimeoutSeconds),
+      PHOEBE_NODE_TIMEOUT: String(nodeTimeoutSeconds),
     });
     if (exitCode === 0) throw new Error(`pulumi up succeeded:\n${text}`);
     return text;

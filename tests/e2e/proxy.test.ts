@@ -58,8 +58,8 @@ function upThrough(proxy: string, lab: Lab) {
     https_proxy: proxy,
     NO_PROXY: "",
     no_proxy: "",
-    NODE_TIMEOUT: "180",
-    STORAGE_TIMEOUT: "360", // shortens the pause between storage checks from 60 to 6 seconds
+    PHOEBE_NODE_TIMEOUT: "180",
+    PHOEBE_STORAGE_TIMEOUT: "360", // Storage is checked every 6 seconds instead of every 60.
     NODE_OPTIONS: `--import=${new URL("record-connections.ts", import.meta.url)}`,
     CONNECTION_LOG: join(lab.folder, "connections.log"),
   });

@@ -40,7 +40,7 @@ test("a bad edit leaves the node on its previous config", async () => {
   });
 
   await step("it cuts the connection, and the run is killed", async () => {
-    await killUpAt(lab, /trying the config on safe-w1/, { NODE_TIMEOUT: "20" });
+    await killUpAt(lab, /trying the config on safe-w1/, { PHOEBE_NODE_TIMEOUT: "20" });
     await expect
       .poll(() => workerConfig().catch(String), { timeout: 90_000, interval: 2000 })
       .toBe(original);

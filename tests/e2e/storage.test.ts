@@ -9,7 +9,7 @@ import { longhornObject, postgres, postgresCrd, SimulatedStorage } from "./stora
 /** How long a rebuild takes after a node returns. REBUILD_SECONDS=120 is realistic. */
 const rebuildMs = Number(process.env.REBUILD_SECONDS ?? 10) * 1000;
 /** In seconds. Storage that is degraded and not rebuilding fails after a twelfth of it. */
-const env = { STORAGE_TIMEOUT: String((rebuildMs * 12) / 1000) };
+const env = { PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 12) / 1000) };
 
 test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 150 }, async () => {
   const declared = nodes("data", "10.116.0", 1, 2);
@@ -93,7 +93,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
   ] as const) {
     await step(`degraded ${system} blocks remove-node`, async () => {
       await storage.install(system);
-      expect((await removeWorker({ STORAGE_TIMEOUT: "6" })).all).toMatch(problem);
+      expect((await removeWorker({ PHOEBE_STORAGE_TIMEOUT: "6" })).all).toMatch(problem);
       expect(await lab.nodeStatuses()).toMatchObject({ "data-w2": "Ready" });
     });
   }

@@ -8,7 +8,7 @@ import { waitForOutput } from "./processes.ts";
 import { SimulatedStorage } from "./storage.ts";
 
 /** Healthy storage is confirmed after 5 s, and storage that does not heal fails after 25 s. */
-const env = { STORAGE_TIMEOUT: "300" };
+const env = { PHOEBE_STORAGE_TIMEOUT: "300" };
 
 const readLog = (output: string) =>
   readFileSync(join(root, /Log: (\S+)/.exec(output)?.[1] ?? ""), "utf8");
@@ -30,7 +30,7 @@ test("a rollout is visible while it runs, after Ctrl-C and after a failure", asy
   storage.isRebuildPaused = true;
 
   await step("a failure is in the summary and in the log", async () => {
-    const { all } = await lab.spawnUp({ STORAGE_TIMEOUT: "6" });
+    const { all } = await lab.spawnUp({ PHOEBE_STORAGE_TIMEOUT: "6" });
     expect(all).toMatch(/watch-c1 +failed .*\s+watch-w1 +not started/);
     expect(readLog(all)).toMatch(/^\d{4}-\S+Z watch-c1: failed: .*storage is degraded/m);
   });
@@ -65,7 +65,7 @@ test("a rollout is visible while it runs, after Ctrl-C and after a failure", asy
   });
 
   await step("the next run finishes the rollout", async () => {
-    const { text } = await lab.up({ STORAGE_TIMEOUT: "120" });
+    const { text } = await lab.up({ PHOEBE_STORAGE_TIMEOUT: "120" });
     expect(text).toMatch(/watch-w2 +done .*Talos v1.14.1 → v1.14.2/);
     expect(text).not.toMatch(/Still cordoned|To resume/);
     const status: StackStatus = JSON.parse(await lab.run("phoebe", "status", "--json"));

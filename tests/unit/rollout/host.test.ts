@@ -40,8 +40,8 @@ describe("the environment", () => {
     const env = {
       PHOEBE_SKIP_GATES: "etcd, drain",
       PHOEBE_OVERWRITE_DRIFT: "c1",
-      STORAGE_TIMEOUT: "9",
-      NODE_TIMEOUT: "5",
+      PHOEBE_STORAGE_TIMEOUT: "9",
+      PHOEBE_NODE_TIMEOUT: "5",
     };
     expect(connect(cluster, { talos: credentials, env })).toMatchObject({
       cluster: { nodeTimeoutSeconds: 5 },
@@ -52,8 +52,8 @@ describe("the environment", () => {
   test.each([
     ["PHOEBE_SKIP_GATES", "last-replica"],
     ["PHOEBE_SKIP_GATES", "all"],
-    ["STORAGE_TIMEOUT", "0"],
-    ["STORAGE_TIMEOUT", "1h"],
+    ["PHOEBE_STORAGE_TIMEOUT", "0"],
+    ["PHOEBE_STORAGE_TIMEOUT", "1h"],
   ])("cannot set %s=%s", (name, value) => {
     expect(() => readOverrides({ [name]: value })).toThrow(new RegExp(`${name}.*${value}`));
   });
@@ -180,7 +180,7 @@ describe("a step's process", () => {
   });
 
   test("says what it waits for, and fails with advice instead of a stack trace", async () => {
-    const { code, stderr } = await start(waiting, { NODE_TIMEOUT: "1" }).finish();
+    const { code, stderr } = await start(waiting, { PHOEBE_NODE_TIMEOUT: "1" }).finish();
     expect(stderr).toMatch(/^waiting for .*\nTimed out .*no connection.*troubleshoot.md#\S+\n$/);
     expect(code).toBe(1);
   });
