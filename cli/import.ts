@@ -2,10 +2,10 @@
 
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { UserError } from "../clients/errors.ts";
 import { httpFetch } from "../clients/http.ts";
 import { runProgram } from "../clients/process.ts";
 import { checkTools } from "../config/check-tools.ts";
-import { UserError } from "../config/errors.ts";
 import { fluxApps } from "../config/flux/new-apps.ts";
 import { clusterNameOf, type FoundConfig, readConfigs } from "../config/import/read.ts";
 import { importStack } from "../config/import/stack.ts";
@@ -55,7 +55,7 @@ export async function importCluster(sources: string[], options: Options): Promis
   });
   const isNew = target === "new";
   const flux = isNew ? fluxApps(projectRoot, name) : undefined;
-  const needsCni = isNew && !imported.hasOwnNetwork && !flux?.hasCni;
+  const needsCni = isNew && !imported.talosDeploysNetwork && !flux?.hasCni;
   const release = needsCni ? findings.ciliumRelease : undefined;
   const files = new Map([...imported.files, ...(flux?.files ?? [])]);
   writeStack(projectRoot, name, { ...imported, files }, target, release);
@@ -67,7 +67,7 @@ export async function importCluster(sources: string[], options: Options): Promis
 
 const assumptionsAboutFiles = {
   path: "assumed",
-  repair:
+  detail:
     "these are all the nodes, they are amd64, and they run the Talos version, schematic and " +
     "platform of their configs' installer images. Importing from a node's address checks that",
 };

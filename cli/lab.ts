@@ -19,9 +19,9 @@ import {
 import { ensureTools } from "../lab/install-tools.ts";
 import { log } from "../lab/log.ts";
 import { prepareTools } from "../lab/prepare.ts";
-import { environment, processEnvironment, shellCommands } from "../lab/pulumi.ts";
+import { labVariables, processEnvironment, shellCommands } from "../lab/pulumi.ts";
 import { readDeclaredSettings } from "../lab/settings.ts";
-import { ensureSimulator, machines } from "../lab/simulator.ts";
+import { ensureSimulator, simulatorPath } from "../lab/simulator.ts";
 import { type DerivedStack, deriveStack } from "../lab/stack.ts";
 import { resetLab, type StartedLab, startLab, stopLab } from "../lab/start.ts";
 import { kubernetes, kubernetesVersions } from "../lab/tools.ts";
@@ -131,7 +131,7 @@ export async function env(options: LabOptions): Promise<void> {
   const stack = options.stack ?? readLab(folder)?.stack;
   if (!stack || !existsSync(labStackFile(folder, stack)))
     throw new UserError(`No lab has been started. Run: ${labCommand(folder, "up")}`);
-  console.log(shellCommands(environment(folder, stack)).join("\n"));
+  console.log(shellCommands(labVariables(folder, stack)).join("\n"));
 }
 
 /** Injects a fault into a machine, or lists the kinds of fault. */
@@ -144,7 +144,7 @@ export async function fault(
   if (options.list) {
     await ensureSimulator();
     // Without arguments, the simulator prints its faults.
-    execFileSync(machines, { stdio: "inherit" });
+    execFileSync(simulatorPath, { stdio: "inherit" });
     return;
   }
   if (!hostname || !kind)

@@ -3,10 +3,10 @@ import { accessSync, constants, existsSync, mkdirSync, writeFileSync } from "nod
 import { dirname } from "node:path";
 import type { Client, ItemCategory, ItemFieldType } from "@1password/sdk";
 import { Document } from "yaml";
+import { UserError } from "../clients/errors.ts";
 import { checkTools } from "../config/check-tools.ts";
-import { UserError } from "../config/errors.ts";
+import { generateSecrets } from "../config/generate.ts";
 import { callSdk, connect } from "../config/onepassword.ts";
-import { generateSecrets } from "../config/render.ts";
 import { type Bundle, bundleValues, readBundleFile } from "../config/secrets.ts";
 import { newestTalos } from "../config/versions.ts";
 import type { StackOptions } from "./command.ts";

@@ -1,6 +1,11 @@
 import { Provider } from "@pulumi/kubernetes/provider.js";
 import type * as pulumi from "@pulumi/pulumi";
-import { identityOf, type KubernetesObject, keyOf, type Release } from "../config/apps.ts";
+import {
+  identityOf,
+  type KubernetesObject,
+  type Release,
+  releaseKeyOf,
+} from "../config/app-types.ts";
 import type { ChartSettings } from "../config/charts.ts";
 import type { OpenedStack } from "../config/load.ts";
 import { helmRepositories, writeChartIndex } from "../rollout/apps/chart-index.ts";
@@ -113,7 +118,7 @@ export class ClusterApps extends Component {
         ...(cni ? [cni] : []),
         ...release.after.flatMap((other) => created.get(other) ?? []),
       ]);
-      created.set(keyOf(release), component);
+      created.set(releaseKeyOf(release), component);
       if (release.cni) cni = component;
     }
     return cni;
@@ -121,7 +126,7 @@ export class ClusterApps extends Component {
 
   #createRelease(release: Release, dependsOn: pulumi.Resource[]): HelmRelease {
     const { stack, kubeconfig, observed } = this.#args;
-    const key = keyOf(release);
+    const key = releaseKeyOf(release);
     const component = new HelmRelease(
       key,
       { release, charts: stack, kubeconfig, observed: observed.releases.get(key) },
@@ -134,7 +139,7 @@ export class ClusterApps extends Component {
   /** They are not children of the release, so that other releases do not wait for them. */
   #createAfterObjects(release: Release, dependsOn: HelmRelease): void {
     const { stack, kubeconfig } = this.#args;
-    const key = keyOf(release);
+    const key = releaseKeyOf(release);
     const objects = objectsOf(stack, key);
     if (objects.length === 0) return;
 

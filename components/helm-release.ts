@@ -1,6 +1,6 @@
 import { Release } from "@pulumi/kubernetes/helm/v3/release.js";
 import * as pulumi from "@pulumi/pulumi";
-import { type Release as DeclaredRelease, keyOf } from "../config/apps.ts";
+import { type Release as DeclaredRelease, releaseKeyOf } from "../config/app-types.ts";
 import { type ChartSettings, chartPath, resolveChart } from "../config/charts.ts";
 import { connect } from "../rollout/apps/connect.ts";
 import type { ObservedRelease } from "../rollout/apps/observe.ts";
@@ -66,7 +66,7 @@ export class HelmRelease extends Component {
       {
         ...this.child,
         retainOnDelete: true,
-        import: isImportable ? keyOf(release) : undefined,
+        import: isImportable ? releaseKeyOf(release) : undefined,
         hooks: pulumi.runtime.isDryRun() ? undefined : createHooks(resourceName, args),
       },
     );

@@ -1,5 +1,5 @@
 import * as pulumi from "@pulumi/pulumi";
-import { identityOf, type KubernetesObject } from "../config/apps.ts";
+import { identityOf, type KubernetesObject } from "../config/app-types.ts";
 import { isDefinition } from "../rollout/apps/objects.ts";
 import { Component } from "./component.ts";
 

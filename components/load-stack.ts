@@ -8,7 +8,7 @@ import { checkTools, toolsToOpen } from "../config/check-tools.ts";
 import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
 import { declaredTalosVersions } from "../config/node-versions.ts";
 import { projectRoot } from "../config/paths.ts";
-import { type Cluster, isKey, parseCluster } from "../config/schema.ts";
+import { type Cluster, isSettingKey, parseCluster } from "../config/schema.ts";
 import type { Bundle } from "../config/secrets.ts";
 import { settingsFrom } from "../config/stack-config.ts";
 import { pendingInstalls } from "../rollout/apps/observe.ts";
@@ -93,7 +93,7 @@ async function readSelectedStack(): Promise<Stack> {
   const config = pulumi.runtime.allConfig();
   const projectPrefix = `${pulumi.getProject()}:`;
   for (const key of projectPrefix === prefix ? [] : Object.keys(config)) {
-    if (!key.startsWith(projectPrefix) || !isKey(key.slice(projectPrefix.length))) continue;
+    if (!key.startsWith(projectPrefix) || !isSettingKey(key.slice(projectPrefix.length))) continue;
     pulumi.log.warn(`${key} is ignored. Cluster settings start with "${prefix}" in every project.`);
   }
 

@@ -65,7 +65,7 @@ export interface Apps {
 }
 
 /** Returns `<namespace>/<release>`. */
-export const keyOf = ({ namespace, name }: Pick<Release, "namespace" | "name">) =>
+export const releaseKeyOf = ({ namespace, name }: Pick<Release, "namespace" | "name">) =>
   `${namespace}/${name}`;
 
 /** Returns `<kind>.<group>/<namespace>/<name>`, which is the same in every API version. */

@@ -17,9 +17,9 @@ import {
   fluxReleaseSchema,
   type ManifestReferences,
 } from "./app-schemas.ts";
-import { type Apps, identityOf, keyOf, type Manifests, type Release } from "./app-types.ts";
+import { type Apps, identityOf, type Manifests, type Release, releaseKeyOf } from "./app-types.ts";
 import { fieldError, kindOf, locate, type SourceDocument } from "./documents.ts";
-import { ConfigError, Errors, parseWith } from "./errors.ts";
+import { ConfigError, ErrorCollector, parseWith } from "./errors.ts";
 import { readHelmRelease } from "./flux/helm-release.ts";
 import { Repository } from "./flux/repository.ts";
 import { listFolders, readNamespaceTree, syncedProjectWarnings } from "./flux/tree.ts";
@@ -30,8 +30,6 @@ import { docLink } from "./paths.ts";
 import { sortReleases } from "./release-order.ts";
 import { referencesIn } from "./secret-references.ts";
 import { isMapping, parseYaml } from "./yaml.ts";
-
-export * from "./app-types.ts";
 
 /**
  * Reads app folders. Each adds to the ones before it. No secret is resolved.
@@ -64,7 +62,7 @@ type Placement = Omit<Manifests, "objects"> & { readonly namespace: string };
 class AppsReader {
   readonly #root: string;
   readonly #repository: Repository;
-  readonly #errors = new Errors();
+  readonly #errors = new ErrorCollector();
   readonly #warnings = new Set<string>();
   /** The namespaces that come from the user's Flux files, and are only created. */
   readonly #fluxNamespaces = new Set<string>();
@@ -84,14 +82,14 @@ class AppsReader {
   read(folders: readonly string[]): void {
     // The `cluster` of any flux.yaml applies to the releases of every folder.
     for (const folder of folders)
-      this.#errors.read(() => this.#readFluxFile(join(folder, "flux.yaml")));
+      this.#errors.collect(() => this.#readFluxFile(join(folder, "flux.yaml")));
     for (const folder of folders) this.#readFolder(folder);
   }
 
   #readFolder(folder: string): void {
     if (!this.#exists(folder)) {
-      const repair = "the folder does not exist. Use [] to manage no apps";
-      throw new ConfigError("configuration", [{ path: "apps", value: folder, repair }]);
+      const detail = "the folder does not exist. Use [] to manage no apps";
+      throw new ConfigError("configuration", [{ path: "apps", value: folder, detail }]);
     }
     for (const namespace of listFolders(resolve(this.#root, folder)))
       this.#readNamespaceFolder(join(folder, namespace), namespace);
@@ -110,21 +108,23 @@ class AppsReader {
 
   #readNamespaceFolder(folder: string, namespace: string): void {
     const errors = this.#errors;
-    errors.read(() => this.#readNamespaceFile(join(folder, "namespace.yaml"), namespace));
-    errors.read(() => this.#readManifests(join(folder, "manifests"), { namespace }));
+    errors.collect(() => this.#readNamespaceFile(join(folder, "namespace.yaml"), namespace));
+    errors.collect(() => this.#readManifests(join(folder, "manifests"), { namespace }));
     for (const name of listFolders(resolve(this.#root, folder))) {
       if (name === "manifests") continue;
-      const release = keyOf({ namespace, name });
-      errors.read(() => this.#readRelease({ folder: join(folder, name), namespace, name }));
-      errors.read(() => this.#readManifests(join(folder, name, "after"), { namespace, release }));
+      const release = releaseKeyOf({ namespace, name });
+      errors.collect(() => this.#readRelease({ folder: join(folder, name), namespace, name }));
+      errors.collect(() =>
+        this.#readManifests(join(folder, name, "after"), { namespace, release }),
+      );
     }
   }
 
   #readNamespaceFile(file: string, name: string): void {
     const { metadata } = parseWith(namespaceSchema, this.#readPlainYaml(file), file);
     if (metadata?.name !== undefined && ![name, "_"].includes(metadata.name)) {
-      const repair = `differs from the folder's name, ${name}`;
-      throw new ConfigError(file, [{ path: "metadata.name", value: metadata.name, repair }]);
+      const detail = `differs from the folder's name, ${name}`;
+      throw new ConfigError(file, [{ path: "metadata.name", value: metadata.name, detail }]);
     }
     const namespace = this.#declareNamespace(name);
     Object.assign(namespace.labels, metadata?.labels);
@@ -143,11 +143,11 @@ class AppsReader {
     const file = join(location.folder, "release.yaml");
     if (!this.#exists(file)) {
       // A later folder may add after/ to a release from an earlier one.
-      if (releases.some((release) => keyOf(release) === keyOf(location))) return;
-      const repair =
+      if (releases.some((release) => releaseKeyOf(release) === releaseKeyOf(location))) return;
+      const detail =
         "is missing. If this folder belongs to Flux, do not list it in phoebe:apps: " +
         `see ${docLink("guides/use-your-flux-repository.md")}`;
-      throw new ConfigError(location.folder, [{ path: "release.yaml", repair }]);
+      throw new ConfigError(location.folder, [{ path: "release.yaml", detail }]);
     }
 
     const content = this.#readPlainYaml(file);
@@ -164,11 +164,11 @@ class AppsReader {
     const declared = parseWith(fluxReleaseSchema, content, file);
     const { helmRelease, lifecycle, cni, after, timeout } = declared;
     if (this.#exists(join(location.folder, "values.yaml"))) {
-      const repair = `is not used with helmRelease. Move its values to ${helmRelease}`;
-      throw new ConfigError(location.folder, [{ path: "values.yaml", repair }]);
+      const detail = `is not used with helmRelease. Move its values to ${helmRelease}`;
+      throw new ConfigError(location.folder, [{ path: "values.yaml", detail }]);
     }
     const context = this.#createFluxContext(file, declared);
-    const placement = { namespace: location.namespace, release: keyOf(location) };
+    const placement = { namespace: location.namespace, release: releaseKeyOf(location) };
     this.#readReferencedManifests(context, declared, placement);
 
     const path = this.#resolve(file, "helmRelease", helmRelease, "file");
@@ -207,7 +207,7 @@ class AppsReader {
   ): void {
     for (const entry of manifests) {
       const { path, namespace } = typeof entry === "string" ? { ...placement, path: entry } : entry;
-      this.#errors.read(() => {
+      this.#errors.collect(() => {
         const built = this.#build(this.#resolve(context.file, "manifests", path));
         const documents = built.map((each) => substituteAll(context, each));
         this.#addObjects(documents, { ...placement, namespace, createOnly: true });
@@ -228,7 +228,7 @@ class AppsReader {
 
   #addObjects(documents: readonly SourceDocument[], { namespace, ...group }: Placement): void {
     const objects = documents.flatMap((document) => {
-      const object = this.#errors.read(() => toObject(document, namespace));
+      const object = this.#errors.collect(() => toObject(document, namespace));
       if (!object) return [];
       if (kindOf(document) === "Namespace" && !this.#addNamespace(document, group)) return [];
       this.#apps.places.set(object, locate(document));
@@ -258,21 +258,21 @@ class AppsReader {
     const text = readFileSync(resolve(this.#root, file), "utf8");
     const problems = referencesIn(file, text).map(({ where }) => ({
       path: where,
-      repair: "secrets are not filled in here. Put a Secret in manifests/, and refer to it by name",
+      detail: "secrets are not filled in here. Put a Secret in manifests/, and refer to it by name",
     }));
     if (problems.length > 0) throw new ConfigError(file, problems);
 
     const content = parseYaml(file, text, { kubernetes: true }) ?? {};
     if (isMapping(content)) return content;
-    throw new ConfigError(file, [{ path: "the file", repair: "expected a mapping" }]);
+    throw new ConfigError(file, [{ path: "the file", detail: "expected a mapping" }]);
   }
 
   #resolve(file: string, key: string, value: string, type?: "file" | "folder"): string {
     const path = resolve(this.#root, value);
     const problem = findPathProblem(this.#repository.top, path, type);
     if (!problem) return path;
-    const repair = `${problem}. Paths are relative to the folder of Pulumi.yaml`;
-    throw new ConfigError(file, [{ path: key, value, repair }]);
+    const detail = `${problem}. Paths are relative to the folder of Pulumi.yaml`;
+    throw new ConfigError(file, [{ path: key, value, detail }]);
   }
 
   #exists(path: string): boolean {
@@ -289,14 +289,17 @@ function findPathProblem(top: string, path: string, type?: "file" | "folder"): s
 
 function assertNoDuplicates({ releases, places }: Pick<Apps, "releases" | "places">): void {
   const declarations = [
-    ...releases.map((release) => ({ id: `release ${keyOf(release)}`, place: release.folder })),
+    ...releases.map((release) => ({
+      id: `release ${releaseKeyOf(release)}`,
+      place: release.folder,
+    })),
     ...[...places].map(([object, place]) => ({ id: identityOf(object), place })),
   ];
   const problems = [...Map.groupBy(declarations, ({ id }) => id)]
     .filter(([, group]) => group.length > 1)
     .map(([path, group]) => ({
       path,
-      repair: `is declared twice, in ${group.map(({ place }) => place).join(" and ")}. Remove one`,
+      detail: `is declared twice, in ${group.map(({ place }) => place).join(" and ")}. Remove one`,
     }));
   if (problems.length > 0) throw new ConfigError("apps", problems);
 }

@@ -4,7 +4,7 @@
  * fields that the manifest sets, whoever manages them.
  */
 import { type Change, documentsIn } from "./machine-config.ts";
-import { bringsDns, bringsNetwork, bringsProxy } from "./talos-apps.ts";
+import { deploysCni, deploysCoreDns, deploysKubeProxy } from "./talos-apps.ts";
 import { valueAt } from "./yaml.ts";
 
 const manifestPaths = [
@@ -37,9 +37,9 @@ export function bootstrapManifests(machineConfig: string): string[] {
   );
 
   return [
-    ...(bringsNetwork(documents) && !hasCustomCni ? ["Flannel"] : []),
-    ...(bringsProxy(documents) ? ["kube-proxy"] : []),
-    ...(bringsDns(documents) ? ["CoreDNS"] : []),
+    ...(deploysCni(documents) && !hasCustomCni ? ["Flannel"] : []),
+    ...(deploysKubeProxy(documents) ? ["kube-proxy"] : []),
+    ...(deploysCoreDns(documents) ? ["CoreDNS"] : []),
     ...[...listAt("network", "cni", "urls"), ...listAt("extraManifests")].map(shortenUrl),
     ...[...listAt("inlineManifests"), ...manifestDocuments].map((manifest) =>
       String(valueAt(manifest, "name")),

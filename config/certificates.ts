@@ -7,7 +7,7 @@ import {
   X509Certificate,
 } from "node:crypto";
 import type { Credentials } from "../clients/credentials.ts";
-import { type Bundle, privateKey } from "./secrets.ts";
+import { type Bundle, parsePrivateKey } from "./secrets.ts";
 import { type CertificateAuthority, issueClientCertificate } from "./x509.ts";
 
 const minuteMs = 60_000;
@@ -59,7 +59,7 @@ function deriveCredentials(
   fromMs: number,
   untilMs: number,
 ): Credentials {
-  const secret = privateKey(ca.key).export({ format: "der", type: "pkcs8" });
+  const secret = parsePrivateKey(ca.key).export({ format: "der", type: "pkcs8" });
   const derive = (label: string, length: number) =>
     Buffer.from(hkdfSync("sha256", secret, "", `os:admin ${label} ${purpose}`, length));
   const pkcs8 = Buffer.concat([ed25519Header, derive("key", 32)]);

@@ -2,10 +2,11 @@
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { UserError } from "../clients/errors.ts";
 import { type ChartAddress, pullChart } from "../clients/helm-charts.ts";
 import { ProgramError } from "../clients/process.ts";
 import type { Release } from "./app-types.ts";
-import { ConfigError, Errors, UserError } from "./errors.ts";
+import { ConfigError, ErrorCollector } from "./errors.ts";
 import { writeAtomically } from "./files.ts";
 import type { Cluster } from "./schema.ts";
 
@@ -67,9 +68,9 @@ export async function prefetchCharts(
   settings: ChartSettings,
   releases: readonly Release[],
 ): Promise<void> {
-  const errors = new Errors();
+  const errors = new ErrorCollector();
   const charts = releases.map((release) => resolveChart(settings, release));
-  await Promise.all(charts.map((chart) => errors.wait(fetchChart(root, chart))));
+  await Promise.all(charts.map((chart) => errors.collectAsync(fetchChart(root, chart))));
   errors.throwIfAny();
 }
 
@@ -79,7 +80,7 @@ export async function fetchChart(root: string, ref: ChartRef): Promise<string> {
   const file = `${ref.chart}-${ref.version}.tgz`;
   if (!repository.includes("://")) {
     const path = resolve(root, repository, file);
-    const missing = { path: "chartMirror", value: repository, repair: `has no ${file}` };
+    const missing = { path: "chartMirror", value: repository, detail: `has no ${file}` };
     if (!existsSync(path)) throw new ConfigError("configuration", [missing]);
     assertDigest(ref, readFileSync(path));
     return path;
@@ -94,7 +95,11 @@ export async function fetchChart(root: string, ref: ChartRef): Promise<string> {
 }
 
 /** Returns a chart's verified archive from another repository or folder than its own. */
-export async function archiveOf(root: string, repository: string, ref: ChartRef): Promise<Buffer> {
+export async function fetchArchive(
+  root: string,
+  repository: string,
+  ref: ChartRef,
+): Promise<Buffer> {
   return readFileSync(await fetchChart(root, { ...ref, repository }));
 }
 

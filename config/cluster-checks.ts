@@ -4,7 +4,7 @@ import { hostOf } from "../clients/address.ts";
 import type { Problem } from "./errors.ts";
 import { findNodeVersionProblem } from "./node-versions.ts";
 import type { Cluster } from "./schema.ts";
-import { minorOf, newestTalos, pairProblem } from "./versions.ts";
+import { findIncompatibility, minorOf, newestTalos } from "./versions.ts";
 
 /** Returns the conflicts between values that are each valid. */
 export function findConflicts(cluster: Cluster): Problem[] {
@@ -22,8 +22,8 @@ function* checkUniqueness({ nodes }: Cluster): Generator<Problem> {
     for (const [index, node] of nodes.entries()) {
       const first = nodes.findIndex((other) => other[key] === node[key]);
       if (first === index) continue;
-      const repair = `is already used by nodes[${first}]`;
-      yield { path: `nodes[${index}].${key}`, value: node[key], repair };
+      const detail = `is already used by nodes[${first}]`;
+      yield { path: `nodes[${index}].${key}`, value: node[key], detail };
     }
   }
 }
@@ -36,14 +36,14 @@ function* checkMaintenanceAddresses({ nodes }: Cluster): Generator<Problem> {
       nodes.find(({ address }) => address === value) ??
       nodes.slice(0, index).find(({ maintenanceAddress }) => maintenanceAddress === value);
     if (!owner) continue;
-    const repair = `is already an address of ${owner.hostname}; remove this key from installed nodes`;
-    yield { path: `nodes[${index}].maintenanceAddress`, value, repair };
+    const detail = `is already an address of ${owner.hostname}; remove this key from installed nodes`;
+    yield { path: `nodes[${index}].maintenanceAddress`, value, detail };
   }
 }
 
 function* checkRoles({ nodes }: Cluster): Generator<Problem> {
   if (nodes.some(({ role }) => role === "controlplane")) return;
-  yield { path: "nodes", repair: "no node has the role controlplane; at least one is required" };
+  yield { path: "nodes", detail: "no node has the role controlplane; at least one is required" };
 }
 
 function* checkEndpoint({ endpoint, nodes }: Cluster): Generator<Problem> {
@@ -51,26 +51,26 @@ function* checkEndpoint({ endpoint, nodes }: Cluster): Generator<Problem> {
     ({ role, address }) => role === "worker" && address === hostOf(endpoint),
   );
   if (!worker) return;
-  const repair = `is the address of the worker ${worker.hostname}, which runs no API server`;
-  yield { path: "endpoint", value: endpoint, repair };
+  const detail = `is the address of the worker ${worker.hostname}, which runs no API server`;
+  yield { path: "endpoint", value: endpoint, detail };
 }
 
 function* checkVersions(cluster: Cluster): Generator<Problem> {
   const { talosVersion, talosContract, kubernetesVersion } = cluster;
-  const unsupported = pairProblem(talosVersion, kubernetesVersion);
+  const unsupported = findIncompatibility(talosVersion, kubernetesVersion);
   if (unsupported) {
-    const repair = `${unsupported}; talosVersion is ${talosVersion}`;
-    yield { path: "kubernetesVersion", value: kubernetesVersion, repair };
+    const detail = `${unsupported}; talosVersion is ${talosVersion}`;
+    yield { path: "kubernetesVersion", value: kubernetesVersion, detail };
   }
   for (const [index, node] of cluster.nodes.entries()) {
-    const repair = findNodeVersionProblem(cluster, node);
-    if (repair) yield { path: `nodes[${index}].talosVersion`, value: node.talosVersion, repair };
+    const detail = findNodeVersionProblem(cluster, node);
+    if (detail) yield { path: `nodes[${index}].talosVersion`, value: node.talosVersion, detail };
   }
   if (minorOf(talosContract) > minorOf(talosVersion)) {
-    const repair =
+    const detail =
       `is newer than talosVersion ${talosVersion}; ` +
       "use the version that the cluster was created with";
-    yield { path: "talosContract", value: talosContract, repair };
+    yield { path: "talosContract", value: talosContract, detail };
   }
 }
 
@@ -81,21 +81,21 @@ export function clusterWarnings(cluster: Cluster): Problem[] {
   const warnings: Problem[] = [];
 
   if (members % 2 === 0) {
-    const repair =
+    const detail =
       `${members} control plane nodes tolerate no more failures than ${members - 1}: ` +
       `declare ${members - 1} or ${members + 1}`;
-    warnings.push({ path: "nodes", repair });
+    warnings.push({ path: "nodes", detail });
   }
   if (members === nodes.length && !allowSchedulingOnControlPlanes) {
-    const repair =
+    const detail =
       "is false and there are no workers, so only pods that tolerate the control plane taint run";
-    warnings.push({ path: "allowSchedulingOnControlPlanes", repair });
+    warnings.push({ path: "allowSchedulingOnControlPlanes", detail });
   }
   if (minorOf(talosVersion) > minorOf(newestTalos)) {
-    const repair =
+    const detail =
       `${talosVersion} is newer than ${newestTalos}, the newest version that phoebe is tested ` +
       "with: read its release notes";
-    warnings.push({ path: "talosVersion", repair });
+    warnings.push({ path: "talosVersion", detail });
   }
   return warnings;
 }

@@ -76,7 +76,7 @@ export function locate({ file, text, line }: SourceDocument, ...needles: string[
 }
 
 /** Creates an error about the field at a dotted path, with its file and line. */
-export function fieldError(document: SourceDocument, path: string, repair: string): ConfigError {
+export function fieldError(document: SourceDocument, path: string, detail: string): ConfigError {
   const keys = path.split(".").map((key) => `${key}:`);
-  return new ConfigError(locate(document, ...keys), [{ path, repair }]);
+  return new ConfigError(locate(document, ...keys), [{ path, detail }]);
 }

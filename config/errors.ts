@@ -3,19 +3,17 @@ import { closest, distance } from "fastest-levenshtein";
 import type { z } from "zod";
 import { UserError } from "../clients/errors.ts";
 
-export { UserError };
-
 /** Longer values are truncated in messages. */
 const maxValueLength = 200;
 
-/** One validation error or warning. It is printed as `<path>: <value>: <repair>`. */
+/** One validation error or warning. It is printed as `<path>: <value>: <detail>`. */
 export interface Problem {
   /** A key such as `nodes[0].address`, or a file and line. */
   path: string;
   /** The offending value. Omit it if it may be secret. */
   value?: unknown;
   /** What is wrong, and how to fix it. */
-  repair: string;
+  detail: string;
 }
 
 /** All problems found in one subject, which is usually a file. */
@@ -29,22 +27,22 @@ export class ConfigError extends UserError {
   }
 }
 
-function formatProblem({ path, value, repair }: Problem): string {
-  if (value === undefined) return `  ${path}: ${repair}`;
+function formatProblem({ path, value, detail }: Problem): string {
+  if (value === undefined) return `  ${path}: ${detail}`;
   const json = JSON.stringify(value);
   const shown = json.length > maxValueLength ? `${json.slice(0, maxValueLength)}…` : json;
-  return `  ${path}: ${shown}: ${repair}`;
+  return `  ${path}: ${shown}: ${detail}`;
 }
 
 /**
  * Collects the UserErrors of independent checks, so that they are reported together.
  * Any other error is a bug and is rethrown immediately.
  */
-export class Errors {
+export class ErrorCollector {
   readonly #messages = new Set<string>();
 
   /** Returns the function's result, or records its UserError and returns undefined. */
-  read<T>(action: () => T): T | undefined {
+  collect<T>(action: () => T): T | undefined {
     try {
       return action();
     } catch (error) {
@@ -53,7 +51,7 @@ export class Errors {
   }
 
   /** Returns the promise's value, or records its UserError and returns undefined. */
-  wait<T>(promise: Promise<T>): Promise<T | undefined> {
+  collectAsync<T>(promise: Promise<T>): Promise<T | undefined> {
     return promise.catch((error) => this.#record(error));
   }
 
@@ -112,28 +110,28 @@ function describeUnknownKeys(
     const mayBeSecret = secret && !findSimilar(key, validKeys);
     const hint = didYouMean(key, validKeys, `; valid keys: ${validKeys.join(", ")}`);
     return {
-      path: pathOf(mayBeSecret ? path : [...path, key]) || "the file",
-      repair: `is not a known key${hint}`,
+      path: formatKeyPath(mayBeSecret ? path : [...path, key]) || "the file",
+      detail: `is not a known key${hint}`,
     };
   });
 }
 
 function describeInvalidValue(issue: z.core.$ZodIssue, input: unknown, secret: boolean): Problem {
-  const path = pathOf(issue.path) || "the file";
+  const path = formatKeyPath(issue.path) || "the file";
   const value = issue.path.reduce<unknown>(
     (parent, key) => (parent as Record<PropertyKey, unknown> | null | undefined)?.[key],
     input,
   );
-  const repair = issue.message
+  const detail = issue.message
     .replace(/^Invalid (input|option): /, "")
     .replace(/, received undefined$/, "");
 
-  if (value === undefined) return { path, repair: `is missing: ${repair}` };
-  return secret ? { path, repair } : { path, value, repair };
+  if (value === undefined) return { path, detail: `is missing: ${detail}` };
+  return secret ? { path, detail } : { path, value, detail };
 }
 
 /** Formats `["nodes", 0, "address"]` as `nodes[0].address`. */
-export function pathOf(path: readonly PropertyKey[]): string {
+export function formatKeyPath(path: readonly PropertyKey[]): string {
   return path.reduce<string>((text, key) => {
     if (typeof key === "number") return `${text}[${key}]`;
     return text ? `${text}.${String(key)}` : String(key);

@@ -1,6 +1,8 @@
 /** The talosctl commands that generate and validate configs. None of them contacts a node. */
+
+import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
-import { parseWith, UserError } from "./errors.ts";
+import { parseWith } from "./errors.ts";
 import { formsGuide } from "./patch-checks.ts";
 import type { Cluster, Role } from "./schema.ts";
 import { type Bundle, bundleSchema } from "./secrets.ts";

@@ -2,12 +2,9 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { normalizeAddress } from "../clients/address.ts";
-import { documentsIn } from "./machine-config.ts";
+import { type Documents, documentsIn, settingAt } from "./machine-config.ts";
 import { docLink } from "./paths.ts";
-import type { Role } from "./schema.ts";
-import { textsIn, valueAt as valueIn } from "./yaml.ts";
-
-type Documents = ReadonlyMap<string, unknown>;
+import { stringsIn } from "./yaml.ts";
 
 interface ImmutableSetting {
   /** Its path in the v1alpha1 document, and in the document that replaces that. */
@@ -102,24 +99,6 @@ const immutableSettings: readonly ImmutableSetting[] = [
 ];
 
 /**
- * Returns the value at the first of several dotted paths that is set in a machine config.
- *
- * @param paths - Each is in the v1alpha1 document (`machine.type`), or starts with a document's
- *   kind and optional name (`VolumeConfig STATE.encryption`).
- */
-export function valueAt(documents: Documents, paths: readonly string[]): unknown {
-  for (const path of paths) {
-    const [first = "", ...rest] = path.split(".");
-    const isDocument = /^[A-Z]/.test(first);
-    const value = isDocument
-      ? valueIn(documents.get(first), ...rest)
-      : valueIn(documents.get(""), first, ...rest);
-    if (value !== undefined) return value;
-  }
-  return undefined;
-}
-
-/**
  * Returns one refusal for each immutable setting in which two machine configs differ.
  *
  * @param options.fileWith - Names the patch that contains a value, for the messages.
@@ -131,7 +110,7 @@ export function findImmutableChanges(
 ): string[] {
   const [before, after] = [documentsIn(active), documentsIn(declared)];
   const refusals = immutableSettings.flatMap(({ paths, reason, secret, optional }) => {
-    const [from, to] = [valueAt(before, paths), valueAt(after, paths)];
+    const [from, to] = [settingAt(before, paths), settingAt(after, paths)];
     if (isDeepStrictEqual(normalizeSubnets(from), normalizeSubnets(to))) return [];
     if (!optional && (from === undefined || to === undefined)) return [];
     if (secret) return toPem(from) === toPem(to) ? [] : [reason];
@@ -159,7 +138,7 @@ function checkEncryptionKey(before: Documents, declared: string): string[] {
     "KubeEtcdEncryptionConfig.config",
   ];
   const primaryKey = paths
-    .flatMap((path) => textsIn(valueAt(before, [path])))
+    .flatMap((path) => stringsIn(settingAt(before, [path])))
     .find((text) => /^[\w+/]{43}=$/.test(text)); // 32 bytes in base64
   if (!primaryKey || declared.includes(primaryKey) || !/secretbox|aescbc/.test(declared)) return [];
   return [
@@ -170,7 +149,7 @@ function checkEncryptionKey(before: Documents, declared: string): string[] {
 
 /** The issuer of service account tokens defaults to the endpoint, and so changes with it. */
 function checkIssuer(before: Documents, after: Documents): string[] {
-  if (valueAt(after, ["machine.type"]) === "worker") return [];
+  if (settingAt(after, ["machine.type"]) === "worker") return [];
   const [issuer] = issuersIn(before);
   const accepted = issuersIn(after);
   if (!issuer || accepted.length === 0 || accepted.includes(issuer)) return [];
@@ -188,28 +167,13 @@ function checkIssuer(before: Documents, after: Documents): string[] {
 
 /** Returns the issuer of new tokens, followed by the other accepted issuers. */
 function issuersIn(documents: Documents): string[] {
-  const current = valueAt(documents, [
+  const current = settingAt(documents, [
     "cluster.apiServer.extraArgs.service-account-issuer",
     "KubeServiceAccountConfig.issuer.issuerURL",
     "cluster.controlPlane.endpoint",
   ]);
-  return textsIn([current, valueAt(documents, ["KubeServiceAccountConfig.accepted.issuers"])]);
+  return stringsIn([current, settingAt(documents, ["KubeServiceAccountConfig.accepted.issuers"])]);
 }
-
-/** Whether a machine config uses the Kubernetes documents that Talos 1.14 introduced. */
-export const hasNewForm = (machineConfig: string) =>
-  documentsIn(machineConfig).has("KubeClusterConfig");
-
-/** Returns a machine config's role. The legacy type `init` counts as control plane. */
-export const roleIn = (machineConfig: string): Role =>
-  valueAt(documentsIn(machineConfig), ["machine.type"]) === "worker" ? "worker" : "controlplane";
-
-/** Returns the URL of the Kubernetes API in a machine config. */
-export const endpointIn = (machineConfig: string) =>
-  valueAt(documentsIn(machineConfig), [
-    "cluster.controlPlane.endpoint",
-    "KubeClusterConfig.endpoint",
-  ]) as string | undefined;
 
 /** Legacy keys hold PEM in base64, and documents hold it as text. */
 function toPem(value: unknown): string {

@@ -2,6 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
+import { UserError } from "../clients/errors.ts";
 import {
   fieldError,
   kindOf,
@@ -11,7 +12,7 @@ import {
   type SourceDocument,
   stringAt,
 } from "./documents.ts";
-import { Errors, UserError } from "./errors.ts";
+import { ErrorCollector } from "./errors.ts";
 import { findRepositoryTop, isInside } from "./git.ts";
 import { isMapping, parseDocuments } from "./yaml.ts";
 
@@ -61,9 +62,9 @@ export function buildManifests(root: string, path: string, parents: string[] = [
 }
 
 function buildAll(root: string, paths: readonly string[], parents: string[]): Build {
-  const errors = new Errors();
+  const errors = new ErrorCollector();
   const builds = paths.flatMap(
-    (path) => errors.read(() => buildManifests(root, path, parents)) ?? [],
+    (path) => errors.collect(() => buildManifests(root, path, parents)) ?? [],
   );
   errors.throwIfAny();
   return {

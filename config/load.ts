@@ -3,20 +3,21 @@ import { existsSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import pMap from "p-map";
-import { type Apps, readApps } from "./apps.ts";
+import type { Apps } from "./app-types.ts";
+import { readApps } from "./apps.ts";
 import { fetchCharts } from "./charts.ts";
 import { clusterWarnings } from "./cluster-checks.ts";
-import { Errors, type Problem } from "./errors.ts";
+import { ErrorCollector, type Problem } from "./errors.ts";
 import { isIgnored } from "./git.ts";
 import { fillManifests } from "./manifests.ts";
 import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
 import { type Patch, patchWarnings, readPatches } from "./patches.ts";
-import { checkObjects, checkSettings, versionWarnings } from "./removed.ts";
+import { checkRemovedApis, checkRemovedSettings, versionWarnings } from "./removed.ts";
 import { fillConfig, renderConfigs } from "./render.ts";
 import { type Cluster, type Node, parseCluster } from "./schema.ts";
 import { extensionWarnings, installerImage, readSchematics, type Schematic } from "./schematic.ts";
 import { plainSecretsIn, referencesIn } from "./secret-references.ts";
-import { assertOwnSecrets, type Bundle, openSecrets, readSecretsFile } from "./secrets.ts";
+import { assertSecretsUnshared, type Bundle, openSecrets, readSecretsFile } from "./secrets.ts";
 import { checkTalosApps } from "./talos-apps.ts";
 import { minorOf } from "./versions.ts";
 
@@ -46,7 +47,7 @@ export interface OpenedStack extends Stack {
 
 const noAppsWarning: Problem = {
   path: "apps",
-  repair:
+  detail:
     "is not set, so phoebe installs no CNI. Name a directory of apps, or set [] if the CNI is " +
     "installed another way",
 };
@@ -64,25 +65,26 @@ export async function readStack(
   values: Record<string, unknown>,
 ): Promise<Stack> {
   const cluster = parseCluster(values);
-  const errors = new Errors();
-  const schematics = errors.read(() => readSchematics(root, cluster));
+  const errors = new ErrorCollector();
+  const schematics = errors.collect(() => readSchematics(root, cluster));
   const images = new Map(
     cluster.nodes.map((node) => [
       node.hostname,
       installerImage({ ...cluster, ...node }, schematics?.get(node.hostname) ?? { id: "" }),
     ]),
   );
-  const patches = errors.read(() => readPatches(root, cluster, images));
-  const apps = errors.read(() => readApps(root, cluster.apps));
-  const secretsWarnings = errors.read(() => checkSecretsFile(root, cluster, values)) ?? [];
-  errors.read(() => assertOwnSecrets(root, basename(stackFile), cluster.secrets));
+  const patches = errors.collect(() => readPatches(root, cluster, images));
+  const apps = errors.collect(() => readApps(root, cluster.apps));
+  const secretsWarnings = errors.collect(() => checkSecretsFile(root, cluster, values)) ?? [];
+  errors.collect(() => assertSecretsUnshared(root, basename(stackFile), cluster.secrets));
 
   // A check is skipped if its input failed to load.
-  const references = patches && errors.read(() => searchPatches(patches, referencesIn));
-  const configs = references && (await errors.wait(renderConfigs(cluster, patches)));
-  if (configs) errors.read(() => checkSettings(cluster.kubernetesVersion, configs, patches));
-  if (configs && apps) errors.read(() => checkTalosApps(configs, patches, apps.releases));
-  if (apps) errors.read(() => checkObjects(cluster.kubernetesVersion, apps.places));
+  const references = patches && errors.collect(() => searchPatches(patches, referencesIn));
+  const configs = references && (await errors.collectAsync(renderConfigs(cluster, patches)));
+  if (configs)
+    errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
+  if (configs && apps) errors.collect(() => checkTalosApps(configs, patches, apps.releases));
+  if (apps) errors.collect(() => checkRemovedApis(cluster.kubernetesVersion, apps.places));
   errors.throwIfAny();
   if (!schematics || !patches || !apps || !configs)
     throw new Error("a file failed to load without reporting an error");
@@ -103,7 +105,7 @@ export async function readStack(
     ...versionWarnings(cluster.kubernetesVersion),
     ...secretsWarnings,
   ];
-  const warnings = problems.map(({ path, repair }) => `${path}: ${repair}`);
+  const warnings = problems.map(({ path, detail }) => `${path}: ${detail}`);
   return { ...cluster, ...apps, nodes, configs, warnings: [...warnings, ...apps.warnings] };
 }
 
@@ -118,8 +120,8 @@ function checkSecretsFile(
 ): Problem[] {
   if (typeof secrets !== "string") return [];
   if (!existsSync(resolve(root, secrets)) && (!values.secrets || isIgnored(root, secrets))) {
-    const repair = "is not on this computer. It is needed to preview, change or access the cluster";
-    return [{ path: secrets, repair }];
+    const detail = "is not on this computer. It is needed to preview, change or access the cluster";
+    return [{ path: secrets, detail }];
   }
   readSecretsFile(root, secrets);
   return [];
@@ -134,10 +136,10 @@ function kernelArgumentWarnings(
     .filter(([, config]) => /^ {8}extraKernelArgs:/m.test(config))
     .map(([hostname]) => hostname);
   if (affected.length === 0 || minorOf(talosContract) >= minorOf("v1.12")) return [];
-  const repair =
+  const detail =
     "is lost when Talos is upgraded. Before that, move it to customization.extraKernelArgs " +
     "in the schematic, and set machine.install.grubUseUKICmdline to true";
-  return [{ path: `machine.install.extraKernelArgs of ${affected.join(", ")}`, repair }];
+  return [{ path: `machine.install.extraKernelArgs of ${affected.join(", ")}`, detail }];
 }
 
 /** The options of `openStack`. */
@@ -219,5 +221,3 @@ function searchPatches<T>(
   );
   return [...files].flatMap(([file, text]) => find(file, text));
 }
-
-export { readStackFile, stackFiles } from "./stack-config.ts";

@@ -4,8 +4,9 @@ import { type Document, parseAllDocuments, visit } from "yaml";
 import { type Difference, diffTrees } from "./diff.ts";
 import { withoutUnsetFields } from "./empty-values.ts";
 import table from "./live-changes.json" with { type: "json" };
+import type { Role } from "./schema.ts";
 import { minorOf } from "./versions.ts";
-import { isMapping } from "./yaml.ts";
+import { isMapping, valueAt } from "./yaml.ts";
 
 /** A machine config's documents by `kind` or `kind name`. The v1alpha1 document has the key "". */
 export type Documents = ReadonlyMap<string, unknown>;
@@ -91,8 +92,41 @@ const parseChunk = memoize((text: string): unknown[] =>
   }),
 );
 
+/**
+ * Returns the value at the first of several dotted paths that is set in a machine config.
+ *
+ * @param paths - Each is in the v1alpha1 document (`machine.type`), or starts with a document's
+ *   kind and optional name (`VolumeConfig STATE.encryption`).
+ */
+export function settingAt(documents: Documents, paths: readonly string[]): unknown {
+  for (const path of paths) {
+    const [first = "", ...rest] = path.split(".");
+    const isDocument = /^[A-Z]/.test(first);
+    const value = isDocument
+      ? valueAt(documents.get(first), ...rest)
+      : valueAt(documents.get(""), first, ...rest);
+    if (value !== undefined) return value;
+  }
+  return undefined;
+}
+
+/** Whether a machine config uses the Kubernetes documents that Talos 1.14 introduced. */
+export const usesKubeDocuments = (machineConfig: string) =>
+  documentsIn(machineConfig).has("KubeClusterConfig");
+
+/** Returns a machine config's role. The legacy type `init` counts as control plane. */
+export const roleIn = (machineConfig: string): Role =>
+  settingAt(documentsIn(machineConfig), ["machine.type"]) === "worker" ? "worker" : "controlplane";
+
+/** Returns the URL of the Kubernetes API in a machine config. */
+export const endpointIn = (machineConfig: string) =>
+  settingAt(documentsIn(machineConfig), [
+    "cluster.controlPlane.endpoint",
+    "KubeClusterConfig.endpoint",
+  ]) as string | undefined;
+
 /** Returns the changed paths, cut to three keys. Values are left out: any may be a secret. */
-export function placesOf(changes: readonly Change[]): string[] {
+export function changedPathsOf(changes: readonly Change[]): string[] {
   return [...new Set(changes.map(({ path }) => path.slice(0, 3).join(".")))];
 }
 
@@ -110,7 +144,7 @@ interface RebootRule {
  * Returns the changes that take effect only after a reboot. Talos 1.14 accepts every change without
  * reporting which those are. Older versions refuse live changes that are not on their allowlist.
  */
-export function needingReboot(changes: readonly Change[], talosVersion: string): Change[] {
+export function changesNeedingReboot(changes: readonly Change[], talosVersion: string): Change[] {
   const appliesAll = minorOf(talosVersion) >= minorOf("v1.14");
   const rules = (table.later.places as readonly RebootRule[]).filter(
     ({ until }) => !until || minorOf(talosVersion) <= minorOf(until),

@@ -1,7 +1,8 @@
 /** Validates Kubernetes objects, and fills in the secrets that they refer to. */
-import type { KubernetesObject, Manifests } from "./apps.ts";
+
+import { UserError } from "../clients/errors.ts";
+import type { KubernetesObject, Manifests } from "./app-types.ts";
 import { fieldError, type SourceDocument, stringAt } from "./documents.ts";
-import { UserError } from "./errors.ts";
 import { isReference, type Values } from "./secret-references.ts";
 import { isMapping } from "./yaml.ts";
 

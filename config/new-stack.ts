@@ -81,7 +81,7 @@ function isInstallable({ transport, readonly, cdrom, size, volumes }: Disk): boo
 }
 
 /** Returns the possible install disks, best first: empty, fast, and no larger than needed. */
-export function installDisks(disks: readonly Disk[]): Disk[] {
+export function rankInstallDisks(disks: readonly Disk[]): Disk[] {
   // If any disk has Talos, the installer does not run, whichever disk is declared.
   const candidates = disks.some(hasTalos) ? disks.filter(hasTalos) : disks;
   const penalty = (disk: Disk) =>
@@ -102,9 +102,9 @@ export function selectorOf(disk: Disk, disks: readonly Disk[]): string {
 }
 
 /** Picks three control plane machines if possible, or else one. Fast disks are preferred. */
-export function controlPlaneOf<T extends Pick<Machine, "disks">>(machines: readonly T[]): T[] {
+export function suggestControlPlane<T extends Pick<Machine, "disks">>(machines: readonly T[]): T[] {
   const hasFastDisk = ({ disks }: T) =>
-    installDisks(disks)
+    rankInstallDisks(disks)
       .slice(0, 1)
       .some((disk) => !isSlow(disk));
   const best = machines
@@ -143,7 +143,10 @@ type FileEntry = [path: string, text: string];
  *
  * @returns The text of the stack file, and the files of `stacks/<name>/` by relative path.
  */
-export function filesOf(stack: NewStack): { stackFile: string; files: Map<string, string> } {
+export function generateStackFiles(stack: NewStack): {
+  stackFile: string;
+  files: Map<string, string>;
+} {
   const isShared = new Set(stack.nodes.map(({ machine }) => schematicFor(machine))).size === 1;
   const schematics = stack.nodes.map(
     ({ hostname, machine }): FileEntry => [

@@ -1,6 +1,6 @@
 /** Per-node Talos versions: a canary runs a newer one than the rest of the cluster. */
 import type { Problem } from "./errors.ts";
-import { isOlder, minorOf, newestTalos, pairProblem } from "./versions.ts";
+import { findIncompatibility, isOlder, minorOf, newestTalos } from "./versions.ts";
 
 interface NodeVersion {
   readonly talosVersion?: string;
@@ -36,7 +36,7 @@ export function findNodeVersionProblem(
     (other) => Math.abs(minorOf(other) - minorOf(talosVersion)) > 1,
   );
   if (distant) return `is more than one minor version away from ${distant}, which is also declared`;
-  return pairProblem(talosVersion, cluster.kubernetesVersion)?.concat(
+  return findIncompatibility(talosVersion, cluster.kubernetesVersion)?.concat(
     `, but kubernetesVersion is ${cluster.kubernetesVersion}`,
   );
 }
@@ -47,11 +47,11 @@ export function nodeVersionWarnings(cluster: ClusterVersions): Problem[] {
     if (!talosVersion) return [];
     const path = `nodes[${index}].talosVersion`;
     if (isOlder(talosVersion, cluster.talosVersion)) {
-      const repair = `holds this node back. Remove it to upgrade to ${cluster.talosVersion}`;
-      return [{ path, repair }];
+      const detail = `holds this node back. Remove it to upgrade to ${cluster.talosVersion}`;
+      return [{ path, detail }];
     }
     return minorOf(talosVersion) > minorOf(newestTalos)
-      ? [{ path, repair: `is newer than ${newestTalos}, the newest that phoebe was tested with` }]
+      ? [{ path, detail: `is newer than ${newestTalos}, the newest that phoebe was tested with` }]
       : [];
   });
 }

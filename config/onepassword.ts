@@ -1,8 +1,8 @@
 /** Reads secrets through the 1Password SDK, which is loaded only when it is needed. */
 import type { Client, ResolveReferenceError } from "@1password/sdk";
+import { UserError } from "../clients/errors.ts";
 import { httpFetch } from "../clients/http.ts";
 import { hasProxy } from "../clients/proxy.ts";
-import { UserError } from "./errors.ts";
 
 /** For each secret reference: its value, or why it could not be resolved. */
 export type Answers = ReadonlyMap<string, { value: string } | { problem: string }>;

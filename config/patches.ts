@@ -1,7 +1,8 @@
 /** Reads the user's Talos patches, and derives each node's base patch from the stack file. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { ConfigError, didYouMean, Errors, type Problem, UserError } from "./errors.ts";
+import { UserError } from "../clients/errors.ts";
+import { ConfigError, didYouMean, ErrorCollector, type Problem } from "./errors.ts";
 import {
   defaultForm,
   deletion,
@@ -54,11 +55,11 @@ export function readPatches(
   installerImages: ReadonlyMap<string, string>,
 ): Map<string, Patch[]> {
   const { patches: folder = "" } = cluster;
-  const errors = new Errors();
+  const errors = new ErrorCollector();
   const read = (file: string) =>
     parsePatch({ file, text: withoutSopsMetadata(readFileSync(join(root, file), "utf8")) });
   const parsed = listPatchFiles(root, cluster)
-    .flatMap((file) => errors.read(() => read(join(folder, file))) ?? [])
+    .flatMap((file) => errors.collect(() => read(join(folder, file))) ?? [])
     // talosctl refuses a patch in which everything is commented out.
     .filter(({ documents }) => documents.some((content) => Object.keys(content ?? {}).length > 0));
   const byFolder = Map.groupBy(parsed, ({ file }) => dirname(file));
@@ -66,7 +67,10 @@ export function readPatches(
   const patches = cluster.nodes.map((node): [string, Patch[]] => {
     const layered = layersOf(node).flatMap((layer) => byFolder.get(join(folder, layer)) ?? []);
     const image = installerImages.get(node.hostname) ?? "";
-    return [node.hostname, errors.read(() => withBasePatch(cluster, node, image, layered)) ?? []];
+    return [
+      node.hostname,
+      errors.collect(() => withBasePatch(cluster, node, image, layered)) ?? [],
+    ];
   });
   errors.throwIfAny();
   return new Map(patches);
@@ -77,7 +81,7 @@ function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): stri
   if (folder === undefined) return [];
   if (!existsSync(join(root, folder))) {
     throw new ConfigError("configuration", [
-      { path: "patches", value: folder, repair: "there is no such folder" },
+      { path: "patches", value: folder, detail: "there is no such folder" },
     ]);
   }
   const files = readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
@@ -87,11 +91,11 @@ function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): stri
 
   const problems = files.flatMap((file): Problem[] => {
     const [path, layer] = [join(folder, file), dirname(file)];
-    if (file.endsWith(".json")) return [{ path, repair: "a patch must be a YAML file" }];
+    if (file.endsWith(".json")) return [{ path, detail: "a patch must be a YAML file" }];
     // A node's entry may be commented out until its machine returns.
     if (layers.includes(layer) || /^nodes\/[^/]+$/.test(layer)) return [];
     const hint = didYouMean(layer, layers, `; use one of ${layers.join(", ")}`);
-    return [{ path, repair: `no node takes patches from this folder${hint}` }];
+    return [{ path, detail: `no node takes patches from this folder${hint}` }];
   });
   if (problems.length > 0) throw new ConfigError("patches", problems);
   return files.filter((file) => layers.includes(dirname(file)));
@@ -118,7 +122,7 @@ export function patchWarnings(root: string, { patches, nodes }: Cluster): Proble
     .filter((name) => !hostnames.includes(name))
     .map((name) => ({
       path: join(folder, name),
-      repair: `no node is called ${name}${didYouMean(name, hostnames)}`,
+      detail: `no node is called ${name}${didYouMean(name, hostnames)}`,
     }));
 }
 

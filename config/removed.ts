@@ -1,8 +1,7 @@
 /** Finds feature gates, flags and APIs that the declared Kubernetes version has removed. */
-import type { KubernetesObject } from "./apps.ts";
+import type { KubernetesObject } from "./app-types.ts";
 import { ConfigError, type Problem } from "./errors.ts";
-import { valueAt } from "./immutable.ts";
-import { documentsIn } from "./machine-config.ts";
+import { documentsIn, settingAt } from "./machine-config.ts";
 import type { Patch } from "./patches.ts";
 import table from "./removed.json" with { type: "json" };
 import { minorOf } from "./versions.ts";
@@ -62,7 +61,7 @@ const componentsByPath = {
  *
  * @throws {ConfigError} Names each setting and the patch that contains it.
  */
-export function checkSettings(
+export function checkRemovedSettings(
   kubernetesVersion: string,
   configs: ReadonlyMap<string, string>,
   patches: ReadonlyMap<string, readonly Patch[]>,
@@ -76,10 +75,10 @@ export function checkSettings(
       if (!minor) continue;
       const file =
         findPatch(keyOf(name), patches.get(hostname)) ?? `the machine config of ${hostname}`;
-      const repair =
+      const detail =
         `Kubernetes ${minor} no longer accepts ${name}: ` +
         `remove it, or ${component} does not start`;
-      problems.set(`${file} ${path} ${name}`, { path: `${file}: ${path}`, repair });
+      problems.set(`${file} ${path} ${name}`, { path: `${file}: ${path}`, detail });
     }
   }
   if (problems.size > 0)
@@ -96,7 +95,7 @@ function findPatch(key: string, patches: readonly Patch[] = []): string | undefi
 function settingsIn(config: string): { path: string; component: string; name: string }[] {
   const documents = documentsIn(config);
   return Object.entries(componentsByPath).flatMap(([path, component]) =>
-    Object.entries(valueAt(documents, [path]) ?? {}).flatMap(([key, value]) => {
+    Object.entries(settingAt(documents, [path]) ?? {}).flatMap(([key, value]) => {
       if (path.endsWith("featureGates")) return [{ path, component, name: `${key}=${value}` }];
       const gates = key === "feature-gates" ? String(value).split(",") : [];
       const names = [`${component} --${key}`, ...gates];
@@ -111,7 +110,7 @@ function settingsIn(config: string): { path: string; component: string; name: st
  * @param places - The file and line of each object.
  * @throws {ConfigError} Names each object and the apiVersion to use instead.
  */
-export function checkObjects(
+export function checkRemovedApis(
   kubernetesVersion: string,
   places: ReadonlyMap<KubernetesObject, string>,
 ): void {
@@ -119,8 +118,8 @@ export function checkObjects(
     const minor = removedIn(`${apiVersion} ${kind}`, kubernetesVersion);
     if (!minor) return [];
     const successor = removed[minor]?.[`${apiVersion} ${kind}`];
-    const repair = successor ? `use ${successor}` : "it has no replacement, so remove the object";
-    return [{ path, repair: `Kubernetes ${minor} removed ${kind} of ${apiVersion}: ${repair}` }];
+    const detail = successor ? `use ${successor}` : "it has no replacement, so remove the object";
+    return [{ path, detail: `Kubernetes ${minor} removed ${kind} of ${apiVersion}: ${detail}` }];
   });
   if (problems.length > 0) throw new ConfigError(`Kubernetes ${kubernetesVersion}`, problems);
 }
@@ -129,8 +128,8 @@ export function checkObjects(
 export function versionWarnings(kubernetesVersion: string): Problem[] {
   const newest = Object.keys(removed).at(-1) ?? "";
   if (minorOf(kubernetesVersion) <= minorOf(newest)) return [];
-  const repair =
+  const detail =
     `is newer than ${newest}, so check its release notes for removed feature gates, flags ` +
     "and APIs";
-  return [{ path: "kubernetesVersion", repair }];
+  return [{ path: "kubernetesVersion", detail }];
 }

@@ -6,8 +6,9 @@ import { createHash } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import pMap from "p-map";
+import { UserError } from "../clients/errors.ts";
 import { checkTools } from "./check-tools.ts";
-import { Errors, UserError } from "./errors.ts";
+import { ErrorCollector } from "./errors.ts";
 import { writeAtomically } from "./files.ts";
 import {
   contractWithForm,
@@ -26,8 +27,7 @@ import {
   generateSecrets,
   validateConfig,
 } from "./generate.ts";
-import { endpointIn, valueAt } from "./immutable.ts";
-import { contentsIn, type Documents } from "./machine-config.ts";
+import { contentsIn, type Documents, endpointIn, settingAt } from "./machine-config.ts";
 import { type Patch, patchText } from "./patches.ts";
 import { packageScript, projectRoot } from "./paths.ts";
 import {
@@ -42,8 +42,6 @@ import { isReference, type Values } from "./secret-references.ts";
 import { type Bundle, bundleValues } from "./secrets.ts";
 import { minorOf } from "./versions.ts";
 import { replaceScalars } from "./yaml.ts";
-
-export { generateSecrets };
 
 interface RenderOptions extends GenerateOptions {
   readonly talosVersion: string;
@@ -69,10 +67,10 @@ export async function renderConfigs(
     return renderCached({ ...options, validateFor }, [...switches, ...nodePatches]);
   };
 
-  const errors = new Errors();
+  const errors = new ErrorCollector();
   const configs = await pMap(
     cluster.nodes,
-    async (node) => [node.hostname, (await errors.wait(renderNode(node))) ?? ""] as const,
+    async (node) => [node.hostname, (await errors.collectAsync(renderNode(node))) ?? ""] as const,
     { concurrency: 4 },
   );
   errors.throwIfAny();
@@ -95,7 +93,7 @@ async function switchForms(options: RenderOptions, forms: Forms): Promise<Patch[
 
     defaults[to] ??= await renderDefaults({ ...options, talosContract: contractWithForm[to] });
     for (const path of generatedPaths(name, to)) {
-      const value = valueAt(defaults[to], [path]);
+      const value = settingAt(defaults[to], [path]);
       if (value !== undefined) documents.push(documentWith(path, value));
     }
   }

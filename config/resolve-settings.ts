@@ -1,7 +1,8 @@
 /** Resolves the settings that only Pulumi can read: `secure:` values and ESC environments. */
 import { join } from "node:path";
+import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
-import { pathOf, UserError } from "./errors.ts";
+import { formatKeyPath } from "./errors.ts";
 import { projectRoot } from "./paths.ts";
 import { readStackConfig, type Settings, type StackConfig, settingsFrom } from "./stack-config.ts";
 import { isMapping } from "./yaml.ts";
@@ -83,7 +84,7 @@ function stringsIn(value: unknown): string[] {
 const isEncrypted = (value: unknown) => isMapping(value) && "secure" in value;
 
 function encryptedPaths(value: unknown, path: PropertyKey[] = []): string[] {
-  if (isEncrypted(value)) return [pathOf(path)];
+  if (isEncrypted(value)) return [formatKeyPath(path)];
   if (typeof value !== "object" || value === null) return [];
   const children = Array.isArray(value) ? [...value.entries()] : Object.entries(value);
   return children.flatMap(([key, child]) => encryptedPaths(child, [...path, key]));

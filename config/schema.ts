@@ -323,10 +323,10 @@ export function secretsSourceOf({ secrets, clusterName }: Record<string, unknown
 }
 
 /** Returns whether a stack file may contain `phoebe:<key>`. */
-export const isKey = (key: string) => key in clusterSchema.shape;
+export const isSettingKey = (key: string) => key in clusterSchema.shape;
 
 /** Decodes a setting. Pulumi passes strings as they are, and all other types as JSON. */
-export function typed(key: string, value: string): unknown {
+export function decodeSetting(key: string, value: string): unknown {
   const schema: z.ZodType | undefined = clusterSchema.shape[key as keyof Settings];
   if (!/^[[{]/.test(value) && schema?.safeParse(value).success) return value;
   try {

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { Document, parse, visit } from "yaml";
 import { z } from "zod";
 import { httpFetch } from "../clients/http.ts";
-import { ConfigError, didYouMean, Errors, parseWith } from "./errors.ts";
+import { ConfigError, didYouMean, ErrorCollector, parseWith } from "./errors.ts";
 import { writeAtomically } from "./files.ts";
 import type { Cluster } from "./schema.ts";
 import { parseYaml } from "./yaml.ts";
@@ -56,17 +56,17 @@ export function readSchematics(
   root: string,
   { nodes, schematic }: Cluster,
 ): Map<string, Schematic> {
-  const errors = new Errors();
+  const errors = new ErrorCollector();
   const read = new Map<string | undefined, Schematic | undefined>();
   for (const file of nodes.map((node) => node.schematic ?? schematic)) {
     if (read.has(file)) continue;
     read.set(
       file,
-      errors.read(() => {
+      errors.collect(() => {
         if (file === undefined) return parseSchematic("default", "");
         if (!existsSync(join(root, file)))
           throw new ConfigError("configuration", [
-            { path: "schematic", value: file, repair: "there is no such file" },
+            { path: "schematic", value: file, detail: "there is no such file" },
           ]);
         return parseSchematic(file, readFileSync(join(root, file), "utf8"));
       }),

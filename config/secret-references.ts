@@ -44,8 +44,8 @@ export function referencesIn(file: string, text: string): Reference[] {
   for (const scalar of scalarsIn(text)) {
     if (!scalar.value.includes("op://") && !isEncrypted(scalar.value)) continue;
     const where = locationOf(file, scalar);
-    const repair = checkReference(scalar);
-    if (repair) problems.push({ path: where, repair });
+    const detail = checkReference(scalar);
+    if (detail) problems.push({ path: where, detail });
     else references.push({ reference: scalar.value, file, where });
   }
   if (problems.length > 0) throw new ConfigError("secrets", problems);
@@ -82,12 +82,12 @@ const harmlessValue = /^(|\/.*|<[\w.]+>|true|false|\d{1,5}[smh]?|.*\s.*)$/s;
 
 /** Returns a warning for each value in a YAML text that looks like a plaintext secret. */
 export function plainSecretsIn(file: string, text: string): Problem[] {
-  const repair =
+  const detail =
     "looks like a secret, and is visible in previews, stack outputs and the state. " +
     `Replace it with a reference: see ${docLink("guides/secrets.md")}`;
   return scalarsIn(text)
     .filter(looksSecret)
-    .map((scalar) => ({ path: locationOf(file, scalar), repair }));
+    .map((scalar) => ({ path: locationOf(file, scalar), detail }));
 }
 
 function looksSecret({ value, path, isKey }: Scalar): boolean {

@@ -13,8 +13,8 @@ const allowedVariable = "PHOEBE_ALLOWED_SECRETS_COMMAND";
  * @throws {ConfigError} If the command is not the pinned one, is not installed, or fails.
  */
 export function runSecretsCommand(root: string, command: readonly string[]): string {
-  const failure = (repair: string) =>
-    new ConfigError("configuration", [{ path: "secrets.command", value: command[0], repair }]);
+  const failure = (detail: string) =>
+    new ConfigError("configuration", [{ path: "secrets.command", value: command[0], detail }]);
 
   const allowed = process.env[allowedVariable];
   if (allowed !== undefined && !isDeepStrictEqual(parseYaml(allowedVariable, allowed), command))

@@ -4,10 +4,11 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { z } from "zod";
+import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
-import { ConfigError, type Problem, parseWith, UserError } from "./errors.ts";
+import { ConfigError, type Problem, parseWith } from "./errors.ts";
 import type { Answers } from "./onepassword.ts";
-import { type SecretsSource, secretsSourceOf, typed } from "./schema.ts";
+import { decodeSetting, type SecretsSource, secretsSourceOf } from "./schema.ts";
 import {
   isEncrypted,
   isReference,
@@ -71,10 +72,10 @@ const isPublic = (key: string) => key === "cluster.id" || key.endsWith(".crt");
 export function readSecretsFile(root: string, file: string): { file: string; text: string } {
   const path = resolve(root, file);
   if (!existsSync(path)) {
-    const repair =
+    const detail =
       `there is no such file. For a new cluster, run talosctl gen secrets -o ${file}. For a ` +
       "running one, use phoebe import. To run a command, set { command: [program, argument, …] }";
-    throw new ConfigError("configuration", [{ path: "secrets", value: file, repair }]);
+    throw new ConfigError("configuration", [{ path: "secrets", value: file, detail }]);
   }
 
   const text = withoutSopsMetadata(readFileSync(path, "utf8"));
@@ -86,10 +87,10 @@ export function readSecretsFile(root: string, file: string): { file: string; tex
     ([key, value]) => !isPublic(key) && !isReference(value),
   );
   if (hasPlaintext && canBeCommitted(root, path)) {
-    const repair =
+    const detail =
       "holds secrets in plain text, and git does not ignore it. Add it to .gitignore, or move " +
       "the values to 1Password with phoebe secrets init. If it was ever committed, rotate them";
-    throw new ConfigError(file, [{ path: "the file", repair }]);
+    throw new ConfigError(file, [{ path: "the file", detail }]);
   }
   return { file, text };
 }
@@ -105,15 +106,19 @@ function canBeCommitted(root: string, path: string): boolean {
  *
  * @throws {ConfigError} Names the other stack file.
  */
-export function assertOwnSecrets(root: string, stackFile: string, source: SecretsSource): void {
+export function assertSecretsUnshared(
+  root: string,
+  stackFile: string,
+  source: SecretsSource,
+): void {
   const identifiers = new Set(identifiersOf(root, source));
   for (const other of stackFiles(root).values()) {
     if (other === stackFile) continue;
     if (!identifiersOf(root, readSource(root, other)).some((id) => identifiers.has(id))) continue;
-    const repair =
+    const detail =
       `${other} has the same secrets, so the two clusters would join each other. ` +
       "Run talosctl gen secrets -o <file> for the new cluster, and name that file here";
-    throw new ConfigError(stackFile, [{ path: "secrets", value: source, repair }]);
+    throw new ConfigError(stackFile, [{ path: "secrets", value: source, detail }]);
   }
 }
 
@@ -121,7 +126,7 @@ export function assertOwnSecrets(root: string, stackFile: string, source: Secret
 function readSource(root: string, stackFile: string): unknown {
   const content = parseYaml(stackFile, readFileSync(join(root, stackFile), "utf8"));
   const source = valueAt(content, "config", "phoebe:secrets");
-  if (typeof source === "string") return typed("secrets", source);
+  if (typeof source === "string") return decodeSetting("secrets", source);
   return (
     source ?? secretsSourceOf({ clusterName: valueAt(content, "config", "phoebe:clusterName") })
   );
@@ -183,8 +188,8 @@ function parseBundle(file: string, text: string, values: Values): Bundle {
   const bundle = parseWith(bundleSchema, content, file, { secret: true });
 
   const problems = (["etcd", "k8s", "k8saggregator", "os"] as const).flatMap((name) => {
-    const repair = checkCertificate(bundle.certs[name]);
-    return repair ? [{ path: `certs.${name}`, repair }] : [];
+    const detail = checkCertificate(bundle.certs[name]);
+    return detail ? [{ path: `certs.${name}`, detail }] : [];
   });
   if (problems.length > 0) throw new ConfigError(file, problems);
   return bundle;
@@ -225,7 +230,7 @@ function readValuesFile(root: string, file: string, references: readonly Referen
     .map(({ reference, where }) => ({
       path: where,
       value: reference,
-      repair: `is not in ${file}`,
+      detail: `is not in ${file}`,
     }));
   if (problems.length > 0) throw new ConfigError("secrets", problems);
   return values;
@@ -255,7 +260,7 @@ async function resolveReferences(
   for (const { reference, where } of pending) {
     const answer = answers.get(reference) ?? { problem: "could not be resolved" };
     if ("value" in answer) values.set(reference, answer.value);
-    else problems.push({ path: where, value: reference, repair: answer.problem });
+    else problems.push({ path: where, value: reference, detail: answer.problem });
   }
   if (problems.length > 0) throw new ConfigError("secrets", problems);
   return values;
@@ -287,7 +292,7 @@ function pairValues(encrypted: unknown, decrypted: unknown): [string, string][] 
 function checkCertificate({ crt, key }: { crt: string; key: string }): string | undefined {
   try {
     const certificate = new X509Certificate(Buffer.from(crt, "base64"));
-    if (!certificate.checkPrivateKey(privateKey(key)))
+    if (!certificate.checkPrivateKey(parsePrivateKey(key)))
       return "the key does not belong to the certificate";
     const expiry = certificate.validToDate;
     return expiry < new Date() ? `expired on ${expiry.toISOString().slice(0, 10)}` : undefined;
@@ -297,7 +302,7 @@ function checkCertificate({ crt, key }: { crt: string; key: string }): string | 
 }
 
 /** Parses a base64-encoded PEM key. Node.js rejects Talos's label "ED25519 PRIVATE KEY". */
-export function privateKey(base64: string) {
+export function parsePrivateKey(base64: string) {
   return createPrivateKey(
     Buffer.from(base64, "base64").toString("utf8").replaceAll("ED25519 PRIVATE KEY", "PRIVATE KEY"),
   );

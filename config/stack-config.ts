@@ -5,8 +5,9 @@
  */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { ConfigError, didYouMean, type Problem, UserError } from "./errors.ts";
-import { isKey, typed } from "./schema.ts";
+import { UserError } from "../clients/errors.ts";
+import { ConfigError, didYouMean, type Problem } from "./errors.ts";
+import { decodeSetting, isSettingKey } from "./schema.ts";
 import { isMapping, parseYaml } from "./yaml.ts";
 
 /** Cluster settings have this prefix, whatever the project is called. */
@@ -40,7 +41,7 @@ export function settingsFrom(config: Readonly<Record<string, unknown>>): Setting
   for (const [qualified, value] of Object.entries(config)) {
     if (!qualified.startsWith(prefix)) continue;
     const key = qualified.slice(prefix.length);
-    settings[key] = typeof value === "string" ? typed(key, value) : value;
+    settings[key] = typeof value === "string" ? decodeSetting(key, value) : value;
   }
   return settings;
 }
@@ -106,16 +107,16 @@ function describeMissing(root: string, file: string): string {
 function findProblems(stack: Record<string, unknown>, projectName: unknown): Problem[] {
   const config = stack.config ?? {};
   if (!isMapping(config))
-    return [{ path: "config", repair: `expected a mapping of ${prefix}<key>` }];
+    return [{ path: "config", detail: `expected a mapping of ${prefix}<key>` }];
 
   const unknown = Object.keys(stack).filter((key) => !topLevelKeys.includes(key));
   // Pulumi prefixes a bare key with the project's name.
-  const ignored = `${projectName}:` === prefix ? [] : Object.keys(config).filter(isKey);
+  const ignored = `${projectName}:` === prefix ? [] : Object.keys(config).filter(isSettingKey);
   return [
     ...unknown.map((key) => ({
       path: key,
-      repair: `is not a known key${didYouMean(key, topLevelKeys, "; settings go under config")}`,
+      detail: `is not a known key${didYouMean(key, topLevelKeys, "; settings go under config")}`,
     })),
-    ...ignored.map((key) => ({ path: `config.${key}`, repair: `write ${prefix}${key}` })),
+    ...ignored.map((key) => ({ path: `config.${key}`, detail: `write ${prefix}${key}` })),
   ];
 }

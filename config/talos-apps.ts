@@ -1,44 +1,41 @@
 /** The add-ons that Talos deploys itself: a CNI, kube-proxy and CoreDNS. */
-import type { Release } from "./apps.ts";
+import type { Release } from "./app-types.ts";
 import { ConfigError, type Problem } from "./errors.ts";
-import { valueAt } from "./immutable.ts";
-import { documentsIn } from "./machine-config.ts";
+import { type Documents, documentsIn, settingAt } from "./machine-config.ts";
 import type { Patch } from "./patches.ts";
 
-type Documents = ReadonlyMap<string, unknown>;
-
 /** Whether a control plane node's machine config has Talos deploy a CNI. */
-export const bringsNetwork = (config: Documents) =>
-  valueAt(config, ["KubeFlannelCNIConfig"]) !== undefined ||
-  (valueAt(config, ["cluster.network"]) !== undefined &&
-    valueAt(config, ["cluster.network.cni.name"]) !== "none");
+export const deploysCni = (config: Documents) =>
+  settingAt(config, ["KubeFlannelCNIConfig"]) !== undefined ||
+  (settingAt(config, ["cluster.network"]) !== undefined &&
+    settingAt(config, ["cluster.network.cni.name"]) !== "none");
 
 /** Whether Talos deploys kube-proxy. */
-export const bringsProxy = (config: Documents) =>
-  valueAt(config, ["KubeProxyConfig.enabled"]) !== false &&
-  valueAt(config, ["cluster.proxy.disabled"]) !== true;
+export const deploysKubeProxy = (config: Documents) =>
+  settingAt(config, ["KubeProxyConfig.enabled"]) !== false &&
+  settingAt(config, ["cluster.proxy.disabled"]) !== true;
 
 /** Whether Talos deploys CoreDNS. */
-export const bringsDns = (config: Documents) =>
-  valueAt(config, ["KubeCoreDNSConfig.enabled"]) !== false &&
-  valueAt(config, ["cluster.coreDNS.disabled"]) !== true;
+export const deploysCoreDns = (config: Documents) =>
+  settingAt(config, ["KubeCoreDNSConfig.enabled"]) !== false &&
+  settingAt(config, ["cluster.coreDNS.disabled"]) !== true;
 
 const addOns = [
   {
     name: "a CNI",
-    isDeployed: bringsNetwork,
+    isDeployed: deploysCni,
     keyPattern: "cni|KubeFlannelCNIConfig",
     isReplacedBy: ({ cni }: Release) => cni,
   },
   {
     name: "kube-proxy",
-    isDeployed: bringsProxy,
+    isDeployed: deploysKubeProxy,
     keyPattern: "proxy|KubeProxyConfig",
     isReplacedBy: ({ values }: Release) => String(values.kubeProxyReplacement) === "true",
   },
   {
     name: "CoreDNS",
-    isDeployed: bringsDns,
+    isDeployed: deploysCoreDns,
     keyPattern: "coreDNS|KubeCoreDNSConfig",
     isReplacedBy: ({ chart }: Release) => chart === "coredns",
   },
@@ -63,8 +60,8 @@ export function checkTalosApps(
       const release = installed.find(isReplacedBy);
       if (!release || !isDeployed(documents)) continue;
       const path = findEnablingPatch(patches.get(hostname) ?? [], keyPattern);
-      const repair = `Talos deploys ${name}, which ${release.folder} replaces. Remove one of them`;
-      problems.set(path + name, { path, repair });
+      const detail = `Talos deploys ${name}, which ${release.folder} replaces. Remove one of them`;
+      problems.set(path + name, { path, detail });
     }
   }
   if (problems.size > 0) throw new ConfigError("patches and apps", [...problems.values()]);

@@ -44,7 +44,10 @@ export function isOlder(a: string, b: string): boolean {
  *
  * @see https://github.com/siderolabs/talos/tree/v1.14.1/pkg/machinery/compatibility
  */
-export function pairProblem(talosVersion: string, kubernetesVersion: string): string | undefined {
+export function findIncompatibility(
+  talosVersion: string,
+  kubernetesVersion: string,
+): string | undefined {
   const [talos, kubernetes] = [minorOf(talosVersion), minorOf(kubernetesVersion)];
   if (talos > minorOf(newestTalos)) return undefined;
 
@@ -56,7 +59,7 @@ export function pairProblem(talosVersion: string, kubernetesVersion: string): st
 }
 
 /** Returns why Talos cannot be upgraded directly to a version, or undefined if it can. */
-export function talosPathProblem(running: string, declared: string): string | undefined {
+export function findTalosUpgradeProblem(running: string, declared: string): string | undefined {
   if (!isOlder(declared, running)) return checkSkippedMinors("Talos", running, declared);
   return (
     `Talos ${declared} is older than the running ${running}. ` +
@@ -65,7 +68,10 @@ export function talosPathProblem(running: string, declared: string): string | un
 }
 
 /** Returns why Kubernetes cannot be upgraded directly to a version, or undefined if it can. */
-export function kubernetesPathProblem(running: string, declared: string): string | undefined {
+export function findKubernetesUpgradeProblem(
+  running: string,
+  declared: string,
+): string | undefined {
   if (!isOlder(declared, running)) return checkSkippedMinors("Kubernetes", running, declared);
   return (
     `Kubernetes ${declared} is older than the running ${running}, and Kubernetes cannot be ` +

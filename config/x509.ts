@@ -8,7 +8,7 @@ import { createPublicKey, type KeyObject, sign, X509Certificate } from "node:cry
 import { AsnConvert, OctetString } from "@peculiar/asn1-schema";
 import * as asn1 from "@peculiar/asn1-x509";
 import type { Credentials } from "../clients/credentials.ts";
-import { privateKey } from "./secrets.ts";
+import { parsePrivateKey } from "./secrets.ts";
 
 /** A CA's certificate and private key, each as base64-encoded PEM. */
 export type CertificateAuthority = Omit<Credentials, "ca">;
@@ -36,7 +36,7 @@ export function issueClientCertificate(
   ca: CertificateAuthority,
   request: CertificateRequest,
 ): Credentials {
-  const caKey = privateKey(ca.key);
+  const caKey = parsePrivateKey(ca.key);
   const { asymmetricKeyType: keyType = "" } = caKey;
   const signatureAlgorithm = new asn1.AlgorithmIdentifier(signatureAlgorithms[keyType]);
   const tbsCertificate = buildUnsigned(ca, request, signatureAlgorithm);

@@ -10,7 +10,7 @@ import {
   visit,
   Scalar as YamlScalar,
 } from "yaml";
-import { ConfigError, pathOf } from "./errors.ts";
+import { ConfigError, formatKeyPath } from "./errors.ts";
 
 /**
  * The dialect of kubectl, Helm and Flux: YAML 1.1, except that 12:30 and 2026-01-02 are strings.
@@ -71,7 +71,7 @@ export function parseYaml(file: string, text: string, options: ParseOptions = {}
   const [document, second] = parseDocuments(file, text, options);
   if (second)
     throw new ConfigError(file, [
-      { path: `line ${second.line}`, repair: "starts a second document; only one is allowed" },
+      { path: `line ${second.line}`, detail: "starts a second document; only one is allowed" },
     ]);
   return document?.content ?? undefined;
 }
@@ -99,7 +99,7 @@ export function parseDocuments(
   const problems = documents.flatMap(({ errors }) =>
     errors.map(({ message, code, pos }) => ({
       path: `line ${lines.linePos(pos[0]).line}`,
-      repair: `is not valid YAML: ${secret ? code : message.split("\n", 1)[0]}`,
+      detail: `is not valid YAML: ${secret ? code : message.split("\n", 1)[0]}`,
     })),
   );
   if (problems.length > 0) throw new ConfigError(file, problems);
@@ -109,7 +109,7 @@ export function parseDocuments(
       return { line, content: document.toJS({ maxAliasCount: 10_000 }) as unknown };
     } catch {
       throw new ConfigError(file, [
-        { path: `line ${line}`, repair: "has an undefined alias, or too many aliases" },
+        { path: `line ${line}`, detail: "has an undefined alias, or too many aliases" },
       ]);
     }
   });
@@ -186,13 +186,13 @@ function pathTo(position: number | string | null, ancestors: readonly unknown[])
     const next = ancestors[index + 1];
     return [next === undefined ? Number(position) : ancestor.items.indexOf(next)];
   });
-  return pathOf(path);
+  return formatKeyPath(path);
 }
 
 /** Returns all string values in a tree, depth first. */
-export function textsIn(value: unknown): string[] {
+export function stringsIn(value: unknown): string[] {
   if (typeof value === "string") return [value];
-  return typeof value === "object" && value !== null ? Object.values(value).flatMap(textsIn) : [];
+  return typeof value === "object" && value !== null ? Object.values(value).flatMap(stringsIn) : [];
 }
 
 /** Follows keys through nested mappings. Returns undefined if one is missing. */

@@ -11,8 +11,9 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { parse, stringify } from "yaml";
-import { type Release, readApps } from "../config/apps.ts";
-import { archiveOf } from "../config/charts.ts";
+import type { Release } from "../config/app-types.ts";
+import { readApps } from "../config/apps.ts";
+import { fetchArchive } from "../config/charts.ts";
 import { writeAtomically } from "../config/files.ts";
 import { packageRoot, projectRoot } from "../config/paths.ts";
 import type { Cluster } from "../config/schema.ts";
@@ -41,7 +42,7 @@ export async function packCharts(
     const source = String(declared.chartMirror ?? release.repository);
     const archive = mirrorPath(mirror, release);
     if (!hasStandIn(release.chart))
-      writeAtomically(archive, await archiveOf(projectRoot, source, release));
+      writeAtomically(archive, await fetchArchive(projectRoot, source, release));
     else if (isOutdated(archive, standInFolder(release.chart))) packStandIn(mirror, release);
   }
 }

@@ -1,7 +1,8 @@
 /** Connects to a lab's cluster without Pulumi. */
 import type { Kubernetes } from "../clients/kubernetes.ts";
 import { kubernetesCredentials, talosCredentials } from "../config/certificates.ts";
-import { type OpenedStack, openStack, readStack, readStackFile } from "../config/load.ts";
+import { type OpenedStack, openStack, readStack } from "../config/load.ts";
+import { readStackFile } from "../config/stack-config.ts";
 import { connect, type RealContext } from "../rollout/connect.ts";
 import { settingsOf } from "../rollout/declare.ts";
 import type { NodeRef } from "../rollout/declared.ts";

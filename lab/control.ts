@@ -6,8 +6,8 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { UserError } from "../clients/errors.ts";
 import { labCommand } from "./folder.ts";
-import { environment } from "./pulumi.ts";
-import { machines } from "./simulator.ts";
+import { labVariables } from "./pulumi.ts";
+import { simulatorPath } from "./simulator.ts";
 
 /** The state of a simulated machine. */
 export interface MachineStatus {
@@ -38,10 +38,10 @@ export async function startMachines(folder: string): Promise<void> {
   if (existsSync(logFile)) renameSync(logFile, `${logFile}.1`);
 
   const log = openSync(logFile, "a", 0o600);
-  const child = spawn(machines, [folder], {
+  const child = spawn(simulatorPath, [folder], {
     cwd: "/",
     detached: true,
-    env: { ...process.env, ...environment(folder, "") },
+    env: { ...process.env, ...labVariables(folder, "") },
     stdio: ["ignore", "pipe", log],
   });
   closeSync(log);

@@ -7,7 +7,7 @@ import { StringDecoder } from "node:string_decoder";
 import type { EngineEvent, OpType } from "@pulumi/pulumi/automation/index.js";
 import { projectRoot } from "../config/paths.ts";
 import { processEnvironment } from "./pulumi.ts";
-import { machines } from "./simulator.ts";
+import { simulatorPath } from "./simulator.ts";
 import { programOf, pulumi } from "./tools.ts";
 
 export interface EngineOptions {
@@ -77,7 +77,7 @@ async function spawnPulumi(
 ): Promise<boolean> {
   const log = openSync(logFile, "w", 0o600);
   // Detached from the terminal: Pulumi would otherwise get Ctrl-C twice, and exit without cleanup.
-  const child = spawn(machines, ["run", programOf(pulumi()), ...args], {
+  const child = spawn(simulatorPath, ["run", programOf(pulumi()), ...args], {
     cwd,
     env,
     detached: true,

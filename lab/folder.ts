@@ -3,14 +3,15 @@ import { randomInt } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join, relative, resolve } from "node:path";
-import { didYouMean, UserError } from "../config/errors.ts";
+import { UserError } from "../clients/errors.ts";
+import { didYouMean } from "../config/errors.ts";
 import { writeAtomically } from "../config/files.ts";
-import { readStackFile, stackFiles } from "../config/load.ts";
 import { packageScript, projectRoot } from "../config/paths.ts";
 import type { Node } from "../config/schema.ts";
+import { readStackFile, stackFiles } from "../config/stack-config.ts";
 import { lock } from "./lock.ts";
 import type { Lab } from "./stack.ts";
-import { cache } from "./tools.ts";
+import { toolCache } from "./tools.ts";
 
 /** The options of `phoebe lab`, as described in its help. */
 export interface LabOptions {
@@ -84,7 +85,7 @@ export async function selectLab(folder: string, options: LabOptions): Promise<La
     set: { ...(saved?.stack === stack ? saved.set : {}), ...Object.fromEntries(overrides) },
     machines: saved?.machines ?? [],
     factory: saved?.factory ?? `127.0.0.1:${await findFreePort()}`,
-    tools: cache,
+    tools: toolCache,
     build: [process.execPath, packageScript("cli/main.ts"), "lab", "build"],
   };
 }

@@ -6,7 +6,7 @@ import { ChecksumError, downloadInto, isOnline } from "./download.ts";
 import { buildInto } from "./go.ts";
 import { lock } from "./lock.ts";
 import { log, step } from "./log.ts";
-import { cache, folderOf, kubernetesVersions, type Tool } from "./tools.ts";
+import { folderOf, kubernetesVersions, type Tool, toolCache } from "./tools.ts";
 
 /** More builds at once would compile the libraries that they share several times. */
 const concurrentBuilds = 2;
@@ -21,8 +21,8 @@ export const isMissing = (tool: Tool) => !existsSync(folderOf(tool));
  */
 export async function ensureTools(tools: readonly Tool[]): Promise<void> {
   if (!tools.some(isMissing)) return;
-  mkdirSync(cache, { recursive: true, mode: 0o700 });
-  const release = await lock(cache, "waiting for another lab to install its tools");
+  mkdirSync(toolCache, { recursive: true, mode: 0o700 });
+  const release = await lock(toolCache, "waiting for another lab to install its tools");
   try {
     await pMap(tools.filter(isMissing), tryDownload);
     const builds = tools.filter(isMissing).map(prepareBuild);

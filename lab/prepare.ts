@@ -7,19 +7,19 @@ import { isOnline } from "./download.ts";
 import { installPlugins, missingPlugins } from "./install-plugins.ts";
 import { ensureTools, isMissing } from "./install-tools.ts";
 import { log } from "./log.ts";
-import { environment, pulumiHome } from "./pulumi.ts";
+import { labVariables, pulumiHome } from "./pulumi.ts";
 import { quote, writeScript } from "./shell.ts";
-import { ensureSimulator, machines, packagedSimulator } from "./simulator.ts";
+import { ensureSimulator, packagedSimulator, simulatorPath } from "./simulator.ts";
 import {
-  cache,
   etcd,
-  helm,
   helmCli,
+  helmHelper,
   kubernetes,
   programOf,
   pulumi,
   type Tool,
   talosctl,
+  toolCache,
 } from "./tools.ts";
 
 /**
@@ -36,16 +36,16 @@ export async function prepareTools(folder: string, kubernetesVersion: string): P
   const plugins = missingPlugins(pulumiHome).map(({ name }) => name);
   const online = (plugins.length > 0 || tools.some(isMissing)) && (await isOnline());
   // The stand-in for the Kubernetes plugin installs releases with a helper of its own.
-  if (!online && plugins.includes("kubernetes")) tools.push(helm());
+  if (!online && plugins.includes("kubernetes")) tools.push(helmHelper());
 
   announce(tools.filter(isMissing), plugins, { online });
   await ensureTools(tools);
   await ensureSimulator();
   linkCommands(join(folder, "commands"), kubernetesVersion);
-  process.env.PATH = environment(folder, "").PATH;
+  process.env.PATH = labVariables(folder, "").PATH;
 
   const standIns = await installPlugins(programOf(pulumi()), pulumiHome, { online });
-  if (standIns.includes("kubernetes")) await ensureTools([helm()]);
+  if (standIns.includes("kubernetes")) await ensureTools([helmHelper()]);
   return standIns;
 }
 
@@ -56,7 +56,7 @@ function announce(
 ): void {
   const downloads = online ? plugins.map((name) => `Pulumi's ${name} plugin`) : [];
   const builds: string[] = [];
-  if (!existsSync(machines))
+  if (!existsSync(simulatorPath))
     (packagedSimulator?.downloads.length ? downloads : builds).push("the machine simulator");
   for (const { name, version } of tools) (online ? downloads : builds).push(`${name} ${version}`);
   for (const line of formatSetup(downloads, builds)) log(line);
@@ -68,7 +68,7 @@ function formatSetup(downloads: readonly string[], builds: readonly string[]): s
   // Builds take about 2 minutes each on 2 cores with an empty Go cache.
   const minutes = Math.ceil(downloads.length * 0.3 + builds.length * 2);
   return [
-    `One-time setup, roughly ${minutes} min. The tools are kept in ${cache}.`,
+    `One-time setup, roughly ${minutes} min. The tools are kept in ${toolCache}.`,
     ...downloads.map((name) => `  download ${name}`),
     ...builds.map((name) => `  build ${name} with Go`),
   ];

@@ -9,13 +9,13 @@ import type { Cluster } from "../config/schema.ts";
 import { labCommand, labStackFile } from "./folder.ts";
 import { writeSecret } from "./secrets.ts";
 import { quote, syncScriptOf, writeScript } from "./shell.ts";
-import { cache, programOf, pulumi } from "./tools.ts";
+import { programOf, pulumi, toolCache } from "./tools.ts";
 
 /** All labs share Pulumi's plugins. */
-export const pulumiHome = join(cache, "home");
+export const pulumiHome = join(toolCache, "home");
 
 /** The variables that point phoebe, pulumi, kubectl and talosctl at a lab. */
-export function environment(folder: string, stack: string): Record<string, string> {
+export function labVariables(folder: string, stack: string): Record<string, string> {
   const path = [
     join(folder, "commands"),
     join(projectRoot, "node_modules/.bin"),
@@ -23,7 +23,7 @@ export function environment(folder: string, stack: string): Record<string, strin
   ];
   return {
     PATH: [...new Set(path)].join(":"),
-    LAB_TOOLS: cache,
+    LAB_TOOLS: toolCache,
     PULUMI_HOME: pulumiHome,
     PULUMI_LANGUAGE_NODEJS_RUN_PATH: packageScript("lab/run-program.ts"),
     // Metadata files are not written atomically, so a kill could leave the state unreadable.
@@ -46,7 +46,7 @@ export function processEnvironment(folder: string, stack: string): NodeJS.Proces
   const inherited = Object.entries(process.env).filter(([name]) => !isPulumiVariable(name));
   return {
     ...Object.fromEntries(inherited),
-    ...environment(folder, stack),
+    ...labVariables(folder, stack),
     // A sync would wait forever for the lock that the lab command holds.
     LAB_SYNCED: "1",
   };
@@ -125,7 +125,7 @@ export async function initStack(folder: string, stack: string): Promise<void> {
   await runProgram(programOf(pulumi()), args, { env });
 }
 
-/** Saves the stack's kubeconfig and talosconfig outputs where {@link environment} points. */
+/** Saves the stack's kubeconfig and talosconfig outputs where {@link labVariables} points. */
 export async function saveClientConfigs(folder: string, stack: string): Promise<void> {
   const args = ["stack", "output", "--json", "--show-secrets", "--non-interactive"];
   const env = processEnvironment(folder, stack);

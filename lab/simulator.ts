@@ -33,7 +33,7 @@ function readPackagedSimulator(): Tool {
 export const packagedSimulator = isSourceCheckout ? undefined : readPackagedSimulator();
 
 /** The path of the simulator's executable. */
-export const machines = packagedSimulator
+export const simulatorPath = packagedSimulator
   ? programOf(packagedSimulator)
   : join(packageRoot, ".lab/bin/machines");
 
@@ -42,16 +42,16 @@ const modifiedAt = (path: string) => statSync(path, { throwIfNoEntry: false })?.
 /** Downloads or builds the simulator if it is missing, or older than a checkout's sources. */
 export async function ensureSimulator(): Promise<void> {
   if (packagedSimulator) return ensureTools([packagedSimulator]);
-  const builtAt = modifiedAt(machines);
+  const builtAt = modifiedAt(simulatorPath);
   if (simulatorSources().every((file) => modifiedAt(join(packageRoot, file)) <= builtAt)) return;
 
-  const staging = `${machines}.${process.pid}`;
+  const staging = `${simulatorPath}.${process.pid}`;
   mkdirSync(staging, { recursive: true });
   try {
     await step("building the machine simulator", "built the machine simulator", () =>
       buildInto(staging, source),
     );
-    renameSync(join(staging, "machines"), machines);
+    renameSync(join(staging, "machines"), simulatorPath);
   } finally {
     rmSync(staging, { recursive: true });
   }

@@ -4,7 +4,8 @@ import { existsSync, readFileSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { join, relative } from "node:path";
 import { parse, stringify } from "yaml";
-import { ConfigError, type Problem, UserError } from "../config/errors.ts";
+import { UserError } from "../clients/errors.ts";
+import { ConfigError, type Problem } from "../config/errors.ts";
 import { projectRoot } from "../config/paths.ts";
 import { type ResolvedSettings, redact } from "../config/resolve-settings.ts";
 import { type Cluster, parseCluster } from "../config/schema.ts";
@@ -109,7 +110,7 @@ function findUnusableSettings(settings: Settings): Problem[] {
     .filter(([, value]) => JSON.stringify(value)?.includes('{"secure":'))
     .map(([path]) => ({
       path,
-      repair:
+      detail:
         "is encrypted. Run this in a shell where pulumi config --show-secrets reads it, which a " +
         "lab's shell cannot, or override it with --set",
     }));
@@ -118,7 +119,7 @@ function findUnusableSettings(settings: Settings): Problem[] {
     .map((path) => ({
       path,
       value: settings[path],
-      repair: "must be a loopback address in the lab",
+      detail: "must be a loopback address in the lab",
     }));
   return [...encrypted, ...remote];
 }

@@ -11,7 +11,7 @@ import type { Download } from "./download.ts";
  * Where tools are kept: in `LAB_TOOLS`, else in the project's `.lab/tools` if the user has created
  * that folder, else in the user's cache directory. Nothing in it may refer to a project.
  */
-export const cache = resolve(
+export const toolCache = resolve(
   process.env.LAB_TOOLS ||
     [join(projectRoot, ".lab/tools")].find(existsSync) ||
     join(userCacheDir(), "tools"),
@@ -41,7 +41,7 @@ export interface Tool {
 }
 
 /** Returns a tool's folder, which exists only once the tool is completely installed. */
-export const folderOf = ({ name, version }: Tool) => join(cache, `${name}-${version}`);
+export const folderOf = ({ name, version }: Tool) => join(toolCache, `${name}-${version}`);
 
 /** Returns the path of one of a tool's executables. */
 export const programOf = (tool: Tool, program: string = tool.name) => join(folderOf(tool), program);
@@ -139,18 +139,18 @@ export function kubernetesVersions(): string[] {
 }
 
 /** The helper with which the stand-in for the Kubernetes plugin installs releases. */
-export function helm(): Tool {
+export function helmHelper(): Tool {
   const module = "tools/helm";
   const version = pinnedVersion(module, "helm.sh/helm/v3");
   return { name: "helm", version, downloads: [], source: { module, packages: { helm: "." } } };
 }
 
-/** The path of {@link helm}. */
-export const helmProgram = () => programOf(helm());
+/** The path of {@link helmHelper}. */
+export const helmProgram = () => programOf(helmHelper());
 
 /** The Helm CLI, which pulls charts and installs bootstrap releases. */
 export function helmCli(): Tool {
-  const { version } = helm();
+  const { version } = helmHelper();
   const url = `https://get.helm.sh/helm-${version}-linux-${arch}.tar.gz`;
   return {
     name: "helm-cli",

@@ -4,15 +4,15 @@ import { type Document, parseAllDocuments } from "yaml";
 import {
   type Change,
   changesBetween,
+  changesNeedingReboot,
   isForInstallation,
-  needingReboot,
   restartsNothing,
 } from "../config/machine-config.ts";
 import { isMapping } from "../config/yaml.ts";
 import type { ConfigMode } from "./plan-types.ts";
 
 export function modeOf(changes: readonly Change[], talosVersion: string): ConfigMode {
-  if (needingReboot(changes, talosVersion).length > 0) return "reboot";
+  if (changesNeedingReboot(changes, talosVersion).length > 0) return "reboot";
   return restartsNothing(changes) && !changes.some(canCutConnection) ? "live" : "restart";
 }
 
@@ -34,7 +34,7 @@ export function canCutConnection(change: Change): boolean {
 
 /** Whether the part of an edit that applies without a reboot has to be tried first. */
 export function needsTry(changes: readonly Change[], talosVersion: string): boolean {
-  const deferred = needingReboot(changes, talosVersion);
+  const deferred = changesNeedingReboot(changes, talosVersion);
   return changes.some((change) => !deferred.includes(change) && canCutConnection(change));
 }
 
@@ -42,7 +42,7 @@ export function needsTry(changes: readonly Change[], talosVersion: string): bool
 export function livePartOf(active: string, target: string, talosVersion: string): string {
   const [before, result] = [parseByName(active), parseByName(target)];
 
-  for (const { path, name } of needingReboot(changesBetween(active, target), talosVersion)) {
+  for (const { path, name } of changesNeedingReboot(changesBetween(active, target), talosVersion)) {
     const isDocument = /^[A-Z]/.test(path[0] as string);
     const id = isDocument ? documentId(path[0], name) : "";
     const [source, destination] = [before.get(id), result.get(id)];
@@ -79,7 +79,7 @@ const volumesAndKeys = [
 
 /** The changes that are not undone without consent: volumes, keys, CAs, and what needs a reboot. */
 export function protectedChanges(changes: readonly Change[], talosVersion: string): Change[] {
-  const deferred = needingReboot(changes, talosVersion);
+  const deferred = changesNeedingReboot(changes, talosVersion);
   return changes.filter(
     (change) =>
       deferred.includes(change) ||

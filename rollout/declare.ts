@@ -1,10 +1,10 @@
 /** Turns a loaded stack into the rollout's input. Steps do not import this. */
 
-import { identityOf, keyOf } from "../config/apps.ts";
+import { identityOf, releaseKeyOf } from "../config/app-types.ts";
 import type { DeclaredNode, OpenedStack, Stack } from "../config/load.ts";
 import { documentsIn } from "../config/machine-config.ts";
 import { talosVersionOf } from "../config/node-versions.ts";
-import { bringsNetwork } from "../config/talos-apps.ts";
+import { deploysCni } from "../config/talos-apps.ts";
 import { quoteScalar } from "../config/yaml.ts";
 import {
   type ClusterSettings,
@@ -31,7 +31,7 @@ export function settingsOf(stack: Stack): ClusterSettings {
 export function declare(stack: OpenedStack): Declared {
   const nodes = stack.nodes.map((node) => specOf(stack, node));
   const hasTalosCni = (node: NodeSpec) =>
-    isControlPlane(node) && bringsNetwork(documentsIn(node.machineConfig));
+    isControlPlane(node) && deploysCni(documentsIn(node.machineConfig));
 
   return {
     cluster: settingsOf(stack),
@@ -46,7 +46,7 @@ export function declare(stack: OpenedStack): Declared {
     expectsCni:
       stack.releases.some(({ lifecycle }) => lifecycle !== "crds") || nodes.some(hasTalosCni),
     apps: [
-      ...stack.releases.map((release) => `release ${keyOf(release)}`),
+      ...stack.releases.map((release) => `release ${releaseKeyOf(release)}`),
       ...stack.manifests
         .filter(({ createOnly }) => !createOnly)
         .flatMap((folder) => folder.objects.map(identityOf)),

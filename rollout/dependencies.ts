@@ -1,8 +1,7 @@
 /** Finds edits that take away an address, a subnet or a volume that the cluster relies on. */
 
 import { hostOf, subnetContains } from "../clients/address.ts";
-import { endpointIn, valueAt as settingAt } from "../config/immutable.ts";
-import { documentsIn } from "../config/machine-config.ts";
+import { documentsIn, endpointIn, settingAt } from "../config/machine-config.ts";
 import { staticAddressesIn, virtualIpsIn } from "../config/network.ts";
 import { docLink } from "../config/paths.ts";
 import { valueAt } from "../config/yaml.ts";

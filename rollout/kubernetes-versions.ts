@@ -1,12 +1,11 @@
 /** Kubernetes versions as machine configs state them, so that they are known without the API. */
 
-import { valueAt } from "../config/immutable.ts";
 import {
   kubernetesImagePaths as imagePaths,
   tagPattern,
   versionOfImage,
 } from "../config/kubernetes-images.ts";
-import { documentsIn } from "../config/machine-config.ts";
+import { documentsIn, settingAt } from "../config/machine-config.ts";
 import { isOlder } from "../config/versions.ts";
 
 export { versionOfImage };
@@ -23,7 +22,7 @@ export const isKubernetesImagePath = (path: string) =>
   Object.values(imagePaths).flat().includes(path);
 
 const imageIn = (config: string, component: Component) =>
-  valueAt(documentsIn(config), imagePaths[component]) as string | undefined;
+  settingAt(documentsIn(config), imagePaths[component]) as string | undefined;
 
 export const versionIn = (config: string, component: Component) =>
   versionOfImage(imageIn(config, component));

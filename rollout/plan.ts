@@ -1,9 +1,9 @@
 /** Decides what a run does. Pure: the same declaration and observation give the same plan. */
 
 import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
-import { hasNewForm } from "../config/immutable.ts";
+import { usesKubeDocuments } from "../config/machine-config.ts";
 import { docLink } from "../config/paths.ts";
-import { isOlder, kubernetesPathProblem, minorOf } from "../config/versions.ts";
+import { findKubernetesUpgradeProblem, isOlder, minorOf } from "../config/versions.ts";
 import { configHashesOf, hasOurCordon, isUnverified, pendingChangeOf } from "./annotations.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "./declared.ts";
 import { checkVirtualIps } from "./dependencies.ts";
@@ -230,7 +230,10 @@ function checkCluster(
   }
 
   if (
-    edited.some(({ node, found }) => hasNewForm(found.active) !== hasNewForm(node.machineConfig))
+    edited.some(
+      ({ node, found }) =>
+        usesKubeDocuments(found.active) !== usesKubeDocuments(node.machineConfig),
+    )
   ) {
     warnings.push(
       "the configs switch between legacy keys and documents. If talosContract has changed, " +
@@ -276,7 +279,7 @@ function findKubernetesRefusals(
 ): string[] {
   const [oldest] = runningKubernetesVersions(nodes, observed);
   if (!oldest || oldest === kubernetesVersion) return [];
-  const pathProblem = kubernetesPathProblem(oldest, kubernetesVersion);
+  const pathProblem = findKubernetesUpgradeProblem(oldest, kubernetesVersion);
   if (pathProblem) return [pathProblem];
 
   // Paused and unreachable nodes count, too.

@@ -4,7 +4,7 @@
  */
 import { isManifestChange } from "../config/bootstrap-manifests.ts";
 import { type Change, contentsIn, isForInstallation } from "../config/machine-config.ts";
-import { isMapping, textsIn } from "../config/yaml.ts";
+import { isMapping, stringsIn } from "../config/yaml.ts";
 import { isKubernetesImagePath } from "./kubernetes-versions.ts";
 import type { Operation, Plan, ShownChange } from "./plan-types.ts";
 
@@ -38,7 +38,7 @@ export function showChanges(
 
   return changes.map((change) => {
     const path = change.path.join(".");
-    const declaredTexts = textsIn(change.after);
+    const declaredTexts = stringsIn(change.after);
     // What a secret replaces was most likely its predecessor.
     const holdsSecret = declaredTexts.some((text) => secretValues.includes(text));
     const isSafeToObserve = (text: string, at: string) =>
@@ -79,7 +79,7 @@ export function hideOldValues(plan: Plan, recorded: readonly string[] = []): Pla
 function hideOldValue(change: ShownChange): ShownChange {
   if (change.before === undefined) return change;
   const withoutVersion = (image: string) => image.replace(/:v\d+\.\d+\.\d+$/, "");
-  const declared = textsIn(JSON.parse(change.after ?? "null")).map(withoutVersion);
+  const declared = stringsIn(JSON.parse(change.after ?? "null")).map(withoutVersion);
   const isSafe = (text: string) => declared.includes(withoutVersion(text));
   return { ...change, before: JSON.stringify(mask(JSON.parse(change.before), "", isSafe)) };
 }

@@ -7,7 +7,7 @@ import { execa } from "execa";
 import { projectRoot as root } from "../config/paths.ts";
 import { goEnvironment } from "../lab/go.ts";
 import { ensureTools } from "../lab/install-tools.ts";
-import { cache, programOf, talosctl } from "../lab/tools.ts";
+import { programOf, talosctl, toolCache } from "../lab/tools.ts";
 
 interface Stage {
   readonly command: readonly [program: string, ...args: string[]];
@@ -47,7 +47,7 @@ const suites: Record<string, Record<string, Stage>> = {
 async function execute({ command: [program, ...args], tools }: Stage): Promise<boolean> {
   const env = {
     ...(program === "go" ? goEnvironment : {}),
-    ...(tools ? { PATH: `${toolFolders[tools]}:${process.env.PATH}`, LAB_TOOLS: cache } : {}),
+    ...(tools ? { PATH: `${toolFolders[tools]}:${process.env.PATH}`, LAB_TOOLS: toolCache } : {}),
   };
   const stdio = ["ignore", "inherit", "inherit"] as const;
   const child = execa(program, args, {

@@ -4,11 +4,11 @@ import type { Cluster } from "../config/schema.ts";
 import type { Bundle } from "../config/secrets.ts";
 
 /** Parses a machine config independently of the code under test. */
-export const documents = (text: string) =>
+export const parseConfig = (text: string) =>
   (parseAllDocuments(text) as { toJS(): unknown }[]).map((document) => document.toJS());
 
 /** What talosctl makes with the real secrets. */
-export function generated(
+export function generateWithTalosctl(
   stack: Omit<Cluster, "nodes">,
   role: string,
   texts: readonly string[],

@@ -3,13 +3,13 @@
 import { isIP } from "node:net";
 import pMap from "p-map";
 import { normalizeAddress } from "../../clients/address.ts";
+import { UserError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { KubernetesNode, Metadata } from "../../clients/kubernetes-types.ts";
-import { Errors, type Problem, UserError } from "../../config/errors.ts";
-import { roleIn } from "../../config/immutable.ts";
+import { ErrorCollector, type Problem } from "../../config/errors.ts";
 import type { FoundConfig } from "../../config/import/read.ts";
 import { linksIn } from "../../config/import/stack-values.ts";
-import { documentsIn } from "../../config/machine-config.ts";
+import { documentsIn, roleIn } from "../../config/machine-config.ts";
 import { shortName } from "../../config/patch-checks.ts";
 import { docLink } from "../../config/paths.ts";
 import { valueAt } from "../../config/yaml.ts";
@@ -50,7 +50,7 @@ const onlyHint = "To import just the nodes whose addresses you list, add --only.
 
 const uncheckedNote = {
   path: "--only",
-  repair: "the cluster was not checked for other nodes, Helm releases or tuppr",
+  detail: "the cluster was not checked for other nodes, Helm releases or tuppr",
 };
 
 /**
@@ -89,11 +89,11 @@ function toFindings(nodes: readonly RunningNode[], notes: readonly Problem[]): F
   const configs = nodes.toSorted((a, b) =>
     a.hostname.localeCompare(b.hostname, "en", { numeric: true }),
   );
-  const repair = "has a staged config, which was not imported. pulumi up discards it";
+  const detail = "has a staged config, which was not imported. pulumi up discards it";
   const staged = configs.filter(({ hasStagedConfig }) => hasStagedConfig);
   return {
     configs,
-    notes: [...notes, ...staged.map(({ hostname }) => ({ path: hostname, repair }))],
+    notes: [...notes, ...staged.map(({ hostname }) => ({ path: hostname, detail }))],
   };
 }
 
@@ -148,11 +148,11 @@ async function readMembers(
   members: readonly Member[],
   given: readonly RunningNode[],
 ): Promise<RunningNode[]> {
-  const errors = new Errors();
+  const errors = new ErrorCollector();
   const missing = members.filter(
     ({ hostname }) => !given.some((node) => shortName(node.hostname) === hostname),
   );
-  const others = await pMap(missing, (member) => errors.wait(readMember(reader, member)), {
+  const others = await pMap(missing, (member) => errors.collectAsync(readMember(reader, member)), {
     concurrency: 4,
   });
   errors.throwIfAny();
@@ -190,13 +190,13 @@ async function findTuppr(kubernetes: KubernetesReader): Promise<Problem[]> {
   );
   if (!group) return [];
 
-  const repair =
+  const detail =
     "tuppr upgrades this cluster too. Decide which of the two does it from now on: " +
     docLink("guides/use-with-tuppr.md");
   const lists = ["TalosUpgrade", "KubernetesUpgrade"].map(async (kind) => {
     const path = `/apis/${group.preferredVersion.groupVersion}/${kind.toLowerCase()}s`;
     const { items = [] } = (await kubernetes.find<ObjectList>(path)) ?? {};
-    return items.map(({ metadata }) => ({ path: `${kind} ${metadata.name}`, repair }));
+    return items.map(({ metadata }) => ({ path: `${kind} ${metadata.name}`, detail }));
   });
   return (await Promise.all(lists)).flat();
 }

@@ -12,9 +12,9 @@ export function appsNotes(name: string, flux: NewApps, ciliumRelease?: string): 
     notes.push(`declares ${ciliumRelease} as a bootstrap release, which is left as it runs`);
   if (notes.length === 0)
     return [
-      { path: "phoebe:apps", repair: "is empty, so phoebe leaves the CNI and all apps alone" },
+      { path: "phoebe:apps", detail: "is empty, so phoebe leaves the CNI and all apps alone" },
     ];
-  return notes.map((repair) => ({ path: `stacks/${name}/apps`, repair }));
+  return notes.map((detail) => ({ path: `stacks/${name}/apps`, detail }));
 }
 
 const count = (number: number, noun: string) => `${number} ${noun}${number === 1 ? "" : "s"}`;
@@ -22,12 +22,12 @@ const count = (number: number, noun: string) => `${number} ${noun}${number === 1
 /** Formats what was written, what the user should check, and the result of the comparison. */
 export function formatReport(
   name: string,
-  { stack, values, differences, toDo }: Imported,
+  { stack, values, differences, followUps }: Imported,
   notes: readonly Problem[],
 ): string {
   const folder = `stacks/${name}`;
   const details = [
-    ...[...toDo, ...notes].map(({ path, repair }) => `${path}: ${repair}`),
+    ...[...followUps, ...notes].map(({ path, detail }) => `${path}: ${detail}`),
     ...[...values.keys()].map(
       (reference) => `${reference}: a secret, kept out of git in ${folder}/${valuesFile}`,
     ),

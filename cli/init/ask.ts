@@ -1,6 +1,7 @@
 /** Gets each answer from an option, a prompt or a default. */
 import { isCancel, multiselect, select, text } from "@clack/prompts";
-import { Errors, UserError } from "../../config/errors.ts";
+import { UserError } from "../../clients/errors.ts";
+import { ErrorCollector } from "../../config/errors.ts";
 import { canPrompt } from "../confirm.ts";
 import { CancelledError } from "../run-command.ts";
 
@@ -24,7 +25,7 @@ export interface Question<T> {
 
 /** Asks questions. Without a terminal it collects all missing and invalid answers. */
 export class Interview {
-  readonly #errors = new Errors();
+  readonly #errors = new ErrorCollector();
 
   /** Returns `undefined` for a missing or invalid answer, which {@link finish} then reports. */
   async ask<T>(question: Question<T>): Promise<T | undefined> {
@@ -34,7 +35,7 @@ export class Interview {
       if (isCancel(answer)) throw new CancelledError("Cancelled. Nothing was written.");
       return question.parse([answer].flat().join(",").trim());
     }
-    return this.#errors.read(() => {
+    return this.#errors.collect(() => {
       const answer = question.given ?? question.suggested;
       if (answer === undefined)
         throw new UserError(`${question.message}\n  Add ${question.option}`);

@@ -3,12 +3,12 @@
 import { normalizeAddress } from "../../clients/address.ts";
 import { UserError } from "../../clients/errors.ts";
 import {
-  controlPlaneOf,
   type Disk,
   dataOn,
-  installDisks,
   type Machine,
   type NewStack,
+  rankInstallDisks,
+  suggestControlPlane,
 } from "../../config/new-stack.ts";
 import { hostnamePattern } from "../../config/schema.ts";
 import { Interview, type Question } from "./ask.ts";
@@ -86,7 +86,7 @@ function controlPlaneQuestion(
   machines: readonly Machine[],
   options: InitOptions,
 ): Question<Machine[]> {
-  const suggested = controlPlaneOf(machines)
+  const suggested = suggestControlPlane(machines)
     .map(({ address }) => address)
     .join(",");
   return {
@@ -133,7 +133,7 @@ function hostnamesQuestion(
 }
 
 function diskQuestion({ address, disks }: Machine, options: InitOptions): Question<Disk> {
-  const candidates = installDisks(disks);
+  const candidates = rankInstallDisks(disks);
   const [, given] =
     [...(options.disk ?? [])].find(([key]) => normalizeAddress(key) === address) ?? [];
   const [best] = candidates;

@@ -6,10 +6,10 @@ import { stringify } from "yaml";
 import { UserError } from "../../clients/errors.ts";
 import { writeAtomically } from "../../config/files.ts";
 import { appsForNewCluster } from "../../config/flux/new-apps.ts";
-import { filesOf, type NewStack } from "../../config/new-stack.ts";
+import { generateSecrets } from "../../config/generate.ts";
+import { generateStackFiles, type NewStack } from "../../config/new-stack.ts";
 import { projectRoot } from "../../config/paths.ts";
 import { writeProject } from "../../config/project.ts";
-import { generateSecrets } from "../../config/render.ts";
 import { hostnamePattern } from "../../config/schema.ts";
 
 const secretsFile = "talsecret.yaml";
@@ -27,7 +27,7 @@ export function parseStackName(name: string): string {
 
 /** Writes `stacks/<name>/` and then the stack file. Each appears completely or not at all. */
 export async function writeNewStack(stack: NewStack): Promise<void> {
-  const { stackFile, files } = filesOf(stack);
+  const { stackFile, files } = generateStackFiles(stack);
   const apps = appsForNewCluster(projectRoot, stack.name);
   // The ignore file is written first, so that git never sees the secrets.
   const contents = new Map([[".gitignore", `/${secretsFile}\n`], ...files, ...apps.files]);

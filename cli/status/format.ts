@@ -3,7 +3,7 @@ import { styleText } from "node:util";
 import { formatFinding, formatPlan } from "../../rollout/format.ts";
 import { alignColumns, formatCount, formatDuration } from "../../rollout/progress/format.ts";
 import type { RolloutStatus } from "../../rollout/progress/published.ts";
-import type { StackStatus, Steering } from "./read.ts";
+import type { RolloutSettings, StackStatus } from "./read.ts";
 
 type Node = StackStatus["nodes"][number];
 
@@ -44,13 +44,13 @@ export function formatRollout(rollout: RolloutStatus): string {
 }
 
 /** For example `Ready, canary`. */
-export function formatNodeState(node: Steering & Pick<Node, "kubernetes">): string {
+export function formatNodeState(node: RolloutSettings & Pick<Node, "kubernetes">): string {
   const parts = [node.kubernetes, node.paused && "paused", node.canary && "canary"];
   return parts.filter(Boolean).join(", ");
 }
 
 /** For example `v1.14.1`, or `v1.14.1 → v1.14.2` while the node lacks its declared version. */
-export function formatTalos(node: Steering & Pick<Node, "state" | "talosVersion">): string {
+export function formatTalos(node: RolloutSettings & Pick<Node, "state" | "talosVersion">): string {
   const { talosVersion: running, declaredTalosVersion: declared } = node;
   if (!running) return node.state;
   return running === declared ? running : `${running} → ${declared}`;

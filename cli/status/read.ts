@@ -9,7 +9,7 @@ import { type ClusterStatus, type NodeStatus, readStatus } from "../../rollout/s
 import { orUnknown } from "../../rollout/wait.ts";
 
 /** What the stack file says about a node's part in a rollout. */
-export interface Steering {
+export interface RolloutSettings {
   readonly declaredTalosVersion: string;
   readonly paused: boolean;
   /** Whether its entry declares another Talos version than the stack. */
@@ -19,7 +19,7 @@ export interface Steering {
 /** The output of `phoebe status --json`. It holds no secrets. */
 export interface StackStatus extends ClusterStatus {
   readonly clusterName: string;
-  readonly nodes: readonly (NodeStatus & Steering)[];
+  readonly nodes: readonly (NodeStatus & RolloutSettings)[];
   /** Commands that remove the apps that are no longer declared. */
   readonly appRemovals: readonly string[];
   readonly snapshot: ReturnType<SnapshotStore["newest"]>;
@@ -28,7 +28,10 @@ export interface StackStatus extends ClusterStatus {
 }
 
 /** Compares a node's entry with the stack's Talos version. */
-export function steeringOf({ talosVersion, paused }: NodeImage, stackVersion: string): Steering {
+export function rolloutSettingsOf(
+  { talosVersion, paused }: NodeImage,
+  stackVersion: string,
+): RolloutSettings {
   return { declaredTalosVersion: talosVersion, paused, canary: talosVersion !== stackVersion };
 }
 
@@ -54,7 +57,7 @@ export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> 
     verdict,
     nodes: declared.nodes.map((node, index) => ({
       ...(status.nodes[index] as NodeStatus),
-      ...steeringOf(node, stack.talosVersion),
+      ...rolloutSettingsOf(node, stack.talosVersion),
     })),
     appRemovals,
     snapshot: context.snapshots.newest(),

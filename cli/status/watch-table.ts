@@ -4,12 +4,12 @@ import { alignColumns, formatDuration } from "../../rollout/progress/format.ts";
 import type { RolloutStatus } from "../../rollout/progress/published.ts";
 import type { NodeOverview } from "../../rollout/status.ts";
 import { formatNodeState, formatRollout, formatTalos } from "./format.ts";
-import type { Steering } from "./read.ts";
+import type { RolloutSettings } from "./read.ts";
 
 /** One state of the table, and one line of `phoebe status --watch --json`. */
 export interface WatchFrame {
   readonly clusterName: string;
-  readonly nodes: readonly (NodeOverview & Steering)[];
+  readonly nodes: readonly (NodeOverview & RolloutSettings)[];
   readonly rollout: RolloutStatus | undefined;
   /** If false, `rollout` is the last report that could be read. */
   readonly isApiAvailable: boolean;

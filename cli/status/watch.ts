@@ -10,7 +10,7 @@ import { startSurvey } from "../../rollout/plan-stack.ts";
 import { judgeReport, type Report, readReport } from "../../rollout/progress/published.ts";
 import { overviewOf } from "../../rollout/status.ts";
 import { attempt, sleep } from "../../rollout/wait.ts";
-import { steeringOf } from "./read.ts";
+import { rolloutSettingsOf } from "./read.ts";
 import { formatFrame, formatScreen, type WatchFrame } from "./watch-table.ts";
 
 const intervalSeconds = { draw: 1, progress: 1, nodes: 3 };
@@ -42,7 +42,7 @@ async function watch(stack: OpenedStack, json: boolean, signal: AbortSignal): Pr
       clusterName: stack.clusterName,
       nodes: nodes.map((node) => ({
         ...overviewOf(node, observed),
-        ...steeringOf(node, stack.talosVersion),
+        ...rolloutSettingsOf(node, stack.talosVersion),
       })),
       ...reports.current(),
     });

@@ -56,8 +56,8 @@ function findSource(
 function readChartSpec(context: ReleaseContext, owner: SourceDocument, spec: string): ChartRef {
   const source = findSource(context, owner, `${spec}.sourceRef`, ["HelmRepository"]);
   if (fieldAt(owner.content, `${spec}.valuesFiles`)) {
-    const repair = `is not supported. Move those values to spec.values, ${declareInstead}`;
-    throw fieldError(owner, `${spec}.valuesFiles`, repair);
+    const detail = `is not supported. Move those values to spec.values, ${declareInstead}`;
+    throw fieldError(owner, `${spec}.valuesFiles`, detail);
   }
   const chart = stringAt(owner.content, `${spec}.chart`) ?? "";
   if (!/^\w[\w.-]*$/.test(chart))

@@ -2,10 +2,10 @@
 
 import { existsSync } from "node:fs";
 import { dirname, relative, resolve, sep } from "node:path";
+import { UserError } from "../../clients/errors.ts";
 import { chartReleaseSchema } from "../app-schemas.ts";
-import { keyOf } from "../app-types.ts";
+import { releaseKeyOf } from "../app-types.ts";
 import { kindOf, type SourceDocument, stringAt } from "../documents.ts";
-import { UserError } from "../errors.ts";
 import { buildManifests } from "../kustomize.ts";
 import { toObject } from "../manifests.ts";
 import { referencesIn } from "../secret-references.ts";
@@ -72,7 +72,7 @@ class Discovery {
       (listed.length > 0 ? listed : this.#findEssentialReleases())
         // A full install includes the CRDs, so it replaces an entry for those alone.
         .toSorted((a, b) => Number(b.crdsOnly) - Number(a.crdsOnly))
-        .map((entry) => [keyOf(entry), entry]),
+        .map((entry) => [releaseKeyOf(entry), entry]),
     );
 
     const releases = new Map<string, Record<string, unknown>>();
@@ -134,17 +134,19 @@ class Discovery {
     });
     return found.map((each, index) => ({
       ...each,
-      needs: found.slice(0, index).slice(-1).map(keyOf),
+      needs: found.slice(0, index).slice(-1).map(releaseKeyOf),
     }));
   }
 
   #proposeRelease(entry: BootstrapEntry, near: string): Record<string, unknown> {
-    if (!/^[a-z0-9-]+\/[a-z0-9][a-z0-9.-]*$/.test(keyOf(entry)))
+    if (!/^[a-z0-9-]+\/[a-z0-9][a-z0-9.-]*$/.test(releaseKeyOf(entry)))
       throw new UserError("it is not a valid release name.");
     const lifecycle = entry.crdsOnly ? "crds" : "bootstrap";
     const cni = (!entry.crdsOnly && cniName.test(entry.name)) || undefined;
     for (const command of entry.otherHooks)
-      this.#omissions.push(`A hook of ${keyOf(entry)} is left out: ${command.split("\n")[0]}`);
+      this.#omissions.push(
+        `A hook of ${releaseKeyOf(entry)} is left out: ${command.split("\n")[0]}`,
+      );
 
     const document = this.#findHelmRelease(entry, near);
     if (!document) {
@@ -154,7 +156,7 @@ class Discovery {
       throw new UserError("it has no HelmRelease file. Declare its chart in a release.yaml.");
     }
 
-    const context = this.#createContext(`${keyOf(entry)}/release.yaml`);
+    const context = this.#createContext(`${releaseKeyOf(entry)}/release.yaml`);
     readHelmRelease(context, document.path, { ...entry, lifecycle });
     const [, tree] =
       new RegExp(`^(.*?\\bapps(/[^/]+)??)/${entry.namespace}/.+/`).exec(document.file) ?? [];

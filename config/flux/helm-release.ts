@@ -4,7 +4,7 @@
  * @see https://fluxcd.io/flux/components/helm/helmreleases/
  */
 import { createHash } from "node:crypto";
-import type { Release } from "../apps.ts";
+import type { Release } from "../app-types.ts";
 import {
   fieldAt,
   fieldError,
@@ -16,7 +16,7 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
-import { ConfigError, Errors } from "../errors.ts";
+import { ConfigError, ErrorCollector } from "../errors.ts";
 import { readChart } from "./chart.ts";
 import { assertUnpatched } from "./patches.ts";
 import type { Repository } from "./repository.ts";
@@ -67,13 +67,13 @@ export function readHelmRelease(flux: FluxContext, path: string, declared: Decla
   const crdsOnly = declared.lifecycle === "crds";
   const context = { ...flux, document, namespace, crdsOnly };
 
-  const errors = new Errors();
-  const chart = errors.read(() => readChart(context));
-  const values = errors.read(() => readValues(context));
-  if (!crdsOnly) errors.read(() => substitution.assertResolved(fields(valuesFields)));
+  const errors = new ErrorCollector();
+  const chart = errors.collect(() => readChart(context));
+  const values = errors.collect(() => readValues(context));
+  if (!crdsOnly) errors.collect(() => substitution.assertResolved(fields(valuesFields)));
   const specFields = [...identityFields, ...valuesFields, "kubeConfig"].map(inSpec);
   const patchable = ["metadata.name", "metadata.namespace", ...specFields];
-  errors.read(() => assertUnpatched(repository, written, patchable));
+  errors.collect(() => assertUnpatched(repository, written, patchable));
   errors.throwIfAny();
   if (!chart || !values) throw new Error("an unreadable HelmRelease was not reported");
 
@@ -87,8 +87,8 @@ function selectDocument({ repository, file }: FluxContext, path: string, name: s
   const all = readDocuments(repository.root, path).filter((each) => kindOf(each) === "HelmRelease");
   const document = all.length === 1 ? all[0] : all.find((each) => releaseNameOf(each) === name);
   if (document) return document;
-  const repair = `that file has no HelmRelease for the release ${name}`;
-  throw new ConfigError(file, [{ path: "helmRelease", repair }]);
+  const detail = `that file has no HelmRelease for the release ${name}`;
+  throw new ConfigError(file, [{ path: "helmRelease", detail }]);
 }
 
 /** Under another name or namespace, Flux would install a second release beside phoebe's. */
@@ -102,8 +102,8 @@ function assertSameRelease(flux: FluxContext, document: SourceDocument, declared
   if (name === declared.name && isInNamespace) return;
 
   const key = `${isInNamespace ? declared.namespace : namespaces[0]}/${name}`;
-  const repair = `Flux calls this release ${key}. Move ${flux.file} to ${key}/release.yaml`;
-  throw fieldError(document, "metadata.name", repair);
+  const detail = `Flux calls this release ${key}. Move ${flux.file} to ${key}/release.yaml`;
+  throw fieldError(document, "metadata.name", detail);
 }
 
 function readInstallOptions({ content }: SourceDocument): Pick<Release, "timeout" | "options"> {

@@ -12,7 +12,7 @@ import {
   stringAt,
 } from "../documents.ts";
 import { findKustomization, includedPaths } from "../kustomize.ts";
-import { parseDocuments, textsIn } from "../yaml.ts";
+import { parseDocuments, stringsIn } from "../yaml.ts";
 import { buildersIn, type Chain, isFluxKustomization, type Repository } from "./repository.ts";
 
 /** The way out of everything in Flux's files that phoebe cannot evaluate. */
@@ -162,10 +162,10 @@ export function assertUnpatched(
 ): void {
   const change = findChange(repository, object, fields);
   if (!change) return;
-  const repair =
+  const detail =
     `changes the ${kindOf(object)} ${nameOf(object)}, and phoebe does not evaluate that. ` +
     `Move the change to ${object.file}, ${declareInstead}`;
-  throw fieldError(change.owner, change.key, repair);
+  throw fieldError(change.owner, change.key, detail);
 }
 
 /** Returns a kustomization that may change one of an object's fields, and its key that does. */
@@ -219,10 +219,10 @@ function findTransformingKey(
   if (isReplaced) return "replacements";
 
   const images = fields
-    .flatMap((field) => textsIn(fieldAt(object.content, field)))
+    .flatMap((field) => stringsIn(fieldAt(object.content, field)))
     .map((text) => text.replace(/(:[^/@]*)?(@.*)?$/, ""));
   const imageKey = ["images", "spec.images"].find((key) =>
     listAt(owner.content, key).some((entry) => images.includes(String(fieldAt(entry, "name")))),
   );
-  return imageKey ?? opaqueKeys.find((key) => textsIn(fieldAt(owner.content, key)).some(Boolean));
+  return imageKey ?? opaqueKeys.find((key) => stringsIn(fieldAt(owner.content, key)).some(Boolean));
 }

@@ -1,8 +1,8 @@
 /** Finds Flux's objects in the user's git repository, without building the whole tree. */
 import { existsSync, globSync, readFileSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve, sep } from "node:path";
+import { UserError } from "../../clients/errors.ts";
 import { kindOf, nameOf, readDocuments, type SourceDocument, stringAt } from "../documents.ts";
-import { UserError } from "../errors.ts";
 import { findRepositoryTop, listFiles } from "../git.ts";
 import { findKustomization, includedPaths, isKustomizationFile } from "../kustomize.ts";
 

@@ -39,8 +39,8 @@ export function readValues(context: ReleaseContext): Values {
   ].reduce(mergeValues, {});
 
   if (!context.crdsOnly && JSON.stringify(values).includes("ENC[AES256_GCM,")) {
-    const repair = `has encrypted values. Have the chart read a Secret, ${declareInstead}`;
-    throw fieldError(document, "spec", repair);
+    const detail = `has encrypted values. Have the chart read a Secret, ${declareInstead}`;
+    throw fieldError(document, "spec", detail);
   }
   return values;
 }
@@ -61,8 +61,8 @@ function readReference(context: ReleaseContext, reference: unknown): Values {
 
   if (kind !== "ConfigMap") {
     if (crdsOnly) return {};
-    const repair = `phoebe does not read the ${kind} ${name}. Have the chart read it`;
-    throw fieldError(document, field, `${repair}, ${declareInstead}`);
+    const detail = `phoebe does not read the ${kind} ${name}. Have the chart read it`;
+    throw fieldError(document, field, `${detail}, ${declareInstead}`);
   }
   if (fieldAt(reference, "targetPath")) throw refuse(`targetPath of ${name} is not supported`);
 
@@ -78,8 +78,8 @@ function findValuesConfigMap({ repository, document, namespace }: ReleaseContext
   const candidates = findConfigMaps(repository, name, document);
   const overlay = candidates.find(({ isOverlay }) => isOverlay);
   if (overlay) {
-    const repair = `is not supported. Make it a second valuesFrom entry, ${declareInstead}`;
-    throw fieldError(overlay, "configMapGenerator.behavior", repair);
+    const detail = `is not supported. Make it a second valuesFrom entry, ${declareInstead}`;
+    throw fieldError(overlay, "configMapGenerator.behavior", detail);
   }
   const configMap = chooseTarget(repository, { from: document, field, namespace }, candidates);
   if (configMap) assertUnpatched(repository, configMap, ["data"]);
@@ -89,8 +89,8 @@ function findValuesConfigMap({ repository, document, namespace }: ReleaseContext
 function parseValues(context: ReleaseContext, configMap: ConfigMap, key = "values.yaml"): Values {
   const written = mappingAt(configMap.content, "data")[key];
   if (typeof written !== "string") {
-    const repair = `the ConfigMap in ${configMap.file} has no key ${key}. Correct valuesKey`;
-    throw fieldError(context.document, field, repair);
+    const detail = `the ConfigMap in ${configMap.file} has no key ${key}. Correct valuesKey`;
+    throw fieldError(context.document, field, detail);
   }
   const source = configMap.files?.get(key) ?? configMap;
   const substitution = new Substitution(context, configMap);

@@ -5,7 +5,7 @@
  */
 import { fieldAt, listAt, locate, mappingAt, type SourceDocument, stringAt } from "../documents.ts";
 import { ConfigError, type Problem } from "../errors.ts";
-import { isMapping, parseYaml, textsIn } from "../yaml.ts";
+import { isMapping, parseYaml, stringsIn } from "../yaml.ts";
 import { findConfigMaps } from "./lookup.ts";
 import { changesField, findChange, fluxKustomizationIn, type Patch } from "./patches.ts";
 import { nearestTo, type Repository } from "./repository.ts";
@@ -77,7 +77,7 @@ export class Substitution {
       if (typeof value === "string") return value;
       this.#unresolved.set(expression, {
         path: `${location}: ${expression}`,
-        repair: value.repair,
+        detail: value.detail,
       });
       return expression;
     });
@@ -101,19 +101,19 @@ export class Substitution {
     // Without any variable, Flux does not even apply defaults.
     return this.#scopes
       .flat()
-      .some(({ content }) => textsIn(fieldAt(content, "spec.postBuild")).length > 0);
+      .some(({ content }) => stringsIn(fieldAt(content, "spec.postBuild")).length > 0);
   }
 
-  #evaluate(body: string, location: string): string | { repair: string } {
+  #evaluate(body: string, location: string): string | { detail: string } {
     const [, name, fallback] = /^(\w+)(?:(?::=|:-|=)([^$]*))?$/.exec(body) ?? [];
-    if (!name) return { repair: "is not supported. Use a plain variable, or one with a default" };
+    if (!name) return { detail: "is not supported. Use a plain variable, or one with a default" };
 
     const value = this.#context.substitute[name] ?? this.#lookUp(name);
     const advice = `Add substitute: { ${name}: <value> } to ${this.#context.file}`;
-    if (typeof value === "object") return { repair: `${value.unknown}. ${advice}` };
-    if (value?.includes("${")) return { repair: `depends on another variable. ${advice}` };
+    if (typeof value === "object") return { detail: `${value.unknown}. ${advice}` };
+    if (value?.includes("${")) return { detail: `depends on another variable. ${advice}` };
     if (value !== undefined) return value.replaceAll("\n", "") || (fallback ?? "");
-    if (fallback === undefined) return { repair: `has no value in the repository. ${advice}` };
+    if (fallback === undefined) return { detail: `has no value in the repository. ${advice}` };
 
     if (
       this.#scopes.some((scope) =>

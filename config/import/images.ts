@@ -1,8 +1,10 @@
 /** Works out which Talos images the imported nodes run. */
+
+import { UserError } from "../../clients/errors.ts";
 import { plainSchematic } from "../../clients/talos.ts";
-import { type Problem, UserError } from "../errors.ts";
-import { valueAt } from "../immutable.ts";
+import type { Problem } from "../errors.ts";
 import type { Documents } from "../machine-config.ts";
+import { settingAt } from "../machine-config.ts";
 import { officialFactory } from "../schema.ts";
 import { parseSchematic } from "../schematic.ts";
 import type { SourceNode } from "./read.ts";
@@ -10,7 +12,8 @@ import type { SourceNode } from "./read.ts";
 /** Returns the installer image that a config names, or an empty string. */
 export const installerIn = (documents: Documents) =>
   String(
-    valueAt(documents, ["UnattendedInstallConfig.installer.image", "machine.install.image"]) ?? "",
+    settingAt(documents, ["UnattendedInstallConfig.installer.image", "machine.install.image"]) ??
+      "",
   );
 
 const factoryImage =
@@ -89,7 +92,7 @@ export async function findSchematics(
     const known = ["customization: {}\n", ...members.map(({ schematic }) => schematic?.text)];
     const text = known.find(matches) ?? (await download(url));
     if (text && matches(text)) files.set(path, text);
-    else missing.push({ path, repair: `is missing. Copy your schematic there, or save ${url}` });
+    else missing.push({ path, detail: `is missing. Copy your schematic there, or save ${url}` });
   }
   return { paths, files, missing };
 }

@@ -1,10 +1,10 @@
 /** What the user should know or check after an import. */
 import { plainSchematic } from "../../clients/talos.ts";
 import type { Problem } from "../errors.ts";
-import { valueAt } from "../immutable.ts";
 import { kubernetesImagePaths, versionOfImage } from "../kubernetes-images.ts";
+import { settingAt } from "../machine-config.ts";
 import type { Cluster } from "../schema.ts";
-import { bringsProxy } from "../talos-apps.ts";
+import { deploysKubeProxy } from "../talos-apps.ts";
 import { installerIn, talosImageOf } from "./images.ts";
 import type { SourceNode } from "./read.ts";
 import { containsSecret } from "./secrets.ts";
@@ -22,9 +22,9 @@ export function nodeNotes(
       ...kubernetesNotes(cluster, node),
     ].map((note) => ({ hostname: node.hostname, note })),
   );
-  return [...Map.groupBy(notes, ({ note }) => note)].map(([repair, same]) => ({
+  return [...Map.groupBy(notes, ({ note }) => note)].map(([detail, same]) => ({
     path: same.map(({ hostname }) => hostname).join(", "),
-    repair,
+    detail,
   }));
 }
 
@@ -40,7 +40,7 @@ function* talosNotes(
     yield `installed from ${image}. Upgrades use Image Factory, so add what that image has to ` +
       "the schematic";
   }
-  if (!valueAt(node.documents, ["machine.install", "UnattendedInstallConfig"]))
+  if (!settingAt(node.documents, ["machine.install", "UnattendedInstallConfig"]))
     yield "a patch deletes the install section, so installDisk has no effect";
   else if (image !== declaredImage)
     yield "pulumi up updates the config's installer image, which does not affect a running node";
@@ -58,8 +58,8 @@ function* kubernetesNotes(cluster: Cluster, { role, documents }: SourceNode): Ge
 
   for (const [component, paths] of Object.entries(kubernetesImagePaths)) {
     if (role === "worker" && component !== "kubelet") continue;
-    if (component === "kube-proxy" && !bringsProxy(documents)) continue;
-    const image = String(valueAt(documents, paths) ?? "Talos's default image");
+    if (component === "kube-proxy" && !deploysKubeProxy(documents)) continue;
+    const image = String(settingAt(documents, paths) ?? "Talos's default image");
     if (versionOfImage(image) !== cluster.kubernetesVersion || image.includes("@"))
       yield `a patch pins ${component} to ${image}. Remove that before you upgrade Kubernetes`;
   }
@@ -73,6 +73,6 @@ export function plaintextNotes(
   const hasSecret = ([path, text]: [string, string]) =>
     secrets.some((secret) => secret.length > 3 && text.includes(secret)) ||
     (path.includes("/schematic") && containsSecret(text));
-  const repair = "may contain a secret in plain text. Review it before you commit it";
-  return [...files].filter(hasSecret).map(([path]) => ({ path, repair }));
+  const detail = "may contain a secret in plain text. Review it before you commit it";
+  return [...files].filter(hasSecret).map(([path]) => ({ path, detail }));
 }

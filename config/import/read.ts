@@ -2,17 +2,17 @@
 import { basename } from "node:path";
 import pMap from "p-map";
 import { stringify } from "yaml";
+import { UserError } from "../../clients/errors.ts";
 import { runProgram } from "../../clients/process.ts";
-import { parseWith, UserError } from "../errors.ts";
+import { parseWith } from "../errors.ts";
 import { type Forms, formsOf, usagesIn } from "../forms.ts";
 import { extractSecrets } from "../generate.ts";
-import { roleIn, valueAt } from "../immutable.ts";
-import { contentsIn, type Documents } from "../machine-config.ts";
+import { contentsIn, type Documents, roleIn, settingAt } from "../machine-config.ts";
 import { shortName } from "../patch-checks.ts";
 import { placeholdersBySecret, replaceValues } from "../placeholders.ts";
 import type { Node, Role } from "../schema.ts";
 import { type Bundle, bundleSchema } from "../secrets.ts";
-import { valueAt as fieldAt, parseDocuments } from "../yaml.ts";
+import { parseDocuments, valueAt } from "../yaml.ts";
 
 /** A machine config with its secrets. The optional facts are known only from a running node. */
 export interface FoundConfig {
@@ -75,8 +75,8 @@ export async function secretsOf(config: string): Promise<Bundle> {
 function unwrapResources(found: FoundConfig): FoundConfig[] {
   if (!/^spec:/m.test(found.text)) return [found];
   const active = parseDocuments(found.source, found.text, { secret: true })
-    .filter(({ content }) => fieldAt(content, "metadata", "id") === "v1alpha1")
-    .map(({ content }) => fieldAt(content, "spec"))
+    .filter(({ content }) => valueAt(content, "metadata", "id") === "v1alpha1")
+    .map(({ content }) => valueAt(content, "spec"))
     .map((spec) => ({ ...found, text: typeof spec === "string" ? spec : stringify(spec) }));
   return active.length > 0 ? active : [found];
 }
@@ -94,17 +94,17 @@ async function normalize(found: FoundConfig): Promise<FoundConfig> {
 function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): SourceNode {
   const placeholders = placeholdersBySecret(bundle);
   const documents = contentsIn(replaceValues(found.text, (value) => placeholders.get(value)));
-  if (valueAt(documents, ["machine.token"]) !== "<trustdinfo.token>")
+  if (settingAt(documents, ["machine.token"]) !== "<trustdinfo.token>")
     throw new UserError(`${found.source} belongs to another cluster: its secrets differ.`);
 
   const hostname =
-    found.hostname ?? valueAt(documents, ["HostnameConfig.hostname", "machine.network.hostname"]);
+    found.hostname ?? settingAt(documents, ["HostnameConfig.hostname", "machine.network.hostname"]);
   const usages = usagesIn(documents.values()).filter(({ value }) => value !== null);
   return {
     ...found,
     hostname: shortName(String(hostname ?? basename(found.source))),
     isNamedAfterFile: hostname === undefined,
-    role: valueAt(documents, ["machine.type"]) === "worker" ? "worker" : "controlplane",
+    role: settingAt(documents, ["machine.type"]) === "worker" ? "worker" : "controlplane",
     documents,
     forms: { ...inheritedForms, ...formsOf(usages) },
   };
@@ -112,6 +112,9 @@ function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): So
 
 /** Returns the cluster's name as a stack file allows it. A patch keeps the original spelling. */
 export function clusterNameOf({ primary }: Source): string {
-  const name = valueAt(primary.documents, ["KubeClusterConfig.clusterName", "cluster.clusterName"]);
+  const name = settingAt(primary.documents, [
+    "KubeClusterConfig.clusterName",
+    "cluster.clusterName",
+  ]);
   return shortName(String(name ?? "")).replace(/[^a-z0-9]+/g, "-");
 }

@@ -1,7 +1,7 @@
 /** Finds the secrets in machine configs that are not in the bundle, such as registry passwords. */
 import type { Documents } from "../machine-config.ts";
 import { isPlaceholder } from "../placeholders.ts";
-import { isMapping, textsIn } from "../yaml.ts";
+import { isMapping, stringsIn } from "../yaml.ts";
 
 const secretPaths = [
   /(pass(word|wd|phrase)|token|secret|credentials?|auth(key|orization)?)$/i,
@@ -78,7 +78,7 @@ export class SecretExtractor {
 
   /** @param base - The node's config without patches, none of whose values is a secret. */
   extract(documents: Documents, base: Documents): Documents {
-    const defaults = new Set(textsIn([...base.values()]));
+    const defaults = new Set(stringsIn([...base.values()]));
     const walk = (value: unknown, path: string): unknown => {
       if (Array.isArray(value)) return value.map((item, index) => walk(item, `${path}.${index}`));
       if (isMapping(value)) {

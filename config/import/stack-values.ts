@@ -1,14 +1,15 @@
 /** Derives the stack file's keys from machine configs, and asks for what they leave open. */
 import { isIP } from "node:net";
 import { normalizeAddress } from "../../clients/address.ts";
-import { Errors, UserError } from "../errors.ts";
+import { UserError } from "../../clients/errors.ts";
+import { ErrorCollector } from "../errors.ts";
 import { defaultForm, settingNames } from "../forms.ts";
-import { valueAt } from "../immutable.ts";
 import { kubernetesImagePaths, versionOfImage } from "../kubernetes-images.ts";
 import type { Documents } from "../machine-config.ts";
+import { settingAt } from "../machine-config.ts";
 import { controlPlaneTaint, diskExpression } from "../patches.ts";
-import { isOlder, pairProblem } from "../versions.ts";
-import { valueAt as fieldAt } from "../yaml.ts";
+import { findIncompatibility, isOlder } from "../versions.ts";
+import { valueAt } from "../yaml.ts";
 import { mainSchematic, talosImageOf } from "./images.ts";
 import { clusterNameOf, type Source, type SourceNode } from "./read.ts";
 
@@ -35,16 +36,16 @@ export function stackValuesOf(
   answers: Answers,
 ) {
   const { nodes, primary } = source;
-  const errors = new Errors();
-  errors.read(() => checkHostnames(nodes, answers));
-  const kubernetesVersion = errors.read(() => kubernetesVersionOf(nodes, answers));
+  const errors = new ErrorCollector();
+  errors.collect(() => checkHostnames(nodes, answers));
+  const kubernetesVersion = errors.collect(() => kubernetesVersionOf(nodes, answers));
   const entries = nodes.map((node) => ({
     hostname: node.hostname,
     role: node.role,
-    address: errors.read(() => addressOf(node, answers)),
-    installDisk: errors.read(() => installDiskOf(node, answers)),
+    address: errors.collect(() => addressOf(node, answers)),
+    installDisk: errors.collect(() => installDiskOf(node, answers)),
     arch: node.arch ?? "amd64",
-    talosVersion: errors.read(() => talosVersionOf(node, kubernetesVersion, answers)) ?? "",
+    talosVersion: errors.collect(() => talosVersionOf(node, kubernetesVersion, answers)) ?? "",
     platform: talosImageOf(node).platform,
     secureBoot: talosImageOf(node).secureBoot,
     schematic: `stacks/${name}/${schematics.get(node.hostname)}`,
@@ -97,7 +98,7 @@ function checkHostnames(nodes: readonly SourceNode[], { addresses, installDisks 
 
 /** Returns a config's endpoint as `https://host:port`. */
 export function endpointOf(documents: Documents): string {
-  const endpoint = valueAt(documents, [
+  const endpoint = settingAt(documents, [
     "KubeClusterConfig.endpoint",
     "cluster.controlPlane.endpoint",
   ]);
@@ -108,9 +109,9 @@ export function endpointOf(documents: Documents): string {
 
 function isSchedulable(documents: Documents): boolean {
   if (documents.has("KubeNodeConfig"))
-    return fieldAt(documents.get("KubeNodeConfig"), "taints", controlPlaneTaint) === undefined;
+    return valueAt(documents.get("KubeNodeConfig"), "taints", controlPlaneTaint) === undefined;
   const paths = ["cluster.allowSchedulingOnControlPlanes", "cluster.allowSchedulingOnMasters"];
-  return valueAt(documents, paths) === true;
+  return settingAt(documents, paths) === true;
 }
 
 function kubernetesVersionOf(nodes: readonly SourceNode[], answers: Answers): string {
@@ -119,7 +120,7 @@ function kubernetesVersionOf(nodes: readonly SourceNode[], answers: Answers): st
   const versions = new Set(
     nodes
       .filter(({ role }) => role === "controlplane")
-      .flatMap(({ documents }) => versionOfImage(String(valueAt(documents, paths))) ?? []),
+      .flatMap(({ documents }) => versionOfImage(String(settingAt(documents, paths))) ?? []),
   );
   const [version] = versions;
   if (version && versions.size === 1) return version;
@@ -142,7 +143,7 @@ function talosVersionOf(
   if (!tag) throw new UserError(`${node.hostname}: its config names no Talos version. ${fix}`);
   // An upgrade does not update the installer image in the config.
   const isStale =
-    (kubernetesVersion && pairProblem(tag, kubernetesVersion)) ||
+    (kubernetesVersion && findIncompatibility(tag, kubernetesVersion)) ||
     settingNames.some(
       (name) => node.forms[name] === "document" && defaultForm(name, tag) === "legacy",
     );
@@ -165,11 +166,11 @@ function addressOf(node: SourceNode, { addresses }: Answers): string {
 
   const links = linksIn(documents);
   const candidates = links
-    .flatMap((link) => fieldAt(link, "addresses") ?? [])
-    .map((entry) => String(fieldAt(entry, "address") ?? entry).replace(/\/\d+$/, ""))
+    .flatMap((link) => valueAt(link, "addresses") ?? [])
+    .map((entry) => String(valueAt(entry, "address") ?? entry).replace(/\/\d+$/, ""))
     .filter(isIP);
   const usesDhcp = links.some(
-    (link) => fieldAt(link, "dhcp") || /^DHCP/.test(String(fieldAt(link, "kind"))),
+    (link) => valueAt(link, "dhcp") || /^DHCP/.test(String(valueAt(link, "kind"))),
   );
   if (candidates[0] && candidates.length === 1 && !usesDhcp) return normalizeAddress(candidates[0]);
 
@@ -180,8 +181,8 @@ function addressOf(node: SourceNode, { addresses }: Answers): string {
 
 /** Returns everything that may configure a link: legacy interfaces, their VLANs, and documents. */
 export function linksIn(documents: Documents): unknown[] {
-  const interfaces = [valueAt(documents, ["machine.network.interfaces"]) ?? []].flat();
-  const vlans = interfaces.flatMap((link) => fieldAt(link, "vlans") ?? []);
+  const interfaces = [settingAt(documents, ["machine.network.interfaces"]) ?? []].flat();
+  const vlans = interfaces.flatMap((link) => valueAt(link, "vlans") ?? []);
   return [...interfaces, ...vlans, ...documents.values()];
 }
 
@@ -189,7 +190,7 @@ function installDiskOf(
   { hostname, documents, systemDisk }: SourceNode,
   { installDisks }: Answers,
 ): unknown {
-  const configured = valueAt(documents, [
+  const configured = settingAt(documents, [
     "machine.install.diskSelector",
     "machine.install.disk",
     "UnattendedInstallConfig.provisioning.diskSelector.match",

@@ -3,16 +3,16 @@
  * patches get the rest. The result is rendered and compared with the original configs.
  */
 import { dirname } from "node:path";
-import { type Problem, UserError } from "../errors.ts";
+import { UserError } from "../../clients/errors.ts";
+import type { Problem } from "../errors.ts";
 import { defaultForm, documentWith, type Forms, mergeDocuments } from "../forms.ts";
-import { valueAt } from "../immutable.ts";
-import { contentsIn, type Documents, documentId } from "../machine-config.ts";
+import { contentsIn, type Documents, documentId, settingAt } from "../machine-config.ts";
 import { basePatch, layersOf, type Patch, parsePatch, withBasePatch } from "../patches.ts";
 import { renderConfigs } from "../render.ts";
 import { type Cluster, type Node, officialFactory, parseCluster } from "../schema.ts";
 import { installerImage } from "../schematic.ts";
 import { type Bundle, bundleValues } from "../secrets.ts";
-import { bringsNetwork, bringsProxy } from "../talos-apps.ts";
+import { deploysCni, deploysKubeProxy } from "../talos-apps.ts";
 import { findContract } from "./contract.ts";
 import { type Download, findImageFactory, findSchematics, talosImageOf } from "./images.ts";
 import { type ComparedNode, dotted, PatchSolver } from "./layers.ts";
@@ -34,9 +34,9 @@ export interface Imported {
   /** The dotted paths in which rendered configs differ from the imported ones, by hostname. */
   readonly differences: ReadonlyMap<string, readonly string[]>;
   /** Whether Talos deploys the CNI or kube-proxy. */
-  readonly hasOwnNetwork: boolean;
+  readonly talosDeploysNetwork: boolean;
   /** What the user should check or complete. */
-  readonly toDo: Problem[];
+  readonly followUps: Problem[];
 }
 
 export interface ImportOptions extends Answers {
@@ -84,13 +84,21 @@ export async function importStack(
   for (const { file, text } of patches) files.set(`patches/${file}`, text);
   const tracked = new Map([[`Pulumi.${name}.yaml`, JSON.stringify(stack)]]);
   for (const [path, text] of files) tracked.set(`stacks/${name}/${path}`, text);
-  const toDo = [
+  const followUps = [
     ...schematics.missing.map((note) => ({ ...note, path: `stacks/${name}/${note.path}` })),
     ...nodeNotes(cluster, nodes, images),
     ...plaintextNotes(tracked, secrets),
   ];
-  const hasOwnNetwork = bringsNetwork(primary.documents) || bringsProxy(primary.documents);
-  return { stack, files, bundle, values: extractor.values, differences, hasOwnNetwork, toDo };
+  const talosDeploysNetwork = deploysCni(primary.documents) || deploysKubeProxy(primary.documents);
+  return {
+    stack,
+    files,
+    bundle,
+    values: extractor.values,
+    differences,
+    talosDeploysNetwork,
+    followUps,
+  };
 }
 
 async function declareStack(name: string, source: Source, options: ImportOptions) {
@@ -158,7 +166,7 @@ function withInstaller(documents: Documents, image: string | undefined): Documen
     UnattendedInstallConfig: { installer: { image } },
   };
   const overrides = Object.entries(sections)
-    .filter(([path]) => valueAt(documents, [path]))
+    .filter(([path]) => settingAt(documents, [path]))
     .map(([path, value]) => documentWith(path, value));
   const merged = mergeDocuments([...documents.values(), ...overrides] as object[]);
   return new Map(merged.map((document) => [documentId(document), document]));

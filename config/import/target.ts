@@ -2,11 +2,11 @@
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join, normalize } from "node:path";
-import { UserError } from "../errors.ts";
-import { readStackFile, stackFiles } from "../load.ts";
+import { UserError } from "../../clients/errors.ts";
 import { secretsSourceOf } from "../schema.ts";
 import { openSecrets } from "../secrets.ts";
-import { isMapping, parseYaml, textsIn, valueAt } from "../yaml.ts";
+import { readStackFile, stackFiles } from "../stack-config.ts";
+import { isMapping, parseYaml, stringsIn, valueAt } from "../yaml.ts";
 
 /** What an import finds under the stack's name. */
 export type Target = "new" | "same-cluster";
@@ -47,7 +47,7 @@ function assertFolderUnshared(root: string, name: string): void {
   const folder = `stacks/${name}/`;
   for (const [other, file] of stackFiles(root)) {
     const values =
-      other === name ? [] : textsIn(parseYaml(file, readFileSync(join(root, file), "utf8")));
+      other === name ? [] : stringsIn(parseYaml(file, readFileSync(join(root, file), "utf8")));
     if (values.some((value) => `${normalize(value)}/`.startsWith(folder)))
       throw new UserError(`${file} uses files in ${folder}. Choose another name: --stack <name>`);
   }

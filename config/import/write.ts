@@ -11,14 +11,14 @@ import {
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parseDocument, stringify } from "yaml";
-import { UserError } from "../errors.ts";
+import { UserError } from "../../clients/errors.ts";
 import { writeAtomically } from "../files.ts";
 import { addIgnorePatterns, listFiles } from "../git.ts";
-import { readStackFile } from "../load.ts";
 import { schemaComment, starterApps, writeProject } from "../project.ts";
 import type { Node } from "../schema.ts";
 import { isReference } from "../secret-references.ts";
 import { valuesFile } from "../secrets.ts";
+import { readStackFile } from "../stack-config.ts";
 import { parseYaml, valueAt } from "../yaml.ts";
 import type { Imported } from "./stack.ts";
 import { digestOf, identityFile, type Target } from "./target.ts";

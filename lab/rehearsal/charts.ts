@@ -1,9 +1,9 @@
 /** Chooses between a rehearsal's real charts and the lab's stand-ins. */
 
+import { UserError } from "../../clients/errors.ts";
 import { httpFetch } from "../../clients/http.ts";
-import type { Release } from "../../config/apps.ts";
-import { archiveOf } from "../../config/charts.ts";
-import { UserError } from "../../config/errors.ts";
+import type { Release } from "../../config/app-types.ts";
+import { fetchArchive } from "../../config/charts.ts";
 import { writeAtomically } from "../../config/files.ts";
 import { hasStandIn, mirrorPath, packStandIn } from "../chart-mirror.ts";
 
@@ -52,7 +52,7 @@ async function download(project: string, requests: readonly ChartRequest[]) {
   const archives = new Map<Release, Buffer>();
   for (const { release, source } of requests) {
     try {
-      archives.set(release, await archiveOf(project, source, release));
+      archives.set(release, await fetchArchive(project, source, release));
     } catch (error) {
       const isDownloadError = error instanceof UserError && source.includes("://");
       if (!isDownloadError || !hasStandIn(release.chart) || (await isReachable(source)))

@@ -1,5 +1,5 @@
 /** Changes the machine config of a running node: dry run, gates, apply, verify, or roll back. */
-import { changesBetween, placesOf } from "../../config/machine-config.ts";
+import { changedPathsOf, changesBetween } from "../../config/machine-config.ts";
 import { pendingChangeOf } from "../annotations.ts";
 import { effectiveChanges, hashProtectedSettings, livePartOf } from "../config-changes.ts";
 import type { Context } from "../context.ts";
@@ -41,7 +41,7 @@ export async function configureNode(
 ) {
   const { node, found } = target;
   context.log(
-    `changing ${placesOf(changesBetween(found.active, config)).join(", ")} on ${node.hostname}`,
+    `changing ${changedPathsOf(changesBetween(found.active, config)).join(", ")} on ${node.hostname}`,
   );
   // Only the next installation reads these settings, so there is nothing to verify.
   if (effectiveChanges(found.active, config).length === 0)
@@ -165,7 +165,7 @@ async function rollBackAfter(
   failure: RolloutError,
 ): Promise<RolloutError> {
   const { node, found, config } = change;
-  const places = placesOf(changesBetween(found.active, config)).join(", ");
+  const places = changedPathsOf(changesBetween(found.active, config)).join(", ");
   const summary = `${nameOf(node)} failed verification with its new config (${places})`;
   context.report({ type: "phase", phase: "rolling back" });
   context.log(`${failure.message} Rolling back`);

@@ -1,7 +1,7 @@
 /** Reboots nodes one at a time, without changing their configs. */
 
 import { RetryableError, UserError } from "../../clients/errors.ts";
-import { roleIn } from "../../config/immutable.ts";
+import { roleIn } from "../../config/machine-config.ts";
 import { isUnverified } from "../annotations.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";

@@ -3,7 +3,7 @@
 import { normalizeAddress } from "../../clients/address.ts";
 import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { EtcdMember } from "../../clients/talos.ts";
-import { roleIn } from "../../config/immutable.ts";
+import { roleIn } from "../../config/machine-config.ts";
 import { staticAddressesIn } from "../../config/network.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, nameOf } from "../declared.ts";

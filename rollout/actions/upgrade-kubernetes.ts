@@ -3,8 +3,8 @@ import { RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { Pod } from "../../clients/kubernetes-types.ts";
 import { documentsIn } from "../../config/machine-config.ts";
-import { bringsProxy } from "../../config/talos-apps.ts";
-import { kubernetesPathProblem } from "../../config/versions.ts";
+import { deploysKubeProxy } from "../../config/talos-apps.ts";
+import { findKubernetesUpgradeProblem } from "../../config/versions.ts";
 import type { Context } from "../context.ts";
 import type { NodeRef } from "../declared.ts";
 import { withGates } from "../gates.ts";
@@ -117,7 +117,9 @@ async function findPendingUpgrade(context: Context, controlPlane: ControlPlane, 
   ]);
   if (versions.every((running) => running === version)) return undefined;
 
-  const problem = versions.map((running) => kubernetesPathProblem(running, version)).find(Boolean);
+  const problem = versions
+    .map((running) => findKubernetesUpgradeProblem(running, version))
+    .find(Boolean);
   if (problem) throw new RolloutError(`Kubernetes was not changed. ${problem}.`);
   // The user's own registry is kept.
   const repositories = Object.fromEntries(
@@ -141,7 +143,7 @@ async function listComponents(
   // Where a release has replaced kube-proxy, an old one may be left that nothing upgrades.
   type DaemonSet = { spec: { template: Pick<Pod, "spec"> } };
   const proxy =
-    bringsProxy(documentsIn(config)) &&
+    deploysKubeProxy(documentsIn(config)) &&
     (await api.find<DaemonSet>("/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"));
   if (proxy) found.push({ name: "kube-proxy", pod: "kube-proxy", spec: proxy.spec.template.spec });
 

@@ -4,7 +4,7 @@ import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import type { ComponentFailure } from "../../clients/talos-diagnostics.ts";
-import { changesBetween, placesOf } from "../../config/machine-config.ts";
+import { changedPathsOf, changesBetween } from "../../config/machine-config.ts";
 import { annotate, configHashesOf, patchNode, pendingChangeOf } from "../annotations.ts";
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
@@ -162,7 +162,7 @@ async function assertConfigEffective(
 ) {
   const differences = changesBetween((await context.talos.configs(node.address)).active, config);
   if (differences.length > 0)
-    throw new RetryableError(`its config differs in ${placesOf(differences).join(", ")}`);
+    throw new RetryableError(`its config differs in ${changedPathsOf(differences).join(", ")}`);
 
   const ineffective = await readIneffectiveSettings(context, node, config);
   const describe = (settings: typeof ineffective) =>

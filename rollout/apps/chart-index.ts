@@ -1,6 +1,6 @@
 import { basename, join } from "node:path";
 import { stringify } from "yaml";
-import { keyOf, type Release } from "../../config/apps.ts";
+import { type Release, releaseKeyOf } from "../../config/app-types.ts";
 import { type ChartSettings, chartFolder, chartPath } from "../../config/charts.ts";
 import { writeAtomically } from "../../config/files.ts";
 import type { ObservedApps } from "./observe.ts";
@@ -22,7 +22,7 @@ export function writeChartIndex(
 ): void {
   const entries: Record<string, object[]> = {};
   for (const release of stack.releases) {
-    const observed = apps.releases.get(keyOf(release));
+    const observed = apps.releases.get(releaseKeyOf(release));
     if (observed?.lifecycle !== "managed" || !observed.importable) continue;
     const { name, version } = observed.importable;
     // The provider would record the archive's version as the one that runs, and never upgrade.

@@ -1,8 +1,8 @@
 /** The CRDs of charts: created ahead of Flux's install, or upgraded with a managed release. */
 import { parse } from "yaml";
+import { UserError } from "../../clients/errors.ts";
 import type { HelmTemplate } from "../../clients/helm-charts.ts";
 import type { KubernetesObject } from "../../config/app-types.ts";
-import { UserError } from "../../config/errors.ts";
 import { orUnknown, retryIfAny } from "../wait.ts";
 import { type ApiContext, type ApiReader, waitForApi } from "./api.ts";
 import { type Crd, findPrunedFields } from "./crd-pruning.ts";

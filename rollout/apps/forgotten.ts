@@ -1,5 +1,5 @@
 import type { Listed, Metadata } from "../../clients/kubernetes-types.ts";
-import { type Apps, keyOf } from "../../config/apps.ts";
+import { type Apps, releaseKeyOf } from "../../config/app-types.ts";
 import { isWrittenByPulumi } from "./api.ts";
 import { isOwnRevision } from "./revisions.ts";
 
@@ -12,7 +12,7 @@ export async function forgottenApps(
   { releases, manifests }: Pick<Apps, "releases" | "manifests">,
 ): Promise<string[]> {
   const inventory = await api.inventory();
-  const declaredReleases = new Set(releases.map(keyOf));
+  const declaredReleases = new Set(releases.map(releaseKeyOf));
   const declaredObjects = new Set(
     // The API server drops the namespace of a cluster-scoped custom resource.
     manifests

@@ -2,9 +2,9 @@ import {
   type Apps,
   identityOf,
   type KubernetesObject,
-  keyOf,
   type Release,
-} from "../../config/apps.ts";
+  releaseKeyOf,
+} from "../../config/app-types.ts";
 import { docLink } from "../../config/paths.ts";
 import { orUnknown } from "../wait.ts";
 import { type ApiReader, statusOf } from "./api.ts";
@@ -90,7 +90,7 @@ export async function observeApps(
 export function absentApps(stack: DeclaredApps): ObservedApps {
   const releases = stack.releases.map((release): [string, ObservedRelease] => {
     const { lifecycle } = release;
-    const key = keyOf(release);
+    const key = releaseKeyOf(release);
     if (lifecycle === "managed") return [key, { lifecycle }];
     const missingObjects = objectsOf(stack, key).map(identityOf);
     return [key, { lifecycle, needsInstall: true, missingObjects }];
@@ -102,7 +102,7 @@ export function absentApps(stack: DeclaredApps): ObservedApps {
 /** Returns the releases whose install step is known to need the chart. */
 export function pendingInstalls({ releases }: DeclaredApps, apps: ObservedApps): Release[] {
   return releases.filter((release) => {
-    const observed = apps.releases.get(keyOf(release));
+    const observed = apps.releases.get(releaseKeyOf(release));
     return observed?.lifecycle !== "managed" && observed?.needsInstall;
   });
 }
@@ -128,7 +128,7 @@ function unknownRelease(release: Release, error: unknown): Observation {
   const warning =
     `cannot read Helm's records${status ? ` (HTTP ${status})` : ""}, so its state is unknown. ` +
     `Check it with helm history -n ${release.namespace} ${release.name}.`;
-  return { key: keyOf(release), warnings: [warning], refusals: [] };
+  return { key: releaseKeyOf(release), warnings: [warning], refusals: [] };
 }
 
 async function observeObjects(api: ApiReader, objects: readonly KubernetesObject[]) {
@@ -148,7 +148,7 @@ async function observeBootstrap(
   release: Release,
   stack: DeclaredApps,
 ): Promise<Observation> {
-  const key = keyOf(release);
+  const key = releaseKeyOf(release);
   const [{ warnings, ...install }, objects] = await Promise.all([
     release.lifecycle === "crds" ? observeCrds(api, release) : observeInstall(api, release),
     observeObjects(api, objectsOf(stack, key)),
@@ -173,7 +173,7 @@ async function observeInstall(api: ApiReader, release: Release) {
 }
 
 async function observeManaged(api: ApiReader, release: Release): Promise<Observation> {
-  const key = keyOf(release);
+  const key = releaseKeyOf(release);
   const revisions = await listRevisions(api, release);
   const warnings = statusWarnings(revisions);
   const deployed = revisions.find(isDeployed);

@@ -1,7 +1,7 @@
+import { UserError } from "../../clients/errors.ts";
 import type { HelmInstall } from "../../clients/helm.ts";
 import type { hasCrdFiles, renderChart } from "../../clients/helm-charts.ts";
 import type { ChartRef } from "../../config/charts.ts";
-import { UserError } from "../../config/errors.ts";
 import { type ApiContext, type AppsApi, waitForApi } from "./api.ts";
 import { upgradeCrds } from "./crds.ts";
 import {

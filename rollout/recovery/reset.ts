@@ -1,7 +1,7 @@
 /** Tears a cluster down. Only an explicit command runs this, never Pulumi. */
 
 import { RetryableError } from "../../clients/errors.ts";
-import { roleIn } from "../../config/immutable.ts";
+import { roleIn } from "../../config/machine-config.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf, refOf } from "../declared.ts";
 import { assertMembersDeclared, readMembership } from "../etcd.ts";

@@ -1,7 +1,8 @@
 /** Inspects machines in maintenance mode. */
 import { parseAllDocuments } from "yaml";
+import { UserError } from "../../clients/errors.ts";
 import { runProgram } from "../../clients/process.ts";
-import { Errors, UserError } from "../../config/errors.ts";
+import { ErrorCollector } from "../../config/errors.ts";
 import type { Node } from "../../config/schema.ts";
 import { retry, signal } from "./programs.ts";
 
@@ -39,9 +40,9 @@ export async function discoverMachines(
       : { hostname: `w${index - controlPlaneSize + 1}`, role: "worker", address, installDisk };
   };
 
-  const errors = new Errors();
+  const errors = new ErrorCollector();
   const machines = await Promise.all(
-    addresses.map((address, index) => errors.wait(discover(address, index))),
+    addresses.map((address, index) => errors.collectAsync(discover(address, index))),
   );
   errors.throwIfAny();
   return machines as Machine[];

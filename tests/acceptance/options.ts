@@ -1,9 +1,9 @@
 /** The acceptance test's command line. */
 import { Command } from "commander";
 import { UserError } from "../../clients/errors.ts";
-import { readStackFile } from "../../config/load.ts";
 import { projectRoot } from "../../config/paths.ts";
-import { typed } from "../../config/schema.ts";
+import { decodeSetting } from "../../config/schema.ts";
+import { readStackFile } from "../../config/stack-config.ts";
 
 /** The parsed options of {@link command}. */
 export interface Options {
@@ -58,5 +58,5 @@ function parseAssignment(assignment: string): [string, unknown] {
     throw new UserError(`--set ${assignment}: expected <key>=<value>, such as nodeTimeout=3600.`);
   if (["nodes", "secrets"].includes(key))
     throw new UserError(`--set ${key}: the test generates this setting. Remove the option.`);
-  return [key, typed(key, value)];
+  return [key, decodeSetting(key, value)];
 }

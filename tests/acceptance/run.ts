@@ -5,7 +5,8 @@
  */
 import { exitCodes } from "../../cli/exit-codes.ts";
 import { runCommand } from "../../cli/run-command.ts";
-import { Errors, UserError } from "../../config/errors.ts";
+import { UserError } from "../../clients/errors.ts";
+import { ErrorCollector } from "../../config/errors.ts";
 import { openStack, readStack } from "../../config/load.ts";
 import { projectRoot } from "../../config/paths.ts";
 import { discoverMachines } from "./machines.ts";
@@ -51,12 +52,12 @@ async function main(addresses: readonly string[], options: Options): Promise<num
 
 /** Validates the settings of every step before any machine is changed. */
 async function planSteps(steps: readonly Step[], initial: Settings): Promise<PlannedStep[]> {
-  const errors = new Errors();
+  const errors = new ErrorCollector();
   const plan: PlannedStep[] = [];
   for (const step of steps.filter(({ skipReason }) => !skipReason)) {
     const settings = { ...(plan.at(-1)?.settings ?? initial), ...step.settings };
     plan.push({ ...step, settings });
-    await errors.wait(readStack(projectRoot, stackFile, settings));
+    await errors.collectAsync(readStack(projectRoot, stackFile, settings));
   }
   errors.throwIfAny();
   return plan;

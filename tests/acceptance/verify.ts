@@ -4,7 +4,7 @@ import { Talosctl } from "../../clients/talosctl.ts";
 import { readTable } from "../../clients/talosctl-output.ts";
 import { talosCredentials } from "../../config/certificates.ts";
 import type { OpenedStack } from "../../config/load.ts";
-import { changesBetween, placesOf } from "../../config/machine-config.ts";
+import { changedPathsOf, changesBetween } from "../../config/machine-config.ts";
 import { retryIfAny } from "../../rollout/wait.ts";
 import type { Machine } from "./machines.ts";
 import { kubectl, talosctl } from "./programs.ts";
@@ -81,7 +81,9 @@ async function checkTalos(talos: Talosctl, stack: OpenedStack, node: Machine): P
   const { hostname, address } = node;
   return (await talos.systemStates([address])).flatMap(({ talosVersion, schematicId, active }) => {
     // An undeclared node has no config to compare with.
-    const paths = placesOf(changesBetween(active, stack.secretConfigs.get(hostname) ?? active));
+    const paths = changedPathsOf(
+      changesBetween(active, stack.secretConfigs.get(hostname) ?? active),
+    );
     return [
       ...mismatch(`${hostname} Talos version`, talosVersion, stack.talosVersion),
       ...mismatch(`${hostname} schematic`, schematicId, stack.nodes[0]?.schematic.id),

@@ -4,7 +4,8 @@ import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { test } from "vitest";
 import { fetchChart, resolveChart } from "../../config/charts.ts";
-import { type OpenedStack, openStack, readStack, readStackFile } from "../../config/load.ts";
+import { type OpenedStack, openStack, readStack } from "../../config/load.ts";
+import { readStackFile } from "../../config/stack-config.ts";
 import { Lab, nodes, root, toLoopback, virtualIpPatch } from "../e2e/lab.ts";
 import { measureSeconds, median, report } from "./measure.ts";
 

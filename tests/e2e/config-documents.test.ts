@@ -3,11 +3,12 @@ import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { runProgram } from "../../clients/process.ts";
+import { generateSecrets } from "../../config/generate.ts";
 import { projectRoot as root } from "../../config/paths.ts";
-import { fillConfig, generateSecrets, renderConfigs } from "../../config/render.ts";
+import { fillConfig, renderConfigs } from "../../config/render.ts";
 import { type Cluster, parseCluster } from "../../config/schema.ts";
 import { values } from "../project.ts";
-import { documents, generated } from "../talosctl.ts";
+import { generateWithTalosctl, parseConfig } from "../talosctl.ts";
 
 const cluster = parseCluster(values);
 const bundle = await generateSecrets("v1.14");
@@ -74,8 +75,8 @@ describe("every kind of Talos document works as a patch", async () => {
       );
       if (!rendered) continue;
       const config = await fillConfig(node, rendered.get(node.hostname) ?? "", bundle, new Map());
-      expect(documents(config)).toEqual(
-        documents(await generated(newest, node.role, [text], bundle)),
+      expect(parseConfig(config)).toEqual(
+        parseConfig(await generateWithTalosctl(newest, node.role, [text], bundle)),
       );
       expect(config).toContain(`kind: ${kind}`);
       return;

@@ -2,7 +2,8 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { readStack, readStackFile, type Stack } from "../../config/load.ts";
+import { readStack, type Stack } from "../../config/load.ts";
+import { readStackFile } from "../../config/stack-config.ts";
 import { Lab, type LabNode, nodes, root, step, toLoopback } from "./lab.ts";
 
 const declared = nodes("hand", "10.150.0", 3, 2);

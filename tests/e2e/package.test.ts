@@ -17,8 +17,8 @@ import { dirname, join } from "node:path";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { machinesOf } from "../../lab/control.ts";
-import { machines } from "../../lab/simulator.ts";
-import { arch, cache } from "../../lab/tools.ts";
+import { simulatorPath } from "../../lab/simulator.ts";
+import { arch, toolCache } from "../../lab/tools.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
 import { commit, git } from "./repository.ts";
 
@@ -59,7 +59,7 @@ function edit(path: string, from: string | RegExp, to: string): void {
 /** A user's shell in a project's folder. */
 class Shell {
   readonly cwd: string;
-  env: Record<string, string> = { LAB_TOOLS: cache, LAB_OWNER: String(process.pid) };
+  env: Record<string, string> = { LAB_TOOLS: toolCache, LAB_OWNER: String(process.pid) };
 
   constructor(cwd: string) {
     this.cwd = cwd;
@@ -95,7 +95,7 @@ class Shell {
 /** Packs a release whose simulator is served from this process. `downloads` lists the requests. */
 async function publishRelease(folder: string): Promise<{ tarball: string; downloads: string[] }> {
   const simulator = join(folder, `machines-linux-${arch}`);
-  cpSync(machines, simulator);
+  cpSync(simulatorPath, simulator);
   const downloads: string[] = [];
   const server = createServer(({ url = "" }, response) => {
     downloads.push(url);
@@ -110,7 +110,8 @@ async function publishRelease(folder: string): Promise<{ tarball: string; downlo
 
   const { version } = JSON.parse(readFileSync(join(root, "dist/lab/simulator.json"), "utf8"));
   rmSync(join(root, "dist"), { recursive: true });
-  const evict = () => rmSync(join(cache, `machines-${version}`), { recursive: true, force: true });
+  const evict = () =>
+    rmSync(join(toolCache, `machines-${version}`), { recursive: true, force: true });
   evict();
   onTestFinished(evict);
   return { tarball: globSync(join(folder, "*.tgz"))[0] as string, downloads };

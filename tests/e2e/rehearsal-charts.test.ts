@@ -1,7 +1,8 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { type Release, readApps } from "../../config/apps.ts";
+import type { Release } from "../../config/app-types.ts";
+import { readApps } from "../../config/apps.ts";
 import { provideCharts } from "../../lab/rehearsal/charts.ts";
 import { serveChart } from "../chart-repository.ts";
 import { project } from "../project.ts";

@@ -66,11 +66,11 @@ test("rejects a download that differs from the pinned checksum", async () => {
 });
 
 test("phoebe ci tools installs each tool under its plain name, outside the cache", async () => {
-  const { cache } = await loadWithMirror();
+  const { toolCache } = await loadWithMirror();
   const { installTools } = await import("../../cli/ci.ts");
   const folder = join(project(), "tools");
   await installTools(folder);
   for (const name of ["talosctl", "helm", "sops"])
     expect(existsSync(join(folder, name))).toBe(true);
-  expect(existsSync(cache)).toBe(false);
+  expect(existsSync(toolCache)).toBe(false);
 });

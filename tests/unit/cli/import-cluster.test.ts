@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { type ClusterReader, readCluster } from "../../../cli/import/cluster.ts";
-import { UserError } from "../../../config/errors.ts";
+import { UserError } from "../../../clients/errors.ts";
 
 const vip = "10.0.0.8";
 const hostnames: Record<string, string> = {

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { readStack, readStackFile } from "../../../config/load.ts";
+import { readStack } from "../../../config/load.ts";
+import { readStackFile } from "../../../config/stack-config.ts";
 import { helmRelease, source } from "../config/flux/fixtures.ts";
 import { installer, nodeConfig } from "../config/import/helpers.ts";
 import { cliProject } from "./phoebe.ts";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { stringify } from "yaml";
 import { initSecrets } from "../../../cli/secrets.ts";
-import { generateSecrets } from "../../../config/render.ts";
+import { generateSecrets } from "../../../config/generate.ts";
 import { bundleValues, openSecrets } from "../../../config/secrets.ts";
 import { cliProject } from "./phoebe.ts";
 

@@ -6,7 +6,7 @@ import {
   talosCredentials,
   userCredentials,
 } from "../../../config/certificates.ts";
-import { generateSecrets } from "../../../config/render.ts";
+import { generateSecrets } from "../../../config/generate.ts";
 
 const bundle = await generateSecrets("v1.13");
 const day = 86_400_000;

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { documentWith, type Form, settingNames, settings } from "../../../config/forms.ts";
 import { readStack } from "../../../config/load.ts";
-import { changesBetween, documentsIn, placesOf } from "../../../config/machine-config.ts";
+import { changedPathsOf, changesBetween, documentsIn } from "../../../config/machine-config.ts";
 import { patchText } from "../../../config/patches.ts";
 import { replaceValues } from "../../../config/placeholders.ts";
 import { project, values } from "../../project.ts";
@@ -34,7 +34,9 @@ test.each<[Form, string, string]>([
   selectors.push(documentWith("DiscoveryServiceConfig default.endpoint", "https://a.example/"));
   const switched = await render({ talosContract }, patchText(selectors));
 
-  const differences = placesOf(changesBetween(switched, await render({ talosContract: other })));
+  const differences = changedPathsOf(
+    changesBetween(switched, await render({ talosContract: other })),
+  );
   expect(differences.filter((path) => !/discovery/i.test(path)).sort()).toEqual([
     "FilesystemTrimConfig",
     "SecurityProfileConfig",

@@ -11,17 +11,25 @@ import {
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parse, stringify } from "yaml";
-import { keyOf } from "../../../config/apps.ts";
+import { releaseKeyOf } from "../../../config/app-types.ts";
+import { generateSecrets } from "../../../config/generate.ts";
 import { readConfigs } from "../../../config/import/read.ts";
 import { inspectTarget } from "../../../config/import/target.ts";
 import { writeStack } from "../../../config/import/write.ts";
-import { openStack, readStack, readStackFile } from "../../../config/load.ts";
-import { fillConfig, generateSecrets } from "../../../config/render.ts";
+import { openStack, readStack } from "../../../config/load.ts";
+import { fillConfig } from "../../../config/render.ts";
 import { secretsSourceOf } from "../../../config/schema.ts";
 import { parseSchematic } from "../../../config/schematic.ts";
 import type { Bundle } from "../../../config/secrets.ts";
+import { readStackFile } from "../../../config/stack-config.ts";
 import { replaceScalars } from "../../../config/yaml.ts";
-import { expectFaithfulImport, type Fixture, git, imported, newProject } from "./import/helpers.ts";
+import {
+  expectFaithfulImport,
+  type Fixture,
+  git,
+  importFixture,
+  newProject,
+} from "./import/helpers.ts";
 
 const repository = join(import.meta.dirname, "../../..");
 
@@ -129,9 +137,11 @@ test.each([
   "%s imports faithfully, with patches no longer than the hand-written ones",
   async (name, read, lines) => {
     const cluster = await read(name, lines);
-    const { files, notes, declared, hasOwnNetwork } = await expectFaithfulImport(cluster);
+    const { files, notes, declared, talosDeploysNetwork } = await expectFaithfulImport(cluster);
     expect(notes.filter((note) => !note.includes("installer image"))).toEqual([]);
-    expect(declared.releases.map(keyOf)).toEqual(hasOwnNetwork ? [] : ["kube-system/cilium"]);
+    expect(declared.releases.map(releaseKeyOf)).toEqual(
+      talosDeploysNetwork ? [] : ["kube-system/cilium"],
+    );
     const patches = [...files]
       .filter(([path]) => path.startsWith("patches/"))
       .map(([, text]) => text);
@@ -150,7 +160,7 @@ describe("a secret", () => {
       const added = `machine:\n  env: ${env}\n  registries: ${registries}\n`;
       return { source, text: text.replace(/^machine:\n/m, added) };
     });
-    const { root, values, bundle } = await imported({
+    const { root, values, bundle } = await importFixture({
       ...cluster,
       configs,
       secrets: ["known-elsewhere"],
@@ -196,7 +206,7 @@ test("pinned images and plaintext secrets are reported", async () => {
       index === 3 ? "kubelet:v1.35.3" : "kubelet:v1.35.4",
     ),
   }));
-  const { notes, differences, stack } = await imported({
+  const { notes, differences, stack } = await importFixture({
     ...cluster,
     configs,
     secrets: ["10.27.0.10", "1"],
@@ -210,41 +220,42 @@ test("pinned images and plaintext secrets are reported", async () => {
 });
 
 test("a cluster with Talos's own network has a stack without apps", async () => {
-  const { root } = await imported(await talhelper("flannel"));
+  const { root } = await importFixture(await talhelper("flannel"));
   expect(readFileSync(join(root, "Pulumi.home.yaml"), "utf8")).toContain("\n  phoebe:apps: []\n");
 });
 
 describe("a second import", () => {
   test("changes no tracked file, and keeps the user's keys and comments", async () => {
     const cluster = await talhelper("flannel");
-    const { root } = await imported(cluster);
+    const { root } = await importFixture(cluster);
     const file = join(root, "Pulumi.home.yaml");
     writeFileSync(
       file,
       readFileSync(file, "utf8").replace("  phoebe:nodes", "  # in the cellar\n$&"),
     );
     appendFileSync(file, "  phoebe:maxUnavailableWorkers: 2\nencryptionsalt: v1:abc\n");
-    await expect(imported(cluster, root)).rejects.toThrow(
+    await expect(importFixture(cluster, root)).rejects.toThrow(
       "git does not have them as they are: git add Pulumi.home.yaml stacks/home",
     );
     git(root, "add", "--all");
-    await imported(cluster, root);
+    await importFixture(cluster, root);
     expect(git(root, "diff")).toBe("");
   });
 
   test("refuses another cluster", async () => {
-    const { root } = await imported(await talhelper("flannel"));
-    await expect(imported(await talhelper("overrides"), root)).rejects.toThrow(
+    const { root } = await importFixture(await talhelper("flannel"));
+    await expect(importFixture(await talhelper("overrides"), root)).rejects.toThrow(
       "Pulumi.home.yaml is the stack of another cluster",
     );
     git(root, "add", "--all");
-    await expect(imported(await talhelper("flannel"), root), "of the same name").rejects.toThrow(
-      "is the stack of another cluster",
-    );
+    await expect(
+      importFixture(await talhelper("flannel"), root),
+      "of the same name",
+    ).rejects.toThrow("is the stack of another cluster");
   });
 
   test("without readable secrets, only the recorded cluster is accepted", async () => {
-    const { root, bundle } = await imported(await talhelper("flannel"));
+    const { root, bundle } = await importFixture(await talhelper("flannel"));
     rmSync(join(root, "stacks/home/talsecret.yaml"));
     expect(await inspectTarget(root, "home", bundle.cluster.id)).toBe("same-cluster");
     await expect(inspectTarget(root, "home", "other")).rejects.toThrow("of another cluster");
@@ -253,7 +264,7 @@ describe("a second import", () => {
   });
 
   test("loses no file that git ignores", async () => {
-    const { root, ...found } = await imported(await talhelper("flannel"));
+    const { root, ...found } = await importFixture(await talhelper("flannel"));
     const path = (file: string) => join(root, "stacks/home", file);
     appendFileSync(path(".gitignore"), "key.yaml\n");
     appendFileSync(path("talsecret.yaml"), "# an older key\n");
@@ -299,7 +310,7 @@ test("a stack file from pulumi stack init keeps its salt, and gets no default ap
   const root = newProject();
   writeFileSync(join(root, "Pulumi.home.yaml"), "encryptionsalt: v1:abc\n");
   git(root, "add", "--all");
-  await imported(await talhelper("flannel"), root);
+  await importFixture(await talhelper("flannel"), root);
   expect(parse(readFileSync(join(root, "Pulumi.home.yaml"), "utf8"))).toMatchObject({
     encryptionsalt: "v1:abc",
     config: { "phoebe:apps": [] },
@@ -312,7 +323,7 @@ test("a node that is added later has a name of its own", async () => {
     source,
     text: text.replace(/^(kind: HostnameConfig)\n(?:\w+: .*\n?)*/m, "$1\nauto: stable\n"),
   }));
-  const { files } = await imported({ ...cluster, configs });
+  const { files } = await importFixture({ ...cluster, configs });
   const naming = [...files]
     .filter(([, text]) => text.includes("HostnameConfig"))
     .map(([path]) => path);
@@ -323,7 +334,7 @@ test("a node that is added later has a name of its own", async () => {
 test("every missing address is asked for", async () => {
   const cluster = await talhelper("groups");
   await expect(
-    imported({
+    importFixture({
       ...cluster,
       addresses: new Map([["gull", "10.22.0.2"]]),
     }),

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import {
+  changedPathsOf,
   changesBetween,
-  needingReboot,
-  placesOf,
+  changesNeedingReboot,
   restartsNothing,
 } from "../../../config/machine-config.ts";
 
@@ -16,7 +16,7 @@ const yaml = (...documents: unknown[]) =>
   documents.map((document) => stringify(document)).join("---\n");
 const machine = (more: object) => ({ ...base, machine: { ...base.machine, ...more } });
 const reboots = (talos: string, before: unknown[], after: unknown[]) =>
-  placesOf(needingReboot(changesBetween(yaml(...before), yaml(...after)), talos));
+  changedPathsOf(changesNeedingReboot(changesBetween(yaml(...before), yaml(...after)), talos));
 
 test("unset fields and the order of documents are not changes", () => {
   const document = { kind: "VolumeConfig", name: "x" };
@@ -65,8 +65,8 @@ describe("a meaningful empty value is a change", () => {
       { ...volume, encryption: tpm },
     ],
   ])("%s", (place, before, after) => {
-    expect(placesOf(changesBetween(yaml(before), yaml(after)))).toEqual([place]);
-    expect(placesOf(changesBetween(yaml(after), yaml(before)))).toEqual([place]);
+    expect(changedPathsOf(changesBetween(yaml(before), yaml(after)))).toEqual([place]);
+    expect(changedPathsOf(changesBetween(yaml(after), yaml(before)))).toEqual([place]);
   });
 });
 
@@ -85,7 +85,7 @@ test("a change is reported by its path, without its value", () => {
     yaml(base),
     yaml(machine({ registries: { config: { "ghcr.io": { auth: { password: "hunter2" } } } } })),
   );
-  expect(placesOf(changes)).toEqual(["machine.registries.config"]);
+  expect(changedPathsOf(changes)).toEqual(["machine.registries.config"]);
 });
 
 describe("changes that need a reboot", () => {

@@ -3,16 +3,17 @@ import { dirname, join } from "node:path";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { askQuestions } from "../../../cli/init/questions.ts";
-import { readStack, readStackFile } from "../../../config/load.ts";
+import { readStack } from "../../../config/load.ts";
 import {
-  controlPlaneOf,
   type Disk,
-  filesOf,
-  installDisks,
+  generateStackFiles,
   type Machine,
   type NewStack,
+  rankInstallDisks,
   selectorOf,
+  suggestControlPlane,
 } from "../../../config/new-stack.ts";
+import { readStackFile } from "../../../config/stack-config.ts";
 import { project } from "../../project.ts";
 
 const disk = (id: string, other: Partial<Disk> = {}): Disk => ({
@@ -27,7 +28,7 @@ const disk = (id: string, other: Partial<Disk> = {}): Disk => ({
 const holding = (name: string) => ({ volumes: [{ type: "partition", name }] });
 
 describe("the suggested install disk", () => {
-  const best = (...disks: Disk[]) => installDisks(disks)[0]?.id;
+  const best = (...disks: Disk[]) => rankInstallDisks(disks)[0]?.id;
 
   test.each<[string, Disk[], string | undefined]>([
     ["is the one without data", [disk("a", holding("xfs")), disk("b", { size: 2e12 })], "b"],
@@ -100,7 +101,7 @@ const machine = (number: number, other: Partial<Machine> = {}): Machine => ({
 test("one machine or three run the control plane, those with a fast disk first", () => {
   const card = machine(1, { disks: [disk("mmcblk0", { transport: "mmc" })] });
   const numbers = (...machines: Machine[]) =>
-    controlPlaneOf(machines).map(({ address }) => address.at(-1));
+    suggestControlPlane(machines).map(({ address }) => address.at(-1));
   expect(numbers(card, machine(2))).toEqual(["2"]);
   expect(numbers(machine(3), card, machine(2))).toEqual(["3", "1", "2"]);
   expect(numbers(card, machine(2), machine(3), machine(4), machine(5))).toEqual(["2", "3", "4"]);
@@ -112,7 +113,7 @@ function generateAndRead({ nodes, vip }: Pick<NewStack, "nodes" | "vip">) {
     talosContract: "v1.14",
     kubernetesVersion: "v1.37.3",
   };
-  const { stackFile, files } = filesOf({
+  const { stackFile, files } = generateStackFiles({
     name: "home",
     nodes,
     vip,

@@ -32,6 +32,6 @@ test.each([
 test("a node's version causes a warning once the stack has overtaken it", () => {
   expect(nodeVersionWarnings(clusterWithCanary("v1.14.2"))).toEqual([]);
   expect(nodeVersionWarnings(clusterWithCanary("v1.14.0"))).toEqual([
-    { path: "nodes[0].talosVersion", repair: expect.stringContaining("holds this node back") },
+    { path: "nodes[0].talosVersion", detail: expect.stringContaining("holds this node back") },
   ]);
 });

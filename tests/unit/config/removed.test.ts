@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
-import { readStack, readStackFile, stackFiles } from "../../../config/load.ts";
-import { checkSettings, versionWarnings } from "../../../config/removed.ts";
+import { readStack } from "../../../config/load.ts";
+import { checkRemovedSettings, versionWarnings } from "../../../config/removed.ts";
+import { readStackFile, stackFiles } from "../../../config/stack-config.ts";
 import { project, values } from "../../project.ts";
 
 const gates = (settings: string) =>
@@ -64,7 +65,7 @@ test.each([
   ],
 ])("%s", (_, version, config, refused) => {
   const check = () =>
-    checkSettings(
+    checkRemovedSettings(
       version,
       new Map([["c1", config]]),
       new Map([["c1", [{ file: "patches/a.yaml", text: config }]]]),

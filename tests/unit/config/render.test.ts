@@ -1,11 +1,13 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { readStack, readStackFile, stackFiles } from "../../../config/load.ts";
-import { fillConfig, generateSecrets, renderConfigs } from "../../../config/render.ts";
+import { generateSecrets } from "../../../config/generate.ts";
+import { readStack } from "../../../config/load.ts";
+import { fillConfig, renderConfigs } from "../../../config/render.ts";
 import { type Cluster, parseCluster } from "../../../config/schema.ts";
 import { bundleValues } from "../../../config/secrets.ts";
+import { readStackFile, stackFiles } from "../../../config/stack-config.ts";
 import { project, values } from "../../project.ts";
-import { documents, generated } from "../../talosctl.ts";
+import { generateWithTalosctl, parseConfig } from "../../talosctl.ts";
 
 const root = join(import.meta.dirname, "../../..");
 // Shared, because its RSA key takes about a second to generate.
@@ -23,8 +25,10 @@ test.each([...stackFiles(root)])(
       for (const [key, secret] of bundleValues(bundle)) expect(shown, key).not.toContain(secret);
       const config = await fillConfig(node, shown, bundle, new Map());
       const texts = node.patches.map(({ text }) => text);
-      expect(documents(config)).toEqual(
-        documents(await generated(stack as unknown as Cluster, node.role, texts, bundle)),
+      expect(parseConfig(config)).toEqual(
+        parseConfig(
+          await generateWithTalosctl(stack as unknown as Cluster, node.role, texts, bundle),
+        ),
       );
     }
   },
@@ -46,8 +50,8 @@ describe("a secret in a patch", () => {
       bundle,
       new Map([[reference, value]]),
     );
-    expect(documents(config)).toEqual(
-      documents(await generated(cluster, "worker", [patch(value)], bundle)),
+    expect(parseConfig(config)).toEqual(
+      parseConfig(await generateWithTalosctl(cluster, "worker", [patch(value)], bundle)),
     );
   });
 
@@ -171,7 +175,7 @@ test("a patch may exceed the size limit of an argument", async () => {
     cluster,
     patches(`cluster: { inlineManifests: [{ name: a, contents: ${JSON.stringify(contents)} }] }`),
   );
-  expect(documents(configs.get("c1") ?? "")[0]).toMatchObject({
+  expect(parseConfig(configs.get("c1") ?? "")[0]).toMatchObject({
     cluster: { inlineManifests: [{ contents }] },
   });
 });

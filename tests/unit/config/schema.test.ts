@@ -4,7 +4,7 @@ import { z } from "zod";
 import { fluxFileSchema, releaseSchema } from "../../../config/app-schemas.ts";
 import { clusterWarnings } from "../../../config/cluster-checks.ts";
 import { readStack } from "../../../config/load.ts";
-import { parseCluster, stackFileSchema, typed } from "../../../config/schema.ts";
+import { decodeSetting, parseCluster, stackFileSchema } from "../../../config/schema.ts";
 import { project, values } from "../../project.ts";
 
 const [c1, w1] = values.nodes as [(typeof values.nodes)[0], (typeof values.nodes)[0]];
@@ -83,10 +83,10 @@ describe("validation names the key and the fix for", () => {
 });
 
 test("settings that Pulumi passes as JSON are decoded", () => {
-  expect(typed("maxUnavailableWorkers", "2")).toBe(2);
-  expect(typed("secureBoot", "true")).toBe(true);
-  expect(typed("nodes", JSON.stringify(values.nodes))).toEqual(values.nodes);
-  expect(typed("clusterName", "123")).toBe("123");
+  expect(decodeSetting("maxUnavailableWorkers", "2")).toBe(2);
+  expect(decodeSetting("secureBoot", "true")).toBe(true);
+  expect(decodeSetting("nodes", JSON.stringify(values.nodes))).toEqual(values.nodes);
+  expect(decodeSetting("clusterName", "123")).toBe("123");
 });
 
 test("an even number of control plane nodes causes a warning", () => {
@@ -94,13 +94,13 @@ test("an even number of control plane nodes causes a warning", () => {
     ...values,
     nodes: [c1, { ...c1, hostname: "c2", address: "10.0.0.12" }, w1],
   });
-  expect(clusterWarnings(two)[0]?.repair).toContain("tolerate no more failures than 1");
+  expect(clusterWarnings(two)[0]?.detail).toContain("tolerate no more failures than 1");
   expect(clusterWarnings(parseCluster(values))).toEqual([]);
 });
 
 test("an untested Talos version causes a warning", () => {
   const newer = parseCluster({ ...values, talosVersion: "v1.99.0", kubernetesVersion: "v1.99.0" });
-  expect(clusterWarnings(newer)[0]?.repair).toMatch(
+  expect(clusterWarnings(newer)[0]?.detail).toMatch(
     /^v1.99.0 is newer than v1.\d+, the newest version that phoebe is tested with/,
   );
 });

@@ -3,11 +3,11 @@ import { chmodSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { stringify } from "yaml";
+import { generateSecrets } from "../../../config/generate.ts";
 import { openStack, readStack } from "../../../config/load.ts";
-import { generateSecrets } from "../../../config/render.ts";
 import type { SecretsSource } from "../../../config/schema.ts";
 import { plainSecretsIn, referencesIn } from "../../../config/secret-references.ts";
-import { assertOwnSecrets, openSecrets, readSecretsFile } from "../../../config/secrets.ts";
+import { assertSecretsUnshared, openSecrets, readSecretsFile } from "../../../config/secrets.ts";
 import { replaceScalars } from "../../../config/yaml.ts";
 import { project, secretsFile, values } from "../../project.ts";
 
@@ -204,14 +204,14 @@ describe("two stacks with the same secrets are refused", () => {
       { command: ["sops", "x"] },
     ],
   ])("%s", (_, files, setting) => {
-    expect(() => assertOwnSecrets(project(files), "Pulumi.b.yaml", setting)).toThrow(
+    expect(() => assertSecretsUnshared(project(files), "Pulumi.b.yaml", setting)).toThrow(
       "Pulumi.a.yaml has the same secrets",
     );
   });
 
   test("unless their references or encrypted values differ", async () => {
     const files = { "Pulumi.a.yaml": stack("talsecret.yaml"), "Pulumi.b.yaml": stack("b.yaml") };
-    assertOwnSecrets(
+    assertSecretsUnshared(
       project({ ...files, "b.yaml": secretsFile.replaceAll("item", "other") }),
       "Pulumi.b.yaml",
       "b.yaml",
@@ -220,7 +220,7 @@ describe("two stacks with the same secrets are refused", () => {
       ...encrypted("talsecret.yaml", plain),
       ...encrypted("b.yaml", await generateSecrets("v1.6")),
     };
-    assertOwnSecrets(project({ ...files, ...sameRecipient }), "Pulumi.b.yaml", "b.yaml");
+    assertSecretsUnshared(project({ ...files, ...sameRecipient }), "Pulumi.b.yaml", "b.yaml");
   });
 });
 
@@ -287,7 +287,7 @@ test.each<[string, string, string | undefined]>([
       ? [
           {
             path: expect.stringContaining(path),
-            repair: expect.stringContaining("docs/guides/secrets.md"),
+            detail: expect.stringContaining("docs/guides/secrets.md"),
           },
         ]
       : [],

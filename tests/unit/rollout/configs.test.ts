@@ -2,8 +2,8 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import { runProgram } from "../../../clients/process.ts";
+import { generateSecrets } from "../../../config/generate.ts";
 import { changesBetween } from "../../../config/machine-config.ts";
-import { generateSecrets } from "../../../config/render.ts";
 import { parseCluster } from "../../../config/schema.ts";
 import { type Bundle, bundleValues } from "../../../config/secrets.ts";
 import { checkFirstAddress } from "../../../rollout/addresses.ts";
@@ -16,7 +16,7 @@ import {
 } from "../../../rollout/kubernetes-versions.ts";
 import { showChanges } from "../../../rollout/redact.ts";
 import { values } from "../../project.ts";
-import { documents, generated } from "../../talosctl.ts";
+import { generateWithTalosctl, parseConfig } from "../../talosctl.ts";
 
 const yaml = (...contents: object[]) => contents.map((content) => stringify(content)).join("---\n");
 
@@ -42,7 +42,7 @@ describe.each(["v1.13", "v1.14"])(
         },
         cluster: { etcd: { extraArgs: { "election-timeout": "5000" } } },
       });
-      active = await generated(
+      active = await generateWithTalosctl(
         parseCluster({ ...values, talosContract }),
         "controlplane",
         [patch],
@@ -56,7 +56,7 @@ describe.each(["v1.13", "v1.14"])(
         .replace('"5000"', '"6000"')
         .replace("machine:\n", "machine:\n    env: { B: b }\n");
       const live = livePartOf(active, edited + environment + firewall, `${talosContract}.1`);
-      expect(documents(live)).toEqual(documents(active + firewall));
+      expect(parseConfig(live)).toEqual(parseConfig(active + firewall));
       await runProgram("talosctl", ["validate", "--mode=metal", "--config=/dev/stdin"], {
         inputs: [live],
       });
@@ -64,7 +64,7 @@ describe.each(["v1.13", "v1.14"])(
 
     test("keeps a document in its live part if removing that needs a reboot", () => {
       const live = livePartOf(active + environment, active + firewall, `${talosContract}.1`);
-      expect(documents(live)).toEqual(documents(active + firewall + environment));
+      expect(parseConfig(live)).toEqual(parseConfig(active + firewall + environment));
     });
 
     test("keeps each component's running Kubernetes version in a repair", () => {

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { identityOf, keyOf, readApps } from "../../../../config/apps.ts";
+import { identityOf, releaseKeyOf } from "../../../../config/app-types.ts";
+import { readApps } from "../../../../config/apps.ts";
 import { appsForNewCluster, fluxApps } from "../../../../config/flux/new-apps.ts";
 import { project } from "../../../project.ts";
 import { app, type Files, fluxProject, helmRelease, variable } from "./fixtures.ts";
@@ -80,7 +81,7 @@ test("the cluster's name selects among several helmfiles", () => {
     "home/bootstrap/helmfile.yaml": "releases: [{ name: greeter, namespace: tools }]",
     "away/bootstrap/helmfile.yaml": "releases: [{ name: other, namespace: tools }]",
   });
-  expect(releases.map(keyOf)).toEqual(["tools/greeter"]);
+  expect(releases.map(releaseKeyOf)).toEqual(["tools/greeter"]);
 });
 
 test("a new cluster gets default releases only for what the tree lacks", () => {

@@ -3,17 +3,22 @@ import { execFileSync } from "node:child_process";
 import { expect } from "vitest";
 import { plainSchematic } from "../../../../clients/talos.ts";
 import { generateSecrets } from "../../../../config/generate.ts";
-import { valueAt } from "../../../../config/immutable.ts";
 import { type FoundConfig, readConfigs } from "../../../../config/import/read.ts";
 import { type ImportOptions, importStack } from "../../../../config/import/stack.ts";
 import { inspectTarget } from "../../../../config/import/target.ts";
 import { writeStack } from "../../../../config/import/write.ts";
-import { readStack, readStackFile } from "../../../../config/load.ts";
-import { changesBetween, documentsIn, placesOf } from "../../../../config/machine-config.ts";
+import { readStack } from "../../../../config/load.ts";
+import {
+  changedPathsOf,
+  changesBetween,
+  documentsIn,
+  settingAt,
+} from "../../../../config/machine-config.ts";
 import { fillConfig } from "../../../../config/render.ts";
 import { parseCluster } from "../../../../config/schema.ts";
+import { readStackFile } from "../../../../config/stack-config.ts";
 import { project, values } from "../../../project.ts";
-import { generated } from "../../../talosctl.ts";
+import { generateWithTalosctl } from "../../../talosctl.ts";
 
 /** The input of an import. */
 export interface Fixture extends Partial<ImportOptions> {
@@ -40,7 +45,7 @@ export async function nodeConfig(
   const cluster = parseCluster({ ...values, kubernetesVersion: "v1.36.3", talosContract });
   const role = hostname.startsWith("c") ? "controlplane" : "worker";
   const all = [doc("HostnameConfig", { auto: "off", hostname }), ...patches];
-  const text = await generated(
+  const text = await generateWithTalosctl(
     cluster,
     role,
     all.map((patch) => JSON.stringify(patch)),
@@ -59,12 +64,22 @@ export function newProject(): string {
 }
 
 /** Imports a fixture as the stack `home`, and writes it. */
-export async function imported(fixture: Fixture, root = newProject()) {
+export async function importFixture(fixture: Fixture, root = newProject()) {
   const source = await readConfigs(fixture.configs);
   const target = await inspectTarget(root, "home", source.bundle.cluster.id);
   const result = await importStack("home", source, { download: async () => undefined, ...fixture });
-  writeStack(root, "home", result, target, result.hasOwnNetwork ? undefined : "kube-system/cilium");
-  return { ...result, root, notes: result.toDo.map(({ path, repair }) => `${path}: ${repair}`) };
+  writeStack(
+    root,
+    "home",
+    result,
+    target,
+    result.talosDeploysNetwork ? undefined : "kube-system/cilium",
+  );
+  return {
+    ...result,
+    root,
+    notes: result.followUps.map(({ path, detail }) => `${path}: ${detail}`),
+  };
 }
 
 export const readImported = (root: string, overrides: object = {}) =>
@@ -72,14 +87,14 @@ export const readImported = (root: string, overrides: object = {}) =>
 
 /** Imports a fixture, and checks the written stack: as it is, and after its next changes. */
 export async function expectFaithfulImport(fixture: Fixture) {
-  const result = await imported(fixture);
+  const result = await importFixture(fixture);
   expect([...result.differences]).toEqual([]);
 
   const stack = await readImported(result.root);
   for (const [index, node] of stack.nodes.entries()) {
     const rendered = stack.configs.get(node.hostname) ?? "";
     const config = await fillConfig(node, rendered, result.bundle, result.values);
-    const changes = placesOf(changesBetween(fixture.configs[index]?.text ?? "", config));
+    const changes = changedPathsOf(changesBetween(fixture.configs[index]?.text ?? "", config));
     expect(changes.filter((path) => !/install(er)?\.image$/.test(path))).toEqual([]);
   }
   await expectUpgradeAndGrowth(result.root, stack.configs);
@@ -103,12 +118,12 @@ async function expectUpgradeAndGrowth(root: string, before: ReadonlyMap<string, 
   for (const [hostname, config] of configs) {
     const tags = config.match(/(?<=image: \S+\/(kube[\w-]+|[0-9a-f]{64}):)v[\d.]+/g);
     expect(new Set(tags), hostname).toEqual(new Set(["v1.14.9", "v1.37.9"]));
-    const changes = placesOf(changesBetween(before.get(hostname) ?? config, config));
+    const changes = changedPathsOf(changesBetween(before.get(hostname) ?? config, config));
     expect(changes.filter((path) => !path.endsWith(".image"))).toEqual([]);
   }
   for (const { hostname } of addedNodes) {
     const config = configs.get(hostname) ?? "";
-    const setting = (...paths: string[]) => valueAt(documentsIn(config), paths);
+    const setting = (...paths: string[]) => settingAt(documentsIn(config), paths);
     expect(setting("HostnameConfig.hostname", "machine.network.hostname")).toBe(hostname);
     expect(setting("machine.install.diskSelector")).toBeUndefined();
     expect(config).toContain("/dev/vdz");

@@ -5,7 +5,7 @@
 import * as fc from "fast-check";
 import { test } from "vitest";
 import { validateConfig } from "../../../../config/generate.ts";
-import { documents } from "../../../talosctl.ts";
+import { parseConfig } from "../../../talosctl.ts";
 import { doc, expectFaithfulImport, installer, nodeConfig } from "./helpers.ts";
 
 /** A setting in both forms. This table is deliberately independent of the one in the product. */
@@ -151,7 +151,7 @@ async function mixedConfig(hostname: string, migrated: Set<string>, edited: Set<
   if (migrated.has("cluster")) migrated.add("serviceAccount");
   if (migrated.has("identity")) migrated.add("discovery");
 
-  const newest = documents((await nodeConfig(hostname, "v1.14")).text) as { kind?: string }[];
+  const newest = parseConfig((await nodeConfig(hostname, "v1.14")).text) as { kind?: string }[];
   const patches = Object.entries(settings).flatMap(([name, setting]) => {
     const [keys, kinds] = setting.generated;
     const isEdited = edited.has(name) && (hostname.startsWith("c") || !setting.controlPlaneOnly);

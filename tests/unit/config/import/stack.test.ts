@@ -7,7 +7,7 @@ import {
   doc,
   expectFaithfulImport,
   git,
-  imported,
+  importFixture,
   installer,
   nodeConfig,
   readImported,
@@ -45,7 +45,7 @@ test("a patch names the cluster's encryption key by its placeholder", async () =
 test("authorizers keep their order", async () => {
   const node = (content: object) => doc("KubeAuthorizerConfig", { name: "node", ...content });
   const config = await nodeConfig("c1", "v1.14", node(deleted), node({ type: "Node" }));
-  const { configs } = await readImported((await imported({ configs: [config] })).root);
+  const { configs } = await readImported((await importFixture({ configs: [config] })).root);
   expect(configs.get("c1")).toMatch(/type: RBAC.*type: Node/s);
 });
 
@@ -64,7 +64,7 @@ test("each node keeps its platform, SecureBoot and Talos version, until they cha
 
   git(root, "add", "--all");
   const reported = { talosVersion: "v1.14.2", platform: "hcloud", secureBoot: false };
-  await imported({ configs: configs.map((config) => ({ ...config, ...reported })) }, root);
+  await importFixture({ configs: configs.map((config) => ({ ...config, ...reported })) }, root);
   for (const node of (await readImported(root)).nodes)
     expect(node.installerImage).toBe(installer("hcloud-installer", "v1.14.2"));
 });
@@ -76,11 +76,11 @@ test("everything ambiguous is asked at once, and the answers settle it", async (
   });
   const config = await nodeConfig("c1", "v1.13", link, { machine: { install: deleted } });
   const configs = [{ ...config, address: undefined, platform: "hcloud" }];
-  await expect(imported({ configs })).rejects.toThrow(
+  await expect(importFixture({ configs })).rejects.toThrow(
     /\(10.0.0.11, fd00::11\). Add --address c1=.*--install-disk c1=.*--talos-version/s,
   );
 
-  const { root, differences } = await imported({
+  const { root, differences } = await importFixture({
     configs,
     addresses: new Map([["c1", "fd00:0::11"]]),
     installDisks: new Map([["c1", "/dev/vda"]]),
@@ -95,7 +95,7 @@ test("everything ambiguous is asked at once, and the answers settle it", async (
 test("duplicate nodes, mixed Kubernetes versions and a stale installer are refused", async () => {
   const config = await nodeConfig("c1", "v1.13", installedFrom(installer(undefined, "v1.9.0")));
   const copy = { source: "copy.yaml", text: config.text.replaceAll("v1.36.3", "v1.36.4") };
-  await expect(imported({ configs: [config, copy] })).rejects.toThrow(
+  await expect(importFixture({ configs: [config, copy] })).rejects.toThrow(
     /copy.yaml are both c1.*v1.36.3 and v1.36.4.*installer is v1.9.0/s,
   );
 });

@@ -1,7 +1,7 @@
 import { gzipSync } from "node:zlib";
 import { vi } from "vitest";
 import { ApiError } from "../../../../clients/errors.ts";
-import type { Release } from "../../../../config/apps.ts";
+import type { Release } from "../../../../config/app-types.ts";
 import type { AppsApi } from "../../../../rollout/apps/api.ts";
 
 /** A declared release named `system/app`. */

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
-import type { Release } from "../../../../config/apps.ts";
+import type { Release } from "../../../../config/app-types.ts";
 import { chartFolder } from "../../../../config/charts.ts";
 import { writeChartIndex } from "../../../../rollout/apps/chart-index.ts";
 import { forgottenApps } from "../../../../rollout/apps/forgotten.ts";
