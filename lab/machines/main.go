@@ -1,5 +1,10 @@
-// Command machines is the simulated machines of a lab, and what is around them: an Image Factory, and who answers at the cluster's endpoint.
-// It reads lab.json in the folder that it is given, and takes orders on control.sock there.
+// Command machines simulates a lab's Talos machines, Image Factory and cluster endpoint.
+//
+// Usage:
+//
+//	machines <folder>           run the lab in <folder>/lab.json, with an API on control.sock
+//	machines run <path> [args]  run a program that receives SIGINT when its parent exits
+//	machines                    list the faults that can be injected
 package main
 
 import (
@@ -32,32 +37,33 @@ import (
 	"phoebe.dev/lab/machines/machine"
 )
 
-// lab is lab.json, as far as it is for this program.
-type lab struct {
-	// Factory is where Image Factory answers.
+// labConfig is the part of lab.json that the simulator reads.
+type labConfig struct {
+	// Factory is the host:port on which the simulated Image Factory listens.
 	Factory string
-	// Tools is the folder of programs, and Build the command that gets those of a Kubernetes version, which is its last argument.
-	Tools    string
+	// Tools is the folder of cached executables.
+	Tools string
+	// Build is the command that downloads or builds Kubernetes. The version is appended to it.
 	Build    []string
 	Machines []struct {
 		machine.Options
 
-		Off bool // no node of the stack that runs
+		Off bool // the running stack does not declare this machine
 	}
 }
 
 func main() {
-	// What the machines run ends with the thread that started it: that has to be one that lasts.
+	// The kernel signals child processes when the thread that started them exits, so keep it alive.
 	runtime.LockOSThread()
 
-	// `machines run <program> …` is that program, interrupted when its parent ends, by whatever.
 	if len(os.Args) > 2 && os.Args[1] == "run" {
-		log.Fatal(errors.Join(unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGINT), 0, 0, 0), unix.Exec(os.Args[2], os.Args[2:], os.Environ())))
+		err := unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGINT), 0, 0, 0)
+		log.Fatal(errors.Join(err, unix.Exec(os.Args[2], os.Args[2:], os.Environ())))
 	}
 
 	if len(os.Args) != 2 {
 		for _, kind := range machine.Faults {
-			fmt.Printf("  %-17s %s\n", kind.Fault, kind.What)
+			fmt.Printf("  %-17s %s\n", kind.Name, kind.Description)
 		}
 
 		return
@@ -67,35 +73,45 @@ func main() {
 	defer stop()
 
 	if err := serve(ctx, os.Args[1]); err != nil {
-		fmt.Print(err) // for who started it, who waits for the end of standard output
+		fmt.Print(err) // the parent process reads startup errors from standard output
 		log.Fatal(err)
 	}
 }
 
-// server is what runs.
-type server struct {
+// simulator is a running lab.
+type simulator struct {
 	folder   string
-	started  lab // lab.json when the lab was started
+	config   labConfig // as read at startup
 	machines *machine.Lab
 	builds   singleflight.Group
 
 	mutex sync.Mutex
-	isOff map[string]bool
+	isOff map[string]bool // each machine's Off setting at the last refresh
 }
 
+func newSimulator(folder string, config labConfig, images *factory.Factory) *simulator {
+	s := &simulator{folder: folder, config: config, isOff: map[string]bool{}}
+	s.machines = machine.NewLab(machine.LabOptions{
+		Dir:              filepath.Join(folder, "machines"),
+		EnsureKubernetes: s.ensureKubernetes,
+		Factory:          images,
+		Log:              log.Printf,
+	})
+
+	return s
+}
+
+// serve runs the lab in folder until ctx is canceled or a client stops it.
 func serve(ctx context.Context, folder string) error {
-	started, err := read(folder)
+	config, err := readConfig(folder)
 	if err != nil {
 		return err
 	}
 
-	s := &server{folder: folder, started: started, isOff: map[string]bool{}}
-	images := &factory.Factory{Dir: filepath.Join(folder, "factory"), Host: started.Factory}
-	s.machines = machine.NewLab(machine.LabOptions{
-		Dir: filepath.Join(folder, "machines"), Kubernetes: s.programs, Factory: images, Log: log.Printf,
-	})
+	images := &factory.Factory{Dir: filepath.Join(folder, "factory"), Host: config.Factory}
+	s := newSimulator(folder, config, images)
 
-	listener, err := listen("tcp4", started.Factory)
+	listener, err := listen("tcp4", config.Factory)
 	if err != nil {
 		return fmt.Errorf("the Image Factory cannot listen: %w", err)
 	}
@@ -108,7 +124,7 @@ func serve(ctx context.Context, folder string) error {
 	defer directory.Close()
 
 	socket := fmt.Sprintf("/proc/self/fd/%d/control.sock", directory.Fd())
-	_ = os.Remove(socket) // of one that was killed: the lab starts one at a time
+	_ = os.Remove(socket) // left behind if the previous simulator was killed
 
 	control, err := listen("unix", socket)
 	if err != nil {
@@ -117,50 +133,52 @@ func serve(ctx context.Context, folder string) error {
 
 	defer func() {
 		s.machines.Close()
-		_ = control.Close() // last: who asked for the end waits for this
+		_ = control.Close() // last, because the lab counts as running until then
 	}()
 
 	if err := s.refresh(); err != nil {
 		return err
 	}
 
-	ctx, end := context.WithCancel(ctx)
-	defer end()
+	ctx, shutdown := context.WithCancel(ctx)
+	defer shutdown()
 
 	go endpoint.Serve(ctx, s.backends)
 	go func() { _ = http.Serve(listener, images.Handler()) }()
-	go func() { _ = http.Serve(control, s.control(end)) }()
+	go func() { _ = http.Serve(control, s.controlHandler(shutdown)) }()
 
-	// The lab ends when the process ends for which it is there, such as a test.
+	// LAB_OWNER is the PID of a process, such as a test, that the lab must not outlive.
 	if owner, err := strconv.Atoi(os.Getenv("LAB_OWNER")); err == nil {
-		go func() {
-			for unix.Kill(owner, 0) == nil {
-				time.Sleep(time.Second)
-			}
-
-			end()
-		}()
+		go afterProcessExit(owner, shutdown)
 	}
 
-	log.Printf("ready: Image Factory at %s", started.Factory)
+	log.Printf("ready: Image Factory at %s", config.Factory)
 
-	_ = os.Stdout.Close() // which tells who started it that all is well
+	_ = os.Stdout.Close() // signals readiness to the parent process
 
 	<-ctx.Done()
 
 	return nil
 }
 
-func read(folder string) (found lab, err error) {
-	text, err := os.ReadFile(filepath.Join(folder, "lab.json"))
-	if err != nil {
-		return found, err
+func afterProcessExit(pid int, callback func()) {
+	for unix.Kill(pid, 0) == nil {
+		time.Sleep(time.Second)
 	}
 
-	return found, json.Unmarshal(text, &found)
+	callback()
 }
 
-// listen waits a moment for an address: a lab that was killed may be giving it back.
+func readConfig(folder string) (config labConfig, err error) {
+	text, err := os.ReadFile(filepath.Join(folder, "lab.json"))
+	if err != nil {
+		return config, err
+	}
+
+	return config, json.Unmarshal(text, &config)
+}
+
+// listen retries for five seconds, because a lab that was just killed may still hold the address.
 func listen(network, address string) (listener net.Listener, err error) {
 	for range 50 {
 		if listener, err = net.Listen(network, address); !errors.Is(err, syscall.EADDRINUSE) {
@@ -170,45 +188,55 @@ func listen(network, address string) (listener net.Listener, err error) {
 		time.Sleep(100 * time.Millisecond)
 	}
 
-	return nil, fmt.Errorf("%s is in use by another program: end that one (`ss -ltnp` shows which, and it may be another lab), then try again", address)
+	return nil, fmt.Errorf("%s is in use by another program, possibly another lab: "+
+		"find it with `ss -ltnp`, stop it and try again", address)
 }
 
-// refresh has the machines that lab.json names.
-func (s *server) refresh() error {
+// refresh rereads lab.json, adds new machines, and powers existing ones on or off.
+func (s *simulator) refresh() error {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 
-	lab, err := read(s.folder)
+	lab, err := readConfig(s.folder)
 	if err != nil {
 		return err
 	}
 
-	for _, b := range lab.Machines {
-		m := s.named(b.Name)
+	for _, spec := range lab.Machines {
+		m := s.findMachine(spec.Name)
 
 		switch {
-		case m != nil && m.Address != b.Address:
-			return fmt.Errorf("machine %s is at %s in this lab, and declared at %s: a machine keeps its address; run `phoebe lab stop` before it is declared elsewhere",
-				b.Name, m.Address, b.Address)
-		case m == nil && !b.Off:
-			if err := s.add(b.Options); err != nil {
-				return fmt.Errorf("machine %s: %w", b.Name, err)
+		case m != nil && m.Address != spec.Address:
+			return fmt.Errorf(
+				"machine %s is at %s in this lab and cannot move to %s while it runs: "+
+					"run `phoebe lab stop` first", spec.Name, m.Address, spec.Address,
+			)
+		case m == nil && !spec.Off:
+			if err := s.addMachine(spec.Options); err != nil {
+				return fmt.Errorf("machine %s: %w", spec.Name, err)
 			}
-		case m != nil && b.Off != s.isOff[b.Name]: // what a person switched off stays off
-			if err := m.Fault(map[bool]machine.Fault{true: "off", false: "on"}[b.Off]); err != nil {
+		case m != nil && spec.Off != s.isOff[spec.Name]:
+			// Act only on a change, so that a machine that the user powered off stays off.
+			power := machine.FaultOn
+			if spec.Off {
+				power = machine.FaultOff
+			}
+
+			if err := m.InjectFault(power); err != nil {
 				return err
 			}
 		}
 
-		s.isOff[b.Name] = b.Off
+		s.isOff[spec.Name] = spec.Off
 	}
 
 	return nil
 }
 
-func (s *server) add(bought machine.Options) error {
+// addMachine checks that a machine's ports are free, and powers it on.
+func (s *simulator) addMachine(options machine.Options) error {
 	for _, port := range []uint16{50000, 6443, 2379, 2380} { // Talos, Kubernetes and etcd
-		listener, err := listen("tcp", netip.AddrPortFrom(bought.Address, port).String())
+		listener, err := listen("tcp", netip.AddrPortFrom(options.Address, port).String())
 		if err != nil {
 			return err
 		}
@@ -216,12 +244,12 @@ func (s *server) add(bought machine.Options) error {
 		_ = listener.Close()
 	}
 
-	_, err := s.machines.Add(bought)
+	_, err := s.machines.Add(options)
 
 	return err
 }
 
-func (s *server) named(name string) *machine.Machine {
+func (s *simulator) findMachine(name string) *machine.Machine {
 	all := s.machines.Machines()
 	if i := slices.IndexFunc(all, func(m *machine.Machine) bool { return m.Name == name }); i >= 0 {
 		return all[i]
@@ -230,7 +258,7 @@ func (s *server) named(name string) *machine.Machine {
 	return nil
 }
 
-func (s *server) backends() []endpoint.Backend {
+func (s *simulator) backends() []endpoint.Backend {
 	var all []endpoint.Backend
 	for _, m := range s.machines.Machines() {
 		all = append(all, m.Backend())
@@ -239,17 +267,19 @@ func (s *server) backends() []endpoint.Backend {
 	return all
 }
 
-// programs is the folder with those of a Kubernetes version. The first who asks has them downloaded or built, and others wait for that.
-func (s *server) programs(ctx context.Context, version string) (string, error) {
-	folder := filepath.Join(s.started.Tools, "kubernetes-"+version)
-	if _, err := os.Stat(filepath.Join(folder, "kubectl")); err == nil { // which comes last
+// ensureKubernetes returns the folder of a Kubernetes version's executables, and downloads or
+// builds them if necessary. Concurrent callers share one build.
+func (s *simulator) ensureKubernetes(ctx context.Context, version string) (string, error) {
+	folder := filepath.Join(s.config.Tools, "kubernetes-"+version)
+	if _, err := os.Stat(filepath.Join(folder, "kubectl")); err == nil { // installed last
 		return folder, nil
 	}
 
 	build := s.builds.DoChan(version, func() (any, error) {
 		log.Printf("getting Kubernetes %s", version)
 
-		out, err := exec.Command(s.started.Build[0], append(slices.Clone(s.started.Build[1:]), version)...).CombinedOutput()
+		args := append(slices.Clone(s.config.Build[1:]), version)
+		out, err := exec.Command(s.config.Build[0], args...).CombinedOutput()
 		if err != nil {
 			lines := strings.Split(strings.TrimSpace(string(out)), "\n")
 			err = errors.New(cmp.Or(lines[len(lines)-1], err.Error()))
@@ -267,10 +297,10 @@ func (s *server) programs(ctx context.Context, version string) (string, error) {
 	}
 }
 
-// control takes orders.
-func (s *server) control(end func()) http.Handler {
+// controlHandler serves the HTTP API that `phoebe lab` calls.
+func (s *simulator) controlHandler(shutdown func()) http.Handler {
 	mux := http.NewServeMux()
-	answer := func(w http.ResponseWriter, err error) {
+	respond := func(w http.ResponseWriter, err error) {
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusConflict)
 		}
@@ -285,20 +315,24 @@ func (s *server) control(end func()) http.Handler {
 		_ = json.NewEncoder(w).Encode(snapshots)
 	})
 	mux.HandleFunc("POST /machines/{name}/{fault}", func(w http.ResponseWriter, r *http.Request) {
-		m := s.named(r.PathValue("name"))
+		m := s.findMachine(r.PathValue("name"))
 		if m == nil {
 			http.Error(w, r.PathValue("name")+": the lab has no such machine", http.StatusNotFound)
 
 			return
 		}
 
-		answer(w, m.Fault(machine.Fault(r.PathValue("fault"))))
+		respond(w, m.InjectFault(machine.Fault(r.PathValue("fault"))))
 	})
-	mux.HandleFunc("POST /refresh", func(w http.ResponseWriter, _ *http.Request) { answer(w, s.refresh()) })
-	// Who asks for the end hears of it when the connection closes, with this process.
+	mux.HandleFunc("POST /refresh", func(w http.ResponseWriter, _ *http.Request) {
+		respond(w, s.refresh())
+	})
+	// This handler never responds. The connection closes when the process exits, which tells the
+	// client that shutdown is complete.
 	mux.HandleFunc("POST /stop", func(_ http.ResponseWriter, r *http.Request) {
-		time.AfterFunc(90*time.Second, func() { log.Fatal("the machines did not shut down") }) // and the kernel ends what they run
-		end()
+		// On a forced exit, the kernel kills the child processes.
+		time.AfterFunc(90*time.Second, func() { log.Fatal("the machines did not shut down") })
+		shutdown()
 		<-make(chan struct{})
 	})
 

@@ -1,5 +1,5 @@
 apiVersion: v2
 name: cilium
-version: 0.0.0 # packed under the version that a stack declares
-description: What the lab's cluster needs to see of Cilium
+version: 0.0.0 # replaced by the declared version when the lab packs the chart
+description: A minimal stand-in for the Cilium chart, for use in the lab
 type: application

@@ -1,4 +1,4 @@
-# Names and defaults are those of the official chart; what is not named here is accepted and has no effect.
+# Keys and defaults match the official chart. Other values are accepted and ignored.
 installCRDs: true
 clusterDomain: cluster.local
 logLevel: info

@@ -19,8 +19,10 @@ var additiveFlags = []string{
 }
 
 var (
-	urlFlags = regexp.MustCompile(`^(listen-.*-urls|.*advertise-.*-urls|etcd-servers(-overrides)?)$`)
-	urlHost  = regexp.MustCompile(`://(\[[^\]]*\]|[^:/,;]*)`)
+	urlFlags = regexp.MustCompile(
+		`^(listen-.*-urls|.*advertise-.*-urls|etcd-servers(-overrides)?)$`,
+	)
+	urlHost = regexp.MustCompile(`://(\[[^\]]*\]|[^:/,;]*)`)
 )
 
 // merge adds the machine config's extraArgs. The programs run directly on the user's computer, so
@@ -46,7 +48,8 @@ func (a arguments) merge(extra map[string][]string, node netip.Addr) {
 // add extends a flag whose value is a comma-separated list.
 func (a arguments) add(key string, values []string) {
 	items := uniqueItems(strings.Join(append(a[key], values...), ","))
-	if key == "enable-admission-plugins" { // the lab disables webhooks, and no plugin can be both
+	// The lab disables the webhook plugins, and a plugin cannot be both enabled and disabled.
+	if key == "enable-admission-plugins" {
 		items = slices.DeleteFunc(items, func(plugin string) bool {
 			return strings.HasSuffix(plugin, "AdmissionWebhook")
 		})
@@ -66,6 +69,7 @@ func uniqueItems(list string) (items []string) {
 	return items
 }
 
+// list returns the flags as sorted "--name=value" arguments.
 func (a arguments) list() []string {
 	var list []string
 

@@ -7,14 +7,21 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestExtraArgs(t *testing.T) {
-	args := arguments{"controllers": {"*,tokencleaner"}, "bind-address": {"127.60.0.10"}, "v": {"1"}}
+func TestExtraArgsMergeWithDefaults(t *testing.T) {
+	args := arguments{
+		"controllers": {"*,tokencleaner"}, "bind-address": {"127.60.0.10"}, "v": {"1"},
+	}
 	args.merge(map[string][]string{
-		"controllers": {"-job", "tokencleaner"}, "bind-address": {"0.0.0.0"}, "listen-metrics-urls": {"http://0.0.0.0:2381,http://localhost:2382"},
-		"service-cluster-ip-range": {"10.96.0.0/12"}, "v": {"4"}, "twice": {"a", "b"},
+		"controllers":              {"-job", "tokencleaner"},
+		"bind-address":             {"0.0.0.0"},
+		"listen-metrics-urls":      {"http://0.0.0.0:2381,http://localhost:2382"},
+		"service-cluster-ip-range": {"10.96.0.0/12"},
+		"v":                        {"4"},
+		"twice":                    {"a", "b"},
 	}, netip.MustParseAddr("127.60.0.10"))
 	require.Equal(t, []string{
-		"--bind-address=127.60.0.10", "--controllers=*,tokencleaner,-job", "--listen-metrics-urls=http://127.60.0.10:2381,http://127.60.0.10:2382",
+		"--bind-address=127.60.0.10", "--controllers=*,tokencleaner,-job",
+		"--listen-metrics-urls=http://127.60.0.10:2381,http://127.60.0.10:2382",
 		"--service-cluster-ip-range=10.96.0.0/12", "--twice=a", "--twice=b", "--v=4",
 	}, args.list())
 }

@@ -14,28 +14,31 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/config/config"
 )
 
-// User is who a client certificate says its holder is.
+// User is the subject of a client certificate.
 type User struct{ Name, Group string }
 
-// Admin may do everything.
+// Admin is the cluster administrator.
 var Admin = User{Name: "admin", Group: "system:masters"}
 
-// certificate says what is to be issued. One with names is for a server.
-type certificate struct {
+// certificateSpec describes a certificate to issue.
+type certificateSpec struct {
 	ca    *x509.PEMEncodedCertificateAndKey
 	user  User
-	names []string
+	names []string // subject alternative names; empty for a client certificate
 }
 
-// String is the same for equal certificates, and holds no key.
-func (c certificate) String() string { return fmt.Sprintf("%s %v %q", c.ca.Crt, c.user, c.names) }
+// String identifies the spec for change detection. It omits the CA's private key.
+func (c certificateSpec) String() string {
+	return fmt.Sprintf("%s %v %q", c.ca.Crt, c.user, c.names)
+}
 
-func (c certificate) issue() (*x509.PEMEncodedCertificateAndKey, error) {
+// issue creates a key and a certificate that is valid for one year.
+func (c certificateSpec) issue() (*x509.PEMEncodedCertificateAndKey, error) {
 	if c.ca == nil || len(c.ca.Key) == 0 {
-		return nil, errors.New("the machine config has no key of this CA: it is not that of a control plane node")
+		return nil, errors.New("the CA's private key is missing: expected a control plane config")
 	}
 
-	authority, err := x509.NewCertificateAuthorityFromCertificateAndKey(c.ca)
+	ca, err := x509.NewCertificateAuthorityFromCertificateAndKey(c.ca)
 	if err != nil {
 		return nil, err
 	}
@@ -53,11 +56,14 @@ func (c certificate) issue() (*x509.PEMEncodedCertificateAndKey, error) {
 		}
 	}
 
-	pair, err := x509.NewKeyPair(authority,
-		x509.CommonName(c.user.Name), x509.Organization(c.user.Group), x509.IPAddresses(addresses), x509.DNSNames(dns),
+	pair, err := x509.NewKeyPair(ca,
+		x509.CommonName(c.user.Name), x509.Organization(c.user.Group), x509.IPAddresses(addresses),
+		x509.DNSNames(dns),
 		x509.NotBefore(time.Now().Add(-time.Minute)), x509.NotAfter(time.Now().AddDate(1, 0, 0)),
 		x509.KeyUsage(stdx509.KeyUsageDigitalSignature|stdx509.KeyUsageKeyEncipherment),
-		x509.ExtKeyUsage([]stdx509.ExtKeyUsage{stdx509.ExtKeyUsageServerAuth, stdx509.ExtKeyUsageClientAuth}),
+		x509.ExtKeyUsage([]stdx509.ExtKeyUsage{
+			stdx509.ExtKeyUsageServerAuth, stdx509.ExtKeyUsageClientAuth,
+		}),
 	)
 	if err != nil {
 		return nil, err
@@ -66,9 +72,9 @@ func (c certificate) issue() (*x509.PEMEncodedCertificateAndKey, error) {
 	return x509.NewCertificateAndKeyFromKeyPair(pair), nil
 }
 
-// AdminKubeconfig is the kubeconfig that Talos gives its administrators.
+// AdminKubeconfig returns a kubeconfig for the server URL, as `talosctl kubeconfig` does.
 func AdminKubeconfig(cfg config.Config, server string) ([]byte, error) {
-	pair, err := certificate{ca: cfg.K8sAPIServerCAConfig().IssuingCA(), user: Admin}.issue()
+	pair, err := certificateSpec{ca: cfg.K8sAPIServerCAConfig().IssuingCA(), user: Admin}.issue()
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +96,7 @@ current-context: admin@%[1]s
 `, cluster, server, encode(acceptedCAs(cfg)), encode(pair.Crt), encode(pair.Key)), nil
 }
 
-// acceptedCAs are those that clients of the cluster's API servers trust.
+// acceptedCAs returns the PEM bundle of trusted Kubernetes CAs.
 func acceptedCAs(cfg config.Config) []byte {
 	var all [][]byte
 	for _, ca := range cfg.K8sAPIServerCAConfig().AcceptedCAs() {

@@ -24,61 +24,72 @@ import (
 )
 
 const (
-	// requestTimeout is how long an API server may take for anything but a watch.
+	// requestTimeout limits every request except watches.
 	requestTimeout = 5 * time.Second
-	// watchTime ends a watch of a server that is held: the next one goes to another.
-	watchTime = 20 * time.Second
+	// watchTimeout limits a watch, so that a client of a paused server moves to another one.
+	watchTimeout = 20 * time.Second
 )
 
-// Client asks the API servers of a cluster, as one user.
+// Client is a minimal Kubernetes API client that authenticates as one user.
 type Client struct{ http http.Client }
 
-// NewClient trusts what a control plane node's machine config does. Each connection is made by dial, to an API server that answers.
-func NewClient(cfg config.Config, user User, dial func(context.Context) (net.Conn, error)) (*Client, error) {
-	pair, err := certificate{ca: cfg.K8sAPIServerCAConfig().IssuingCA(), user: user}.issue()
+// NewClient issues a certificate for user from the CA in a control plane node's config. dial
+// chooses the API server for each new connection.
+func NewClient(
+	cfg config.Config, user User, dial func(context.Context) (net.Conn, error),
+) (*Client, error) {
+	pair, err := certificateSpec{ca: cfg.K8sAPIServerCAConfig().IssuingCA(), user: user}.issue()
 	if err != nil {
 		return nil, err
 	}
 
-	own, err := tls.X509KeyPair(pair.Crt, pair.Key)
+	clientCert, err := tls.X509KeyPair(pair.Crt, pair.Key)
 	trusted := stdx509.NewCertPool()
 	trusted.AppendCertsFromPEM(acceptedCAs(cfg))
 
 	return &Client{http.Client{Transport: &http.Transport{
-		TLSClientConfig: &tls.Config{RootCAs: trusted, Certificates: []tls.Certificate{own}},
-		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+		TLSClientConfig: &tls.Config{RootCAs: trusted, Certificates: []tls.Certificate{clientCert}},
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return dial(ctx)
+		},
 		IdleConnTimeout: time.Minute,
 	}}}, err
 }
 
-// Close ends connections that are not in use.
+// Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// List reads the objects of a path that have these labels, as they were a moment ago, which costs an API server little.
-func (c *Client) List(ctx context.Context, path, labels string, into any) error {
-	return c.Do(ctx, http.MethodGet, path+"?resourceVersion=0&labelSelector="+url.QueryEscape(labels), nil, into)
+// List decodes the objects that match a label selector into result. It reads from the API server's
+// watch cache, which is cheap but may be slightly stale.
+func (c *Client) List(ctx context.Context, path, labels string, result any) error {
+	return c.Do(
+		ctx, http.MethodGet, path+"?resourceVersion=0&labelSelector="+url.QueryEscape(labels), nil,
+		result,
+	)
 }
 
-// Do sends a request, with an object where there is one to send, and reads the answer where that is asked for. A PATCH is a merge patch, and with a
-// field manager in its path a server-side apply.
-func (c *Client) Do(ctx context.Context, method, path string, object, into any) error {
+// Do sends object as JSON and decodes the response into result. Either may be nil. A PATCH is a
+// merge patch, or a server-side apply if the path has a fieldManager parameter. Use [HasStatusCode]
+// to inspect errors.
+func (c *Client) Do(ctx context.Context, method, path string, object, result any) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	answer, err := c.open(ctx, method, path, object)
+	body, err := c.send(ctx, method, path, object)
 	if err != nil {
 		return err
 	}
-	defer answer.Close()
+	defer body.Close()
 
-	if into == nil {
-		into = &json.RawMessage{}
+	if result == nil {
+		result = &json.RawMessage{}
 	}
 
-	return json.NewDecoder(answer).Decode(into)
+	return json.NewDecoder(body).Decode(result)
 }
 
-func (c *Client) open(ctx context.Context, method, path string, object any) (io.ReadCloser, error) {
+// send returns the body of a successful response. The caller must close it.
+func (c *Client) send(ctx context.Context, method, path string, object any) (io.ReadCloser, error) {
 	body, err := json.Marshal(object)
 	if err != nil {
 		return nil, err
@@ -89,7 +100,9 @@ func (c *Client) open(ctx context.Context, method, path string, object any) (io.
 	}
 
 	// Every API server has a certificate for this name.
-	request, err := http.NewRequestWithContext(ctx, method, "https://kubernetes"+path, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(
+		ctx, method, "https://kubernetes"+path, bytes.NewReader(body),
+	)
 	if err != nil {
 		return nil, err
 	}
@@ -115,30 +128,33 @@ func (c *Client) open(ctx context.Context, method, path string, object any) (io.
 	}
 	defer response.Body.Close()
 
-	text, _ := io.ReadAll(response.Body) // what there is of it
+	text, _ := io.ReadAll(response.Body) // a partial body is still useful
 	status := metav1.Status{Message: string(text)}
-	_ = json.Unmarshal(text, &status) // other answers stay a text
+	_ = json.Unmarshal(text, &status) // keeps the raw text unless the body is a Status
 
-	return nil, refusal{response.StatusCode, fmt.Sprintf("%s %s: %d %s", method, path, response.StatusCode, status.Message)}
+	return nil, statusError{
+		response.StatusCode,
+		fmt.Sprintf("%s %s: %d %s", method, path, response.StatusCode, status.Message),
+	}
 }
 
-// refusal is an answer other than success.
-type refusal struct {
+// statusError is an HTTP response with a status code of 300 or above.
+type statusError struct {
 	code    int
 	message string
 }
 
-func (r refusal) Error() string { return r.message }
+func (r statusError) Error() string { return r.message }
 
-// IsRefused tells whether an API server answered with one of these status codes.
-func IsRefused(err error, codes ...int) bool {
-	var refused refusal
+// HasStatusCode reports whether err is an API server response with one of these HTTP codes.
+func HasStatusCode(err error, codes ...int) bool {
+	var failure statusError
 
-	return errors.As(err, &refused) && slices.Contains(codes, refused.code)
+	return errors.As(err, &failure) && slices.Contains(codes, failure.code)
 }
 
-// Copy is a copy of the objects that a path of the API lists.
-type Copy[T any, P interface {
+// Cache mirrors a Kubernetes collection by listing and watching it, like an informer.
+type Cache[T any, P interface {
 	*T
 	GetUID() types.UID
 }] struct {
@@ -146,22 +162,22 @@ type Copy[T any, P interface {
 	objects map[types.UID]*T // nil until the first list
 }
 
-// Objects are those of now, and known whether they were listed already.
-func (c *Copy[T, P]) Objects() (objects []*T, known bool) {
+// Objects returns the cached objects, and whether the first list has completed.
+func (c *Cache[T, P]) Objects() (objects []*T, synced bool) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 
 	return slices.Collect(maps.Values(c.objects)), c.objects != nil
 }
 
-// Follow keeps the copy up to date until ctx ends. After any trouble it begins with a list again.
-func (c *Copy[T, P]) Follow(ctx context.Context, client *Client, path string) {
+// Run updates the cache until ctx is canceled. The path must include a query string.
+func (c *Cache[T, P]) Run(ctx context.Context, client *Client, path string) {
 	for Sleep(ctx, pollPeriod) {
-		_ = c.watch(ctx, client, path) // the next attempt follows
+		_ = c.watch(ctx, client, path) // the next iteration lists again
 	}
 }
 
-func (c *Copy[T, P]) watch(ctx context.Context, client *Client, path string) error {
+func (c *Cache[T, P]) watch(ctx context.Context, client *Client, path string) error {
 	var list struct {
 		Metadata metav1.ListMeta
 		Items    []T
@@ -179,10 +195,12 @@ func (c *Copy[T, P]) watch(ctx context.Context, client *Client, path string) err
 	c.objects = objects
 	c.mutex.Unlock()
 
-	ctx, cancel := context.WithTimeout(ctx, watchTime)
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
 	defer cancel()
 
-	events, err := client.open(ctx, http.MethodGet, path+"&watch=true&resourceVersion="+list.Metadata.ResourceVersion, nil)
+	events, err := client.send(
+		ctx, http.MethodGet, path+"&watch=true&resourceVersion="+list.Metadata.ResourceVersion, nil,
+	)
 	if err != nil {
 		return err
 	}

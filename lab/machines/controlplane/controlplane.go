@@ -1,5 +1,5 @@
-// Package controlplane runs what a control plane node of Talos runs, by its machine config: a
-// real etcd, kube-apiserver, kube-controller-manager and kube-scheduler on a loopback address.
+// Package controlplane runs a Talos control plane node's processes from its machine config: a real
+// etcd, kube-apiserver, kube-controller-manager and kube-scheduler on a loopback address.
 package controlplane
 
 import (
@@ -22,48 +22,54 @@ type Options struct {
 	Dir string
 	// RunDir holds this boot's certificates and configuration files.
 	RunDir string
-	// LogDir gets a file for each program.
+	// LogDir holds one log file per program.
 	LogDir string
 
 	Hostname string
 	Address  netip.Addr
 	Config   config.Config
-	// Kubernetes gives the folder with the programs of a version, as if it pulled their images. etcd is on PATH.
-	Kubernetes func(ctx context.Context, version string) (folder string, err error)
-	// Peers are the addresses of the cluster's other control plane nodes that run.
+	// EnsureKubernetes returns the folder of a Kubernetes version's executables. It stands in for
+	// an image pull. etcd is found on PATH.
+	EnsureKubernetes func(ctx context.Context, version string) (folder string, err error)
+	// Peers returns the addresses of the cluster's other running control plane nodes.
 	Peers func() []netip.Addr
-	// Outdated tells whether all those run an etcd that this node's is too old for; nil for no.
-	Outdated func() bool
-	// ConfigVersion is what a static pod's annotation talos.dev/config-version says.
+	// IsEtcdTooOld reports whether the peers would reject this node's etcd version. Optional.
+	IsEtcdTooOld func() bool
+	// ConfigVersion returns the value of a static pod's talos.dev/config-version annotation.
 	ConfigVersion func(staticPod string) string
 }
 
-// ControlPlane is what runs on one node.
+// ControlPlane supervises etcd and the static pods of one node.
 type ControlPlane struct {
 	Options
 
-	etcd       *etcd
-	components []*component
-	stopEtcd   context.CancelFunc
-	etcdEnded  chan struct{}
+	etcd        *etcd
+	components  []*component
+	stopEtcd    context.CancelFunc
+	etcdStopped chan struct{}
 
-	mutex  sync.Mutex // of stopEtcd
+	mutex  sync.Mutex // guards stopEtcd
 	config atomic.Pointer[config.Config]
 }
 
 // New prepares the node's folders and certificates. Nothing is started yet.
 func New(options Options) (*ControlPlane, error) {
 	if ca := options.Config.K8sAPIServerCAConfig().IssuingCA(); ca == nil || len(ca.Key) == 0 {
-		return nil, fmt.Errorf("%s has no key of the cluster's CA in its machine config: is it a worker's?", options.Hostname)
+		return nil, fmt.Errorf(
+			"%s: the Kubernetes CA's private key is missing: expected a control plane config",
+			options.Hostname,
+		)
 	}
 
-	for _, dir := range []string{options.RunDir, options.LogDir, filepath.Join(options.Dir, "etcd")} {
+	for _, dir := range []string{
+		options.RunDir, options.LogDir, filepath.Join(options.Dir, "etcd"),
+	} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
 	}
 
-	c := &ControlPlane{Options: options, stopEtcd: func() {}, etcdEnded: make(chan struct{})}
+	c := &ControlPlane{Options: options, stopEtcd: func() {}, etcdStopped: make(chan struct{})}
 
 	var err error
 	if c.etcd, err = newEtcd(c); err != nil {
@@ -75,7 +81,8 @@ func New(options Options) (*ControlPlane, error) {
 	return c, c.Update(options.Config)
 }
 
-// Run runs all programs until ctx ends. etcd ends last: the API server writes until it has ended.
+// Run runs all programs until ctx is canceled. etcd stops last, because the API server writes to it
+// while shutting down.
 func (c *ControlPlane) Run(ctx context.Context) {
 	etcdContext, stopEtcd := context.WithCancel(context.WithoutCancel(ctx))
 
@@ -84,7 +91,7 @@ func (c *ControlPlane) Run(ctx context.Context) {
 	c.mutex.Unlock()
 
 	go func() {
-		defer close(c.etcdEnded)
+		defer close(c.etcdStopped)
 
 		c.etcd.run(etcdContext)
 	}()
@@ -96,10 +103,10 @@ func (c *ControlPlane) Run(ctx context.Context) {
 
 	pods.Wait()
 	stopEtcd()
-	<-c.etcdEnded
+	<-c.etcdStopped
 }
 
-// Update starts the static pods again that a machine config changes. etcd takes it when it starts.
+// Update restarts the static pods that cfg changes. etcd uses cfg only at its next start.
 func (c *ControlPlane) Update(cfg config.Config) error {
 	pods := make([]*pod, len(c.components))
 
@@ -119,27 +126,27 @@ func (c *ControlPlane) Update(cfg config.Config) error {
 	return nil
 }
 
-func (c *ControlPlane) current() config.Config { return *c.config.Load() }
+func (c *ControlPlane) activeConfig() config.Config { return *c.config.Load() }
 
-// Statuses are those of etcd and of the static pods that the machine config declares.
+// Statuses returns the status of etcd, followed by that of each enabled static pod.
 func (c *ControlPlane) Statuses() []Status {
-	statuses := []Status{c.etcd.get()}
+	statuses := []Status{c.etcd.currentStatus()}
 
 	for _, component := range c.components {
-		if component.declared() != nil {
-			statuses = append(statuses, component.get())
+		if component.desiredPod() != nil {
+			statuses = append(statuses, component.currentStatus())
 		}
 	}
 
 	return statuses
 }
 
-// StaticPods are the pods that the machine config declares.
+// StaticPods returns the pods that the machine config enables.
 func (c *ControlPlane) StaticPods() []Pod {
 	var pods []Pod
 
 	for _, component := range c.components {
-		if declared := component.declared(); declared != nil {
+		if declared := component.desiredPod(); declared != nil {
 			pods = append(pods, declared.Pod)
 		}
 	}
@@ -147,7 +154,7 @@ func (c *ControlPlane) StaticPods() []Pod {
 	return pods
 }
 
-// Pause holds all programs, or continues them. Held ones take connections, and answer nothing.
+// Pause suspends or resumes all programs. Connections to a suspended one open, but then hang.
 func (c *ControlPlane) Pause(paused bool) {
 	c.etcd.pause(paused)
 
@@ -156,7 +163,8 @@ func (c *ControlPlane) Pause(paused bool) {
 	}
 }
 
-// LeaveEtcd takes the node out of etcd and deletes its data, as a graceful reset does.
+// LeaveEtcd removes the node's etcd member and deletes its data, as a graceful reset does. It
+// returns [ErrLastMember] if there is no other member.
 func (c *ControlPlane) LeaveEtcd(ctx context.Context) error {
 	if err := c.etcd.leave(ctx); err != nil {
 		return err
@@ -165,12 +173,12 @@ func (c *ControlPlane) LeaveEtcd(ctx context.Context) error {
 	c.mutex.Lock()
 	c.stopEtcd()
 	c.mutex.Unlock()
-	<-c.etcdEnded
+	<-c.etcdStopped
 
 	return os.RemoveAll(c.etcd.dataDir())
 }
 
-// ImageTag is the version in an image's name, such as v1.37.3.
+// ImageTag returns the tag of an image reference, such as "v1.37.3", or "" if it has none.
 func ImageTag(image string) string {
 	image, _, _ = strings.Cut(image, "@")
 	_, tag, _ := strings.Cut(image[strings.LastIndex(image, "/")+1:], ":")
@@ -178,22 +186,24 @@ func ImageTag(image string) string {
 	return tag
 }
 
-// What etcd refuses.
+// Errors returned by Bootstrap and LeaveEtcd.
 var (
 	ErrNotReady      = errors.New("etcd is not waiting for a bootstrap yet")
 	ErrAlreadyExists = errors.New("etcd data directory is not empty")
-	ErrLastMember    = errors.New("the node is the last etcd member: leaving would end the cluster")
+	ErrLastMember    = errors.New("the last etcd member cannot leave the cluster")
 )
 
-// Move gives a declared address its place in 127.0.0.0/8, all of which is this machine: 10.60.0.10 becomes 127.60.0.10.
-func Move(address netip.Addr) netip.Addr { return withFirst(address, 127) }
+// ToLoopback maps an IPv4 address into 127.0.0.0/8: 10.60.0.10 becomes 127.60.0.10. IPv6 addresses
+// are returned unchanged.
+func ToLoopback(address netip.Addr) netip.Addr { return withFirstOctet(address, 127) }
 
-// PodAddress is how Kubernetes may know a pod that has a moved address: it takes no loopback address for what is behind a Service.
-func PodAddress(moved netip.Addr) netip.Addr { return withFirst(moved, 10) }
+// PodAddress maps a node's loopback address into 10.0.0.0/8 for its host network pods, because
+// Kubernetes rejects loopback addresses as Service endpoints.
+func PodAddress(loopback netip.Addr) netip.Addr { return withFirstOctet(loopback, 10) }
 
-func withFirst(address netip.Addr, octet byte) netip.Addr {
+func withFirstOctet(address netip.Addr, octet byte) netip.Addr {
 	if !address.Is4() {
-		return address // which has no place here
+		return address
 	}
 
 	octets := address.As4()

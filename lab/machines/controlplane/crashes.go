@@ -81,7 +81,8 @@ func exitReason(log string) string {
 	lines := strings.Split(strings.TrimSpace(log), "\n")
 
 	for _, line := range slices.Backward(lines) {
-		if strings.HasPrefix(line, "flag provided but") || strings.HasPrefix(line, "invalid value ") {
+		if strings.HasPrefix(line, "flag provided but") ||
+			strings.HasPrefix(line, "invalid value ") {
 			return line
 		}
 

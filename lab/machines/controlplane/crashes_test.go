@@ -12,7 +12,8 @@ func TestExitReason(t *testing.T) {
 	for want, log := range map[string]string{
 		"Error: unknown flag: --x":          "Usage:\n\nError: unknown flag: --x\n",
 		"flag provided but not defined: -x": "flag provided but not defined: -x\nUsage:\n  etcd\n",
-		"Failed to validate schema: too new": `{"msg":"Failed to validate schema","error":"too new"}` +
+		"Failed to validate schema: too new": `{"msg":"Failed to validate schema",` +
+			`"error":"too new"}` +
 			"\ngoroutine 1 [running]:\n",
 	} {
 		require.Equal(t, want, exitReason(log))
@@ -22,8 +23,10 @@ func TestExitReason(t *testing.T) {
 func TestCrashesCountOnlyWhileTheDependencyIsHealthy(t *testing.T) {
 	for _, healthy := range []bool{true, false} {
 		p := &program{
-			name: "crashing", logDir: t.TempDir(), dependency: &program{status: Status{Healthy: healthy}},
-			check: func(context.Context) error { return errors.New("unhealthy") },
+			name:       "crashing",
+			logDir:     t.TempDir(),
+			dependency: &program{status: Status{Healthy: healthy}},
+			check:      func(context.Context) error { return errors.New("unhealthy") },
 			prepare: func(context.Context) (command, error) {
 				return command{path: "/bin/sh", arguments: []string{"-c", "exit 1"}}, nil
 			},

@@ -26,77 +26,109 @@ import (
 const (
 	memberTimeout = 5 * time.Second
 	leaveTimeout  = 5 * time.Minute
-	// imageTime is how long etcd has no data after a bootstrap.
-	imageTime = time.Second
+	// imagePullDuration is the simulated delay between a bootstrap request and etcd's start.
+	imagePullDuration = time.Second
 )
 
-// etcd is the node's member. Without data it waits for a bootstrap, or joins the members that run.
+// etcd is the node's etcd member. Without data, it joins its peers or waits for a bootstrap.
 type etcd struct {
 	program
 	*ControlPlane
 
 	dir string
-	// starting is held while it is decided with whom the member starts.
+	// starting serializes the choice between bootstrapping and joining, and guards the fields
+	// below.
 	starting sync.Mutex
-	// bootstrapped is when a bootstrap was asked for, and stopped whether again before there was data.
-	bootstrapped time.Time
-	stopped      bool
+	// bootstrappedAt is the time of the first bootstrap request.
+	bootstrappedAt time.Time
+	// stopped is set if a second bootstrap request arrives before etcd has written data.
+	stopped bool
 }
 
 func newEtcd(c *ControlPlane) (*etcd, error) {
 	e := &etcd{ControlPlane: c, dir: filepath.Join(c.RunDir, "etcd")}
-	e.program = program{name: "etcd", logDir: c.LogDir, status: Status{Name: "etcd", State: Preparing}, prepare: e.command, check: e.healthy}
+	e.program = program{
+		name:    "etcd",
+		logDir:  c.LogDir,
+		status:  Status{Name: "etcd", State: Preparing},
+		prepare: e.command,
+		check:   e.checkHealth,
+	}
 
-	// The kernel takes 127.0.0.1 for connections to any other loopback address, and etcd checks it.
+	// Loopback connections come from 127.0.0.1, and etcd checks a peer's source address against its
+	// certificate.
 	ca := c.Config.Cluster().Etcd().CA()
-	server := certificate{ca: ca, user: User{Name: c.Hostname}, names: []string{c.Hostname, c.Address.String(), "127.0.0.1", "localhost"}}
+	server := certificateSpec{
+		ca:    ca,
+		user:  User{Name: c.Hostname},
+		names: []string{c.Hostname, c.Address.String(), "127.0.0.1", "localhost"},
+	}
 
-	return e, writeFiles(e.dir, map[string]string{"ca.crt": string(ca.Crt)}, map[string]certificate{"server": server})
+	return e, writeFiles(
+		e.dir, map[string]string{"ca.crt": string(ca.Crt)},
+		map[string]certificateSpec{"server": server},
+	)
 }
 
 func clientURL(address netip.Addr) string {
 	return fmt.Sprintf("https://%s:%d", address, constants.EtcdClientPort)
 }
+
 func (e *etcd) peerURL() string {
 	return fmt.Sprintf("https://%s:%d", e.Address, constants.EtcdPeerPort)
 }
+
 func (e *etcd) dataDir() string { return filepath.Join(e.Dir, "etcd") }
 
-// hasData: what cannot be read may be data.
+// hasData reports whether the data directory is in use. An unreadable one counts as in use.
 func (e *etcd) hasData() bool {
 	entries, err := os.ReadDir(e.dataDir())
 
 	return len(entries) > 0 || err != nil && !errors.Is(err, os.ErrNotExist)
 }
 
+// command returns etcd's command line. A node without data first joins the cluster as a learner.
 func (e *etcd) command(ctx context.Context) (command, error) {
 	e.starting.Lock()
 	defer e.starting.Unlock()
 
-	cfg := e.current()
+	cfg := e.activeConfig()
 
 	if e.stopped {
 		return command{}, errStopped
 	}
 
-	if !e.hasData() && time.Since(e.bootstrapped) < imageTime {
+	if !e.hasData() && time.Since(e.bootstrappedAt) < imagePullDuration {
 		return command{}, errors.New("pulling image " + cfg.Cluster().Etcd().Image())
 	}
 
-	// Without data and without a cluster it waits, and needs no program.
-	joins := !e.hasData() && e.bootstrapped.IsZero()
+	args := e.defaultArguments()
 
-	var members []string
-
-	if joins {
-		var err error
-		if members, err = e.join(ctx); err != nil {
+	if !e.hasData() && e.bootstrappedAt.IsZero() {
+		members, err := e.join(ctx)
+		if err != nil {
 			return command{}, err
 		}
+
+		if e.IsEtcdTooOld != nil && e.IsEtcdTooOld() {
+			script := "echo discovery failed: incompatible with current running cluster; exit 1"
+
+			return command{path: "/bin/sh", arguments: []string{"-c", script}}, nil
+		}
+
+		args["initial-cluster"] = []string{strings.Join(members, ",")}
+		args["initial-cluster-state"] = []string{"existing"}
 	}
 
+	args.merge(cfg.Cluster().Etcd().ExtraArgs(), e.Address)
+
+	return command{path: "etcd", arguments: args.list()}, nil
+}
+
+func (e *etcd) defaultArguments() arguments {
 	file := func(name string) []string { return []string{filepath.Join(e.dir, name)} }
-	args := arguments{
+
+	return arguments{
 		"name":                        {e.Hostname},
 		"data-dir":                    {e.dataDir()},
 		"listen-peer-urls":            {e.peerURL()},
@@ -113,24 +145,13 @@ func (e *etcd) command(ctx context.Context) (command, error) {
 		"peer-key-file":               file("server.key"),
 		"peer-trusted-ca-file":        file("ca.crt"),
 		"election-timeout":            {"600"},
-		// Only a crash of this very machine could lose what was written.
+		// A simulated power cut keeps the host's page cache, so fsync is unnecessary.
 		"unsafe-no-fsync": {"true"},
 	}
-
-	if joins {
-		if e.Outdated != nil && e.Outdated() {
-			return command{path: "/bin/sh", arguments: []string{"-c", "echo discovery failed: incompatible with current running cluster; exit 1"}}, nil
-		}
-
-		args["initial-cluster"], args["initial-cluster-state"] = []string{strings.Join(members, ",")}, []string{"existing"}
-	}
-
-	args.merge(cfg.Cluster().Etcd().ExtraArgs(), e.Address)
-
-	return command{path: "etcd", arguments: args.list()}, nil
 }
 
-// Bootstrap starts a new etcd cluster: empty, or from a snapshot, which is then deleted.
+// Bootstrap starts a new etcd cluster. If snapshot is a path, it restores that file and deletes it.
+// It returns [ErrAlreadyExists] if the member has data, and [ErrNotReady] if etcd is not waiting.
 func (c *ControlPlane) Bootstrap(ctx context.Context, snapshot string, skipHashCheck bool) error {
 	e := c.etcd
 
@@ -140,53 +161,66 @@ func (c *ControlPlane) Bootstrap(ctx context.Context, snapshot string, skipHashC
 	switch {
 	case e.hasData():
 		return ErrAlreadyExists
-	case !e.bootstrapped.IsZero(): // Talos stops the etcd that is starting, and may leave it so
+	case !e.bootstrappedAt.IsZero(): // in Talos, a second request can leave etcd stopped
 		e.stopped = true
 
 		return nil
-	case e.get().State != Preparing:
+	case e.currentStatus().State != Preparing:
 		return ErrNotReady
 	case snapshot != "":
-		restore := exec.CommandContext(ctx, "etcdutl", "snapshot", "restore", snapshot, "--data-dir", e.dataDir(), "--name", e.Hostname,
-			"--initial-cluster", e.Hostname+"="+e.peerURL(), "--initial-advertise-peer-urls", e.peerURL(), fmt.Sprintf("--skip-hash-check=%t", skipHashCheck))
-		if output, err := restore.CombinedOutput(); err != nil {
-			return fmt.Errorf("error recovering from the snapshot: %w: %s", err, output)
-		}
-
-		if err := os.Remove(snapshot); err != nil {
+		if err := e.restore(ctx, snapshot, skipHashCheck); err != nil {
 			return err
 		}
 	}
 
-	e.bootstrapped = time.Now()
+	e.bootstrappedAt = time.Now()
 
 	return nil
 }
 
-// Etcd is a client of the node's own member, which has to be closed.
+func (e *etcd) restore(ctx context.Context, snapshot string, skipHashCheck bool) error {
+	output, err := exec.CommandContext(ctx, "etcdutl", "snapshot", "restore", snapshot,
+		"--data-dir", e.dataDir(),
+		"--name", e.Hostname,
+		"--initial-cluster", e.Hostname+"="+e.peerURL(),
+		"--initial-advertise-peer-urls", e.peerURL(),
+		fmt.Sprintf("--skip-hash-check=%t", skipHashCheck),
+	).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("error recovering from the snapshot: %w: %s", err, output)
+	}
+
+	return os.Remove(snapshot)
+}
+
+// Etcd returns a client for the node's own member. The caller must close it.
 func (c *ControlPlane) Etcd() (*clientv3.Client, error) { return c.etcd.client(c.Address) }
 
-// client fails at once where no member listens: etcd's own would try for long.
+// client connects to a member. It probes the port first, because etcd's client would keep retrying.
 func (e *etcd) client(address netip.Addr) (*clientv3.Client, error) {
-	connection, err := net.DialTimeout("tcp", netip.AddrPortFrom(address, constants.EtcdClientPort).String(), time.Second)
+	connection, err := net.DialTimeout(
+		"tcp", netip.AddrPortFrom(address, constants.EtcdClientPort).String(), time.Second,
+	)
 	if err != nil {
 		return nil, err
 	}
 
-	_ = connection.Close() // nothing was sent
+	_ = connection.Close()
 
-	authority, err := os.ReadFile(filepath.Join(e.dir, "ca.crt"))
+	ca, err := os.ReadFile(filepath.Join(e.dir, "ca.crt"))
 	if err != nil {
 		return nil, err
 	}
 
-	pair, err := tls.LoadX509KeyPair(filepath.Join(e.dir, "server.crt"), filepath.Join(e.dir, "server.key"))
+	pair, err := tls.LoadX509KeyPair(
+		filepath.Join(e.dir, "server.crt"), filepath.Join(e.dir, "server.key"),
+	)
 	if err != nil {
 		return nil, err
 	}
 
 	trusted := x509.NewCertPool()
-	trusted.AppendCertsFromPEM(authority)
+	trusted.AppendCertsFromPEM(ca)
 
 	return clientv3.New(clientv3.Config{
 		Endpoints: []string{clientURL(address)}, DialTimeout: memberTimeout, Logger: zap.NewNop(),
@@ -194,8 +228,10 @@ func (e *etcd) client(address netip.Addr) (*clientv3.Client, error) {
 	})
 }
 
-// askPeers calls the other members one after the other until a call succeeds.
-func (e *etcd) askPeers(ctx context.Context, call func(context.Context, *clientv3.Client) error) error {
+// tryPeers calls each of the other members in turn until one call succeeds.
+func (e *etcd) tryPeers(
+	ctx context.Context, call func(context.Context, *clientv3.Client) error,
+) error {
 	failure := errors.New("waiting for a bootstrap, or for a member to join")
 
 	for _, peer := range e.Peers() {
@@ -204,12 +240,12 @@ func (e *etcd) askPeers(ctx context.Context, call func(context.Context, *clientv
 			continue
 		}
 
-		limited, cancel := context.WithTimeout(ctx, memberTimeout)
-		err = call(limited, client)
+		callCtx, cancel := context.WithTimeout(ctx, memberTimeout)
+		err = call(callCtx, client)
 
 		cancel()
 
-		_ = client.Close() // the call has ended
+		_ = client.Close()
 
 		if err == nil {
 			return nil
@@ -223,36 +259,18 @@ func (e *etcd) askPeers(ctx context.Context, call func(context.Context, *clientv
 
 // join adds the node to the cluster as a learner, and returns the members for --initial-cluster.
 func (e *etcd) join(ctx context.Context) (members []string, err error) {
-	err = e.askPeers(ctx, func(ctx context.Context, client *clientv3.Client) error {
+	err = e.tryPeers(ctx, func(ctx context.Context, client *clientv3.Client) error {
+		if err := e.addLearner(ctx, client); err != nil {
+			return err
+		}
+
 		list, err := client.MemberList(ctx)
 		if err != nil {
 			return err
 		}
 
 		for _, member := range list.Members {
-			if member.Name == e.Hostname { // the node has no data: this is its member from before a wipe
-				if _, err := client.MemberRemove(ctx, member.ID); err != nil {
-					return fmt.Errorf("removing the node's former member: %w", err)
-				}
-			}
-		}
-
-		_, err = client.MemberAddAsLearner(ctx, []string{e.peerURL()})
-		isOwn := func(m *etcdserverpb.Member) bool { return m.Name == "" && slices.Contains(m.PeerURLs, e.peerURL()) }
-
-		// After a join that failed its learner is still there.
-		if err != nil && (!errors.Is(err, rpctypes.ErrPeerURLExist) || !slices.ContainsFunc(list.Members, isOwn)) {
-			return err
-		}
-
-		if list, err = client.MemberList(ctx); err != nil {
-			return err
-		}
-
-		members = nil
-
-		for _, member := range list.Members {
-			if isOwn(member) {
+			if e.isOwnLearner(member) {
 				member.Name = e.Hostname
 			}
 
@@ -265,8 +283,37 @@ func (e *etcd) join(ctx context.Context) (members []string, err error) {
 	return members, err
 }
 
-// healthy tells whether the member takes part in a quorum. A learner is made a voter first.
-func (e *etcd) healthy(ctx context.Context) error {
+func (e *etcd) addLearner(ctx context.Context, client *clientv3.Client) error {
+	list, err := client.MemberList(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, member := range list.Members {
+		if member.Name == e.Hostname { // left over from before the node was wiped
+			if _, err := client.MemberRemove(ctx, member.ID); err != nil {
+				return fmt.Errorf("removing the node's former member: %w", err)
+			}
+		}
+	}
+
+	_, err = client.MemberAddAsLearner(ctx, []string{e.peerURL()})
+	if errors.Is(err, rpctypes.ErrPeerURLExist) &&
+		slices.ContainsFunc(list.Members, e.isOwnLearner) {
+		return nil // an earlier attempt added it
+	}
+
+	return err
+}
+
+// isOwnLearner matches by peer URL, because a member has no name until it first starts.
+func (e *etcd) isOwnLearner(member *etcdserverpb.Member) bool {
+	return member.Name == "" && slices.Contains(member.PeerURLs, e.peerURL())
+}
+
+// checkHealth fails unless the member is part of a quorum. It also promotes a learner, and corrects
+// a stale peer URL.
+func (e *etcd) checkHealth(ctx context.Context) error {
 	client, err := e.client(e.Address)
 	if err != nil {
 		return err
@@ -279,7 +326,7 @@ func (e *etcd) healthy(ctx context.Context) error {
 	}
 
 	if status.IsLearner {
-		if err := e.askPeers(ctx, func(ctx context.Context, client *clientv3.Client) error {
+		if err := e.tryPeers(ctx, func(ctx context.Context, client *clientv3.Client) error {
 			_, err := client.MemberPromote(ctx, status.Header.GetMemberId())
 
 			return err
@@ -294,8 +341,9 @@ func (e *etcd) healthy(ctx context.Context) error {
 	}
 
 	for _, member := range list.Members {
-		if member.ID == status.Header.GetMemberId() && !slices.Equal(member.PeerURLs, []string{e.peerURL()}) {
-			// The node has got another address. Where this fails, the next check tries again.
+		if member.ID == status.Header.GetMemberId() &&
+			!slices.Equal(member.PeerURLs, []string{e.peerURL()}) {
+			// The node's address has changed. If the update fails, the next check retries it.
 			_, _ = client.MemberUpdate(ctx, member.ID, []string{e.peerURL()})
 		}
 	}
@@ -303,7 +351,7 @@ func (e *etcd) healthy(ctx context.Context) error {
 	return nil
 }
 
-// leave has the other members remove this one.
+// leave asks the other members to remove this one.
 func (e *etcd) leave(ctx context.Context) error {
 	if !e.hasData() {
 		return nil
@@ -320,9 +368,11 @@ func (e *etcd) leave(ctx context.Context) error {
 		return err
 	}
 
-	own := slices.IndexFunc(list.Members, func(m *etcdserverpb.Member) bool { return slices.Contains(m.PeerURLs, e.peerURL()) })
-	if own < 0 {
-		return errors.New("the node is no member of etcd")
+	self := slices.IndexFunc(list.Members, func(m *etcdserverpb.Member) bool {
+		return slices.Contains(m.PeerURLs, e.peerURL())
+	})
+	if self < 0 {
+		return errors.New("the node is not an etcd member")
 	}
 
 	if len(list.Members) == 1 {
@@ -333,8 +383,8 @@ func (e *etcd) leave(ctx context.Context) error {
 	defer cancel()
 
 	for {
-		err := e.askPeers(ctx, func(ctx context.Context, client *clientv3.Client) error {
-			_, err := client.MemberRemove(ctx, list.Members[own].ID)
+		err := e.tryPeers(ctx, func(ctx context.Context, client *clientv3.Client) error {
+			_, err := client.MemberRemove(ctx, list.Members[self].ID)
 
 			return err
 		})

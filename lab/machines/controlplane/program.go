@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// State is a service's state, in Talos's words.
+// State is the state of a Talos service.
 type State string
 
-// Talos's states that services have here.
+// The subset of Talos's service states that the lab uses.
 const (
 	Preparing State = "Preparing"
 	Waiting   State = "Waiting"
@@ -28,47 +28,64 @@ const (
 
 const (
 	pollPeriod = 250 * time.Millisecond
-	// restartPause is how long a program that ended by itself stays so.
-	restartPause = 2 * time.Second
-	// stopGrace is how long a program may take to end before it is killed.
+	// restartDelay is the wait before restarting a process that exited unexpectedly.
+	restartDelay = 2 * time.Second
+	// stopGrace is the time between SIGTERM and SIGKILL.
 	stopGrace    = time.Second
 	checkTimeout = 2 * time.Second
 )
 
+// errStopped is returned by a program's prepare function to keep the service Finished.
 var errStopped = errors.New("stopped")
 
-// Status tells how a service or a static pod is.
+// Status describes a service or a static pod.
 type Status struct {
 	Name    string
 	State   State
 	Healthy bool
-	// Unknown: it runs, and its health was not checked yet.
+	// Unknown is true from the start of the process until its first health check.
 	Unknown bool
 	Message string
 	// Pod is the static pod that the running process was started for.
 	Pod Pod
-	// PodStarted is when that pod first ran, and Restarts how often it was started again since.
+	// PodStarted is when that pod first ran. Restarts counts the restarts since then.
 	PodStarted time.Time
 	Restarts   int
 }
 
-// PodReady is the kubelet's view. Talos's API server has no probes: it is ready while it runs.
+// PodReady reports readiness as a kubelet would. Talos's API server pod has no probes, so it is
+// ready whenever it runs.
 func (s Status) PodReady() bool {
 	return s.State == Running && (s.Healthy || s.Name == "kube-apiserver")
 }
 
-// command is what a program is started with.
+// command describes how to start a process.
 type command struct {
 	path           string
 	arguments, env []string
 	pod            Pod
 }
 
-// program keeps a process running: it starts it again when it has ended.
+// build returns an unstarted process that writes to log and stops when ctx is canceled.
+func (c command) build(ctx context.Context, log *os.File) *exec.Cmd {
+	process := exec.CommandContext(ctx, c.path, c.arguments...)
+	// An unreachable proxy keeps requests, such as those to an OIDC issuer, off the real network.
+	process.Env = append(c.env, "PATH="+os.Getenv("PATH"),
+		"HTTPS_PROXY=http://127.0.0.1:9", "HTTP_PROXY=http://127.0.0.1:9", "NO_PROXY=127.0.0.0/8")
+	process.Stdout, process.Stderr = log, log
+	process.Cancel = func() error { return process.Process.Signal(syscall.SIGTERM) }
+	process.WaitDelay = stopGrace
+	// The process dies with the simulator, and its own process group shields it from Ctrl-C.
+	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+
+	return process
+}
+
+// program supervises a process: it checks its health, and restarts it when it exits.
 type program struct {
 	name   string
 	logDir string
-	// prepare makes the command for each start; its error says what the program waits for.
+	// prepare returns the command for each start, or an error that says what it is waiting for.
 	prepare func(context.Context) (command, error)
 	check   func(context.Context) error
 	// dependency is the program without which this one cannot start; nil for none.
@@ -82,14 +99,14 @@ type program struct {
 	crashes crashes
 }
 
-func (p *program) get() Status {
+func (p *program) currentStatus() Status {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 
 	return p.status
 }
 
-func (p *program) set(state State, message string) {
+func (p *program) setState(state State, message string) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 
@@ -98,88 +115,88 @@ func (p *program) set(state State, message string) {
 }
 
 func (p *program) run(ctx context.Context) {
-	for pause := time.Duration(0); Sleep(ctx, pause); {
-		pause = p.runOnce(ctx)
+	for delay := time.Duration(0); Sleep(ctx, delay); {
+		delay = p.runOnce(ctx)
 	}
 
-	p.set(Finished, "Service finished successfully")
+	p.setState(Finished, "Service finished successfully")
 }
 
-// runOnce runs the program until it ends, and returns how long to wait before the next start.
+// runOnce runs the process until it exits, and returns the delay before the next start.
 func (p *program) runOnce(ctx context.Context) time.Duration {
 	c, err := p.prepare(ctx)
 	if errors.Is(err, errStopped) {
-		p.set(Finished, "Bootstrap requested")
+		p.setState(Finished, "Bootstrap requested")
 
 		return pollPeriod
 	}
 
 	if err != nil {
-		p.set(Preparing, err.Error())
+		p.setState(Preparing, err.Error())
 
 		return pollPeriod
 	}
 
-	log, err := os.OpenFile(filepath.Join(p.logDir, p.name+".log"), os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600)
+	log, err := os.OpenFile(
+		filepath.Join(p.logDir, p.name+".log"), os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600,
+	)
 	if err != nil {
-		p.set(Failed, err.Error())
+		p.setState(Failed, err.Error())
 
-		return restartPause
+		return restartDelay
 	}
 	defer log.Close()
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	process := exec.CommandContext(ctx, c.path, c.arguments...)
-	// Nothing is to reach the owner's network, such as an OIDC issuer. Loopback addresses need no proxy.
-	process.Env = append(c.env, "PATH="+os.Getenv("PATH"), "HTTPS_PROXY=http://127.0.0.1:9", "HTTP_PROXY=http://127.0.0.1:9", "NO_PROXY=127.0.0.0/8")
-	process.Stdout, process.Stderr = log, log
-	process.Cancel = func() error { return process.Process.Signal(syscall.SIGTERM) }
-	process.WaitDelay = stopGrace
-	// It ends with this program, and a Ctrl-C in a terminal does not reach it.
-	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+	process := c.build(ctx, log)
 
-	// The kernel kills the process when the thread ends that started it: this one stays until then.
+	// Pdeathsig fires when the starting thread exits, so keep this one until the process is done.
 	runtime.LockOSThread()
 
 	defer runtime.UnlockOSThread()
 
 	if err := process.Start(); err != nil {
-		p.set(Failed, err.Error())
+		p.setState(Failed, err.Error())
 
-		return restartPause
+		return restartDelay
 	}
 
-	p.started(c, process.Process, cancel)
+	p.setProcess(c, process.Process, cancel)
 
-	go p.watch(ctx)
+	go p.monitorHealth(ctx)
 
 	err = process.Wait()
 	stopped := ctx.Err() != nil
 
 	cancel()
-	p.started(command{}, nil, nil)
+	p.setProcess(command{}, nil, nil)
 
 	if stopped {
 		p.crashes.reset()
-		p.set(Preparing, "Stopped, to be started again")
+		p.setState(Preparing, "Restarting")
 
 		return 0
 	}
 
-	reason := exitReason(readTail(log))
-	p.set(Failed, fmt.Sprintf("Process ended: %v: %s", err, reason))
+	p.recordCrash(err, exitReason(readTail(log)))
 
-	if p.dependency == nil || p.dependency.get().Healthy {
-		p.crashes.record(reason)
-	}
-
-	return restartPause
+	return restartDelay
 }
 
-// started notes the process that runs now; nil for none.
-func (p *program) started(c command, process *os.Process, restart context.CancelFunc) {
+// recordCrash marks the program as failed. The exit counts towards a crash loop only if an
+// unhealthy dependency does not explain it.
+func (p *program) recordCrash(err error, reason string) {
+	p.setState(Failed, fmt.Sprintf("Process exited: %v: %s", err, reason))
+
+	if p.dependency == nil || p.dependency.currentStatus().Healthy {
+		p.crashes.record(reason)
+	}
+}
+
+// setProcess records the running process, or nil after it has exited.
+func (p *program) setProcess(c command, process *os.Process, restart context.CancelFunc) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 
@@ -193,31 +210,39 @@ func (p *program) started(c command, process *os.Process, restart context.Cancel
 		since, restarts = time.Now(), 0
 	}
 
-	p.status = Status{Name: p.name, State: Running, Unknown: true, Message: fmt.Sprintf("Started with PID %d", process.Pid), Pod: c.pod}
+	p.status = Status{
+		Name:    p.name,
+		State:   Running,
+		Unknown: true,
+		Message: fmt.Sprintf("Started with PID %d", process.Pid),
+		Pod:     c.pod,
+	}
 	p.status.PodStarted, p.status.Restarts = since, restarts
 	p.signalPause()
 }
 
-// watch checks the health of the running process until ctx ends.
-func (p *program) watch(ctx context.Context) {
-	for pause := pollPeriod; Sleep(ctx, pause); {
-		limited, cancel := context.WithTimeout(ctx, checkTimeout)
-		err := p.check(limited)
+// monitorHealth checks the running process periodically until ctx is canceled.
+func (p *program) monitorHealth(ctx context.Context) {
+	for delay := pollPeriod; Sleep(ctx, delay); {
+		checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
+		err := p.check(checkCtx)
 
 		cancel()
 		p.mutex.Lock()
 
 		if ctx.Err() == nil {
-			p.status.Healthy, p.status.Unknown, p.status.Message = err == nil, false, "Health check successful"
+			p.status.Healthy = err == nil
+			p.status.Unknown = false
+			p.status.Message = "Health check successful"
 			if err != nil {
 				p.status.Message = "Health check failed: " + err.Error()
 			}
 		}
 		p.mutex.Unlock()
 
-		pause = pollPeriod
+		delay = pollPeriod
 		if err == nil {
-			pause = 2 * time.Second
+			delay = 2 * time.Second
 
 			p.crashes.reset()
 		}
@@ -234,6 +259,7 @@ func (p *program) pause(paused bool) {
 	}
 }
 
+// signalPause suspends or resumes the process to match p.paused. The caller holds p.mutex.
 func (p *program) signalPause() {
 	signal := syscall.SIGCONT
 	if p.paused {
@@ -241,11 +267,11 @@ func (p *program) signalPause() {
 	}
 
 	if p.process != nil {
-		_ = p.process.Signal(signal) // it may have ended by itself
+		_ = p.process.Signal(signal) // it may have exited already
 	}
 }
 
-// Sleep waits; it returns false when ctx has ended.
+// Sleep waits for duration. It returns false as soon as ctx is canceled.
 func Sleep(ctx context.Context, duration time.Duration) bool {
 	select {
 	case <-ctx.Done():

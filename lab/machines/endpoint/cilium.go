@@ -17,46 +17,60 @@ import (
 	"phoebe.dev/lab/machines/controlplane"
 )
 
-// operate does what Cilium's operator would while it runs: it makes the kinds that a person writes objects of, and gives addresses to Services.
-func (s *services) operate(ctx context.Context, all []corev1.Service) error {
+// simulateCiliumOperator creates Cilium's CRDs and assigns load balancer IPs (LB IPAM), as long as
+// the operator's Deployment is ready.
+func (s *serviceController) simulateCiliumOperator(
+	ctx context.Context, services []corev1.Service,
+) error {
 	var operators appsv1.DeploymentList
 
 	err := s.client.List(ctx, "/apis/apps/v1/deployments", "io.cilium/app=operator", &operators)
-	if !slices.ContainsFunc(operators.Items, func(d appsv1.Deployment) bool { return d.Status.ReadyReplicas > 0 }) {
-		s.hasKinds = false
+	if !slices.ContainsFunc(operators.Items, func(d appsv1.Deployment) bool {
+		return d.Status.ReadyReplicas > 0
+	}) {
+		s.hasCRDs = false
 
 		return err
 	}
 
-	if !s.hasKinds {
-		if err := s.makeKinds(ctx); err != nil {
+	if !s.hasCRDs {
+		if err := s.createCRDs(ctx); err != nil {
 			return err
 		}
 
-		s.hasKinds = true
+		s.hasCRDs = true
 	}
 
 	var pools struct{ Items []pool }
-	// Cilium does nothing as long as there is no pool.
-	if err := s.client.List(ctx, "/apis/cilium.io/v2/ciliumloadbalancerippools", "", &pools); err != nil || len(pools.Items) == 0 {
+	// Cilium's LB IPAM is inactive until a pool exists.
+	err = s.client.List(ctx, "/apis/cilium.io/v2/ciliumloadbalancerippools", "", &pools)
+	if err != nil || len(pools.Items) == 0 {
 		return err
 	}
 
+	return s.assignIPs(ctx, services, pools.Items)
+}
+
+// assignIPs writes addresses from the pools to the status of Cilium's LoadBalancer Services.
+func (s *serviceController) assignIPs(
+	ctx context.Context, services []corev1.Service, pools []pool,
+) (err error) {
 	taken := []netip.Addr{}
-	for _, service := range all {
-		taken = append(taken, given(&service)...)
+	for _, service := range services {
+		taken = append(taken, assignedIPs(&service)...)
 	}
 
-	for _, service := range all {
+	for _, service := range services {
 		class := service.Spec.LoadBalancerClass
-		if service.Spec.Type != corev1.ServiceTypeLoadBalancer || class != nil && !strings.HasPrefix(*class, "io.cilium/") {
+		if service.Spec.Type != corev1.ServiceTypeLoadBalancer ||
+			class != nil && !strings.HasPrefix(*class, "io.cilium/") {
 			continue
 		}
 
-		wanted := choose(&service, pools.Items, taken)
+		wanted := chooseIPs(&service, pools, taken)
 		taken = append(taken, wanted...)
 
-		if slices.Equal(given(&service), wanted) {
+		if slices.Equal(assignedIPs(&service), wanted) {
 			continue
 		}
 
@@ -65,15 +79,19 @@ func (s *services) operate(ctx context.Context, all []corev1.Service) error {
 			ingress = append(ingress, corev1.LoadBalancerIngress{IP: ip.String()})
 		}
 
-		err = errors.Join(err, s.client.Do(ctx, "PATCH", "/api/v1/namespaces/"+service.Namespace+"/services/"+service.Name+"/status",
-			map[string]any{"status": map[string]any{"loadBalancer": map[string]any{"ingress": ingress}}}, nil))
+		path := "/api/v1/namespaces/" + service.Namespace + "/services/" + service.Name + "/status"
+		status := map[string]any{"loadBalancer": map[string]any{"ingress": ingress}}
+		err = errors.Join(
+			err, s.client.Do(ctx, "PATCH", path, map[string]any{"status": status}, nil),
+		)
 	}
 
 	return err
 }
 
-// kinds are those of Cilium 1.20: name, plural, scope, and versions, the stored one first. They take any fields.
-const kinds = `
+// ciliumCRDs lists Cilium 1.20's user-facing CRDs: kind, plural, scope and versions, with the
+// storage version first. The lab creates them without schemas.
+const ciliumCRDs = `
 CiliumBGPAdvertisement ciliumbgpadvertisements Cluster v2
 CiliumBGPClusterConfig ciliumbgpclusterconfigs Cluster v2
 CiliumBGPNodeConfigOverride ciliumbgpnodeconfigoverrides Cluster v2
@@ -91,27 +109,41 @@ CiliumNetworkPolicy ciliumnetworkpolicies Namespaced v2
 CiliumNodeConfig ciliumnodeconfigs Namespaced v2
 CiliumPodIPPool ciliumpodippools Cluster v2alpha1 v2`
 
-func (s *services) makeKinds(ctx context.Context) error {
+func (s *serviceController) createCRDs(ctx context.Context) error {
+	const path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+
 	var failures []error
 
-	for line := range strings.SplitSeq(strings.TrimSpace(kinds), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(ciliumCRDs), "\n") {
 		words := strings.Fields(line)
+		kind, plural, scope := words[0], words[1], words[2]
 		versions := []any{}
 
 		for i, name := range words[3:] {
 			versions = append(versions, map[string]any{
-				"name": name, "served": true, "storage": i == 0, "subresources": map[string]any{"status": map[string]any{}},
-				"schema": map[string]any{"openAPIV3Schema": map[string]any{"type": "object", "x-kubernetes-preserve-unknown-fields": true}},
+				"name":         name,
+				"served":       true,
+				"storage":      i == 0,
+				"subresources": map[string]any{"status": map[string]any{}},
+				"schema": map[string]any{
+					"openAPIV3Schema": map[string]any{
+						"type": "object", "x-kubernetes-preserve-unknown-fields": true,
+					},
+				},
 			})
 		}
 
-		err := s.client.Do(ctx, "POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", map[string]any{
-			"metadata": map[string]any{"name": words[1] + ".cilium.io"},
+		err := s.client.Do(ctx, "POST", path, map[string]any{
+			"metadata": map[string]any{"name": plural + ".cilium.io"},
 			"spec": map[string]any{
-				"group": "cilium.io", "scope": words[2], "versions": versions, "names": map[string]any{"kind": words[0], "plural": words[1]},
+				"group":    "cilium.io",
+				"scope":    scope,
+				"versions": versions,
+				"names":    map[string]any{"kind": kind, "plural": plural},
 			},
 		}, nil)
-		if !controlplane.IsRefused(err, http.StatusConflict) { // it is there
+		// A conflict means that it exists.
+		if !controlplane.HasStatusCode(err, http.StatusConflict) {
 			failures = append(failures, err)
 		}
 	}
@@ -127,15 +159,20 @@ type pool struct {
 	}
 }
 
-// serves tells whether the pool is for a Service, which its selector may name.
-func (p pool) serves(service *corev1.Service) bool {
-	known := labels.Set{"io.kubernetes.service.namespace": service.Namespace, "io.kubernetes.service.name": service.Name}
+// selects reports whether the pool applies to a Service. Cilium lets selectors match a Service's
+// name and namespace as if they were labels.
+func (p pool) selects(service *corev1.Service) bool {
+	implicit := labels.Set{
+		"io.kubernetes.service.namespace": service.Namespace,
+		"io.kubernetes.service.name":      service.Name,
+	}
 	selector, err := metav1.LabelSelectorAsSelector(p.Spec.ServiceSelector)
 
-	return p.Spec.ServiceSelector == nil || err == nil && selector.Matches(labels.Merge(service.Labels, known))
+	return p.Spec.ServiceSelector == nil ||
+		err == nil && selector.Matches(labels.Merge(service.Labels, implicit))
 }
 
-// block is a range of addresses: one has the first form, or the other.
+// block is an address range, given either as CIDR or as Start and an optional, inclusive Stop.
 type block struct{ CIDR, Start, Stop string }
 
 func (b block) first() netip.Addr {
@@ -143,44 +180,53 @@ func (b block) first() netip.Addr {
 		return prefix.Masked().Addr()
 	}
 
-	start, _ := netip.ParseAddr(b.Start) // one that is none has no addresses
+	start, _ := netip.ParseAddr(b.Start) // an invalid start gives an empty range
 
 	return start
 }
 
-func (b block) has(ip netip.Addr) bool {
+func (b block) contains(ip netip.Addr) bool {
 	prefix, _ := netip.ParsePrefix(b.CIDR)
 	stop, _ := netip.ParseAddr(cmp.Or(b.Stop, b.Start))
 
-	return prefix.Contains(ip) || b.CIDR == "" && b.first().IsValid() && b.first().Compare(ip) <= 0 && ip.Compare(stop) <= 0
+	return prefix.Contains(ip) ||
+		b.CIDR == "" && b.first().IsValid() && b.first().Compare(ip) <= 0 && ip.Compare(stop) <= 0
 }
 
-// choose gives a Service the addresses that it asks for, or keeps the one that it has, or takes the first that is free.
-func choose(service *corev1.Service, pools []pool, taken []netip.Addr) (chosen []netip.Addr) {
+// chooseIPs returns the available addresses among those that a Service requests. Without a request,
+// the Service keeps its address or gets the first free one.
+func chooseIPs(service *corev1.Service, pools []pool, taken []netip.Addr) (chosen []netip.Addr) {
 	var blocks []block
 
 	for _, p := range pools {
-		if p.serves(service) {
+		if p.selects(service) {
 			blocks = append(blocks, p.Spec.Blocks...)
 		}
 	}
 
-	isFree := func(ip netip.Addr) bool { return !slices.Contains(taken, ip) || slices.Contains(given(service), ip) }
-	asked := strings.Join([]string{service.Spec.LoadBalancerIP, service.Annotations["lbipam.cilium.io/ips"], service.Annotations["io.cilium/lb-ipam-ips"]}, ",")
+	isFree := func(ip netip.Addr) bool {
+		return !slices.Contains(taken, ip) || slices.Contains(assignedIPs(service), ip)
+	}
+	requested := strings.Join(
+		[]string{
+			service.Spec.LoadBalancerIP, service.Annotations["lbipam.cilium.io/ips"],
+			service.Annotations["io.cilium/lb-ipam-ips"],
+		},
+		",",
+	)
 
-	if strings.Trim(asked, ",") == "" {
-		for _, b := range blocks {
-			for ip := b.first(); b.has(ip); ip = ip.Next() {
-				if has := given(service); isFree(ip) && (len(has) == 0 || has[0] == ip) {
-					return []netip.Addr{ip}
-				}
-			}
-		}
+	if strings.Trim(requested, ",") == "" {
+		current := assignedIPs(service)
+
+		return firstMatch(blocks, func(ip netip.Addr) bool {
+			return isFree(ip) && (len(current) == 0 || current[0] == ip)
+		})
 	}
 
-	for text := range strings.SplitSeq(asked, ",") {
+	for text := range strings.SplitSeq(requested, ",") {
 		ip, err := netip.ParseAddr(strings.TrimSpace(text))
-		if err == nil && isFree(ip) && slices.ContainsFunc(blocks, func(b block) bool { return b.has(ip) }) {
+		if err == nil && isFree(ip) &&
+			slices.ContainsFunc(blocks, func(b block) bool { return b.contains(ip) }) {
 			chosen = append(chosen, ip)
 		}
 	}
@@ -188,7 +234,20 @@ func choose(service *corev1.Service, pools []pool, taken []netip.Addr) (chosen [
 	return chosen
 }
 
-func given(service *corev1.Service) []netip.Addr {
+// firstMatch returns the first matching address as a list of one, or nil.
+func firstMatch(blocks []block, matches func(netip.Addr) bool) []netip.Addr {
+	for _, b := range blocks {
+		for ip := b.first(); b.contains(ip); ip = ip.Next() {
+			if matches(ip) {
+				return []netip.Addr{ip}
+			}
+		}
+	}
+
+	return nil
+}
+
+func assignedIPs(service *corev1.Service) []netip.Addr {
 	ips := []netip.Addr{}
 
 	for _, ingress := range service.Status.LoadBalancer.Ingress {

@@ -1,4 +1,5 @@
-// Package endpoint plays what of a cluster's network is seen from outside: who answers beside its nodes, and Cilium's operator.
+// Package endpoint simulates the addresses in front of a cluster's API servers: Talos's virtual
+// IPs, and the LoadBalancer Services that Cilium would announce.
 package endpoint
 
 import (
@@ -20,87 +21,101 @@ import (
 	"phoebe.dev/lab/machines/kubelet"
 )
 
-// period is how often it is asked who would answer; what runs in the cluster is asked half as often.
-const period = 500 * time.Millisecond
+// syncPeriod is how often routes are updated. Services are read every second period.
+const syncPeriod = 500 * time.Millisecond
 
-// Backend is a node as the network sees it.
+// Backend is a node to which the endpoint may forward connections.
 type Backend struct {
 	Address netip.Addr
 	// Config is nil unless the node is configured and booted.
 	Config config.Config
-	// APIServing says that the node's API server answers, and Access gives its administrator's access.
+	// APIServing is true while the node's API server is healthy.
 	APIServing bool
-	Access     func() (*controlplane.Client, error)
+	// NewClient returns an administrator's client for the node's cluster.
+	NewClient func() (*controlplane.Client, error)
 }
 
-// server is where the node's API server listens.
-func (b Backend) server() netip.AddrPort {
-	return netip.AddrPortFrom(b.Address, uint16(b.Config.K8sAPIServerConfig().APIPort())) // validated by the config's loader
+func (b Backend) apiServerAddress() netip.AddrPort {
+	// Validated by the config's loader.
+	return netip.AddrPortFrom(b.Address, uint16(b.Config.K8sAPIServerConfig().APIPort()))
 }
 
-// Serve answers until ctx ends where API servers are reached beside their nodes' own addresses: at virtual IPs of Talos, and while a network runs at
-// the addresses of Services of type LoadBalancer that have API servers behind them.
+// routeTable maps a listening address to the addresses that it forwards to.
+type routeTable map[netip.AddrPort][]netip.AddrPort
+
+// Serve forwards connections to healthy API servers until ctx is canceled. It listens on Talos's
+// virtual IPs and, while a CNI is ready, on the LoadBalancer Services that select API servers.
 func Serve(ctx context.Context, backends func() []Backend) {
 	proxies := map[netip.AddrPort]*proxy{}
-	defer func() {
-		for _, p := range proxies {
-			p.serve(nil)
-		}
-	}()
+	defer updateProxies(proxies, nil)
 
-	services := &services{}
+	controller := &serviceController{}
+	lastError := ""
 
-	said := ""
-
-	for round := 0; controlplane.Sleep(ctx, period); round++ {
+	for round := 0; controlplane.Sleep(ctx, syncPeriod); round++ {
 		nodes := backends()
-		serving := slices.DeleteFunc(slices.Clone(nodes), func(b Backend) bool { return !b.APIServing })
+		serving := slices.DeleteFunc(slices.Clone(nodes), func(b Backend) bool {
+			return !b.APIServing
+		})
 
 		if round%2 == 0 {
-			if err := services.follow(ctx, serving); err != nil && err.Error() != said {
-				said = err.Error()
-				log.Printf("the cluster's Services: %v", err)
+			if err := controller.sync(ctx, serving); err != nil && err.Error() != lastError {
+				lastError = err.Error()
+				log.Printf("syncing Services: %v", err)
 			}
 		}
 
-		answering := map[netip.AddrPort][]netip.AddrPort{}
-
-		for _, b := range serving {
-			server := b.server()
-			for _, ip := range virtualIPs(b.Config) {
-				at := netip.AddrPortFrom(ip, server.Port())
-				answering[at] = append(answering[at], server)
-			}
-
-			for at, behind := range services.behind {
-				if slices.Contains(behind, server) {
-					answering[at] = append(answering[at], server)
-				}
-			}
+		routes := apiServerRoutes(serving, controller.routes)
+		for _, node := range nodes { // a node's own address needs no proxy
+			maps.DeleteFunc(routes, func(address netip.AddrPort, _ []netip.AddrPort) bool {
+				return address.Addr() == node.Address
+			})
 		}
 
-		for _, b := range nodes { // a node answers itself at its own address
-			maps.DeleteFunc(answering, func(at netip.AddrPort, _ []netip.AddrPort) bool { return at.Addr() == b.Address })
-		}
-
-		for at := range answering {
-			if proxies[at] == nil {
-				proxies[at] = &proxy{at: at, open: map[net.Conn]netip.AddrPort{}}
-			}
-		}
-
-		for at, p := range proxies {
-			p.serve(answering[at])
-		}
+		updateProxies(proxies, routes)
 	}
 }
 
-// virtualIPs are the addresses that Talos would hold on one node of the control plane at a time, by this machine config.
+// apiServerRoutes returns the virtual IPs and load balancers that lead to the serving nodes.
+func apiServerRoutes(serving []Backend, loadBalancers routeTable) routeTable {
+	routes := routeTable{}
+
+	for _, node := range serving {
+		server := node.apiServerAddress()
+		for _, ip := range virtualIPs(node.Config) {
+			address := netip.AddrPortFrom(ip, server.Port())
+			routes[address] = append(routes[address], server)
+		}
+
+		for address, endpoints := range loadBalancers {
+			if slices.Contains(endpoints, server) {
+				routes[address] = append(routes[address], server)
+			}
+		}
+	}
+
+	return routes
+}
+
+// updateProxies runs a proxy for each route, and stops the others.
+func updateProxies(proxies map[netip.AddrPort]*proxy, routes routeTable) {
+	for address := range routes {
+		if proxies[address] == nil {
+			proxies[address] = &proxy{address: address, open: map[net.Conn]netip.AddrPort{}}
+		}
+	}
+
+	for address, p := range proxies {
+		p.serve(routes[address])
+	}
+}
+
+// virtualIPs returns the loopback equivalents of the virtual IPs in a machine config.
 func virtualIPs(cfg config.Config) []netip.Addr {
 	var ips []netip.Addr
 
 	for _, document := range cfg.NetworkVirtualIPConfigs() {
-		ips = append(ips, controlplane.Move(document.VIP()))
+		ips = append(ips, controlplane.ToLoopback(document.VIP()))
 	}
 
 	for _, device := range cfg.Machine().Network().Devices() {
@@ -111,8 +126,8 @@ func virtualIPs(cfg config.Config) []netip.Addr {
 
 		for _, vip := range configs {
 			if vip != nil {
-				ip, _ := netip.ParseAddr(vip.IP()) // Talos's validation names one that is none
-				ips = append(ips, controlplane.Move(ip))
+				ip, _ := netip.ParseAddr(vip.IP()) // already validated by Talos
+				ips = append(ips, controlplane.ToLoopback(ip))
 			}
 		}
 	}
@@ -120,62 +135,70 @@ func virtualIPs(cfg config.Config) []netip.Addr {
 	return ips
 }
 
-// services is what the cluster's API tells of its network.
-type services struct {
-	behind map[netip.AddrPort][]netip.AddrPort // what is behind the addresses of Services of type LoadBalancer
+// serviceController tracks a cluster's LoadBalancer Services.
+type serviceController struct {
+	routes routeTable // empty unless a CNI is ready
 
-	client   *controlplane.Client
-	hasKinds bool // Cilium's, since its operator runs
+	client  *controlplane.Client
+	hasCRDs bool // Cilium's CRDs were created since its operator became ready
 }
 
-func (s *services) follow(ctx context.Context, serving []Backend) (err error) {
-	if s.behind = nil; len(serving) == 0 {
+// sync reads the Services from the cluster, updates s.routes and assigns missing addresses.
+func (s *serviceController) sync(ctx context.Context, serving []Backend) (err error) {
+	if s.routes = nil; len(serving) == 0 {
 		return nil
 	}
 
-	if s.client, err = serving[0].Access(); err != nil {
+	if s.client, err = serving[0].NewClient(); err != nil {
 		return err
 	}
 	defer s.client.Close()
 
 	var (
-		sets  appsv1.DaemonSetList
-		all   corev1.ServiceList
-		parts discoveryv1.EndpointSliceList
+		daemonSets     appsv1.DaemonSetList
+		services       corev1.ServiceList
+		endpointSlices discoveryv1.EndpointSliceList
 	)
 
 	if err := errors.Join(
-		s.client.List(ctx, "/apis/apps/v1/daemonsets", "", &sets),
-		s.client.List(ctx, "/api/v1/services", "", &all),
-		s.client.List(ctx, "/apis/discovery.k8s.io/v1/endpointslices", "", &parts),
+		s.client.List(ctx, "/apis/apps/v1/daemonsets", "", &daemonSets),
+		s.client.List(ctx, "/api/v1/services", "", &services),
+		s.client.List(ctx, "/apis/discovery.k8s.io/v1/endpointslices", "", &endpointSlices),
 	); err != nil {
 		return err
 	}
 
-	if slices.ContainsFunc(sets.Items, func(d appsv1.DaemonSet) bool { return kubelet.IsCNI(&d.Spec.Template.Spec) && d.Status.NumberReady > 0 }) {
-		s.behind = behind(all.Items, parts.Items)
+	if slices.ContainsFunc(daemonSets.Items, func(d appsv1.DaemonSet) bool {
+		return kubelet.IsCNI(&d.Spec.Template.Spec) && d.Status.NumberReady > 0
+	}) {
+		s.routes = serviceRoutes(services.Items, endpointSlices.Items)
 	}
 
-	return s.operate(ctx, all.Items)
+	return s.simulateCiliumOperator(ctx, services.Items)
 }
 
-func behind(all []corev1.Service, parts []discoveryv1.EndpointSlice) map[netip.AddrPort][]netip.AddrPort {
-	found := map[netip.AddrPort][]netip.AddrPort{}
+// serviceRoutes maps each LoadBalancer Service's addresses to its ready endpoints.
+func serviceRoutes(
+	services []corev1.Service, endpointSlices []discoveryv1.EndpointSlice,
+) routeTable {
+	found := routeTable{}
 
-	for _, service := range all {
+	for _, service := range services {
 		if service.Spec.Type != corev1.ServiceTypeLoadBalancer {
 			continue
 		}
 
-		for _, part := range parts {
-			if part.Namespace != service.Namespace || part.Labels[discoveryv1.LabelServiceName] != service.Name {
+		for _, slice := range endpointSlices {
+			if slice.Namespace != service.Namespace ||
+				slice.Labels[discoveryv1.LabelServiceName] != service.Name {
 				continue
 			}
 
 			for _, port := range service.Spec.Ports {
-				for _, ip := range given(&service) {
-					at := netip.AddrPortFrom(controlplane.Move(ip), uint16(port.Port)) // validated by the API server
-					found[at] = append(found[at], readyIn(part, port.Name)...)
+				for _, ip := range assignedIPs(&service) {
+					// Validated by the API server.
+					address := netip.AddrPortFrom(controlplane.ToLoopback(ip), uint16(port.Port))
+					found[address] = append(found[address], readyEndpoints(slice, port.Name)...)
 				}
 			}
 		}
@@ -184,14 +207,17 @@ func behind(all []corev1.Service, parts []discoveryv1.EndpointSlice) map[netip.A
 	return found
 }
 
-func readyIn(part discoveryv1.EndpointSlice, name string) []netip.AddrPort {
+func readyEndpoints(slice discoveryv1.EndpointSlice, portName string) []netip.AddrPort {
 	var ready []netip.AddrPort
 
-	for _, pod := range part.Endpoints {
+	for _, pod := range slice.Endpoints {
 		ip, err := netip.ParseAddr(pod.Addresses[0])
-		for _, port := range part.Ports {
-			if err == nil && port.Port != nil && (port.Name == nil || *port.Name == name) && (pod.Conditions.Ready == nil || *pod.Conditions.Ready) {
-				ready = append(ready, netip.AddrPortFrom(controlplane.Move(ip), uint16(*port.Port)))
+		for _, port := range slice.Ports {
+			if err == nil && port.Port != nil && (port.Name == nil || *port.Name == portName) &&
+				(pod.Conditions.Ready == nil || *pod.Conditions.Ready) {
+				ready = append(
+					ready, netip.AddrPortFrom(controlplane.ToLoopback(ip), uint16(*port.Port)),
+				)
 			}
 		}
 	}

@@ -12,22 +12,22 @@ import (
 
 const dialTimeout = 2 * time.Second
 
-// proxy forwards TCP connections at an address to API servers. It listens only while there are any.
+// proxy forwards TCP connections to API servers. It listens only while it has at least one.
 type proxy struct {
-	at netip.AddrPort
+	address netip.AddrPort
 
 	mutex    sync.Mutex
 	listener net.Listener
 	servers  []netip.AddrPort
-	open     map[net.Conn]netip.AddrPort
+	open     map[net.Conn]netip.AddrPort // the server of each client connection
 }
 
-// serve forwards to these servers from now on. Connections to others end, as when the address is no longer announced.
+// serve replaces the list of servers, and closes connections to those that were removed.
 func (p *proxy) serve(servers []netip.AddrPort) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 
-	if !p.at.Addr().IsLoopback() { // an IPv6 address, which has no counterpart in the lab
+	if !p.address.Addr().IsLoopback() { // an IPv6 address, which has no counterpart in the lab
 		return
 	}
 
@@ -43,18 +43,18 @@ func (p *proxy) serve(servers []netip.AddrPort) {
 		_ = p.listener.Close()
 		p.listener = nil
 
-		log.Printf("%s no longer answers", p.at)
+		log.Printf("%s: stopped forwarding", p.address)
 	case len(servers) > 0 && p.listener == nil:
-		listener, err := net.Listen("tcp", p.at.String())
-		if err != nil { // machines go on without it, as behind a broken load balancer
-			log.Printf("%s: %v", p.at, err)
+		listener, err := net.Listen("tcp", p.address.String())
+		if err != nil { // the machines keep running, as with a broken load balancer
+			log.Printf("%s: %v", p.address, err)
 
 			return
 		}
 
 		p.listener = listener
 
-		log.Printf("%s answers, by %v", p.at, servers)
+		log.Printf("%s: forwarding to %v", p.address, servers)
 
 		go p.accept(listener)
 	}
@@ -71,34 +71,34 @@ func (p *proxy) accept(listener net.Listener) {
 	}
 }
 
-// forward joins a connection to the first server that takes it.
-func (p *proxy) forward(from net.Conn) {
-	defer from.Close()
+// forward connects a client to the first server that accepts the connection.
+func (p *proxy) forward(client net.Conn) {
+	defer client.Close()
 
 	p.mutex.Lock()
 	servers := p.servers
 	p.mutex.Unlock()
 
 	for _, server := range servers {
-		to, err := net.DialTimeout("tcp", server.String(), dialTimeout)
+		upstream, err := net.DialTimeout("tcp", server.String(), dialTimeout)
 		if err != nil {
 			continue
 		}
 
 		p.mutex.Lock()
-		p.open[from] = server
+		p.open[client] = server
 		p.mutex.Unlock()
 
 		go func() {
-			defer to.Close()
+			defer upstream.Close()
 
-			_, _ = io.Copy(to, from) // either side's end ends both
+			_, _ = io.Copy(upstream, client) // when either side closes, both are closed
 		}()
 
-		_, _ = io.Copy(from, to)
+		_, _ = io.Copy(client, upstream)
 
 		p.mutex.Lock()
-		delete(p.open, from)
+		delete(p.open, client)
 		p.mutex.Unlock()
 
 		return

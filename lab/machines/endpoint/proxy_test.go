@@ -9,7 +9,7 @@ import (
 
 func TestProxyListensOnLoopbackOnly(t *testing.T) {
 	for address, listens := range map[string]bool{"[::]:0": false, "127.0.0.1:0": true} {
-		p := &proxy{at: netip.MustParseAddrPort(address)}
+		p := &proxy{address: netip.MustParseAddrPort(address)}
 		p.serve([]netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:6443")})
 		require.Equal(t, listens, p.listener != nil, address)
 		p.serve(nil)

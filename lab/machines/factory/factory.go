@@ -1,4 +1,5 @@
-// Package factory simulates Image Factory: it keeps schematics, lists system extensions, and says which installer images it would build.
+// Package factory simulates Image Factory: it stores schematics, lists system extensions, and
+// decides which installer images exist.
 package factory
 
 import (
@@ -24,19 +25,19 @@ import (
 	"golang.org/x/mod/semver"
 )
 
-// releases: how many patch releases of each Talos minor there are, beginning with 0.
-var releases = map[string]int{"v1.12": 20, "v1.13": 20, "v1.14": 20, "v1.15": 2}
+// patchReleases is the number of simulated releases of each Talos minor version, counted from .0.
+var patchReleases = map[string]int{"v1.12": 20, "v1.13": 20, "v1.14": 20, "v1.15": 2}
 
-func isReleased(talos string) bool {
-	minor := semver.MajorMinor(talos)
-	release := strings.TrimSuffix(talos, semver.Prerelease(talos))
+func isReleased(talosVersion string) bool {
+	minor := semver.MajorMinor(talosVersion)
+	release := strings.TrimSuffix(talosVersion, semver.Prerelease(talosVersion))
 	patch, err := strconv.Atoi(strings.TrimPrefix(release, minor+"."))
 
-	return err == nil && patch < releases[minor]
+	return err == nil && patch < patchReleases[minor]
 }
 
-// official are the system extensions that a home or a small company is likely to name.
-var official = strings.Fields(`
+// officialExtensions are the commonly used system extensions, without the "siderolabs/" prefix.
+var officialExtensions = strings.Fields(`
 	amazon-ena amd-ucode amdgpu amdxdna binfmt-misc bird2 bnx2-bnx2x btrfs chelsio-drivers
 	chelsio-firmware cloudflared crun ctr drbd dvb-cx23885 dvb-m88ds3103 ecr-credential-provider
 	fuse3 gasket-driver glibc gpio-pinctrl gvisor gvisor-debug hailort hello-world-service i915
@@ -50,7 +51,8 @@ var official = strings.Fields(`
 	uinput usb-audio-drivers usb-modem-drivers util-linux-tools v4l-uvc-drivers vc4
 	vmtoolsd-guest-agent wasmedge xe xen-guest-agent youki zerotier zfs`)
 
-// Schematic is a customization of Talos's images. Its fields and their order are Image Factory's: the ID is a hash of their YAML.
+// Schematic customizes a Talos image. Its fields and their order must match Image Factory's,
+// because the schematic ID is a hash of their YAML.
 type Schematic struct {
 	Owner   string `yaml:"owner,omitempty"`
 	Overlay struct {
@@ -79,7 +81,7 @@ type Schematic struct {
 	} `yaml:"customization"`
 }
 
-// Parse reads a schematic as strictly as Image Factory does: a field that it does not know is an error, and so is an empty text.
+// Parse decodes a schematic. Like Image Factory, it rejects unknown fields and empty input.
 func Parse(text []byte) (*Schematic, error) {
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	decoder.KnownFields(true)
@@ -96,13 +98,13 @@ func Parse(text []byte) (*Schematic, error) {
 	return schematic, nil
 }
 
-// Factory keeps the schematics that were submitted.
+// Factory stores submitted schematics.
 type Factory struct {
 	Dir  string // one file for each schematic
-	Host string // host:port under which its images are named
+	Host string // the registry host:port in its image references
 }
 
-// Submit keeps a schematic, and returns the ID by which its images are named. No text is plain Talos.
+// Submit stores a YAML schematic and returns its ID. Empty text means no customization.
 func (f *Factory) Submit(text string) (id string, err error) {
 	schematic, err := Parse([]byte(cmp.Or(text, "{}")))
 	if err != nil {
@@ -122,7 +124,7 @@ func (f *Factory) Submit(text string) (id string, err error) {
 
 var isID = regexp.MustCompile(`^[0-9a-f]{64}$`).MatchString
 
-// read is the text of a schematic that was submitted.
+// read returns the YAML of a stored schematic.
 func (f *Factory) read(id string) ([]byte, error) {
 	text, err := os.ReadFile(filepath.Join(f.Dir, filepath.Base(id)))
 	if !isID(id) || errors.Is(err, os.ErrNotExist) {
@@ -132,22 +134,24 @@ func (f *Factory) read(id string) ([]byte, error) {
 	return text, err
 }
 
-// installer is the shape of the names of installer images: host/installer/id:version, with the platform and SecureBoot in front or behind.
-var installer = regexp.MustCompile(`^([^/]+)/((?:[a-z0-9]+-)?installer(?:-secureboot)?)/([^/:]+):([^/:@]+)$`)
+// installerPattern matches <host>/[<platform>-]installer[-secureboot]/<schematic ID>:<version>.
+var installerPattern = regexp.MustCompile(
+	`^([^/]+)/((?:[a-z0-9]+-)?installer(?:-secureboot)?)/([^/:]+):([^/:@]+)$`,
+)
 
-// Pullable says why a machine cannot pull an image, nil where it can. As at the real factory it is here, when the image is built, that an
-// extension nobody knows is found out: the schematic that names it was accepted.
-func (f *Factory) Pullable(ref string) error {
+// CheckPull returns an error if an installer image does not exist. Unrelated images always pass. As
+// in the real Image Factory, an unknown extension fails the pull, not the submission.
+func (f *Factory) CheckPull(ref string) error {
 	version, isPlain := strings.CutPrefix(ref, "ghcr.io/siderolabs/installer:")
 	host, _, _ := strings.Cut(ref, "/")
-	parts := installer.FindStringSubmatch(ref)
+	parts := installerPattern.FindStringSubmatch(ref)
 
 	switch {
 	case isPlain:
 	case host != f.Host:
 		return nil
 	case parts == nil:
-		return fmt.Errorf("%s: name unknown: Image Factory has installer images alone", ref)
+		return fmt.Errorf("%s: name unknown: Image Factory serves only installer images", ref)
 	default:
 		version = parts[4]
 
@@ -162,8 +166,11 @@ func (f *Factory) Pullable(ref string) error {
 		}
 
 		for _, extension := range schematic.Customization.SystemExtensions.Official {
-			if !slices.Contains(official, strings.TrimPrefix(extension, "siderolabs/")) {
-				return fmt.Errorf("%s: official extension %q is not available for Talos version %s", ref, extension, version)
+			if !slices.Contains(officialExtensions, strings.TrimPrefix(extension, "siderolabs/")) {
+				return fmt.Errorf(
+					"%s: official extension %q is not available for Talos version %s", ref,
+					extension, version,
+				)
 			}
 		}
 	}
@@ -175,65 +182,73 @@ func (f *Factory) Pullable(ref string) error {
 	return nil
 }
 
-// Installed are the extensions in a schematic's image of a Talos version; none where the schematic was never submitted here.
-func (f *Factory) Installed(id, talos string) []extensions.Metadata {
+// Extensions returns the system extensions in a schematic's image, or nil for an unknown ID.
+func (f *Factory) Extensions(id, talosVersion string) []extensions.Metadata {
 	var installed []extensions.Metadata
 
 	text, _ := f.read(id)
-	for _, name := range official {
+	for _, name := range officialExtensions {
 		if strings.Contains(string(text), "- siderolabs/"+name+"\n") {
-			installed = append(installed, extensions.Metadata{Name: name, Version: talos, Author: "Sidero Labs"})
+			installed = append(installed, extensions.Metadata{
+				Name: name, Version: talosVersion, Author: "Sidero Labs",
+			})
 		}
 	}
 
 	return installed
 }
 
-// Handler answers what the stack asks of Image Factory's HTTP API.
+// Handler serves the part of Image Factory's HTTP API that phoebe uses.
 func (f *Factory) Handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /schematics", func(w http.ResponseWriter, r *http.Request) {
-		text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
-		if err == nil && len(text) == 0 {
-			err = io.EOF
-		}
-
-		id := ""
-		if err == nil {
-			id, err = f.Submit(string(text))
-		}
-
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-
-			return
-		}
-
-		w.WriteHeader(http.StatusCreated)
-		_ = json.NewEncoder(w).Encode(map[string]string{"id": id})
-	})
-	mux.HandleFunc("GET /schematics/{id}", func(w http.ResponseWriter, r *http.Request) {
-		text, err := f.read(r.PathValue("id"))
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusNotFound)
-		}
-
-		_, _ = w.Write(text)
-	})
-	mux.HandleFunc("GET /version/{version}/extensions/official", func(w http.ResponseWriter, r *http.Request) {
-		if !isReleased(r.PathValue("version")) {
-			http.Error(w, "version is not available", http.StatusNotFound)
-
-			return
-		}
-
-		listed := []map[string]string{}
-		for _, name := range official {
-			listed = append(listed, map[string]string{"name": "siderolabs/" + name})
-		}
-
-		_ = json.NewEncoder(w).Encode(listed)
-	})
+	mux.HandleFunc("POST /schematics", f.postSchematic)
+	mux.HandleFunc("GET /schematics/{id}", f.getSchematic)
+	mux.HandleFunc("GET /version/{version}/extensions/official", listExtensions)
 
 	return mux
+}
+
+func (f *Factory) postSchematic(w http.ResponseWriter, r *http.Request) {
+	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
+	if err == nil && len(text) == 0 {
+		err = io.EOF
+	}
+
+	id := ""
+	if err == nil {
+		id, err = f.Submit(string(text))
+	}
+
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+
+		return
+	}
+
+	w.WriteHeader(http.StatusCreated)
+	_ = json.NewEncoder(w).Encode(map[string]string{"id": id})
+}
+
+func (f *Factory) getSchematic(w http.ResponseWriter, r *http.Request) {
+	text, err := f.read(r.PathValue("id"))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusNotFound)
+	}
+
+	_, _ = w.Write(text)
+}
+
+func listExtensions(w http.ResponseWriter, r *http.Request) {
+	if !isReleased(r.PathValue("version")) {
+		http.Error(w, "version is not available", http.StatusNotFound)
+
+		return
+	}
+
+	listed := []map[string]string{}
+	for _, name := range officialExtensions {
+		listed = append(listed, map[string]string{"name": "siderolabs/" + name})
+	}
+
+	_ = json.NewEncoder(w).Encode(listed)
 }

@@ -12,13 +12,16 @@ import (
 	"phoebe.dev/lab/machines/factory"
 )
 
-const args = "9cba8e32753f91a16c1837ab8abf356af021706ef284aef07380780177d9a06c"
+const kernelArgsID = "9cba8e32753f91a16c1837ab8abf356af021706ef284aef07380780177d9a06c"
 
-// The IDs are those that Image Factory itself answers.
-func TestIDs(t *testing.T) {
+// The expected IDs come from the real Image Factory.
+func TestSchematicIDsMatchImageFactory(t *testing.T) {
 	const (
-		empty = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
-		meta  = "d308a2a5ee2277bed5fbaa104fcbc8d59122abfa737df987a95b4ca763459a7f"
+		empty      = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
+		meta       = "d308a2a5ee2277bed5fbaa104fcbc8d59122abfa737df987a95b4ca763459a7f"
+		overlay    = "ee21ef4a5ef808a9b7484cc0dda0f25075021691c8c09a276591eedb638ea1f9"
+		secureBoot = "fa8e05f142a851d3ee568eb0a8e5841eaf6b0ebc8df9a63df16ac5ed2c04f3e6"
+		diskImage  = "92833e9ddd9bb9e11b2464fa5525429f01866306d52ebd882ee08d7918f6d1ea"
 	)
 
 	f := &factory.Factory{Dir: t.TempDir()}
@@ -27,29 +30,34 @@ func TestIDs(t *testing.T) {
 		`{}`:                                     empty,
 		`customization: {"extraKernelArgs": []}`: empty,
 		`customization: {bootloader: none}`:      empty,
-		`{"customization": {"extraKernelArgs": ["noapic", "nolapic"], "systemExtensions": {}}}`: args,
-		`{"customization": {"meta": [{"key": 0xa, "value": "foo"}]}}`:                           meta,
-		`{"overlay": {"name": "rpi_generic", "image": "siderolabs/sbc-raspberrypi"}}`:           "ee21ef4a5ef808a9b7484cc0dda0f25075021691c8c09a276591eedb638ea1f9",
-		`{"customization":{"secureboot": {"includeWellKnownCertificates": true}}}`:              "fa8e05f142a851d3ee568eb0a8e5841eaf6b0ebc8df9a63df16ac5ed2c04f3e6",
-		`{"customization":{"diskImage": {"sectorSize": 4096}}}`:                                 "92833e9ddd9bb9e11b2464fa5525429f01866306d52ebd882ee08d7918f6d1ea",
+		`customization: {extraKernelArgs: [noapic, nolapic], systemExtensions: {}}`:   kernelArgsID,
+		`{"customization": {"meta": [{"key": 0xa, "value": "foo"}]}}`:                 meta,
+		`{"overlay": {"name": "rpi_generic", "image": "siderolabs/sbc-raspberrypi"}}`: overlay,
+		`{"customization":{"secureboot": {"includeWellKnownCertificates": true}}}`:    secureBoot,
+		`{"customization":{"diskImage": {"sectorSize": 4096}}}`:                       diskImage,
 	} {
 		found, err := f.Submit(text)
 		require.NoError(t, err, text)
 		require.Equal(t, id, found, text)
 	}
 
-	for _, text := range []string{"[1]", "customization: [", "customisation: {}", "owner: me", "customization: {meta: [{key: 256, value: a}]}"} {
+	for _, text := range []string{
+		"[1]", "customization: [", "customisation: {}", "owner: me",
+		"customization: {meta: [{key: 256, value: a}]}",
+	} {
 		_, err := f.Submit(text)
 		require.Error(t, err, text)
 	}
 }
 
-func TestHTTP(t *testing.T) {
+func TestHTTPAPI(t *testing.T) {
 	server := httptest.NewServer((&factory.Factory{Dir: t.TempDir()}).Handler())
 	t.Cleanup(server.Close)
 
-	ask := func(method, path, body string) (int, string) {
-		request, err := http.NewRequestWithContext(t.Context(), method, server.URL+path, strings.NewReader(body))
+	send := func(method, path, body string) (int, string) {
+		request, err := http.NewRequestWithContext(
+			t.Context(), method, server.URL+path, strings.NewReader(body),
+		)
 		require.NoError(t, err)
 		response, err := http.DefaultClient.Do(request)
 		require.NoError(t, err)
@@ -62,46 +70,63 @@ func TestHTTP(t *testing.T) {
 		return response.StatusCode, string(text)
 	}
 
-	for _, one := range []struct {
+	for _, test := range []struct {
 		method, path, body string
 		status             int
-		answer             string
+		response           string
 	}{
-		{"POST", "/schematics", "customization: {extraKernelArgs: [noapic, nolapic]}", http.StatusCreated, args},
-		{"GET", "/schematics/" + args, "", http.StatusOK, "customization:\n    extraKernelArgs:\n        - noapic\n        - nolapic\n"},
-		{"GET", "/schematics/" + strings.Repeat("a", 64), "", http.StatusNotFound, "schematic not found"},
+		{
+			"POST", "/schematics", "customization: {extraKernelArgs: [noapic, nolapic]}",
+			http.StatusCreated, kernelArgsID,
+		},
+		{
+			"GET", "/schematics/" + kernelArgsID, "", http.StatusOK,
+			"customization:\n    extraKernelArgs:\n        - noapic\n        - nolapic\n",
+		},
+		{
+			"GET", "/schematics/" + strings.Repeat("a", 64), "", http.StatusNotFound,
+			"schematic not found",
+		},
 		{"GET", "/schematics/..%2f..%2fsecret", "", http.StatusNotFound, "schematic not found"},
 		{"POST", "/schematics", "customisation: {}", http.StatusBadRequest, "customisation"},
 		{"POST", "/schematics", "", http.StatusBadRequest, "EOF"},
-		{"GET", "/version/v1.13.0/extensions/official", "", http.StatusOK, `"name":"siderolabs/iscsi-tools"`},
+		{
+			"GET", "/version/v1.13.0/extensions/official", "", http.StatusOK,
+			`"name":"siderolabs/iscsi-tools"`,
+		},
 		{"GET", "/version/v9.9.9/extensions/official", "", http.StatusNotFound, "not available"},
 	} {
-		status, answer := ask(one.method, one.path, one.body)
-		require.Equal(t, one.status, status, one.path)
-		require.Contains(t, answer, one.answer, one.path)
+		status, response := send(test.method, test.path, test.body)
+		require.Equal(t, test.status, status, test.path)
+		require.Contains(t, response, test.response, test.path)
 	}
 }
 
-func TestImages(t *testing.T) {
+func TestOnlyValidInstallerImagesCanBePulled(t *testing.T) {
 	f := &factory.Factory{Dir: t.TempDir(), Host: "127.0.0.1:20000"}
-	good, err := f.Submit("customization: {systemExtensions: {officialExtensions: [siderolabs/iscsi-tools, siderolabs/i915]}}")
+	good, err := f.Submit("customization: {systemExtensions: " +
+		"{officialExtensions: [siderolabs/iscsi-tools, siderolabs/i915]}}")
 	require.NoError(t, err)
-	bad, err := f.Submit("customization: {systemExtensions: {officialExtensions: [siderolabs/amdgpus]}}")
+	bad, err := f.Submit(
+		"customization: {systemExtensions: {officialExtensions: [siderolabs/amdgpus]}}",
+	)
 	require.NoError(t, err)
 
+	metal, secureBoot := f.Host+"/metal-installer/", f.Host+"/installer-secureboot/"
+
 	for ref, problem := range map[string]string{
-		f.Host + "/metal-installer/" + good + ":v1.13.3":            "",
-		f.Host + "/installer-secureboot/" + good + ":v1.13.3":       "",
-		f.Host + "/metal-installer/" + good + ":v1.14.0-rc.1":       "",
-		f.Host + "/metal-installer/" + good + ":v1.13.99":           "manifest unknown",
-		f.Host + "/metal-installer/" + bad + ":v1.13.3":             `"siderolabs/amdgpus" is not available`,
-		f.Host + "/metal-installer/" + good[:63] + "x" + ":v1.13.3": "schematic not found",
-		f.Host + "/imager/" + good + ":v1.13.3":                     "name unknown",
-		"ghcr.io/siderolabs/installer:v1.13.0":                      "",
-		"ghcr.io/siderolabs/installer:v0.1.0":                       "manifest unknown",
-		"registry.k8s.io/kube-apiserver:v1.36.3":                    "",
+		metal + good + ":v1.13.3":                "",
+		secureBoot + good + ":v1.13.3":           "",
+		metal + good + ":v1.14.0-rc.1":           "",
+		metal + good + ":v1.13.99":               "manifest unknown",
+		metal + bad + ":v1.13.3":                 `"siderolabs/amdgpus" is not available`,
+		metal + good[:63] + "x" + ":v1.13.3":     "schematic not found",
+		f.Host + "/imager/" + good + ":v1.13.3":  "name unknown",
+		"ghcr.io/siderolabs/installer:v1.13.0":   "",
+		"ghcr.io/siderolabs/installer:v0.1.0":    "manifest unknown",
+		"registry.k8s.io/kube-apiserver:v1.36.3": "",
 	} {
-		if err := f.Pullable(ref); problem == "" {
+		if err := f.CheckPull(ref); problem == "" {
 			require.NoError(t, err, ref)
 		} else {
 			require.ErrorContains(t, err, problem, ref)
@@ -109,10 +134,10 @@ func TestImages(t *testing.T) {
 	}
 
 	var found []string
-	for _, extension := range f.Installed(good, "v1.13.3") {
+	for _, extension := range f.Extensions(good, "v1.13.3") {
 		found = append(found, extension.Name)
 	}
 
 	require.Equal(t, []string{"i915", "iscsi-tools"}, found)
-	require.Empty(t, f.Installed("unknown", "v1.13.3"))
+	require.Empty(t, f.Extensions("unknown", "v1.13.3"))
 }

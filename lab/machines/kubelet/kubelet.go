@@ -34,64 +34,71 @@ const (
 	leasePeriod = 3 * time.Second
 )
 
-// Options say which node the kubelet runs on.
+// Options describe the kubelet's node.
 type Options struct {
 	Hostname                   string
 	Address                    netip.Addr
 	Config                     config.Config
 	BootID, TalosVersion, Arch string
 	LogDir                     string
-	// Access gives a user access to the cluster's API servers; its error says that none can be had yet.
-	Access func(controlplane.User) (*controlplane.Client, error)
-	// StaticPods are those of the control plane on this node; nil on a worker.
+	// NewClient returns a Kubernetes client for a user. It fails while no API server is available.
+	NewClient func(controlplane.User) (*controlplane.Client, error)
+	// StaticPods returns the statuses of the node's control plane pods. It is nil on a worker.
 	StaticPods func() []controlplane.Status
-	// LosesDevice and DriversFail are faults of the node; nil for none.
-	LosesDevice, DriversFail func() bool
+	// IsDeviceLost reports whether the node's capacity of [Device] is zero. Optional.
+	IsDeviceLost func() bool
+	// DaemonSetsFail reports whether DaemonSet pods, except the CNI's, are unready. Optional.
+	DaemonSetsFail func() bool
 }
 
 // Kubelet is one node's kubelet.
 type Kubelet struct {
 	Options
 
-	client    *controlplane.Client
-	nodes     controlplane.Copy[corev1.Node, *corev1.Node]
-	pods      controlplane.Copy[corev1.Pod, *corev1.Pod]
-	network   bool // a CNI's pod has run on the node
-	lastPodIP netip.Addr
-	renewed   time.Time
+	client         *controlplane.Client
+	nodes          controlplane.Cache[corev1.Node, *corev1.Node]
+	pods           controlplane.Cache[corev1.Pod, *corev1.Pod]
+	networkReady   bool // a CNI's pod has run on the node
+	lastPodIP      netip.Addr
+	leaseRenewedAt time.Time
 
 	config atomic.Pointer[config.Config]
 	status atomic.Pointer[controlplane.Status]
 	node   atomic.Pointer[corev1.Node]
 }
 
-// New makes a kubelet. Nothing is started yet.
+// New creates a kubelet without starting it.
 func New(options Options) *Kubelet {
 	k := &Kubelet{Options: options}
 	k.Update(options.Config)
-	k.set(controlplane.Preparing, false, "")
+	k.setStatus(controlplane.Preparing, false, "")
 
 	return k
 }
 
-// Update takes a changed machine config: labels, annotations and taints follow it.
+// Update sets the machine config from which the Node's labels, annotations and taints are synced.
 func (k *Kubelet) Update(cfg config.Config) { k.config.Store(&cfg) }
 
-// Status tells how the kubelet is.
+// Status returns the state of the kubelet service.
 func (k *Kubelet) Status() controlplane.Status { return *k.status.Load() }
 
-// Node is the node's object in Kubernetes as the kubelet last saw it; nil before that.
+// Node returns the last observed Node object, or nil before registration.
 func (k *Kubelet) Node() *corev1.Node { return k.node.Load() }
 
-func (k *Kubelet) set(state controlplane.State, healthy bool, message string) {
-	k.status.Store(&controlplane.Status{Name: "kubelet", State: state, Healthy: healthy, Message: message})
+func (k *Kubelet) setStatus(state controlplane.State, healthy bool, message string) {
+	k.status.Store(&controlplane.Status{
+		Name: "kubelet", State: state, Healthy: healthy, Message: message,
+	})
 }
 
-// Run keeps the node and its pods until ctx ends. Then the node is just gone for the cluster.
+// Run syncs the Node and its pods until ctx is canceled. Like a power cut, stopping leaves their
+// objects unchanged.
 func (k *Kubelet) Run(ctx context.Context) {
-	log, err := os.OpenFile(filepath.Join(k.LogDir, "kubelet.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(
+		filepath.Join(k.LogDir, "kubelet.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600,
+	)
 	if err != nil {
-		k.set(controlplane.Failed, false, err.Error())
+		k.setStatus(controlplane.Failed, false, err.Error())
 
 		return
 	}
@@ -100,13 +107,13 @@ func (k *Kubelet) Run(ctx context.Context) {
 	if err := k.CheckFlags(); err != nil {
 		stamp := time.Now().Format("0102 15:04:05.000000")
 		fmt.Fprintf(log, "E%s       1 run.go:72] \"command failed\" err=%q\n", stamp, err)
-		k.set(controlplane.Failed, false, "exit status 1")
+		k.setStatus(controlplane.Failed, false, "exit status 1")
 
 		return
 	}
 
 	fmt.Fprintf(log, `{"ts":%d,"msg":"Started kubelet"}`+"\n", time.Now().UnixMilli())
-	k.set(controlplane.Running, false, "Waiting for an API server")
+	k.setStatus(controlplane.Running, false, "Waiting for an API server")
 
 	last := ""
 
@@ -123,10 +130,10 @@ func (k *Kubelet) Run(ctx context.Context) {
 		k.client.Close()
 	}
 
-	k.set(controlplane.Finished, false, "Service finished successfully")
+	k.setStatus(controlplane.Finished, false, "Service finished successfully")
 }
 
-// CheckFlags fails if the kubelet cannot start. It knows all flags except those named no-such-*.
+// CheckFlags fails if the kubelet cannot start. It accepts all flags except those named no-such*.
 func (k *Kubelet) CheckFlags() error {
 	for flag := range k.Config.K8sKubeletConfig().ExtraArgs() {
 		if strings.HasPrefix(flag, "no-such") {
@@ -137,7 +144,7 @@ func (k *Kubelet) CheckFlags() error {
 	return nil
 }
 
-// sync brings everything a step further.
+// sync runs one reconciliation of the Node, its Lease and its pods.
 func (k *Kubelet) sync(ctx context.Context) error {
 	if k.client == nil {
 		if err := k.connect(ctx); err != nil {
@@ -150,12 +157,12 @@ func (k *Kubelet) sync(ctx context.Context) error {
 		return nil
 	}
 
-	k.set(controlplane.Running, true, "Health check successful")
+	k.setStatus(controlplane.Running, true, "Health check successful")
 
 	if len(nodes) == 0 {
 		err := k.client.Do(ctx, "POST", "/api/v1/nodes", k.registration(), nil)
-		if controlplane.IsRefused(err, http.StatusConflict) {
-			return nil // the watch will tell
+		if controlplane.HasStatusCode(err, http.StatusConflict) {
+			return nil // already registered, but not yet in the cache
 		}
 
 		return err
@@ -165,77 +172,94 @@ func (k *Kubelet) sync(ctx context.Context) error {
 
 	k.node.Store(node)
 
-	return errors.Join(k.renewLease(ctx, node), k.syncPods(ctx, node), k.syncStaticPods(ctx, node), k.syncNode(ctx, node))
+	return errors.Join(
+		k.renewLease(ctx, node), k.syncPods(ctx, node), k.syncStaticPods(ctx, node),
+		k.syncNode(ctx, node),
+	)
 }
 
-// connect is an administrator on the control plane: Talos sets labels there that no kubelet may set.
+// connect creates the client and starts the caches. A control plane node connects as an
+// administrator, because Talos sets labels there that NodeRestriction forbids to kubelets.
 func (k *Kubelet) connect(ctx context.Context) error {
 	user := controlplane.User{Name: "system:node:" + k.Hostname, Group: "system:nodes"}
 	if (*k.config.Load()).Machine().Type().IsControlPlane() {
 		user = controlplane.Admin
 	}
 
-	client, err := k.Access(user)
+	client, err := k.NewClient(user)
 	if err != nil {
 		return err
 	}
 
 	k.client = client
-	go k.nodes.Follow(ctx, client, "/api/v1/nodes?fieldSelector=metadata.name%3D"+k.Hostname)
-	go k.pods.Follow(ctx, client, "/api/v1/pods?fieldSelector=spec.nodeName%3D"+k.Hostname)
+	go k.nodes.Run(ctx, client, "/api/v1/nodes?fieldSelector=metadata.name%3D"+k.Hostname)
+	go k.pods.Run(ctx, client, "/api/v1/pods?fieldSelector=spec.nodeName%3D"+k.Hostname)
 
 	return nil
 }
 
 func (k *Kubelet) renewLease(ctx context.Context, node *corev1.Node) error {
-	if time.Since(k.renewed) < leasePeriod {
+	if time.Since(k.leaseRenewedAt) < leasePeriod {
 		return nil
 	}
 
 	now, seconds := metav1.NowMicro(), int32(40)
 
-	err := k.client.Do(ctx, "PATCH", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/"+k.Hostname+"?force=true&fieldManager=kubelet", coordinationv1.Lease{
+	path := "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/" + k.Hostname
+	err := k.client.Do(ctx, "PATCH", path+"?force=true&fieldManager=kubelet", coordinationv1.Lease{
 		TypeMeta: metav1.TypeMeta{APIVersion: "coordination.k8s.io/v1", Kind: "Lease"},
 		ObjectMeta: metav1.ObjectMeta{
-			Name: k.Hostname, OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: k.Hostname, UID: node.UID}},
+			Name: k.Hostname,
+			OwnerReferences: []metav1.OwnerReference{{
+				APIVersion: "v1", Kind: "Node", Name: k.Hostname, UID: node.UID,
+			}},
 		},
-		Spec: coordinationv1.LeaseSpec{HolderIdentity: &k.Hostname, LeaseDurationSeconds: &seconds, RenewTime: &now},
+		Spec: coordinationv1.LeaseSpec{
+			HolderIdentity: &k.Hostname, LeaseDurationSeconds: &seconds, RenewTime: &now,
+		},
 	}, nil)
 	if err == nil {
-		k.renewed = time.Now()
+		k.leaseRenewedAt = time.Now()
 	}
 
 	return err
 }
 
-// syncNode writes what differs of the Node's labels and taints, and of its status.
+// syncNode updates the Node's metadata, taints and status if they have changed.
 func (k *Kubelet) syncNode(ctx context.Context, node *corev1.Node) error {
-	var refused error // does not keep the kubelet from reporting its status
+	var updateErr error // does not keep the kubelet from reporting its status
 
-	if next := k.declared(node); !equality.Semantic.DeepEqual(node, next) {
-		refused = k.client.Do(ctx, "PUT", "/api/v1/nodes/"+k.Hostname, next, nil)
+	if next := k.withDeclaredMetadata(node); !equality.Semantic.DeepEqual(node, next) {
+		updateErr = k.client.Do(ctx, "PUT", "/api/v1/nodes/"+k.Hostname, next, nil)
 	}
 
 	status := k.nodeStatus(node)
 	if equality.Semantic.DeepEqual(node.Status, status) {
-		return refused
+		return updateErr
 	}
 
-	return k.client.Do(ctx, "PATCH", "/api/v1/nodes/"+k.Hostname+"/status", map[string]any{"status": status}, nil)
+	return k.client.Do(
+		ctx, "PATCH", "/api/v1/nodes/"+k.Hostname+"/status", map[string]any{"status": status}, nil,
+	)
 }
 
 func (k *Kubelet) nodeStatus(node *corev1.Node) corev1.NodeStatus {
 	status := *node.Status.DeepCopy()
 	status.Addresses = []corev1.NodeAddress{
-		{Type: corev1.NodeInternalIP, Address: k.Address.String()}, {Type: corev1.NodeHostName, Address: k.Hostname},
+		{Type: corev1.NodeInternalIP, Address: k.Address.String()},
+		{Type: corev1.NodeHostName, Address: k.Hostname},
 	}
 	status.Capacity = corev1.ResourceList{ // room for the pods of any real node
-		corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("16Ti"),
-		corev1.ResourceEphemeralStorage: resource.MustParse("1Pi"), corev1.ResourcePods: resource.MustParse("1000"),
+		corev1.ResourceCPU: resource.MustParse("1000"),
+
+		corev1.ResourceMemory:           resource.MustParse("16Ti"),
+		corev1.ResourceEphemeralStorage: resource.MustParse("1Pi"),
+
+		corev1.ResourcePods: resource.MustParse("1000"),
 	}
 	status.Capacity[Device] = resource.MustParse("1")
 
-	if k.LosesDevice != nil && k.LosesDevice() { // so it is after a boot in which the plugin does not register
+	if k.IsDeviceLost != nil && k.IsDeviceLost() { // as if the device plugin had not registered
 		status.Capacity[Device] = resource.MustParse("0")
 	}
 
@@ -243,39 +267,77 @@ func (k *Kubelet) nodeStatus(node *corev1.Node) corev1.NodeStatus {
 
 	id := fmt.Sprintf("%x", sha256.Sum256([]byte(k.Hostname)))[:32]
 	status.NodeInfo = corev1.NodeSystemInfo{
-		MachineID: id, SystemUUID: id, BootID: k.BootID, KubeletVersion: controlplane.ImageTag((*k.config.Load()).K8sKubeletConfig().Image()),
-		OSImage: fmt.Sprintf("Talos (%s)", k.TalosVersion), OperatingSystem: "linux", Architecture: k.Arch,
-		KernelVersion: "6.18.0-talos", ContainerRuntimeVersion: "containerd://2.2.0",
+		MachineID: id,
+
+		SystemUUID: id,
+
+		BootID: k.BootID,
+
+		KubeletVersion: controlplane.ImageTag((*k.config.Load()).K8sKubeletConfig().Image()),
+		OSImage:        fmt.Sprintf("Talos (%s)", k.TalosVersion),
+
+		OperatingSystem: "linux",
+
+		Architecture:  k.Arch,
+		KernelVersion: "6.18.0-talos",
+
+		ContainerRuntimeVersion: "containerd://2.2.0",
 	}
 
-	ready := corev1.NodeCondition{Type: corev1.NodeReady, Status: corev1.ConditionTrue, Reason: "KubeletReady", Message: "kubelet is posting ready status"}
-	if !k.network {
-		ready.Status, ready.Reason = corev1.ConditionFalse, "KubeletNotReady"
-		ready.Message = "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady " +
-			"message:Network plugin returns error: cni plugin not initialized"
-	}
-
-	for _, next := range []corev1.NodeCondition{
-		{Type: corev1.NodeMemoryPressure, Status: corev1.ConditionFalse, Reason: "KubeletHasSufficientMemory"},
-		{Type: corev1.NodeDiskPressure, Status: corev1.ConditionFalse, Reason: "KubeletHasNoDiskPressure"},
-		{Type: corev1.NodePIDPressure, Status: corev1.ConditionFalse, Reason: "KubeletHasSufficientPID"},
-		ready,
-	} {
-		at := slices.IndexFunc(status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == next.Type })
-		if at >= 0 && status.Conditions[at].Status == next.Status && status.Conditions[at].Reason == next.Reason {
-			continue
-		}
-
-		next.LastTransitionTime, next.LastHeartbeatTime = now(), now()
-		if at < 0 {
-			status.Conditions = append(status.Conditions, next)
-		} else {
-			status.Conditions[at] = next
-		}
-	}
+	k.setNodeConditions(&status)
 
 	return status
 }
 
-// now is as precise as times are stored.
+// setNodeConditions updates the conditions. Unchanged ones keep their timestamps.
+func (k *Kubelet) setNodeConditions(status *corev1.NodeStatus) {
+	ready := corev1.NodeCondition{
+		Type:    corev1.NodeReady,
+		Status:  corev1.ConditionTrue,
+		Reason:  "KubeletReady",
+		Message: "kubelet is posting ready status",
+	}
+	if !k.networkReady {
+		ready.Status, ready.Reason = corev1.ConditionFalse, "KubeletNotReady"
+		ready.Message = "container runtime network not ready: NetworkReady=false " +
+			"reason:NetworkPluginNotReady message:Network plugin returns error: " +
+			"cni plugin not initialized"
+	}
+
+	for _, next := range []corev1.NodeCondition{
+		{
+			Type:   corev1.NodeMemoryPressure,
+			Status: corev1.ConditionFalse,
+			Reason: "KubeletHasSufficientMemory",
+		},
+		{
+			Type:   corev1.NodeDiskPressure,
+			Status: corev1.ConditionFalse,
+			Reason: "KubeletHasNoDiskPressure",
+		},
+		{
+			Type:   corev1.NodePIDPressure,
+			Status: corev1.ConditionFalse,
+			Reason: "KubeletHasSufficientPID",
+		},
+		ready,
+	} {
+		index := slices.IndexFunc(status.Conditions, func(c corev1.NodeCondition) bool {
+			return c.Type == next.Type
+		})
+		if index >= 0 && status.Conditions[index].Status == next.Status &&
+			status.Conditions[index].Reason == next.Reason {
+			continue
+		}
+
+		next.LastTransitionTime, next.LastHeartbeatTime = now(), now()
+		if index < 0 {
+			status.Conditions = append(status.Conditions, next)
+		} else {
+			status.Conditions[index] = next
+		}
+	}
+}
+
+// now returns the time in whole seconds, the precision that the API server stores.
 func now() metav1.Time { return metav1.NewTime(time.Now().Truncate(time.Second)) }

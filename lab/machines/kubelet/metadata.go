@@ -17,24 +17,27 @@ import (
 // labels, and with its taints only from Talos 1.14 on.
 func (k *Kubelet) registration() *corev1.Node {
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: k.Hostname, Labels: map[string]string{
-		corev1.LabelHostname: k.Hostname, corev1.LabelOSStable: "linux", corev1.LabelArchStable: k.Arch,
-		"beta.kubernetes.io/os": "linux", "beta.kubernetes.io/arch": k.Arch,
+		corev1.LabelHostname:      k.Hostname,
+		corev1.LabelOSStable:      "linux",
+		corev1.LabelArchStable:    k.Arch,
+		"beta.kubernetes.io/os":   "linux",
+		"beta.kubernetes.io/arch": k.Arch,
 	}}}
 
 	if (*k.config.Load()).Machine().Type().IsControlPlane() {
-		return k.declared(node)
+		return k.withDeclaredMetadata(node)
 	}
 
 	if semver.Compare(semver.MajorMinor(k.TalosVersion), "v1.14") >= 0 {
-		node.Spec.Taints = k.declared(node).Spec.Taints
+		node.Spec.Taints = k.withDeclaredMetadata(node).Spec.Taints
 	}
 
 	return node
 }
 
-// declared is the Node as Talos's NodeApplyController writes it. That is a single update, so one
-// label or taint that NodeRestriction refuses blocks all the others.
-func (k *Kubelet) declared(node *corev1.Node) *corev1.Node {
+// withDeclaredMetadata returns the Node as Talos's NodeApplyController writes it. That is a single
+// update, so one label or taint that NodeRestriction rejects blocks all the others.
+func (k *Kubelet) withDeclaredMetadata(node *corev1.Node) *corev1.Node {
 	cfg := (*k.config.Load()).K8sNodeConfig()
 	next := node.DeepCopy()
 	next.Labels, next.Annotations = map[string]string{}, map[string]string{}
@@ -74,6 +77,8 @@ func withOwned(node *corev1.Node, annotation string, edit func(map[string]bool))
 	}
 }
 
+// applyValues sets the declared keys and removes owned keys that are no longer declared. It never
+// overwrites a value that Talos does not own.
 func applyValues(current, declared map[string]string, owned map[string]bool) {
 	for key, value := range declared {
 		if existing, exists := current[key]; !exists || existing == value || owned[key] {
@@ -90,7 +95,10 @@ func applyValues(current, declared map[string]string, owned map[string]bool) {
 	}
 }
 
-func applyTaints(taints []corev1.Taint, declared map[string]string, owned map[string]bool) []corev1.Taint {
+// applyTaints is applyValues for taints, which are declared as "value:effect" by key.
+func applyTaints(
+	taints []corev1.Taint, declared map[string]string, owned map[string]bool,
+) []corev1.Taint {
 	for _, key := range slices.Sorted(maps.Keys(declared)) {
 		value, text := labels.ParseTaint(declared[key])
 		effect := corev1.TaintEffect(text)
@@ -104,7 +112,8 @@ func applyTaints(taints []corev1.Taint, declared map[string]string, owned map[st
 		}
 
 		if current == nil {
-			taints, owned[key] = append(taints, corev1.Taint{Key: key, Value: value, Effect: effect}), true
+			taints = append(taints, corev1.Taint{Key: key, Value: value, Effect: effect})
+			owned[key] = true
 		} else if owned[key] || current.Value == value && current.Effect == effect {
 			current.Value, current.Effect, owned[key] = value, effect, true
 		}

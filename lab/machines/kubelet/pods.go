@@ -22,14 +22,15 @@ import (
 
 const cniFolder = "/etc/cni/net.d"
 
-// IsCNI tells a network plugin's pod: it mounts the folder of CNI configurations.
+// IsCNI reports whether a pod is a network plugin, which it is if it mounts the CNI config folder.
 func IsCNI(spec *corev1.PodSpec) bool {
 	return slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool {
-		return v.HostPath != nil && strings.HasPrefix(path.Clean(v.HostPath.Path)+"/", cniFolder+"/")
+		return v.HostPath != nil &&
+			strings.HasPrefix(path.Clean(v.HostPath.Path)+"/", cniFolder+"/")
 	})
 }
 
-// IsReady tells whether a pod's condition Ready is true.
+// IsReady reports whether a pod's Ready condition is true.
 func IsReady(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
@@ -42,21 +43,26 @@ func (k *Kubelet) allPods() []*corev1.Pod {
 	return pods
 }
 
-// syncPods starts the pods that can run, and ends those that were deleted.
+// syncPods starts the pods that can run, and removes terminating ones.
 func (k *Kubelet) syncPods(ctx context.Context, node *corev1.Node) error {
 	var failures []error
 
 	for _, pod := range k.allPods() {
-		k.network = k.network || IsCNI(&pod.Spec) && IsReady(pod)
+		k.networkReady = k.networkReady || IsCNI(&pod.Spec) && IsReady(pod)
 
 		switch {
 		case pod.DeletionTimestamp != nil:
-			failures = append(failures, k.remove(ctx, pod))
-		case mirrorOf(pod) != "" || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed:
-		case !pod.Spec.HostNetwork && (!k.network || node.Spec.PodCIDR == ""):
+			failures = append(failures, k.deletePod(ctx, pod))
+		case mirrorHash(pod) != "" || pod.Status.Phase == corev1.PodSucceeded ||
+			pod.Status.Phase == corev1.PodFailed:
+			// Mirror pods are synced separately, and finished pods stay finished.
+		case !pod.Spec.HostNetwork && (!k.networkReady || node.Spec.PodCIDR == ""):
+			// Pending until the pod network is ready.
 		default:
-			if err := k.start(ctx, node, pod); err != nil {
-				failures = append(failures, fmt.Errorf("pod %s/%s: %w", pod.Namespace, pod.Name, err))
+			if err := k.startPod(ctx, node, pod); err != nil {
+				failures = append(
+					failures, fmt.Errorf("pod %s/%s: %w", pod.Namespace, pod.Name, err),
+				)
 			}
 		}
 	}
@@ -64,11 +70,12 @@ func (k *Kubelet) syncPods(ctx context.Context, node *corev1.Node) error {
 	return errors.Join(failures...)
 }
 
-func (k *Kubelet) start(ctx context.Context, node *corev1.Node, pod *corev1.Pod) error {
+// startPod marks a pod as running, or as succeeded if it belongs to a Job.
+func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.Pod) error {
 	ip := pod.Status.PodIP
 
 	if pod.Status.Phase != corev1.PodRunning {
-		if err := k.hasReferences(ctx, pod); err != nil {
+		if err := k.checkReferences(ctx, pod); err != nil {
 			return err
 		}
 
@@ -83,15 +90,17 @@ func (k *Kubelet) start(ctx context.Context, node *corev1.Node, pod *corev1.Pod)
 
 	owner := metav1.GetControllerOf(pod)
 	if owner != nil && owner.Kind == "Job" {
-		return k.write(ctx, pod, k.podStatus(pod, corev1.PodSucceeded, ip, false))
+		return k.updatePodStatus(ctx, pod, k.podStatus(pod, corev1.PodSucceeded, ip, false))
 	}
 
 	isDriver := owner != nil && owner.Kind == "DaemonSet" && !IsCNI(&pod.Spec)
 
-	return k.write(ctx, pod, k.podStatus(pod, corev1.PodRunning, ip, !isDriver || k.DriversFail == nil || !k.DriversFail()))
+	ready := !isDriver || k.DaemonSetsFail == nil || !k.DaemonSetsFail()
+
+	return k.updatePodStatus(ctx, pod, k.podStatus(pod, corev1.PodRunning, ip, ready))
 }
 
-// nextPodIP goes through the node's range in turn, so that an address is not given again right away.
+// nextPodIP allocates round-robin from the node's pod CIDR, so addresses are not reused at once.
 func (k *Kubelet) nextPodIP(cidr string) string {
 	prefix, err := netip.ParsePrefix(cidr)
 	if err != nil {
@@ -104,7 +113,9 @@ func (k *Kubelet) nextPodIP(cidr string) string {
 			k.lastPodIP = prefix.Masked().Addr().Next().Next() // the first one is the node's
 		}
 
-		if !slices.ContainsFunc(k.allPods(), func(p *corev1.Pod) bool { return p.Status.PodIP == k.lastPodIP.String() }) {
+		if !slices.ContainsFunc(k.allPods(), func(p *corev1.Pod) bool {
+			return p.Status.PodIP == k.lastPodIP.String()
+		}) {
 			break
 		}
 	}
@@ -112,8 +123,8 @@ func (k *Kubelet) nextPodIP(cidr string) string {
 	return k.lastPodIP.String()
 }
 
-// hasReferences fails while a Secret or ConfigMap is missing that the pod cannot start without.
-func (k *Kubelet) hasReferences(ctx context.Context, pod *corev1.Pod) error {
+// checkReferences fails if a Secret or ConfigMap that the pod requires is missing.
+func (k *Kubelet) checkReferences(ctx context.Context, pod *corev1.Pod) error {
 	text, err := json.Marshal(pod.Spec)
 	if err != nil {
 		return err
@@ -124,8 +135,9 @@ func (k *Kubelet) hasReferences(ctx context.Context, pod *corev1.Pod) error {
 		return err
 	}
 
-	for _, reference := range references(spec) {
-		if err := k.client.Do(ctx, "GET", "/api/v1/namespaces/"+pod.Namespace+"/"+reference, nil, nil); err != nil {
+	for _, reference := range requiredReferences(spec) {
+		path := "/api/v1/namespaces/" + pod.Namespace + "/" + reference
+		if err := k.client.Do(ctx, "GET", path, nil, nil); err != nil {
 			return err
 		}
 	}
@@ -133,40 +145,53 @@ func (k *Kubelet) hasReferences(ctx context.Context, pod *corev1.Pod) error {
 	return nil
 }
 
-// references finds the Secrets and ConfigMaps that are named in a part of a pod, and not optional: secrets/<name>.
-func references(in any) []string {
+// requiredReferences searches a pod spec, decoded as JSON, for Secrets and ConfigMaps that are not
+// optional. It returns them as "secrets/<name>" and "configmaps/<name>".
+func requiredReferences(in any) []string {
 	var found []string
 
 	switch value := in.(type) {
 	case []any:
 		for _, item := range value {
-			found = append(found, references(item)...)
+			found = append(found, requiredReferences(item)...)
 		}
 	case map[string]any:
 		for key, item := range value {
-			found = append(found, references(item)...)
+			found = append(found, requiredReferences(item)...)
 
-			source, _ := item.(map[string]any)
-			resource := map[string]string{
-				"secret": "secrets", "secretRef": "secrets", "secretKeyRef": "secrets",
-				"configMap": "configmaps", "configMapRef": "configmaps", "configMapKeyRef": "configmaps",
-			}[key]
-
-			for _, name := range []any{source["name"], source["secretName"]} {
-				// Every namespace gets kube-root-ca.crt by itself.
-				if name, ok := name.(string); ok && resource != "" && source["optional"] != true && name != "kube-root-ca.crt" {
-					found = append(found, resource+"/"+name)
-				}
-			}
+			found = append(found, fieldReferences(key, item)...)
 		}
 	}
 
 	return found
 }
 
-func (k *Kubelet) podStatus(pod *corev1.Pod, phase corev1.PodPhase, ip string, ready bool) corev1.PodStatus {
+// fieldReferences returns what a single field, such as secretKeyRef, requires.
+func fieldReferences(key string, item any) (found []string) {
+	source, _ := item.(map[string]any)
+	resource := map[string]string{
+		"secret": "secrets", "secretRef": "secrets", "secretKeyRef": "secrets",
+		"configMap": "configmaps", "configMapRef": "configmaps", "configMapKeyRef": "configmaps",
+	}[key]
+
+	for _, name := range []any{source["name"], source["secretName"]} {
+		// Kubernetes creates kube-root-ca.crt in every namespace.
+		if name, ok := name.(string); ok && resource != "" && source["optional"] != true &&
+			name != "kube-root-ca.crt" {
+			found = append(found, resource+"/"+name)
+		}
+	}
+
+	return found
+}
+
+func (k *Kubelet) podStatus(
+	pod *corev1.Pod, phase corev1.PodPhase, ip string, ready bool,
+) corev1.PodStatus {
 	status := *pod.Status.DeepCopy()
-	status.Phase, status.HostIP, status.HostIPs = phase, k.Address.String(), []corev1.HostIP{{IP: k.Address.String()}}
+	status.Phase = phase
+	status.HostIP = k.Address.String()
+	status.HostIPs = []corev1.HostIP{{IP: k.Address.String()}}
 	status.PodIP, status.PodIPs = ip, []corev1.PodIP{{IP: ip}}
 
 	if status.StartTime == nil {
@@ -174,14 +199,30 @@ func (k *Kubelet) podStatus(pod *corev1.Pod, phase corev1.PodPhase, ip string, r
 		status.StartTime = &started
 	}
 
-	restarted := false
-	status.ContainerStatuses = nil
+	containers, restarted := k.containerStatuses(pod, ready)
+	status.ContainerStatuses = containers
+	setPodConditions(&status, ready, restarted)
 
+	return status
+}
+
+// containerStatuses derives container IDs from the boot ID, so that a reboot counts as a restart.
+func (k *Kubelet) containerStatuses(
+	pod *corev1.Pod, ready bool,
+) (statuses []corev1.ContainerStatus, restarted bool) {
 	for i, container := range pod.Spec.Containers {
 		next := corev1.ContainerStatus{
-			Name: container.Name, Image: container.Image, ImageID: container.Image, Ready: ready, Started: &ready,
-			ContainerID: fmt.Sprintf("containerd://%x", sha256.Sum256([]byte(k.BootID+string(pod.UID)+container.Name))),
-			State:       corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: now()}},
+			Name:    container.Name,
+			Image:   container.Image,
+			ImageID: container.Image,
+			Ready:   ready,
+			Started: &ready,
+			ContainerID: fmt.Sprintf(
+				"containerd://%x", sha256.Sum256([]byte(k.BootID+string(pod.UID)+container.Name)),
+			),
+			State: corev1.ContainerState{
+				Running: &corev1.ContainerStateRunning{StartedAt: now()},
+			},
 		}
 
 		if i < len(pod.Status.ContainerStatuses) {
@@ -190,35 +231,44 @@ func (k *Kubelet) podStatus(pod *corev1.Pod, phase corev1.PodPhase, ip string, r
 
 			if before.ContainerID == next.ContainerID {
 				next.State = before.State
-			} else { // the node has booted
+			} else { // the node has rebooted
 				next.RestartCount++
 				restarted = true
 			}
 		}
 
-		status.ContainerStatuses = append(status.ContainerStatuses, next)
+		statuses = append(statuses, next)
 	}
 
-	for kind, is := range map[corev1.PodConditionType]bool{
+	return statuses, restarted
+}
+
+// setPodConditions updates the conditions that have changed, or all of them after a restart.
+func setPodConditions(status *corev1.PodStatus, ready, restarted bool) {
+	for kind, isTrue := range map[corev1.PodConditionType]bool{
 		corev1.PodInitialized: true, corev1.ContainersReady: ready, corev1.PodReady: ready,
 	} {
-		next := corev1.PodCondition{Type: kind, Status: corev1.ConditionFalse, LastTransitionTime: now()}
-		if is {
+		next := corev1.PodCondition{
+			Type: kind, Status: corev1.ConditionFalse, LastTransitionTime: now(),
+		}
+		if isTrue {
 			next.Status = corev1.ConditionTrue
 		}
 
-		at := slices.IndexFunc(status.Conditions, func(c corev1.PodCondition) bool { return c.Type == kind })
-		if at < 0 {
+		index := slices.IndexFunc(status.Conditions, func(c corev1.PodCondition) bool {
+			return c.Type == kind
+		})
+		if index < 0 {
 			status.Conditions = append(status.Conditions, next)
-		} else if status.Conditions[at].Status != next.Status || restarted {
-			status.Conditions[at] = next
+		} else if status.Conditions[index].Status != next.Status || restarted {
+			status.Conditions[index] = next
 		}
 	}
-
-	return status
 }
 
-func (k *Kubelet) write(ctx context.Context, pod *corev1.Pod, status corev1.PodStatus) error {
+func (k *Kubelet) updatePodStatus(
+	ctx context.Context, pod *corev1.Pod, status corev1.PodStatus,
+) error {
 	if equality.Semantic.DeepEqual(pod.Status, status) {
 		return nil
 	}
@@ -226,12 +276,12 @@ func (k *Kubelet) write(ctx context.Context, pod *corev1.Pod, status corev1.PodS
 	next := pod.DeepCopy()
 	next.Status = status
 
-	return ignoreOutdated(k.client.Do(ctx, "PUT", podPath(pod)+"/status", next, nil))
+	return ignoreStale(k.client.Do(ctx, "PUT", podPath(pod)+"/status", next, nil))
 }
 
-// remove deletes a pod's object: its containers need no time to end.
-func (k *Kubelet) remove(ctx context.Context, pod *corev1.Pod) error {
-	return ignoreOutdated(k.client.Do(ctx, "DELETE", podPath(pod), metav1.DeleteOptions{
+// deletePod deletes a pod without a grace period, because it has no containers to stop.
+func (k *Kubelet) deletePod(ctx context.Context, pod *corev1.Pod) error {
+	return ignoreStale(k.client.Do(ctx, "DELETE", podPath(pod), metav1.DeleteOptions{
 		GracePeriodSeconds: new(int64(0)), Preconditions: &metav1.Preconditions{UID: &pod.UID},
 	}, nil))
 }
@@ -240,19 +290,19 @@ func podPath(pod *corev1.Pod) string {
 	return "/api/v1/namespaces/" + pod.Namespace + "/pods/" + pod.Name
 }
 
-// ignoreOutdated: the watch brings what is newer.
-func ignoreOutdated(err error) error {
-	if controlplane.IsRefused(err, http.StatusNotFound, http.StatusConflict) {
+// ignoreStale drops errors caused by a stale cache. The next sync uses the newer object.
+func ignoreStale(err error) error {
+	if controlplane.HasStatusCode(err, http.StatusNotFound, http.StatusConflict) {
 		return nil
 	}
 
 	return err
 }
 
-// mirrorOf is the hash of the static pod that a pod shows; empty for others.
-func mirrorOf(pod *corev1.Pod) string { return pod.Annotations[corev1.MirrorPodAnnotationKey] }
+// mirrorHash returns the hash of the static pod that a mirror pod represents, or "" for other pods.
+func mirrorHash(pod *corev1.Pod) string { return pod.Annotations[corev1.MirrorPodAnnotationKey] }
 
-// syncStaticPods shows the control plane's programs as pods. One that was changed is another pod.
+// syncStaticPods keeps a mirror pod for each static pod, and replaces it when the pod changes.
 func (k *Kubelet) syncStaticPods(ctx context.Context, node *corev1.Node) error {
 	if k.StaticPods == nil {
 		return nil
@@ -261,7 +311,7 @@ func (k *Kubelet) syncStaticPods(ctx context.Context, node *corev1.Node) error {
 	mirrors := map[string]*corev1.Pod{}
 
 	for _, pod := range k.allPods() {
-		if mirrorOf(pod) != "" {
+		if mirrorHash(pod) != "" {
 			mirrors[pod.Name] = pod
 		}
 	}
@@ -273,29 +323,33 @@ func (k *Kubelet) syncStaticPods(ctx context.Context, node *corev1.Node) error {
 		current := mirrors[name]
 		delete(mirrors, name)
 
-		wanted, err := k.mirror(status.Pod, node)
+		wanted, err := k.mirrorPod(status.Pod, node)
 
 		switch {
 		case err != nil || current == nil && status.Pod.Name == "":
 		case current == nil:
-			err = ignoreOutdated(k.client.Do(ctx, "POST", "/api/v1/namespaces/kube-system/pods", wanted, nil))
-		case status.Pod.Name != "" && mirrorOf(current) != mirrorOf(wanted):
-			err = k.remove(ctx, current)
+			err = ignoreStale(
+				k.client.Do(ctx, "POST", "/api/v1/namespaces/kube-system/pods", wanted, nil),
+			)
+		case status.Pod.Name != "" && mirrorHash(current) != mirrorHash(wanted):
+			err = k.deletePod(ctx, current)
 		default:
-			err = k.write(ctx, current, k.podStatus(current, corev1.PodRunning, controlplane.PodAddress(k.Address).String(), status.PodReady()))
+			ip := controlplane.PodAddress(k.Address).String()
+			next := k.podStatus(current, corev1.PodRunning, ip, status.PodReady())
+			err = k.updatePodStatus(ctx, current, next)
 		}
 
 		failures = append(failures, err)
 	}
 
 	for _, disabled := range mirrors {
-		failures = append(failures, k.remove(ctx, disabled))
+		failures = append(failures, k.deletePod(ctx, disabled))
 	}
 
 	return errors.Join(failures...)
 }
 
-func (k *Kubelet) mirror(static controlplane.Pod, node *corev1.Node) (*corev1.Pod, error) {
+func (k *Kubelet) mirrorPod(static controlplane.Pod, node *corev1.Node) (*corev1.Pod, error) {
 	content, err := json.Marshal(static)
 	if err != nil {
 		return nil, err
@@ -310,13 +364,27 @@ func (k *Kubelet) mirror(static controlplane.Pod, node *corev1.Node) (*corev1.Po
 
 	return &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: static.Name + "-" + k.Hostname, Namespace: metav1.NamespaceSystem, Annotations: annotations,
-			Labels:          map[string]string{"tier": "control-plane", "k8s-app": static.Name, "component": static.Name},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: k.Hostname, UID: node.UID, Controller: new(true)}},
+			Name:        static.Name + "-" + k.Hostname,
+			Namespace:   metav1.NamespaceSystem,
+			Annotations: annotations,
+			Labels: map[string]string{
+				"tier": "control-plane", "k8s-app": static.Name, "component": static.Name,
+			},
+			OwnerReferences: []metav1.OwnerReference{{
+				APIVersion: "v1",
+				Kind:       "Node",
+				Name:       k.Hostname,
+				UID:        node.UID,
+				Controller: new(true),
+			}},
 		},
 		Spec: corev1.PodSpec{
-			NodeName: k.Hostname, HostNetwork: true, Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
-			Containers: []corev1.Container{{Name: static.Name, Image: static.Image, Command: static.Command}},
+			NodeName:    k.Hostname,
+			HostNetwork: true,
+			Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
+			Containers: []corev1.Container{{
+				Name: static.Name, Image: static.Image, Command: static.Command,
+			}},
 		},
 	}, nil
 }

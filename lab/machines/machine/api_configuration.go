@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,12 +10,10 @@ import (
 	"regexp"
 
 	"github.com/siderolabs/talos/pkg/machinery/api/machine"
-	"github.com/siderolabs/talos/pkg/machinery/cel"
 	"github.com/siderolabs/talos/pkg/machinery/compatibility"
 	"github.com/siderolabs/talos/pkg/machinery/config"
 	"github.com/siderolabs/talos/pkg/machinery/config/configdiff"
 	"github.com/siderolabs/talos/pkg/machinery/config/configloader"
-	"github.com/siderolabs/talos/pkg/machinery/config/types/block/blockhelpers"
 	"github.com/siderolabs/talos/pkg/machinery/constants"
 	configres "github.com/siderolabs/talos/pkg/machinery/resources/config"
 	"github.com/siderolabs/talos/pkg/machinery/resources/runtime"
@@ -30,87 +29,123 @@ const (
 	modeTry      = machine.ApplyConfigurationRequest_TRY
 )
 
-// ApplyConfiguration takes a machine config. The first one ends maintenance mode.
-func (s *server) ApplyConfiguration(ctx context.Context, in *machine.ApplyConfigurationRequest) (*machine.ApplyConfigurationResponse, error) {
+type applyMode = machine.ApplyConfigurationRequest_Mode
+
+// modeDetails are Talos's messages for each outcome.
+var modeDetails = map[applyMode]string{
+	modeNoReboot: "Applied configuration without a reboot",
+	modeReboot:   "Applied configuration with a reboot",
+	modeStaged:   "Staged configuration to be applied after the next reboot",
+}
+
+// ApplyConfiguration validates and applies a machine config. The first one ends maintenance mode.
+func (s *server) ApplyConfiguration(
+	ctx context.Context, in *machine.ApplyConfigurationRequest,
+) (*machine.ApplyConfigurationResponse, error) {
 	s.configuring.Lock()
 	defer s.configuring.Unlock()
 
 	// Up to Talos 1.13, even a dry run or a rejected config cancels the revert of a tried one.
-	if !s.since("v1.14") && in.GetMode() != modeTry {
+	if !s.talosAtLeast("v1.14") && in.GetMode() != modeTry {
 		s.cancelRevert()
 	}
 
-	cfg, warnings, err := s.load(ctx, in.GetData())
+	cfg, warnings, err := s.loadConfig(ctx, in.GetData())
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 
-	if s.config() != nil && s.since("v1.14") && in.GetMode() == modeReboot {
-		return nil, status.Error(codes.Unimplemented, "the REBOOT mode is not supported, please use AUTO or NO_REBOOT modes instead")
+	mode, err := s.resolveMode(cfg, in.GetMode())
+	if err != nil {
+		return nil, err
 	}
 
-	mode, details := modeNoReboot, "Applied configuration without a reboot"
-	// From 1.14 on Talos never reboots for a config, and does not tell what waits for the next boot.
-	if current := s.config(); current != nil && !s.since("v1.14") {
-		switch err := canApplyImmediate(current, cfg); {
-		case err != nil && (in.GetMode() == modeNoReboot || in.GetMode() == modeTry):
-			return nil, status.Error(codes.InvalidArgument, err.Error())
-		case err != nil, in.GetMode() == modeReboot:
-			mode, details = modeReboot, "Applied configuration with a reboot"
-		}
-	}
+	details := modeDetails[mode]
 
-	if in.GetMode() == modeStaged {
-		mode, details = modeStaged, "Staged configuration to be applied after the next reboot"
-	}
-
-	if in.GetDryRun() {
-		diff, err := configdiff.DiffConfigs(s.config(), cfg)
-		if err != nil {
-			return nil, err
-		}
-
-		if diff == "" {
-			diff = "No changes."
-		}
-
-		details = fmt.Sprintf("Dry run summary:\n%s (skipped in dry-run).\nConfig diff:\n\n%s", details, diff)
-	} else if in.GetMode() == modeTry && s.config() != nil {
+	switch {
+	case in.GetDryRun():
+		details, err = s.dryRunSummary(cfg, details)
+	case in.GetMode() == modeTry && s.config() != nil:
 		timeout := constants.ConfigTryTimeout
 		if in.GetTryModeTimeout() != nil {
 			timeout = in.GetTryModeTimeout().AsDuration()
 		}
 
 		mode = modeTry
-		details += "\nThe config is applied in 'try' mode and will be automatically reverted back in " +
-			timeout.String()
+		details += "\nThe config is applied in 'try' mode and will be automatically " +
+			"reverted back in " + timeout.String()
+		err = s.try(cfg, timeout)
+	default:
+		err = s.apply(cfg, mode)
+	}
 
-		if err := s.try(cfg, timeout); err != nil {
-			return nil, err
-		}
-	} else if err := s.apply(cfg, mode); err != nil {
+	if err != nil {
 		return nil, err
 	}
 
-	return &machine.ApplyConfigurationResponse{Messages: []*machine.ApplyConfiguration{{Mode: mode, ModeDetails: details, Warnings: warnings}}}, nil
+	return &machine.ApplyConfigurationResponse{
+		Messages: []*machine.ApplyConfiguration{{
+			Mode: mode, ModeDetails: details, Warnings: warnings,
+		}},
+	}, nil
 }
 
-// metal is how configs for real machines are validated.
-type metal struct{ installed bool }
+// resolveMode decides whether a config is applied live, applied with a reboot, or staged.
+func (b *boot) resolveMode(cfg config.Provider, requested applyMode) (applyMode, error) {
+	current := b.config()
 
-func (metal) String() string          { return "metal" }
-func (m metal) RequiresInstall() bool { return !m.installed }
-func (metal) InContainer() bool       { return false }
+	switch {
+	case requested == modeStaged:
+		return modeStaged, nil
+	case current == nil:
+		return modeNoReboot, nil
+	case b.talosAtLeast("v1.14") && requested == modeReboot:
+		return 0, status.Error(
+			codes.Unimplemented,
+			"the REBOOT mode is not supported, please use AUTO or NO_REBOOT modes instead",
+		)
+	case b.talosAtLeast("v1.14"): // never reboots, and does not report which changes need a reboot
+		return modeNoReboot, nil
+	}
 
-// newDocuments are those that came with a version of Talos: an older one refuses them.
-var newDocuments = map[string]*regexp.Regexp{
-	"v1.13": regexp.MustCompile(`^(BlackholeRoute|Environment|ExternalVolume|ImageVerification|KubeSpan|RoutingRule|TCPProbe|VRF)Config$`),
-	"v1.14": regexp.MustCompile(`^(BGPInstance|CRI.+|Container|Discovery.+|EtcFile|Filesystem.+|HTTPProbe|ImageCache|KernelModule|` +
-		`Kube([^S]|S[^p]).+|LVM.+|RAIDArray|SecurityProfile|Sysctl|Sysfs|UdevRules|UnattendedInstall|Veth)Config$`),
+	switch err := canApplyImmediate(current, cfg); {
+	case err != nil && (requested == modeNoReboot || requested == modeTry):
+		return 0, status.Error(codes.InvalidArgument, err.Error())
+	case err != nil, requested == modeReboot:
+		return modeReboot, nil
+	default:
+		return modeNoReboot, nil
+	}
 }
 
-// knows fails, in Talos's words, at the first document that the Talos that runs does not know.
-func (b *boot) knows(data []byte) error {
+func (b *boot) dryRunSummary(cfg config.Provider, details string) (string, error) {
+	diff, err := configdiff.DiffConfigs(b.config(), cfg)
+	if err != nil {
+		return "", err
+	}
+
+	return fmt.Sprintf("Dry run summary:\n%s (skipped in dry-run).\nConfig diff:\n\n%s",
+		details, cmp.Or(diff, "No changes.")), nil
+}
+
+// metalMode is Talos's validation.RuntimeMode for bare metal.
+type metalMode struct{ installed bool }
+
+func (metalMode) String() string          { return "metal" }
+func (m metalMode) RequiresInstall() bool { return !m.installed }
+func (metalMode) InContainer() bool       { return false }
+
+// documentKindsSince matches the config document kinds that each Talos version introduced.
+var documentKindsSince = map[string]*regexp.Regexp{
+	"v1.13": regexp.MustCompile(`^(BlackholeRoute|Environment|ExternalVolume|ImageVerification|` +
+		`KubeSpan|RoutingRule|TCPProbe|VRF)Config$`),
+	"v1.14": regexp.MustCompile(`^(BGPInstance|CRI.+|Container|Discovery.+|EtcFile|` +
+		`Filesystem.+|HTTPProbe|ImageCache|KernelModule|Kube([^S]|S[^p]).+|LVM.+|RAIDArray|` +
+		`SecurityProfile|Sysctl|Sysfs|UdevRules|UnattendedInstall|Veth)Config$`),
+}
+
+// checkDocumentKinds returns Talos's error for the first document too new for the running version.
+func (b *boot) checkDocumentKinds(data []byte) error {
 	for decoder := yaml.NewDecoder(bytes.NewReader(data)); ; {
 		var (
 			document yaml.Node
@@ -121,20 +156,23 @@ func (b *boot) knows(data []byte) error {
 		)
 
 		if decoder.Decode(&document) != nil || document.Decode(&head) != nil {
-			return nil // the end, or an error of which the loader tells
+			return nil // end of input, or a syntax error that the config loader reports
 		}
 
-		for since, kinds := range newDocuments {
-			if !b.since(since) && kinds.MatchString(head.Kind) {
-				return fmt.Errorf("error decoding document %s/%s/%s (line %d): %q %q: not registered",
-					head.APIVersion, head.Kind, head.Name, document.Content[0].Line, head.Kind, head.APIVersion)
+		for since, kinds := range documentKindsSince {
+			if !b.talosAtLeast(since) && kinds.MatchString(head.Kind) {
+				return fmt.Errorf(
+					"error decoding document %s/%s/%s (line %d): %q %q: not registered",
+					head.APIVersion, head.Kind, head.Name, document.Content[0].Line, head.Kind,
+					head.APIVersion,
+				)
 			}
 		}
 	}
 }
 
-func (b *boot) supportsKubernetes(cfg config.Provider) error {
-	if b.since("v1.15") { // this program knows no rule for those that are yet to come
+func (b *boot) checkKubernetesVersion(cfg config.Provider) error {
+	if b.talosAtLeast("v1.15") { // newer than the Talos library's compatibility table
 		return nil
 	}
 
@@ -155,8 +193,9 @@ func (b *boot) supportsKubernetes(cfg config.Provider) error {
 	return nil
 }
 
-func (b *boot) load(ctx context.Context, data []byte) (config.Provider, []string, error) {
-	if err := b.knows(data); err != nil {
+// loadConfig parses and validates a machine config, and returns it with any warnings.
+func (b *boot) loadConfig(ctx context.Context, data []byte) (config.Provider, []string, error) {
+	if err := b.checkDocumentKinds(data); err != nil {
 		return nil, nil, err
 	}
 
@@ -169,21 +208,22 @@ func (b *boot) load(ctx context.Context, data []byte) (config.Provider, []string
 		return nil, nil, errors.New("the machine config is not complete: did you mean to patch it?")
 	}
 
-	warnings, err := cfg.ValidateAtRuntime(ctx, b.state, metal{installed: b.device != ""})
+	warnings, err := cfg.ValidateAtRuntime(ctx, b.state, metalMode{installed: b.device != ""})
 
-	return cfg, warnings, errors.Join(err, b.supportsKubernetes(cfg))
+	return cfg, warnings, errors.Join(err, b.checkKubernetesVersion(cfg))
 }
 
-// persist shows a config as the one for the next boot.
-func (b *boot) persist(cfg config.Provider) error {
-	_, err := b.put(configres.NewMachineConfigWithID(cfg, configres.PersistentID))
+// publishPersistentConfig publishes cfg as the resource that shows the next boot's config.
+func (b *boot) publishPersistentConfig(cfg config.Provider) error {
+	_, err := b.publish(configres.NewMachineConfigWithID(cfg, configres.PersistentID))
 
 	return err
 }
 
-func (b *boot) apply(cfg config.Provider, mode machine.ApplyConfigurationRequest_Mode) error {
+// apply saves a config to disk, and then activates it, reboots or leaves it staged.
+func (b *boot) apply(cfg config.Provider, mode applyMode) error {
 	b.cancelRevert()
-	b.logf("apply config request: mode %s", mode)
+	b.logKernel("apply config request: mode %s", mode)
 
 	if b.config() == nil || b.device == "" {
 		return b.applyFirst(cfg, mode)
@@ -193,9 +233,9 @@ func (b *boot) apply(cfg config.Provider, mode machine.ApplyConfigurationRequest
 		return err
 	}
 
-	b.log("config applied, mode %s", mode)
+	b.logLab("config applied, mode %s", mode)
 
-	if err := b.persist(cfg); err != nil {
+	if err := b.publishPersistentConfig(cfg); err != nil {
 		return err
 	}
 
@@ -204,134 +244,49 @@ func (b *boot) apply(cfg config.Provider, mode machine.ApplyConfigurationRequest
 	}
 
 	if mode == modeReboot {
-		b.submit(sequence{name: "reboot", stage: runtime.MachineStageRebooting, kexec: true})
+		b.requestSequence(sequence{
+			name: "reboot", stage: runtime.MachineStageRebooting, kexec: true,
+		})
 	}
 
 	return nil
 }
 
-// applyFirst installs Talos where there is none. Otherwise what runs becomes the node.
-func (b *boot) applyFirst(cfg config.Provider, mode machine.ApplyConfigurationRequest_Mode) error {
-	installed, err := b.disk.installation()
-
-	switch {
-	case err != nil || mode == modeStaged:
-		return err
-	case b.config() == nil && !b.isStage(runtime.MachineStageMaintenance):
-		return status.Error(codes.FailedPrecondition, "the machine has got its configuration already")
-	case b.device == "":
-		isUnattended := cfg.UnattendedInstallConfig() != nil // by Talos 1.14's own document it installs while it boots
-		_, noDisk := b.installDisk(cfg)
-
-		_, noImage := b.pull(context.Background(), installerImage(cfg))
-		if isUnattended && (noDisk != nil || noImage != nil) {
-			return b.keep(cfg, noDisk)
-		}
-
-		stage := map[bool]runtime.MachineStage{true: runtime.MachineStageBooting, false: runtime.MachineStageInstalling}[isUnattended]
-		b.submit(sequence{name: "install", stage: stage, last: func() error { return b.install(cfg) }, kexec: true})
-	case installed.Device == "":
-		b.log("its disk was wiped since it booted: Talos waits for a partition until it is switched off and on")
-	default:
-		b.setStage(runtime.MachineStageBooting)
-
-		b.applied <- cfg
-	}
-
-	return nil
-}
-
-// install installs Talos. Where that fails the machine comes back in maintenance mode.
-func (b *boot) install(cfg config.Provider) error {
-	device, err := b.installDisk(cfg)
-	if err != nil {
-		return err
-	}
-
-	wanted, err := b.pull(context.Background(), installerImage(cfg))
-	if err != nil {
-		return err
-	}
-
-	if err := b.disk.wipe(); err != nil {
-		return err
-	}
-
-	if b.use("interrupt-install") {
-		b.log("power cut while its disk was formatted")
-
-		return b.disk.setInstallation(installation{Device: device})
-	}
-
-	b.log("installed %s on %s", wanted.Version, device)
-
-	return errors.Join(b.disk.setInstallation(installation{Device: device, Active: &wanted}), b.disk.setConfig(cfg))
-}
-
-// keep has the machine wait with a config by which it cannot install Talos. It takes another one.
-func (b *boot) keep(cfg config.Provider, noDisk error) error {
-	_, err := b.setConfig(cfg)
-
-	status := installationIs(runtime.UnattendedInstallPhaseInstalling)
-	if noDisk != nil {
-		status.TypedSpec().Phase, status.TypedSpec().Error = runtime.UnattendedInstallPhasePending, noDisk.Error()
-	}
-
-	_, failed := b.put(status)
-	b.setStage(runtime.MachineStageBooting)
-
-	return errors.Join(err, failed, b.persist(cfg))
-}
-
-func installerImage(cfg config.Provider) string {
-	if unattended := cfg.UnattendedInstallConfig(); unattended != nil {
-		return unattended.InstallerImage()
-	}
-
-	return cfg.Machine().Install().Image()
-}
-
-func (b *boot) installDisk(cfg config.Provider) (string, error) {
-	var selector *cel.Expression
-
-	if unattended := cfg.UnattendedInstallConfig(); unattended != nil {
-		selector = new(unattended.VolumeSelector())
-	} else {
-		declared, err := cfg.Machine().Install().DiskMatchExpression()
-		if err != nil || declared == nil {
-			return cfg.Machine().Install().Disk(), err
-		}
-
-		selector = declared
-	}
-
-	disks, err := blockhelpers.MatchDisks(context.Background(), b.state, selector)
-	if err != nil || len(disks) == 0 {
-		return "", errors.Join(err, errors.New("no disk matched the selector"))
-	}
-
-	return disks[0].TypedSpec().DevPath, nil
-}
-
-// canApplyImmediate is Talos's rule up to 1.13: what is not made equal here needs a reboot.
+// canApplyImmediate is Talos's rule up to 1.13. It copies over the fields that can change live, so
+// any remaining difference needs a reboot.
 func canApplyImmediate(current, wanted config.Provider) error {
-	now, next := current.RawV1Alpha1(), wanted.RawV1Alpha1().DeepCopy()
-	next.ConfigDebug, next.ClusterConfig = now.ConfigDebug, now.ClusterConfig
+	active, next := current.RawV1Alpha1(), wanted.RawV1Alpha1().DeepCopy()
+	next.ConfigDebug, next.ClusterConfig = active.ConfigDebug, active.ClusterConfig
 
-	m, n := next.MachineConfig, now.MachineConfig
-	m.MachineCA, m.MachineAcceptedCAs, m.MachineCertSANs = n.MachineCA, n.MachineAcceptedCAs, n.MachineCertSANs
-	m.MachineTime, m.MachineInstall, m.MachineNetwork = n.MachineTime, n.MachineInstall, n.MachineNetwork
-	m.MachineSysfs, m.MachineSysctls, m.MachineKernel = n.MachineSysfs, n.MachineSysctls, n.MachineKernel
-	m.MachineLogging, m.MachineControlPlane, m.MachineKubelet = n.MachineLogging, n.MachineControlPlane, n.MachineKubelet
-	m.MachineRegistries, m.MachinePods, m.MachineSeccompProfiles = n.MachineRegistries, n.MachinePods, n.MachineSeccompProfiles
-	m.MachineNodeAnnotations, m.MachineNodeLabels, m.MachineNodeTaints = n.MachineNodeAnnotations, n.MachineNodeLabels, n.MachineNodeTaints
+	to, from := next.MachineConfig, active.MachineConfig
+	to.MachineCA = from.MachineCA
+	to.MachineAcceptedCAs = from.MachineAcceptedCAs
+	to.MachineCertSANs = from.MachineCertSANs
+	to.MachineTime = from.MachineTime
+	to.MachineInstall = from.MachineInstall
+	to.MachineNetwork = from.MachineNetwork
+	to.MachineSysfs = from.MachineSysfs
+	to.MachineSysctls = from.MachineSysctls
+	to.MachineKernel = from.MachineKernel
+	to.MachineLogging = from.MachineLogging
+	to.MachineControlPlane = from.MachineControlPlane
+	to.MachineKubelet = from.MachineKubelet
+	to.MachineRegistries = from.MachineRegistries
+	to.MachinePods = from.MachinePods
+	to.MachineSeccompProfiles = from.MachineSeccompProfiles
+	to.MachineNodeAnnotations = from.MachineNodeAnnotations
+	to.MachineNodeLabels = from.MachineNodeLabels
+	to.MachineNodeTaints = from.MachineNodeTaints
 
-	if f, g := m.MachineFeatures, n.MachineFeatures; f != nil && g != nil {
-		f.KubernetesTalosAPIAccessConfig, f.KubePrismSupport, f.HostDNSSupport = g.KubernetesTalosAPIAccessConfig, g.KubePrismSupport, g.HostDNSSupport
-		f.ImageCacheSupport, f.FeatureNodeAddressSortAlgorithm = g.ImageCacheSupport, g.FeatureNodeAddressSortAlgorithm
+	if to, from := to.MachineFeatures, from.MachineFeatures; to != nil && from != nil {
+		to.KubernetesTalosAPIAccessConfig = from.KubernetesTalosAPIAccessConfig
+		to.KubePrismSupport = from.KubePrismSupport
+		to.HostDNSSupport = from.HostDNSSupport
+		to.ImageCacheSupport = from.ImageCacheSupport
+		to.FeatureNodeAddressSortAlgorithm = from.FeatureNodeAddressSortAlgorithm
 	}
 
-	if !reflect.DeepEqual(now, next) {
+	if !reflect.DeepEqual(active, next) {
 		return errors.New("this config change can't be applied in immediate mode")
 	}
 

@@ -18,7 +18,9 @@ import (
 )
 
 // Containers lists the containers of static pods. No others are simulated.
-func (s *server) Containers(_ context.Context, in *machine.ContainersRequest) (*machine.ContainersResponse, error) {
+func (s *server) Containers(
+	_ context.Context, in *machine.ContainersRequest,
+) (*machine.ContainersResponse, error) {
 	if s.cri().State != controlplane.Running {
 		return nil, status.Error(codes.Unavailable,
 			"dial unix /run/containerd/containerd.sock: connect: no such file or directory")
@@ -32,8 +34,12 @@ func (s *server) Containers(_ context.Context, in *machine.ContainersRequest) (*
 		}
 
 		container := &machine.ContainerInfo{
-			Namespace: in.GetNamespace(), PodId: s.podID(pod), Name: pod.Name, Image: pod.Pod.Image,
-			Id: s.podID(pod) + ":" + pod.Name + ":" + containerID(pod)[:12], Status: "CONTAINER_EXITED",
+			Namespace: in.GetNamespace(),
+			PodId:     s.podID(pod),
+			Name:      pod.Name,
+			Image:     pod.Pod.Image,
+			Id:        s.podID(pod) + ":" + pod.Name + ":" + containerID(pod)[:12],
+			Status:    "CONTAINER_EXITED",
 		}
 		if pod.State == controlplane.Running {
 			container.Status = "CONTAINER_RUNNING"
@@ -66,23 +72,24 @@ func (b *boot) containerLog(id string) (string, error) {
 	return "", fmt.Errorf("container %q not found", id)
 }
 
-// describeStaticPods publishes the kubelet's view of static pods, which needs no API server.
-func (b *boot) describeStaticPods() error {
+// publishStaticPodStatuses publishes the kubelet's view of static pods, which needs no API server.
+func (b *boot) publishStaticPodStatuses() error {
 	var all []resource.Resource
 
-	_, kubelet := b.running()
+	_, kubelet := b.components()
 
 	for _, pod := range b.staticPods() {
 		if pod.Pod.Name != "" && kubelet != nil && kubelet.Status().State == controlplane.Running {
-			described := k8s.NewStaticPodStatus(k8s.NamespaceName, b.podID(pod))
-			described.TypedSpec().PodStatus = podStatus(pod)
-			all = append(all, described)
+			published := k8s.NewStaticPodStatus(k8s.NamespaceName, b.podID(pod))
+			published.TypedSpec().PodStatus = podStatus(pod)
+			all = append(all, published)
 		}
 	}
 
-	return b.putAll(k8s.NewStaticPodStatus(k8s.NamespaceName, "").Metadata(), all)
+	return b.replaceAll(k8s.NewStaticPodStatus(k8s.NamespaceName, "").Metadata(), all)
 }
 
+// podStatus returns a static pod's Kubernetes PodStatus as unstructured data.
 func podStatus(pod controlplane.Status) map[string]any {
 	type object = map[string]any
 

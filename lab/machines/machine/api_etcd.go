@@ -21,14 +21,16 @@ import (
 
 const etcdTimeout = 10 * time.Second
 
-var errNoEtcd = status.Error(codes.Unimplemented, "only available on control plane nodes")
+var errNotControlPlane = status.Error(codes.Unimplemented, "only available on control plane nodes")
 
-// recoverySnapshot is where an uploaded snapshot waits for the bootstrap.
-func (b *boot) recoverySnapshot() string { return filepath.Join(b.disk.ephemeral(), "etcd.snapshot") }
+// recoverySnapshotPath is where an uploaded snapshot is stored until the bootstrap.
+func (b *boot) recoverySnapshotPath() string {
+	return filepath.Join(b.disk.ephemeral(), "etcd.snapshot")
+}
 
-// EtcdRecover keeps a snapshot, and starts nothing.
+// EtcdRecover stores an uploaded snapshot for a later Bootstrap call.
 func (s *server) EtcdRecover(stream machine.MachineService_EtcdRecoverServer) error {
-	file, err := os.Create(s.recoverySnapshot())
+	file, err := os.Create(s.recoverySnapshotPath())
 	if err != nil {
 		return err
 	}
@@ -37,7 +39,9 @@ func (s *server) EtcdRecover(stream machine.MachineService_EtcdRecoverServer) er
 	for {
 		data, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			return stream.SendAndClose(&machine.EtcdRecoverResponse{Messages: []*machine.EtcdRecover{{}}})
+			return stream.SendAndClose(&machine.EtcdRecoverResponse{
+				Messages: []*machine.EtcdRecover{{}},
+			})
 		}
 
 		if err == nil {
@@ -50,19 +54,21 @@ func (s *server) EtcdRecover(stream machine.MachineService_EtcdRecoverServer) er
 	}
 }
 
-// Bootstrap starts a new etcd cluster. Like Talos it does not ask whether there is one elsewhere.
-func (s *server) Bootstrap(ctx context.Context, in *machine.BootstrapRequest) (*machine.BootstrapResponse, error) {
-	plane, _ := s.running()
-	if plane == nil {
-		return nil, errNoEtcd
+// Bootstrap starts a new etcd cluster. Like Talos, it does not check whether other nodes have one.
+func (s *server) Bootstrap(
+	ctx context.Context, in *machine.BootstrapRequest,
+) (*machine.BootstrapResponse, error) {
+	controlPlane, _ := s.components()
+	if controlPlane == nil {
+		return nil, errNotControlPlane
 	}
 
 	snapshot := ""
 	if in.GetRecoverEtcd() {
-		snapshot = s.recoverySnapshot()
+		snapshot = s.recoverySnapshotPath()
 	}
 
-	err := plane.Bootstrap(ctx, snapshot, in.GetRecoverSkipHashCheck())
+	err := controlPlane.Bootstrap(ctx, snapshot, in.GetRecoverSkipHashCheck())
 
 	switch {
 	case errors.Is(err, controlplane.ErrAlreadyExists):
@@ -73,23 +79,27 @@ func (s *server) Bootstrap(ctx context.Context, in *machine.BootstrapRequest) (*
 		return nil, err
 	}
 
-	s.log("bootstrapped")
+	s.logLab("bootstrapped")
 
 	return &machine.BootstrapResponse{Messages: []*machine.Bootstrap{{}}}, nil
 }
 
-// askEtcd calls the node's own member.
-func askEtcd[T any](ctx context.Context, s *server, call func(context.Context, *clientv3.Client) (*T, error)) (*T, error) {
+// withEtcdClient runs call against the node's own etcd member, which must have a leader.
+func withEtcdClient[T any](
+	ctx context.Context, s *server, call func(context.Context, *clientv3.Client) (*T, error),
+) (*T, error) {
 	if s.bootHalted.Load() && s.isControlPlane() {
-		return nil, status.Error(codes.Unavailable, "dial tcp 127.0.0.1:2379: connect: connection refused")
+		return nil, status.Error(
+			codes.Unavailable, "dial tcp 127.0.0.1:2379: connect: connection refused",
+		)
 	}
 
-	plane, _ := s.running()
-	if plane == nil {
-		return nil, errNoEtcd
+	controlPlane, _ := s.components()
+	if controlPlane == nil {
+		return nil, errNotControlPlane
 	}
 
-	client, err := plane.Etcd()
+	client, err := controlPlane.Etcd()
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
@@ -101,95 +111,178 @@ func askEtcd[T any](ctx context.Context, s *server, call func(context.Context, *
 	return call(ctx, client)
 }
 
-func (s *server) EtcdMemberList(ctx context.Context, _ *machine.EtcdMemberListRequest) (*machine.EtcdMemberListResponse, error) {
-	return askEtcd(ctx, s, func(ctx context.Context, client *clientv3.Client) (*machine.EtcdMemberListResponse, error) {
-		list, err := client.MemberList(ctx)
-		if err != nil {
-			return nil, err
-		}
+// EtcdMemberList lists the members, including learners.
+func (s *server) EtcdMemberList(
+	ctx context.Context, _ *machine.EtcdMemberListRequest,
+) (*machine.EtcdMemberListResponse, error) {
+	return withEtcdClient(
+		ctx, s,
+		func(
+			ctx context.Context, client *clientv3.Client,
+		) (*machine.EtcdMemberListResponse, error) {
+			list, err := client.MemberList(ctx)
+			if err != nil {
+				return nil, err
+			}
 
-		members := &machine.EtcdMembers{}
-		for _, m := range list.Members {
-			members.Members = append(members.Members, &machine.EtcdMember{
-				Id: m.ID, Hostname: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, IsLearner: m.IsLearner,
-			})
-		}
+			members := &machine.EtcdMembers{}
+			for _, m := range list.Members {
+				members.Members = append(members.Members, &machine.EtcdMember{
+					Id:         m.ID,
+					Hostname:   m.Name,
+					PeerUrls:   m.PeerURLs,
+					ClientUrls: m.ClientURLs,
+					IsLearner:  m.IsLearner,
+				})
+			}
 
-		return &machine.EtcdMemberListResponse{Messages: []*machine.EtcdMembers{members}}, nil
-	})
+			return &machine.EtcdMemberListResponse{Messages: []*machine.EtcdMembers{members}}, nil
+		},
+	)
 }
 
-func (s *server) EtcdRemoveMemberByID(ctx context.Context, in *machine.EtcdRemoveMemberByIDRequest) (*machine.EtcdRemoveMemberByIDResponse, error) {
-	return askEtcd(ctx, s, func(ctx context.Context, client *clientv3.Client) (*machine.EtcdRemoveMemberByIDResponse, error) {
-		_, err := client.MemberRemove(ctx, in.GetMemberId())
+// EtcdRemoveMemberByID removes a member from the cluster.
+func (s *server) EtcdRemoveMemberByID(
+	ctx context.Context, in *machine.EtcdRemoveMemberByIDRequest,
+) (*machine.EtcdRemoveMemberByIDResponse, error) {
+	return withEtcdClient(
+		ctx, s,
+		func(
+			ctx context.Context, client *clientv3.Client,
+		) (*machine.EtcdRemoveMemberByIDResponse, error) {
+			_, err := client.MemberRemove(ctx, in.GetMemberId())
 
-		return &machine.EtcdRemoveMemberByIDResponse{Messages: []*machine.EtcdRemoveMemberByID{{}}}, err
-	})
+			return &machine.EtcdRemoveMemberByIDResponse{
+				Messages: []*machine.EtcdRemoveMemberByID{{}},
+			}, err
+		},
+	)
 }
 
-func (s *server) EtcdStatus(ctx context.Context, _ *emptypb.Empty) (*machine.EtcdStatusResponse, error) {
-	return askEtcd(ctx, s, func(ctx context.Context, client *clientv3.Client) (*machine.EtcdStatusResponse, error) {
-		is, err := client.Status(ctx, client.Endpoints()[0])
-		if err != nil {
-			return nil, err
-		}
+// EtcdStatus returns the status of the node's own member.
+func (s *server) EtcdStatus(
+	ctx context.Context, _ *emptypb.Empty,
+) (*machine.EtcdStatusResponse, error) {
+	return withEtcdClient(
+		ctx, s,
+		func(ctx context.Context, client *clientv3.Client) (*machine.EtcdStatusResponse, error) {
+			member, err := client.Status(ctx, client.Endpoints()[0])
+			if err != nil {
+				return nil, err
+			}
 
-		return &machine.EtcdStatusResponse{Messages: []*machine.EtcdStatus{{MemberStatus: &machine.EtcdMemberStatus{
-			MemberId: is.Header.GetMemberId(), ProtocolVersion: is.Version, StorageVersion: is.StorageVersion, DbSize: is.DbSize, DbSizeInUse: is.DbSizeInUse,
-			Leader: is.Leader, RaftIndex: is.RaftIndex, RaftTerm: is.RaftTerm, RaftAppliedIndex: is.RaftAppliedIndex, Errors: is.Errors, IsLearner: is.IsLearner,
-		}}}}, nil
-	})
+			return &machine.EtcdStatusResponse{
+				Messages: []*machine.EtcdStatus{{MemberStatus: &machine.EtcdMemberStatus{
+					MemberId: member.Header.GetMemberId(),
+
+					ProtocolVersion: member.Version,
+
+					StorageVersion: member.StorageVersion,
+
+					DbSize: member.DbSize,
+
+					DbSizeInUse: member.DbSizeInUse,
+					Leader:      member.Leader,
+
+					RaftIndex: member.RaftIndex,
+
+					RaftTerm: member.RaftTerm,
+
+					RaftAppliedIndex: member.RaftAppliedIndex,
+
+					Errors: member.Errors,
+
+					IsLearner: member.IsLearner,
+				}}},
+			}, nil
+		},
+	)
 }
 
-func (s *server) EtcdAlarmList(ctx context.Context, _ *emptypb.Empty) (*machine.EtcdAlarmListResponse, error) {
-	return askEtcd(ctx, s, func(ctx context.Context, client *clientv3.Client) (*machine.EtcdAlarmListResponse, error) {
-		list, err := client.AlarmList(ctx)
-		if err != nil {
-			return nil, err
-		}
+// EtcdAlarmList lists the cluster's active alarms.
+func (s *server) EtcdAlarmList(
+	ctx context.Context, _ *emptypb.Empty,
+) (*machine.EtcdAlarmListResponse, error) {
+	return withEtcdClient(
+		ctx, s,
+		func(ctx context.Context, client *clientv3.Client) (*machine.EtcdAlarmListResponse, error) {
+			list, err := client.AlarmList(ctx)
+			if err != nil {
+				return nil, err
+			}
 
-		return &machine.EtcdAlarmListResponse{Messages: []*machine.EtcdAlarm{{MemberAlarms: alarms(list.Alarms)}}}, nil
-	})
+			return &machine.EtcdAlarmListResponse{
+				Messages: []*machine.EtcdAlarm{{MemberAlarms: convertAlarms(list.Alarms)}},
+			}, nil
+		},
+	)
 }
 
-func (s *server) EtcdAlarmDisarm(ctx context.Context, _ *emptypb.Empty) (*machine.EtcdAlarmDisarmResponse, error) {
-	return askEtcd(ctx, s, func(ctx context.Context, client *clientv3.Client) (*machine.EtcdAlarmDisarmResponse, error) {
-		list, err := client.AlarmDisarm(ctx, &clientv3.AlarmMember{})
-		if err != nil {
-			return nil, err
-		}
+// EtcdAlarmDisarm clears all alarms and returns them.
+func (s *server) EtcdAlarmDisarm(
+	ctx context.Context, _ *emptypb.Empty,
+) (*machine.EtcdAlarmDisarmResponse, error) {
+	return withEtcdClient(
+		ctx, s,
+		func(
+			ctx context.Context, client *clientv3.Client,
+		) (*machine.EtcdAlarmDisarmResponse, error) {
+			list, err := client.AlarmDisarm(ctx, &clientv3.AlarmMember{})
+			if err != nil {
+				return nil, err
+			}
 
-		return &machine.EtcdAlarmDisarmResponse{Messages: []*machine.EtcdAlarmDisarm{{MemberAlarms: alarms(list.Alarms)}}}, nil
-	})
+			return &machine.EtcdAlarmDisarmResponse{
+				Messages: []*machine.EtcdAlarmDisarm{{MemberAlarms: convertAlarms(list.Alarms)}},
+			}, nil
+		},
+	)
 }
 
-func alarms(list []*etcdserverpb.AlarmMember) []*machine.EtcdMemberAlarm {
+func convertAlarms(list []*etcdserverpb.AlarmMember) []*machine.EtcdMemberAlarm {
 	var all []*machine.EtcdMemberAlarm
-	for _, alarm := range list { // both APIs number alarms alike
-		all = append(all, &machine.EtcdMemberAlarm{MemberId: alarm.GetMemberID(), Alarm: machine.EtcdMemberAlarm_AlarmType(alarm.GetAlarm())})
+	for _, alarm := range list { // etcd and Talos use the same enum values
+		all = append(all, &machine.EtcdMemberAlarm{
+			MemberId: alarm.GetMemberID(),
+			Alarm:    machine.EtcdMemberAlarm_AlarmType(alarm.GetAlarm()),
+		})
 	}
 
 	return all
 }
 
-func (s *server) EtcdDefragment(ctx context.Context, _ *emptypb.Empty) (*machine.EtcdDefragmentResponse, error) {
-	return askEtcd(ctx, s, func(ctx context.Context, client *clientv3.Client) (*machine.EtcdDefragmentResponse, error) {
-		_, err := client.Defragment(ctx, client.Endpoints()[0])
+// EtcdDefragment defragments the database of the node's own member.
+func (s *server) EtcdDefragment(
+	ctx context.Context, _ *emptypb.Empty,
+) (*machine.EtcdDefragmentResponse, error) {
+	return withEtcdClient(
+		ctx, s,
+		func(
+			ctx context.Context, client *clientv3.Client,
+		) (*machine.EtcdDefragmentResponse, error) {
+			_, err := client.Defragment(ctx, client.Endpoints()[0])
 
-		return &machine.EtcdDefragmentResponse{Messages: []*machine.EtcdDefragment{{}}}, err
-	})
+			return &machine.EtcdDefragmentResponse{Messages: []*machine.EtcdDefragment{{}}}, err
+		},
+	)
 }
 
-func (s *server) EtcdSnapshot(_ *machine.EtcdSnapshotRequest, stream machine.MachineService_EtcdSnapshotServer) error {
-	_, err := askEtcd(stream.Context(), s, func(ctx context.Context, client *clientv3.Client) (*common.Data, error) {
-		snapshot, err := client.Snapshot(ctx)
-		if err != nil {
-			return nil, err
-		}
-		defer snapshot.Close()
+// EtcdSnapshot streams a snapshot of the database.
+func (s *server) EtcdSnapshot(
+	_ *machine.EtcdSnapshotRequest, stream machine.MachineService_EtcdSnapshotServer,
+) error {
+	_, err := withEtcdClient(
+		stream.Context(), s,
+		func(ctx context.Context, client *clientv3.Client) (*common.Data, error) {
+			snapshot, err := client.Snapshot(ctx)
+			if err != nil {
+				return nil, err
+			}
+			defer snapshot.Close()
 
-		return nil, send(snapshot, stream)
-	})
+			return nil, sendChunks(snapshot, stream)
+		},
+	)
 
 	return err
 }

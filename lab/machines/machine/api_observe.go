@@ -30,23 +30,36 @@ import (
 	"phoebe.dev/lab/machines/controlplane"
 )
 
-func (s *server) ServiceList(context.Context, *emptypb.Empty) (*machine.ServiceListResponse, error) {
+// ServiceList returns each service's state, health and latest event.
+func (s *server) ServiceList(
+	context.Context, *emptypb.Empty,
+) (*machine.ServiceListResponse, error) {
 	list := &machine.ServiceList{}
 
 	for _, service := range s.services() {
 		now := timestamppb.Now()
 		list.Services = append(list.Services, &machine.ServiceInfo{
 			Id: service.Name, State: string(service.State),
-			Events: &machine.ServiceEvents{Events: []*machine.ServiceEvent{{Msg: service.Message, State: string(service.State), Ts: now}}},
-			Health: &machine.ServiceHealth{Unknown: service.Unknown || service.State != controlplane.Running, Healthy: service.Healthy, LastChange: now},
+			Events: &machine.ServiceEvents{
+				Events: []*machine.ServiceEvent{{
+					Msg: service.Message, State: string(service.State), Ts: now,
+				}},
+			},
+			Health: &machine.ServiceHealth{
+				Unknown:    service.Unknown || service.State != controlplane.Running,
+				Healthy:    service.Healthy,
+				LastChange: now,
+			},
 		})
 	}
 
 	return &machine.ServiceListResponse{Messages: []*machine.ServiceList{list}}, nil
 }
 
-// Events streams what happens. The first event is empty: clients wait for it.
-func (s *server) Events(in *machine.EventsRequest, stream machine.MachineService_EventsServer) error {
+// Events streams new events. It sends an empty one first, which clients wait for.
+func (s *server) Events(
+	in *machine.EventsRequest, stream machine.MachineService_EventsServer,
+) error {
 	watcher, stop := s.events.watch()
 	defer stop()
 
@@ -65,12 +78,16 @@ func (s *server) Events(in *machine.EventsRequest, stream machine.MachineService
 	}
 }
 
-func anyOf(kind string, value []byte) *anypb.Any { return &anypb.Any{TypeUrl: kind, Value: value} }
+func newAny(typeURL string, value []byte) *anypb.Any {
+	return &anypb.Any{TypeUrl: typeURL, Value: value}
+}
 
+// Dmesg streams the simulated kernel log.
 func (s *server) Dmesg(in *machine.DmesgRequest, stream machine.MachineService_DmesgServer) error {
 	return s.sendLog("machined", -1, in.GetFollow(), stream)
 }
 
+// Logs streams the log of a service or of a static pod's container.
 func (s *server) Logs(in *machine.LogsRequest, stream machine.MachineService_LogsServer) error {
 	name := in.GetId()
 
@@ -84,8 +101,10 @@ func (s *server) Logs(in *machine.LogsRequest, stream machine.MachineService_Log
 	return s.sendLog(name, int(in.GetTailLines()), in.GetFollow(), stream)
 }
 
-// sendLog sends the last lines of a log; all of them where lines is negative.
-func (b *boot) sendLog(name string, lines int, follow bool, stream grpc.ServerStreamingServer[common.Data]) error {
+// sendLog streams the last lines of a log, or all of it if lines is negative.
+func (b *boot) sendLog(
+	name string, lines int, follow bool, stream grpc.ServerStreamingServer[common.Data],
+) error {
 	file, err := os.Open(filepath.Join(b.logDir(), filepath.Base(name)+".log"))
 	if err != nil {
 		return status.Errorf(codes.NotFound, "log %q was not registered", name)
@@ -98,7 +117,8 @@ func (b *boot) sendLog(name string, lines int, follow bool, stream grpc.ServerSt
 	}
 
 	for {
-		if err := errors.Join(err, send(bytes.NewReader(content), stream)); err != nil || !follow || !controlplane.Sleep(stream.Context(), pollPeriod) {
+		err = errors.Join(err, sendChunks(bytes.NewReader(content), stream))
+		if err != nil || !follow || !controlplane.Sleep(stream.Context(), pollPeriod) {
 			return err
 		}
 
@@ -106,8 +126,8 @@ func (b *boot) sendLog(name string, lines int, follow bool, stream grpc.ServerSt
 	}
 }
 
-// send sends what a reader has, in messages of moderate size.
-func send(from io.Reader, stream grpc.ServerStreamingServer[common.Data]) error {
+// sendChunks streams a reader's content in messages of up to 64 KiB.
+func sendChunks(from io.Reader, stream grpc.ServerStreamingServer[common.Data]) error {
 	chunk := make([]byte, 64<<10)
 
 	for {
@@ -128,7 +148,7 @@ func send(from io.Reader, stream grpc.ServerStreamingServer[common.Data]) error 
 	}
 }
 
-// open opens a file or folder below /var: the rest of a node's files are not simulated.
+// open opens a file or folder under the node's /var. No other part of the filesystem is simulated.
 func (b *boot) open(name string) (*os.File, error) {
 	root, err := os.OpenRoot(b.disk.ephemeral())
 	if err == nil {
@@ -152,17 +172,20 @@ func (b *boot) open(name string) (*os.File, error) {
 	return nil, err
 }
 
+// Read streams a file under /var, the boot ID, /proc/modules or a configured sysctl.
 func (s *server) Read(in *machine.ReadRequest, stream machine.MachineService_ReadServer) error {
 	if in.GetPath() == "/proc/sys/kernel/random/boot_id" {
 		return stream.Send(&common.Data{Bytes: []byte(s.id + "\n")})
 	}
 
 	if in.GetPath() == "/proc/modules" {
-		return send(bytes.NewReader(s.procModules()), stream)
+		return sendChunks(bytes.NewReader(s.procModules()), stream)
 	}
 
 	if key, ok := strings.CutPrefix(in.GetPath(), "/proc/sys/"); ok {
-		return stream.Send(&common.Data{Bytes: []byte(s.config().SysctlConfig()[strings.ReplaceAll(key, "/", ".")] + "\n")})
+		return stream.Send(&common.Data{
+			Bytes: []byte(s.config().SysctlConfig()[strings.ReplaceAll(key, "/", ".")] + "\n"),
+		})
 	}
 
 	file, err := s.open(in.GetPath())
@@ -171,10 +194,10 @@ func (s *server) Read(in *machine.ReadRequest, stream machine.MachineService_Rea
 	}
 	defer file.Close()
 
-	return send(file, stream)
+	return sendChunks(file, stream)
 }
 
-// List sends a folder, and then what is in it.
+// List streams a folder's own entry, followed by its direct children.
 func (s *server) List(in *machine.ListRequest, stream machine.MachineService_ListServer) error {
 	folder, err := s.open(in.GetRoot())
 	if err != nil {
@@ -187,14 +210,19 @@ func (s *server) List(in *machine.ListRequest, stream machine.MachineService_Lis
 		return err
 	}
 
-	if err := stream.Send(&machine.FileInfo{Name: in.GetRoot(), RelativeName: ".", IsDir: true}); err != nil {
+	root := &machine.FileInfo{Name: in.GetRoot(), RelativeName: ".", IsDir: true}
+	if err := stream.Send(root); err != nil {
 		return err
 	}
 
 	for _, entry := range entries {
 		if err := stream.Send(&machine.FileInfo{
-			Name: path.Join(in.GetRoot(), entry.Name()), RelativeName: entry.Name(), Size: entry.Size(), Mode: uint32(entry.Mode()),
-			Modified: entry.ModTime().Unix(), IsDir: entry.IsDir(),
+			Name:         path.Join(in.GetRoot(), entry.Name()),
+			RelativeName: entry.Name(),
+			Size:         entry.Size(),
+			Mode:         uint32(entry.Mode()),
+			Modified:     entry.ModTime().Unix(),
+			IsDir:        entry.IsDir(),
 		}); err != nil {
 			return err
 		}
@@ -203,7 +231,7 @@ func (s *server) List(in *machine.ListRequest, stream machine.MachineService_Lis
 	return nil
 }
 
-// Copy sends one file as an archive.
+// Copy streams a single file as a .tar.gz archive.
 func (s *server) Copy(in *machine.CopyRequest, stream machine.MachineService_CopyServer) error {
 	file, err := s.open(in.GetRootPath())
 	if err != nil {
@@ -220,12 +248,16 @@ func (s *server) Copy(in *machine.CopyRequest, stream machine.MachineService_Cop
 }
 
 // Kubeconfig sends an administrator's kubeconfig for the cluster's endpoint.
-func (s *server) Kubeconfig(_ *emptypb.Empty, stream machine.MachineService_KubeconfigServer) error {
+func (s *server) Kubeconfig(
+	_ *emptypb.Empty, stream machine.MachineService_KubeconfigServer,
+) error {
 	if !s.isControlPlane() {
-		return errNoEtcd
+		return errNotControlPlane
 	}
 
-	kubeconfig, err := controlplane.AdminKubeconfig(s.config(), s.config().K8sClusterConfig().ClusterEndpoint().String())
+	kubeconfig, err := controlplane.AdminKubeconfig(
+		s.config(), s.config().K8sClusterConfig().ClusterEndpoint().String(),
+	)
 	if err != nil {
 		return err
 	}
@@ -233,23 +265,29 @@ func (s *server) Kubeconfig(_ *emptypb.Empty, stream machine.MachineService_Kube
 	return sendArchive("kubeconfig", kubeconfig, stream)
 }
 
-func sendArchive(name string, content []byte, stream grpc.ServerStreamingServer[common.Data]) error {
+func sendArchive(
+	name string, content []byte, stream grpc.ServerStreamingServer[common.Data],
+) error {
 	var archive bytes.Buffer
 
 	compressed := gzip.NewWriter(&archive)
 	files := tar.NewWriter(compressed)
-	err := files.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Size: int64(len(content)), Mode: 0o600})
+	err := files.WriteHeader(&tar.Header{
+		Typeflag: tar.TypeReg, Name: name, Size: int64(len(content)), Mode: 0o600,
+	})
 	_, writeErr := files.Write(content)
 
 	if err := errors.Join(err, writeErr, files.Close(), compressed.Close()); err != nil {
 		return err
 	}
 
-	return send(&archive, stream)
+	return sendChunks(&archive, stream)
 }
 
-// HealthCheck waits until each node of the cluster is healthy, with a line for what it waits for.
-func (s *server) HealthCheck(in *cluster.HealthCheckRequest, stream cluster.ClusterService_HealthCheckServer) error {
+// HealthCheck waits until every node of the cluster is healthy, and streams its progress.
+func (s *server) HealthCheck(
+	in *cluster.HealthCheckRequest, stream cluster.ClusterService_HealthCheckServer,
+) error {
 	ctx, cancel := context.WithTimeout(stream.Context(), in.GetWaitTimeout().AsDuration())
 	defer cancel()
 
@@ -273,26 +311,25 @@ func (s *server) HealthCheck(in *cluster.HealthCheckRequest, stream cluster.Clus
 	}
 }
 
+// clusterProblem describes the first unhealthy node, or returns "" if all are healthy.
 func (b *boot) clusterProblem() string {
 	for _, m := range b.lab.Machines() {
-		m.mutex.Lock()
-		known := m.member
-		m.mutex.Unlock()
+		member := m.discoveryMember()
 
-		if known == nil || known.clusterID != clusterID(b.config()) {
+		if member == nil || member.clusterID != clusterID(b.config()) {
 			continue
 		}
 
-		other := m.booted()
+		other := m.currentBoot()
 		if other == nil || other.config() == nil || !other.isReachable() {
-			return fmt.Sprintf("%s does not answer", m.Address)
+			return fmt.Sprintf("%s is unreachable", m.Address)
 		}
 
 		if !other.isStage(runtime.MachineStageRunning) {
 			return fmt.Sprintf("%s is not running", m.Address)
 		}
 
-		if unmet := other.unmet(); len(unmet) > 0 {
+		if unmet := other.unmetConditions(); len(unmet) > 0 {
 			return fmt.Sprintf("%s: %s", m.Address, unmet[0].Reason)
 		}
 

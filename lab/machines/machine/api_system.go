@@ -25,45 +25,64 @@ import (
 	"phoebe.dev/lab/machines/controlplane"
 )
 
-const installerTime = 300 * time.Millisecond
+const installerDuration = 300 * time.Millisecond
 
-var errNoCRI = status.Error(codes.Unavailable, "error connecting to containerd: failed to dial \"/run/containerd/containerd.sock\"")
+var errNoCRI = status.Error(
+	codes.Unavailable,
+	"error connecting to containerd: failed to dial \"/run/containerd/containerd.sock\"",
+)
 
+// Version returns the running Talos version.
 func (s *server) Version(context.Context, *emptypb.Empty) (*machine.VersionResponse, error) {
 	return &machine.VersionResponse{Messages: []*machine.Version{{
-		Version:  &machine.VersionInfo{Tag: s.system.Version, GoVersion: "simulated", Os: "linux", Arch: s.Arch},
-		Platform: &machine.PlatformInfo{Name: "metal", Mode: "metal"}, Features: &machine.FeaturesInfo{Rbac: true},
+		Version: &machine.VersionInfo{
+			Tag: s.system.Version, GoVersion: "simulated", Os: "linux", Arch: s.Arch,
+		},
+		Platform: &machine.PlatformInfo{Name: "metal", Mode: "metal"},
+		Features: &machine.FeaturesInfo{Rbac: true},
 	}}}, nil
 }
 
-func (s *server) Reboot(_ context.Context, in *machine.RebootRequest) (*machine.RebootResponse, error) {
-	actor := s.submit(sequence{name: "reboot", stage: runtime.MachineStageRebooting, kexec: in.GetMode() == machine.RebootRequest_DEFAULT})
+// Reboot starts a reboot and returns at once. The default mode uses kexec.
+func (s *server) Reboot(
+	_ context.Context, in *machine.RebootRequest,
+) (*machine.RebootResponse, error) {
+	actor := s.requestSequence(sequence{
+		name:  "reboot",
+		stage: runtime.MachineStageRebooting,
+		kexec: in.GetMode() == machine.RebootRequest_DEFAULT,
+	})
 
 	return &machine.RebootResponse{Messages: []*machine.Reboot{{ActorId: actor}}}, nil
 }
 
-// pull gets an installer image.
+// pull simulates pulling an installer image, and returns the system that it would install.
 func (b *boot) pull(ctx context.Context, image string) (system, error) {
 	tagged, _, _ := strings.Cut(image, "@")
-	if err := b.pullable(ctx, tagged); err != nil {
+	if err := b.checkPull(ctx, tagged); err != nil {
 		return system{}, err
 	}
 
-	return systemIn(tagged)
+	return parseInstallerImage(tagged)
 }
 
-func (b *boot) pullable(ctx context.Context, image string) error {
+// checkPull returns a NotFound error if the node cannot pull an image.
+func (b *boot) checkPull(ctx context.Context, image string) error {
 	var err error
 
 	name, _, _ := strings.Cut(path.Base(image), ":")
-	if slices.Contains([]string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"}, name) { // the image is the program itself
-		_, err = b.lab.options.Kubernetes(ctx, "v"+strings.TrimPrefix(controlplane.ImageTag(image), "v"))
+	executables := []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"}
+
+	if slices.Contains(executables, name) { // the lab runs these, so it has to get them
+		_, err = b.lab.options.EnsureKubernetes(
+			ctx, "v"+strings.TrimPrefix(controlplane.ImageTag(image), "v"),
+		)
 	} else {
-		err = b.lab.options.Factory.Pullable(image)
+		err = b.lab.options.Factory.CheckPull(image)
 	}
 
-	if b.has("refuse-pull") {
-		err = errors.New("the registry refuses it")
+	if b.hasFault(faultRefusePull) {
+		err = errors.New("the registry refused the request")
 	}
 
 	if err != nil {
@@ -73,51 +92,65 @@ func (b *boot) pullable(ctx context.Context, image string) error {
 	return nil
 }
 
-// ImagePull transfers nothing.
-func (s *server) ImagePull(ctx context.Context, in *machine.ImagePullRequest) (*machine.ImagePullResponse, error) {
+// ImagePull checks that an image can be pulled.
+func (s *server) ImagePull(
+	ctx context.Context, in *machine.ImagePullRequest,
+) (*machine.ImagePullResponse, error) {
 	if !s.cri().Healthy {
 		return nil, errNoCRI
 	}
 
-	return &machine.ImagePullResponse{Messages: []*machine.ImagePull{{}}}, s.pullable(ctx, in.GetReference())
+	err := s.checkPull(ctx, in.GetReference())
+
+	return &machine.ImagePullResponse{Messages: []*machine.ImagePull{{}}}, err
 }
 
+// imageService implements the image API of Talos 1.13 and later.
 type imageService struct {
 	machine.UnimplementedImageServiceServer
 	*boot
 }
 
-func (s imageService) Pull(in *machine.ImageServicePullRequest, stream grpc.ServerStreamingServer[machine.ImageServicePullResponse]) error {
+// Pull checks that an image can be pulled.
+func (s imageService) Pull(
+	in *machine.ImageServicePullRequest,
+	stream grpc.ServerStreamingServer[machine.ImageServicePullResponse],
+) error {
 	if !s.cri().Healthy {
 		return errNoCRI
 	}
 
-	if err := s.pullable(stream.Context(), in.GetImageRef()); err != nil {
+	if err := s.checkPull(stream.Context(), in.GetImageRef()); err != nil {
 		return err
 	}
 
-	return stream.Send(&machine.ImageServicePullResponse{Response: &machine.ImageServicePullResponse_Name{Name: in.GetImageRef()}})
+	return stream.Send(&machine.ImageServicePullResponse{
+		Response: &machine.ImageServicePullResponse_Name{Name: in.GetImageRef()},
+	})
 }
 
-// upgrade runs an installer, which tells what it does. The system that booted last is kept for a fallback, and no other.
-func (b *boot) upgrade(ctx context.Context, image string, tell func(string)) error {
+// upgrade simulates the installer, passing its output to report. The system that it replaces
+// becomes the only fallback.
+func (b *boot) upgrade(ctx context.Context, image string, report func(string)) error {
 	wanted, err := b.pull(ctx, image)
 	if err != nil {
 		return err
 	}
 
-	tell("running Talos installer " + wanted.Version)
+	report("running Talos installer " + wanted.Version)
 
 	installed, err := b.disk.installation()
 	if err == nil {
-		err = upgradeable(wanted, b.system)
+		err = checkUpgradePath(wanted, b.system)
 	}
 
-	if b.use("installer-fails") {
-		err = errors.New("failed to copy /usr/install/vmlinuz to /boot/B/vmlinuz: no space left on device")
+	if b.consumeFault(faultInstallerFails) {
+		err = errors.New(
+			"failed to copy /usr/install/vmlinuz to /boot/B/vmlinuz: no space left on device",
+		)
 	}
 
-	if !controlplane.Sleep(ctx, installerTime) {
+	if !controlplane.Sleep(ctx, installerDuration) {
 		return ctx.Err()
 	}
 
@@ -126,18 +159,18 @@ func (b *boot) upgrade(ctx context.Context, image string, tell func(string)) err
 	}
 
 	installed.Active, installed.Previous = &wanted, installed.Active
-	b.log("upgraded from %s to %s", b.system.Version, wanted.Version)
+	b.logLab("upgraded from %s to %s", b.system.Version, wanted.Version)
 
 	b.Machine.mutex.Lock()
 	b.upgrades++
 	b.Machine.mutex.Unlock()
-	tell("installation of " + wanted.Version + " complete")
+	report("installation of " + wanted.Version + " complete")
 
 	return b.disk.setInstallation(installed)
 }
 
-// upgradeable is the rule of the new Talos: it installs itself on hosts of a few versions before it.
-func upgradeable(wanted, host system) error {
+// checkUpgradePath fails if the wanted Talos version does not support upgrades from the host's.
+func checkUpgradePath(wanted, host system) error {
 	next, err := compatibility.ParseTalosVersion(&machine.VersionInfo{Tag: wanted.Version})
 	current, currentErr := compatibility.ParseTalosVersion(&machine.VersionInfo{Tag: host.Version})
 
@@ -148,8 +181,10 @@ func upgradeable(wanted, host system) error {
 	return next.UpgradeableFrom(current)
 }
 
-// Upgrade is for nodes up to Talos 1.12, and reboots them.
-func (s *server) Upgrade(ctx context.Context, in *machine.UpgradeRequest) (*machine.UpgradeResponse, error) {
+// Upgrade installs an image and reboots. This legacy call is the only one up to Talos 1.12.
+func (s *server) Upgrade(
+	ctx context.Context, in *machine.UpgradeRequest,
+) (*machine.UpgradeResponse, error) {
 	if s.device == "" {
 		return nil, status.Error(codes.FailedPrecondition, "Talos is not installed")
 	}
@@ -164,25 +199,37 @@ func (s *server) Upgrade(ctx context.Context, in *machine.UpgradeRequest) (*mach
 		}
 	}
 
-	actor := s.submit(sequence{
-		name: "upgrade", stage: runtime.MachineStageUpgrading, kexec: in.GetRebootMode() == machine.UpgradeRequest_DEFAULT,
-		last: func() error {
-			return s.upgrade(context.Background(), in.GetImage(), func(line string) { s.logf("%s", line) })
+	actor := s.requestSequence(sequence{
+		name:  "upgrade",
+		stage: runtime.MachineStageUpgrading,
+		kexec: in.GetRebootMode() == machine.UpgradeRequest_DEFAULT,
+		afterStop: func() error {
+			return s.upgrade(context.Background(), in.GetImage(), func(line string) {
+				s.logKernel("%s", line)
+			})
 		},
 	})
 
-	return &machine.UpgradeResponse{Messages: []*machine.Upgrade{{Ack: "Upgrade request received", ActorId: actor}}}, nil
+	return &machine.UpgradeResponse{
+		Messages: []*machine.Upgrade{{Ack: "Upgrade request received", ActorId: actor}},
+	}, nil
 }
 
+// lifecycleService implements the upgrade API of Talos 1.13 and later.
 type lifecycleService struct {
 	machine.UnimplementedLifecycleServiceServer
 	*boot
 }
 
-// Upgrade only installs, and the client reboots the node.
-func (s lifecycleService) Upgrade(in *machine.LifecycleServiceUpgradeRequest, stream grpc.ServerStreamingServer[machine.LifecycleServiceUpgradeResponse]) error {
+// Upgrade installs an image without rebooting, and streams the installer's output and exit code.
+func (s lifecycleService) Upgrade(
+	in *machine.LifecycleServiceUpgradeRequest,
+	stream grpc.ServerStreamingServer[machine.LifecycleServiceUpgradeResponse],
+) error {
 	if !s.installing.TryLock() {
-		return status.Error(codes.FailedPrecondition, "another installation/upgrade is already in progress")
+		return status.Error(
+			codes.FailedPrecondition, "another installation/upgrade is already in progress",
+		)
 	}
 	defer s.installing.Unlock()
 
@@ -190,28 +237,36 @@ func (s lifecycleService) Upgrade(in *machine.LifecycleServiceUpgradeRequest, st
 		return status.Error(codes.FailedPrecondition, "machine is not installed")
 	}
 
-	if err := s.pullable(stream.Context(), in.GetSource().GetImageName()); err != nil {
+	if err := s.checkPull(stream.Context(), in.GetSource().GetImageName()); err != nil {
 		return err
 	}
 
-	tell := func(line string) {
-		_ = stream.Send(&machine.LifecycleServiceUpgradeResponse{Progress: &machine.LifecycleServiceInstallProgress{ // the installer goes on alone
-			Response: &machine.LifecycleServiceInstallProgress_Message{Message: line},
-		}})
+	report := func(line string) {
+		// A failed send does not stop the installer.
+		_ = stream.Send(&machine.LifecycleServiceUpgradeResponse{
+			Progress: &machine.LifecycleServiceInstallProgress{
+				Response: &machine.LifecycleServiceInstallProgress_Message{Message: line},
+			},
+		})
 	}
 	code := &machine.LifecycleServiceInstallProgress_ExitCode{}
 
-	if err := s.upgrade(stream.Context(), in.GetSource().GetImageName(), tell); err != nil {
-		tell("Error: " + err.Error())
+	if err := s.upgrade(stream.Context(), in.GetSource().GetImageName(), report); err != nil {
+		report("Error: " + err.Error())
 
 		code.ExitCode = 1
 	}
 
-	return stream.Send(&machine.LifecycleServiceUpgradeResponse{Progress: &machine.LifecycleServiceInstallProgress{Response: code}})
+	return stream.Send(&machine.LifecycleServiceUpgradeResponse{
+		Progress: &machine.LifecycleServiceInstallProgress{Response: code},
+	})
 }
 
-// Reset wipes the machine, or some partitions. If it is to leave etcd and cannot, nothing is wiped.
-func (s *server) Reset(_ context.Context, in *machine.ResetRequest) (*machine.ResetResponse, error) {
+// Reset wipes the system disk or the given partitions. A graceful reset wipes nothing if the node
+// cannot leave etcd.
+func (s *server) Reset(
+	_ context.Context, in *machine.ResetRequest,
+) (*machine.ResetResponse, error) {
 	wipe := s.disk.wipe
 	if len(in.GetSystemPartitionsToWipe()) > 0 {
 		wipe = func() error { return nil }
@@ -220,18 +275,23 @@ func (s *server) Reset(_ context.Context, in *machine.ResetRequest) (*machine.Re
 	for _, partition := range in.GetSystemPartitionsToWipe() {
 		folder, ok := s.disk.partitions()[partition.GetLabel()]
 		if !ok {
-			return nil, status.Errorf(codes.NotFound, "failed to get volume status with label %q", partition.GetLabel())
+			return nil, status.Errorf(
+				codes.NotFound, "failed to get volume status with label %q", partition.GetLabel(),
+			)
 		}
 
 		before := wipe
 		wipe = func() error { return errors.Join(before(), os.RemoveAll(folder)) }
 	}
 
-	actor := s.submit(sequence{
-		name: "reset", stage: runtime.MachineStageResetting, halts: !in.GetReboot(), kexec: len(in.GetSystemPartitionsToWipe()) > 0,
-		first: func(ctx context.Context) error {
-			if plane, _ := s.running(); plane != nil && in.GetGraceful() {
-				if err := plane.LeaveEtcd(ctx); err != nil {
+	actor := s.requestSequence(sequence{
+		name:      "reset",
+		stage:     runtime.MachineStageResetting,
+		powersOff: !in.GetReboot(),
+		kexec:     len(in.GetSystemPartitionsToWipe()) > 0,
+		beforeStop: func(ctx context.Context) error {
+			if controlPlane, _ := s.components(); controlPlane != nil && in.GetGraceful() {
+				if err := controlPlane.LeaveEtcd(ctx); err != nil {
 					return fmt.Errorf("leaving etcd: %w", err)
 				}
 			}
@@ -240,21 +300,29 @@ func (s *server) Reset(_ context.Context, in *machine.ResetRequest) (*machine.Re
 
 			return nil
 		},
-		last: wipe,
+		afterStop: wipe,
 	})
 
 	return &machine.ResetResponse{Messages: []*machine.Reset{{ActorId: actor}}}, nil
 }
 
-// Disks implements storage.StorageService. Clients ask it to tell maintenance mode from a node.
+// Disks returns one fixed disk. Clients only call it to detect maintenance mode.
 func (s *server) Disks(context.Context, *emptypb.Empty) (*storage.DisksResponse, error) {
-	disk := &storage.Disk{DeviceName: "/dev/sda", Model: "Simulated", Size: 64 << 30, Type: storage.Disk_SSD, SystemDisk: s.device == "/dev/sda"}
+	disk := &storage.Disk{
+		DeviceName: "/dev/sda",
+		Model:      "Simulated",
+		Size:       64 << 30,
+		Type:       storage.Disk_SSD,
+		SystemDisk: s.device == "/dev/sda",
+	}
 
 	return &storage.DisksResponse{Messages: []*storage.Disks{{Disks: []*storage.Disk{disk}}}}, nil
 }
 
-// BlockDeviceWipe implements storage.StorageService, for the system disk and its partitions with data.
-func (s *server) BlockDeviceWipe(ctx context.Context, in *storage.BlockDeviceWipeRequest) (*storage.BlockDeviceWipeResponse, error) {
+// BlockDeviceWipe wipes the system disk, STATE or EPHEMERAL. It needs maintenance mode.
+func (s *server) BlockDeviceWipe(
+	ctx context.Context, in *storage.BlockDeviceWipeRequest,
+) (*storage.BlockDeviceWipeResponse, error) {
 	volumes, err := safe.StateListAll[*block.VolumeStatus](ctx, s.state)
 	if err != nil {
 		return nil, err
@@ -265,13 +333,20 @@ func (s *server) BlockDeviceWipe(ctx context.Context, in *storage.BlockDeviceWip
 
 		for volume := range volumes.All() {
 			spec := volume.TypedSpec()
-			if !device.GetSkipVolumeCheck() && (name == filepath.Base(spec.Location) || name == filepath.Base(spec.ParentLocation)) {
-				return nil, status.Errorf(codes.FailedPrecondition, "blockdevice %q is in use by volume %q", name, volume.Metadata().ID())
+			inUse := name == filepath.Base(spec.Location) ||
+				name == filepath.Base(spec.ParentLocation)
+			if inUse && !device.GetSkipVolumeCheck() {
+				return nil, status.Errorf(
+					codes.FailedPrecondition, "blockdevice %q is in use by volume %q", name,
+					volume.Metadata().ID(),
+				)
 			}
 		}
 
 		if s.config() != nil {
-			return nil, status.Errorf(codes.FailedPrecondition, "block device %q is mounted or in use", name)
+			return nil, status.Errorf(
+				codes.FailedPrecondition, "block device %q is mounted or in use", name,
+			)
 		}
 
 		if err := s.wipe(ctx, name, device.GetDropPartition()); err != nil {
@@ -279,10 +354,12 @@ func (s *server) BlockDeviceWipe(ctx context.Context, in *storage.BlockDeviceWip
 		}
 	}
 
-	return &storage.BlockDeviceWipeResponse{Messages: []*storage.BlockDeviceWipe{{}}}, s.describeDisk()
+	return &storage.BlockDeviceWipeResponse{
+		Messages: []*storage.BlockDeviceWipe{{}},
+	}, s.publishVolumes()
 }
 
-func (b *boot) wipe(ctx context.Context, device string, drop bool) error {
+func (b *boot) wipe(ctx context.Context, device string, dropPartition bool) error {
 	if device == filepath.Base(b.device) {
 		return b.disk.wipe()
 	}
@@ -298,7 +375,7 @@ func (b *boot) wipe(ctx context.Context, device string, drop bool) error {
 	}
 
 	err = os.RemoveAll(folder)
-	if !drop {
+	if !dropPartition {
 		err = errors.Join(err, os.Mkdir(folder, 0o700))
 	}
 

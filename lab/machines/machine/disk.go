@@ -17,41 +17,48 @@ import (
 	"phoebe.dev/lab/machines/controlplane"
 )
 
-// plainInstaller is the image of Talos without customization, but for its tag.
-const plainInstaller = "factory.talos.dev/metal-installer/376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba:"
+// plainInstaller is the installer image of the empty schematic. Append a version to it.
+const plainInstaller = "factory.talos.dev/metal-installer/" +
+	"376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba:"
 
-// system is an installed Talos.
+// system identifies a Talos build by installer image, version and schematic ID.
 type system struct{ Image, Version, Schematic string }
 
 func (s system) isSecureBoot() bool { return strings.Contains(s.Image, "-secureboot/") }
 
-// installation is what is on a machine's disks; the zero value is nothing.
+// installation describes the Talos on a machine's disk. The zero value is an empty disk.
 type installation struct {
-	// Device has Talos's partitions, for example /dev/sda.
+	// Device is the system disk's path, such as /dev/sda.
 	Device string
-	// Active boots next; an interrupted installation has none. Previous boots if Active does not.
+	// Active boots next, and is nil after an interrupted install. Previous is the fallback.
 	Active, Previous *system
 }
 
-// disk keeps what a machine has while it is off, in a folder.
+// disk is a machine's persistent storage, kept in a folder.
 type disk struct{ dir string }
 
-// ephemeral is the partition that the node has at /var.
+// ephemeral returns the folder of the EPHEMERAL partition, which is the node's /var.
 func (d disk) ephemeral() string { return filepath.Join(d.dir, "ephemeral") }
-func (d disk) state() string     { return filepath.Join(d.dir, "state") }
-func (d disk) file() string      { return filepath.Join(d.dir, "machine.json") }
+
+// state returns the folder of the STATE partition, which holds the machine config.
+func (d disk) state() string            { return filepath.Join(d.dir, "state") }
+func (d disk) installationFile() string { return filepath.Join(d.dir, "machine.json") }
 
 func (d disk) wipe() error {
-	return errors.Join(os.RemoveAll(d.state()), os.RemoveAll(d.ephemeral()), os.RemoveAll(d.file()))
+	return errors.Join(
+		os.RemoveAll(d.state()), os.RemoveAll(d.ephemeral()), os.RemoveAll(d.installationFile()),
+	)
 }
 
-// partitions are the folders that stand for partitions, by label: one is there while its folder is.
+// partitions maps partition labels to folders. A partition exists if its folder does.
 func (d disk) partitions() map[string]string {
-	return map[string]string{constants.StatePartitionLabel: d.state(), constants.EphemeralPartitionLabel: d.ephemeral()}
+	return map[string]string{
+		constants.StatePartitionLabel: d.state(), constants.EphemeralPartitionLabel: d.ephemeral(),
+	}
 }
 
 func (d disk) installation() (found installation, err error) {
-	data, err := os.ReadFile(d.file())
+	data, err := os.ReadFile(d.installationFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return found, nil
 	}
@@ -69,14 +76,14 @@ func (d disk) setInstallation(i installation) error {
 		return err
 	}
 
-	return write(d.file(), data)
+	return writeAtomically(d.installationFile(), data)
 }
 
-// config is the machine config that the node has kept; nil where there is none.
+// config returns the saved machine config, or nil if there is none.
 func (d disk) config() (config.Provider, error) {
 	data, err := os.ReadFile(filepath.Join(d.state(), "config.yaml"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // as it says
+		return nil, nil
 	}
 
 	if err != nil {
@@ -92,11 +99,11 @@ func (d disk) setConfig(cfg config.Provider) error {
 		return err
 	}
 
-	return write(filepath.Join(d.state(), "config.yaml"), data)
+	return writeAtomically(filepath.Join(d.state(), "config.yaml"), data)
 }
 
-// write replaces a file as a whole: a lab that is killed meanwhile leaves the old one.
-func write(path string, data []byte) error {
+// writeAtomically replaces a file by renaming, so that a killed lab never leaves a partial one.
+func writeAtomically(path string, data []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -113,13 +120,15 @@ var (
 	schematicID  = regexp.MustCompile(`/([0-9a-f]{64})(:|$)`)
 )
 
-// systemIn reads the version and the schematic in the name of an installer image.
-func systemIn(image string) (system, error) {
+// parseInstallerImage extracts the Talos version and schematic ID from an image reference.
+func parseInstallerImage(image string) (system, error) {
 	tagged, _, _ := strings.Cut(image, "@")
 	found := system{Image: tagged, Version: controlplane.ImageTag(tagged)}
 
 	if !talosVersion.MatchString(found.Version) {
-		return found, fmt.Errorf("installer image %q: its tag is no Talos version such as v1.14.1", image)
+		return found, fmt.Errorf(
+			"installer image %q: the tag is not a Talos version such as v1.14.1", image,
+		)
 	}
 
 	if match := schematicID.FindStringSubmatch(tagged); match != nil {

@@ -8,54 +8,87 @@ import (
 	"phoebe.dev/lab/machines/kubelet"
 )
 
-// Fault is something that goes wrong with a machine when it is told to.
+// Fault names a failure or an action that can be injected into a machine.
 type Fault string
 
-// Faults are all faults, each with a sentence for a person.
-var Faults = []struct{ Fault, What string }{
-	{"off", "switched off"},
-	{"on", "switched on"},
-	{"wipe", "switched off, given an empty disk, and switched on"},
-	{"used@<version>", "the same with a disk on which plain Talos is installed, without configuration and data: used@v1.13.3"},
-	{"drop", "its network is cut: neither its API nor its etcd and API server answer, until it is mended"},
-	{"interrupt-install", "the power is cut while Talos is installed on it, and comes back; used up by that installation"},
-	{"no-return", "does not come back from its next reboot, until it is mended"},
-	{"fallback", "its next boot is of the system before the last upgrade; used up by that boot"},
-	{"empty", "comes back from its next reboot with an empty disk; used up by that boot"},
-	{"refuse-pull", "Talos cannot pull the image for an installation or an upgrade, until it is mended"},
-	{"installer-fails", "the installer of its next upgrade fails, and it runs on; used up by that"},
-	{"no-firmware-boot", "does not come back from a boot through its firmware, as after a power cut, until it is mended"},
-	{"busy-volume", "its first shutdown after an installation fails, and it comes back with the Talos that it had; used up by that"},
-	{"lose-disk", "from its next boot on a disk is missing that is not the system's, until it is mended"},
-	{"lose-device", "from its next boot on its Node has no " + kubelet.Device + ", until it is mended"},
-	{"driver-fails", "from its next boot on pods of DaemonSets are not ready on it, but for the network's, until it is mended"},
-	{"mend", "all of the above is ended, and the machine switched on"},
+// Actions, which take effect once and immediately.
+const (
+	FaultOff   Fault = "off"
+	FaultOn    Fault = "on"
+	faultWipe  Fault = "wipe"
+	faultUsed  Fault = "used"
+	faultClear Fault = "clear"
+)
+
+// Failures, which stay active until they are consumed or cleared.
+const (
+	faultDrop             Fault = "drop"
+	faultHang             Fault = "hang"
+	faultInterruptInstall Fault = "interrupt-install"
+	faultBootFails        Fault = "boot-fails"
+	faultColdBootFails    Fault = "cold-boot-fails"
+	faultFallback         Fault = "fallback"
+	faultWipeOnBoot       Fault = "wipe-on-boot"
+	faultRefusePull       Fault = "refuse-pull"
+	faultInstallerFails   Fault = "installer-fails"
+	faultBusyVolume       Fault = "busy-volume"
+	faultLoseDisk         Fault = "lose-disk"
+	faultLoseDevice       Fault = "lose-device"
+	faultDriverFails      Fault = "driver-fails"
+)
+
+// FaultInfo is one line of `phoebe lab fault --list`.
+type FaultInfo struct {
+	Name        Fault
+	Description string
 }
 
-// Fault has something go wrong with the machine, or mends it.
-func (m *Machine) Fault(fault Fault) error {
-	m.log("fault: %s", fault)
+// Faults lists every fault. A failure lasts until it is cleared, unless it is marked "once".
+var Faults = []FaultInfo{
+	{FaultOff, "power the machine off"},
+	{FaultOn, "power the machine on"},
+	{faultWipe, "power-cycle it with an empty disk"},
+	{faultUsed + "@<version>", "power-cycle it with Talos installed but no config: used@v1.13.3"},
+	{faultDrop, "the network is down: the Talos API refuses connections, etcd and Kubernetes hang"},
+	{faultHang, "new connections to the Talos API time out; etcd and Kubernetes keep running"},
+	{faultInterruptInstall, "a power cut interrupts the next installation (once)"},
+	{faultBootFails, "the machine does not come back from a reboot"},
+	{faultColdBootFails, "the machine does not come back from a power cycle; kexec still works"},
+	{faultFallback, "the next boot falls back to the Talos from before the last upgrade (once)"},
+	{faultWipeOnBoot, "the disk is empty at the next boot (once)"},
+	{faultRefusePull, "image pulls fail, so Talos cannot be installed or upgraded"},
+	{faultInstallerFails, "the next upgrade's installer fails (once)"},
+	{faultBusyVolume, "the shutdown after an upgrade fails, so Talos reverts the upgrade (once)"},
+	{faultLoseDisk, "after the next boot, a data disk is missing"},
+	{faultLoseDevice, "after the next boot, the Node has no " + kubelet.Device},
+	{faultDriverFails, "after the next boot, DaemonSet pods other than the CNI's are not ready"},
+	{faultClear, "clear all faults and power the machine on"},
+}
+
+// InjectFault applies one of [Faults] to the machine. It returns an error for an unknown name.
+func (m *Machine) InjectFault(fault Fault) error {
+	m.logLab("fault: %s", fault)
 
 	kind, version, _ := strings.Cut(string(fault), "@")
-	switch kind {
-	case "off":
+	switch Fault(kind) {
+	case FaultOff:
 		m.powerOff()
-	case "on":
+	case FaultOn:
 		m.powerOn()
-	case "wipe", "used":
-		return m.exchangeDisk(version)
-	case "mend":
+	case faultWipe, faultUsed:
+		return m.replaceDisk(version)
+	case faultClear:
 		m.mutex.Lock()
 		clear(m.faults)
 		m.mutex.Unlock()
 		m.powerOn()
 
-		if b := m.booted(); b != nil {
-			return b.describeMachine() // its disks are back
+		if b := m.currentBoot(); b != nil {
+			return b.publishMachine() // restores a lost disk
 		}
 	default:
-		if !slices.ContainsFunc(Faults, func(one struct{ Fault, What string }) bool { return one.Fault == string(fault) }) {
-			return fmt.Errorf("no fault is called %q: `phoebe lab fault --list` shows all", fault)
+		if !slices.ContainsFunc(Faults, func(info FaultInfo) bool { return info.Name == fault }) {
+			return fmt.Errorf("unknown fault %q: run `phoebe lab fault --list`", fault)
 		}
 
 		m.mutex.Lock()
@@ -66,20 +99,20 @@ func (m *Machine) Fault(fault Fault) error {
 	return nil
 }
 
-func (m *Machine) has(fault Fault) bool {
+func (m *Machine) hasFault(fault Fault) bool {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 
 	return m.faults[fault]
 }
 
-// use tells whether the machine had a fault that is used up by that.
-func (m *Machine) use(fault Fault) bool {
+// consumeFault clears a one-time fault, and reports whether it was active.
+func (m *Machine) consumeFault(fault Fault) bool {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 
-	had := m.faults[fault]
+	wasActive := m.faults[fault]
 	delete(m.faults, fault)
 
-	return had
+	return wasActive
 }

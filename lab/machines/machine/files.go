@@ -9,7 +9,7 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/constants"
 )
 
-// checkUserFiles fails where Talos's boot task writeUserFiles refuses to create a file.
+// checkUserFiles fails if Talos's writeUserFiles boot task would refuse a machine.files entry.
 func checkUserFiles(cfg config.Provider) error {
 	files, err := cfg.Machine().Files()
 
@@ -28,8 +28,8 @@ func checkUserFiles(cfg config.Provider) error {
 // haltBoot leaves the node with its API only, until it is rebooted.
 func (b *boot) haltBoot(cause error) {
 	b.bootHalted.Store(true)
-	b.log("boot halted: %v", cause)
-	b.logf("task writeUserFiles (1/1): writeUserFiles failed, rebooting in 35 minutes. " +
+	b.logLab("boot halted: %v", cause)
+	b.logKernel("task writeUserFiles (1/1): writeUserFiles failed, rebooting in 35 minutes. " +
 		"You can use talosctl apply-config or talosctl edit mc to fix the issues, error:")
-	b.logf("%v", cause)
+	b.logKernel("%v", cause)
 }

@@ -12,8 +12,13 @@ import (
 	"phoebe.dev/lab/machines/controlplane"
 )
 
-// admits reports whether the ingress firewall lets a source open a connection to the Talos API.
-func (b *boot) admits(source netip.Addr) bool {
+// firewallAllows reports whether source may open a connection to the Talos API, given the config's
+// ingress firewall and the hang fault.
+func (b *boot) firewallAllows(source netip.Addr) bool {
+	if b.hasFault(faultHang) {
+		return false
+	}
+
 	cfg := b.config()
 	if cfg == nil {
 		return true
@@ -23,12 +28,15 @@ func (b *boot) admits(source netip.Addr) bool {
 		return ports[0] <= constants.ApidPort && constants.ApidPort <= ports[1]
 	}
 	hasSource := func(subnet netip.Prefix) bool {
-		return netip.PrefixFrom(controlplane.Move(subnet.Addr()), subnet.Bits()).Contains(source)
+		return netip.PrefixFrom(controlplane.ToLoopback(subnet.Addr()), subnet.Bits()).Contains(
+			source,
+		)
 	}
 	blocks := cfg.NetworkRules().DefaultAction() == nethelpers.DefaultActionBlock
 
 	for _, rule := range cfg.NetworkRules().Rules() {
-		if rule.Protocol() != nethelpers.ProtocolTCP || !slices.ContainsFunc(rule.PortRanges(), hasPort) {
+		if rule.Protocol() != nethelpers.ProtocolTCP ||
+			!slices.ContainsFunc(rule.PortRanges(), hasPort) {
 			continue
 		}
 
@@ -54,7 +62,7 @@ type firewall struct {
 func (f firewall) Accept() (net.Conn, error) {
 	for {
 		connection, err := f.Listener.Accept()
-		if err != nil || f.node.admits(f.node.Address) {
+		if err != nil || f.node.firewallAllows(f.node.Address) {
 			return connection, err
 		}
 

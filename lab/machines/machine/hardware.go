@@ -21,18 +21,18 @@ import (
 //go:embed hardware.yaml
 var hardwareFile []byte
 
-// Hardware is what a machine is made of.
+// Hardware is a machine model from hardware.yaml.
 type Hardware struct {
-	// Installed is the disk that a Talos image was written to before the machine was first switched on.
+	// Installed is the path of the disk on which Talos is preinstalled, if any.
 	Installed string `yaml:"installed"`
-	// Schematic is that of the image it boots first; plain Talos where there is none.
+	// Schematic is the YAML schematic of the boot media. Empty means no customization.
 	Schematic string `yaml:"schematic"`
-	// Resources are specs by type and ID.
+	// Resources holds the specs of Talos resources, by type and ID.
 	Resources map[string]map[string]yaml.Node `yaml:"resources"`
 }
 
-// HardwareNamed is one of hardware.yaml; the plain one without a name.
-func HardwareNamed(name string) (Hardware, error) {
+// LoadHardware returns a model from hardware.yaml. An empty name selects "plain".
+func LoadHardware(name string) (Hardware, error) {
 	var all map[string]Hardware
 	if err := yaml.Unmarshal(hardwareFile, &all); err != nil {
 		return Hardware{}, err
@@ -40,81 +40,97 @@ func HardwareNamed(name string) (Hardware, error) {
 
 	found, ok := all[cmp.Or(name, "plain")]
 	if !ok {
-		return found, fmt.Errorf("no hardware is called %q: there are %s", name, strings.Join(slices.Sorted(maps.Keys(all)), ", "))
+		return found, fmt.Errorf(
+			"unknown hardware model %q: choose one of %s", name,
+			strings.Join(slices.Sorted(maps.Keys(all)), ", "),
+		)
 	}
 
 	return found, nil
 }
 
+// newResource has a constructor for each resource type in hardware.yaml.
 var newResource = map[string]func(id string) resource.Resource{
-	"disks":             func(id string) resource.Resource { return block.NewDisk(block.NamespaceName, id) },
-	"discoveredvolumes": func(id string) resource.Resource { return block.NewDiscoveredVolume(block.NamespaceName, id) },
-	"links":             func(id string) resource.Resource { return network.NewLinkStatus(network.NamespaceName, id) },
-	"memorymodules":     func(id string) resource.Resource { return hardware.NewMemoryModuleInfo(id) },
-	"pcidevices":        func(id string) resource.Resource { return hardware.NewPCIDeviceInfo(id) },
-	"processors":        func(id string) resource.Resource { return hardware.NewProcessorInfo(id) },
-	"systeminformation": func(id string) resource.Resource { return hardware.NewSystemInformation(id) },
+	"disks": func(id string) resource.Resource {
+		return block.NewDisk(block.NamespaceName, id)
+	},
+	"discoveredvolumes": func(id string) resource.Resource {
+		return block.NewDiscoveredVolume(block.NamespaceName, id)
+	},
+	"links": func(id string) resource.Resource {
+		return network.NewLinkStatus(network.NamespaceName, id)
+	},
+	"memorymodules": func(id string) resource.Resource {
+		return hardware.NewMemoryModuleInfo(id)
+	},
+	"pcidevices": func(id string) resource.Resource { return hardware.NewPCIDeviceInfo(id) },
+	"processors": func(id string) resource.Resource { return hardware.NewProcessorInfo(id) },
+	"systeminformation": func(id string) resource.Resource {
+		return hardware.NewSystemInformation(id)
+	},
 }
 
-// specs are the hardware's resources of one type.
-func (h Hardware) specs(ofType string) ([]resource.Resource, error) {
+// specs decodes the model's resources of one type.
+func (h Hardware) specs(resourceType string) ([]resource.Resource, error) {
 	var all []resource.Resource
 
-	for id, spec := range h.Resources[ofType] {
-		made := newResource[ofType](id)
-		if err := spec.Decode(made.Spec()); err != nil {
-			return nil, fmt.Errorf("hardware.yaml: %s %s: %w", ofType, id, err)
+	for id, spec := range h.Resources[resourceType] {
+		decoded := newResource[resourceType](id)
+		if err := spec.Decode(decoded.Spec()); err != nil {
+			return nil, fmt.Errorf("hardware.yaml: %s %s: %w", resourceType, id, err)
 		}
 
-		all = append(all, made)
+		all = append(all, decoded)
 	}
 
 	return all, nil
 }
 
-// unpack writes Talos to the disk of a new machine that comes with it.
-func (m *Machine) unpack() error {
-	if _, err := os.Stat(m.disk.dir); err == nil || m.made.Installed == "" {
+// preinstall writes Talos to a new machine's disk, if its model comes with Talos installed.
+func (m *Machine) preinstall() error {
+	if _, err := os.Stat(m.disk.dir); err == nil || m.hardware.Installed == "" {
 		return nil
 	}
 
-	return m.disk.setInstallation(installation{Device: m.made.Installed, Active: &m.medium})
+	return m.disk.setInstallation(installation{Device: m.hardware.Installed, Active: &m.bootMedia})
 }
 
-// describeHardware puts what the machine is made of, but for volumes, which describeDisk puts beside Talos's own.
-func (b *boot) describeHardware() error {
-	for ofType := range b.made.Resources {
-		found, err := b.made.specs(ofType)
+// publishHardware publishes the model's resources. Its volumes are left to publishVolumes, which
+// combines them with Talos's partitions.
+func (b *boot) publishHardware() error {
+	for resourceType := range b.hardware.Resources {
+		found, err := b.hardware.specs(resourceType)
 		if err != nil {
 			return err
 		}
 
-		if ofType == "discoveredvolumes" {
+		if resourceType == "discoveredvolumes" {
 			continue
 		}
 
-		if card, ok := found[0].(*network.LinkStatus); ok && b.Hardware == "" { // no two plain machines have the same
+		// Give each machine of the default model a unique MAC address.
+		if link, ok := found[0].(*network.LinkStatus); ok && b.Hardware == "" {
 			address := b.Address.As4()
-			card.TypedSpec().HardwareAddr = append(nethelpers.HardwareAddr{2, 0}, address[:]...)
-			card.TypedSpec().PermanentAddr = card.TypedSpec().HardwareAddr
+			link.TypedSpec().HardwareAddr = append(nethelpers.HardwareAddr{2, 0}, address[:]...)
+			link.TypedSpec().PermanentAddr = link.TypedSpec().HardwareAddr
 		}
 
-		if err := b.putAll(*found[0].Metadata(), found); err != nil {
+		if err := b.replaceAll(*found[0].Metadata(), found); err != nil {
 			return err
 		}
 
-		if ofType == "links" {
-			if err := b.describeLease(found[0].Metadata().ID()); err != nil {
+		if resourceType == "links" {
+			if err := b.publishDHCPLease(found[0].Metadata().ID()); err != nil {
 				return err
 			}
 		}
 	}
 
-	return b.describeSelected()
+	return b.publishSelectedDisk()
 }
 
-// describeLease publishes what DHCP would provide: an address, and a router that also serves DNS.
-func (b *boot) describeLease(link string) error {
+// publishDHCPLease publishes what DHCP would provide: an address, and a router that serves DNS.
+func (b *boot) publishDHCPLease(link string) error {
 	prefix := netip.PrefixFrom(b.Address, 24)
 	router := prefix.Masked().Addr().Next()
 
@@ -123,14 +139,17 @@ func (b *boot) describeLease(link string) error {
 
 	route := network.NewRouteStatus(network.NamespaceName, "default")
 	*route.TypedSpec() = network.RouteStatusSpec{
-		Family: nethelpers.FamilyInet4, Table: nethelpers.TableMain, Gateway: router, OutLinkName: link,
+		Family:      nethelpers.FamilyInet4,
+		Table:       nethelpers.TableMain,
+		Gateway:     router,
+		OutLinkName: link,
 	}
 
 	resolvers := network.NewResolverStatus(network.NamespaceName, network.ResolverID)
 	resolvers.TypedSpec().DNSServers = []netip.Addr{router}
 
 	for _, status := range []resource.Resource{address, route, resolvers} {
-		if _, err := b.put(status); err != nil {
+		if _, err := b.publish(status); err != nil {
 			return err
 		}
 	}
@@ -138,19 +157,23 @@ func (b *boot) describeLease(link string) error {
 	return nil
 }
 
-// describeSelected puts the disk that the machine's config will ask for by its name.
-func (b *boot) describeSelected() error {
+// publishSelectedDisk gives the default model a disk that matches the node's install disk selector.
+func (b *boot) publishSelectedDisk() error {
 	disk := block.NewDisk(block.NamespaceName, "sdb")
 	spec := disk.TypedSpec()
 	spec.DevPath, spec.Transport = "/dev/sdb", "sata"
-	spec.Serial, spec.WWID, spec.BusPath, spec.Model, spec.UUID = b.Disk["serial"], b.Disk["wwid"], cmp.Or(b.Disk["bus_path"], b.Disk["busPath"]), b.Disk["model"], b.Disk["uuid"]
+	spec.Serial = b.Disk["serial"]
+	spec.WWID = b.Disk["wwid"]
+	spec.BusPath = cmp.Or(b.Disk["bus_path"], b.Disk["busPath"])
+	spec.Model = b.Disk["model"]
+	spec.UUID = b.Disk["uuid"]
 	spec.SetSize(64 << 30)
 
 	if b.Hardware != "" || spec.Serial+spec.WWID+spec.BusPath+spec.Model+spec.UUID == "" {
 		return nil
 	}
 
-	_, err := b.put(disk)
+	_, err := b.publish(disk)
 
 	return err
 }

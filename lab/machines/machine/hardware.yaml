@@ -1,72 +1,181 @@
-# The hardware that a machine of the lab can have: `phoebe lab --hardware <hostname>=<name>`. Each is what Talos tells of it, by type of
-# resource.
+# Hardware models for `phoebe lab --hardware <hostname>=<model>`. Each lists the specs that
+# `talosctl get` returns, by resource type and ID.
 
-# Every machine without a name here. It has a disk of each common kind.
+# The default model. The simulator adds an NVMe, a SATA and a virtio disk.
 plain:
   resources:
     links:
       eth0: { type: ether, linkState: true }
 
-# Two disks of one kind, the first of which has data, and the stick that it boots from.
+# An Intel NUC that boots from a USB stick. The first of its two NVMe disks holds Longhorn data.
 nuc:
   resources:
     systeminformation:
-      systeminformation: { manufacturer: Intel(R) Client Systems, productName: NUC13ANHi5, serialnumber: GEAN31500A1B }
+      systeminformation:
+        manufacturer: Intel(R) Client Systems
+        productName: NUC13ANHi5
+        serialnumber: GEAN31500A1B
     processors:
-      CPU-0: { socket: U3E1, manufacturer: Intel(R) Corporation, productName: 13th Gen Intel(R) Core(TM) i5-1340P, coreCount: 12, threadCount: 16 }
+      CPU-0:
+        socket: U3E1
+        manufacturer: Intel(R) Corporation
+        productName: 13th Gen Intel(R) Core(TM) i5-1340P
+        coreCount: 12
+        threadCount: 16
     memorymodules:
       Controller0-ChannelA-DIMM0: { sizeMiB: 16384, manufacturer: Crucial }
       Controller1-ChannelA-DIMM0: { sizeMiB: 16384, manufacturer: Crucial }
     disks:
-      nvme0n1: { dev_path: /dev/nvme0n1, size: 2000398934016, pretty_size: 2.0 TB, transport: nvme, model: CT2000P3PSSD8, serial: 2326E6E0C1D4, wwid: eui.00a075012326e6e0 }
-      nvme1n1: { dev_path: /dev/nvme1n1, size: 500107862016, pretty_size: 500 GB, transport: nvme, model: Samsung SSD 980 500GB, serial: S64DNL0T824555N, wwid: eui.002538d8214189c3 }
-      sda: { dev_path: /dev/sda, size: 30752636928, pretty_size: 31 GB, transport: usb, model: Ultra Fit, serial: 4C530001140527109321 }
+      nvme0n1:
+        dev_path: /dev/nvme0n1
+        size: 2000398934016
+        pretty_size: 2.0 TB
+        transport: nvme
+        model: CT2000P3PSSD8
+        serial: 2326E6E0C1D4
+        wwid: eui.00a075012326e6e0
+      nvme1n1:
+        dev_path: /dev/nvme1n1
+        size: 500107862016
+        pretty_size: 500 GB
+        transport: nvme
+        model: Samsung SSD 980 500GB
+        serial: S64DNL0T824555N
+        wwid: eui.002538d8214189c3
+      sda:
+        dev_path: /dev/sda
+        size: 30752636928
+        pretty_size: 31 GB
+        transport: usb
+        model: Ultra Fit
+        serial: 4C530001140527109321
     discoveredvolumes:
       nvme0n1: { type: disk, name: gpt }
       nvme0n1p1: { type: partition, parent: nvme0n1, name: xfs, partition_label: longhorn }
       nvme1n1: { type: disk }
       sda: { type: disk, name: iso9660, label: TALOS_V1_13_3 }
     links:
-      enp86s0: { type: ether, hardwareAddr: "48:21:0b:3a:5c:01", permanentAddr: "48:21:0b:3a:5c:01", linkState: true, speedMbit: 2500, driver: igc, product: Ethernet Controller I226-V }
+      enp86s0:
+        type: ether
+        hardwareAddr: "48:21:0b:3a:5c:01"
+        permanentAddr: "48:21:0b:3a:5c:01"
+        linkState: true
+        speedMbit: 2500
+        driver: igc
+        product: Ethernet Controller I226-V
     pcidevices:
-      0000:00:02.0: { class_id: "0x03", subclass_id: "0x00", vendor_id: "0x8086", product_id: "0xa7a0", product: "Raptor Lake-P [Iris Xe Graphics]" }
-      0000:56:00.0: { class_id: "0x02", subclass_id: "0x00", vendor_id: "0x8086", product_id: "0x125c", product: Ethernet Controller I226-V, driver: igc }
+      0000:00:02.0:
+        class_id: "0x03"
+        subclass_id: "0x00"
+        vendor_id: "0x8086"
+        product_id: "0xa7a0"
+        product: "Raptor Lake-P [Iris Xe Graphics]"
+      0000:56:00.0:
+        class_id: "0x02"
+        subclass_id: "0x00"
+        vendor_id: "0x8086"
+        product_id: "0x125c"
+        product: Ethernet Controller I226-V
+        driver: igc
 
-# A mini PC with an AMD GPU, as it comes from the shop: with Windows.
+# A mini PC with an AMD GPU and Windows preinstalled.
 ryzen:
   resources:
     systeminformation:
       systeminformation: { manufacturer: AZW, productName: SER, serialnumber: SER5800H2203 }
     processors:
-      CPU-0: { socket: FP6, manufacturer: "Advanced Micro Devices, Inc.", productName: AMD Ryzen 7 5800H with Radeon Graphics, coreCount: 8, threadCount: 16 }
+      CPU-0:
+        socket: FP6
+        manufacturer: "Advanced Micro Devices, Inc."
+        productName: AMD Ryzen 7 5800H with Radeon Graphics
+        coreCount: 8
+        threadCount: 16
     memorymodules:
       P0_CHANNEL_A-DIMM_0: { sizeMiB: 16384 }
       P0_CHANNEL_B-DIMM_0: { sizeMiB: 16384 }
     disks:
-      nvme0n1: { dev_path: /dev/nvme0n1, size: 512110190592, pretty_size: 512 GB, transport: nvme, model: KINGSTON OM8PGP4512Q-A0, serial: 50026B76856F1A9C, wwid: eui.0026b76856f1a9c5 }
+      nvme0n1:
+        dev_path: /dev/nvme0n1
+        size: 512110190592
+        pretty_size: 512 GB
+        transport: nvme
+        model: KINGSTON OM8PGP4512Q-A0
+        serial: 50026B76856F1A9C
+        wwid: eui.0026b76856f1a9c5
     discoveredvolumes:
       nvme0n1: { type: disk, name: gpt }
-      nvme0n1p1: { type: partition, parent: nvme0n1, name: vfat, partition_label: EFI system partition }
+      nvme0n1p1:
+        type: partition
+        parent: nvme0n1
+        name: vfat
+        partition_label: EFI system partition
       nvme0n1p2: { type: partition, parent: nvme0n1, partition_label: Microsoft reserved partition }
       nvme0n1p3: { type: partition, parent: nvme0n1, partition_label: Basic data partition }
     links:
-      enp1s0: { type: ether, hardwareAddr: "7c:83:34:b8:20:7e", permanentAddr: "7c:83:34:b8:20:7e", linkState: true, speedMbit: 1000, driver: r8169, product: RTL8111/8168/8411 PCI Express Gigabit Ethernet Controller }
+      enp1s0:
+        type: ether
+        hardwareAddr: "7c:83:34:b8:20:7e"
+        permanentAddr: "7c:83:34:b8:20:7e"
+        linkState: true
+        speedMbit: 1000
+        driver: r8169
+        product: RTL8111/8168/8411 PCI Express Gigabit Ethernet Controller
     pcidevices:
-      0000:01:00.0: { class_id: "0x02", subclass_id: "0x00", vendor_id: "0x10ec", product_id: "0x8168", product: RTL8111/8168/8411 PCI Express Gigabit Ethernet Controller, driver: r8169 }
-      0000:04:00.0: { class_id: "0x03", subclass_id: "0x00", vendor_id: "0x1002", product_id: "0x1638", product: "Cezanne [Radeon Vega Series / Radeon Vega Mobile Series]" }
+      0000:01:00.0:
+        class_id: "0x02"
+        subclass_id: "0x00"
+        vendor_id: "0x10ec"
+        product_id: "0x8168"
+        product: RTL8111/8168/8411 PCI Express Gigabit Ethernet Controller
+        driver: r8169
+      0000:04:00.0:
+        class_id: "0x03"
+        subclass_id: "0x00"
+        vendor_id: "0x1002"
+        product_id: "0x1638"
+        product: "Cezanne [Radeon Vega Series / Radeon Vega Mobile Series]"
 
-# A Raspberry Pi 4 runs from the card that Talos's image was written to, and tells nothing of its processor and memory.
+# A Raspberry Pi 4 with Talos on its SD card. It reports no processor or memory details.
 rpi:
   installed: /dev/mmcblk0
   schematic: "overlay: { image: siderolabs/sbc-raspberrypi, name: rpi_generic }"
   resources:
     disks:
-      mmcblk0: { dev_path: /dev/mmcblk0, size: 63864569856, pretty_size: 64 GB, transport: mmc, model: SD64G, serial: "0x5b2d7a11" }
-      sda: { dev_path: /dev/sda, size: 1000204886016, pretty_size: 1.0 TB, transport: usb, model: Portable SSD T7, serial: S5SXNS0R701212V }
+      mmcblk0:
+        dev_path: /dev/mmcblk0
+        size: 63864569856
+        pretty_size: 64 GB
+        transport: mmc
+        model: SD64G
+        serial: "0x5b2d7a11"
+      sda:
+        dev_path: /dev/sda
+        size: 1000204886016
+        pretty_size: 1.0 TB
+        transport: usb
+        model: Portable SSD T7
+        serial: S5SXNS0R701212V
     discoveredvolumes:
       sda: { type: disk }
     links:
-      end0: { type: ether, hardwareAddr: "dc:a6:32:0f:11:42", permanentAddr: "dc:a6:32:0f:11:42", linkState: true, speedMbit: 1000, driver: bcmgenet }
+      end0:
+        type: ether
+        hardwareAddr: "dc:a6:32:0f:11:42"
+        permanentAddr: "dc:a6:32:0f:11:42"
+        linkState: true
+        speedMbit: 1000
+        driver: bcmgenet
     pcidevices:
-      0000:00:00.0: { class_id: "0x06", subclass_id: "0x04", vendor_id: "0x14e4", product_id: "0x2711", product: BCM2711 PCIe Bridge }
-      0000:01:00.0: { class_id: "0x0c", subclass_id: "0x03", vendor_id: "0x1106", product_id: "0x3483", product: VL805/806 xHCI USB 3.0 Controller, driver: xhci_hcd }
+      0000:00:00.0:
+        class_id: "0x06"
+        subclass_id: "0x04"
+        vendor_id: "0x14e4"
+        product_id: "0x2711"
+        product: BCM2711 PCIe Bridge
+      0000:01:00.0:
+        class_id: "0x0c"
+        subclass_id: "0x03"
+        vendor_id: "0x1106"
+        product_id: "0x3483"
+        product: VL805/806 xHCI USB 3.0 Controller
+        driver: xhci_hcd

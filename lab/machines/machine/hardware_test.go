@@ -1,37 +1,45 @@
 package machine_test
 
 import (
-	"crypto/tls"
 	"net/netip"
 	"testing"
 
 	"github.com/cosi-project/runtime/pkg/safe"
-	"github.com/siderolabs/talos/pkg/machinery/client"
 	"github.com/siderolabs/talos/pkg/machinery/resources/block"
 	"github.com/stretchr/testify/require"
 
 	"phoebe.dev/lab/machines/machine"
 )
 
-func TestAMachineHasTheDisksOfItsHardware(t *testing.T) {
+func TestDisksMatchTheHardwareModel(t *testing.T) {
 	t.Parallel()
 
-	for address, one := range map[string]struct {
+	for address, test := range map[string]struct {
 		options machine.Options
 		serials []string
 	}{
-		"127.201.0.11": {machine.Options{Hardware: "nuc"}, []string{"2326E6E0C1D4", "S64DNL0T824555N", "4C530001140527109321"}},
+		"127.201.0.11": {
+			machine.Options{Hardware: "nuc"},
+			[]string{"2326E6E0C1D4", "S64DNL0T824555N", "4C530001140527109321"},
+		},
 		"127.201.0.12": {machine.Options{Hardware: "ryzen"}, []string{"50026B76856F1A9C"}},
-		"127.201.0.13": {machine.Options{Hardware: "rpi"}, []string{"0x5b2d7a11", "S5SXNS0R701212V"}},
-		// The disk that a stack selects is there when the stack is rehearsed.
-		"127.201.0.14": {machine.Options{Disk: map[string]string{"serial": "S1"}}, []string{"m-nvme0n1", "m-sda", "S1", "m-vda"}},
+		"127.201.0.13": {
+			machine.Options{Hardware: "rpi"}, []string{"0x5b2d7a11", "S5SXNS0R701212V"},
+		},
+		// The default model gets an extra disk that matches the install disk selector.
+		"127.201.0.14": {
+			machine.Options{Disk: map[string]string{"serial": "S1"}},
+			[]string{"m-nvme0n1", "m-sda", "S1", "m-vda"},
+		},
 	} {
-		one.options.Name, one.options.Address, one.options.Talos = "m", netip.MustParseAddr(address), oldTalos
-		m, err := newMachines(t, t.TempDir()).Add(one.options)
+		test.options.Name = "m"
+		test.options.Address = netip.MustParseAddr(address)
+		test.options.Talos = oldTalos
+		m, err := newMachines(t, t.TempDir()).Add(test.options)
 		require.NoError(t, err)
-		await(t, m, "maintenance")
+		awaitStage(t, m, "maintenance")
 
-		disks, err := safe.StateListAll[*block.Disk](t.Context(), dial(t, client.WithTLSConfig(&tls.Config{InsecureSkipVerify: true}), client.WithEndpoints(address)).COSI)
+		disks, err := safe.StateListAll[*block.Disk](t.Context(), dialInsecure(t, address).COSI)
 		require.NoError(t, err)
 
 		var serials []string
@@ -39,6 +47,6 @@ func TestAMachineHasTheDisksOfItsHardware(t *testing.T) {
 			serials = append(serials, disk.TypedSpec().Serial)
 		}
 
-		require.Equal(t, one.serials, serials)
+		require.Equal(t, test.serials, serials)
 	}
 }

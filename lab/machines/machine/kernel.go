@@ -32,7 +32,8 @@ var sysctlEntries = map[string]string{
 		vfs_cache_pressure_denom watermark_boost_factor watermark_scale_factor zone_reclaim_mode`,
 }
 
-// isUnknownName is how a test names something that the simulated kernel lacks.
+// isUnknownName reports whether a name contains "no_such" or "no-such", which tests use for a
+// module or parameter that the kernel lacks.
 func isUnknownName(name string) bool {
 	return strings.Contains(strings.ReplaceAll(name, "-", "_"), "no_such")
 }
@@ -76,7 +77,9 @@ func (b *boot) setKernelParams(cfg config.Provider) error {
 
 	b.logController("runtime.KernelParamSpecController", failures)
 
-	return b.putAll(runtime.NewKernelParamStatus(runtime.NamespaceName, "").Metadata(), statuses)
+	return b.replaceAll(
+		runtime.NewKernelParamStatus(runtime.NamespaceName, "").Metadata(), statuses,
+	)
 }
 
 // loadModules follows KernelModuleSpecController, which never unloads a module.
@@ -88,7 +91,9 @@ func (b *boot) loadModules(cfg config.Provider) {
 
 	for _, module := range cfg.KernelModuleConfigs() {
 		if name := module.Name(); isUnknownName(name) {
-			failures = append(failures, fmt.Sprintf("error loading module %q: module not found", name))
+			failures = append(
+				failures, fmt.Sprintf("error loading module %q: module not found", name),
+			)
 		} else {
 			b.modules[strings.ReplaceAll(name, "-", "_")] = true
 		}
@@ -116,8 +121,10 @@ func (b *boot) logController(name string, failures []string) {
 	b.appendLog("controller-runtime", fmt.Sprintf("%s DEBUG controller starting {%s}", now, fields))
 
 	if len(failures) > 0 {
-		line := fmt.Sprintf(`controller failed {%s, "error": %q}`, fields, strings.Join(failures, "\n"))
+		line := fmt.Sprintf(
+			`controller failed {%s, "error": %q}`, fields, strings.Join(failures, "\n"),
+		)
 		b.appendLog("controller-runtime", now+" ERROR "+line)
-		b.logf("%s", line)
+		b.logKernel("%s", line)
 	}
 }

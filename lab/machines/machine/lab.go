@@ -1,5 +1,5 @@
-// Package machine simulates Talos machines, from maintenance mode to a reset.
-// Packages controlplane and kubelet are what a node runs.
+// Package machine simulates Talos machines and their API, from maintenance mode to a reset. It uses
+// packages controlplane and kubelet for the Kubernetes side of a node.
 package machine
 
 import (
@@ -21,19 +21,19 @@ import (
 	"phoebe.dev/lab/machines/factory"
 )
 
-// LabOptions say what all machines of a lab share.
+// LabOptions are the settings that all machines of a lab share.
 type LabOptions struct {
 	// Dir holds a folder for each machine.
 	Dir string
-	// Kubernetes gives the folder with the programs of a version.
-	Kubernetes func(ctx context.Context, version string) (folder string, err error)
-	// Factory has the images that are installed.
+	// EnsureKubernetes returns the folder of a Kubernetes version's executables.
+	EnsureKubernetes func(ctx context.Context, version string) (folder string, err error)
+	// Factory provides the installer images.
 	Factory *factory.Factory
-	// Log gets a line for each thing that happens to a machine.
+	// Log receives a line for each machine event, such as a boot or an injected fault.
 	Log func(format string, args ...any)
 }
 
-// Lab is all machines of a lab, and the network between them.
+// Lab is a set of machines on one simulated network.
 type Lab struct {
 	options LabOptions
 
@@ -41,48 +41,59 @@ type Lab struct {
 	machines []*Machine
 }
 
-// NewLab makes a lab without machines.
+// NewLab creates a lab without machines.
 func NewLab(options LabOptions) *Lab {
 	return &Lab{options: options}
 }
 
 // Options describe one machine.
 type Options struct {
-	// Name is the lab's: the machine learns its hostname from its config.
+	// Name identifies the machine in the lab. Its hostname comes from its config instead.
 	Name string
 	// Address is the machine's loopback address.
 	Address netip.Addr
-	// Arch is the processor's, as Talos writes it: amd64 or arm64.
+	// Arch is the CPU architecture: amd64 or arm64.
 	Arch string
-	// Talos is the version of the medium that the machine boots while nothing is installed.
+	// Talos is the version of the boot media, which runs until Talos is installed.
 	Talos string
-	// Hardware is the name of one in hardware.yaml; empty for the plain one.
+	// Hardware names a model in hardware.yaml. Empty selects the default model.
 	Hardware string
-	// Disk is what the disk of a plain machine is selected by.
+	// Disk is the node's install disk selector, such as {"serial": "S1"}. The default model gets a
+	// disk that matches it.
 	Disk map[string]string
 }
 
-// Add switches a machine on. It has the disk that it had in an earlier run of the lab.
+// Add creates a machine and powers it on. It reuses the disk of an earlier run with the same name.
 func (l *Lab) Add(options Options) (*Machine, error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 
 	if !options.Address.IsLoopback() {
-		return nil, fmt.Errorf("machine %s: %s is not a loopback address, and the lab listens on those only", options.Name, options.Address)
+		return nil, fmt.Errorf(
+			"machine %s: %s is not a loopback address, which the lab requires", options.Name,
+			options.Address,
+		)
 	}
 
-	made, err := HardwareNamed(options.Hardware)
+	hardware, err := LoadHardware(options.Hardware)
 	if err != nil {
 		return nil, err
 	}
 
-	schematic, err := l.options.Factory.Submit(made.Schematic)
+	schematic, err := l.options.Factory.Submit(hardware.Schematic)
 	if err != nil {
 		return nil, err
 	}
 
-	m := &Machine{Options: options, medium: system{Version: options.Talos, Schematic: schematic}, made: made, lab: l, disk: disk{filepath.Join(l.options.Dir, options.Name)}, faults: map[Fault]bool{}}
-	if err := errors.Join(m.unpack(), os.MkdirAll(m.disk.dir, 0o700)); err != nil {
+	m := &Machine{
+		Options:   options,
+		bootMedia: system{Version: options.Talos, Schematic: schematic},
+		hardware:  hardware,
+		lab:       l,
+		disk:      disk{filepath.Join(l.options.Dir, options.Name)},
+		faults:    map[Fault]bool{},
+	}
+	if err := errors.Join(m.preinstall(), os.MkdirAll(m.disk.dir, 0o700)); err != nil {
 		return nil, err
 	}
 
@@ -92,7 +103,7 @@ func (l *Lab) Add(options Options) (*Machine, error) {
 	return m, nil
 }
 
-// Machines are all machines, in the order in which they were added.
+// Machines returns the machines in the order in which they were added.
 func (l *Lab) Machines() []*Machine {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -100,7 +111,7 @@ func (l *Lab) Machines() []*Machine {
 	return slices.Clone(l.machines)
 }
 
-// Close switches all machines off, and waits until nothing of them runs.
+// Close powers all machines off, and waits for their processes to exit.
 func (l *Lab) Close() {
 	var group sync.WaitGroup
 	for _, m := range l.Machines() {
@@ -110,12 +121,13 @@ func (l *Lab) Close() {
 	group.Wait()
 }
 
-// clusterOf are the nodes that run in a node's cluster, itself first.
-func (l *Lab) clusterOf(own *boot) []*boot {
-	cluster := []*boot{own}
+// clusterOf returns node, followed by the other running nodes of its cluster.
+func (l *Lab) clusterOf(node *boot) []*boot {
+	cluster := []*boot{node}
 
 	for _, m := range l.Machines() {
-		if other := m.booted(); other != nil && other != own && sameCluster(own.config(), other.config()) {
+		if other := m.currentBoot(); other != nil && other != node &&
+			sameCluster(node.config(), other.config()) {
 			cluster = append(cluster, other)
 		}
 	}
@@ -123,18 +135,22 @@ func (l *Lab) clusterOf(own *boot) []*boot {
 	return cluster
 }
 
-// sameCluster holds, too, while its authorities are exchanged, node after node.
+// sameCluster reports whether two configs share a cluster ID and at least one Kubernetes CA. One is
+// enough, so that this stays true during a CA rotation.
 func sameCluster(a, b config.Provider) bool {
-	return a != nil && b != nil && clusterID(a) == clusterID(b) && slices.ContainsFunc(kubernetesCAs(a), func(ca []byte) bool {
-		return isIn(kubernetesCAs(b), ca)
+	return a != nil && b != nil && clusterID(a) == clusterID(b) &&
+		slices.ContainsFunc(kubernetesCAs(a), func(ca []byte) bool {
+			return containsCA(kubernetesCAs(b), ca)
+		})
+}
+
+func containsCA(all [][]byte, ca []byte) bool {
+	return slices.ContainsFunc(all, func(other []byte) bool {
+		return bytes.Equal(bytes.TrimSpace(ca), bytes.TrimSpace(other))
 	})
 }
 
-func isIn(all [][]byte, ca []byte) bool {
-	return slices.ContainsFunc(all, func(other []byte) bool { return bytes.Equal(bytes.TrimSpace(ca), bytes.TrimSpace(other)) })
-}
-
-// machineCAs are those whose certificates a machine takes.
+// machineCAs returns the PEM certificates of the CAs that the Talos API trusts.
 func machineCAs(cfg config.Provider) [][]byte {
 	all := [][]byte{cfg.Machine().Security().IssuingCA().Crt}
 	for _, ca := range cfg.Machine().Security().AcceptedCAs() {
@@ -161,18 +177,19 @@ func kubernetesCAs(cfg config.Provider) [][]byte {
 	return all
 }
 
-// machineCA signs the node's certificate. Only the control plane has its key, and signs for workers.
+// machineCA returns the CA that signs the node's API certificate. Only control plane nodes have its
+// key, so it returns nil for a worker while none of them is running.
 func (b *boot) machineCA() *x509.PEMEncodedCertificateAndKey {
-	own := b.config()
+	cfg := b.config()
 
 	for _, m := range b.lab.Machines() {
-		other := m.booted()
-		if other == nil || other.config() == nil || clusterID(other.config()) != clusterID(own) {
+		other := m.currentBoot()
+		if other == nil || other.config() == nil || clusterID(other.config()) != clusterID(cfg) {
 			continue
 		}
 
 		ca := other.config().Machine().Security().IssuingCA()
-		if ca != nil && len(ca.Key) > 0 && isIn(machineCAs(own), ca.Crt) {
+		if ca != nil && len(ca.Key) > 0 && containsCA(machineCAs(cfg), ca.Crt) {
 			return ca
 		}
 	}
@@ -180,7 +197,7 @@ func (b *boot) machineCA() *x509.PEMEncodedCertificateAndKey {
 	return nil
 }
 
-// apiServer is the node's own if it answers, or another one of its cluster.
+// apiServer returns a node of the cluster with a healthy API server, preferably this one, or nil.
 func (b *boot) apiServer() *boot {
 	for _, other := range b.lab.clusterOf(b) {
 		if other.servesKubernetes() {
@@ -191,21 +208,26 @@ func (b *boot) apiServer() *boot {
 	return nil
 }
 
-// access gives a user access to any API server of the cluster that answers.
-func (b *boot) access(user controlplane.User) (*controlplane.Client, error) {
+// kubernetesClient returns a client for user that connects to any healthy API server.
+func (b *boot) kubernetesClient(user controlplane.User) (*controlplane.Client, error) {
 	server := b.apiServer()
 	if server == nil {
-		return nil, errors.New("no API server answers")
+		return nil, errors.New("no API server is available")
 	}
 
-	return controlplane.NewClient(server.config(), user, func(ctx context.Context) (net.Conn, error) {
-		server := b.apiServer()
-		if server == nil {
-			return nil, errors.New("no API server answers")
-		}
+	return controlplane.NewClient(
+		server.config(), user, func(ctx context.Context) (net.Conn, error) {
+			server := b.apiServer()
+			if server == nil {
+				return nil, errors.New("no API server is available")
+			}
 
-		port := uint16(server.config().K8sAPIServerConfig().APIPort()) // validated by the config's loader
+			// Validated by the config's loader.
+			port := uint16(server.config().K8sAPIServerConfig().APIPort())
 
-		return (&net.Dialer{}).DialContext(ctx, "tcp", netip.AddrPortFrom(server.Address, port).String())
-	})
+			return (&net.Dialer{}).DialContext(
+				ctx, "tcp", netip.AddrPortFrom(server.Address, port).String(),
+			)
+		},
+	)
 }

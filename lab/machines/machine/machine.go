@@ -12,52 +12,52 @@ import (
 )
 
 const (
-	// shutdownTime is how long a machine still answers after it was asked to reboot.
-	shutdownTime = 400 * time.Millisecond
-	// kexecTime and firmwareTime are how long the two ways to the next operating system take.
-	kexecTime    = 100 * time.Millisecond
-	firmwareTime = time.Second
-	pollPeriod   = 200 * time.Millisecond
+	// shutdownDuration is how long the API stays up after a reboot request.
+	shutdownDuration = 400 * time.Millisecond
+	// kexecDuration and firmwareDuration are the boot delays with and without kexec.
+	kexecDuration    = 100 * time.Millisecond
+	firmwareDuration = time.Second
+	pollPeriod       = 200 * time.Millisecond
 )
 
-// Machine is the hardware: it keeps its disk, and boots whenever it has power.
+// Machine is a simulated computer. It holds the state that survives reboots.
 type Machine struct {
 	Options
 
-	medium system
-	made   Hardware
-	lab    *Lab
-	disk   disk
-	// switching is held while the machine is switched on or off.
-	switching sync.Mutex
-	cancel    context.CancelFunc
-	stopped   chan struct{}
+	bootMedia system
+	hardware  Hardware
+	lab       *Lab
+	disk      disk
+	// powerMutex is held while the machine is powered on or off.
+	powerMutex sync.Mutex
+	cancel     context.CancelFunc
+	stopped    chan struct{}
 
 	mutex           sync.Mutex
 	current         *boot // nil while the machine is off, or in its firmware
 	stage           string
 	faults          map[Fault]bool
 	boots, upgrades int
-	wasNode         bool
-	absences        []Absence
+	wasAvailable    bool
+	outages         []Outage
 	member          *member
 }
 
-// Absence is a time in which the cluster missed the machine.
-type Absence struct {
-	// Since is when its services began to stop, or its network or its etcd was lost.
+// Outage is a period in which a node was unavailable to its cluster.
+type Outage struct {
+	// Since is when it began to shut down, or lost power, its network or its etcd process.
 	Since time.Time `json:"since"`
-	// Until is when it ran again, a control plane node with its etcd member; nil while it is away.
+	// Until is when it was running again, with a healthy etcd if it has one. It is nil until then.
 	Until *time.Time `json:"until,omitempty"`
 }
 
 func (m *Machine) powerOn() {
-	m.switching.Lock()
-	defer m.switching.Unlock()
+	m.powerMutex.Lock()
+	defer m.powerMutex.Unlock()
 
 	if m.stopped != nil {
 		select {
-		case <-m.stopped: // a reset has switched it off
+		case <-m.stopped: // a reset has powered it off
 		default:
 			return
 		}
@@ -77,17 +77,18 @@ func (m *Machine) powerOn() {
 		m.setStage("off")
 
 		if err != nil && ctx.Err() == nil {
-			m.log("failed: %v", err)
+			m.logLab("failed: %v", err)
 		}
 	}()
 }
 
-// exchangeDisk switches the machine off and on, with an empty disk, or one on which a version of Talos was installed.
-func (m *Machine) exchangeDisk(version string) error {
+// replaceDisk power-cycles the machine with a new disk. The disk has the given Talos version
+// installed, or is empty if version is "".
+func (m *Machine) replaceDisk(version string) error {
 	var next installation
 
 	if version != "" {
-		used, err := systemIn(plainInstaller + version)
+		used, err := parseInstallerImage(plainInstaller + version)
 		if err != nil {
 			return err
 		}
@@ -105,12 +106,12 @@ func (m *Machine) exchangeDisk(version string) error {
 	return err
 }
 
-// powerOff cuts the power, and waits until nothing runs any more.
+// powerOff cuts the power, and waits for the machine's processes to exit.
 func (m *Machine) powerOff() {
-	m.switching.Lock()
-	defer m.switching.Unlock()
+	m.powerMutex.Lock()
+	defer m.powerMutex.Unlock()
 
-	m.setPresent(false)
+	m.setAvailable(false)
 
 	if m.cancel != nil {
 		m.cancel()
@@ -118,35 +119,12 @@ func (m *Machine) powerOff() {
 	}
 }
 
-// run boots again and again until the power is cut or the node has switched itself off.
+// run boots the machine, and again after each reboot, until it is powered off.
 func (m *Machine) run(ctx context.Context) error {
-	for pause := firmwareTime; ; {
-		m.setStage("booting")
-
-		if !controlplane.Sleep(ctx, pause) {
-			return nil
-		}
-
-		if m.has("no-return") || pause == firmwareTime && m.has("no-firmware-boot") {
-			continue
-		}
-
-		if m.use("empty") {
-			if err := m.disk.wipe(); err != nil {
-				return err
-			}
-		}
-
-		installed, err := m.disk.installation()
+	for kexec := false; m.waitForBoot(ctx, kexec); {
+		installed, err := m.loadInstallation()
 		if err != nil {
 			return err
-		}
-
-		if installed.Previous != nil && m.use("fallback") {
-			installed.Active, installed.Previous = installed.Previous, installed.Active
-			if err := m.disk.setInstallation(installed); err != nil {
-				return err
-			}
 		}
 
 		b, err := newBoot(m, installed)
@@ -156,10 +134,9 @@ func (m *Machine) run(ctx context.Context) error {
 
 		m.setBoot(b)
 		err = b.run(ctx)
-
 		m.setBoot(nil)
 
-		if errors.Is(err, errHalted) || ctx.Err() != nil {
+		if errors.Is(err, errPoweredOff) || ctx.Err() != nil {
 			return nil
 		}
 
@@ -167,11 +144,47 @@ func (m *Machine) run(ctx context.Context) error {
 			return err
 		}
 
-		pause = firmwareTime
-		if b.kexec {
-			pause = kexecTime
+		kexec = b.kexec
+	}
+
+	return nil
+}
+
+// waitForBoot waits for the boot delay, and for as long as a fault prevents booting. It returns
+// false if ctx is canceled.
+func (m *Machine) waitForBoot(ctx context.Context, kexec bool) bool {
+	m.setStage("booting")
+
+	delay := firmwareDuration
+	if kexec {
+		delay = kexecDuration
+	}
+
+	for controlplane.Sleep(ctx, delay) {
+		if !m.hasFault(faultBootFails) && (kexec || !m.hasFault(faultColdBootFails)) {
+			return true
 		}
 	}
+
+	return false
+}
+
+// loadInstallation returns what to boot, after applying the faults that change the disk.
+func (m *Machine) loadInstallation() (installation, error) {
+	if m.consumeFault(faultWipeOnBoot) {
+		if err := m.disk.wipe(); err != nil {
+			return installation{}, err
+		}
+	}
+
+	installed, err := m.disk.installation()
+	if err != nil || installed.Previous == nil || !m.consumeFault(faultFallback) {
+		return installed, err
+	}
+
+	installed.Active, installed.Previous = installed.Previous, installed.Active
+
+	return installed, m.disk.setInstallation(installed)
 }
 
 func (m *Machine) setBoot(b *boot) {
@@ -184,8 +197,8 @@ func (m *Machine) setBoot(b *boot) {
 	}
 }
 
-// booted is the operating system that runs; nil while none does.
-func (m *Machine) booted() *boot {
+// currentBoot returns the running Talos, or nil while the machine is off or in its firmware.
+func (m *Machine) currentBoot() *boot {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 
@@ -199,34 +212,35 @@ func (m *Machine) setStage(stage string) {
 	m.mutex.Unlock()
 
 	if stage != before {
-		m.log("%s", stage)
+		m.logLab("%s", stage)
 	}
 }
 
-// setPresent notes when the cluster began to miss the machine, and when it had it back.
-func (m *Machine) setPresent(present bool) {
+// setAvailable records the start or end of an outage. Time before a node first ran does not count.
+func (m *Machine) setAvailable(available bool) {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 
 	now := time.Now()
-	last := len(m.absences) - 1
-	isAway := last >= 0 && m.absences[last].Until == nil
+	last := len(m.outages) - 1
+	inOutage := last >= 0 && m.outages[last].Until == nil
 
 	switch {
-	case present && isAway:
-		m.absences[last].Until = &now
-	case present:
-		m.wasNode = true
-	case m.wasNode && !isAway:
-		m.absences = append(m.absences, Absence{Since: now})
+	case available && inOutage:
+		m.outages[last].Until = &now
+	case available:
+		m.wasAvailable = true
+	case m.wasAvailable && !inOutage:
+		m.outages = append(m.outages, Outage{Since: now})
 	}
 }
 
-func (m *Machine) log(format string, args ...any) {
+// logLab writes a line about this machine to the simulator's log.
+func (m *Machine) logLab(format string, args ...any) {
 	m.lab.options.Log("%s: "+format, append([]any{m.Name}, args...)...)
 }
 
-// Snapshot is how a machine is now.
+// Snapshot is a machine's state, as the simulator's control API reports it.
 type Snapshot struct {
 	Name         string `json:"name"`
 	Address      string `json:"address"`
@@ -234,20 +248,25 @@ type Snapshot struct {
 	TalosVersion string `json:"talosVersion,omitempty"`
 	BootID       string `json:"bootID,omitempty"`
 	Configured   bool   `json:"configured"`
-	// Boots, Upgrades and Absences are those since the lab was started.
-	Boots    int       `json:"boots"`
-	Upgrades int       `json:"upgrades"`
-	Absences []Absence `json:"absences"`
+	// Boots, Upgrades and Outages cover the time since the lab was started.
+	Boots    int      `json:"boots"`
+	Upgrades int      `json:"upgrades"`
+	Outages  []Outage `json:"outages"`
 	// CrashLoop is set while etcd or a static pod cannot start.
 	CrashLoop *controlplane.CrashLoop `json:"crashLoop,omitempty"`
 }
 
-// Snapshot tells how the machine is.
+// Snapshot returns the machine's current state.
 func (m *Machine) Snapshot() Snapshot {
 	m.mutex.Lock()
 	b := m.current
 	s := Snapshot{
-		Name: m.Name, Address: m.Address.String(), Stage: m.stage, Boots: m.boots, Upgrades: m.upgrades, Absences: append([]Absence{}, m.absences...),
+		Name:     m.Name,
+		Address:  m.Address.String(),
+		Stage:    m.stage,
+		Boots:    m.boots,
+		Upgrades: m.upgrades,
+		Outages:  append([]Outage{}, m.outages...),
 	}
 	m.mutex.Unlock()
 
@@ -257,20 +276,22 @@ func (m *Machine) Snapshot() Snapshot {
 	if b != nil {
 		s.BootID, s.TalosVersion = b.id, b.system.Version
 
-		if plane, _ := b.running(); plane != nil {
-			s.CrashLoop = plane.CrashLoop()
+		if controlPlane, _ := b.components(); controlPlane != nil {
+			s.CrashLoop = controlPlane.CrashLoop()
 		}
 	}
 
 	return s
 }
 
-// Backend is the machine as the cluster's endpoint sees it.
+// Backend describes the machine as a target for the cluster endpoint.
 func (m *Machine) Backend() endpoint.Backend {
 	backend := endpoint.Backend{Address: m.Address}
-	if b := m.booted(); b != nil && b.config() != nil && !m.has("drop") {
+	if b := m.currentBoot(); b != nil && b.config() != nil && !m.hasFault(faultDrop) {
 		backend.Config, backend.APIServing = b.config(), b.servesKubernetes()
-		backend.Access = func() (*controlplane.Client, error) { return b.access(controlplane.Admin) }
+		backend.NewClient = func() (*controlplane.Client, error) {
+			return b.kubernetesClient(controlplane.Admin)
+		}
 	}
 
 	return backend

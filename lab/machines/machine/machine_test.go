@@ -5,180 +5,63 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
-	"net/netip"
-	"os"
-	"path/filepath"
+	"net"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/cosi-project/runtime/pkg/safe"
 	machineapi "github.com/siderolabs/talos/pkg/machinery/api/machine"
 	"github.com/siderolabs/talos/pkg/machinery/client"
-	clientconfig "github.com/siderolabs/talos/pkg/machinery/client/config"
-	machineryconfig "github.com/siderolabs/talos/pkg/machinery/config"
-	"github.com/siderolabs/talos/pkg/machinery/config/container"
-	"github.com/siderolabs/talos/pkg/machinery/config/generate"
 	machinetype "github.com/siderolabs/talos/pkg/machinery/config/machine"
 	"github.com/siderolabs/talos/pkg/machinery/config/types/meta"
 	"github.com/siderolabs/talos/pkg/machinery/config/types/v1alpha1"
 	"github.com/siderolabs/talos/pkg/machinery/resources/block"
 	"github.com/siderolabs/talos/pkg/machinery/resources/k8s"
-	"github.com/siderolabs/talos/pkg/machinery/role"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 
-	"phoebe.dev/lab/machines/factory"
 	"phoebe.dev/lab/machines/machine"
 )
 
 const (
 	oldTalos  = "v1.13.3"
 	newTalos  = "v1.14.2"
-	installer = "factory.talos.dev/metal-installer/376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba:"
-	patience  = 120 * time.Second
-	interval  = 50 * time.Millisecond
+	installer = "factory.talos.dev/metal-installer/" +
+		"376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba:"
+	waitTimeout  = 120 * time.Second
+	pollInterval = 50 * time.Millisecond
 )
 
-// lab is some machines, and the secrets of their cluster.
-type lab struct {
-	t        *testing.T
-	machines *machine.Lab
-	input    *generate.Input
-}
-
-func newLab(t *testing.T, dir string) *lab {
-	t.Helper()
-
-	input, err := generate.NewInput("test", "https://127.201.0.1:6443", "1.36.3", generate.WithVersionContract(machineryconfig.TalosVersion1_13),
-		generate.WithInstallDisk("/dev/sda"), generate.WithInstallImage(installer+oldTalos))
-	require.NoError(t, err)
-
-	return &lab{t: t, input: input, machines: newMachines(t, dir)}
-}
-
-func newMachines(t *testing.T, dir string) *machine.Lab {
-	t.Helper()
-
-	f := machine.NewLab(machine.LabOptions{
-		Dir: dir, Log: t.Logf,
-		Factory: &factory.Factory{Dir: t.TempDir()},
-		Kubernetes: func(_ context.Context, version string) (string, error) {
-			return filepath.Join(os.Getenv("LAB_TOOLS"), "kubernetes-"+version), nil
-		},
-	})
-	t.Cleanup(f.Close)
-
-	return f
-}
-
-func add(t *testing.T, f *machine.Lab, address string) *machine.Machine {
-	t.Helper()
-
-	m, err := f.Add(machine.Options{Name: address, Address: netip.MustParseAddr(address), Arch: "amd64", Talos: "v1.14.0"})
-	require.NoError(t, err)
-
-	return m
-}
-
-func (l *lab) config(kind machinetype.Type, patch func(*v1alpha1.Config)) []byte {
-	l.t.Helper()
-
-	provider, err := l.input.Config(kind)
-	require.NoError(l.t, err)
-
-	provider, err = provider.PatchV1Alpha1(func(cfg *v1alpha1.Config) error {
-		cfg.MachineConfig.MachineNetwork = &v1alpha1.NetworkConfig{NetworkHostname: "node"}
-		patch(cfg)
-
-		return nil
-	})
-	require.NoError(l.t, err)
-
-	provider, err = container.New(provider.RawV1Alpha1()) // without the document that has Talos choose a hostname
-	require.NoError(l.t, err)
-
-	data, err := provider.Bytes()
-	require.NoError(l.t, err)
-
-	return data
-}
-
-func unchanged(*v1alpha1.Config) {}
-
-// node adds a machine, and waits until it runs with its first config.
-func (l *lab) node(address string, kind machinetype.Type) (*machine.Machine, *client.Client) {
-	l.t.Helper()
-
-	m := add(l.t, l.machines, address)
-	await(l.t, m, "maintenance")
-
-	open := dial(l.t, client.WithTLSConfig(&tls.Config{InsecureSkipVerify: true}), client.WithEndpoints(address))
-	_, err := open.ApplyConfiguration(l.t.Context(), &machineapi.ApplyConfigurationRequest{Data: l.config(kind, unchanged)})
-	require.NoError(l.t, err)
-	require.Eventually(l.t, func() bool { return m.Snapshot().Configured }, patience, interval)
-
-	return m, l.admin(address)
-}
-
-func (l *lab) admin(address string) *client.Client {
-	l.t.Helper()
-
-	cert, err := l.input.Options.SecretsBundle.GenerateTalosAPIClientCertificate(role.MakeSet(role.Admin))
-	require.NoError(l.t, err)
-
-	return dial(l.t, client.WithConfig(clientconfig.NewConfig("test", []string{address}, l.input.Options.SecretsBundle.Certs.OS.Crt, cert)))
-}
-
-func dial(t *testing.T, options ...client.OptionFunc) *client.Client {
-	t.Helper()
-
-	c, err := client.New(t.Context(), append(options, client.WithGRPCDialOptions(
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: interval, Multiplier: 1, MaxDelay: interval}}),
-		grpc.WithDefaultCallOptions(grpc.WaitForReady(true)),
-	))...)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = c.Close() })
-
-	return c
-}
-
-func await(t *testing.T, m *machine.Machine, stage string) {
-	t.Helper()
-	require.Eventually(t, func() bool { return m.Snapshot().Stage == stage }, patience, interval, "stage %s", stage)
-}
-
-func bootstrapped(t *testing.T, address string) (*lab, *machine.Machine, *client.Client) {
-	t.Helper()
-
-	l := newLab(t, t.TempDir())
-	m, admin := l.node(address, machinetype.TypeControlPlane)
-	require.NoError(t, admin.Bootstrap(t.Context(), &machineapi.BootstrapRequest{}))
-	await(t, m, "running")
-
-	return l, m, admin
-}
-
-func TestApplyConfiguration(t *testing.T) {
+func TestApplyModeDependsOnTheChange(t *testing.T) {
 	t.Parallel()
 
-	l, m, admin := bootstrapped(t, "127.201.0.1")
+	l, m, admin := newBootstrappedNode(t, "127.201.0.1")
 	live := l.config(machinetype.TypeControlPlane, func(cfg *v1alpha1.Config) {
-		cfg.ClusterConfig.APIServerConfig.ExtraArgsConfig = meta.Args{"v": meta.NewArgValue("3", nil)}
+		cfg.ClusterConfig.APIServerConfig.ExtraArgsConfig = meta.Args{
+			"v": meta.NewArgValue("3", nil),
+		}
 	})
 	needsReboot := l.config(machinetype.TypeControlPlane, func(cfg *v1alpha1.Config) {
-		cfg.MachineConfig.MachineFiles = []*v1alpha1.MachineFile{{FileContent: "x", FilePermissions: 0o644, FilePath: "/var/x", FileOp: "create"}}
+		cfg.MachineConfig.MachineFiles = []*v1alpha1.MachineFile{{
+			FileContent: "x", FilePermissions: 0o644, FilePath: "/var/x", FileOp: "create",
+		}}
 	})
 	version := func() string {
-		found, err := safe.StateGetByID[*k8s.APIServerConfig](t.Context(), admin.COSI, k8s.APIServerConfigID)
+		found, err := safe.StateGetByID[*k8s.APIServerConfig](
+			t.Context(), admin.COSI, k8s.APIServerConfigID,
+		)
 		require.NoError(t, err)
 
 		return found.Metadata().Version().String()
 	}
-	apply := func(data []byte, mode machineapi.ApplyConfigurationRequest_Mode, dryRun bool) (machineapi.ApplyConfigurationRequest_Mode, error) {
-		reply, err := admin.ApplyConfiguration(t.Context(), &machineapi.ApplyConfigurationRequest{Data: data, Mode: mode, DryRun: dryRun})
+	apply := func(
+		data []byte, mode machineapi.ApplyConfigurationRequest_Mode, dryRun bool,
+	) (machineapi.ApplyConfigurationRequest_Mode, error) {
+		reply, err := admin.ApplyConfiguration(t.Context(), &machineapi.ApplyConfigurationRequest{
+			Data: data, Mode: mode, DryRun: dryRun,
+		})
 
 		return reply.GetMessages()[0].GetMode(), err
 	}
@@ -187,124 +70,158 @@ func TestApplyConfiguration(t *testing.T) {
 		mode, err := apply(live, machineapi.ApplyConfigurationRequest_AUTO, false)
 		require.NoError(t, err)
 		require.Equal(t, machineapi.ApplyConfigurationRequest_NO_REBOOT, mode)
-		require.Equal(t, "2", version(), "the same config again is no change")
+		require.Equal(t, "2", version(), "reapplying a config keeps the version")
 	}
 
 	mode, err := apply(needsReboot, machineapi.ApplyConfigurationRequest_AUTO, true)
 	require.NoError(t, err)
 	require.Equal(t, machineapi.ApplyConfigurationRequest_REBOOT, mode)
 
-	_, err = admin.ApplyConfiguration(t.Context(), &machineapi.ApplyConfigurationRequest{Data: needsReboot, Mode: machineapi.ApplyConfigurationRequest_NO_REBOOT})
+	_, err = admin.ApplyConfiguration(t.Context(), &machineapi.ApplyConfigurationRequest{
+		Data: needsReboot, Mode: machineapi.ApplyConfigurationRequest_NO_REBOOT,
+	})
 	require.Equal(t, codes.InvalidArgument, client.StatusCode(err))
 	require.Equal(t, 2, m.Snapshot().Boots)
 }
 
-func TestFaultsOfAReboot(t *testing.T) {
+func TestBootFaults(t *testing.T) {
 	t.Parallel()
 
-	_, m, admin := bootstrapped(t, "127.201.0.2")
+	_, m, admin := newBootstrappedNode(t, "127.201.0.2")
 	upgrade := func() {
 		boots := m.Snapshot().Boots
 		_, err := admin.Upgrade(t.Context(), installer+newTalos, false, true)
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { s := m.Snapshot(); return s.Boots > boots && s.Stage == "running" }, patience, interval)
+		awaitReboot(t, m, boots)
 	}
 
-	require.NoError(t, m.Fault("fallback"))
+	require.NoError(t, m.InjectFault("fallback"))
 	upgrade()
 	require.Equal(t, oldTalos, m.Snapshot().TalosVersion)
 	upgrade()
 	require.Equal(t, newTalos, m.Snapshot().TalosVersion)
 
-	require.NoError(t, m.Fault("refuse-pull"))
+	require.NoError(t, m.InjectFault("refuse-pull"))
 	_, err := admin.Upgrade(t.Context(), installer+newTalos, false, true)
-	require.ErrorContains(t, err, "refuses")
+	require.ErrorContains(t, err, "the registry refused")
 
-	require.NoError(t, m.Fault("no-return"))
+	require.NoError(t, m.InjectFault("boot-fails"))
 	require.NoError(t, admin.Reboot(t.Context()))
-	require.Eventually(t, func() bool { return m.Snapshot().BootID == "" }, patience, interval)
-	require.Never(t, func() bool { return m.Snapshot().BootID != "" }, time.Second, interval)
-	require.NoError(t, m.Fault("mend"))
-	await(t, m, "running")
+	require.Eventually(t, func() bool {
+		return m.Snapshot().BootID == ""
+	}, waitTimeout, pollInterval)
+	require.Never(t, func() bool { return m.Snapshot().BootID != "" }, time.Second, pollInterval)
+	require.NoError(t, m.InjectFault("clear"))
+	awaitStage(t, m, "running")
 
-	isOpen := func(absence machine.Absence) bool { return absence.Until == nil }
+	isOpen := func(outage machine.Outage) bool { return outage.Until == nil }
 
-	require.Eventually(t, func() bool { return !slices.ContainsFunc(m.Snapshot().Absences, isOpen) }, patience, interval)
-	require.Len(t, m.Snapshot().Absences, 3)
+	require.Eventually(t, func() bool {
+		return !slices.ContainsFunc(m.Snapshot().Outages, isOpen)
+	}, waitTimeout, pollInterval)
+	require.Len(t, m.Snapshot().Outages, 3)
 
-	require.NoError(t, m.Fault("empty"))
+	require.NoError(t, m.InjectFault("wipe-on-boot"))
 	require.NoError(t, admin.Reboot(t.Context()))
-	await(t, m, "maintenance")
-	require.Nil(t, m.Snapshot().Absences[3].Until)
-	require.ErrorContains(t, m.Fault("nonsense"), "--list")
+	awaitStage(t, m, "maintenance")
+	require.Nil(t, m.Snapshot().Outages[3].Until)
+	require.ErrorContains(t, m.InjectFault("nonsense"), "--list")
 }
 
-func TestFaultsOfAnInstallation(t *testing.T) {
+func TestHangFaultTimesOutNewConnections(t *testing.T) {
 	t.Parallel()
 
-	_, m, admin := bootstrapped(t, "127.201.0.7")
-	install := func(begun ...chan struct{}) (code int32, err error) {
-		stream, err := admin.LifecycleClient.Upgrade(t.Context(), &machineapi.LifecycleServiceUpgradeRequest{
-			Source: &machineapi.InstallArtifactsSource{ImageName: installer + newTalos},
-		})
-		require.NoError(t, err)
+	const address = "127.201.0.8"
 
-		for {
-			answer, err := stream.Recv()
-
-			for _, one := range begun {
-				close(one)
-			}
-
-			begun = nil
-
-			if errors.Is(err, io.EOF) {
-				return code, nil
-			}
-
-			if err != nil {
-				return code, err
-			}
-
-			code = answer.GetProgress().GetExitCode()
+	m := addMachine(t, newMachines(t, t.TempDir()), address)
+	connect := func() error {
+		connection, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Second}, "tcp",
+			address+":50000", &tls.Config{InsecureSkipVerify: true})
+		if err == nil {
+			_ = connection.Close()
 		}
+
+		return err
 	}
+	connects := func() bool { return connect() == nil }
+	require.Eventually(t, connects, waitTimeout, pollInterval)
+
+	require.NoError(t, m.InjectFault("hang"))
+	require.ErrorIs(t, connect(), context.DeadlineExceeded)
+
+	require.NoError(t, m.InjectFault("clear"))
+	require.Eventually(t, connects, waitTimeout, pollInterval)
+}
+
+// runInstaller installs newTalos without rebooting, and returns the installer's exit code.
+func runInstaller(t *testing.T, admin *client.Client, onProgress func()) (code int32, err error) {
+	t.Helper()
+
+	request := &machineapi.LifecycleServiceUpgradeRequest{
+		Source: &machineapi.InstallArtifactsSource{ImageName: installer + newTalos},
+	}
+	stream, err := admin.LifecycleClient.Upgrade(t.Context(), request)
+	require.NoError(t, err)
+
+	for {
+		response, err := stream.Recv()
+		onProgress()
+
+		if errors.Is(err, io.EOF) {
+			return code, nil
+		}
+
+		if err != nil {
+			return code, err
+		}
+
+		code = response.GetProgress().GetExitCode()
+	}
+}
+
+func TestUpgradeFaults(t *testing.T) {
+	t.Parallel()
+
+	_, m, admin := newBootstrappedNode(t, "127.201.0.7")
 	reboot := func(version string, modes ...client.RebootMode) {
 		boots := m.Snapshot().Boots
 
 		require.NoError(t, admin.Reboot(t.Context(), modes...))
 		require.NoError(t, admin.Reboot(t.Context(), modes...), "the second takes over the first")
-		await(t, m, "rebooting")
+		awaitStage(t, m, "rebooting")
 
 		_, err := admin.Version(t.Context())
-		require.NoError(t, err, "it still answers")
-		require.Eventually(t, func() bool { s := m.Snapshot(); return s.Boots > boots && s.Stage == "running" }, patience, interval)
+		require.NoError(t, err, "the API stays up during shutdown")
+		awaitReboot(t, m, boots)
 		require.Equal(t, version, m.Snapshot().TalosVersion)
 	}
 
-	require.NoError(t, m.Fault("installer-fails"))
+	require.NoError(t, m.InjectFault("installer-fails"))
 
-	code, err := install()
+	code, err := runInstaller(t, admin, func() {})
 	require.NoError(t, err)
 	require.Equal(t, int32(1), code)
 
-	first, begun := make(chan error), make(chan struct{})
+	first, started := make(chan error), make(chan struct{})
 
-	go func() { _, err := install(begun); first <- err }()
+	go func() {
+		_, err := runInstaller(t, admin, sync.OnceFunc(func() { close(started) }))
+		first <- err
+	}()
 
-	<-begun
+	<-started
 
-	_, err = install()
+	_, err = runInstaller(t, admin, func() {})
 	require.ErrorContains(t, err, "another installation/upgrade is already in progress")
 	require.NoError(t, <-first)
 
-	require.NoError(t, m.Fault("busy-volume"))
+	require.NoError(t, m.InjectFault("busy-volume"))
 	reboot(oldTalos)
 
-	_, err = install()
+	_, err = runInstaller(t, admin, func() {})
 	require.NoError(t, err)
-	require.NoError(t, m.Fault("no-firmware-boot"))
-	require.NoError(t, m.Fault("lose-disk"))
+	require.NoError(t, m.InjectFault("cold-boot-fails"))
+	require.NoError(t, m.InjectFault("lose-disk"))
 	reboot(newTalos)
 
 	disks := func() int {
@@ -315,50 +232,53 @@ func TestFaultsOfAnInstallation(t *testing.T) {
 	}
 	require.Equal(t, 2, disks())
 	require.NoError(t, admin.Reboot(t.Context(), client.WithPowerCycle))
-	require.Eventually(t, func() bool { return m.Snapshot().BootID == "" }, patience, interval)
-	require.Never(t, func() bool { return m.Snapshot().BootID != "" }, 2*time.Second, interval)
-	require.NoError(t, m.Fault("mend"))
-	await(t, m, "running")
+	require.Eventually(t, func() bool {
+		return m.Snapshot().BootID == ""
+	}, waitTimeout, pollInterval)
+	require.Never(t, func() bool { return m.Snapshot().BootID != "" }, 2*time.Second, pollInterval)
+	require.NoError(t, m.InjectFault("clear"))
+	awaitStage(t, m, "running")
 	require.Equal(t, 3, disks())
 }
 
-func TestTheDiskOutlivesTheLab(t *testing.T) {
+func TestDiskPersistsAcrossLabRestarts(t *testing.T) {
 	t.Parallel()
 
 	dir := t.TempDir()
 	l := newLab(t, dir)
-	m, admin := l.node("127.201.0.3", machinetype.TypeControlPlane)
+	m, admin := l.addNode("127.201.0.3", machinetype.TypeControlPlane)
 	require.NoError(t, admin.Bootstrap(t.Context(), &machineapi.BootstrapRequest{}))
-	await(t, m, "running")
+	awaitStage(t, m, "running")
 	l.machines.Close()
 
-	again := add(t, newMachines(t, dir), "127.201.0.3")
-	await(t, again, "running")
+	again := addMachine(t, newMachines(t, dir), "127.201.0.3")
+	awaitStage(t, again, "running")
 	require.Equal(t, oldTalos, again.Snapshot().TalosVersion)
 
-	require.NoError(t, again.Fault("wipe"))
-	await(t, again, "maintenance")
-	require.Equal(t, "v1.14.0", again.Snapshot().TalosVersion, "it boots its medium")
+	require.NoError(t, again.InjectFault("wipe"))
+	awaitStage(t, again, "maintenance")
+	require.Equal(t, "v1.14.0", again.Snapshot().TalosVersion, "the boot media's version")
 }
 
-func TestAUsedMachine(t *testing.T) {
+func TestMaintenanceModeWithTalosInstalled(t *testing.T) {
 	t.Parallel()
 
 	l := newLab(t, t.TempDir())
-	m, admin := l.node("127.201.0.6", machinetype.TypeControlPlane)
+	m, admin := l.addNode("127.201.0.6", machinetype.TypeControlPlane)
 	require.NoError(t, admin.Bootstrap(t.Context(), &machineapi.BootstrapRequest{}))
-	await(t, m, "running")
+	awaitStage(t, m, "running")
 
-	// Without its configuration it waits for another one, and keeps its data.
+	// Wiping only STATE returns the node to maintenance mode and keeps its data.
 	require.NoError(t, admin.ResetGeneric(t.Context(), &machineapi.ResetRequest{
-		Reboot: true, SystemPartitionsToWipe: []*machineapi.ResetPartitionSpec{{Label: "STATE", Wipe: true}},
+		Reboot:                 true,
+		SystemPartitionsToWipe: []*machineapi.ResetPartitionSpec{{Label: "STATE", Wipe: true}},
 	}))
-	await(t, m, "maintenance")
+	awaitStage(t, m, "maintenance")
 	require.Equal(t, oldTalos, m.Snapshot().TalosVersion)
 
-	open := dial(t, client.WithTLSConfig(&tls.Config{InsecureSkipVerify: true}), client.WithEndpoints("127.201.0.6"))
+	insecure := dialInsecure(t, "127.201.0.6")
 	labels := func() (labels []string) {
-		volumes, err := safe.StateListAll[*block.DiscoveredVolume](t.Context(), open.COSI)
+		volumes, err := safe.StateListAll[*block.DiscoveredVolume](t.Context(), insecure.COSI)
 		require.NoError(t, err)
 
 		for volume := range volumes.All() {
@@ -370,38 +290,50 @@ func TestAUsedMachine(t *testing.T) {
 	require.Contains(t, labels(), "EPHEMERAL")
 	require.NotContains(t, labels(), "STATE")
 
-	_, err := open.ApplyConfiguration(t.Context(), &machineapi.ApplyConfigurationRequest{Data: l.config(machinetype.TypeControlPlane, unchanged)})
+	_, err := insecure.ApplyConfiguration(t.Context(), &machineapi.ApplyConfigurationRequest{
+		Data: l.config(machinetype.TypeControlPlane, noPatch),
+	})
 	require.NoError(t, err)
-	await(t, m, "running") // its etcd found the old data
+	awaitStage(t, m, "running") // etcd starts from its old data, without a bootstrap
 
-	require.NoError(t, m.Fault("used@v1.12.4"))
-	await(t, m, "maintenance")
+	require.NoError(t, m.InjectFault("used@v1.12.4"))
+	awaitStage(t, m, "maintenance")
 	require.Equal(t, "v1.12.4", m.Snapshot().TalosVersion)
 	require.NotContains(t, labels(), "EPHEMERAL")
 
+	const (
+		newDocument = "---\nkind: HostnameConfig\n---\n" +
+			"apiVersion: v1alpha1\nkind: KubeSpanConfig\n"
+		documentError = `error decoding document v1alpha1/KubeSpanConfig/ (line 4): ` +
+			`"KubeSpanConfig" "v1alpha1": not registered`
+		versionError = "Kubernetes 1.36.3 is too new to be used with Talos 1.12.4"
+	)
+
 	for text, data := range map[string]string{
-		`error decoding document v1alpha1/KubeSpanConfig/ (line 4): "KubeSpanConfig" "v1alpha1": not registered`: "---\nkind: HostnameConfig\n---\napiVersion: v1alpha1\nkind: KubeSpanConfig\n",
-		"Kubernetes 1.36.3 is too new to be used with Talos 1.12.4":                                              string(l.config(machinetype.TypeWorker, unchanged)),
+		documentError: newDocument,
+		versionError:  string(l.config(machinetype.TypeWorker, noPatch)),
 	} {
-		_, err := open.ApplyConfiguration(t.Context(), &machineapi.ApplyConfigurationRequest{Data: []byte(data)})
+		_, err := insecure.ApplyConfiguration(t.Context(), &machineapi.ApplyConfigurationRequest{
+			Data: []byte(data),
+		})
 		require.ErrorContains(t, err, text)
 	}
 
 	require.Equal(t, "maintenance", m.Snapshot().Stage)
 }
 
-func TestAWorkerNeedsAControlPlaneNodeThatSignsForIt(t *testing.T) {
+func TestWorkerAPINeedsAControlPlaneNode(t *testing.T) {
 	t.Parallel()
 
 	l := newLab(t, t.TempDir())
-	_, worker := l.node("127.201.0.4", machinetype.TypeWorker)
+	_, worker := l.addNode("127.201.0.4", machinetype.TypeWorker)
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 
 	_, err := worker.Version(ctx)
 	require.Error(t, err)
-	l.node("127.201.0.5", machinetype.TypeControlPlane)
+	l.addNode("127.201.0.5", machinetype.TypeControlPlane)
 
 	_, err = worker.Version(t.Context())
 	require.NoError(t, err)

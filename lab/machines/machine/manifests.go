@@ -30,50 +30,71 @@ var manifestsFile string
 
 var manifestTemplates = template.Must(template.New("").Parse(manifestsFile))
 
-// render fills in one of manifests.yaml.
-func render(name string, values map[string]any) string {
+// renderManifest executes one of the templates in manifests.yaml.
+func renderManifest(name string, values map[string]any) string {
 	var text strings.Builder
 	if err := manifestTemplates.ExecuteTemplate(&text, name, values); err != nil {
-		panic(err) // no machine config makes a difference
+		panic(err) // only a bug in the embedded templates can cause this
 	}
 
 	return text.String()
 }
 
-// describeManifests puts the manifests that follow from a machine config, under Talos's names.
-func (b *boot) describeManifests(cfg config.Provider) error {
+// bootstrapManifests returns the YAML of the manifests that cfg enables, by Talos's manifest ID.
+func bootstrapManifests(cfg config.Provider) map[string]string {
 	texts := map[string]string{}
 	network := cfg.K8sNetworkConfig()
 
-	if own := cfg.K8sFlannelCNIConfig(); own != nil {
-		texts["05-flannel"] = render("daemonset", map[string]any{
-			"Name": "kube-flannel", "User": "flannel", "Role": "flannel", "Image": "ghcr.io/siderolabs/flannel:" + constants.FlannelVersion,
-			"Volumes": "{name: cni, hostPath: {path: /etc/cni/net.d}}, {name: flannel-cfg, configMap: {name: kube-flannel-cfg}}",
-		}) + "---" + render("flannel", map[string]any{"Network": network.PodCIDRs()[0], "Backend": own.BackendType()})
+	if flannel := cfg.K8sFlannelCNIConfig(); flannel != nil {
+		texts["05-flannel"] = renderManifest("daemonset", map[string]any{
+			"Name":  "kube-flannel",
+			"User":  "flannel",
+			"Role":  "flannel",
+			"Image": "ghcr.io/siderolabs/flannel:" + constants.FlannelVersion,
+			"Volumes": "{name: cni, hostPath: {path: /etc/cni/net.d}}, " +
+				"{name: flannel-cfg, configMap: {name: kube-flannel-cfg}}",
+		}) + "---" +
+			renderManifest("flannel", map[string]any{
+				"Network": network.PodCIDRs()[0], "Backend": flannel.BackendType(),
+			})
 	}
 
 	if proxy := cfg.K8sProxyConfig(); proxy != nil && proxy.Enabled() {
-		texts["10-kube-proxy"] = render("daemonset", map[string]any{"Name": "kube-proxy", "User": "kube-proxy", "Role": "system:node-proxier", "Image": proxy.Image()})
+		texts["10-kube-proxy"] = renderManifest("daemonset", map[string]any{
+			"Name":  "kube-proxy",
+			"User":  "kube-proxy",
+			"Role":  "system:node-proxier",
+			"Image": proxy.Image(),
+		})
 	}
 
 	if dns := cfg.K8sCoreDNSConfig(); dns != nil && dns.Enabled() {
-		values := map[string]any{"Domain": network.DNSDomain(), "Image": dns.Image(), "Address": k8s.DNSServiceAddrs(network.ServiceCIDRs())[0]}
+		values := map[string]any{
+			"Domain":  network.DNSDomain(),
+			"Image":   dns.Image(),
+			"Address": k8s.DNSServiceAddrs(network.ServiceCIDRs())[0],
+		}
 		for _, name := range []string{"11-core-dns", "11-core-dns-svc"} {
-			texts[name] = render(name, values)
+			texts[name] = renderManifest(name, values)
 		}
 	}
 
 	if cfg.K8sTalosAPIAccessConfig() != nil {
-		texts["13-talos-service-account-crd"] = render("13-talos-service-account-crd", nil)
+		texts["13-talos-service-account-crd"] = renderManifest("13-talos-service-account-crd", nil)
 	}
 
 	for _, inline := range cfg.K8sInlineManifestConfigs() {
 		texts["99-"+inline.Name()] = inline.Contents()
 	}
 
+	return texts
+}
+
+// publishManifests publishes the bootstrap manifests for `talosctl get manifests`.
+func (b *boot) publishManifests(cfg config.Provider) error {
 	var all []resource.Resource
 
-	for id, text := range texts {
+	for id, text := range bootstrapManifests(cfg) {
 		manifest := k8s.NewManifest(k8s.ControlPlaneNamespaceName, id)
 
 		for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
@@ -81,35 +102,39 @@ func (b *boot) describeManifests(cfg config.Provider) error {
 			if err := decoder.Decode(&object); errors.Is(err, io.EOF) {
 				break
 			} else if err != nil {
-				b.logf("manifest %s cannot be read: %v", id, err)
+				b.logKernel("manifest %s cannot be read: %v", id, err)
 
 				break
 			}
 
 			if len(object) > 0 {
-				manifest.TypedSpec().Items = append(manifest.TypedSpec().Items, k8s.SingleManifest{Object: object})
+				manifest.TypedSpec().Items = append(manifest.TypedSpec().Items, k8s.SingleManifest{
+					Object: object,
+				})
 			}
 		}
 
 		all = append(all, manifest)
 	}
 
-	return b.putAll(k8s.NewManifest(k8s.ControlPlaneNamespaceName, "").Metadata(), all)
+	return b.replaceAll(k8s.NewManifest(k8s.ControlPlaneNamespaceName, "").Metadata(), all)
 }
 
-// followManifests applies the manifests once the node's API server runs, and after each change of them.
-func (b *boot) followManifests(ctx context.Context) {
-	var applied, said string
+// runManifestLoop applies the manifests once the API server is healthy, and whenever they change.
+func (b *boot) runManifestLoop(ctx context.Context) {
+	var applied, lastError string
 
 	for controlplane.Sleep(ctx, time.Second) {
 		manifests, err := safe.StateListAll[*k8s.Manifest](ctx, b.state)
-		wanted := fmt.Sprint(safe.ToSlice(manifests, func(m *k8s.Manifest) string { return m.Metadata().String() }))
+		wanted := fmt.Sprint(safe.ToSlice(manifests, func(m *k8s.Manifest) string {
+			return m.Metadata().String()
+		}))
 
 		if err != nil || manifests.Len() == 0 || wanted == applied || !b.servesKubernetes() {
 			continue
 		}
 
-		client, err := b.access(controlplane.Admin)
+		client, err := b.kubernetesClient(controlplane.Admin)
 		if err == nil {
 			err = applyManifests(ctx, client, manifests)
 			client.Close()
@@ -117,22 +142,27 @@ func (b *boot) followManifests(ctx context.Context) {
 
 		if err == nil {
 			applied = wanted
-		} else if err.Error() != said {
-			said = err.Error()
-			b.logf("error applying manifests: %v", err)
+		} else if err.Error() != lastError {
+			lastError = err.Error()
+			b.logKernel("error applying manifests: %v", err)
 		}
 	}
 }
 
-// applyManifests creates what is not in Talos's inventory. What exists, or was deleted since, stays as it is.
-func applyManifests(ctx context.Context, client *controlplane.Client, manifests safe.List[*k8s.Manifest]) error {
-	folder := "/api/v1/namespaces/" + constants.KubernetesInventoryNamespace + "/configmaps"
-	path := folder + "/" + constants.KubernetesBootstrapManifestsInventoryName
-	inventory := corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: constants.KubernetesBootstrapManifestsInventoryName}}
+// applyManifests creates the objects that are not yet in Talos's inventory ConfigMap. Like Talos,
+// it neither updates existing objects nor recreates deleted ones.
+func applyManifests(
+	ctx context.Context, client *controlplane.Client, manifests safe.List[*k8s.Manifest],
+) error {
+	collection := "/api/v1/namespaces/" + constants.KubernetesInventoryNamespace + "/configmaps"
+	path := collection + "/" + constants.KubernetesBootstrapManifestsInventoryName
+	inventory := corev1.ConfigMap{
+		ObjectMeta: metav1.ObjectMeta{Name: constants.KubernetesBootstrapManifestsInventoryName},
+	}
 
 	err := client.Do(ctx, "GET", path, nil, &inventory)
-	if controlplane.IsRefused(err, http.StatusNotFound) {
-		err = client.Do(ctx, "POST", folder, inventory, nil)
+	if controlplane.HasStatusCode(err, http.StatusNotFound) {
+		err = client.Do(ctx, "POST", collection, inventory, nil)
 	}
 
 	if err != nil {
@@ -147,72 +177,105 @@ func applyManifests(ctx context.Context, client *controlplane.Client, manifests 
 
 	for manifest := range manifests.All() {
 		for _, item := range manifest.TypedSpec().Items {
-			failures = append(failures, apply(ctx, client, item.Object, inventory.Data))
+			failures = append(failures, createObject(ctx, client, item.Object, inventory.Data))
 		}
 	}
 
-	return errors.Join(append(failures, client.Do(ctx, "PATCH", path, map[string]any{"data": inventory.Data}, nil))...)
+	return errors.Join(
+		append(
+			failures, client.Do(ctx, "PATCH", path, map[string]any{"data": inventory.Data}, nil),
+		)...,
+	)
 }
 
-// apply fails for an object whose namespace or kind comes later in the manifests: another attempt follows.
-func apply(ctx context.Context, client *controlplane.Client, object map[string]any, inventory map[string]string) error {
-	apiVersion, kind := fmt.Sprint(object["apiVersion"]), fmt.Sprint(object["kind"])
+// createObject creates an object unless it exists or is in the inventory, and adds it to the
+// inventory. It fails if the object's namespace or CRD does not exist yet, so callers retry.
+func createObject(
+	ctx context.Context,
+	client *controlplane.Client,
+	object map[string]any,
+	inventory map[string]string,
+) error {
 	metadata, _ := object["metadata"].(map[string]any)
-	name := fmt.Sprint(metadata["name"])
 
-	group, version, isGrouped := strings.Cut(apiVersion, "/")
-
-	folder := "/apis/" + apiVersion
-	if !isGrouped {
-		group, version, folder = "", group, "/api/"+apiVersion
+	path, key, err := locateObject(ctx, client, object)
+	if err != nil {
+		return fmt.Errorf("%v %v: %w", object["kind"], metadata["name"], err)
 	}
 
-	var known metav1.APIResourceList
-	if err := client.Do(ctx, "GET", folder, nil, &known); err != nil {
-		return fmt.Errorf("%s %s: %w", kind, name, err)
-	}
-
-	at := slices.IndexFunc(known.APIResources, func(r metav1.APIResource) bool { return r.Kind == kind && !strings.Contains(r.Name, "/") })
-	if at < 0 {
-		return fmt.Errorf("%s %s: version %s of %q has no such kind yet", kind, name, version, group)
-	}
-
-	namespace := ""
-
-	if known.APIResources[at].Namespaced {
-		if namespace = metav1.NamespaceDefault; metadata["namespace"] != nil {
-			namespace = fmt.Sprint(metadata["namespace"])
-		}
-
-		folder += "/namespaces/" + namespace
-	}
-
-	// As `talosctl upgrade-k8s` writes it: a ConfigMap's key cannot have the colon of some roles' names.
-	key := strings.Join([]string{namespace, strings.ReplaceAll(name, ":", "__"), group, kind}, "_")
 	if _, isListed := inventory[key]; isListed {
 		return nil
 	}
 
-	path := folder + "/" + known.APIResources[at].Name + "/" + name
-
-	err := client.Do(ctx, "GET", path, nil, nil)
-	if controlplane.IsRefused(err, http.StatusNotFound) {
-		annotations := map[string]any{"config.k8s.io/owning-inventory": constants.KubernetesBootstrapManifestsInventoryName}
-		own, _ := metadata["annotations"].(map[string]any)
-		maps.Copy(annotations, own)
-
-		metadata = maps.Clone(metadata)
-		metadata["annotations"] = annotations
-		object = maps.Clone(object)
-		object["metadata"] = metadata
-		err = client.Do(ctx, "PATCH", path+"?fieldManager="+constants.KubernetesFieldManagerName, object, nil)
+	err = client.Do(ctx, "GET", path, nil, nil)
+	if controlplane.HasStatusCode(err, http.StatusNotFound) {
+		path += "?fieldManager=" + constants.KubernetesFieldManagerName
+		err = client.Do(ctx, "PATCH", path, withInventoryAnnotation(object), nil)
 	}
 
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", kind, name, err)
+		return fmt.Errorf("%v %v: %w", object["kind"], metadata["name"], err)
 	}
 
 	inventory[key] = ""
 
 	return nil
+}
+
+// locateObject uses API discovery to find an object's URL path and its key in the inventory.
+func locateObject(
+	ctx context.Context, client *controlplane.Client, object map[string]any,
+) (path, key string, err error) {
+	apiVersion, kind := fmt.Sprint(object["apiVersion"]), fmt.Sprint(object["kind"])
+	metadata, _ := object["metadata"].(map[string]any)
+	name := fmt.Sprint(metadata["name"])
+
+	path = "/apis/" + apiVersion
+	group, _, isGrouped := strings.Cut(apiVersion, "/")
+	if !isGrouped {
+		group, path = "", "/api/"+apiVersion
+	}
+
+	var discovery metav1.APIResourceList
+	if err := client.Do(ctx, "GET", path, nil, &discovery); err != nil {
+		return "", "", err
+	}
+
+	index := slices.IndexFunc(discovery.APIResources, func(r metav1.APIResource) bool {
+		return r.Kind == kind && !strings.Contains(r.Name, "/")
+	})
+	if index < 0 {
+		return "", "", fmt.Errorf("%s has no such kind yet", apiVersion)
+	}
+
+	namespace := ""
+	if discovery.APIResources[index].Namespaced {
+		if namespace = metav1.NamespaceDefault; metadata["namespace"] != nil {
+			namespace = fmt.Sprint(metadata["namespace"])
+		}
+
+		path += "/namespaces/" + namespace
+	}
+
+	// The format of `talosctl upgrade-k8s`. RBAC names may have colons, but ConfigMap keys may not.
+	key = strings.Join([]string{namespace, strings.ReplaceAll(name, ":", "__"), group, kind}, "_")
+
+	return path + "/" + discovery.APIResources[index].Name + "/" + name, key, nil
+}
+
+// withInventoryAnnotation returns a copy of an object that is marked as owned by Talos.
+func withInventoryAnnotation(object map[string]any) map[string]any {
+	metadata, _ := object["metadata"].(map[string]any)
+	declared, _ := metadata["annotations"].(map[string]any)
+	annotations := map[string]any{
+		"config.k8s.io/owning-inventory": constants.KubernetesBootstrapManifestsInventoryName,
+	}
+	maps.Copy(annotations, declared)
+
+	metadata = maps.Clone(metadata)
+	metadata["annotations"] = annotations
+	object = maps.Clone(object)
+	object["metadata"] = metadata
+
+	return object
 }

@@ -1,4 +1,4 @@
-{{/* Talos's own objects, with what clients and the simulated kubelet look at. Each template is one of its manifests. */}}
+{{/* Talos's bootstrap manifests, reduced to what clients and the simulated kubelet read. */}}
 {{define "daemonset"}}
 {apiVersion: v1, kind: ServiceAccount, metadata: {name: "{{.User}}", namespace: kube-system}}
 ---
@@ -43,7 +43,10 @@ data: {Corefile: ".:53 { kubernetes {{.Domain}} }"}
 ---
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: coredns, namespace: kube-system, labels: {k8s-app: kube-dns, kubernetes.io/name: CoreDNS}}
+metadata:
+  name: coredns
+  namespace: kube-system
+  labels: {k8s-app: kube-dns, kubernetes.io/name: CoreDNS}
 spec:
   replicas: 2
   selector: {matchLabels: {k8s-app: kube-dns}}
@@ -51,14 +54,18 @@ spec:
     metadata: {labels: {k8s-app: kube-dns}}
     spec:
       serviceAccountName: coredns
-      tolerations: [{key: node-role.kubernetes.io/control-plane, effect: NoSchedule, operator: Exists}]
+      tolerations:
+        - {key: node-role.kubernetes.io/control-plane, effect: NoSchedule, operator: Exists}
       containers: [{name: coredns, image: "{{.Image}}"}]
       volumes: [{name: config-volume, configMap: {name: coredns}}]
 {{end}}
 {{define "11-core-dns-svc"}}
 apiVersion: v1
 kind: Service
-metadata: {name: kube-dns, namespace: kube-system, labels: {k8s-app: kube-dns, kubernetes.io/name: CoreDNS}}
+metadata:
+  name: kube-dns
+  namespace: kube-system
+  labels: {k8s-app: kube-dns, kubernetes.io/name: CoreDNS}
 spec:
   selector: {k8s-app: kube-dns}
   clusterIP: {{.Address}}
@@ -73,5 +80,8 @@ spec:
   scope: Namespaced
   names: {kind: ServiceAccount, singular: serviceaccount, plural: serviceaccounts, shortNames: [tsa]}
   versions:
-    - {name: v1alpha1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+    - name: v1alpha1
+      served: true
+      storage: true
+      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
 {{end}}

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strconv"
@@ -21,7 +19,6 @@ import (
 	"github.com/cosi-project/runtime/pkg/state/impl/namespaced"
 	"github.com/cosi-project/runtime/pkg/state/registry"
 	"github.com/siderolabs/talos/pkg/machinery/config"
-	"github.com/siderolabs/talos/pkg/machinery/constants"
 	"github.com/siderolabs/talos/pkg/machinery/extensions"
 	"github.com/siderolabs/talos/pkg/machinery/resources/block"
 	"github.com/siderolabs/talos/pkg/machinery/resources/cluster"
@@ -34,16 +31,21 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/resources/v1alpha1"
 )
 
-// resourceTypes are those of Talos that clients of the lab ask for.
+// resourceTypes are the Talos resources that the lab serves to `talosctl get`.
 var resourceTypes = []meta.ResourceWithRD{
 	&block.Disk{}, &block.DiscoveredVolume{}, &block.SystemDisk{}, &block.VolumeStatus{},
-	&cluster.Member{}, &configres.MachineConfig{}, &network.HostnameStatus{},
-	&k8s.APIServerConfig{}, &k8s.ControllerManagerConfig{}, &k8s.SchedulerConfig{}, &k8s.Endpoint{}, &k8s.KubeletSpec{}, &k8s.Manifest{},
-	&k8s.Nodename{}, &k8s.NodeStatus{}, &k8s.StaticPod{}, &k8s.StaticPodStatus{}, &runtime.KernelParamStatus{},
-	&runtime.ExtensionStatus{}, &runtime.MachineStatus{}, &runtime.PlatformMetadata{}, &runtime.SecurityState{}, &runtime.UnattendedInstallStatus{}, &runtime.Version{},
-	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{},
-	&hardware.MemoryModule{}, &hardware.PCIDevice{}, &hardware.Processor{}, &hardware.SystemInformation{}, &network.AddressStatus{}, &network.LinkStatus{},
+	&cluster.Member{}, &configres.MachineConfig{},
+	&hardware.MemoryModule{}, &hardware.PCIDevice{}, &hardware.Processor{},
+	&hardware.SystemInformation{},
+	&k8s.APIServerConfig{}, &k8s.ControllerManagerConfig{}, &k8s.SchedulerConfig{}, &k8s.Endpoint{},
+	&k8s.KubeletSpec{}, &k8s.Manifest{}, &k8s.Nodename{}, &k8s.NodeStatus{}, &k8s.StaticPod{},
+	&k8s.StaticPodStatus{},
+	&network.AddressStatus{}, &network.HostnameStatus{}, &network.LinkStatus{},
 	&network.RouteStatus{}, &network.ResolverStatus{},
+	&runtime.ExtensionStatus{}, &runtime.KernelParamStatus{}, &runtime.MachineStatus{},
+	&runtime.PlatformMetadata{}, &runtime.SecurityState{}, &runtime.UnattendedInstallStatus{},
+	&runtime.Version{},
+	&secrets.KubernetesRoot{}, &secrets.OSRoot{}, &v1alpha1.Service{},
 }
 
 func newState() (state.State, error) {
@@ -59,8 +61,9 @@ func newState() (state.State, error) {
 	return st, err
 }
 
-// put creates or updates resources. An equal one keeps its version, by which clients see changes.
-func (b *boot) put(all ...resource.Resource) (changed bool, err error) {
+// publish creates or updates Talos resources. An unchanged resource keeps its version, because
+// clients use versions to detect changes.
+func (b *boot) publish(all ...resource.Resource) (changed bool, err error) {
 	ctx := context.Background()
 
 	for _, wanted := range all {
@@ -86,8 +89,8 @@ func (b *boot) put(all ...resource.Resource) (changed bool, err error) {
 	return changed, nil
 }
 
-// remove destroys a resource if it exists.
-func (b *boot) remove(r resource.Resource) error {
+// unpublish destroys a resource if it exists.
+func (b *boot) unpublish(r resource.Resource) error {
 	if err := b.state.Destroy(context.Background(), r.Metadata()); !state.IsNotFoundError(err) {
 		return err
 	}
@@ -95,8 +98,8 @@ func (b *boot) remove(r resource.Resource) error {
 	return nil
 }
 
-// putAll makes the resources of one type exactly these.
-func (b *boot) putAll(kind resource.Kind, wanted []resource.Resource) error {
+// replaceAll publishes the wanted resources, and destroys all others of that kind.
+func (b *boot) replaceAll(kind resource.Kind, wanted []resource.Resource) error {
 	ctx := context.Background()
 
 	current, err := b.state.List(ctx, kind)
@@ -105,18 +108,24 @@ func (b *boot) putAll(kind resource.Kind, wanted []resource.Resource) error {
 	}
 
 	for _, r := range current.Items {
-		if !slices.ContainsFunc(wanted, func(w resource.Resource) bool { return w.Metadata().ID() == r.Metadata().ID() }) {
+		if !slices.ContainsFunc(wanted, func(w resource.Resource) bool {
+			return w.Metadata().ID() == r.Metadata().ID()
+		}) {
 			err = errors.Join(err, b.state.Destroy(ctx, r.Metadata()))
 		}
 	}
 
-	_, putErr := b.put(wanted...)
+	_, publishErr := b.publish(wanted...)
 
-	return errors.Join(err, putErr)
+	return errors.Join(err, publishErr)
 }
 
-func (b *boot) version(namespace, ofType, id string) string {
-	found, err := b.state.Get(context.Background(), resource.NewMetadata(namespace, ofType, id, resource.VersionUndefined))
+// resourceVersion returns a resource's version, or "" if it does not exist.
+func (b *boot) resourceVersion(namespace, resourceType, id string) string {
+	found, err := b.state.Get(
+		context.Background(),
+		resource.NewMetadata(namespace, resourceType, id, resource.VersionUndefined),
+	)
 	if err != nil {
 		return ""
 	}
@@ -124,8 +133,8 @@ func (b *boot) version(namespace, ofType, id string) string {
 	return found.Metadata().Version().String()
 }
 
-// describeMachine puts what is true of the machine before it has a config.
-func (b *boot) describeMachine() error {
+// publishMachine publishes the resources that exist even without a machine config.
+func (b *boot) publishMachine() error {
 	version := runtime.NewVersion()
 	version.TypedSpec().Version = b.system.Version
 
@@ -136,12 +145,22 @@ func (b *boot) describeMachine() error {
 	platform.TypedSpec().Platform = "metal"
 
 	all := []resource.Resource{version, security, platform}
+	_, err := b.publish(slices.Concat(all, b.defaultDisks(), b.extensionStatuses())...)
 
-	// A disk of each common kind, so that configs for real machines find theirs.
-	for name, transport := range map[string]string{"nvme0n1": "nvme", "sda": "sata", "vda": "virtio"} {
+	return errors.Join(err, b.publishHardware(), b.applyLoseDiskFault(), b.publishVolumes())
+}
+
+// defaultDisks returns a disk of each common type, so that configs for real machines match one.
+func (b *boot) defaultDisks() (all []resource.Resource) {
+	for name, transport := range map[string]string{
+		"nvme0n1": "nvme", "sda": "sata", "vda": "virtio",
+	} {
 		disk := block.NewDisk(block.NamespaceName, name)
 		spec := disk.TypedSpec()
-		spec.DevPath, spec.Transport, spec.Model, spec.Serial = "/dev/"+name, transport, "Simulated", b.Name+"-"+name
+		spec.DevPath = "/dev/" + name
+		spec.Transport = transport
+		spec.Model = "Simulated"
+		spec.Serial = b.Name + "-" + name
 		spec.SetSize(64 << 30)
 
 		if transport == "nvme" {
@@ -151,13 +170,21 @@ func (b *boot) describeMachine() error {
 		all = append(all, disk)
 	}
 
-	// The last extension names the schematic, whose text is known of the image that the machine came with.
-	last := extensions.Metadata{Name: "schematic", Version: b.system.Schematic}
-	if last.Version == b.medium.Schematic {
-		last.ExtraInfo = b.made.Schematic
+	return all
+}
+
+// extensionStatuses lists the system extensions. As in Image Factory's images, the last one holds
+// the schematic ID. The lab includes the schematic's YAML only for the boot media.
+func (b *boot) extensionStatuses() (all []resource.Resource) {
+	schematic := extensions.Metadata{Name: "schematic", Version: b.system.Schematic}
+	if schematic.Version == b.bootMedia.Schematic {
+		schematic.ExtraInfo = b.hardware.Schematic
 	}
 
-	installed := append(slices.Clone(b.lab.options.Factory.Installed(b.system.Schematic, b.system.Version)), last)
+	installed := append(
+		slices.Clone(b.lab.options.Factory.Extensions(b.system.Schematic, b.system.Version)),
+		schematic,
+	)
 	for i, metadata := range installed {
 		extension := runtime.NewExtensionStatus(runtime.NamespaceName, strconv.Itoa(i))
 		extension.TypedSpec().Metadata = metadata
@@ -167,119 +194,39 @@ func (b *boot) describeMachine() error {
 		}
 	}
 
-	_, err := b.put(all...)
-
-	return errors.Join(err, b.describeHardware(), b.loseDisk(), b.describeDisk())
+	return all
 }
 
-// loseDisk takes the last disk away that is neither the system's nor a stick.
-func (b *boot) loseDisk() error {
+// applyLoseDiskFault removes one data disk if the fault is active: the last by name, ignoring USB.
+func (b *boot) applyLoseDiskFault() error {
 	disks, err := safe.StateListAll[*block.Disk](context.Background(), b.state)
-	if err != nil || !b.suffers("lose-disk") {
-		b.lost = ""
+	if err != nil || !b.bootedWithFault(faultLoseDisk) {
+		b.lostDisk = ""
 
 		return err
 	}
 
 	for disk := range disks.All() {
 		if spec := disk.TypedSpec(); spec.DevPath != b.device && spec.Transport != "usb" {
-			b.lost = max(b.lost, disk.Metadata().ID())
+			b.lostDisk = max(b.lostDisk, disk.Metadata().ID())
 		}
 	}
 
-	if b.lost == "" {
+	if b.lostDisk == "" {
 		return nil
 	}
 
-	return b.state.Destroy(context.Background(), block.NewDisk(block.NamespaceName, b.lost).Metadata())
-}
-
-// describeDisk puts the system disk and its partitions.
-func (b *boot) describeDisk() error {
-	installed, err := b.disk.installation()
-	if err != nil {
-		return err
-	}
-
-	missing := block.NewVolumeStatus(block.NamespaceName, constants.MetaPartitionLabel)
-	missing.TypedSpec().Phase = block.VolumePhaseMissing
-
-	volumes := []resource.Resource{missing}
-	if b.device != "" { // also after it was wiped: Talos goes by what was there at boot
-		volumes = nil
-	}
-
-	partitions, err := b.made.specs("discoveredvolumes") // those that are not Talos's
-	if err != nil {
-		return err
-	}
-
-	partitions = slices.DeleteFunc(partitions, func(r resource.Resource) bool {
-		return b.lost != "" && strings.HasPrefix(r.Metadata().ID(), b.lost)
-	})
-	disk := filepath.Base(b.device)
-
-	for i, partition := range []struct{ label, content string }{
-		{constants.EFIPartitionLabel, "vfat"},
-		{constants.BIOSGrubPartitionLabel, ""},
-		{constants.BootPartitionLabel, "xfs"},
-		{constants.MetaPartitionLabel, "talosmeta"},
-		{constants.StatePartitionLabel, "xfs"},
-		{constants.EphemeralPartitionLabel, "xfs"},
-	} {
-		folder, isData := b.disk.partitions()[partition.label]
-		if _, err := os.Stat(folder); b.device == "" || isData && err != nil {
-			continue
-		}
-
-		name := disk + strconv.Itoa(i+1)
-		if strings.ContainsAny(disk[len(disk)-1:], "0123456789") {
-			name = disk + "p" + strconv.Itoa(i+1)
-		}
-
-		found := block.NewDiscoveredVolume(block.NamespaceName, name)
-		found.TypedSpec().DevPath, found.TypedSpec().Type, found.TypedSpec().Parent = "/dev/"+name, "partition", disk
-		found.TypedSpec().ParentDevPath = b.device
-		found.TypedSpec().PartitionLabel, found.TypedSpec().Name = partition.label, partition.content
-
-		// An interrupted installation leaves these two without content.
-		if installed.Active == nil && (partition.label == constants.BootPartitionLabel || partition.label == constants.MetaPartitionLabel) {
-			found.TypedSpec().Name = ""
-		}
-
-		if installed.Device != "" {
-			partitions = append(partitions, found)
-		}
-
-		if isData && b.config() != nil || partition.label == constants.MetaPartitionLabel {
-			volume := block.NewVolumeStatus(block.NamespaceName, partition.label)
-			volume.TypedSpec().Phase, volume.TypedSpec().Location = block.VolumePhaseReady, "/dev/"+name
-			volume.TypedSpec().ParentLocation = b.device
-			volumes = append(volumes, volume)
-		}
-	}
-
-	volumes = append(volumes, b.declaredVolumes()...)
-
-	var system []resource.Resource
-
-	if installed.Device != "" {
-		found := block.NewSystemDisk(block.NamespaceName, block.SystemDiskID)
-		found.TypedSpec().DiskID, found.TypedSpec().DevPath = disk, b.device
-		system = append(system, found)
-	}
-
-	return errors.Join(
-		b.putAll(block.NewSystemDisk(block.NamespaceName, "").Metadata(), system),
-		b.putAll(block.NewVolumeStatus(block.NamespaceName, "").Metadata(), volumes),
-		b.putAll(block.NewDiscoveredVolume(block.NamespaceName, "").Metadata(), partitions),
+	return b.state.Destroy(
+		context.Background(), block.NewDisk(block.NamespaceName, b.lostDisk).Metadata(),
 	)
 }
 
-// setConfig puts the resources that follow from a machine config.
-func (b *boot) setConfig(cfg config.Provider) (changesKubelet bool, err error) {
+// activateConfig makes cfg the active config and publishes the resources derived from it. It
+// reports whether the kubelet has to restart.
+func (b *boot) activateConfig(cfg config.Provider) (restartKubelet bool, err error) {
 	b.mutex.Lock()
-	changesCA := b.active != nil && !slices.EqualFunc(kubernetesCAs(b.active), kubernetesCAs(cfg), bytes.Equal)
+	changesCA := b.active != nil &&
+		!slices.EqualFunc(kubernetesCAs(b.active), kubernetesCAs(cfg), bytes.Equal)
 	b.active = cfg
 	b.mutex.Unlock()
 
@@ -294,52 +241,74 @@ func (b *boot) setConfig(cfg config.Provider) (changesKubelet bool, err error) {
 	}
 
 	if cfg.UnattendedInstallConfig() != nil {
-		all = append(all, installationIs(runtime.UnattendedInstallPhaseInstalled))
+		all = append(all, unattendedInstallStatus(runtime.UnattendedInstallPhaseInstalled))
 	}
 
 	if b.isControlPlane() {
-		server, manager, scheduler := k8s.NewAPIServerConfig(k8s.APIServerConfigID), k8s.NewControllerManagerConfig(k8s.ControllerManagerConfigID), k8s.NewSchedulerConfig(k8s.SchedulerConfigID)
-		server.TypedSpec().Image, server.TypedSpec().ExtraArgs = cfg.K8sAPIServerConfig().Image(), values(cfg.K8sAPIServerConfig().ExtraArgs())
-		manager.TypedSpec().Image, manager.TypedSpec().ExtraArgs = cfg.K8sControllerManagerConfig().Image(), values(cfg.K8sControllerManagerConfig().ExtraArgs())
-		scheduler.TypedSpec().Image, scheduler.TypedSpec().ExtraArgs = cfg.K8sSchedulerConfig().Image(), values(cfg.K8sSchedulerConfig().ExtraArgs())
+		all = append(all, controlPlaneResources(cfg)...)
 
-		// talosctl rotate-ca begins with the authorities that they name.
-		root, kubernetesRoot := secrets.NewOSRoot(secrets.OSRootID), secrets.NewKubernetesRoot(secrets.KubernetesRootID)
-		root.TypedSpec().IssuingCA, kubernetesRoot.TypedSpec().IssuingCA = cfg.Machine().Security().IssuingCA(), cfg.K8sAPIServerCAConfig().IssuingCA()
-
-		all = append(all, server, manager, scheduler, root, kubernetesRoot)
-
-		if err := b.describeManifests(cfg); err != nil {
+		if err := b.publishManifests(cfg); err != nil {
 			return false, err
 		}
 	}
 
-	if _, err := b.put(all...); err != nil {
+	if _, err := b.publish(all...); err != nil {
 		return false, err
 	}
 
-	from := cfg.K8sKubeletConfig()
-	spec := k8s.NewKubeletSpec(k8s.NamespaceName, k8s.KubeletID)
-	spec.TypedSpec().Image, spec.TypedSpec().Config = from.Image(), from.ExtraConfig()
-
-	for _, name := range slices.Sorted(maps.Keys(from.ExtraArgs())) {
-		spec.TypedSpec().Args = append(spec.TypedSpec().Args, "--"+name+"="+strings.Join(from.ExtraArgs()[name], ","))
-	}
-
-	changesKubelet, err = b.put(spec)
+	restartKubelet, err = b.publish(kubeletSpec(cfg))
 	b.loadModules(cfg)
 
-	return changesKubelet || changesCA, errors.Join(err, b.describeDisk(), b.setKernelParams(cfg))
+	return restartKubelet || changesCA, errors.Join(err, b.publishVolumes(), b.setKernelParams(cfg))
 }
 
-func installationIs(phase runtime.UnattendedInstallPhase) *runtime.UnattendedInstallStatus {
+func controlPlaneResources(cfg config.Provider) []resource.Resource {
+	server := k8s.NewAPIServerConfig(k8s.APIServerConfigID)
+	server.TypedSpec().Image = cfg.K8sAPIServerConfig().Image()
+	server.TypedSpec().ExtraArgs = toArgValues(cfg.K8sAPIServerConfig().ExtraArgs())
+
+	manager := k8s.NewControllerManagerConfig(k8s.ControllerManagerConfigID)
+	manager.TypedSpec().Image = cfg.K8sControllerManagerConfig().Image()
+	manager.TypedSpec().ExtraArgs = toArgValues(cfg.K8sControllerManagerConfig().ExtraArgs())
+
+	scheduler := k8s.NewSchedulerConfig(k8s.SchedulerConfigID)
+	scheduler.TypedSpec().Image = cfg.K8sSchedulerConfig().Image()
+	scheduler.TypedSpec().ExtraArgs = toArgValues(cfg.K8sSchedulerConfig().ExtraArgs())
+
+	// `talosctl rotate-ca` reads the current CAs from these two.
+	osRoot := secrets.NewOSRoot(secrets.OSRootID)
+	osRoot.TypedSpec().IssuingCA = cfg.Machine().Security().IssuingCA()
+	kubernetesRoot := secrets.NewKubernetesRoot(secrets.KubernetesRootID)
+	kubernetesRoot.TypedSpec().IssuingCA = cfg.K8sAPIServerCAConfig().IssuingCA()
+
+	return []resource.Resource{server, manager, scheduler, osRoot, kubernetesRoot}
+}
+
+func kubeletSpec(cfg config.Provider) *k8s.KubeletSpec {
+	kubeletConfig := cfg.K8sKubeletConfig()
+	spec := k8s.NewKubeletSpec(k8s.NamespaceName, k8s.KubeletID)
+	spec.TypedSpec().Image = kubeletConfig.Image()
+	spec.TypedSpec().Config = kubeletConfig.ExtraConfig()
+
+	for _, name := range slices.Sorted(maps.Keys(kubeletConfig.ExtraArgs())) {
+		spec.TypedSpec().Args = append(
+			spec.TypedSpec().Args, "--"+name+"="+strings.Join(kubeletConfig.ExtraArgs()[name], ","),
+		)
+	}
+
+	return spec
+}
+
+func unattendedInstallStatus(
+	phase runtime.UnattendedInstallPhase,
+) *runtime.UnattendedInstallStatus {
 	status := runtime.NewUnattendedInstallStatus()
 	status.TypedSpec().Phase = phase
 
 	return status
 }
 
-func values(args map[string][]string) map[string]k8s.ArgValues {
+func toArgValues(args map[string][]string) map[string]k8s.ArgValues {
 	converted := map[string]k8s.ArgValues{}
 	for name, values := range args {
 		converted[name] = k8s.ArgValues{Values: values}

@@ -5,16 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/cosi-project/runtime/pkg/resource"
 	"github.com/siderolabs/talos/pkg/machinery/api/machine"
-	"github.com/siderolabs/talos/pkg/machinery/resources/cluster"
 	"github.com/siderolabs/talos/pkg/machinery/resources/k8s"
 	"github.com/siderolabs/talos/pkg/machinery/resources/runtime"
 	"github.com/siderolabs/talos/pkg/machinery/resources/v1alpha1"
@@ -23,40 +19,49 @@ import (
 	"phoebe.dev/lab/machines/controlplane"
 )
 
-// readyPeriod is how often a ready machine says so again: clients hear only of new events.
-const readyPeriod = time.Second
+// readyEventPeriod is how often a ready node repeats its status event, because watchers receive
+// only new events.
+const readyEventPeriod = time.Second
 
-const criTime = 300 * time.Millisecond
+// criStartDuration is the simulated startup time of the container runtime.
+const criStartDuration = 300 * time.Millisecond
 
-// followServices keeps what the node tells of itself up to date.
-func (b *boot) followServices(ctx context.Context) {
-	var told time.Time
+// runStatusLoop updates the node's status resources and emits events until ctx is canceled.
+func (b *boot) runStatusLoop(ctx context.Context) {
+	var lastEventAt time.Time
 
 	for controlplane.Sleep(ctx, pollPeriod) {
-		b.cutNetwork(b.has("drop"))
+		b.setDisconnected(b.hasFault(faultDrop))
 
 		if b.config() != nil {
-			if err := errors.Join(b.followCluster(), b.followPods(), b.describeServices(), b.describeStaticPods()); err != nil {
-				b.log("failed: %v", err)
+			if err := errors.Join(
+				b.syncDiscovery(), b.syncAvailability(), b.publishServices(),
+				b.publishStaticPodStatuses(),
+			); err != nil {
+				b.logLab("updating the status: %v", err)
 			}
 		}
 
-		unmet := b.unmet()
+		unmet := b.unmetConditions()
 		status := runtime.NewMachineStatus()
 
 		b.mutex.Lock()
 		stage := b.stage
 		b.mutex.Unlock()
 
-		status.TypedSpec().Stage, status.TypedSpec().Status.Ready, status.TypedSpec().Status.UnmetConditions = stage, len(unmet) == 0, unmet
+		status.TypedSpec().Stage = stage
+		status.TypedSpec().Status.Ready = len(unmet) == 0
+		status.TypedSpec().Status.UnmetConditions = unmet
 
-		changed, err := b.put(status)
+		changed, err := b.publish(status)
 		if err != nil {
-			b.log("failed: %v", err)
+			b.logLab("updating the status: %v", err)
 		}
 
-		if changed || stage == runtime.MachineStageRunning && len(unmet) == 0 && time.Since(told) >= readyPeriod {
-			told = time.Now()
+		if changed ||
+			stage == runtime.MachineStageRunning && len(unmet) == 0 &&
+				time.Since(lastEventAt) >= readyEventPeriod {
+			lastEventAt = time.Now()
 
 			b.events.publish("", &machine.MachineStatusEvent{
 				Stage:  machine.MachineStatusEvent_MachineStage(stage),
@@ -66,43 +71,49 @@ func (b *boot) followServices(ctx context.Context) {
 	}
 }
 
-// cutNetwork takes the node off the network, or brings it back. serveAPI does the same with the API.
-func (b *boot) cutNetwork(cut bool) {
+// setDisconnected simulates losing or regaining the network: it suspends the control plane and
+// stops the kubelet, or resumes both.
+func (b *boot) setDisconnected(disconnected bool) {
 	b.applying.Lock()
 	defer b.applying.Unlock()
 
-	plane, kubelet := b.running()
-	if cut == b.isCut || kubelet == nil || b.isEnding() {
+	controlPlane, kubelet := b.components()
+	if disconnected == b.isDisconnected || kubelet == nil || b.isOutOfService() {
 		return
 	}
 
-	b.isCut = cut
-	if plane != nil {
-		plane.Pause(cut)
+	b.isDisconnected = disconnected
+	if controlPlane != nil {
+		controlPlane.Pause(disconnected)
 	}
 
-	if cut {
+	if disconnected {
 		b.stopKubelet()
 	} else {
 		b.startKubelet()
 	}
 }
 
-// isEnding: a sequence stops the node, whose services may still run.
-func (b *boot) isEnding() bool {
+// isOutOfService reports whether the node is in maintenance mode or shutting down.
+func (b *boot) isOutOfService() bool {
 	return !b.isStage(runtime.MachineStageBooting) && !b.isStage(runtime.MachineStageRunning)
 }
 
-// services are those that `talosctl services` lists.
+// services returns what `talosctl services` lists.
 func (b *boot) services() []controlplane.Status {
 	all := []controlplane.Status{}
 	for _, name := range []string{"apid", "machined"} {
-		all = append(all, controlplane.Status{Name: name, State: controlplane.Running, Healthy: true, Message: "Health check successful"})
+		all = append(all, controlplane.Status{
+			Name:    name,
+			State:   controlplane.Running,
+			Healthy: true,
+			Message: "Health check successful",
+		})
 	}
 
-	plane, kubelet := b.running()
-	if plane != nil {
-		all = append(all, plane.Statuses()[0])
+	controlPlane, kubelet := b.components()
+	if controlPlane != nil {
+		all = append(all, controlPlane.Statuses()[0])
 	}
 
 	if kubelet != nil {
@@ -111,23 +122,28 @@ func (b *boot) services() []controlplane.Status {
 
 	if b.bootHalted.Load() {
 		all = append(all, controlplane.Status{
-			Name: "kubelet", State: controlplane.Waiting, Message: `Waiting for service "cri" to be registered`,
+			Name:    "kubelet",
+			State:   controlplane.Waiting,
+			Message: `Waiting for service "cri" to be registered`,
 		})
 	}
 
 	for i, service := range all {
 		if service.State == controlplane.Failed { // Talos restarts a service that exits
 			all[i].State = controlplane.Waiting
-			all[i].Message = fmt.Sprintf("Error running Containerd(%s), going to restart forever: %s",
-				service.Name, service.Message)
+			all[i].Message = fmt.Sprintf(
+				"Error running Containerd(%s), going to restart forever: %s",
+				service.Name, service.Message,
+			)
 		}
 	}
 
 	return all
 }
 
-// describeServices keeps a resource for each running service. startKubelet does so for its own.
-func (b *boot) describeServices() (err error) {
+// publishServices keeps a resource for each running service. The kubelet's is published when it
+// starts instead, so that no restart is missed.
+func (b *boot) publishServices() (err error) {
 	for _, status := range b.services() {
 		service := v1alpha1.NewService(status.Name)
 		spec := service.TypedSpec()
@@ -136,46 +152,50 @@ func (b *boot) describeServices() (err error) {
 		switch {
 		case status.Name == "kubelet":
 		case status.State == controlplane.Running:
-			_, putErr := b.put(service)
-			err = errors.Join(err, putErr)
+			_, publishErr := b.publish(service)
+			err = errors.Join(err, publishErr)
 		default:
-			err = errors.Join(err, b.remove(service))
+			err = errors.Join(err, b.unpublish(service))
 		}
 	}
 
 	return err
 }
 
-// cri is the service by which images are pulled: a node has it a moment after its configuration.
+// cri returns the status of the container runtime, which image pulls need.
 func (b *boot) cri() controlplane.Status {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
 
-	if b.started.IsZero() || time.Since(b.started) < criTime {
+	if b.servicesStartedAt.IsZero() || time.Since(b.servicesStartedAt) < criStartDuration {
 		return controlplane.Status{Name: "cri", State: controlplane.Preparing}
 	}
 
-	return controlplane.Status{Name: "cri", State: controlplane.Running, Healthy: true, Message: "Health check successful"}
+	return controlplane.Status{
+		Name: "cri", State: controlplane.Running, Healthy: true, Message: "Health check successful",
+	}
 }
 
 func (b *boot) staticPods() []controlplane.Status {
-	plane, _ := b.running()
-	if plane == nil {
+	controlPlane, _ := b.components()
+	if controlPlane == nil {
 		return nil
 	}
 
-	return plane.Statuses()[1:]
+	return controlPlane.Statuses()[1:]
 }
 
+// servesKubernetes reports whether the node's API server is healthy and reachable.
 func (b *boot) servesKubernetes() bool {
-	return !b.has("drop") && slices.ContainsFunc(b.staticPods(), func(s controlplane.Status) bool {
-		return s.Name == k8s.APIServerID && s.State == controlplane.Running && s.Healthy
-	})
+	return !b.hasFault(faultDrop) &&
+		slices.ContainsFunc(b.staticPods(), func(s controlplane.Status) bool {
+			return s.Name == k8s.APIServerID && s.State == controlplane.Running && s.Healthy
+		})
 }
 
-// unmet is what keeps a node from being ready, by Talos's rules: what is unknown passes.
-func (b *boot) unmet() []runtime.UnmetCondition {
-	if b.isEnding() || b.config() == nil {
+// unmetConditions lists why the node is not ready. As in Talos, unknown health counts as healthy.
+func (b *boot) unmetConditions() []runtime.UnmetCondition {
+	if b.isOutOfService() || b.config() == nil {
 		return nil
 	}
 
@@ -183,7 +203,9 @@ func (b *boot) unmet() []runtime.UnmetCondition {
 
 	add := func(name string, problems ...string) {
 		if len(problems) > 0 {
-			unmet = append(unmet, runtime.UnmetCondition{Name: name, Reason: strings.Join(problems, ", ")})
+			unmet = append(unmet, runtime.UnmetCondition{
+				Name: name, Reason: strings.Join(problems, ", "),
+			})
 		}
 	}
 
@@ -214,7 +236,7 @@ func (b *boot) unmet() []runtime.UnmetCondition {
 }
 
 func (b *boot) kubernetesNode() *corev1.Node {
-	_, kubelet := b.running()
+	_, kubelet := b.components()
 	if kubelet == nil {
 		return nil
 	}
@@ -228,39 +250,54 @@ func nodeIsReady(node *corev1.Node) bool {
 	})
 }
 
-// followPods ends the boot once all services run, and lists the static pods.
-func (b *boot) followPods() error {
-	isWell := func(s controlplane.Status) bool { return s.State == controlplane.Running && s.Healthy }
+// syncAvailability enters the running stage once all services are healthy, and records outages.
+// While etcd is healthy, it also publishes the static pods.
+func (b *boot) syncAvailability() error {
+	isUnhealthy := func(s controlplane.Status) bool {
+		return s.State != controlplane.Running || !s.Healthy
+	}
 	services := b.services()
 
-	if b.isStage(runtime.MachineStageBooting) && !slices.ContainsFunc(services, func(s controlplane.Status) bool { return !isWell(s) }) {
+	if b.isStage(runtime.MachineStageBooting) && !slices.ContainsFunc(services, isUnhealthy) {
 		b.setStage(runtime.MachineStageRunning)
 	}
 
 	etcd := slices.IndexFunc(services, func(s controlplane.Status) bool { return s.Name == "etcd" })
 
 	switch {
-	case b.isEnding():
+	case b.isOutOfService():
 		return nil
-	case b.has("drop"), etcd >= 0 && services[etcd].State != controlplane.Running:
-		b.setPresent(false)
+	case b.hasFault(faultDrop), etcd >= 0 && services[etcd].State != controlplane.Running:
+		b.setAvailable(false)
 	case b.isStage(runtime.MachineStageRunning) && (etcd < 0 || services[etcd].Healthy):
-		b.setPresent(true)
+		b.setAvailable(true)
 	}
 
 	if etcd < 0 || !services[etcd].Healthy {
 		return nil
 	}
 
-	plane, _ := b.running()
+	return b.publishStaticPods()
+}
+
+func (b *boot) publishStaticPods() error {
+	controlPlane, _ := b.components()
 
 	var pods []resource.Resource
 
-	for _, static := range plane.StaticPods() {
+	for _, static := range controlPlane.StaticPods() {
 		text, err := json.Marshal(map[string]any{
 			"apiVersion": "v1", "kind": "Pod",
-			"metadata": map[string]any{"name": static.Name, "namespace": "kube-system", "annotations": static.Annotations},
-			"spec":     map[string]any{"containers": []any{map[string]any{"name": static.Name, "image": static.Image, "command": static.Command}}},
+			"metadata": map[string]any{
+				"name": static.Name, "namespace": "kube-system", "annotations": static.Annotations,
+			},
+			"spec": map[string]any{
+				"containers": []any{
+					map[string]any{
+						"name": static.Name, "image": static.Image, "command": static.Command,
+					},
+				},
+			},
 		})
 		pod := k8s.NewStaticPod(k8s.NamespaceName, static.Name)
 
@@ -271,91 +308,5 @@ func (b *boot) followPods() error {
 		pods = append(pods, pod)
 	}
 
-	return b.putAll(k8s.NewStaticPod(k8s.NamespaceName, "").Metadata(), pods)
-}
-
-// member is what the discovery service last heard of a machine. Only a reset takes that back.
-type member struct {
-	clusterID string
-	node      *cluster.Member
-}
-
-// followCluster tells the discovery service of this node, and the node of its cluster.
-func (b *boot) followCluster() error {
-	own := &member{clusterID: clusterID(b.config()), node: cluster.NewMember(cluster.NamespaceName, strings.ToLower(b.hostname()))}
-	spec := own.node.TypedSpec()
-	spec.Hostname, spec.Addresses, spec.MachineType = b.hostname(), []netip.Addr{b.Address}, b.config().Machine().Type()
-	spec.OperatingSystem = fmt.Sprintf("Talos (%s)", b.system.Version)
-
-	if !b.isEnding() {
-		b.setMember(own)
-	}
-
-	var (
-		members []resource.Resource
-		servers []netip.Addr
-	)
-
-	for _, m := range b.lab.Machines() {
-		m.mutex.Lock()
-		known := m.member
-		m.mutex.Unlock()
-
-		if known != nil && known.clusterID == own.clusterID {
-			members = append(members, known.node.DeepCopy())
-
-			if known.node.TypedSpec().MachineType.IsControlPlane() {
-				servers = append(servers, m.Address)
-			}
-		}
-	}
-
-	endpoints := k8s.NewEndpoint(k8s.ControlPlaneNamespaceName, k8s.ControlPlaneDiscoveredEndpointsID)
-	endpoints.TypedSpec().Addresses = servers
-
-	_, err := b.put(endpoints)
-	if node := b.kubernetesNode(); node != nil {
-		// By this Talos itself tells whether the node has joined the cluster.
-		certificate := filepath.Join(b.disk.ephemeral(), "lib/kubelet/pki/kubelet-client-current.pem")
-		if _, missing := os.Stat(certificate); missing != nil {
-			err = errors.Join(err, write(certificate, nil))
-		}
-
-		status := k8s.NewNodeStatus(k8s.NamespaceName, node.Name)
-		*status.TypedSpec() = k8s.NodeStatusSpec{
-			Nodename: node.Name, NodeReady: nodeIsReady(node), Unschedulable: node.Spec.Unschedulable, Labels: node.Labels, Annotations: node.Annotations,
-		}
-
-		_, putErr := b.put(status)
-		err = errors.Join(err, putErr)
-	}
-
-	return errors.Join(err, b.putAll(cluster.NewMember(cluster.NamespaceName, "").Metadata(), members))
-}
-
-func (m *Machine) setMember(known *member) {
-	m.mutex.Lock()
-	defer m.mutex.Unlock()
-
-	m.member = known
-}
-
-// isOutdated: the etcd of Talos 1.14 takes no older one in, once it is that of all members.
-func (b *boot) isOutdated() bool {
-	return !b.since("v1.14") && !slices.ContainsFunc(b.lab.clusterOf(b)[1:], func(other *boot) bool {
-		return other.isControlPlane() && !other.since("v1.14")
-	})
-}
-
-// peers are the addresses of the other control plane nodes that run.
-func (b *boot) peers() []netip.Addr {
-	var peers []netip.Addr
-
-	for _, other := range b.lab.clusterOf(b)[1:] {
-		if other.isControlPlane() && !other.has("drop") {
-			peers = append(peers, other.Address)
-		}
-	}
-
-	return peers
+	return b.replaceAll(k8s.NewStaticPod(k8s.NamespaceName, "").Metadata(), pods)
 }

@@ -11,8 +11,8 @@ import (
 func (b *boot) try(cfg config.Provider, timeout time.Duration) error {
 	previous := b.config()
 	b.cancelRevert()
-	b.logf("apply config request: mode try")
-	b.log("config applied, mode %s", modeTry)
+	b.logKernel("apply config request: mode try")
+	b.logLab("config applied, mode %s", modeTry)
 
 	var timer *time.Timer
 
@@ -20,14 +20,14 @@ func (b *boot) try(cfg config.Provider, timeout time.Duration) error {
 		b.configuring.Lock()
 		defer b.configuring.Unlock()
 
-		if b.revertTimer != timer || b.isEnding() {
+		if b.revertTimer != timer || b.isOutOfService() {
 			return
 		}
 
-		b.logf("rolling back the configuration")
+		b.logKernel("rolling back the configuration")
 
 		if err := b.applyLive(previous); err != nil {
-			b.logf("config rollback failed %s", err)
+			b.logKernel("config rollback failed %s", err)
 		}
 	})
 	b.revertTimer = timer

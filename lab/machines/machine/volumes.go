@@ -25,22 +25,28 @@ func (b *boot) declaredVolumes() (all []resource.Resource) {
 	}
 
 	for _, volume := range cfg.UserVolumeConfigs() {
-		all = append(all, b.provision(constants.UserVolumePrefix+volume.Name(), volume.Provisioning()))
+		all = append(
+			all, b.provision(constants.UserVolumePrefix+volume.Name(), volume.Provisioning()),
+		)
 	}
 
 	for _, volume := range cfg.RawVolumeConfigs() {
-		all = append(all, b.provision(constants.RawVolumePrefix+volume.Name(), volume.Provisioning()))
+		all = append(
+			all, b.provision(constants.RawVolumePrefix+volume.Name(), volume.Provisioning()),
+		)
 	}
 
 	for _, volume := range cfg.SwapVolumeConfigs() {
-		all = append(all, b.provision(constants.SwapVolumePrefix+volume.Name(), volume.Provisioning()))
+		all = append(
+			all, b.provision(constants.SwapVolumePrefix+volume.Name(), volume.Provisioning()),
+		)
 	}
 
 	for _, volume := range cfg.ExistingVolumeConfigs() {
 		all = append(all, readyVolume(constants.ExistingVolumePrefix+volume.Name()))
 	}
 
-	if b.since("v1.14") { // run-time validation compares a new config with these
+	if b.talosAtLeast("v1.14") { // run-time validation compares a new config with these
 		for _, name := range config.PromotableSystemVolumeNames {
 			volume, _ := cfg.Volumes().ByName(name)
 			all = append(all, b.provision(name, volume.Provisioning()))
@@ -57,7 +63,8 @@ func readyVolume(id string) *block.VolumeStatus {
 	return status
 }
 
-// provision leaves an existing volume alone: Talos uses the selector only to create one.
+// provision returns a volume's status. A ready volume is left alone, because Talos uses the disk
+// selector only to create one.
 func (b *boot) provision(id string, wanted config.VolumeProvisioningConfig) resource.Resource {
 	current, err := safe.StateGetByID[*block.VolumeStatus](context.Background(), b.state, id)
 	if err == nil && current.TypedSpec().Phase == block.VolumePhaseReady {
@@ -80,6 +87,7 @@ func (b *boot) provision(id string, wanted config.VolumeProvisioningConfig) reso
 	return status
 }
 
+// selectDisk returns the path of the first disk that matches a CEL selector.
 func (b *boot) selectDisk(selector cel.Expression) (string, error) {
 	disks, err := safe.StateListAll[*block.Disk](context.Background(), b.state)
 	if err != nil {
@@ -93,12 +101,14 @@ func (b *boot) selectDisk(selector cel.Expression) (string, error) {
 		}
 
 		variables := map[string]any{"disk": spec, "system_disk": spec.GetDevPath() == b.device}
-		if matches, err := selector.EvalBool(celenv.DiskLocator(), variables); matches || err != nil {
+		if matches, err := selector.EvalBool(celenv.DiskLocator(), variables); matches ||
+			err != nil {
 			return spec.GetDevPath(), err
 		}
 	}
 
-	// Users' selectors name real data disks, which the lab cannot know and has to assume.
+	// Real configs select data disks that the lab does not have, so assume that they exist. Tests
+	// put "no_such" in a selector to make it fail.
 	if !strings.Contains(selector.String(), "no_such") {
 		return b.device, nil
 	}

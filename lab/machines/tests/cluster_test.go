@@ -1,4 +1,5 @@
-// Package tests runs real programs on loopback addresses: etcd, Kubernetes, and the talosctl that simulated machines answer.
+// Package tests holds the simulator's integration tests. They run real etcd, Kubernetes and
+// talosctl executables on loopback addresses.
 package tests
 
 import (
@@ -22,11 +23,7 @@ import (
 	"phoebe.dev/lab/machines/controlplane"
 )
 
-const (
-	kubernetesVersion = "v1.37.3"
-	// planePatience is how long a test waits for anything of a control plane.
-	planePatience = 120 * time.Second
-)
+const kubernetesVersion = "v1.37.3"
 
 // Cluster is a set of control plane nodes.
 type Cluster struct {
@@ -41,13 +38,14 @@ func NewCluster(t *testing.T, endpoint string) *Cluster {
 	t.Helper()
 
 	input, err := generate.NewInput("test", endpoint, kubernetesVersion[1:],
-		generate.WithVersionContract(config.TalosVersion1_13), generate.WithInstallImage("factory.talos.dev/installer/abc:v1.14.1"))
+		generate.WithVersionContract(config.TalosVersion1_13),
+		generate.WithInstallImage("factory.talos.dev/installer/abc:v1.14.1"))
 	require.NoError(t, err)
 
 	return &Cluster{t: t, input: input, dir: t.TempDir()}
 }
 
-// Config is a machine config of the cluster, changed by the given patches.
+// Config generates a machine config for the cluster and applies the patches.
 func (c *Cluster) Config(kind machine.Type, patches ...func(*v1alpha1.Config)) config.Provider {
 	c.t.Helper()
 
@@ -66,7 +64,7 @@ func (c *Cluster) Config(kind machine.Type, patches ...func(*v1alpha1.Config)) c
 	return cfg
 }
 
-// Node is a control plane node that can be switched on and off.
+// Node is a control plane node that can be stopped and booted again.
 type Node struct {
 	*controlplane.ControlPlane
 
@@ -79,13 +77,16 @@ type Node struct {
 	stop    func()
 }
 
-// Start makes a node and switches it on.
+// Start creates a node and boots it. It stops when the test ends.
 func (c *Cluster) Start(hostname, address string, patches ...func(*v1alpha1.Config)) *Node {
 	c.t.Helper()
 
 	n := &Node{
-		Hostname: hostname, Address: netip.MustParseAddr(address), Config: c.Config(machine.TypeControlPlane, patches...),
-		Dir: filepath.Join(c.dir, hostname), cluster: c,
+		Hostname: hostname,
+		Address:  netip.MustParseAddr(address),
+		Config:   c.Config(machine.TypeControlPlane, patches...),
+		Dir:      filepath.Join(c.dir, hostname),
+		cluster:  c,
 	}
 	n.Boot()
 	c.nodes = append(c.nodes, n)
@@ -94,14 +95,20 @@ func (c *Cluster) Start(hostname, address string, patches ...func(*v1alpha1.Conf
 	return n
 }
 
-// Boot starts the node's programs, with the data that it has.
+// Boot starts the node's programs with its existing data.
 func (n *Node) Boot() {
 	t := n.cluster.t
 	t.Helper()
 
-	made, err := controlplane.New(controlplane.Options{
-		Dir: n.Dir, RunDir: filepath.Join(n.Dir, "run"), LogDir: n.Dir, Hostname: n.Hostname, Address: n.Address, Config: n.Config,
-		Kubernetes: programs, ConfigVersion: func(string) string { return "1" },
+	controlPlane, err := controlplane.New(controlplane.Options{
+		Dir:              n.Dir,
+		RunDir:           filepath.Join(n.Dir, "run"),
+		LogDir:           n.Dir,
+		Hostname:         n.Hostname,
+		Address:          n.Address,
+		Config:           n.Config,
+		EnsureKubernetes: kubernetesFolder,
+		ConfigVersion:    func(string) string { return "1" },
 		Peers: func() []netip.Addr {
 			var peers []netip.Addr
 
@@ -117,30 +124,30 @@ func (n *Node) Boot() {
 	require.NoError(t, err)
 
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
+	done := make(chan struct{})
 
 	go func() {
-		defer close(ended)
+		defer close(done)
 
-		made.Run(ctx)
+		controlPlane.Run(ctx)
 	}()
 
-	n.ControlPlane = made
+	n.ControlPlane = controlPlane
 	n.stop = func() {
 		cancel()
-		<-ended
+		<-done
 	}
 }
 
-// programs are in the folder that LAB_TOOLS names.
-func programs(_ context.Context, version string) (string, error) {
+// kubernetesFolder returns the folder of a version's executables under $LAB_TOOLS.
+func kubernetesFolder(_ context.Context, version string) (string, error) {
 	return filepath.Join(os.Getenv("LAB_TOOLS"), "kubernetes-"+version), nil
 }
 
-// Stop switches the node off.
+// Stop stops the node's programs and waits for them to exit.
 func (n *Node) Stop() { n.stop() }
 
-// Status of one of the node's programs.
+// Status returns the status of the named program, or the zero value if there is none.
 func (n *Node) Status(name string) controlplane.Status {
 	for _, status := range n.Statuses() {
 		if status.Name == name {
@@ -151,10 +158,12 @@ func (n *Node) Status(name string) controlplane.Status {
 	return controlplane.Status{}
 }
 
-// Await waits until a program of the node is as asked for.
+// Await waits until the named program's status meets a condition.
 func (n *Node) Await(name string, condition func(controlplane.Status) bool) {
 	n.cluster.t.Helper()
-	Await(n.cluster.t, func() bool { return condition(n.Status(name)) }, "%s of %s", name, n.Hostname)
+	Await(n.cluster.t, func() bool {
+		return condition(n.Status(name))
+	}, "%s of %s", name, n.Hostname)
 }
 
 // AwaitHealthy waits until the given programs, or all, are healthy.
@@ -171,27 +180,27 @@ func (n *Node) AwaitHealthy(names ...string) {
 }
 
 // Await waits for a condition.
-func Await(t *testing.T, condition func() bool, what ...any) {
+func Await(t *testing.T, condition func() bool, msgAndArgs ...any) {
 	t.Helper()
-	require.Eventually(t, condition, planePatience, 100*time.Millisecond, what...)
+	require.Eventually(t, condition, waitTimeout, 100*time.Millisecond, msgAndArgs...)
 }
 
-// Access gives a user access to the node's API server.
-func (n *Node) Access(user controlplane.User) (*controlplane.Client, error) {
+// NewClient returns a client for the node's API server that authenticates as user.
+func (n *Node) NewClient(user controlplane.User) (*controlplane.Client, error) {
 	return controlplane.NewClient(n.Config, user, func(ctx context.Context) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", n.Address.String()+":6443")
 	})
 }
 
-// Client is an administrator's of the node's API server.
+// Client returns an administrator's client for the node's API server.
 func (n *Node) Client() *controlplane.Client {
-	client, err := n.Access(controlplane.Admin)
+	client, err := n.NewClient(controlplane.Admin)
 	require.NoError(n.cluster.t, err)
 
 	return client
 }
 
-// CNI is a DaemonSet that a simulated kubelet takes for a network plugin.
+// CNI returns a DaemonSet that the simulated kubelet recognizes as a network plugin.
 func CNI() *appsv1.DaemonSet {
 	d := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: "cni"}}
 	d.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"app": "cni"}}
@@ -199,7 +208,12 @@ func CNI() *appsv1.DaemonSet {
 	d.Spec.Template.Spec = corev1.PodSpec{
 		HostNetwork: true, Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
 		Containers: []corev1.Container{{Name: "cni", Image: "cni"}},
-		Volumes:    []corev1.Volume{{Name: "cni", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/etc/cni/net.d"}}}},
+		Volumes: []corev1.Volume{{
+			Name: "cni",
+			VolumeSource: corev1.VolumeSource{
+				HostPath: &corev1.HostPathVolumeSource{Path: "/etc/cni/net.d"},
+			},
+		}},
 	}
 
 	return d

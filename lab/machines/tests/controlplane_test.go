@@ -16,8 +16,8 @@ import (
 	"phoebe.dev/lab/machines/controlplane"
 )
 
-// One cluster for all: a bootstrap, joins, a power cut, a change and members that leave.
-func TestCluster(t *testing.T) {
+// The subtests run in order and share one cluster, because starting one is slow.
+func TestControlPlaneLifecycle(t *testing.T) {
 	cluster := NewCluster(t, "https://127.202.1.11:6443")
 	c1 := cluster.Start("c1", "127.202.1.11")
 	c2 := cluster.Start("c2", "127.202.1.12")
@@ -31,41 +31,46 @@ func TestCluster(t *testing.T) {
 		n.AwaitHealthy()
 	}
 
-	before := members(t, c1)
+	before := memberIDs(t, c1)
 	require.Len(t, before, 3)
 	require.ErrorIs(t, c2.Bootstrap(t.Context(), "", false), controlplane.ErrAlreadyExists)
 
-	t.Run("two of three keep quorum, and the third returns as it was", func(t *testing.T) {
+	t.Run("two of three keep quorum, and the third keeps its member ID", func(t *testing.T) {
 		c3.Stop()
 
-		_, err := etcd(t, c1).Put(t.Context(), "written", "while c3 was off")
+		_, err := etcdClient(t, c1).Put(t.Context(), "written", "while c3 was off")
 		require.NoError(t, err)
 		c3.Boot()
 		c3.AwaitHealthy("etcd")
-		require.Equal(t, before, members(t, c3))
+		require.Equal(t, before, memberIDs(t, c3))
 	})
 
-	t.Run("a node that returns at another address tells the others", func(t *testing.T) {
+	t.Run("a node with a new address updates its peer URL", func(t *testing.T) {
 		c3.Stop()
 		c3.Address = netip.MustParseAddr("127.202.1.14")
 		c3.Boot()
 		Await(t, func() bool {
-			list, err := etcd(t, c1).MemberList(t.Context())
+			list, err := etcdClient(t, c1).MemberList(t.Context())
 			require.NoError(t, err)
 
 			return slices.ContainsFunc(list.Members, func(m *etcdserverpb.Member) bool {
-				return m.ID == before["c3"] && slices.Equal(m.PeerURLs, []string{"https://127.202.1.14:2380"})
+				return m.ID == before["c3"] &&
+					slices.Equal(m.PeerURLs, []string{"https://127.202.1.14:2380"})
 			})
 		})
 		c3.AwaitHealthy()
 	})
 
-	t.Run("a change starts the program again that it changes, alone", func(t *testing.T) {
+	t.Run("a config change restarts only the affected pod", func(t *testing.T) {
 		server, scheduler := c1.Status("kube-apiserver").Pod, c1.Status("kube-scheduler").Pod
 
-		require.NoError(t, c1.Update(cluster.Config(machine.TypeControlPlane, func(cfg *v1alpha1.Config) {
-			cfg.ClusterConfig.SchedulerConfig.ExtraArgsConfig = meta.Args{"v": meta.NewArgValue("3", nil)}
-		})))
+		require.NoError(
+			t, c1.Update(cluster.Config(machine.TypeControlPlane, func(cfg *v1alpha1.Config) {
+				cfg.ClusterConfig.SchedulerConfig.ExtraArgsConfig = meta.Args{
+					"v": meta.NewArgValue("3", nil),
+				}
+			})),
+		)
 		c1.Await("kube-scheduler", func(s controlplane.Status) bool {
 			return s.Healthy && !maps.Equal(s.Pod.Annotations, scheduler.Annotations)
 		})
@@ -73,29 +78,33 @@ func TestCluster(t *testing.T) {
 		require.Equal(t, server, c1.Status("kube-apiserver").Pod)
 	})
 
-	t.Run("a paused node answers nobody, and continues", func(t *testing.T) {
+	t.Run("a paused node is unhealthy until it is resumed", func(t *testing.T) {
 		c3.Pause(true)
-		c3.Await("etcd", func(s controlplane.Status) bool { return s.State == controlplane.Running && !s.Healthy })
+		c3.Await("etcd", func(s controlplane.Status) bool {
+			return s.State == controlplane.Running && !s.Healthy
+		})
 		c3.Pause(false)
 		c3.AwaitHealthy("etcd")
 	})
 
-	t.Run("members leave, but not the last, and join again", func(t *testing.T) {
+	t.Run("every member but the last can leave and rejoin", func(t *testing.T) {
 		require.NoError(t, c3.LeaveEtcd(t.Context()))
-		require.Len(t, members(t, c1), 2)
+		require.Len(t, memberIDs(t, c1), 2)
 		require.NoError(t, c2.LeaveEtcd(t.Context()))
 		require.ErrorIs(t, c1.LeaveEtcd(t.Context()), controlplane.ErrLastMember)
 		c3.Stop()
 		c3.Boot()
 		c3.AwaitHealthy("etcd")
-		require.NotEqual(t, before["c3"], members(t, c1)["c3"])
+		require.NotEqual(t, before["c3"], memberIDs(t, c1)["c3"])
 	})
 }
 
-func TestAProgramThatEndsSaysWhy(t *testing.T) {
+func TestFailedProgramReportsItsExitStatus(t *testing.T) {
 	cluster := NewCluster(t, "https://127.202.1.20:6443")
 	c1 := cluster.Start("c1", "127.202.1.20", func(cfg *v1alpha1.Config) {
-		cfg.ClusterConfig.EtcdConfig.EtcdExtraArgs = meta.Args{"no-such-argument": meta.NewArgValue("1", nil)}
+		cfg.ClusterConfig.EtcdConfig.EtcdExtraArgs = meta.Args{
+			"no-such-argument": meta.NewArgValue("1", nil),
+		}
 	})
 	require.NoError(t, c1.Bootstrap(t.Context(), "", false))
 	c1.Await("etcd", func(s controlplane.Status) bool { return s.State == controlplane.Failed })
@@ -104,10 +113,10 @@ func TestAProgramThatEndsSaysWhy(t *testing.T) {
 	c1.Await("etcd", func(s controlplane.Status) bool { return s.State == controlplane.Finished })
 }
 
-func members(t *testing.T, n *Node) map[string]uint64 {
+func memberIDs(t *testing.T, n *Node) map[string]uint64 {
 	t.Helper()
 
-	list, err := etcd(t, n).MemberList(t.Context())
+	list, err := etcdClient(t, n).MemberList(t.Context())
 	require.NoError(t, err)
 
 	members := map[string]uint64{}
@@ -118,7 +127,7 @@ func members(t *testing.T, n *Node) map[string]uint64 {
 	return members
 }
 
-func etcd(t *testing.T, n *Node) *clientv3.Client {
+func etcdClient(t *testing.T, n *Node) *clientv3.Client {
 	t.Helper()
 
 	client, err := n.Etcd()

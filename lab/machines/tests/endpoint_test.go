@@ -24,35 +24,75 @@ import (
 	"phoebe.dev/lab/machines/endpoint"
 )
 
-// A virtual IP answers with the API server behind it; another address while the network runs and Cilium's operator gave it to a Service that has the
-// API server behind it.
-func TestEndpoint(t *testing.T) {
+// A virtual IP needs only a healthy API server. A load balancer IP also needs a ready CNI, and
+// Cilium's operator must have assigned it to a Service that selects the API server.
+func TestEndpointForwardsToHealthyAPIServers(t *testing.T) {
 	cluster := NewCluster(t, "https://127.202.3.8:6443")
 	c1 := cluster.Start("c1", "127.202.3.11", func(cfg *v1alpha1.Config) {
-		cfg.MachineConfig.MachineNetwork = &v1alpha1.NetworkConfig{NetworkInterfaces: v1alpha1.NetworkDeviceList{
-			{DeviceInterface: "eth0", DeviceVIPConfig: &v1alpha1.DeviceVIPConfig{SharedIP: "10.202.3.9"}},
-		}}
+		cfg.MachineConfig.MachineNetwork = &v1alpha1.NetworkConfig{
+			NetworkInterfaces: v1alpha1.NetworkDeviceList{
+				{
+					DeviceInterface: "eth0",
+					DeviceVIPConfig: &v1alpha1.DeviceVIPConfig{SharedIP: "10.202.3.9"},
+				},
+			},
+		}
 	})
-	start(t, c1, "c1", "127.202.3.11", c1.Config, "boot 1")
+	startKubelet(t, c1, "c1", "127.202.3.11", c1.Config, "boot 1")
 
 	backends := func() []endpoint.Backend {
-		access := func() (*controlplane.Client, error) { return c1.Access(controlplane.Admin) }
+		newClient := func() (*controlplane.Client, error) {
+			return c1.NewClient(controlplane.Admin)
+		}
 
-		return []endpoint.Backend{{Address: c1.Address, Config: c1.Config, APIServing: c1.Status("kube-apiserver").Healthy, Access: access}}
+		return []endpoint.Backend{{
+			Address:    c1.Address,
+			Config:     c1.Config,
+			APIServing: c1.Status("kube-apiserver").Healthy,
+			NewClient:  newClient,
+		}}
 	}
 
-	const virtual, balanced = "127.202.3.9:6443", "127.202.3.8:6443"
+	const virtualIP, loadBalancerIP = "127.202.3.9:6443", "127.202.3.8:6443"
 
-	serve(t, backends, virtual, balanced)
+	serveEndpoint(t, backends, virtualIP, loadBalancerIP)
 
-	require.False(t, answers(virtual), "before the bootstrap")
+	require.False(t, servesTLS(virtualIP), "before the bootstrap")
 	require.NoError(t, c1.Bootstrap(t.Context(), "", false))
 	c1.AwaitHealthy()
-	Await(t, func() bool { return answers(virtual) })
+	Await(t, func() bool { return servesTLS(virtualIP) })
 
 	client := c1.Client()
-	create := func(path string, object any) { require.NoError(t, client.Do(t.Context(), "POST", path, object, nil)) }
-	operator := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: "cilium-operator", Labels: map[string]string{"io.cilium/app": "operator"}}}
+	createLoadBalancer(t, client, loadBalancerIP)
+	require.False(t, servesTLS(loadBalancerIP), "without a CNI")
+	require.NoError(t, client.Do(t.Context(), "POST", daemonSets, CNI(), nil))
+	Await(t, func() bool { return servesTLS(loadBalancerIP) })
+
+	connection, err := net.Dial("tcp", loadBalancerIP)
+	require.NoError(t, err)
+	require.NoError(t, connection.SetReadDeadline(time.Now().Add(waitTimeout)))
+	require.NoError(t, client.Do(t.Context(), "DELETE", daemonSets+"/cni", nil, nil))
+	Await(t, func() bool { return !servesTLS(loadBalancerIP) }, "after the CNI was deleted")
+
+	_, err = io.ReadAll(connection)
+	require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "open connections are closed too")
+
+	c1.Stop()
+	Await(t, func() bool { return !servesTLS(virtualIP) })
+}
+
+// createLoadBalancer creates Cilium's operator, two Services that request the same IP, and a pool
+// that selects only the API server's Service. It waits until that Service has the IP.
+func createLoadBalancer(t *testing.T, client *controlplane.Client, address string) {
+	t.Helper()
+	create := func(path string, object any) {
+		require.NoError(t, client.Do(t.Context(), "POST", path, object, nil))
+	}
+	operator := &appsv1.Deployment{
+		ObjectMeta: metav1.ObjectMeta{
+			Name: "cilium-operator", Labels: map[string]string{"io.cilium/app": "operator"},
+		},
+	}
 	operator.Spec.Selector = &metav1.LabelSelector{MatchLabels: operator.Labels}
 	operator.Spec.Template = CNI().Spec.Template
 	operator.Spec.Template.Labels = operator.Labels
@@ -60,59 +100,65 @@ func TestEndpoint(t *testing.T) {
 	create("/apis/apps/v1/namespaces/kube-system/deployments", operator)
 
 	for name, pods := range map[string]string{"a": "kubelet", "kube-apiserver": "kube-apiserver"} {
-		service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{"lbipam.cilium.io/ips": "10.202.3.8"}}}
-		service.Spec = corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, Selector: map[string]string{"k8s-app": pods}, Ports: []corev1.ServicePort{{Port: 6443}}}
+		service := &corev1.Service{
+			ObjectMeta: metav1.ObjectMeta{
+				Name: name, Annotations: map[string]string{"lbipam.cilium.io/ips": "10.202.3.8"},
+			},
+		}
+		service.Spec = corev1.ServiceSpec{
+			Type:     corev1.ServiceTypeLoadBalancer,
+			Selector: map[string]string{"k8s-app": pods},
+			Ports:    []corev1.ServicePort{{Port: 6443}},
+		}
 		create("/api/v1/namespaces/kube-system/services", service)
 	}
 
 	const pools = "/apis/cilium.io/v2/ciliumloadbalancerippools"
 
-	Await(t, func() bool { return client.Do(t.Context(), "GET", pools, nil, nil) == nil }, "the operator makes its kinds")
-	require.False(t, answers(balanced), "nobody has the address")
+	Await(t, func() bool {
+		return client.Do(t.Context(), "GET", pools, nil, nil) == nil
+	}, "the operator creates its CRDs")
+	require.False(t, servesTLS(address), "no IP is assigned without a pool")
 	create(pools, map[string]any{
-		"apiVersion": "cilium.io/v2", "kind": "CiliumLoadBalancerIPPool", "metadata": map[string]any{"name": "one"},
+		"apiVersion": "cilium.io/v2",
+		"kind":       "CiliumLoadBalancerIPPool",
+		"metadata":   map[string]any{"name": "one"},
 		"spec": map[string]any{
-			"blocks":          []any{map[string]any{"cidr": "10.202.3.8/32"}},
-			"serviceSelector": map[string]any{"matchLabels": map[string]any{"io.kubernetes.service.name": "kube-apiserver"}},
+			"blocks": []any{map[string]any{"cidr": "10.202.3.8/32"}},
+			"serviceSelector": map[string]any{
+				"matchLabels": map[string]any{"io.kubernetes.service.name": "kube-apiserver"},
+			},
 		},
 	})
 	Await(t, func() bool {
 		var service corev1.Service
 
-		err := client.Do(t.Context(), "GET", "/api/v1/namespaces/kube-system/services/kube-apiserver", nil, &service)
+		err := client.Do(
+			t.Context(), "GET", "/api/v1/namespaces/kube-system/services/kube-apiserver", nil,
+			&service,
+		)
 
 		return err == nil && len(service.Status.LoadBalancer.Ingress) == 1
 	})
-	require.False(t, answers(balanced), "without a CNI")
-	create(daemonSets, CNI())
-	Await(t, func() bool { return answers(balanced) })
-
-	open, err := net.Dial("tcp", balanced)
-	require.NoError(t, err)
-	require.NoError(t, open.SetReadDeadline(time.Now().Add(planePatience)))
-
-	var set appsv1.DaemonSet
-	require.NoError(t, client.Do(t.Context(), "GET", daemonSets+"/cni", nil, &set))
-	require.NoError(t, client.Do(t.Context(), "DELETE", daemonSets+"/cni", nil, nil))
-	Await(t, func() bool { return !answers(balanced) }, "after the CNI went")
-
-	_, err = io.ReadAll(open)
-	require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "an open connection ends with the endpoint")
-
-	c1.Stop()
-	Await(t, func() bool { return !answers(virtual) })
 }
 
-func TestLayer2VIP(t *testing.T) {
+func TestEndpointListensOnLayer2VIP(t *testing.T) {
 	document := network.NewLayer2VIPConfigV1Alpha1("10.202.3.30")
 	cluster := NewCluster(t, "https://127.202.3.30:6443")
-	cfg, err := container.New(append(cluster.Config(machine.TypeControlPlane).Documents(), document)...)
+	cfg, err := container.New(
+		append(cluster.Config(machine.TypeControlPlane).Documents(), document)...,
+	)
 	require.NoError(t, err)
 
-	serve(t, func() []endpoint.Backend {
-		return []endpoint.Backend{{Address: netip.MustParseAddr("127.202.3.31"), Config: cfg, APIServing: true, Access: func() (*controlplane.Client, error) {
-			return nil, errors.New("it has no API server")
-		}}}
+	serveEndpoint(t, func() []endpoint.Backend {
+		return []endpoint.Backend{{
+			Address:    netip.MustParseAddr("127.202.3.31"),
+			Config:     cfg,
+			APIServing: true,
+			NewClient: func() (*controlplane.Client, error) {
+				return nil, errors.New("this test has no API server")
+			},
+		}}
 	}, "127.202.3.30:6443")
 	Await(t, func() bool {
 		connection, err := net.Dial("tcp", "127.202.3.30:6443")
@@ -121,32 +167,32 @@ func TestLayer2VIP(t *testing.T) {
 	})
 }
 
-// serve runs until the test ends, when none of the addresses may answer any longer.
-func serve(t *testing.T, backends func() []endpoint.Backend, addresses ...string) {
+// serveEndpoint runs the endpoint until the test ends, and then checks that addresses are closed.
+func serveEndpoint(t *testing.T, backends func() []endpoint.Backend, addresses ...string) {
 	t.Helper()
 
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
+	done := make(chan struct{})
 
 	go func() {
-		defer close(ended)
+		defer close(done)
 
 		endpoint.Serve(ctx, backends)
 	}()
 
 	t.Cleanup(func() {
 		cancel()
-		<-ended
+		<-done
 
-		for _, at := range addresses {
-			require.False(t, answers(at), "after its end")
+		for _, address := range addresses {
+			require.False(t, servesTLS(address), "after shutdown")
 		}
 	})
 }
 
-// answers tells whether something speaks TLS there.
-func answers(at string) bool {
-	connection, err := tls.Dial("tcp", at, &tls.Config{InsecureSkipVerify: true}) // who answers is not the question
+// servesTLS reports whether a TLS handshake with address succeeds, with any certificate.
+func servesTLS(address string) bool {
+	connection, err := tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		return false
 	}

@@ -20,45 +20,48 @@ import (
 const (
 	schematic = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
 	installer = "factory.talos.dev/metal-installer/" + schematic
-	// The lab begins with the older versions.
+	// Clusters start at the old versions and are upgraded from there.
 	oldTalos, newTalos, newerTalos = "v1.13.5", "v1.14.1", "v1.14.2"
 	oldKubernetes, newKubernetes   = "1.36.3", "1.37.3"
 
-	patience = 120 * time.Second
-	interval = 100 * time.Millisecond
+	waitTimeout  = 120 * time.Second
+	pollInterval = 100 * time.Millisecond
 )
 
-// lab is a cluster of simulated machines, and the folder of an owner's files.
+// lab is a cluster of simulated machines, and a working directory for talosctl and kubectl.
 type lab struct {
-	t        *testing.T
-	dir      string
-	machines *machine.Lab
-	medium   string // the Talos version that new machines boot
+	t         *testing.T
+	dir       string
+	machines  *machine.Lab
+	bootMedia string // the Talos version that new machines boot
 }
 
 func newLab(t *testing.T) *lab {
 	t.Helper()
 
-	l := &lab{t: t, dir: t.TempDir(), medium: oldTalos}
+	l := &lab{t: t, dir: t.TempDir(), bootMedia: oldTalos}
 
 	l.machines = machine.NewLab(machine.LabOptions{
 		Dir: t.TempDir(), Log: t.Logf,
-		Factory:    &factory.Factory{Dir: t.TempDir()},
-		Kubernetes: programs,
+		Factory:          &factory.Factory{Dir: t.TempDir()},
+		EnsureKubernetes: kubernetesFolder,
 	})
 	t.Cleanup(l.machines.Close)
 
 	return l
 }
 
-// add adds a machine, and writes its config.
-func (l *lab) add(name, address, role string) *machine.Machine {
+// addMachine adds a machine, and writes its config to <name>.yaml.
+func (l *lab) addMachine(name, address, role string) *machine.Machine {
 	l.t.Helper()
 
-	m, err := l.machines.Add(machine.Options{Name: name, Address: netip.MustParseAddr(address), Arch: "amd64", Talos: l.medium})
+	m, err := l.machines.Add(machine.Options{
+		Name: name, Address: netip.MustParseAddr(address), Arch: "amd64", Talos: l.bootMedia,
+	})
 	require.NoError(l.t, err)
-	l.ok("machineconfig", "patch", role+".yaml", "-o", name+".yaml",
-		"--patch", `{"apiVersion":"v1alpha1","kind":"HostnameConfig","hostname":"`+name+`","auto":"off"}`)
+	l.talosctl("machineconfig", "patch", role+".yaml", "-o", name+".yaml",
+		"--patch",
+		`{"apiVersion":"v1alpha1","kind":"HostnameConfig","hostname":"`+name+`","auto":"off"}`)
 
 	return m
 }
@@ -66,19 +69,23 @@ func (l *lab) add(name, address, role string) *machine.Machine {
 func (l *lab) run(name string, args ...string) (string, error) {
 	l.t.Helper()
 
-	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(l.t.Context(), waitTimeout)
 	defer cancel()
 
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir = l.dir
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + l.dir, "TALOSCONFIG=" + filepath.Join(l.dir, "talosconfig"), "KUBECONFIG=" + filepath.Join(l.dir, "kubeconfig")}
+	cmd.Env = []string{
+		"PATH=" + os.Getenv("PATH"), "HOME=" + l.dir,
+		"TALOSCONFIG=" + filepath.Join(l.dir, "talosconfig"),
+		"KUBECONFIG=" + filepath.Join(l.dir, "kubeconfig"),
+	}
 	output, err := cmd.CombinedOutput()
 
 	return string(output), err
 }
 
-// ok runs talosctl, which has to succeed.
-func (l *lab) ok(args ...string) string {
+// talosctl runs talosctl, requires it to succeed, and returns its output.
+func (l *lab) talosctl(args ...string) string {
 	l.t.Helper()
 
 	output, err := l.run("talosctl", args...)
@@ -87,8 +94,8 @@ func (l *lab) ok(args ...string) string {
 	return output
 }
 
-// refused runs talosctl, which has to fail.
-func (l *lab) refused(args ...string) string {
+// talosctlFails runs talosctl, requires it to fail, and returns its output.
+func (l *lab) talosctlFails(args ...string) string {
 	l.t.Helper()
 
 	output, err := l.run("talosctl", args...)
@@ -97,8 +104,8 @@ func (l *lab) refused(args ...string) string {
 	return output
 }
 
-// await runs talosctl until it succeeds and its output contains a text.
-func (l *lab) await(text string, args ...string) {
+// awaitOutput retries talosctl until it succeeds and its output contains text.
+func (l *lab) awaitOutput(text string, args ...string) {
 	l.t.Helper()
 
 	output := ""
@@ -109,10 +116,10 @@ func (l *lab) await(text string, args ...string) {
 		output, err = l.run("talosctl", args...)
 
 		return err == nil && strings.Contains(output, text)
-	}, patience, interval, "talosctl %s: %s", strings.Join(args, " "), text)
+	}, waitTimeout, pollInterval, "talosctl %s: %s", strings.Join(args, " "), text)
 }
 
-// kubectl runs kubectl, which has to succeed.
+// kubectl runs kubectl, requires it to succeed, and returns its output.
 func (l *lab) kubectl(args ...string) string {
 	l.t.Helper()
 
@@ -122,15 +129,17 @@ func (l *lab) kubectl(args ...string) string {
 	return output
 }
 
-// resource is one resource's spec, as talosctl prints it.
-func (l *lab) resource(node string, names ...string) map[string]any {
+// resourceSpec returns the spec of the resource that `talosctl get` prints for args.
+func (l *lab) resourceSpec(node string, args ...string) map[string]any {
 	l.t.Helper()
 
 	var document struct {
 		Spec map[string]any `json:"spec"`
 	}
-	// Before it there may be a warning: the client is newer than the node.
-	_, text, _ := strings.Cut(l.ok(append([]string{"-n", node, "get", "-o", "json"}, names...)...), "{")
+	// Skip the warning that talosctl prints when it is newer than the node.
+	_, text, _ := strings.Cut(
+		l.talosctl(append([]string{"-n", node, "get", "-o", "json"}, args...)...), "{",
+	)
 	require.NoError(l.t, json.Unmarshal([]byte("{"+text), &document), text)
 
 	return document.Spec

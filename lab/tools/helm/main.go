@@ -1,4 +1,5 @@
-// Command helm installs or upgrades one release, for the lab's own Kubernetes plugin. It reads JSON on standard input, and a kubeconfig at /dev/fd/3.
+// Command helm installs or upgrades one release for the lab's stand-in Kubernetes plugin. It reads
+// the request as JSON from standard input, and a kubeconfig from file descriptor 3.
 package main
 
 import (
@@ -21,13 +22,16 @@ func main() {
 	}
 }
 
+type request struct {
+	Name, Namespace string
+	Chart           string // the path of a chart archive or folder
+	Values          map[string]any
+	Timeout         int  // in seconds; 0 means Helm's default of five minutes
+	Update          bool // upgrade an existing release instead of installing one
+}
+
 func run() error {
-	var release struct {
-		Name, Namespace, Chart string
-		Values                 map[string]any
-		Timeout                int // seconds; 0 is Helm's own
-		Update                 bool
-	}
+	var release request
 	if err := json.NewDecoder(os.Stdin).Decode(&release); err != nil {
 		return err
 	}
@@ -37,17 +41,8 @@ func run() error {
 		return err
 	}
 
-	// What Pulumi has installed is known by this name.
-	kube.ManagedFieldsManager = "pulumi-resource-kubernetes"
-	cluster := genericclioptions.NewConfigFlags(true).WithWrapConfigFn(func(config *rest.Config) *rest.Config {
-		config.UserAgent, config.QPS, config.Burst = kube.ManagedFieldsManager, 50, 120
-
-		return config
-	})
-	cluster.Namespace, cluster.KubeConfig = &release.Namespace, new("/dev/fd/3")
-
-	configuration := &action.Configuration{}
-	if err := configuration.Init(cluster, release.Namespace, "secret", func(string, ...any) {}); err != nil {
+	configuration, err := connect(release.Namespace)
+	if err != nil {
 		return err
 	}
 
@@ -65,8 +60,26 @@ func run() error {
 	}
 
 	install := action.NewInstall(configuration)
-	install.ReleaseName, install.Namespace, install.Wait, install.Timeout = release.Name, release.Namespace, true, timeout
+	install.ReleaseName = release.Name
+	install.Namespace = release.Namespace
+	install.Wait = true
+	install.Timeout = timeout
 	_, err = install.Run(chart, release.Values)
 
 	return err
+}
+
+func connect(namespace string) (*action.Configuration, error) {
+	// Use the official plugin's field manager, which identifies the objects that Pulumi installed.
+	kube.ManagedFieldsManager = "pulumi-resource-kubernetes"
+	cluster := genericclioptions.NewConfigFlags(true).
+		WithWrapConfigFn(func(config *rest.Config) *rest.Config {
+			config.UserAgent, config.QPS, config.Burst = kube.ManagedFieldsManager, 50, 120
+
+			return config
+		})
+	cluster.Namespace, cluster.KubeConfig = &namespace, new("/dev/fd/3")
+	configuration := &action.Configuration{}
+
+	return configuration, configuration.Init(cluster, namespace, "secret", func(string, ...any) {})
 }

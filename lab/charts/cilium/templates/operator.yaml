@@ -20,7 +20,7 @@ spec:
     type: RollingUpdate
     rollingUpdate:
       maxSurge: 25%
-      # As in the official chart: a single replica could otherwise not be replaced on a single node.
+      # As in the official chart. Otherwise, a single replica cannot be updated on a single node.
       maxUnavailable: {{ eq (int .Values.operator.replicas) 1 | ternary "100%" "50%" }}
   selector:
     matchLabels:

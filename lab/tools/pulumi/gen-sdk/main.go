@@ -1,5 +1,6 @@
-// Command gen-sdk reads a Pulumi package's schema and prints the TypeScript of its SDK, as JSON by path. `pulumi package gen-sdk` does it elsewhere, by a
-// language host that cannot be had without internet.
+// Command gen-sdk reads a Pulumi package schema from standard input and prints its TypeScript SDK
+// as a JSON object of file contents by path. Unlike `pulumi package gen-sdk`, it works offline,
+// because it needs no language host.
 package main
 
 import (
@@ -14,27 +15,30 @@ import (
 
 func main() {
 	var spec schema.PackageSpec
-	check(json.NewDecoder(os.Stdin).Decode(&spec))
+	exitOnError(json.NewDecoder(os.Stdin).Decode(&spec))
 
 	loader := schema.NewPluginLoader(nil)
-	pkg, err := schema.ImportSpec(spec, map[string]schema.Language{"nodejs": nodejs.Importer}, loader, schema.ValidationOptions{})
-	check(err)
+	pkg, err := schema.ImportSpec(
+		spec, map[string]schema.Language{"nodejs": nodejs.Importer}, loader,
+		schema.ValidationOptions{},
+	)
+	exitOnError(err)
 
 	files, err := nodejs.GeneratePackage("generate-sdk", pkg, nil, nil, false, loader)
-	check(err)
+	exitOnError(err)
 
-	texts := map[string]string{}
+	sources := map[string]string{}
 
 	for path, text := range files {
 		if strings.HasSuffix(path, ".ts") || path == "package.json" {
-			texts[path] = string(text)
+			sources[path] = string(text)
 		}
 	}
 
-	check(json.NewEncoder(os.Stdout).Encode(texts))
+	exitOnError(json.NewEncoder(os.Stdout).Encode(sources))
 }
 
-func check(err error) {
+func exitOnError(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -1,0 +1,208 @@
+package controlplane
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"github.com/siderolabs/talos/pkg/machinery/config/config"
+	"github.com/siderolabs/talos/pkg/machinery/constants"
+)
+
+// Pod describes a static pod as Talos renders it.
+type Pod struct {
+	Name, Image string
+	Command     []string
+	Annotations map[string]string
+}
+
+// pod is a static pod together with the environment and files that its process needs.
+type pod struct {
+	Pod
+
+	env []string
+	// files and certificates are written to the component's folder, by name.
+	files        map[string]string
+	certificates map[string]certificateSpec
+}
+
+// component runs one static pod.
+type component struct {
+	program
+
+	dir string
+	// render builds the pod from a machine config. It returns nil if the component is disabled.
+	render func(config.Config) (*pod, error)
+	pod    *pod
+}
+
+func newComponents(c *ControlPlane) []*component {
+	apiServer := c.newComponent(
+		"kube-apiserver", &c.etcd.program, c.apiServer, c.Config.K8sAPIServerConfig().APIPort(),
+		"/readyz",
+	)
+
+	return []*component{
+		apiServer,
+		c.newComponent(
+			"kube-controller-manager", &apiServer.program, c.controllerManager, 10257, "/healthz",
+		),
+		c.newComponent("kube-scheduler", &apiServer.program, c.scheduler, 10259, "/readyz"),
+	}
+}
+
+// newComponent creates a component whose first start waits until dependency is healthy.
+func (c *ControlPlane) newComponent(
+	name string,
+	dependency *program,
+	render func(cfg config.Config, dir string) (*pod, error),
+	probePort int,
+	probePath string,
+) *component {
+	created := &component{dir: filepath.Join(c.RunDir, name)}
+	created.render = func(cfg config.Config) (*pod, error) { return render(cfg, created.dir) }
+	created.check = func(ctx context.Context) error {
+		return probe(
+			ctx, fmt.Sprintf("https://%s:%d%s", c.Address, probePort, probePath), created.dir,
+		)
+	}
+	created.name = name
+	created.logDir = c.LogDir
+	created.status = Status{Name: name, State: Preparing}
+	created.dependency = dependency
+
+	started := false
+	created.prepare = func(ctx context.Context) (command, error) {
+		if started = started || dependency.currentStatus().Healthy; !started {
+			return command{}, fmt.Errorf("waiting for %s", dependency.name)
+		}
+
+		return created.command(ctx, c.EnsureKubernetes)
+	}
+
+	return created
+}
+
+func (c *component) desiredPod() *pod {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+
+	return c.pod
+}
+
+// update sets the desired pod, and restarts the process if the pod has changed.
+func (c *component) update(next *pod) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+
+	before := c.pod
+	c.pod = next
+
+	if c.restart != nil &&
+		(next == nil || before == nil || !maps.Equal(before.Annotations, next.Annotations)) {
+		c.restart()
+	}
+}
+
+// command writes the pod's files and returns its command line.
+func (c *component) command(
+	ctx context.Context, ensureKubernetes func(context.Context, string) (string, error),
+) (command, error) {
+	pod := c.desiredPod()
+	if pod == nil {
+		return command{}, errors.New("disabled in the machine config")
+	}
+
+	folder, err := ensureKubernetes(ctx, ImageTag(pod.Image))
+	if err != nil {
+		return command{}, fmt.Errorf("image %s cannot be pulled: %w", pod.Image, err)
+	}
+
+	if err := writeFiles(c.dir, pod.files, pod.certificates); err != nil {
+		return command{}, err
+	}
+
+	return command{
+		path: filepath.Join(folder, c.name), arguments: pod.Command[1:], env: pod.env, pod: pod.Pod,
+	}, nil
+}
+
+// writeFiles writes files to dir, and issues each certificate as <name>.crt and <name>.key.
+func writeFiles(
+	dir string, files map[string]string, certificates map[string]certificateSpec,
+) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+
+	all := maps.Clone(files)
+
+	for name, c := range certificates {
+		pair, err := c.issue()
+		if err != nil {
+			return fmt.Errorf("certificate %s: %w", name, err)
+		}
+
+		all[name+".crt"], all[name+".key"] = string(pair.Crt), string(pair.Key)
+	}
+
+	for name, content := range all {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// completePod adds the command, and the annotations that clients use to detect a changed pod.
+func (c *ControlPlane) completePod(p *pod, args arguments) *pod {
+	p.Command = append([]string{"/usr/local/bin/" + p.Name}, args.list()...)
+	content := sha256.Sum256(
+		fmt.Appendf(nil, "%q %q %q %q %v", p.Image, p.Command, p.env, p.files, p.certificates),
+	)
+	p.Annotations = map[string]string{
+		constants.AnnotationStaticPodConfigVersion:     c.ConfigVersion(p.Name),
+		constants.AnnotationStaticPodConfigFileVersion: fmt.Sprintf("%x", content[:8]),
+	}
+
+	return p
+}
+
+// probe calls a health endpoint. Like a kubelet, it does not verify the server's certificate.
+func probe(ctx context.Context, url, dir string) error {
+	// Only the API server needs a client certificate, so the others have none to load.
+	clientCert, _ := tls.LoadX509KeyPair(
+		filepath.Join(dir, "probe.crt"), filepath.Join(dir, "probe.key"),
+	)
+
+	transport := &http.Transport{
+		TLSClientConfig: &tls.Config{
+			InsecureSkipVerify: true, Certificates: []tls.Certificate{clientCert},
+		},
+	}
+	defer transport.CloseIdleConnections()
+
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s returned %s", url, response.Status)
+	}
+
+	return nil
+}
