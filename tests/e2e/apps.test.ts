@@ -156,7 +156,7 @@ test("manifests and releases are updated, retained and adopted", async () => {
     await lab.deleteState();
     const run = lab.spawnUp();
     await waitForOutput(run, /waiting for .*apps-c1/);
-    await lab.fault("apps-c1", "mend");
+    await lab.fault("apps-c1", "clear");
     const { exitCode, all } = await run;
     expect(exitCode, all).toBe(0);
     expect(await helmRevisions()).toBe(before);

@@ -8,8 +8,8 @@ import type { Lab, Machine } from "./lab.ts";
  * @param rebuildMs - How long a node still counts as down after it has returned.
  */
 export function overlappingDowntimes(machines: readonly Machine[], rebuildMs = 0): string[] {
-  const downtimes = machines.flatMap(({ name, absences }) =>
-    absences.map(({ since, until }) => ({
+  const downtimes = machines.flatMap(({ name, outages }) =>
+    outages.map(({ since, until }) => ({
       name,
       start: Date.parse(since),
       end: until ? Date.parse(until) + rebuildMs : Number.POSITIVE_INFINITY,

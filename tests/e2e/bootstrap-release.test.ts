@@ -73,7 +73,7 @@ test("a bootstrap release belongs to whoever upgrades it", async () => {
     lab.write(`${folder}/values.yaml`, "notificationController: { create: false }\nnote: new\n");
     await lab.fault("once-c1", "drop");
     await pulumi("preview", "--expect-no-changes");
-    await lab.fault("once-c1", "mend");
+    await lab.fault("once-c1", "clear");
     await expect.poll(() => kubectl("get", "--raw=/readyz"), { timeout: 120_000 }).toBe("ok");
   });
 

@@ -20,19 +20,19 @@ test("an upgrade resumes after a failed pull and a lost disk", async () => {
       /fault-c1 .* was not touched, because it cannot pull/,
     );
     expect(await upgradeCounts()).toEqual([0, 0, 0]);
-    await lab.fault("fault-c1", "mend");
+    await lab.fault("fault-c1", "clear");
   });
 
   await step("the next run takes a new snapshot, and stops at an empty disk", async () => {
     const backups = join(lab.folder, "backups");
     rmSync(backups, { recursive: true });
-    await lab.fault("fault-c3", "empty");
+    await lab.fault("fault-c3", "wipe-on-boot");
     expect(await lab.expectUpFails(60)).toMatch(
       /fault-c3 .* came back in maintenance mode.*generation/,
     );
     expect(await upgradeCounts()).toEqual([1, 1, 1]);
     expect(readdirSync(backups).join()).toContain("before-talos-v1.14.2");
-    await lab.fault("fault-c3", "mend");
+    await lab.fault("fault-c3", "clear");
   });
 
   await step("a new generation reinstalls that node", async () => {
@@ -59,7 +59,7 @@ test("an interrupted installation is detected, and the suggested command fixes i
   const output = await lab.expectUpFails(40);
   expect(output).toMatch(/The installation of Talos on 127\.128\.0\.11 was interrupted/);
   const [, command = ""] = /talosctl (-n \S+ wipe disk .*? --skip-volume-check)/.exec(output) ?? [];
-  await lab.fault("half-c1", "mend");
+  await lab.fault("half-c1", "clear");
   await lab.run("talosctl", ...command.split(" "));
   await lab.power("half-c1", "off");
   await lab.power("half-c1", "on");

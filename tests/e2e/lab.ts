@@ -38,7 +38,7 @@ export interface Machine {
   readonly bootID: string;
   readonly boots: number;
   readonly upgrades: number;
-  readonly absences: readonly Downtime[];
+  readonly outages: readonly Downtime[];
   readonly talosVersion?: string;
 }
 

@@ -54,7 +54,7 @@ test("nodes reboot one at a time, and a failed reboot stops the rollout", async 
       expect((await lab.spawn("phoebe", ["status"])).all).toContain(
         "boot-c1: an unfinished run cordoned it",
       );
-      await lab.fault("boot-c1", "mend");
+      await lab.fault("boot-c1", "clear");
     });
   }
   await lab.power("boot-c1", "off");
@@ -82,12 +82,12 @@ test("nodes reboot one at a time, and a failed reboot stops the rollout", async 
   });
 
   await step("a hang in the firmware stops the run, and kexec avoids it", async () => {
-    await lab.fault("boot-c3", "no-firmware-boot");
+    await lab.fault("boot-c3", "cold-boot-fails");
     expect(await lab.expectUpFails(30)).toMatch(
       /boot-c3 .* to come back.*set reboot: kexec in its entry/,
     );
-    await lab.fault("boot-c3", "mend");
-    await lab.fault("boot-w1", "no-firmware-boot");
+    await lab.fault("boot-c3", "clear");
+    await lab.fault("boot-w1", "cold-boot-fails");
     const kexec = (node: LabNode) =>
       node.hostname === "boot-w1" ? { ...node, reboot: "kexec" } : node;
     await lab.kubectl("cordon", "boot-w1");

@@ -22,7 +22,7 @@ test("a cluster is rebooted, upgraded in stages, reset and created again", async
   await step("phoebe reboot takes one node at a time", async () => {
     await lab.run("phoebe", "reboot");
     const machines = await lab.machines();
-    expect(machines.map(({ absences }) => absences.length)).toEqual([1, 1, 1]);
+    expect(machines.map(({ outages }) => outages.length)).toEqual([1, 1, 1]);
     expect(overlappingDowntimes(machines)).toEqual([]);
     await expectReady();
   });

@@ -165,12 +165,12 @@ export class SimulatedStorage {
   async #readHealth(): Promise<[isHealthy: boolean, isRebuilding: boolean]> {
     const machines = await this.#lab.machines();
     const cordoned = (await listNodes(this.#kubernetes)).some(({ spec }) => spec.unschedulable);
-    const absences = machines.flatMap((machine) => machine.absences);
-    const isBlocked = cordoned || this.isRebuildPaused || absences.some(({ until }) => !until);
+    const outages = machines.flatMap((machine) => machine.outages);
+    const isBlocked = cordoned || this.isRebuildPaused || outages.some(({ until }) => !until);
     if (isBlocked) this.#lastBlockedAt = Date.now();
     const rebuildStart = Math.max(
       this.#lastBlockedAt,
-      ...absences.map(({ until = "" }) => Date.parse(until)),
+      ...outages.map(({ until = "" }) => Date.parse(until)),
     );
     const isRebuilding = !isBlocked && Date.now() - rebuildStart < this.#rebuildMs;
     return [!isBlocked && !isRebuilding, isRebuilding];

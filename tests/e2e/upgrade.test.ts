@@ -56,7 +56,7 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
   );
   // A kill between installation and reboot repeats the installation, so count downtimes instead.
   expect(
-    machines.map(({ absences }) => absences.length),
+    machines.map(({ outages }) => outages.length),
     "each node was down once",
   ).toEqual([1, 1, 1, 1]);
   expect(overlappingDowntimes(machines)).toEqual([]);
