@@ -21,9 +21,9 @@ import { type Apps, identityOf, type Manifests, type Release, releaseKeyOf } fro
 import { fieldError, kindOf, locate, type SourceDocument } from "./documents.ts";
 import { ConfigError, ErrorCollector, parseWith } from "./errors.ts";
 import { readHelmRelease } from "./flux/helm-release.ts";
-import { Repository } from "./flux/repository.ts";
+import type { Repository } from "./flux/repository.ts";
 import { listFolders, readNamespaceTree, syncedProjectWarnings } from "./flux/tree.ts";
-import { type FluxContext, substituteAll } from "./flux/variables.ts";
+import { type FluxContext, openRepository, substituteAll } from "./flux/variables.ts";
 import { buildManifests } from "./kustomize.ts";
 import { toObject } from "./manifests.ts";
 import { docLink } from "./paths.ts";
@@ -76,7 +76,7 @@ class AppsReader {
 
   constructor(root: string) {
     this.#root = root;
-    this.#repository = new Repository(root);
+    this.#repository = openRepository(root);
   }
 
   read(folders: readonly string[]): void {

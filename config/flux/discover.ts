@@ -11,9 +11,9 @@ import { toObject } from "../manifests.ts";
 import { referencesIn } from "../secret-references.ts";
 import { readHelmRelease, releaseNameOf, releaseNamespacesOf } from "./helm-release.ts";
 import { type BootstrapEntry, isHelmfile, parseHelmfile } from "./helmfile.ts";
-import { nearestTo, Repository } from "./repository.ts";
+import { nearestTo, type Repository } from "./repository.ts";
 import { readNamespaceTree } from "./tree.ts";
-import { type FluxContext, substituteAll } from "./variables.ts";
+import { type FluxContext, openRepository, substituteAll } from "./variables.ts";
 
 /** References to the user's Flux files. Each has been read successfully. */
 export interface FluxProposal {
@@ -40,7 +40,7 @@ const essentialNames = [cniName, /(^|-)coredns$/, /(^|-)flux(2|-operator)?$/, /f
  * @returns Undefined if the repository has no HelmRelease.
  */
 export function discoverFlux(root: string, clusterName: string): FluxProposal | undefined {
-  const repository = new Repository(root);
+  const repository = openRepository(root);
   const helmReleases = repository
     .search("helm.toolkit.fluxcd.io/", "chart")
     .filter((each) => kindOf(each) === "HelmRelease");

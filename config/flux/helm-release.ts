@@ -10,7 +10,6 @@ import {
   fieldError,
   kindOf,
   locate,
-  mappingAt,
   nameOf,
   readDocuments,
   type SourceDocument,
@@ -18,7 +17,8 @@ import {
 } from "../documents.ts";
 import { ConfigError, ErrorCollector } from "../errors.ts";
 import { readChart } from "./chart.ts";
-import { assertUnpatched } from "./patches.ts";
+import { readInstallOptions } from "./install-options.ts";
+import { assertKnownPaths, assertUnpatched } from "./patches.ts";
 import type { Repository } from "./repository.ts";
 import { readValues } from "./values.ts";
 import { type FluxContext, Substitution } from "./variables.ts";
@@ -54,6 +54,7 @@ export function releaseNamespacesOf(repository: Repository, document: SourceDocu
 export function readHelmRelease(flux: FluxContext, path: string, declared: Declared) {
   const { repository } = flux;
   const written = selectDocument(flux, path, declared.name);
+  assertKnownPaths(repository, written);
   const substitution = new Substitution(flux, written);
   const document = { ...written, content: substitution.inValue(written.content) };
   const fields = (keys: string[]) => keys.map((key) => fieldAt(document.content, inSpec(key)));
@@ -80,7 +81,8 @@ export function readHelmRelease(flux: FluxContext, path: string, declared: Decla
   if (fieldAt(document.content, "spec.postRenderers"))
     flux.warn(locate(document, "postRenderers:"), "the first install does not run postRenderers");
   const storageNamespace = stringAt(document.content, "spec.storageNamespace") ?? namespace;
-  return { ...chart, values, storageNamespace, ...readInstallOptions(document) };
+  const install = readInstallOptions(repository, written, substitution);
+  return { ...chart, values, storageNamespace, ...install };
 }
 
 function selectDocument({ repository, file }: FluxContext, path: string, name: string) {
@@ -104,21 +106,4 @@ function assertSameRelease(flux: FluxContext, document: SourceDocument, declared
   const key = `${isInNamespace ? declared.namespace : namespaces[0]}/${name}`;
   const detail = `Flux calls this release ${key}. Move ${flux.file} to ${key}/release.yaml`;
   throw fieldError(document, "metadata.name", detail);
-}
-
-function readInstallOptions({ content }: SourceDocument): Pick<Release, "timeout" | "options"> {
-  const install = mappingAt(content, "spec.install");
-  const duration = stringAt(install, "timeout") ?? stringAt(content, "spec.timeout") ?? "";
-  const units: Record<string, number> = { h: 3600, m: 60, s: 1, ms: 0.001 };
-  const seconds = [...duration.matchAll(/([\d.]+)(ms|[hms])/g)].reduce(
-    (sum, [, count, unit = ""]) => sum + Number(count) * (units[unit] ?? 0),
-    0,
-  );
-  const options = {
-    skipCrds: install.crds === "Skip" || install.skipCRDs === true,
-    skipHooks: install.disableHooks === true,
-    skipWait: install.disableWait === true,
-    skipSchemaValidation: install.disableSchemaValidation === true,
-  };
-  return { timeout: Math.ceil(seconds) || undefined, options };
 }

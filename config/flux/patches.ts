@@ -1,6 +1,7 @@
 /** Finds the kustomize patches that Flux applies to an object. */
 import { existsSync } from "node:fs";
 import { dirname, resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import {
   fieldAt,
   fieldError,
@@ -12,8 +13,14 @@ import {
   stringAt,
 } from "../documents.ts";
 import { findKustomization, includedPaths } from "../kustomize.ts";
-import { parseDocuments, stringsIn } from "../yaml.ts";
-import { buildersIn, type Chain, isFluxKustomization, type Repository } from "./repository.ts";
+import { parseDocuments, stringsIn, valueAt } from "../yaml.ts";
+import {
+  buildersIn,
+  type Chain,
+  hasVariablePath,
+  isFluxKustomization,
+  type Repository,
+} from "./repository.ts";
 
 /** The way out of everything in Flux's files that phoebe cannot evaluate. */
 export const declareInstead =
@@ -25,23 +32,80 @@ const patchKeys = ["patches", "spec.patches", "patchesStrategicMerge", "patchesJ
 export interface Patch extends SourceDocument {
   /** The operation and the dotted paths that it changes, if it was written as a JSON patch. */
   readonly operation?: { readonly op: string; readonly paths: readonly string[] };
+  /** Set if it is not known whether the patch is applied, or which value it sets. */
+  readonly isUncertain?: boolean;
+}
+
+/** A kustomization that may change an object, and its key that does. */
+interface Change {
+  readonly owner: SourceDocument;
+  readonly key: string;
 }
 
 /** Returns the patches that select an object, in the order in which they are applied. */
-function patchesFor(repository: Repository, object: SourceDocument, chain: Chain): Patch[] {
+export function patchesFor(repository: Repository, object: SourceDocument, chain: Chain): Patch[] {
   const owners = transformersIn(repository, chain);
   return owners.flatMap((owner, index) =>
-    patchKeys
-      .flatMap((key) => listAt(owner.content, key))
-      .flatMap((entry) =>
-        readPatch(repository, owner, entry).filter((patch) => {
-          const target = fieldAt(entry, "target") ?? implicitTarget(patch);
-          return selects(target, object, owners.slice(0, index));
-        }),
-      )
-      .flatMap((patch) => (Array.isArray(patch) ? patch.map(fromJsonPatch) : [{ content: patch }]))
-      .map((patch) => ({ ...owner, ...patch })),
+    patchKeys.flatMap((key) =>
+      listAt(owner.content, key).flatMap((entry) => {
+        const target = fieldAt(entry, "target");
+        const namespaces = namespacesBefore(repository, object, owners, { owner, key });
+        const isInFlux = key === "spec.patches";
+        const known = isInFlux && target ? withoutVariables(mappingAt(entry, "target")) : target;
+        const isUncertain =
+          owner.isUncertain ||
+          !isDeepStrictEqual(known, target) ||
+          (isInFlux && owners.slice(index + 1).some(removesPatches));
+
+        return readPatch(repository, owner, entry)
+          .filter((patch) =>
+            selects(known ?? implicitTarget(patch), object, owners.slice(0, index)),
+          )
+          .filter((patch) => selectsNamespace(known, patch, namespaces))
+          .flatMap((patch) =>
+            Array.isArray(patch) ? patch.flatMap(fromJsonPatch) : [{ content: patch }],
+          )
+          .map((patch) => ({ ...owner, operation: undefined, isUncertain, ...patch }));
+      }),
+    ),
   );
+}
+
+const withoutVariables = (target: object) =>
+  Object.fromEntries(Object.entries(target).filter(([, value]) => !String(value).includes("${")));
+
+/** Whether a patch does more to a Flux Kustomization's own patches than append to them. */
+const removesPatches = (patch: Patch) =>
+  changesField(patch, "spec.patches") && patch.operation?.paths[0] !== "spec.patches.-";
+
+/** Returns the namespaces that an object has had when a patch is applied, oldest first. */
+function namespacesBefore(
+  repository: Repository,
+  object: SourceDocument,
+  owners: Chain,
+  { owner, key }: Change,
+): string[] {
+  // Flux merges its settings into the kustomization file at its path, so they are one layer.
+  const flux = owners.find(isFluxKustomization);
+  const isTop = ({ path }: SourceDocument) => flux && dirname(path) === repository.folderOf(flux);
+  const namespaces = owners
+    .slice(0, owners.indexOf(owner))
+    .filter((each) => !isTop(each))
+    .flatMap(({ content }) => stringAt(content, "namespace") ?? []);
+
+  // Only this kind of patch runs after the namespace of its own layer is set.
+  const override = isTop(owner) ? stringAt(flux?.content, "spec.targetNamespace") : undefined;
+  const own = override ?? stringAt(owner.content, "namespace");
+  if (own && key === "patchesJson6902") namespaces.push(own);
+  return [stringAt(object.content, "metadata.namespace") ?? "default", ...namespaces];
+}
+
+/** A target matches the original or the current namespace. A patch without one may name any. */
+function selectsNamespace(target: unknown, patch: unknown, namespaces: readonly string[]): boolean {
+  const pattern = target ? stringAt(target, "namespace") : stringAt(patch, "metadata.namespace");
+  const candidates = target ? [namespaces[0], namespaces.at(-1)] : namespaces;
+  if (!pattern || pattern.includes("${")) return true;
+  return candidates.some((each = "") => new RegExp(`^(${pattern})$`).test(each));
 }
 
 /** Whether a patch sets, replaces or removes anything at a dotted path. */
@@ -49,9 +113,12 @@ export function changesField({ content, operation }: Patch, field: string): bool
   if (operation) return operation.paths.some((path) => overlaps(path, field));
   // In a merge patch, the name and namespace only identify the target.
   if (field.startsWith("metadata.")) return false;
-  const replacesParent = ["$patch", "spec.$patch"].some(
-    (directive) => fieldAt(content, directive) === "replace",
-  );
+  const replacesParent = field.split(".").some((_, depth, keys) => {
+    const parent = valueAt(content, ...keys.slice(0, depth));
+    return (
+      (depth > 0 && parent === null) || /replace|delete/.test(stringAt(parent, "$patch") ?? "")
+    );
+  });
   return replacesParent || fieldAt(content, field) !== undefined;
 }
 
@@ -65,7 +132,7 @@ export function fluxKustomizationIn(repository: Repository, chain: Chain): reado
 }
 
 /** Returns the kustomizations that transform a chain's file. Components precede their owner. */
-function transformersIn(repository: Repository, chain: Chain): Chain {
+function transformersIn(repository: Repository, chain: Chain): readonly Patch[] {
   const visited = new Set<string>();
   const withComponents = (owner: SourceDocument): Chain => [
     ...includedPaths(owner, ["components"]).flatMap(readComponent),
@@ -100,7 +167,7 @@ const implicitTarget = (patch: unknown) => ({
   name: stringAt(patch, "metadata.name"),
 });
 
-function fromJsonPatch(entry: unknown): Pick<Patch, "content" | "operation"> {
+function fromJsonPatch(entry: unknown): Pick<Patch, "content" | "operation" | "isUncertain">[] {
   const keysOf = (pointer: string) => (stringAt(entry, pointer) ?? "").split("/").slice(1);
   const content = keysOf("path").reduceRight<unknown>(
     (value, key) => (/^(-|\d+)$/.test(key) ? [value] : { [key]: value }),
@@ -108,7 +175,12 @@ function fromJsonPatch(entry: unknown): Pick<Patch, "content" | "operation"> {
   );
   const op = stringAt(entry, "op") ?? "";
   const pointers = op === "move" ? ["path", "from"] : ["path"];
-  return { content, operation: { op, paths: pointers.map((each) => keysOf(each).join(".")) } };
+  const patch = {
+    content,
+    operation: { op, paths: pointers.map((each) => keysOf(each).join(".")) },
+  };
+  if (op === "test") return [];
+  return [op === "move" || op === "copy" ? { ...patch, isUncertain: true } : patch];
 }
 
 /**
@@ -160,12 +232,27 @@ export function assertUnpatched(
   object: SourceDocument,
   fields: readonly string[],
 ): void {
+  assertKnownPaths(repository, object);
   const change = findChange(repository, object, fields);
-  if (!change) return;
+  if (change) throw changeError(object, change);
+}
+
+/** @throws {ConfigError} If a Flux Kustomization whose path is unknown may apply the object. */
+export function assertKnownPaths(repository: Repository, object: SourceDocument): void {
+  const owner = repository.chainsTo(object.path).flat().find(hasVariablePath);
+  if (!owner) return;
+  const repair =
+    `has a variable without a known value, and may lead to ${object.file}. Write the path in ` +
+    `full, set the variable in the parent Kustomization's postBuild.substitute, ${declareInstead}`;
+  throw fieldError(owner, "spec.path", repair);
+}
+
+/** Creates the error for a change to an object that cannot be evaluated. */
+export function changeError(object: SourceDocument, change: Change): Error {
   const detail =
     `changes the ${kindOf(object)} ${nameOf(object)}, and phoebe does not evaluate that. ` +
     `Move the change to ${object.file}, ${declareInstead}`;
-  throw fieldError(change.owner, change.key, detail);
+  return fieldError(change.owner, change.key, detail);
 }
 
 /** Returns a kustomization that may change one of an object's fields, and its key that does. */
@@ -173,23 +260,37 @@ export function findChange(
   repository: Repository,
   object: SourceDocument,
   fields: readonly string[],
-): { owner: SourceDocument; key: string } | undefined {
+): Change | undefined {
   for (const chain of repository.chainsTo(object.path)) {
     const patch = patchesFor(repository, object, chain).find((each) =>
       fields.some((field) => changesField(each, field)),
     );
     const [, ...parentPatches] = fluxKustomizationIn(repository, chain);
     const move = parentPatches.find(
-      (each) => fields.includes("metadata.namespace") && changesField(each, "spec.targetNamespace"),
+      (each) =>
+        fields.includes("metadata.namespace") &&
+        ["spec.targetNamespace", "spec.path"].some((field) => changesField(each, field)),
     );
     const patcher = patch ?? move;
     if (patcher) return { owner: patcher, key: "patches" };
 
-    const owners = transformersIn(repository, chain);
-    for (const owner of owners) {
-      const key = findTransformingKey(repository, owner, { object, fields, owners });
-      if (key) return { owner, key };
-    }
+    const transformer = findTransformer(repository, object, fields, chain);
+    if (transformer) return transformer;
+  }
+  return undefined;
+}
+
+/** Like {@link findChange}, for everything but patches in one chain. */
+export function findTransformer(
+  repository: Repository,
+  object: SourceDocument,
+  fields: readonly string[],
+  chain: Chain,
+): Change | undefined {
+  const owners = transformersIn(repository, chain);
+  for (const owner of owners) {
+    const key = findTransformingKey(repository, owner, { object, fields, owners });
+    if (key) return { owner, key };
   }
   return undefined;
 }
@@ -217,6 +318,7 @@ function findTransformingKey(
     .flatMap((target) => listAt(target, "fieldPaths"))
     .some((path) => fields.some((field) => overlaps(String(path), field)));
   if (isReplaced) return "replacements";
+  if (listAt(owner.content, "spec.components").join().includes("${")) return "spec.components";
 
   const images = fields
     .flatMap((field) => stringsIn(fieldAt(object.content, field)))

@@ -2,12 +2,28 @@
 import { existsSync, globSync, readFileSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve, sep } from "node:path";
 import { UserError } from "../../clients/errors.ts";
-import { kindOf, nameOf, readDocuments, type SourceDocument, stringAt } from "../documents.ts";
+import {
+  kindOf,
+  mappingAt,
+  nameOf,
+  readDocuments,
+  type SourceDocument,
+  stringAt,
+} from "../documents.ts";
 import { findRepositoryTop, listFiles } from "../git.ts";
 import { findKustomization, includedPaths, isKustomizationFile } from "../kustomize.ts";
+import { type Kustomization, rootKustomizationsIn } from "./instance.ts";
 
 /** The kustomization files and Flux Kustomizations that lead to a file, innermost first. */
-export type Chain = readonly SourceDocument[];
+export type Chain = readonly Kustomization[];
+
+/** Substitutes the variables in a Flux Kustomization's path. Unknown ones stay as written. */
+type PathResolver = (repository: Repository, owner: SourceDocument, path: string) => string;
+
+const syncPathOf = ({ content }: SourceDocument) => stringAt(content, "spec.path") ?? "";
+
+/** Whether a Flux Kustomization's path has a variable. In a chain, its value is unknown. */
+export const hasVariablePath = (document: SourceDocument) => syncPathOf(document).includes("${");
 
 /** Whether a document is Flux's Kustomization, as opposed to kustomize's. */
 export const isFluxKustomization = ({ content }: SourceDocument) =>
@@ -38,11 +54,14 @@ export class Repository {
   /** The folder that Flux syncs for this cluster, if the repository has several. */
   cluster: string | undefined;
   #texts: Map<string, string> | undefined;
-  #fluxKustomizations: SourceDocument[] | undefined;
+  #fluxKustomizations: Kustomization[] | undefined;
   readonly #documents = new Map<string, SourceDocument[]>();
-  readonly #parents = new Map<string, SourceDocument[]>();
+  readonly #parents = new Map<string, Kustomization[]>();
+  readonly #resolvePath: PathResolver;
+  readonly #resolved = new Map<Kustomization, Kustomization[]>();
 
-  constructor(root: string) {
+  constructor(root: string, resolvePath: PathResolver) {
+    this.#resolvePath = resolvePath;
     this.root = resolve(root);
     this.top = findRepositoryTop(this.root);
   }
@@ -92,7 +111,7 @@ export class Repository {
   /** Returns every way in which a file is included. A file that nothing includes has one: []. */
   chainsTo(path: string): Chain[] {
     const chains = this.#findChains(path, []);
-    const own = chains.filter((chain) => chain.some((each) => this.#isInCluster(each.path)));
+    const own = chains.filter((chain) => chain.some((each) => this.#isInCluster(each)));
     return own.length > 0 ? own : chains;
   }
 
@@ -100,9 +119,7 @@ export class Repository {
   inCluster<T extends SourceDocument>(documents: readonly T[]): readonly T[] {
     if (!this.cluster) return documents;
     const own = documents.filter((document) =>
-      [document, ...this.chainsTo(document.path).flat()].some(({ path }) =>
-        this.#isInCluster(path),
-      ),
+      [document, ...this.chainsTo(document.path).flat()].some((each) => this.#isInCluster(each)),
     );
     return own.length > 0 ? own : documents;
   }
@@ -118,15 +135,18 @@ export class Repository {
     return listed.length > 0 ? listed : documents;
   }
 
-  #isInCluster(path: string): boolean {
+  #isInCluster(document: Kustomization): boolean {
+    const path = document.generator ? this.folderOf(document) + sep : document.path;
     return this.cluster !== undefined && path.startsWith(this.cluster + sep);
   }
 
   #findChains(path: string, visited: readonly string[]): Chain[] {
     const seen = [...visited, path];
-    const chains = this.#parentsOf(path)
-      .filter((parent) => !seen.includes(parent.path))
-      .flatMap((parent) => this.#findChains(parent.path, seen).map((rest) => [parent, ...rest]));
+    const chains = this.#parentsOf(path).flatMap((parent) => {
+      if (parent.generator) return [[parent, parent.generator]];
+      if (seen.includes(parent.path)) return [];
+      return this.#findChains(parent.path, seen).map((rest) => [parent, ...rest]);
+    });
     return chains.length > 0 ? chains : [[]];
   }
 
@@ -147,7 +167,7 @@ export class Repository {
     return [...new Set(namespaces)];
   }
 
-  #parentsOf(path: string): SourceDocument[] {
+  #parentsOf(path: string): Kustomization[] {
     const target = isKustomizationFile(path) ? dirname(path) : path;
     const parents = this.#parents.get(target) ?? [
       ...this.search(basename(target)).filter(
@@ -160,19 +180,64 @@ export class Repository {
   }
 
   /** Returns the Flux Kustomizations that apply a path without a kustomization file listing it. */
-  syncing(target: string): SourceDocument[] {
+  syncing(target: string): Kustomization[] {
     // Flux descends into subfolders until it meets a kustomization file.
     const above = foldersFrom(dirname(target));
     const end = above.findIndex((each) => !each.startsWith(this.top) || findKustomization(each));
     const folders = [target, ...above.slice(0, end)];
 
-    this.#fluxKustomizations ??= this.search("kustomize.toolkit.fluxcd.io/v", "sourceRef");
-    return this.#fluxKustomizations.filter((document) => {
-      const folder = resolve(join(this.top, stringAt(document.content, "spec.path") ?? ""));
-      // Every repository has a top folder, so that path alone does not identify this one.
-      const isOwnSource =
-        folder !== this.top || stringAt(document.content, "spec.sourceRef.name") === "flux-system";
-      return isFluxKustomization(document) && isOwnSource && folders.includes(folder);
-    });
+    this.#fluxKustomizations ??= [
+      ...this.search("kustomize.toolkit.fluxcd.io/v", "sourceRef").filter(isFluxKustomization),
+      ...rootKustomizationsIn([
+        ...new Set([
+          ...this.search("FluxInstance"),
+          ...this.search("instance:", "sync:"),
+          ...this.search("instance:", "kustomize:"),
+        ]),
+      ]),
+    ];
+    return this.#fluxKustomizations
+      .filter((document) => this.#maySync(document, folders))
+      .flatMap((document) => this.#withResolvedPath(document))
+      .filter((document) => this.#maySync(document, folders));
+  }
+
+  /** Returns the folder that a Flux Kustomization builds. */
+  folderOf(document: SourceDocument): string {
+    return resolve(join(this.top, syncPathOf(document)));
+  }
+
+  /** Variables in the path match anything. */
+  #maySync(document: SourceDocument, folders: readonly string[]): boolean {
+    const folder = this.folderOf(document);
+    if (hasVariablePath(document)) {
+      const [prefix = "", suffix = ""] = folder.split(/\$+\{.*\}/);
+      return folders.some((each) => (each + sep).startsWith(prefix) && each.endsWith(suffix));
+    }
+    // Every repository has a top folder, so that path alone does not identify this one.
+    const isOwnSource =
+      folder !== this.top || stringAt(document.content, "spec.sourceRef.name") === "flux-system";
+    return isOwnSource && folders.includes(folder);
+  }
+
+  #withResolvedPath(document: Kustomization): Kustomization[] {
+    if (!hasVariablePath(document)) return [document];
+    const known = this.#resolved.get(document);
+    if (known) return known;
+
+    // A Kustomization cannot supply its own path, so it is hidden while that is resolved.
+    this.#resolved.set(document, []);
+    try {
+      const path = this.#resolvePath(this, document, syncPathOf(document));
+      const spec = { ...mappingAt(document.content, "spec"), path };
+      const resolved = [{ ...document, content: Object.assign({}, document.content, { spec }) }];
+      this.#resolved.set(document, resolved);
+      return resolved;
+    } catch (error) {
+      this.#resolved.delete(document);
+      throw error;
+    } finally {
+      this.#parents.clear();
+    }
   }
 }

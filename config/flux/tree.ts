@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import { kindOf, locate, nameOf, type SourceDocument, stringAt } from "../documents.ts";
 import { findKustomization, includedPaths, inNamespace } from "../kustomize.ts";
-import type { Repository } from "./repository.ts";
+import { hasVariablePath, type Repository } from "./repository.ts";
 
 const namespaceName = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/;
 
@@ -60,9 +60,12 @@ export function syncedProjectWarnings(repository: Repository): string[] {
   const isIgnored =
     existsSync(join(root, ".sourceignore")) ||
     (existsSync(ignoreFile) && readFileSync(ignoreFile, "utf8").includes(basename(root)));
-  return (isIgnored ? [] : repository.syncing(join(root, "Pulumi.yaml"))).map(
-    (kustomization) =>
-      `${locate(kustomization, "path:")}: Flux syncs this project's folder, and fails on its ` +
-      "YAML files. Move the project out of that path, or list it in .sourceignore",
-  );
+  const syncing = isIgnored ? [] : repository.syncing(join(root, "Pulumi.yaml"));
+  return syncing
+    .filter((each) => !hasVariablePath(each))
+    .map(
+      (kustomization) =>
+        `${locate(kustomization, "path:")}: Flux syncs this project's folder, and fails on its ` +
+        "YAML files. Move the project out of that path, or list it in .sourceignore",
+    );
 }

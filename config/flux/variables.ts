@@ -3,12 +3,21 @@
  *
  * @see https://fluxcd.io/flux/components/kustomize/kustomizations/#post-build-variable-substitution
  */
-import { fieldAt, listAt, locate, mappingAt, type SourceDocument, stringAt } from "../documents.ts";
+import {
+  fieldAt,
+  kindOf,
+  listAt,
+  locate,
+  mappingAt,
+  nameOf,
+  type SourceDocument,
+  stringAt,
+} from "../documents.ts";
 import { ConfigError, type Problem } from "../errors.ts";
 import { isMapping, parseYaml, stringsIn } from "../yaml.ts";
 import { findConfigMaps } from "./lookup.ts";
 import { changesField, findChange, fluxKustomizationIn, type Patch } from "./patches.ts";
-import { nearestTo, type Repository } from "./repository.ts";
+import { hasVariablePath, nearestTo, Repository } from "./repository.ts";
 
 /** What it takes to read Flux's files for one `release.yaml` or `flux.yaml`. */
 export interface FluxContext {
@@ -26,6 +35,14 @@ type Lookup = string | { readonly unknown: string } | undefined;
 /** A Flux Kustomization, followed by the patches that change it. */
 type Scope = readonly Patch[];
 
+/** What one `substituteFrom` entry says about a variable. */
+interface Source {
+  readonly reference: unknown;
+  readonly value: Lookup;
+  /** Whether the object in the cluster may have keys that the repository does not show. */
+  readonly isExternal: boolean;
+}
+
 const substituteFrom = "spec.postBuild.substituteFrom";
 
 const expressions = /\$\$|\$\{([^}]*)\}/g;
@@ -39,10 +56,13 @@ export class Substitution {
   readonly #document: SourceDocument;
   /** For each way in which the document is included, its Flux Kustomization and the patches. */
   readonly #scopes: readonly Scope[];
+  readonly #pending: readonly string[];
   readonly #unresolved = new Map<string, Problem>();
 
-  constructor(context: FluxContext, document: SourceDocument) {
+  /** @param pending - The inline variables that are being evaluated, to detect cycles. */
+  constructor(context: FluxContext, document: SourceDocument, pending: readonly string[] = []) {
     const { repository } = context;
+    this.#pending = pending;
     this.#context = context;
     this.#document = document;
     this.#scopes = repository
@@ -115,11 +135,8 @@ export class Substitution {
     if (value !== undefined) return value.replaceAll("\n", "") || (fallback ?? "");
     if (fallback === undefined) return { detail: `has no value in the repository. ${advice}` };
 
-    if (
-      this.#scopes.some((scope) =>
-        this.#candidatesFor(name, scope).some((found) => found.length === 0),
-      )
-    ) {
+    const sources = this.#scopes.flatMap((scope) => this.#sourcesFor(name, scope));
+    if (sources.some(({ isExternal }) => isExternal)) {
       const message = `${name} gets its default, but substituteFrom may set it in the cluster`;
       this.#context.warn(location, `${message}. ${advice}`);
     }
@@ -127,15 +144,21 @@ export class Substitution {
   }
 
   #lookUp(name: string): Lookup {
+    const chains = this.#context.repository.chainsTo(this.#document.path);
+    const unplaced = chains.flat().find(hasVariablePath);
+    if (unplaced) return { unknown: `depends on the unknown path at ${locate(unplaced, "path:")}` };
+
     return agreeOn(
       this.#scopes.map((scope) => {
         const removal = scope.find((patch, index) =>
           removesVariables(patch, scope.slice(0, index)),
         );
         if (removal) return { unknown: `may be changed by ${locate(removal, "patches:")}` };
-        const referenced = this.#candidatesFor(name, scope).map(agreeOn);
         const inline = scope.map((owner) => this.#readInline(owner, name));
-        return [...referenced, ...inline].findLast((value) => value !== undefined);
+        return (
+          inline.findLast((value) => value !== undefined) ??
+          lastValueIn(this.#sourcesFor(name, scope))
+        );
       }),
     );
   }
@@ -143,11 +166,12 @@ export class Substitution {
   /** A Kustomization is itself subject to its parent's substitution. */
   #readInline(owner: SourceDocument, name: string): string | undefined {
     const value = mappingAt(owner.content, "spec.postBuild.substitute")[name]?.toString();
-    return value?.includes("${") ? new Substitution(this.#context, owner).inText(value) : value;
+    const key = `${locate(owner)} ${name}`;
+    if (!value?.includes("${") || this.#pending.includes(key)) return value;
+    return new Substitution(this.#context, owner, [...this.#pending, key]).inText(value);
   }
 
-  /** For each `substituteFrom` entry, the variable's value in each object that it may refer to. */
-  #candidatesFor(name: string, scope: Scope): Lookup[][] {
+  #sourcesFor(name: string, scope: Scope): Source[] {
     // A merge patch replaces a custom resource's list instead of adding to it.
     const start = scope.findLastIndex(
       ({ content, operation }) => !operation && fieldAt(content, substituteFrom),
@@ -156,7 +180,7 @@ export class Substitution {
       .slice(Math.max(start, 0))
       .flatMap((owner) =>
         listAt(owner.content, substituteFrom).map((reference) =>
-          readVariable(this.#context.repository, owner, reference, name),
+          readSource(this.#context.repository, owner, reference, name),
         ),
       );
   }
@@ -165,6 +189,7 @@ export class Substitution {
 /** Whether a patch does more to `postBuild` than set variables and sources. */
 function removesVariables(patch: Patch, earlier: Scope): boolean {
   if (earlier.length === 0 || !changesField(patch, "spec.postBuild")) return false;
+  if (patch.isUncertain) return true;
   const postBuild = JSON.stringify(fieldAt(patch.content, "spec.postBuild") ?? null);
   if (/(^|[:[])null|"\$patch"/.test(postBuild)) return true;
 
@@ -183,6 +208,37 @@ function agreeOn(values: readonly Lookup[]): Lookup {
     : values[0];
 }
 
+/** Later sources override earlier ones, so a value is known only if none of those is external. */
+function lastValueIn(sources: readonly Source[]): Lookup {
+  const index = sources.findLastIndex(({ value }) => value !== undefined);
+  const value = sources[index]?.value;
+  const external = sources.slice(index).find(({ isExternal }) => isExternal);
+  if (typeof value !== "string" || !external) return value;
+  const [kind, name] = ["kind", "name"].map((key) => stringAt(external.reference, key));
+  return {
+    unknown: `may be overridden by the ${kind} ${name}, whose keys are not in the repository`,
+  };
+}
+
+function readSource(
+  repository: Repository,
+  owner: SourceDocument,
+  reference: unknown,
+  variable: string,
+): Source {
+  const name = stringAt(reference, "name") ?? "";
+  const values = readVariable(repository, owner, reference, variable);
+  // A Secret in the repository may only be a placeholder until an ExternalSecret fills it.
+  const isFilled =
+    stringAt(reference, "kind") === "Secret" &&
+    repository
+      .search("ExternalSecret", name)
+      .filter((each) => kindOf(each) === "ExternalSecret")
+      .some((each) => (stringAt(each.content, "spec.target.name") ?? nameOf(each)) === name);
+  return { reference, value: agreeOn(values), isExternal: values.length === 0 || isFilled };
+}
+
+/** Returns the variable's value in each object that a `substituteFrom` entry may refer to. */
 function readVariable(
   repository: Repository,
   owner: SourceDocument,
@@ -208,8 +264,21 @@ function readVariable(
     const changedBy = overlay ?? findChange(repository, configMap, [field])?.owner;
     if (changedBy) return { unknown: `may be changed by ${locate(changedBy)}` };
     if (configMap.isOverlay) return { unknown: `may come from the base of ${locate(configMap)}` };
-    return fieldAt(configMap.content, field)?.toString();
+    const value = fieldAt(configMap.content, field)?.toString();
+    return value?.startsWith("ENC[") ? { unknown: `is encrypted in ${configMap.file}` } : value;
   });
+}
+
+/** Opens the repository around the project in `root`. */
+export const openRepository = (root: string) => new Repository(root, substituteInPath);
+
+function substituteInPath(repository: Repository, owner: SourceDocument, path: string): string {
+  const warnings: string[] = [];
+  const warn = (location: string) => warnings.push(location);
+  const context = { repository, file: owner.file, substitute: {}, warn };
+  const substituted = new Substitution(context, owner).inText(path);
+  // A default that the cluster may override does not tell which files Flux applies.
+  return warnings.length > 0 ? path : substituted;
 }
 
 /**

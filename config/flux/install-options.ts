@@ -1,0 +1,72 @@
+/** Reads a HelmRelease's install options, which repositories often set with one shared patch. */
+import { isDeepStrictEqual } from "node:util";
+import type { Release } from "../app-types.ts";
+import { fieldAt, fieldError, type SourceDocument } from "../documents.ts";
+import {
+  changeError,
+  changesField,
+  declareInstead,
+  findTransformer,
+  patchesFor,
+} from "./patches.ts";
+import type { Repository } from "./repository.ts";
+import type { Substitution } from "./variables.ts";
+
+type InstallOptions = Pick<Release, "timeout" | "options">;
+
+/**
+ * Returns the options after patches and substitution. The timeout is in seconds.
+ *
+ * @param written - The HelmRelease as it is in its file.
+ * @throws {ConfigError} If an option cannot be evaluated, or differs between clusters.
+ */
+export function readInstallOptions(
+  repository: Repository,
+  written: SourceDocument,
+  substitution: Substitution,
+): InstallOptions {
+  const results = repository.chainsTo(written.path).map((chain) => {
+    const patches = patchesFor(repository, written, chain);
+    return toInstallOptions((field) => {
+      const transformer = findTransformer(repository, written, [field], chain);
+      if (transformer) throw changeError(written, transformer);
+
+      const patch = patches.findLast((each) => changesField(each, field));
+      const value = fieldAt((patch ?? written).content, field);
+      // A variable in a patch may belong to any Kustomization on the way.
+      if (patch && (patch.isUncertain || String(value).includes("${")))
+        throw changeError(written, { owner: patch, key: "patches" });
+
+      const substituted = substitution.inValue(value);
+      substitution.assertResolved(substituted);
+      return substituted;
+    });
+  });
+
+  const options = results[0]?.options;
+  if (!options || results.some((each) => !isDeepStrictEqual(each.options, options))) {
+    const repair = `is patched in different ways. Set cluster in flux.yaml, ${declareInstead}`;
+    throw fieldError(written, "spec.install", repair);
+  }
+  return { options, timeout: Math.max(...results.map(({ timeout = 0 }) => timeout)) || undefined };
+}
+
+function toInstallOptions(read: (field: string) => unknown): InstallOptions {
+  const install = (key: string) => read(`spec.install.${key}`);
+  const options = {
+    skipCrds: install("crds") === "Skip" || install("skipCRDs") === true,
+    skipHooks: install("disableHooks") === true,
+    skipWait: install("disableWait") === true,
+    skipSchemaValidation: install("disableSchemaValidation") === true,
+  };
+  return { options, timeout: toSeconds(String(install("timeout") ?? read("spec.timeout") ?? "")) };
+}
+
+function toSeconds(duration: string): number {
+  const units: Record<string, number> = { h: 3600, m: 60, s: 1, ms: 0.001 };
+  const seconds = [...duration.matchAll(/([\d.]+)(ms|[hms])/g)].reduce(
+    (sum, [, count, unit = ""]) => sum + Number(count) * (units[unit] ?? 0),
+    0,
+  );
+  return Math.ceil(seconds);
+}

@@ -1,0 +1,197 @@
+import { describe, expect, test } from "vitest";
+import { stringify } from "yaml";
+import { readApps } from "../../../../config/apps.ts";
+import {
+  app,
+  type Files,
+  fluxKustomization,
+  fluxProject,
+  helmRelease,
+  variable,
+} from "./fixtures.ts";
+
+const file = `${app}/helmrelease.yaml`;
+const sync = "flux/apps/ks.yaml";
+const root = "flux/root/ks.yaml";
+const reference = "talos/apps/tools/greeter/release.yaml";
+const pointer = `helmRelease: ../${file}\n`;
+const release = helmRelease({ values: { a: variable("A:=default") }, install: { crds: "Skip" } });
+
+const read = (files: Files) =>
+  readApps(fluxProject({ [reference]: pointer, [file]: release, ...files }), "apps");
+const readValue = (files: Files) => read(files).releases[0]?.values.a;
+const manifest = (kind: string, name: string, rest: object) =>
+  stringify({ kind, metadata: { name }, ...rest });
+const setting = (substitute: object) => ({ postBuild: { substitute } });
+const patching = (kind: string, patch: unknown, target = {}) => ({
+  patches: [{ target: { kind, ...target }, patch: stringify(patch) }],
+});
+const withParent = (spec: object) => ({
+  [root]: fluxKustomization({ path: "flux/apps", ...spec }),
+});
+const secret = { kind: "Secret", name: "private" };
+const valuesPatch = { spec: { values: { a: "patched" } } };
+
+describe("a variable from substituteFrom", () => {
+  const configMap = { kind: "ConfigMap", name: "vars" };
+  const from = (substituteFrom: object[], substitute = {}) => ({
+    [sync]: fluxKustomization({ postBuild: { substituteFrom, substitute } }),
+    "vars.yaml": manifest("ConfigMap", "vars", { data: { A: "public" } }),
+  });
+  const otherKeys = { "secret.yaml": manifest("Secret", "private", { data: { B: "b" } }) };
+  const external = manifest("ExternalSecret", "a", { spec: { target: { name: "private" } } });
+  const encrypted = manifest("ConfigMap", "vars", { data: { A: "ENC[AES256_GCM,data:a]" } });
+
+  test.each<[string, Files]>([
+    ["a later Secret is missing", {}],
+    ["a later ConfigMap is missing", from([configMap, { ...configMap, name: "other" }])],
+    ["an ExternalSecret fills a later Secret", { ...otherKeys, "external.yaml": external }],
+    ["it is encrypted", { ...from([configMap]), "vars.yaml": encrypted }],
+  ])("is refused if %s", (_, files) => {
+    expect(() => read({ ...from([configMap, secret]), ...files })).toThrow(
+      /helmrelease.yaml:10: .*(overridden|encrypted).*substitute: \{ A:/,
+    );
+  });
+
+  test.each<[string, Files, string]>([
+    ["the missing source is earlier", from([secret, configMap]), "public"],
+    ["the later Secret has other keys", otherKeys, "public"],
+    ["postBuild.substitute sets it", from([configMap, secret], { A: "inline" }), "inline"],
+    ["release.yaml sets it", { [reference]: `${pointer}substitute: { A: own }` }, "own"],
+  ])("is known if %s", (_, files, expected) => {
+    expect(readValue({ ...from([configMap, secret]), ...files })).toBe(expected);
+  });
+
+  test("gets its default with a warning if the only source is missing", () => {
+    expect(read(from([secret]))).toMatchObject({
+      releases: [{ values: { a: "default" } }],
+      warnings: [expect.stringContaining("gets its default")],
+    });
+  });
+});
+
+describe("a variable in a Kustomization's path", () => {
+  const at = (path: string) => ({ [sync]: fluxKustomization({ path, ...setting({ A: "set" }) }) });
+
+  test.each([
+    [app, "set"],
+    ["elsewhere", "default"],
+  ])("is evaluated to %s", (P, expected) => {
+    expect(readValue({ ...at(variable("P")), ...withParent(setting({ P })) })).toBe(expected);
+  });
+
+  test.each(["P", "P:=other"])("is refused if %s is unknown", (expression) => {
+    const parent = withParent({ postBuild: { substituteFrom: [secret] } });
+    const files = { ...at(`apps/${variable(expression)}/app`), ...parent };
+    expect(() => read(files)).toThrow(/apps\/ks.yaml:6.*\n.*Write the path in full/);
+  });
+
+  test("is ignored if the path cannot lead to the release", () => {
+    expect(readValue(at(`apps/${variable("P")}/config`))).toBe("default");
+  });
+});
+
+test.each<[string, Files]>([
+  ["a variable in components", { [sync]: fluxKustomization({ components: [variable("C")] }) }],
+  [
+    "a variable in a patch's target",
+    { [sync]: fluxKustomization(patching("HelmRelease", valuesPatch, { name: variable("N") })) },
+  ],
+  [
+    "a patched path",
+    {
+      [sync]: fluxKustomization(),
+      ...withParent(patching("Kustomization", { spec: { path: "a" } })),
+    },
+  ],
+])("%s is refused", (_, files) => {
+  expect(() => read(files)).toThrow("changes the HelmRelease");
+});
+
+describe("install options", () => {
+  const patched = (patch: unknown) => ({
+    [sync]: fluxKustomization(patching("HelmRelease", patch)),
+  });
+  const noHooks = { spec: { timeout: "2m", install: { disableHooks: true } } };
+
+  test.each<[unknown, object]>([
+    [noHooks, { timeout: 120, options: { skipCrds: true, skipHooks: true } }],
+    [{ spec: { install: null } }, { options: { skipCrds: false } }],
+    [[{ op: "remove", path: "/spec/install/crds" }], { options: { skipCrds: false } }],
+    [
+      [{ op: "add", path: "/spec/install", value: { disableWait: true } }],
+      { options: { skipCrds: false, skipWait: true } },
+    ],
+  ])("follow the patch %j", (patch, expected) => {
+    expect(read(patched(patch)).releases).toMatchObject([expected]);
+  });
+
+  const replacements = [{ targets: [{ select: {}, fieldPaths: ["spec.install.crds"] }] }];
+  test.each<[string, Files]>([
+    ["are copied", patched([{ op: "copy", from: "/spec/upgrade", path: "/spec/install" }])],
+    ["are patched with a variable", patched({ spec: { install: { crds: variable("C") } } })],
+    ["have an unknown variable", { [file]: helmRelease({ install: { crds: variable("C") } }) }],
+    ["differ between clusters", { ...patched(noHooks), "other/ks.yaml": fluxKustomization() }],
+    [
+      "come from a patch that the parent replaces",
+      { ...patched(noHooks), ...withParent(patching("Kustomization", { spec: { patches: [] } })) },
+    ],
+    [
+      "come from a replacement",
+      {
+        [`${app}/kustomization.yaml`]: stringify({ resources: ["helmrelease.yaml"], replacements }),
+      },
+    ],
+  ])("are refused if they %s", (_, files) => {
+    expect(() => read(files)).toThrow(/yaml:\d+.*(changes the|different ways|has no value)/s);
+  });
+});
+
+test.each([
+  ["default", "patched"],
+  ["inn.*", "patched"],
+  ["outer", "own"],
+  ["other", "own"],
+])("a patch that targets the namespace %s results in the %s value", (namespace, expected) => {
+  const patches = patching("Kustomization", { spec: setting({ A: "patched" }) }, { namespace });
+  const files = {
+    "flux/apps/a/ks.yaml": fluxKustomization(setting({ A: "own" })),
+    "flux/apps/a/kustomization.yaml": "{ namespace: inner, resources: [ks.yaml] }",
+    "flux/apps/kustomization.yaml": "{ namespace: outer, resources: [a] }",
+  };
+  expect(readValue({ ...files, ...withParent(patches) })).toBe(expected);
+});
+
+describe("a FluxInstance's patch", () => {
+  const passingDown = (spec: object, path = "flux/apps") => ({
+    sync: { path },
+    kustomize: patching("Kustomization", [
+      { op: "add", path: "/spec/patches", value: patching("Kustomization", { spec }).patches },
+    ]),
+  });
+  const instance = passingDown(patching("HelmRelease", valuesPatch));
+  const withFile = (text: string) => ({ [sync]: fluxKustomization(), "instance.yaml": text });
+
+  test.each([
+    ["a manifest", manifest("FluxInstance", "flux", { spec: instance })],
+    ["a HelmRelease", helmRelease({ values: { instance } }, { name: "flux-instance" })],
+    ["a values file", stringify({ instance })],
+    ["a ConfigMap", manifest("ConfigMap", "a", { data: { values: stringify({ instance }) } })],
+  ])("in %s is refused if it changes values", (_, text) => {
+    expect(() => read(withFile(text))).toThrow(/instance.yaml:\d+.*\n.*changes the HelmRelease/);
+  });
+
+  test.each([
+    ["flux/apps", "set"],
+    ["other", variable("A:=default")],
+  ])("sets variables only below its path %s", (path, expected) => {
+    const text = stringify({ instance: passingDown(setting({ A: "set" }), path) });
+    expect(readValue(withFile(text))).toBe(expected);
+  });
+
+  test("is refused if a variable refers to itself", () => {
+    const text = stringify({ instance: passingDown(setting({ A: variable("A") })) });
+    const files = { [sync]: fluxKustomization(), [`${app}/instance.yaml`]: text };
+    expect(() => read(files)).toThrow("depends on another variable");
+  });
+});
