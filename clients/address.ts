@@ -24,7 +24,7 @@ export function hostOf(url: string | URL): string {
   return normalizeAddress(URL.parse(String(url))?.hostname.replace(/^\[|\]$/g, "") ?? "");
 }
 
-/** Whether an address is in a subnet, given as a CIDR or one address. False if either is invalid. */
+/** Whether an address is in a subnet (a CIDR or one address). False if either is invalid. */
 export function subnetContains(subnet: string, address: string): boolean {
   const [family, bits] = isIPv6(address) ? (["ipv6", 128] as const) : (["ipv4", 32] as const);
   const [network = "", prefix = String(bits)] = subnet.split("/");

@@ -1,6 +1,6 @@
 import { parse } from "yaml";
 
-/** At which each control plane node has its API server. */
+/** The port of the Kubernetes API server on each control plane node. */
 export const apiServerPort = 6443;
 
 /** A CA's certificate, a client's certificate and its key, each PEM in base64. */

@@ -1,7 +1,7 @@
 /** An error that the user can fix. It is printed without a stack trace and quotes no secret. */
 export class UserError extends Error {}
 
-/** A condition that does not hold yet, or a question without an answer. Waits retry it. */
+/** A condition that does not hold yet, or a failed request. Waits retry it. */
 export class RetryableError extends UserError {}
 
 /**
@@ -14,7 +14,7 @@ export class RetryableError extends UserError {}
  */
 export type FailureKind = "unavailable" | "untrusted" | "certificate" | "rejected";
 
-/** A request to Talos or Kubernetes failed. It never stands for a negative answer. */
+/** A request to Talos or Kubernetes failed. Treat the result as unknown, never as "no". */
 export class ClientError extends RetryableError {
   readonly kind: FailureKind;
 

@@ -1,5 +1,6 @@
 /** The fields of Kubernetes objects that phoebe reads. */
 
+/** A core/v1 Node. */
 export interface KubernetesNode {
   readonly metadata: {
     readonly name: string;
@@ -28,6 +29,7 @@ export interface KubernetesNode {
   };
 }
 
+/** A core/v1 Pod. */
 export interface Pod {
   readonly metadata: {
     readonly name: string;
@@ -50,6 +52,7 @@ export interface Pod {
   };
 }
 
+/** The `metadata` of any object (meta/v1 ObjectMeta). */
 export interface Metadata {
   readonly uid?: string;
   readonly resourceVersion?: string;
@@ -60,7 +63,7 @@ export interface Metadata {
   readonly managedFields?: readonly { readonly manager?: string; readonly apiVersion?: string }[];
 }
 
-/** An object, and where the API lists those of its kind. */
+/** An object's metadata, with its kind and the API path of its collection. */
 export interface Listed {
   readonly path: string;
   readonly plural: string;

@@ -9,6 +9,7 @@ import type { Listed, Metadata } from "./kubernetes-types.ts";
 import { inspectTls, tlsOptionsOf } from "./network.ts";
 import { ProgramError, runProgram } from "./process.ts";
 
+/** The options of one API request. `body` is sent as JSON. */
 export interface RequestOptions {
   readonly method?: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
   readonly body?: unknown;
@@ -21,7 +22,9 @@ export interface RequestOptions {
   readonly isCleanup?: boolean;
 }
 
-/** Every method rejects with a `ClientError`; an `ApiError` if the server answered. */
+/**
+ * One API server. Every method rejects with a `ClientError`; an `ApiError` if the server answered.
+ */
 export interface KubernetesClient {
   /** Returns the parsed JSON, or the text of any other response. */
   request<T>(path: string, options?: RequestOptions): Promise<T>;
@@ -41,6 +44,7 @@ export interface KubernetesClient {
 /** A control plane node's own API server, which works before the cluster's endpoint does. */
 export const apiServerUrl = (address: string) => `https://${hostPort(address, apiServerPort)}`;
 
+/** The client for a control plane node's API server. It uses HTTPS, and kubectl for drains. */
 export class Kubernetes implements KubernetesClient {
   readonly #server: string;
   readonly #credentials: () => Promise<Credentials>;

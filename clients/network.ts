@@ -17,7 +17,7 @@ interface ConnectOptions {
   readonly tls?: ConnectionOptions;
 }
 
-/** Connects to a URL's host, through its proxy if it has one. For https, the result is a TLSSocket. */
+/** Connects to a URL's host, through its proxy if it has one. Returns a TLSSocket for https. */
 export async function openConnection(url: URL, options: ConnectOptions): Promise<Socket> {
   const proxy = proxyFor(url);
   if (!proxy) return openDirect(url, options);
@@ -66,7 +66,7 @@ async function startTls(socket: Socket, url: URL, tls?: ConnectionOptions): Prom
   });
 }
 
-/** A socket's current user handles its errors. One between two users must not crash the process. */
+/** Keeps a socket error from crashing the process while no other listener is attached. */
 const ignoreError = () => {};
 
 async function openHttpTunnel(socket: Socket, proxy: URL, target: URL): Promise<void> {
@@ -107,7 +107,8 @@ async function loadSocksTunnel(): Promise<typeof openHttpTunnel> {
  * Completes a TLS handshake with an https URL and disconnects. No data is sent, so any certificate
  * is accepted.
  *
- * @returns Whether the certificate is valid, and its subject alternative names as OpenSSL prints them.
+ * @returns Whether the certificate is valid, and its subject alternative names as OpenSSL prints
+ *   them.
  */
 export async function inspectTls(url: URL, timeoutMs: number, options?: ConnectionOptions) {
   const tls = { ...options, rejectUnauthorized: false };

@@ -6,6 +6,7 @@ import { constants, hostname, userInfo } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import { UserError } from "./errors.ts";
 
+/** A monotonic clock in seconds since the Unix epoch. An aborted sleep resolves early. */
 export const systemClock = {
   now: () => (performance.timeOrigin + performance.now()) / 1000,
   sleep: (seconds: number, signal: AbortSignal) =>

@@ -1,6 +1,6 @@
 /**
- * Reads what became of a config that Talos accepted. Each function takes one look and never waits.
- * Error texts come from the node and may quote config values, so redact them before showing them.
+ * Reads whether a config that Talos accepted has taken effect. No function waits or retries. Error
+ * texts come from the node and may quote config values, so redact them before showing them.
  */
 import { findBootError, findConfigError, findControllerError } from "./talos-logs.ts";
 

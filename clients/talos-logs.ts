@@ -7,7 +7,7 @@ const plainError = /^(Error: |flag provided but not defined|invalid (boolean )?v
 /** A klog or JSON record, as opposed to the usage text that may follow an error. */
 const logRecord = /^([IWEF]\d{4} |\{"|panic: )/;
 
-/** Errors that depend on the config alone. Anything else may pass, such as a refused connection. */
+/** Errors caused by the config alone. Others, such as a refused connection, may be transient. */
 const configErrors = [
   /unknown (shorthand )?flag|flag provided but not defined/,
   /invalid (argument|(boolean )?value) ".*" for /,

@@ -20,14 +20,17 @@ export interface SystemState extends MachineConfigs {
   readonly schematicId: string;
 }
 
+/** The result of a TLS handshake. `trusted` means that the cluster's CA issued the certificate. */
 export type Probe = "trusted" | "untrusted" | "unreachable";
 
+/** Talos's `MachineStatus` resource: the boot stage, and why the machine is not ready. */
 export interface MachineStatus {
   /** For example `booting`, `running`, `installing` or `rebooting`. */
   readonly stage: string;
   readonly unmetConditions: readonly { readonly name: string; readonly reason: string }[];
 }
 
+/** A Talos system service, as `talosctl service` lists it. */
 export interface Service {
   readonly name: string;
   /** For example `Preparing`, `Running`, `Waiting` or `Failed`. */
@@ -46,6 +49,7 @@ export interface Partition {
   readonly mountPath?: string;
 }
 
+/** What a reset wipes, and how. */
 export interface ResetOptions {
   /** At least one. Without `STATE`, the node keeps its config. */
   readonly partitions: readonly Partition[];
@@ -59,6 +63,7 @@ export interface SnapshotFile {
   readonly hasChecksum: boolean;
 }
 
+/** A row of `talosctl etcd members`. */
 export interface EtcdMember {
   /** 16 hexadecimal digits. */
   readonly id: string;
@@ -68,6 +73,7 @@ export interface EtcdMember {
   readonly learner: boolean;
 }
 
+/** A row of `talosctl etcd status`. */
 export interface EtcdStatus {
   readonly memberId: string;
   /** Undefined while the member knows no leader. */
@@ -86,18 +92,21 @@ export interface ExistingInstallation {
   readonly bootable: boolean;
 }
 
+/** A static pod that Talos has rendered from the machine config. */
 export interface StaticPod {
   readonly name: string;
   /** The `talos.dev/*-version` annotations, which tell a pod from its predecessor. */
   readonly versions: Readonly<Record<string, string>>;
 }
 
+/** How a config is applied. `staged` waits for a reboot, and `try` reverts after its timeout. */
 export type ApplyOptions =
   /** `maintenance` sends the first config, without credentials. */
   | { readonly mode: "maintenance" }
   | { readonly mode: "no-reboot" | "staged"; readonly dryRun?: boolean }
   | { readonly mode: "try"; readonly timeoutSeconds: number };
 
+/** The arguments of `talosctl upgrade-k8s`. */
 export interface KubernetesUpgrade {
   readonly from: string;
   readonly to: string;

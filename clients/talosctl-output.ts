@@ -13,11 +13,12 @@ export interface Resource<T> {
   readonly spec: T;
 }
 
+/** The spec of an installed system extension, from `talosctl get extensions`. */
 export interface Extension {
   readonly metadata: { readonly name: string; readonly version: string };
 }
 
-/** `talosctl get -o json` prints one document after the other. */
+/** Parses the concatenated JSON documents that `talosctl get -o json` prints. */
 export function readResources<T>(output: string): Resource<T>[] {
   return output
     .split(/^(?=\{$)/m)
@@ -50,6 +51,11 @@ export function readVersions(output: string): { node: string; version: string }[
   );
 }
 
+/**
+ * Parses the output of `talosctl etcd members`.
+ *
+ * @throws {ClientError} If a row lacks a required column.
+ */
 export function readEtcdMembers(output: string): EtcdMember[] {
   return readTable(output).map((row) => {
     const { ID: id, HOSTNAME: hostname = "", "PEER URLS": peers = "", LEARNER: learner } = row;
@@ -65,7 +71,10 @@ interface VolumeStatus {
   mountSpec?: { targetPath?: string; parentId?: string };
 }
 
-/** A user volume's mount path is relative to its parent volume, whose ID is `/var/mnt`. */
+/**
+ * Lists the volumes that have a block device. A user volume's mount path is relative to its parent
+ * volume, whose ID is `/var/mnt`.
+ */
 export function readPartitions(volumes: readonly Resource<VolumeStatus>[]): Partition[] {
   return volumes.flatMap(({ metadata, spec: { location, mountSpec = {} } }) => {
     const { targetPath, parentId = "" } = mountSpec;
@@ -74,6 +83,7 @@ export function readPartitions(volumes: readonly Resource<VolumeStatus>[]): Part
   });
 }
 
+/** Returns the schematic ID among a node's extensions. Empty for a custom image without one. */
 export function schematicIn(extensions: readonly Resource<Extension>[]): string {
   // Sidero Labs' own installer image names no schematic, and is equivalent to the plain one.
   if (extensions.length === 0) return plainSchematic;

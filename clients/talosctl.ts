@@ -68,6 +68,7 @@ interface DiscoveredVolume {
   parent?: string;
 }
 
+/** A Talos client that starts one talosctl process per request. Failures are `ClientError`s. */
 export class Talosctl implements TalosClient {
   readonly #credentials: Credentials;
   readonly #signal: AbortSignal | undefined;
@@ -109,10 +110,12 @@ export class Talosctl implements TalosClient {
     }
   }
 
+  /** Lists the Talos resources of a type on configured nodes. */
   async get<T>(addresses: string | readonly string[], type: string, options?: CallOptions) {
     return readResources<T>(await this.call(addresses, ["get", type, "-o", "json"], options));
   }
 
+  /** Reads Talos resources from a machine in maintenance mode. */
   async getInMaintenance<T>(address: string, ...typeAndId: string[]) {
     return readResources<T>(await this.maintenance(address, ["get", ...typeAndId, "-o", "json"]));
   }
@@ -440,6 +443,7 @@ function configsIn(resources: readonly Resource<string>[]): MachineConfigs {
   return { active, persisted: byId.get("persistent") ?? active };
 }
 
+/** Returns a value, or throws a retryable `ClientError` if it is missing or empty. */
 function required<T>(value: T | undefined, what: string): T {
   if (!value) throw new ClientError("unavailable", `Talos has not reported its ${what} yet`);
   return value;

@@ -12,6 +12,7 @@ export const installHints = {
   git: "https://git-scm.com/downloads",
 };
 
+/** The name of an external program's executable. */
 export type ToolName = keyof typeof installHints;
 
 /** Says that a program is missing and, for a known tool, where to get it. */

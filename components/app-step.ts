@@ -4,6 +4,7 @@ import * as pulumi from "@pulumi/pulumi";
 import type { AppTask } from "../rollout/apps/step.ts";
 import { runOnToken, stepCommands } from "./step-command.ts";
 
+/** The arguments of {@link AppStep}. */
 export interface AppStepArgs {
   /** What to add to the cluster if it is absent. */
   readonly task: AppTask;

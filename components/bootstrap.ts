@@ -2,6 +2,7 @@ import type * as pulumi from "@pulumi/pulumi";
 import { Component } from "./component.ts";
 import type { StepGraph } from "./step-graph.ts";
 
+/** The arguments of {@link Bootstrap}. */
 export interface BootstrapArgs {
   /** The cluster's steps. */
   readonly steps: StepGraph;

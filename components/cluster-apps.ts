@@ -15,6 +15,7 @@ import { Component } from "./component.ts";
 import { HelmRelease } from "./helm-release.ts";
 import { KubernetesObjects } from "./kubernetes-objects.ts";
 
+/** The arguments of {@link ClusterApps}. */
 export interface ClusterAppsArgs {
   /** The declared apps, with their secrets filled in. */
   readonly stack: ChartSettings & Pick<OpenedStack, "namespaces" | "manifests" | "releases">;
@@ -136,7 +137,9 @@ export class ClusterApps extends Component {
     return component;
   }
 
-  /** They are not children of the release, so that other releases do not wait for them. */
+  /**
+   * Creates a release's `after/` objects as siblings, so that other releases do not wait for them.
+   */
   #createAfterObjects(release: Release, dependsOn: HelmRelease): void {
     const { stack, kubeconfig } = this.#args;
     const key = releaseKeyOf(release);

@@ -4,6 +4,7 @@ import { talosCredentials, userCredentials } from "../config/certificates.ts";
 import type { Bundle } from "../config/secrets.ts";
 import { Component } from "./component.ts";
 
+/** The arguments of {@link ClusterSecrets}. */
 export interface ClusterSecretsArgs {
   /** The cluster's secrets bundle. Its Talos CA signs the client certificates. */
   readonly bundle: Bundle;

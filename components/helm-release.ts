@@ -8,6 +8,7 @@ import { prepareManagedRelease } from "../rollout/apps/releases.ts";
 import { AppStep } from "./app-step.ts";
 import { Component } from "./component.ts";
 
+/** The arguments of {@link HelmRelease}. */
 export interface HelmReleaseArgs {
   /** The content of `release.yaml` and `values.yaml`. */
   readonly release: DeclaredRelease;

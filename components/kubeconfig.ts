@@ -4,6 +4,7 @@ import { type Credentials, kubeconfigFor } from "../clients/credentials.ts";
 import { apiServerUrl } from "../clients/kubernetes.ts";
 import { Component } from "./component.ts";
 
+/** The arguments of {@link Kubeconfig}. */
 export interface KubeconfigArgs {
   /** The name of the cluster in the kubeconfig. */
   readonly clusterName: string;

@@ -3,6 +3,7 @@ import { identityOf, type KubernetesObject } from "../config/app-types.ts";
 import { isDefinition } from "../rollout/apps/objects.ts";
 import { Component } from "./component.ts";
 
+/** The arguments of {@link KubernetesObjects}. */
 export interface KubernetesObjectsArgs {
   /** The objects to apply. CRDs are applied first. */
   readonly objects: readonly KubernetesObject[];
@@ -33,7 +34,7 @@ function annotate(object: KubernetesObject, wait: boolean): KubernetesObject {
   const annotations = {
     // Otherwise an update conflicts with fields that another manager has set.
     "pulumi.com/patchForce": "true",
-    // The default is random, so after a lost state, fields that were set earlier would stay forever.
+    // The default name is random, so losing the state would orphan the fields set earlier.
     "pulumi.com/patchFieldManager": "pulumi-phoebe",
     ...(wait ? {} : { "pulumi.com/skipAwait": "true" }),
     ...object.metadata.annotations,

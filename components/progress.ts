@@ -32,7 +32,9 @@ export interface ProgressRows {
   readonly nodes: ReadonlyMap<string, pulumi.Resource>;
 }
 
-/** Starts the run's log and follows its steps until the program exits. Call it before any runs. */
+/**
+ * Starts the run's log and shows progress until the program exits. Call it before any step runs.
+ */
 export function followRun(declared: Declared, planned: PlannedStack, rows: ProgressRows): void {
   const { cluster } = declared;
   const start = { ...describeRun(), ...plannedProgress(declared, planned) };

@@ -5,6 +5,7 @@ import type { Schematic as DeclaredSchematic } from "../config/schematic.ts";
 import { Component } from "./component.ts";
 import { stepCommands } from "./step-command.ts";
 
+/** The arguments of {@link Schematic}. */
 export interface SchematicArgs {
   /** The schematic, with the ID that was computed from its text. */
   readonly schematic: DeclaredSchematic;

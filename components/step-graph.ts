@@ -9,6 +9,7 @@ import type { StepRequest } from "../rollout/run-step.ts";
 import { onlyRunsPlannedWork, type Step, stepsOf } from "../rollout/steps.ts";
 import { runOnToken, stepCommands } from "./step-command.ts";
 
+/** The arguments of {@link StepGraph}. */
 export interface StepGraphArgs {
   /** The declared nodes and settings. */
   readonly declared: Declared;
@@ -82,7 +83,7 @@ export class StepGraph {
         ? `[ -z "$RUN" ] || ${stepCommands.node}`
         : stepCommands.node,
       update: stepCommands.node,
-      // Standard output is the record, which is not meant for people.
+      // Standard output holds the step's JSON record, so only standard error is displayed.
       logging: "stderr" as const,
       stdin: pulumi
         .secret(this.#args.credentials)

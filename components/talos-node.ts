@@ -3,6 +3,7 @@ import { isControlPlane, type NodeRef } from "../rollout/declared.ts";
 import { Component } from "./component.ts";
 import type { StepGraph } from "./step-graph.ts";
 
+/** The arguments of {@link TalosNode}. */
 export interface TalosNodeArgs {
   /** The node's hostname, address and role. */
   readonly node: NodeRef;

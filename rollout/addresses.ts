@@ -14,18 +14,18 @@ import { orUnknown } from "./wait.ts";
 /** The page that explains how to change a node's address. */
 export const moveGuide = docLink("guides/static-addresses.md#move-a-running-node");
 
-/** Explains the manual steps. A node that moves cannot be rolled back over the old connection. */
+/** Explains how to change an address manually. An automatic change could not be rolled back. */
 export const describeMove = (from: string, to: string) =>
   `pulumi up does not move a running node from ${from} to ${to}. One node at a time: replace ` +
   `the address with talosctl -e ${from} -n ${from} edit machineconfig, declare the new one in ` +
   `the stack file and in the patch, and run pulumi up. See ${moveGuide}`;
 
-/** Refuses to choose between the machines at a node's two addresses. */
+/** The refusal for a node that has a machine in maintenance mode at both of its addresses. */
 export const describeAmbiguity = ({ address, maintenanceAddress }: NodeSpec) =>
   `a machine is in maintenance mode at both ${address} and ${maintenanceAddress}. To install the ` +
   "first, remove maintenanceAddress. To install the second, choose a free address";
 
-/** DHCP may have given an installed node's former address to another machine. */
+/** Warns that DHCP may have given an installed node's former address to another machine. */
 export const describeStaleLease = ({ address, maintenanceAddress }: NodeSpec) =>
   `${address} does not answer, and the machine in maintenance mode at ${maintenanceAddress} may ` +
   "be another one. Compare maintenanceAddress with the address on the node's console";
@@ -51,7 +51,7 @@ export function checkFirstAddress(
       `address: ${current}. See ${docLink("guides/static-addresses.md")}`;
     return { refusal };
   }
-  // This is no refusal, because the declared address may be translated by NAT.
+  // Only a warning, because the declared address may be translated by NAT.
   const warning =
     `its config assigns ${assigned.join(", ")}, but not ${address}, where phoebe will look for ` +
     `it. If it moves, set address: ${assigned[0]} and maintenanceAddress: ${address}`;

@@ -5,13 +5,15 @@
 import type { KubernetesClient } from "../clients/kubernetes.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 
+/** The keys of phoebe's Node annotations. */
 export const annotations = {
-  /** Tells our cordon from a manual one, which is never removed. */
+  /** Distinguishes phoebe's cordon from a manual one, which is never removed. */
   cordoned: "phoebe.dev/cordoned",
   /** A `PendingChange`, from before a change until the node has passed verification. */
   unverified: "phoebe.dev/unverified",
   /** The hashes of the configs that phoebe applied, separated by commas. */
   configHashes: "phoebe.dev/config-hashes",
+  /** The node's `generation` when it was last installed or recorded. */
   generation: "phoebe.dev/generation",
 } as const;
 
@@ -26,6 +28,7 @@ export interface Inventory {
   readonly daemonSets: Readonly<Record<string, string>>;
 }
 
+/** A change that has not passed verification. The `unverified` annotation holds it as JSON. */
 export interface PendingChange {
   readonly kind: "upgrade" | "config";
   /** The process that began it. */
@@ -40,6 +43,7 @@ export interface PendingChange {
 const read = (node: KubernetesNode | undefined, key: keyof typeof annotations) =>
   node?.metadata.annotations?.[annotations[key]];
 
+/** Parses a Node's `unverified` annotation. Undefined if there is none. */
 export function pendingChangeOf(node: KubernetesNode | undefined): PendingChange | undefined {
   const text = read(node, "unverified");
   if (text === undefined) return undefined;
@@ -53,16 +57,19 @@ export function pendingChangeOf(node: KubernetesNode | undefined): PendingChange
   }
 }
 
+/** Whether phoebe, rather than a user, has cordoned a Node. */
 export const hasOurCordon = (node: KubernetesNode | undefined) =>
   read(node, "cordoned") !== undefined;
 
+/** Whether phoebe has started to drain or change a node, and has not verified it since. */
 export const isUnverified = (node: KubernetesNode | undefined) =>
   hasOurCordon(node) || read(node, "unverified") !== undefined;
 
+/** The hashes of the configs that phoebe applied. Empty for a new or not yet adopted Node. */
 export const configHashesOf = (node: KubernetesNode | undefined) =>
   read(node, "configHashes")?.split(",") ?? [];
 
-/** A Node that phoebe has not annotated yet is of the first generation. */
+/** The generation recorded on a Node. Defaults to 1. */
 export const generationOf = (node: KubernetesNode) => Number(read(node, "generation")) || 1;
 
 /** Whether a node has rebooted since its inventory was recorded. */
@@ -71,7 +78,7 @@ export function hasRebooted(node: KubernetesNode): boolean {
   return inventory !== undefined && inventory.bootId !== node.status.nodeInfo.bootID;
 }
 
-/** `null` removes an annotation, and `undefined` leaves it alone. */
+/** New annotation values. `null` removes an annotation, and `undefined` leaves it alone. */
 export type AnnotationUpdate = Partial<Record<keyof typeof annotations, string | null>>;
 
 /** Updates our annotations, if they differ. Our cordon is set and removed with its annotation. */
@@ -93,6 +100,7 @@ export async function annotate(
   await patchNode(api, node, { metadata: { annotations: values }, ...spec });
 }
 
+/** Applies a JSON merge patch to a Node. */
 export async function patchNode(api: KubernetesClient, node: KubernetesNode, body: object) {
   await api.request(`/api/v1/nodes/${node.metadata.name}`, { method: "PATCH", body });
 }

@@ -25,10 +25,14 @@ import { takeSnapshot } from "./snapshot.ts";
 import type { Approval, StepInput, StepRecord } from "./steps.ts";
 import { RolloutError, waitFor } from "./wait.ts";
 
-/** More than the tasks of any node, with room for plans that go stale. */
+/**
+ * Limits a step's plan-and-apply rounds. It allows for all of a node's tasks and some replanning.
+ */
 const maxRounds = 10;
 
 /**
+ * Runs one step, and returns the record that Pulumi stores for it.
+ *
  * @param offered - The approval that Pulumi passed, which may be that of an earlier run.
  * @param previous - What this step returned when it last succeeded.
  * @throws {RolloutError} Says what is wrong and what to do. Running the step again resumes it.
@@ -110,6 +114,7 @@ interface Round extends NodePlan {
   readonly awaitsKubernetesUpgrade: boolean;
 }
 
+/** The highest impact that the run's plan approved for the step's node. */
 const limitOf = ({ approval, node }: NodeStep) =>
   approval?.limits.find(({ hostname }) => hostname === node.hostname)?.impact;
 
@@ -119,7 +124,8 @@ async function repairNodes(
   approval: Approval | undefined,
 ): Promise<void> {
   const queue = [...(approval?.limits ?? [])];
-  // A used machine still needs its upgrade, which a peer in maintenance mode would halt.
+  // Reinstall all nodes before upgrading any: a peer in maintenance mode would halt the upgrade of
+  // a machine that booted an older Talos from its disk.
   const afterInstall = async () => {
     if (queue[0]?.impact === "install") await repairNext();
   };
@@ -146,7 +152,7 @@ async function reconcileNode(context: Context, step: NodeStep): Promise<"done" |
     const [task] = round.tasks;
     if (!task) return finishUnchanged(context, step, round);
 
-    // One consent erases one disk once.
+    // A planned installation permits erasing the disk only once.
     if (hasInstalled && task.operation.type === "install")
       throw new RolloutError(
         `${nameOf(step.node)} is back in maintenance mode. Check its console.`,
@@ -198,8 +204,8 @@ async function planRound(context: Context, step: NodeStep): Promise<Round> {
         throw new RetryableError(
           "only Kubernetes can tell whether it was installed before, and no API server is ready",
         );
-      // Gaps close within seconds on a machine that is starting. If not, unknown counts as joined,
-      // and the gates decide whether the task can do without the API.
+      // A booting machine gives incomplete answers for a few seconds, so retry briefly. After that,
+      // assume that it has joined, and let the gates decide whether the task needs the API.
       const isEarly = context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
       if (isEarly && found?.state === "configured") assertNoGaps(found, round);
       return round;
@@ -211,12 +217,12 @@ async function planRound(context: Context, step: NodeStep): Promise<Round> {
 function assertNoGaps({ details }: ConfiguredNode, { tasks, refusals, observed }: Round): void {
   if (!details || tasks.length + refusals.length === 0) return;
   if (details.joined === undefined) throw new RetryableError("it is unknown whether it has joined");
-  // After a boot the API server is down, too, and that is no outage.
+  // The API server is briefly down after a boot, which must not be treated as an outage.
   if (details.joined && observed.api.state !== "ready")
     throw new RetryableError("no API server is ready");
 }
 
-/** Whether a machine that is about to be installed as new may have a Node that nobody can see. */
+/** Whether a machine that looks new may have a Node that is hidden by an unavailable API. */
 function mayBeKnown(context: Context, step: NodeStep, { node, observed, tasks }: Round): boolean {
   if (tasks.length === 0 || step.recordedGeneration || observed.api.state === "ready") return false;
   // The control plane nodes of a new cluster do not wait for each other.
@@ -253,7 +259,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
   });
 
   const tasks = plan.tasks.filter((task) => belongsTo(step, task));
-  // Machines in maintenance mode are the config step's business.
+  // The config step handles machines in maintenance mode.
   const blocked =
     step.kind === "talos" && found?.state === "maintenance" && !limitOf(step) ? [] : plan.blocked;
   return {
@@ -271,7 +277,11 @@ function belongsTo(step: NodeStep, { operation, phase }: Task): boolean {
   return step.kind === "config" || phase === "repair";
 }
 
-/** False for a node that the run's plan found blocked, and that the `ready` step reports. */
+/**
+ * Returns false for a node that the run's plan found blocked, which the `ready` step reports.
+ *
+ * @throws {RolloutError} If the node is refused, is newly blocked, or needs unplanned work.
+ */
 function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
   const limit = limitOf(step);
   const stop = (reason: string) =>
@@ -310,7 +320,7 @@ async function runTask(
   switch (operation.type) {
     case "install":
       if ((await installNode(context, node, config, operation)) === "installing") {
-        // A node that the cluster is missing has to be back before another one is touched.
+        // A reinstalled cluster member must be running before another node is changed.
         if (phase !== "repair") return "installing";
         await waitFor(context, `${nameOf(node)} to install Talos`, () =>
           assertInstalled(context, node),

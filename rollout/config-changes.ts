@@ -11,6 +11,7 @@ import {
 import { isMapping } from "../config/yaml.ts";
 import type { ConfigMode } from "./plan-types.ts";
 
+/** Classifies changes: they apply live, may restart services, or need a reboot on this Talos. */
 export function modeOf(changes: readonly Change[], talosVersion: string): ConfigMode {
   if (changesNeedingReboot(changes, talosVersion).length > 0) return "reboot";
   return restartsNothing(changes) && !changes.some(canCutConnection) ? "live" : "restart";
@@ -23,7 +24,7 @@ const independentOfNetwork = [
   /^(Kube(?!Span)|Registry|TimeSync|\w*VolumeConfig)/,
 ];
 
-/** Whether a change may lock the operator out. A setting that is unknown here may. */
+/** Whether a change may make the Talos API unreachable. True for unknown settings. */
 export function canCutConnection(change: Change): boolean {
   const path = change.path.join(".");
   if (/^(machine\.sysctls|SysctlConfig)/.test(path)) {
@@ -93,7 +94,7 @@ export function protectedChanges(changes: readonly Change[], talosVersion: strin
  * tokens are among the settings, so the hash does not help in guessing a weak secret.
  */
 export function hashProtectedSettings(config: string): string {
-  // The hash must not depend on the node's version, and Talos 1.13 reboots for the most.
+  // The hash must not depend on the node's version. Talos 1.13 has the most reboot-only settings.
   const settings = protectedChanges(changesBetween(config, ""), "v1.13.0");
   const sortKeys = (_: string, value: unknown) =>
     isMapping(value) ? Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)) : value;

@@ -12,6 +12,7 @@ import type { ClusterSettings } from "./declared.ts";
 import { type Gate, skippableGates } from "./gate-table.ts";
 import { snapshotsIn } from "./snapshot-store.ts";
 
+/** The credentials and process settings for `connect`. */
 export interface Connection {
   readonly talos: Credentials;
   /** Without these, Talos is asked to issue some. */
@@ -22,12 +23,17 @@ export interface Connection {
   readonly env?: NodeJS.ProcessEnv;
 }
 
+/** A context whose clients talk to a real cluster. */
 export interface RealContext extends Context {
   readonly talos: Talosctl;
   kubernetes(address: string): Kubernetes;
 }
 
-/** Opens no connection yet. @throws {UserError} If an environment variable is invalid. */
+/**
+ * Creates the clients for a cluster, without opening a connection.
+ *
+ * @throws {UserError} If an environment variable is invalid.
+ */
 export function connect(cluster: ClusterSettings, connection: Connection): RealContext {
   const {
     signal = new AbortController().signal,
@@ -64,7 +70,10 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
   };
 }
 
-/** Any control plane node can issue credentials, and every API server accepts them. */
+/**
+ * Returns a function that fetches Kubernetes credentials from Talos, and caches them. Any control
+ * plane node can issue credentials, and every API server accepts them.
+ */
 function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credentials> {
   let issued: Promise<Credentials> | undefined;
   return async (address) => {
@@ -76,6 +85,11 @@ function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credent
   };
 }
 
+/**
+ * Reads the user's overrides for this run from environment variables.
+ *
+ * @throws {UserError} If a gate cannot be skipped, or the timeout is invalid.
+ */
 export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
   const list = (value = "") => value.split(/[\s,]+/).filter(Boolean);
   const skipGates = list(env.PHOEBE_SKIP_GATES) as Gate[];

@@ -6,6 +6,7 @@ import type { ClusterSettings, NodeRef } from "./declared.ts";
 import type { Gate } from "./gate-table.ts";
 import type { ProgressEvent } from "./progress/events.ts";
 
+/** The source of time for all waits. */
 export interface Clock {
   /** Seconds since the Unix epoch. It never goes back. */
   now(): number;
@@ -18,13 +19,13 @@ export interface SnapshotStore {
   newest(): { path: string; label: string; ageSeconds: number } | undefined;
   /** Keeps the file only if `write` succeeds. Returns its path. */
   save(label: string, write: (file: string) => Promise<void>): Promise<string>;
-  /** Moves them to a subfolder, where they no longer count. Returns it, if there were any. */
+  /** Moves all snapshots to a subfolder that `newest` ignores. Returns it, if there were any. */
   archive(): string | undefined;
 }
 
 /** The process that runs a step. */
 export interface Operator {
-  /** For people, such as `ada@laptop`. */
+  /** The display name, such as `ada@laptop`. */
   readonly name: string;
   /** Unique among all processes on all computers. */
   readonly id: string;
@@ -40,7 +41,7 @@ export interface Overrides {
   readonly storageTimeoutSeconds: number;
 }
 
-/** Enough to observe. Its Talos client cannot change a node. */
+/** The clients and settings needed to observe a cluster. Its Talos client is read-only. */
 export interface ReadContext {
   readonly cluster: ClusterSettings;
   readonly overrides: Overrides;
@@ -59,7 +60,7 @@ export interface ReadContext {
   readonly signal: AbortSignal;
 }
 
-/** Enough to apply a step. */
+/** The clients and settings needed to change a cluster. */
 export interface Context extends ReadContext {
   readonly talos: TalosClient;
   readonly operator: Operator;

@@ -1,14 +1,19 @@
-/** Faults that leave every node healthy: running pods carry on, and only new ones fail. */
+/** Detects control plane faults that node health checks miss, because only new pods fail. */
 import type { KubernetesClient } from "../clients/kubernetes.ts";
 import { isPodReady, listControlPlanePods, listItems } from "./kubernetes.ts";
 
-/** More than clocks differ, and less than a user takes to notice. */
+/** The age at which a leader's Lease counts as expired. It allows for clock skew. */
 const leaderTimeoutSeconds = 120;
 
 /** A crashing pod is "Running, Ready" for up to 18 s at a time (observed on Talos 1.13). */
 const stableAfterSeconds = 30;
 
-/** @param now - Seconds since the Unix epoch. */
+/**
+ * Checks leader election, the API server's certificate and service account tokens. Returns one
+ * message per problem.
+ *
+ * @param now - Seconds since the Unix epoch.
+ */
 export async function findControlPlaneProblems(
   api: KubernetesClient,
   now: number,
@@ -23,7 +28,7 @@ async function checkLeaders(api: KubernetesClient, localNow: number): Promise<st
   const namespaces = "/apis/coordination.k8s.io/v1/namespaces";
   const renewedAt = (lease?: Lease) => Date.parse(lease?.spec.renewTime ?? "") / 1000;
 
-  // Kubelets renew their leases every ten seconds, which gives a second opinion on the time.
+  // The local clock may be ahead. Kubelet heartbeats, sent every ten seconds, give cluster time.
   const heartbeats = await listItems<Lease>(api, `${namespaces}/kube-node-lease/leases`);
   const now = Math.min(localNow, Math.max(...heartbeats.map((lease) => renewedAt(lease) || 0)));
   const problems = ["kube-controller-manager", "kube-scheduler"].map(async (name) => {
@@ -46,7 +51,7 @@ async function checkCertificate(api: KubernetesClient): Promise<string[]> {
   ];
 }
 
-/** Neither request stores anything. */
+/** Requests a service account token and validates it. Neither request stores anything. */
 async function checkTokens(api: KubernetesClient): Promise<string[]> {
   const post = async <T>(path: string, kind: string, spec: object) => {
     const body = { apiVersion: "authentication.k8s.io/v1", kind, spec };

@@ -1,6 +1,7 @@
 /** What the user's files declare, as plain data that can be a step's input. */
 import type { Role } from "../config/schema.ts";
 
+/** A declared node's name, addresses and role. */
 export interface NodeRef {
   readonly hostname: string;
   /** Normalized, and without brackets. */
@@ -20,6 +21,7 @@ export interface NodeImage extends NodeRef {
   readonly paused: boolean;
 }
 
+/** A node's complete declaration. It holds secrets. */
 export interface NodeSpec extends NodeImage {
   /** The user raises it to consent to reinstalling a known node. */
   readonly generation: number;
@@ -42,6 +44,7 @@ export interface ClusterSettings {
   readonly backupDir: string;
 }
 
+/** The desired state of the cluster. */
 export interface Declared {
   readonly cluster: ClusterSettings;
   readonly kubernetesVersion: string;
@@ -56,8 +59,10 @@ export interface Declared {
   readonly findPatch?: (hostname: string, value: string) => string | undefined;
 }
 
+/** Whether a node has the control plane role. */
 export const isControlPlane = ({ role }: Pick<NodeRef, "role">) => role === "controlplane";
 
+/** Copies only the fields of `NodeRef`, leaving out the config and its secrets. */
 export const refOf = ({ hostname, address, maintenanceAddress, role }: NodeRef): NodeRef => ({
   hostname,
   address,
@@ -68,6 +73,6 @@ export const refOf = ({ hostname, address, maintenanceAddress, role }: NodeRef):
 /** For messages: `c1 (10.60.0.10)`. */
 export const nameOf = ({ hostname, address }: Omit<NodeRef, "role">) => `${hostname} (${address})`;
 
-/** Step inputs are sorted, so that reordering the stack file changes nothing. */
+/** Returns a sorted copy, so that reordering the stack file does not change a step's input. */
 export const sortByHostname = <T extends NodeRef>(nodes: readonly T[]) =>
   nodes.toSorted((a, b) => (a.hostname < b.hostname ? -1 : 1));

@@ -40,7 +40,10 @@ function volumeKeysIn(config: string): Map<string, unknown[]> {
   );
 }
 
-/** Talos needs one unchanged key to open a volume, before it can replace the others. */
+/**
+ * Returns a refusal for each encrypted volume whose keys would all be replaced. Talos needs one
+ * unchanged key to open a volume, before it can replace the others.
+ */
 export function findLostVolumeKeys(active: string, declared: string): string[] {
   const declaredKeys = volumeKeysIn(declared);
   return [...volumeKeysIn(active)].flatMap(([volume, keys]) => {
@@ -94,7 +97,11 @@ export function checkVirtualIps(active: readonly string[], declared: readonly st
   };
 }
 
-/** @param addresses - The addresses that the node is known to have. */
+/**
+ * Warns if the declared config removes an address or a volume, or selects no known address.
+ *
+ * @param addresses - The addresses that the node is known to have.
+ */
 export function findDependencyWarnings(
   node: NodeSpec,
   active: string,
@@ -147,7 +154,7 @@ function findSubnetWarnings(
   });
 }
 
-/** Talos excludes the subnets that begin with "!". */
+/** Whether a subnet filter matches an address. Entries that begin with "!" are exclusions. */
 function selects(subnets: readonly string[], address: string): boolean {
   const included = subnets.filter((subnet) => !subnet.startsWith("!"));
   const isExcluded = subnets.some(

@@ -66,7 +66,8 @@ export async function drainNode(
     async () => {
       const api = await anyApiServer(context);
       const drained = await getNode(api, node);
-      // If another run has removed our cordon, kubectl has set one that would pass for manual.
+      // If another run removed our cordon, kubectl drain has set a new one. Annotate it, or it
+      // would be mistaken for a manual cordon.
       if (!isManual && drained?.spec.unschedulable && !hasOurCordon(drained))
         await annotate(api, drained, { cordoned: "true" });
       const attached = drained?.status.volumesAttached?.length;
@@ -91,7 +92,7 @@ function canTakePods(other: KubernetesNode, drained: KubernetesNode): boolean {
     (spec.taints ?? []).filter(({ effect }) => effect !== "PreferNoSchedule").map(({ key }) => key);
   if (other === drained) return false;
 
-  // A node that a run has cordoned will be back, and must not excuse this one from its drain.
+  // A node that phoebe has cordoned counts as available, so that this drain is not skipped.
   const isAvailable = hasOurCordon(other) || (!other.spec.unschedulable && !whyNotReady(other));
   return (
     isAvailable &&
@@ -152,8 +153,9 @@ async function findClosedBudgets(api: KubernetesClient, pods: readonly Pod[]): P
 }
 
 /**
- * Removes the cordons of killed runs, which keep storage degraded. Only the lease holder may: with
- * replicated storage, nobody else is draining. Other nodes that failed verification stay cordoned.
+ * Removes the cordons of killed runs, which keep storage degraded. Call it only while holding the
+ * lease, which rules out a concurrent drain. Other nodes that rebooted and have not passed
+ * verification stay cordoned.
  */
 export function removeStaleCordons(context: Context, node: NodeRef): Promise<void> {
   return withApi(context, async (api) => {

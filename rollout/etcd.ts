@@ -1,14 +1,17 @@
-/** Questions about etcd. */
+/** Read-only checks of etcd's membership, health and quorum. */
 import { RetryableError } from "../clients/errors.ts";
 import type { EtcdMember, EtcdStatus } from "../clients/talos.ts";
 import type { ReadContext } from "./context.ts";
 import { type NodeRef, nameOf } from "./declared.ts";
 import { askEach, attempt, RolloutError, retryIfAny } from "./wait.ts";
 
+/** Formats a member for messages: `c1 (10.60.0.10)`. */
 export const memberName = ({ hostname, address }: EtcdMember) =>
   `${hostname || "an unnamed member"} (${address})`;
 
-/** Only a member that never started, and has no name, is matched by its address. */
+/**
+ * Whether a member belongs to a node. One that never started has no name, and matches by address.
+ */
 export const isMemberOf = (node: NodeRef, { hostname, address }: EtcdMember) =>
   hostname ? hostname.toLowerCase() === node.hostname : address === node.address;
 
@@ -18,7 +21,11 @@ export interface Membership {
   readonly through: string;
 }
 
-/** Asks control plane nodes in turn, `preferred` first. */
+/**
+ * Lists etcd's members through the first control plane node that answers, `preferred` first.
+ *
+ * @throws {RetryableError} With each node's error, if none answers.
+ */
 export async function readMembership(
   context: ReadContext,
   preferred?: NodeRef,
@@ -35,7 +42,11 @@ export async function readMembership(
   throw new RetryableError(causes.join("; "));
 }
 
-/** @throws {RolloutError} If etcd has a member that the stack does not declare. */
+/**
+ * Compares etcd's members with the declared control plane.
+ *
+ * @throws {RolloutError} If etcd has a member that the stack does not declare.
+ */
 export function assertMembersDeclared({ cluster }: ReadContext, { members }: Membership): void {
   const undeclared = members.filter(
     (member) => !cluster.controlPlane.some((node) => isMemberOf(node, member)),
@@ -58,8 +69,8 @@ export async function holdsEtcdData(
   { talos }: ReadContext,
   { address }: NodeRef,
 ): Promise<boolean> {
-  // The state is read first: only in "Preparing" is the disk certainly mounted, so that an empty
-  // directory means something.
+  // Read the state first. An empty directory is conclusive only in the state "Preparing", when the
+  // disk is certain to be mounted.
   const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
   if (await talos.hasEtcdData(address)) return true;
   if (etcd?.state === "Preparing") return false;
@@ -92,7 +103,7 @@ export async function findMemberProblems(
   });
 }
 
-/** In any other stage a machine is about to go down. */
+/** Whether a Talos machine stage is one in which the machine is not about to go down. */
 export const isUp = (stage: string | undefined) => stage === "running" || stage === "booting";
 
 function problemOf(member: EtcdMember, status: EtcdStatus | RetryableError): string | undefined {
@@ -116,7 +127,7 @@ export async function assertQuorumWithout(
   stopsEtcd: boolean,
 ): Promise<void> {
   const etcd = (await context.talos.services(node.address)).find(({ name }) => name === "etcd");
-  // A member that is down is no part of the quorum, and the change may be what repairs it.
+  // A member that is down does not contribute to quorum, and the change may repair it.
   if (etcd && ["Failed", "Finished", "Skipped"].includes(etcd.state)) return;
   if (etcd?.state !== "Running" && (await cannotStartEtcd(context, node))) return;
 
@@ -138,7 +149,7 @@ export async function assertQuorumWithout(
   }
 }
 
-/** Tells a member that is broken from one that is still starting, and about to count. */
+/** Whether a node's etcd is broken rather than still starting. True for the only member. */
 async function cannotStartEtcd(context: ReadContext, node: NodeRef): Promise<boolean> {
   if (context.cluster.controlPlane.every(({ address }) => address === node.address)) return true;
   const failures = await context.talos.componentFailures(node.address, node.role);

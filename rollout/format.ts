@@ -38,6 +38,7 @@ export function formatNotices(plan: Plan): string[] {
   ];
 }
 
+/** Formats refusals as a multi-line error message. */
 export function formatRefusals(refusals: readonly Finding[]): string {
   return [
     "Refused. No node was changed:",
@@ -45,6 +46,7 @@ export function formatRefusals(refusals: readonly Finding[]): string {
   ].join("\n");
 }
 
+/** Formats a finding as a sentence, prefixed with its hostnames. */
 export function formatFinding({ hostnames, message }: Finding): string {
   const subject = hostnames.length > 0 ? `${hostnames.join(", ")}: ` : "";
   // A message may end with a question, or with a patch to copy.
@@ -88,7 +90,7 @@ function formatSteps(plan: Plan): string[] {
   ];
 }
 
-/** After every upgrade the config gets the new installer image, which is not worth a line. */
+/** Whether an action only updates the config's installer image after an upgrade. */
 export function onlyFollowsUpgrade(action: Action, all: readonly Action[]): boolean {
   return (
     action.type === "configure" &&
@@ -97,7 +99,7 @@ export function onlyFollowsUpgrade(action: Action, all: readonly Action[]): bool
   );
 }
 
-/** The plan already has a line for the upgrade that changes these images. */
+/** Whether a change only updates an image for an upgrade that the plan already lists. */
 function isImpliedByUpgrade({ path, before, after, effect }: ShownChange, plan: Plan): boolean {
   if (effect === "version") return plan.actions.some(({ type }) => type === "upgrade");
   const upgrade = plan.kubernetesUpgrade;
@@ -169,7 +171,7 @@ const effectNotes = {
     " (adds objects now, updates them at the next Kubernetes upgrade, deletes none)",
 };
 
-/** For example `machine.sysctls.vm.swappiness: "60" → "10"`. */
+/** Formats a config change. For example `machine.sysctls.vm.swappiness: "60" → "10"`. */
 export function formatChange({ path, before, after, effect }: ShownChange): string {
   const [from, to] = [abbreviateValue(before), abbreviateValue(after)];
   return `${path}: ${excerpt(from, to)} → ${excerpt(to, from)}${effectNotes[effect]}`;

@@ -12,8 +12,10 @@ export const gates = [
   "drain",
   "snapshot",
 ] as const;
+/** The name of a safety check. */
 export type Gate = (typeof gates)[number];
 
+/** The gates that `PHOEBE_SKIP_GATES` accepts. */
 export const skippableGates: readonly Gate[] = gates.filter((gate) => gate !== "last-replica");
 
 /**
@@ -50,4 +52,5 @@ export const gateTable = {
   verify:     row("shared", "-",      "-",      "-",     "-",      "-",      "-"),
 };
 
+/** A kind of change to a running cluster: one row of the table. */
 export type Disruption = keyof typeof gateTable;

@@ -1,4 +1,4 @@
-/** The one way through the safety checks of `gate-table.ts`. */
+/** Runs the safety checks (gates) that must pass before a node is disrupted. */
 
 import pMap from "p-map";
 import { RetryableError } from "../clients/errors.ts";
@@ -21,6 +21,7 @@ import { findLastReplicas, findStorageSystems } from "./storage/health.ts";
 import { waitForHealthyStorage } from "./storage/wait.ts";
 import { orUnknown, RolloutError, retryIfAny, type WaitOptions, waitFor } from "./wait.ts";
 
+/** Describes the disruption that is about to happen. */
 export interface GateRequest {
   readonly disruption: Disruption;
   readonly node: NodeRef;
@@ -29,7 +30,7 @@ export interface GateRequest {
   readonly runId?: string;
   /** Names the snapshot, for example `talos-v1.14.2`. */
   readonly newVersion?: string;
-  /** Whether the node comes back from a reboot, so that its etcd member stops for a while. */
+  /** Whether the node reboots, which stops its etcd member temporarily. */
   readonly reboots?: boolean;
   /** Throws a `StalePlanError` if the node has changed since it was planned. */
   readonly assertUnchanged?: () => Promise<void>;
@@ -53,7 +54,13 @@ interface Facts {
   readonly peerBoots?: PeerBoots;
 }
 
-/** Passes the gates of the request's row, and runs `act` while holding what they acquired. */
+/**
+ * Takes the lease, waits for storage and drains the node, as far as the disruption requires, and
+ * then runs `act`. `act` must call `confirm` immediately before each disruptive request.
+ *
+ * @throws {StalePlanError} If the node has changed since it was planned.
+ * @throws {RolloutError} If a gate does not pass in time.
+ */
 export async function withGates<T>(
   context: Context,
   request: GateRequest,
@@ -134,7 +141,7 @@ interface Check extends WaitOptions {
   readonly run: () => Promise<void>;
 }
 
-/** etcd comes last, so that its answer is the freshest. */
+/** Lists the checks that `confirm` runs. etcd comes last, so that its result is the most recent. */
 function checksFor(
   context: Context,
   request: GateRequest,
@@ -199,7 +206,7 @@ async function passTogether(context: Context, checks: readonly Check[]): Promise
   });
 }
 
-/** Gates were left out because of facts that may have changed since. */
+/** Checks that the facts by which the gates were selected or passed are still true. */
 async function assertPremisesHold(
   context: Context,
   { node, disruption, assertUnchanged }: GateRequest,
@@ -231,8 +238,8 @@ async function readPeerBoots({ talos }: Context, { node, peers }: GateRequest): 
 }
 
 /**
- * A drain degrades storage, so storage cannot be asked again after it. But a node that has rebooted
- * meanwhile certainly has replicas to rebuild.
+ * Fails if another node has rebooted since the storage check, because it then has replicas to
+ * rebuild. The storage check itself cannot be repeated: the drain has degraded storage.
  */
 async function assertNoPeerRebooted(context: Context, request: GateRequest, { peerBoots }: Facts) {
   for (const [peer, bootId] of await readPeerBoots(context, request)) {

@@ -1,4 +1,7 @@
-/** Keeps a halted rollout halted. `dependsOn` cannot, because Pulumi skips finished steps. */
+/**
+ * Blocks further disruptions while a node is down or has failed verification. `dependsOn` cannot do
+ * this across runs, because Pulumi skips finished steps.
+ */
 import { ClientError, RetryableError } from "../clients/errors.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { hasRebooted, isUnverified, pendingChangeOf } from "./annotations.ts";
@@ -16,7 +19,11 @@ interface Scope {
   readonly runId?: string;
 }
 
-/** @throws {RetryableError} While a peer is down or unverified, unless the node is unhealthy too. */
+/**
+ * Checks that the other nodes allow a disruption. An unhealthy node may always be repaired.
+ *
+ * @throws {RetryableError} While a peer is down or unverified, unless the node is unhealthy too.
+ */
 export async function assertNotHalted(
   context: ReadContext,
   { node, peers, runId }: Scope,
@@ -59,7 +66,7 @@ async function findPeerProblems(
   return failure ? [`${nameOf(peer)} has not passed verification: ${failure.message}`] : [];
 }
 
-/** A request without an answer does not make a node unhealthy. */
+/** Whether a health check reports a problem. A failed request does not count as one. */
 async function isKnownUnhealthy(
   context: ReadContext,
   node: NodeRef,

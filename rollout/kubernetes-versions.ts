@@ -10,20 +10,24 @@ import { isOlder } from "../config/versions.ts";
 
 export { versionOfImage };
 
+/** A Kubernetes component whose image is set in the machine config. */
 export type Component = keyof typeof imagePaths;
 
+/** The components that run as static pods on control plane nodes. */
 export const staticPodComponents = [
   "kube-apiserver",
   "kube-controller-manager",
   "kube-scheduler",
 ] as const;
 
+/** Whether a dotted machine config path holds the image of a Kubernetes component. */
 export const isKubernetesImagePath = (path: string) =>
   Object.values(imagePaths).flat().includes(path);
 
 const imageIn = (config: string, component: Component) =>
   settingAt(documentsIn(config), imagePaths[component]) as string | undefined;
 
+/** A component's version in a machine config, such as `v1.35.1`. Undefined if it has none. */
 export const versionIn = (config: string, component: Component) =>
   versionOfImage(imageIn(config, component));
 
@@ -36,6 +40,7 @@ export function controlPlaneVersionsIn(configs: readonly string[]): string[] {
   );
 }
 
+/** Returns the distinct versions, oldest first. */
 export const sortVersions = (versions: readonly string[]) =>
   [...new Set(versions)].sort((a, b) => (isOlder(a, b) ? -1 : 1));
 

@@ -6,14 +6,22 @@ import type { ReadContext } from "./context.ts";
 import type { NodeRef } from "./declared.ts";
 import { waitFor } from "./wait.ts";
 
-/** The API server of one control plane node, if it is ready. */
+/**
+ * Returns a client for one control plane node's API server.
+ *
+ * @throws {ClientError} If it is not ready.
+ */
 export async function readyApiServer(context: ReadContext, address: string, timeoutMs?: number) {
   const api = context.kubernetes(address);
   await api.get("/readyz", timeoutMs);
   return api;
 }
 
-/** The first API server to report that it is ready. */
+/**
+ * Returns a client for the first API server to report that it is ready.
+ *
+ * @throws {ClientError} If none is ready.
+ */
 export function anyApiServer(context: ReadContext): Promise<KubernetesClient> {
   const candidates = context.cluster.controlPlane.map(({ address }) =>
     readyApiServer(context, address),
@@ -34,23 +42,28 @@ export function withApi<T>(context: ReadContext, use: (api: KubernetesClient) =>
   });
 }
 
+/** Returns the items of the collection at an API path. */
 export async function listItems<T>(api: KubernetesClient, path: string): Promise<T[]> {
   return (await api.get<{ items: T[] }>(path, 30_000)).items;
 }
 
+/** Lists all Node objects. */
 export const listNodes = (api: KubernetesClient) => listItems<KubernetesNode>(api, "/api/v1/nodes");
 
+/** Lists the pods that are assigned to a node, in all namespaces. */
 export const listPodsOn = (api: KubernetesClient, nodeName: string) =>
   listItems<Pod>(api, `/api/v1/pods?fieldSelector=spec.nodeName%3D${nodeName}`);
 
+/** Lists the API server, controller manager and scheduler pods. */
 export function listControlPlanePods(api: KubernetesClient): Promise<Pod[]> {
   const selector = "k8s-app in (kube-apiserver,kube-controller-manager,kube-scheduler)";
   return listItems(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);
 }
 
-/** A Node may be registered with its domain. */
+/** Strips the domain, if any, from a Node's name. */
 export const hostnameOf = (nodeName: string) => nodeName.split(".")[0] as string;
 
+/** A Node's addresses of the type `InternalIP`. */
 export const internalAddressesOf = ({ status }: KubernetesNode) =>
   (status.addresses ?? [])
     .filter(({ type }) => type === "InternalIP")
@@ -67,6 +80,7 @@ export function findNode(
   );
 }
 
+/** Fetches a node's Node object by its name, or else by its address. Undefined if there is none. */
 export async function getNode(api: KubernetesClient, node: NodeRef) {
   return (
     (await api.find<KubernetesNode>(`/api/v1/nodes/${node.hostname}`)) ??
@@ -82,6 +96,7 @@ export function whyNotReady({ status }: KubernetesNode): string | undefined {
     : `its Node is NotReady: ${ready?.message || "it has not reported yet"}`;
 }
 
+/** Whether a pod's `Ready` condition is true. */
 export const isPodReady = (pod: Pod) =>
   pod.status.conditions?.some(({ type, status }) => type === "Ready" && status === "True") === true;
 
@@ -96,6 +111,6 @@ export async function hasCni(api: KubernetesClient): Promise<boolean> {
   );
 }
 
-/** A Node that was created in advance, to carry labels and taints, says nothing about a machine. */
+/** Whether a kubelet has reported on a Node. One may be created in advance, to carry labels. */
 export const hasRegistered = (node: KubernetesNode | undefined) =>
   Boolean(node?.status.nodeInfo.bootID);

@@ -1,6 +1,6 @@
 /**
- * The Lease kube-system/phoebe. Without it, two runs could both be told by etcd or by storage that
- * one node can go down.
+ * A cluster-wide lock, stored in the Lease kube-system/phoebe. Without it, two runs could both pass
+ * the etcd and storage checks, and each take a node down.
  */
 import { RetryableError } from "../clients/errors.ts";
 import type { KubernetesClient } from "../clients/kubernetes.ts";
@@ -87,6 +87,8 @@ function leaseBody({ clock }: Context, metadata: Lease["metadata"], holderIdenti
 }
 
 /**
+ * Extends the lease, which also confirms that this process still holds it.
+ *
  * @throws {RolloutError} If another run has taken the lease.
  * @throws {RetryableError} If the API does not answer.
  */
@@ -113,7 +115,7 @@ async function keepRenewing(context: Context, done: AbortSignal): Promise<void> 
   }
 }
 
-/** If no API server answers, the lease expires by itself. */
+/** Releases the lease. If no API server answers, the lease expires by itself. */
 async function release(context: Context): Promise<void> {
   const releaseThrough = async (api: KubernetesClient) => {
     const options = { isCleanup: true, timeout: 3000 };
@@ -127,7 +129,10 @@ async function release(context: Context): Promise<void> {
   }
 }
 
-/** For a rollback, which cannot renew: the bad config may have stopped the only API server. */
+/**
+ * Like `renewLease`, but tolerates an unavailable API. A rollback needs this, because the bad
+ * config may have stopped the only API server.
+ */
 export async function assertLeaseNotTaken(context: Context): Promise<void> {
   if (!context.overrides.skipGates.includes("lease")) await orUnknown(renewLease(context));
 }

@@ -26,7 +26,8 @@ export interface HealthOptions {
 
 /**
  * Checks Talos, the services, the static pods, the Node, and what the node had before a reboot.
- * `MachineStatus` alone is not enough: it is "ready" during a shutdown and before static pods exist.
+ * `MachineStatus` alone is not enough: it is "ready" during a shutdown and before static pods
+ * exist.
  */
 export async function assertHealthy(
   context: ReadContext,
@@ -126,6 +127,7 @@ const resourcesOf = ({ status }: KubernetesNode) =>
     amount === "0" ? [] : [name],
   );
 
+/** Lists the disks, resources and DaemonSet pods that a node must have again after a reboot. */
 export async function takeInventory(
   { talos }: ReadContext,
   api: KubernetesClient,

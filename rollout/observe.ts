@@ -39,13 +39,14 @@ export interface NodeDetails {
   readonly newEndpointAnswers?: boolean;
 }
 
+/** A machine that has a config, and accepts this cluster's credentials. */
 export interface ConfiguredNode extends SystemState {
   readonly state: "configured";
   /** Absent for a Ready node that runs what is declared. */
   readonly details?: NodeDetails;
 }
 
-/** Also a node that is shutting down, or whose answers contradict each other. */
+/** A node that does not answer, is shutting down, or gives contradictory answers. */
 export interface UnreachableNode {
   readonly state: "unreachable";
   readonly reason: string;
@@ -62,6 +63,7 @@ export interface MaintenanceNode {
   readonly isAmbiguous?: boolean;
 }
 
+/** What was found at a declared node's address. */
 export type ObservedNode =
   | ConfiguredNode
   | UnreachableNode
@@ -69,6 +71,7 @@ export type ObservedNode =
   /** Its certificate is from another CA. */
   | { readonly state: "foreign" };
 
+/** The state of the Kubernetes API, with the Node objects if it is ready. */
 export type ObservedApi =
   /** `address` is that of the first control plane node whose API server is ready. */
   | { readonly state: "ready"; readonly address: string; readonly nodes: readonly KubernetesNode[] }
@@ -77,7 +80,7 @@ export type ObservedApi =
   /** No API server answered. It may still be serving everybody else. */
   | { readonly state: "unknown"; readonly reason: string };
 
-/** It holds machine configs with their secrets: never print or store it. */
+/** The cluster's state. It holds machine configs with their secrets: never print or store it. */
 export interface Observed {
   /** By declared hostname. */
   readonly nodes: ReadonlyMap<string, ObservedNode>;
@@ -112,7 +115,7 @@ async function surveyNodes(
   nodes: readonly NodeRef[],
   probes: readonly Probe[],
 ) {
-  // Starting talosctl takes longer than its answers, so one control plane node asks for all.
+  // Starting talosctl is slow, so one call queries all nodes through a control plane node.
   const trusted = nodes.filter((_, index) => probes[index] === "trusted");
   const gateway = trusted.find(isControlPlane);
   const batch = gateway ? [gateway, ...trusted.filter((node) => node !== gateway)] : [];
@@ -166,8 +169,8 @@ export async function identify(
     return unreachable(`no answer on port 50000${proxy ? ` through the proxy ${proxy}` : ""}`);
   }
 
-  // A machine can get its first config between any two calls, and then refuses the one without
-  // credentials. So the call with credentials comes last, and has the last word.
+  // A machine can get its first config between any two calls, and then rejects unauthenticated
+  // ones. So the authenticated call comes last, and its result takes precedence.
   const stage = probe === "untrusted" ? await attempt(talos.maintenanceStage(address)) : undefined;
   if (stage === "maintenance") return { state: "maintenance" };
   if (typeof stage === "string") return unreachable(`it is ${stage}`);
@@ -188,7 +191,7 @@ async function observeApi(
   probes: ReadonlyMap<string, Promise<Probe>>,
 ): Promise<ObservedApi> {
   const { controlPlane } = context.cluster;
-  // The short timeout is for nodes that are down. A busy one gets a second, longer chance.
+  // The short timeout is for nodes that are down. If Talos responds, retry with a longer one.
   const connect = ({ address }: NodeRef) =>
     readyApiServer(context, address, readinessTimeoutMs).catch(async (error) => {
       if ((await probes.get(address)) !== "trusted") throw error;
@@ -267,6 +270,7 @@ export const isOffline = ({ nodes }: Observed) =>
 export const mayHaveJoined = (node: ObservedNode | undefined): boolean =>
   node?.state === "configured" && node.details?.joined !== false;
 
+/** Whether a node runs another Talos version or schematic than the declared one. */
 export const needsImage = (node: Subject, found: SystemState) =>
   node.talosVersion !== undefined &&
   (node.talosVersion !== found.talosVersion || node.schematicId !== found.schematicId);

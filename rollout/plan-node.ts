@@ -51,12 +51,14 @@ export interface Situation extends Pick<Declared, "findPatch"> {
   readonly observed: Observed;
   /** The control plane's oldest Kubernetes version, while it is not yet at the declared one. */
   readonly outdatedKubernetes: string | undefined;
+  /** Which version upgrades are suspended for the whole cluster. */
   readonly held: Plan["held"];
   readonly overwriteDrift: readonly string[];
   /** The generation that Pulumi recorded for this node. */
   readonly recordedGeneration?: number;
 }
 
+/** One operation on a node, and the phase of the run in which it happens. */
 export interface Task {
   readonly operation: Operation;
   readonly phase: Phase;
@@ -64,6 +66,7 @@ export interface Task {
   readonly config: string;
 }
 
+/** A node's tasks in order. Refusals stop the whole run; `blocked` skips only this node. */
 export interface NodePlan {
   readonly tasks: readonly Task[];
   readonly refusals: readonly string[];
@@ -73,7 +76,7 @@ export interface NodePlan {
 
 const nothing: NodePlan = { tasks: [], refusals: [], blocked: [], warnings: [] };
 
-/** Pure. A node with refusals, or that is blocked, has no tasks. */
+/** Plans a node's tasks, without side effects. A refused or blocked node has none. */
 export function planNode(node: NodeSpec, situation: Situation): NodePlan {
   const found = situation.observed.nodes.get(node.hostname) as ObservedNode;
   switch (found.state) {
@@ -94,10 +97,12 @@ export function planNode(node: NodeSpec, situation: Situation): NodePlan {
 const unreachableWarning = (reason: string) =>
   `unreachable (${reason}). No healthy node is disrupted until it is back, or has paused: true`;
 
+/** The refusal for a machine whose certificate is from another CA. */
 export const foreignRefusal =
   "the machine belongs to another cluster: its certificate is from another CA. Check the " +
   "address, and that these are the cluster's own secrets. To reuse the machine, reset it there";
 
+/** Explains how to consent to reinstalling the machine at an address. */
 export const reinstallAdvice = (address: string) =>
   `To reinstall it, check installDisk (talosctl -n ${address} get disks --insecure) and raise ` +
   "its generation in the stack file";
@@ -128,7 +133,9 @@ function planInstall(node: NodeSpec, address: string, situation: Situation): Nod
   };
 }
 
-/** A node that the cluster is missing comes back first, with the versions that the others run. */
+/**
+ * Plans an installation. A former member is reinstalled first, at the running Kubernetes version.
+ */
 function firstConfigTasks(node: NodeSpec, operation: Operation, situation: Situation): Task[] {
   if (!nodeObjectOf(situation.observed, node)) {
     return [{ operation, phase: "config", config: finalConfig(node, "", situation) }];
@@ -178,7 +185,7 @@ function findOrderWarnings([first, second]: readonly Task[]): string[] {
   ];
 }
 
-/** Each task is planned against what the earlier ones leave. */
+/** Plans repair, upgrade and config change, each against the state after the previous one. */
 function planTasks(node: NodeSpec, found: ConfiguredNode, situation: Situation): Task[] {
   const upgrade = situation.held.talos ? undefined : planUpgrade(node, found);
   const repair = planRepair(node, found, upgrade, situation);
@@ -198,7 +205,7 @@ function planTasks(node: NodeSpec, found: ConfiguredNode, situation: Situation):
   );
   if (tasks.length > 0) return tasks;
 
-  // Every other task does these two along the way.
+  // Any other task also persists the config and sets the labels, so these are only planned alone.
   const object = nodeObjectOf(situation.observed, node);
   if (changesBetween(found.active, found.persisted).length > 0) {
     tasks.push({ operation: { type: "persist" }, phase: "config", config });
@@ -219,7 +226,7 @@ function planUpgrade(node: NodeSpec, found: ConfiguredNode): Operation | undefin
   };
 }
 
-/** What an unhealthy or unverified node gets before any healthy node is touched. */
+/** Plans the task for an unhealthy or unverified node, which runs before healthy nodes change. */
 function planRepair(
   node: NodeSpec,
   found: ConfiguredNode,
@@ -230,7 +237,7 @@ function planRepair(
   const unverified = isUnverified(object);
   if (!unverified && !isRepairable(node, found, situation.observed)) return undefined;
 
-  // An upgrade makes no setting ineffective, and no node unhealthy before its reboot.
+  // Ineffective settings, or problems before the reboot, point to the config and not an upgrade.
   const suspectsConfig =
     Boolean(pendingChangeOf(object)?.effects.length) ||
     (Boolean(found.details?.problems.length) && !(object && hasRebooted(object)));
@@ -302,6 +309,7 @@ function findRefusals(node: NodeSpec, found: ConfiguredNode, situation: Situatio
   return [...findImageRefusals(node, found), ...findConfigRefusals(node, found, situation)];
 }
 
+/** The refusal for an address at which another node of this cluster was found. */
 export const wrongMachine = (address: string, hostname: string) =>
   `the machine at ${address} is the node ${hostname}, and a node keeps its name. Correct the ` +
   `hostname or the address, or wipe it first: phoebe remove-node ${hostname} --reset`;
@@ -365,7 +373,10 @@ function findConfigRefusals(
   return refusals;
 }
 
-/** Something else upgraded the node, or the checkout is stale. phoebe never downgrades. */
+/**
+ * Reports running versions that are newer than the declared ones, because phoebe never downgrades.
+ * Either another tool upgraded the node, or the checkout is stale.
+ */
 export function findNewerVersions(node: NodeSpec, found: ConfiguredNode): string[] {
   const advice = (product: string, key: string, running: string, declared: string) =>
     `it runs ${product} ${running}, which is newer than the declared ${declared}. phoebe does ` +

@@ -10,6 +10,7 @@ import { hideOldValues } from "./redact.ts";
 import { describeStorageProblems } from "./storage/health.ts";
 import { retryIfAny, waitUpTo } from "./wait.ts";
 
+/** A plan, with the observation that it is based on. */
 export interface PlannedRun {
   readonly plan: Plan;
   readonly observed: Observed;
@@ -18,10 +19,10 @@ export interface PlannedRun {
 }
 
 /**
- * A preview looks once. `up` first waits for nodes that are likely to be booting, because a
- * step may do no more than what was planned for it.
+ * Observes the cluster and plans a run. A preview observes once. `up` first waits for nodes that
+ * are likely to be booting, because a step may do no more than what was planned for it.
  *
- * @param surveyed - A survey that the caller has already started.
+ * @param surveyed - An observation that the caller has already started.
  */
 export async function planRun(
   context: ReadContext,
@@ -54,7 +55,12 @@ export async function planRun(
   return run;
 }
 
-/** @param isEarly - At first anything is waited for; later only nodes that should come back. */
+/**
+ * Lists the reasons to observe again before planning.
+ *
+ * @param isEarly - If true, waits for the API and any node; otherwise only for nodes that are
+ *   unverified or have no known Node object.
+ */
 function findAwaited(
   declared: Declared,
   { observed, plan }: PlannedRun,
@@ -76,7 +82,7 @@ function findAwaited(
   return awaitsApi ? [...awaited, `no API server is ready (${api.reason})`] : awaited;
 }
 
-/** `up` has to check a silent cluster. In a pull request, silence must not show as a change. */
+/** Drops the bootstrap and readiness checks, which an offline preview would show as changes. */
 function withoutChecks(run: PlannedRun): PlannedRun {
   return { ...run, plan: { ...run.plan, needsBootstrap: false, needsReadinessCheck: false } };
 }

@@ -10,6 +10,7 @@ import { type Observed, survey } from "./observe.ts";
 import { type PlannedRun, planRun } from "./plan-run.ts";
 import { addAppFindings } from "./plan-types.ts";
 
+/** The plan for a stack's nodes and apps, with its inputs. */
 export interface PlannedStack extends PlannedRun {
   /** The user's files, with their secrets. */
   readonly stack: OpenedStack;
@@ -41,7 +42,7 @@ export function startSurvey(stack: Stack, bundle: Bundle, options: Options = {})
   return { context, result };
 }
 
-/** Changes nothing. The caller has to stop if the plan has refusals. */
+/** Plans nodes and apps, without changing them. The caller must stop if the plan has refusals. */
 export async function planStack(
   stack: OpenedStack,
   mode: "up" | "preview",

@@ -14,7 +14,7 @@ function runningTalosVersion(node: NodeSpec, observed: Observed): string | undef
   return /^Talos \((v.+)\)$/.exec(nodeObjectOf(observed, node)?.status.nodeInfo.osImage ?? "")?.[1];
 }
 
-/** What a paused node is missing, and what will keep it from catching up. */
+/** Lists a paused node's pending operations, and what would prevent them once it is unpaused. */
 export function describePaused(
   { node, tasks, refusals, blocked }: NodePlan & { readonly node: NodeSpec },
   observed: Observed,
@@ -37,7 +37,10 @@ export function describePaused(
   return { hostname, missing, notes: [...notes, "unreachable, so its config is unknown"] };
 }
 
-/** Each minor version of Talos may bring a new minor version of etcd, which limits their skew. */
+/**
+ * Refuses Talos versions that would put the control plane nodes too far apart. Each minor version
+ * of Talos may bring a new minor version of etcd, which limits their skew.
+ */
 export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Observed): string[] {
   const controlPlane = nodes.filter(isControlPlane);
   const members = controlPlane.flatMap((node) => {

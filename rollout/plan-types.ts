@@ -12,8 +12,10 @@ export interface ShownChange {
 /** The step that carries an action out. */
 export type Phase = "repair" | "talos" | "config";
 
+/** What applying a config disrupts: nothing, some services, or the whole node. */
 export type ConfigMode = "live" | "restart" | "reboot";
 
+/** Something that is done to one node. */
 export type Operation =
   /** Sends a machine in maintenance mode its first config, which erases `disk`. */
   | {
@@ -45,6 +47,7 @@ export type Operation =
   /** Verifies a node that an earlier run left unverified. */
   | { readonly type: "verify" };
 
+/** An operation, with its node and the phase in which it runs. */
 export type Action = Operation & { readonly hostname: string; readonly phase: Phase };
 
 /** A refusal, a block or a warning. Without hostnames it is about the whole cluster. */
@@ -53,6 +56,7 @@ export interface Finding {
   readonly message: string;
 }
 
+/** What a run will do, and what prevents it. */
 export interface Plan {
   /** What the declaration was compared with: the cluster, or the inputs that Pulumi recorded. */
   readonly comparedWith: "cluster" | "record";
@@ -97,6 +101,7 @@ const impacts = ["none", "live", "restart", "reboot", "upgrade", "install"] as c
 /** How disruptive an operation is. */
 export type Impact = (typeof impacts)[number];
 
+/** Classifies an operation by how disruptive it is. */
 export function impactOf(operation: Operation): Impact {
   switch (operation.type) {
     case "install":
@@ -111,9 +116,11 @@ export function impactOf(operation: Operation): Impact {
   }
 }
 
+/** Whether `impact` is more disruptive than `limit`. */
 export const exceeds = (impact: Impact, limit: Impact) =>
   impacts.indexOf(impact) > impacts.indexOf(limit);
 
+/** The highest of these impacts, or `none` for an empty list. */
 export const mostDisruptive = (all: readonly Impact[]) =>
   all.reduce((most, impact) => (exceeds(impact, most) ? impact : most), "none");
 
@@ -121,6 +128,7 @@ export const mostDisruptive = (all: readonly Impact[]) =>
 export const reboots = (operation: Operation) =>
   ["reboot", "upgrade"].includes(impactOf(operation));
 
+/** Creates a finding that concerns no particular node. */
 export const aboutCluster = (message: string): Finding => ({ hostnames: [], message });
 
 /** Adds what was found about the releases to the nodes' plan. */

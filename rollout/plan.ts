@@ -20,7 +20,9 @@ import { describePaused, findTalosSkewRefusals } from "./plan-steering.ts";
 import { type Action, aboutCluster, type Finding, type Plan, reboots } from "./plan-types.ts";
 import { runbook } from "./wait.ts";
 
+/** The inputs of a plan besides the declared and the observed state. */
 export interface PlanOptions {
+  /** The hostnames of nodes whose protected manual changes may be overwritten. */
   readonly overwriteDrift?: readonly string[];
   /** The generations that Pulumi recorded, by hostname. */
   readonly generations?: ReadonlyMap<string, number>;
@@ -38,6 +40,7 @@ type Planned = NodePlan & { readonly node: NodeSpec };
 /** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
 const maxKubeletSkew = 3;
 
+/** Compares the declared state with the observed one. Refusals are returned, not thrown. */
 export function plan(declared: Declared, observed: Observed, options: PlanOptions = {}): Plan {
   const running = runningNodes(declared, observed);
   const members = running.filter(({ node }) => isControlPlane(node));
@@ -93,7 +96,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
   };
 }
 
-/** No refusal, because a snapshot can only be restored on configured nodes. */
+/** A warning and not a refusal, because a snapshot can only be restored on configured nodes. */
 const lostCluster =
   "this cluster existed before, and no control plane node has its data. It is not bootstrapped " +
   `again, so pulumi up will fail. See ${runbook.lostCluster}`;
@@ -131,6 +134,9 @@ export function findOutdatedKubernetes(
   return versions.some((version) => version !== declared) ? versions[0] : undefined;
 }
 
+/**
+ * Decides which upgrades are suspended by a node that is too new, or a paused control plane node.
+ */
 function findHolds(
   declared: Declared,
   running: readonly Running[],
@@ -178,7 +184,7 @@ function orderActions(planned: readonly Planned[], observed: Observed): Action[]
   return ranked.sort((a, b) => a.rank - b.rank).map(({ action }) => action);
 }
 
-/** Lower comes first. A repair must not wait behind one that needs it to have succeeded. */
+/** Ranks an action; lower runs first. Each repair precedes those that depend on its success. */
 function urgencyOf({ phase, type }: Action, node: NodeRef, observed: Observed): number {
   if (phase !== "repair") return phase === "talos" ? 8 : 9;
   if (type === "install" || type === "finish-install") return 1;
@@ -195,7 +201,7 @@ function urgencyOf({ phase, type }: Action, node: NodeRef, observed: Observed): 
   return isUnverified(object) ? 3 : 5;
 }
 
-/** A node gets its config hash once it has been seen Ready. */
+/** Whether a node has yet to be seen Ready, which is when it gets its first config hash. */
 function awaitsFirstCheck({ node, tasks }: Planned, observed: Observed): boolean {
   if (tasks.some(({ operation }) => operation.type === "install")) return true;
   return configHashesOf(nodeObjectOf(observed, node)).length === 0;
@@ -261,7 +267,10 @@ function checkCluster(
   return { refusals, warnings };
 }
 
-/** If only some nodes are newer, they are blocked, and the others can still be repaired. */
+/**
+ * Refuses a downgrade of all nodes. If only some nodes are newer, they are blocked, and the others
+ * can still be repaired.
+ */
 function findTalosDowngrade(running: readonly Running[]): string[] {
   const [first] = running;
   if (!first || !running.every(({ node, found }) => isOlder(node.talosVersion, found.talosVersion)))

@@ -15,7 +15,10 @@ export interface RecordedStep {
   readonly record?: StepRecord;
 }
 
-/** If no node answered, as in a pull request, the recorded inputs stand in for the cluster. */
+/**
+ * Plans again, with the generations and secrets from Pulumi's state. If no node answered, as in a
+ * pull request, the recorded inputs stand in for the cluster.
+ */
 export function planWithRecord(
   declared: Declared,
   run: PlannedRun,
@@ -64,7 +67,7 @@ export function planWithRecord(
   };
 }
 
-/** A paused node's step records its input without applying it. */
+/** Warns about nodes that were paused, whose steps recorded their input without applying it. */
 function findPausedInRecord(declared: Declared, steps: readonly RecordedStep[]): Plan["warnings"] {
   const hostnames = steps
     .flatMap(({ input }) =>
@@ -86,7 +89,7 @@ function findChangedAddresses(declared: Declared, steps: readonly RecordedStep[]
   });
 }
 
-/** A node still has the value of a reference that is no longer declared. */
+/** Adds previously declared secrets, which nodes may still have, to the values to redact. */
 function withRecordedSecrets(declared: Declared, steps: readonly RecordedStep[]): Declared {
   const recorded = steps
     .flatMap(({ input }) => {

@@ -38,8 +38,8 @@ export function showChanges(
 
   return changes.map((change) => {
     const path = change.path.join(".");
-    const declaredTexts = stringsIn(change.after);
-    // What a secret replaces was most likely its predecessor.
+    const declaredTexts = textsIn(change.after);
+    // A value that is replaced by a secret was probably a secret too.
     const holdsSecret = declaredTexts.some((text) => secretValues.includes(text));
     const isSafeToObserve = (text: string, at: string) =>
       isSafeToDeclare(text, at) &&

@@ -17,6 +17,7 @@ import { limitOutput } from "./progress/output-limit.ts";
 import { withJournal } from "./progress/run.ts";
 import type { StepInput } from "./steps.ts";
 
+/** The JSON on a step's standard input. It holds secrets. */
 export interface StepRequest {
   readonly cluster: ClusterSettings;
   readonly input: StepInput;
@@ -24,7 +25,7 @@ export interface StepRequest {
   readonly credentials: Credentials;
 }
 
-// The reader may be gone, which the signal reports.
+// Ignore EPIPE: if Pulumi has exited, the abort signal below ends the step.
 for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
 const signal = AbortSignal.any([abortOnSignals(), abortWhenOrphaned()]);
 const parse = (text: string | undefined) => (text ? JSON.parse(text) : undefined);

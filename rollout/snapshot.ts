@@ -3,7 +3,7 @@ import type { ReadContext } from "./context.ts";
 import { nameOf } from "./declared.ts";
 import { attempt } from "./wait.ts";
 
-/** Leaves ten minutes of the promised hour for the change itself to begin. */
+/** A snapshot must be under an hour old when a change starts. This leaves a ten-minute margin. */
 const maxAgeSeconds = 50 * 60;
 
 /**
@@ -27,7 +27,7 @@ export async function takeSnapshot(
   throw new RetryableError(`no control plane node gave an etcd snapshot (${causes.join("; ")})`);
 }
 
-/** A snapshot that an earlier step of the same rollout took will do. */
+/** Takes a snapshot labelled `before-<change>`, unless one was taken before a recent change. */
 export async function ensureRecentSnapshot(context: ReadContext, change: string): Promise<void> {
   const newest = context.snapshots.newest();
   if (newest?.label.startsWith("before-") && newest.ageSeconds < maxAgeSeconds) return;

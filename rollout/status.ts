@@ -1,4 +1,4 @@
-/** The plan, together with the health that no plan acts on. */
+/** Collects the data for `phoebe status`: the plan, and additional health checks. */
 import { RetryableError } from "../clients/errors.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { changesBetween } from "../config/machine-config.ts";
@@ -32,7 +32,7 @@ export interface NodeStatus {
   readonly problems: readonly string[];
 }
 
-/** Plain data without secrets. */
+/** The health of a cluster and how it differs from its declaration. It holds no secrets. */
 export interface ClusterStatus {
   readonly verdict: "as declared" | "different" | "unknown";
   readonly nodes: readonly NodeStatus[];

@@ -11,9 +11,10 @@ import {
 import { isKubernetesImagePath } from "./kubernetes-versions.ts";
 import { type Action, type Impact, impactOf, mostDisruptive, type Plan } from "./plan-types.ts";
 
+/** The part of a node's declaration that the `bootstrap` and `ready` steps need. */
 export type NodeEntry = NodeRef & Pick<NodeSpec, "generation" | "paused">;
 
-/** What a step brings about. Pulumi runs a step when this, or the cluster's settings, change. */
+/** A step's desired state. Pulumi runs the step when this or the cluster's settings change. */
 export type StepInput =
   | {
       readonly kind: "repair";
@@ -54,12 +55,13 @@ export interface Approval {
 
 /** What a step returns. Pulumi keeps it, and hands it to the step's next run. */
 export interface StepRecord {
-  /** The approval that was used up. Pulumi passes it again while the program ignores it. */
+  /** The ID of the last approval. Pulumi may pass that approval again, and it is then ignored. */
   readonly runId?: string;
   /** The generation that the node was last installed with, or found running with. */
   readonly generation?: number;
 }
 
+/** One step of a run, with its dependencies. */
 export interface Step {
   readonly name: string;
   readonly input: StepInput;
@@ -117,7 +119,7 @@ function orderSteps(declared: Declared, isNewCluster: boolean): Draft[] {
   ];
   const workers = nodes.filter((node) => !isControlPlane(node)).map(configStep);
 
-  // The machines of a new cluster have nothing to lose, and are installed all at once.
+  // A new cluster has no quorum or workloads to protect, so its machines install in parallel.
   const behind = (step?: { name: string }) => (step && !isNewCluster ? [step.name] : []);
   return [
     ...serial.map((step, index) => ({ ...step, after: behind(serial[index - 1]) })),
@@ -159,7 +161,7 @@ function blocksOf(input: StepInput, { blocked }: Plan): Plan["blocked"] {
 function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
   const isOwn = ({ phase, hostname, type }: Action) => {
     if (!("node" in input)) return phase === input.kind;
-    // A node that recovers by itself needs no repair, and gets the same change in its own turn.
+    // If a node recovers before its repair, its regular step makes the same change instead.
     const mayBeLeftOver = phase === "repair" && (input.kind === "config" || type === "upgrade");
     return hostname === input.node.hostname && (phase === input.kind || mayBeLeftOver);
   };
@@ -170,7 +172,7 @@ function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
   }));
 }
 
-/** Images that only follow a declared version do not count as a change. */
+/** Whether a node's upgrade is followed by a config change other than new image versions. */
 function isConfiguredAfterUpgrade(hostname: string, { actions }: Plan): boolean {
   const own = actions.filter((action) => action.hostname === hostname);
   const last = own.at(-1);
@@ -181,7 +183,10 @@ function isConfiguredAfterUpgrade(hostname: string, { actions }: Plan): boolean 
   );
 }
 
-/** Kubelets follow the upgrade's last part, kube-proxy, whose version no config tells. */
+/**
+ * Whether an interrupted upgrade may have left kube-proxy outdated. No config shows the version
+ * that it runs, but kubelets are upgraded after it, so a pending image change is the sign.
+ */
 function mayHaveLeftKubeProxy({ actions }: Plan): boolean {
   return actions.some(
     (action) =>

@@ -24,15 +24,17 @@ export const runbook = {
   lostCluster: docLink("guides/back-up-and-restore.md#restore-a-cluster"),
 } as const;
 
+/** The timeout of a wait, and the advice in its error. */
 export interface WaitOptions {
   /** The default is the stack's `nodeTimeout`. */
   readonly timeoutSeconds?: number;
-  /** The default is `unreachable`. */
+  /** The troubleshooting section to link to. The default is `unreachable`. */
   readonly see?: keyof typeof runbook;
   /** A sentence of advice for the timeout's message. */
   readonly hint?: string;
 }
 
+/** The clock, logger, abort signal and default timeout that a wait needs. */
 export type WaitContext = Pick<ReadContext, "log" | "report" | "signal"> & {
   readonly clock: Clock;
   readonly cluster: { readonly nodeTimeoutSeconds: number };
@@ -91,7 +93,7 @@ export async function waitFor<T>(
   }
 }
 
-/** Like `waitFor`, for a condition that the caller can do without. Returns whether it held. */
+/** Like `waitFor`, but returns false on a timeout instead of throwing. */
 export async function waitUpTo(
   context: WaitContext,
   timeoutSeconds: number,
@@ -108,6 +110,7 @@ export async function waitUpTo(
   }
 }
 
+/** Pauses for `seconds`. Throws the abort reason if the run is interrupted. */
 export async function sleep({ clock, signal }: WaitContext, seconds: number): Promise<void> {
   await clock.sleep(seconds, signal);
   signal.throwIfAborted();

@@ -1,4 +1,4 @@
-/** The last word on the nodes: all are Ready, and new ones are verified for the first time. */
+/** The final node check of a run: all nodes are Ready, and new ones are verified. */
 
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
@@ -23,7 +23,12 @@ import { attempt, retryIfAny, waitFor } from "../wait.ts";
 import { assertInstalled } from "./install.ts";
 import { applyNodeMetadata, resumeVerification, verifyConfig } from "./verify.ts";
 
-/** @param expectsCni - If false, and nobody has installed a CNI, it is enough that nodes joined. */
+/**
+ * Waits until every unpaused node is Ready, then verifies the new and the unverified ones.
+ *
+ * @param expectsCni - If false and no CNI is installed, the nodes only have to join.
+ * @throws {RolloutError} Names the nodes that are not Ready in time, or that fail verification.
+ */
 export async function awaitReadyNodes(
   context: Context,
   declared: readonly NodeEntry[],
@@ -84,7 +89,9 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
   return { objects, canBeReady };
 }
 
-/** A first config is sent without waiting, so this is where it has to have taken effect. */
+/**
+ * Verifies and records a new node's config. The install step does not wait for it to take effect.
+ */
 async function completeFirstCheck(context: Context, node: NodeEntry): Promise<void> {
   const { active } = await waitFor(context, nameOf(node), () =>
     context.talos.configs(node.address),
@@ -107,7 +114,10 @@ export function recordConfig(context: Context, node: NodeEntry, config: string):
   });
 }
 
-/** The hashes of another run's pending change are kept. */
+/**
+ * Returns the new value of the config hash annotation. The hashes of another run's pending change
+ * are kept.
+ */
 function hashesAfter(object: KubernetesNode, config: string): string {
   const kept = isUnverified(object) ? configHashesOf(object) : [];
   return [...new Set([...kept, hashProtectedSettings(config)])].join();

@@ -13,7 +13,12 @@ import type { NodeEntry } from "../steps.ts";
 import { attempt, RolloutError, retryIfAny, runbook, waitFor } from "../wait.ts";
 import { askForEtcdData } from "./install.ts";
 
-/** @param existedBefore - Whether Pulumi recorded a cluster. A wiped one looks like a new one. */
+/**
+ * Starts etcd unless a node already has its data, then waits for an API server.
+ *
+ * @param existedBefore - Whether Pulumi recorded a cluster. A wiped one looks like a new one.
+ * @throws {RolloutError} If there is evidence of an earlier cluster, or a wait times out.
+ */
 export async function bootstrapCluster(
   context: Context,
   controlPlane: readonly NodeEntry[],
@@ -21,7 +26,8 @@ export async function bootstrapCluster(
 ): Promise<void> {
   const member = await findMember(context, controlPlane);
   if (member && !existedBefore) {
-    // A new stack with another one's secrets has joined that cluster.
+    // etcd has data that Pulumi has no record of. The stack may be using another cluster's secrets,
+    // in which case its nodes have joined that cluster.
     assertMembersDeclared(
       context,
       await waitFor(context, "etcd's members", () => readMembership(context, member), {
@@ -50,7 +56,7 @@ export async function bootstrapCluster(
   context.log("the API server is ready");
 }
 
-/** Undefined only if every node has said that it has no data. */
+/** Returns a node that has etcd data. Undefined only if every node confirms that it has none. */
 function findMember(
   context: Context,
   controlPlane: readonly NodeEntry[],
@@ -114,7 +120,10 @@ export async function findUndeclaredControlPlane(
   return [...new Set(undeclared.map(({ hostname, addresses }) => `${hostname} (${addresses[0]})`))];
 }
 
-/** The caller has established that no node has etcd data. */
+/**
+ * Bootstraps etcd on a node, optionally from a snapshot, and waits until it has data. The caller
+ * must have established that no node has etcd data.
+ */
 export async function startEtcd(
   context: Context,
   node: NodeRef,

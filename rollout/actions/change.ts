@@ -1,4 +1,4 @@
-/** What every change to a running node has in common: gates, and the record on its Node. */
+/** Wraps each change to a running node in safety gates, and tracks it in Node annotations. */
 
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import { changesBetween } from "../../config/machine-config.ts";
@@ -25,21 +25,25 @@ import { orUnknown, RolloutError, waitFor } from "../wait.ts";
 /** A node as it was when its task was planned. */
 export interface Target {
   readonly node: NodeSpec;
+  /** The node's observed state. */
   readonly found: ConfiguredNode;
   readonly api: ObservedApi["state"];
+  /** Whether an earlier change to the node had not passed verification. */
   readonly wasUnverified: boolean;
   /** Its extension services are verified after its config change, not after its upgrade. */
   readonly isConfiguredAfterUpgrade?: boolean;
+  /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
   readonly runId: string | undefined;
 }
 
+/** Describes a change, so that the right safety gates are selected. */
 export interface ChangeRequest extends Pick<GateRequest, "disruption" | "newVersion" | "reboots"> {
   /** The configs that the change will make active. */
   readonly configs: readonly string[];
 }
 
-/** A change failed before it had any effect on the node, which can take pods again. */
+/** A change failed before it had any effect, so the node can be uncordoned. */
 export class NotAppliedError extends RolloutError {}
 
 /**
@@ -57,7 +61,8 @@ export async function changeNode(
   const { node, peers, runId } = target;
   const progress: Progress = { isRecorded: false, hasBegun: false };
   const isOffline = target.api !== "ready";
-  // These have to work without the API. So does a repair for which the user skips the lease.
+  // Live changes, outage repairs and changes for which the user skips the lease must work without
+  // the Kubernetes API.
   const needsNoApi =
     ["live", "outage"].includes(request.disruption) ||
     context.overrides.skipGates.includes("lease");
@@ -87,13 +92,17 @@ export async function changeNode(
 const apiIsBack = () =>
   new StalePlanError("The Kubernetes API is available again. Run this again.");
 
-/** A configured node joins by itself, for example while it pulls an image. Then the gates apply. */
+/**
+ * Checks that the node has still not joined the cluster. It can join at any time, for example
+ * during an image pull, and from then on the safety gates apply.
+ */
 async function assertStillOutside(context: Context, { node }: Target): Promise<void> {
   if (await waitFor(context, nameOf(node), () => hasJoined(context, node)))
     throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
 }
 
 interface Progress {
+  /** Whether this run has annotated the Node with the pending change. */
   isRecorded: boolean;
   /** Whether a disruptive request may have been sent. */
   hasBegun: boolean;
@@ -161,7 +170,7 @@ async function recordPendingChange(
   });
 }
 
-/** Wherever the run is killed, the node's config has to be recognized as one of ours. */
+/** Adds the new configs' hashes, so that no config looks like drift if the run is killed. */
 function extendHashes(
   object: KubernetesNode,
   active: string,
@@ -173,7 +182,10 @@ function extendHashes(
   return [...new Set([...previous, ...configs.map(hashProtectedSettings)])].join();
 }
 
-/** An untouched node is released. One that failed stays unverified, and halts other lanes too. */
+/**
+ * Updates the annotations after a failure. An unchanged node is uncordoned. A changed one stays
+ * unverified and loses its run ID, which also halts the workers that are updated in parallel.
+ */
 async function cleanUpAfter(context: Context, node: NodeRef, progress: Progress, error: unknown) {
   await tryAnnotate(context, node, (object) => {
     const pending = pendingChangeOf(object);
@@ -201,7 +213,7 @@ function restoreEarlierChange(
   };
 }
 
-/** Annotates if the API answers. For updates that the next run would make up for. */
+/** Annotates a Node, ignoring API failures. Use it only for updates that the next run repeats. */
 export async function tryAnnotate(
   context: Context,
   node: NodeRef,

@@ -33,6 +33,12 @@ interface ConfigChange extends Target {
   readonly tried: string | undefined;
 }
 
+/**
+ * Applies a machine config to a running node and verifies it. If verification fails, the node is
+ * rolled back, unless its previous config was broken too.
+ *
+ * @throws {RolloutError} If Talos rejects the config, a gate does not pass, or verification fails.
+ */
 export async function configureNode(
   context: Context,
   target: Target,
@@ -105,13 +111,13 @@ async function applyAndVerify(
       timeoutSeconds: context.cluster.nodeTimeoutSeconds + backOffSeconds,
     });
   } catch (error) {
-    // Going back to a config that is known not to work helps nobody.
+    // Do not roll back to a config that is known to be broken.
     if (!(error instanceof RolloutError) || context.signal.aborted || wasBroken) throw error;
     throw await rollBackAfter(context, change, error);
   }
 }
 
-/** Returns the ID of the previous boot, if the node is rebooting. */
+/** Sends the config. Returns the ID of the previous boot, if the node is rebooting. */
 async function apply(
   context: Context,
   change: ConfigChange,
@@ -138,7 +144,7 @@ async function verify(
   { node, found, mode, api, wasUnverified, isConfiguredAfterUpgrade }: ConfigChange,
   expected: Expectation,
 ) {
-  // A node whose boot had halted could not say whether there is a cluster to be healthy in.
+  // If the node's boot had halted, the observation could not determine whether it has joined.
   const joined =
     found.details?.joined ??
     (await waitFor(context, nameOf(node), () => hasJoined(context, node), { see: "unhealthy" }));
@@ -149,7 +155,7 @@ async function verify(
   if (mode !== "live" || isVerificationDue || (api === "ready" && problems.length === 0)) {
     return verifyNode(context, node, expected);
   }
-  // A change that restarts nothing is not to blame for what was wrong before it.
+  // The change restarted nothing, so existing problems are only warnings.
   await verifyConfig(context, node, expected);
   for (const problem of problems)
     context.log(`warning: ${node.hostname}, unrelated to this change: ${problem}`);
@@ -158,7 +164,7 @@ async function verify(
   );
 }
 
-/** Returns the error that ends the step, which says whether the rollback worked. */
+/** Rolls back. Returns the error that ends the step, which says whether the rollback worked. */
 async function rollBackAfter(
   context: Context,
   change: ConfigChange,
@@ -191,7 +197,8 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
   if (!(await waitFor(context, nameOf(node), () => isActive(context, node, config)))) {
     throw new RolloutError("It does not run the config that this run applied.");
   }
-  // It passed no gates, and its previous config may be one with which it cannot join.
+  // The node joined during the change, so no gates were checked. Its previous config may also be
+  // one with which it cannot join.
   if (
     !mayHaveJoined(found) &&
     (await waitFor(context, nameOf(node), () => hasJoined(context, node)))

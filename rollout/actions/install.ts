@@ -29,7 +29,13 @@ import { sendConfig, sendConfigOnce } from "./send-config.ts";
 /** The oldest Talos that can be upgraded to the current one in a single step. */
 const oldestUpgradableTalos = "v1.12";
 
-/** Returns `started` if the Talos on the disk was started, which may still need an upgrade. */
+/**
+ * Sends a machine in maintenance mode its first config.
+ *
+ * @returns `installing` if Talos is being installed, or `started` if an existing installation was
+ *   booted, which may still need an upgrade.
+ * @throws {RolloutError} If the disk cannot be reused, or etcd cannot accept another member.
+ */
 export async function installNode(
   context: Context,
   node: NodeSpec,
@@ -62,7 +68,7 @@ export async function installNode(
   context.report({ type: "changed", change: { type: "install" } });
 
   if (isReinstall) {
-    // What its predecessor had is no measure for it.
+    // Replace the pending change: the previous machine's disks and resources are not expected.
     const unverified = JSON.stringify({
       kind: "config",
       operatorId: context.operator.id,
@@ -79,7 +85,11 @@ export async function installNode(
   return "started";
 }
 
-/** @throws {RolloutError} If a machine in maintenance mode has data, or another minor version. */
+/**
+ * Checks that a machine's disk allows it to join etcd.
+ *
+ * @throws {RolloutError} If a machine in maintenance mode has data, or another minor version.
+ */
 export async function assertEmptyAndInstallable(context: Context, node: NodeSpec): Promise<void> {
   const existing = await waitFor(context, `the disks of ${nameOf(node)}`, () =>
     inspectDisks(context, node),
@@ -87,7 +97,10 @@ export async function assertEmptyAndInstallable(context: Context, node: NodeSpec
   if (existing) assertReusable(node, existing, { joinsEtcd: true, isOwnData: false });
 }
 
-/** Since Talos 1.14 a machine keeps trying to install, and accepts another config meanwhile. */
+/**
+ * Sends a corrected config and waits for the installation. Since Talos 1.14 a machine keeps trying
+ * to install, and accepts another config meanwhile.
+ */
 export async function finishInstall(
   context: Context,
   node: NodeSpec,
@@ -97,7 +110,11 @@ export async function finishInstall(
   await waitFor(context, `${nameOf(node)} to install Talos`, () => assertInstalled(context, node));
 }
 
-/** @throws {RetryableError} Says what a machine is doing instead of running its installed Talos. */
+/**
+ * Checks that a machine runs an installed Talos.
+ *
+ * @throws {RetryableError} Describes the machine's current state.
+ */
 export async function assertInstalled(context: Context, node: NodeRef): Promise<void> {
   const probe = await context.talos.probe(node.address);
   const found = probe === "trusted" ? undefined : await locate(context, node, probe);
@@ -171,7 +188,8 @@ async function findRunningMember(
   isUsed: boolean,
 ): Promise<NodeRef | undefined> {
   const others = context.cluster.controlPlane.filter(({ hostname }) => hostname !== node.hostname);
-  // An empty machine need not wait for peers that are being installed. A used one has to know.
+  // An empty machine need not wait for peers that are being installed. With Talos on the disk,
+  // whether the machine can be reused depends on whether etcd exists.
   const listening = await Promise.all(
     others.map(({ address }) => context.canConnect(apiServerUrl(address))),
   );
@@ -192,7 +210,7 @@ async function findRunningMember(
   });
 }
 
-/** Deleting what is in the way is left to the user. */
+/** Refuses an existing installation that is unsafe to boot. Wiping it is left to the user. */
 function assertReusable(
   node: NodeSpec,
   existing: ExistingInstallation,
@@ -222,7 +240,10 @@ function assertReusable(
   );
 }
 
-/** An older Talos starts without the user's patches, and a worker with a throwaway CA. */
+/**
+ * Returns why the node cannot boot with a minimal config before its upgrade, if it cannot. An older
+ * Talos starts without the user's patches, and a worker with a throwaway CA.
+ */
 function whyPlainConfigFails(
   { machineConfig, address, maintenanceAddress }: NodeSpec,
   isKnown: boolean,

@@ -52,7 +52,7 @@ export async function rebootNodes(
     ? []
     : await releaseRecoveredNodes(context, peers);
 
-  // The reboot may be their repair, and they would halt the others.
+  // Unhealthy nodes go first: a reboot may fix them, and they would halt the other reboots.
   const first = selected.filter((node) => unhealthy.includes(node));
   for (const node of new Set([...first, ...selected])) {
     await trackNode(context, node.hostname, (tracked) =>
@@ -130,7 +130,7 @@ async function readTarget(context: Context, node: NodeSpec, peers: Target["peers
   return { node, found, api: observed.api.state, wasUnverified, peers, runId: undefined };
 }
 
-/** An upgrade that was interrupted between installation and reboot takes effect now. */
+/** Fails if the reboot activated an image that an interrupted upgrade had installed. */
 async function assertSameImage(context: Context, { node, found }: Target): Promise<void> {
   const [system] = await waitFor(context, nameOf(node), () =>
     context.talos.systemStates([node.address]),

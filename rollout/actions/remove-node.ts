@@ -15,6 +15,7 @@ import { type AskConsent, readOwnMachine, systemPartitionsOf } from "../recovery
 import { attempt, RolloutError, runbook, waitFor } from "../wait.ts";
 import { tryAnnotate } from "./change.ts";
 
+/** The arguments of `phoebe remove-node`. */
 export interface Removal {
   readonly hostname: string;
   /** `reset` wipes the machine. `lost` cleans up after one that is permanently gone. */
@@ -26,7 +27,13 @@ export interface Removal {
   readonly askConsent: AskConsent;
 }
 
-/** Can be run again after a kill at any point. */
+/**
+ * Asks for consent, wipes the machine unless it is lost, and deletes its etcd member and its Node.
+ * If it is interrupted at any point, it can be run again.
+ *
+ * @throws {RolloutError} If etcd would lose quorum, a volume would lose its last replica, or a
+ *   supposedly lost machine still responds.
+ */
 export async function removeNode(context: Context, removal: Removal): Promise<void> {
   const node = await locate(context, removal);
   await assertQuorumRemains(context, node);
@@ -51,7 +58,7 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
   context.log(`${nameOf(node)} was removed${removal.how === "reset" ? " and reset" : ""}.`);
 }
 
-/** By name only: another node may have taken its address. */
+/** Finds a Node by name only, because another node may have taken over its address. */
 async function findObject(context: Context, hostname: string) {
   return (await withApi(context, listNodes)).find(
     ({ metadata }) => hostnameOf(metadata.name) === hostname,
@@ -152,7 +159,10 @@ async function assertDeparted(context: Context, node: NodeRef): Promise<void> {
   );
 }
 
-/** A machine that is rebooting, or that only this computer cannot reach, is not lost. */
+/**
+ * Checks that a node stays unreachable for a while. A machine that is rebooting, or that only this
+ * computer cannot reach, is not lost.
+ */
 async function assertLost(context: Context, node: NodeRef): Promise<void> {
   const seconds = context.cluster.nodeTimeoutSeconds / 10;
   const start = context.clock.now();

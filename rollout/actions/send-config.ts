@@ -10,7 +10,7 @@ import { redactMessage } from "../redact.ts";
 import { attempt, orUnknown, sleep, waitFor, waitUpTo } from "../wait.ts";
 import { NotAppliedError } from "./change.ts";
 
-/** Talos acknowledges a config before its controllers act on it. */
+/** The pause after an apply. Talos acknowledges a config before its controllers act on it. */
 export const settleSeconds = 3;
 
 /** Talos's own default. */
@@ -51,6 +51,7 @@ export function sendConfig(
   );
 }
 
+/** Whether the node's active config equals `config`, ignoring formatting. */
 export async function isActive(context: Context, node: NodeSpec, config: string): Promise<boolean> {
   return changesBetween((await context.talos.configs(node.address)).active, config).length === 0;
 }
@@ -72,8 +73,8 @@ export async function applyLive(
 }
 
 /**
- * Makes the next boot use the active config. That discards a staged config, and ends a pending try,
- * which looks the same from outside: a config under which the node answers has passed its try.
+ * Makes the next boot use the active config. This discards a staged config, or confirms one in try
+ * mode; the two cases are indistinguishable. Confirming is safe because the node is reachable.
  */
 export async function persistActiveConfig(context: Context, node: NodeSpec): Promise<void> {
   await waitFor(context, nameOf(node), async () => {
@@ -168,7 +169,7 @@ export async function stageAndReboot(
   return bootId;
 }
 
-/** Ends the boot with this ID. Each attempt passes the gates again. */
+/** Reboots a node whose current boot has this ID. Each attempt passes the gates again. */
 export async function sendReboot(
   context: Context,
   node: NodeSpec,
@@ -185,7 +186,7 @@ export async function sendReboot(
   });
 }
 
-/** After a request whose acknowledgement was lost, only the node can tell whether it arrived. */
+/** Whether a node is shutting down or has rebooted. Use it after an unacknowledged request. */
 export async function isRebooting(
   { talos }: Context,
   { address }: NodeSpec,
@@ -195,7 +196,7 @@ export async function isRebooting(
   return !isUp(machine?.stage) || (await talos.bootId(address)) !== bootId;
 }
 
-/** Takes a staged config back if the node answers, so that no later reboot applies it unverified. */
+/** Discards a staged config if the node is reachable, so that no reboot applies it unverified. */
 export async function tryUnstage(
   context: Context,
   node: NodeSpec,

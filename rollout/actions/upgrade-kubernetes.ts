@@ -28,6 +28,12 @@ interface ControlPlane {
   readonly configuredVersions: readonly string[];
 }
 
+/**
+ * Upgrades the control plane components and kube-proxy, unless they already run `version`.
+ *
+ * @param approval - Present if the run's plan has work for this step.
+ * @throws {RolloutError} If the upgrade is unplanned, unsupported or incomplete.
+ */
 export async function upgradeKubernetes(
   context: Context,
   version: string,
@@ -79,7 +85,10 @@ export async function upgradeKubernetes(
   context.log(`the control plane runs Kubernetes ${version}`);
 }
 
-/** Undefined if there is no cluster yet. A planned upgrade waits for every unpaused node. */
+/**
+ * Reads the control plane's members and versions. Undefined if there is no cluster yet. A planned
+ * upgrade waits for every unpaused node.
+ */
 function observeControlPlane(
   context: Context,
   approval: Approval | undefined,

@@ -10,6 +10,11 @@ import { changeNode, NotAppliedError, type Target } from "./change.ts";
 import { isRebooting, persistActiveConfig } from "./send-config.ts";
 import { verifyNode, waitForReboot } from "./verify.ts";
 
+/**
+ * Pulls the installer image, passes the safety gates, installs, reboots and verifies the node.
+ *
+ * @throws {RolloutError} If any of these fails, or the node boots its previous system.
+ */
 export async function upgradeTalos(context: Context, target: Target): Promise<void> {
   const { node, found } = target;
   if (isControlPlane(node) && mayHaveJoined(found)) {
@@ -35,7 +40,7 @@ export async function upgradeTalos(context: Context, target: Target): Promise<vo
   });
 }
 
-/** Pulls while the node still serves, so that a registry problem costs no drain. */
+/** Pulls the installer before the drain, so that a registry failure evicts no pods. */
 async function pullImage(context: Context, node: NodeSpec): Promise<void> {
   const image = node.installerImage;
   context.report({ type: "phase", phase: "pulling" });
@@ -85,7 +90,7 @@ async function verifyUpgrade(context: Context, target: Target): Promise<void> {
     context.talos.systemStates([node.address]),
   )) as [SystemState];
 
-  // A node that fell back is verified too, so that it takes pods again.
+  // A node that booted its previous system is verified too, so that it is uncordoned.
   if (mayHaveJoined(found))
     await verifyNode(context, node, { config: found.active, ignoreExtensions });
   if (!needsImage(node, system)) return;

@@ -1,4 +1,4 @@
-/** Verifies a node after a change, and releases it. */
+/** Verifies a node after a change, and uncordons it. */
 
 import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
@@ -30,6 +30,7 @@ import {
 
 type Subject = NodeRef & Partial<Pick<NodeSpec, "secretValues">>;
 
+/** What a node must satisfy to pass verification. */
 export interface Expectation extends HealthOptions {
   readonly config: string;
   /** The config that `config` replaces. A component's error may still quote its secrets. */
@@ -41,7 +42,11 @@ export interface Expectation extends HealthOptions {
   readonly timeoutSeconds?: number;
 }
 
-/** Waits for a boot other than `previousBootId`, of the same node. */
+/**
+ * Waits until the node has a new boot ID.
+ *
+ * @throws {RolloutError} If it boots into maintenance mode, or does not return in time.
+ */
 export async function waitForReboot(
   context: Context,
   node: NodeRef,
@@ -113,7 +118,10 @@ export function verifyConfig(
   });
 }
 
-/** A change during an outage leaves no annotation, so a kill would skip its verification. */
+/**
+ * Fails if a component cannot start with the node's config. A change made during an API outage
+ * leaves no annotation, so after an interruption nothing else would verify it.
+ */
 export async function assertComponentsStart(context: Context, node: NodeSpec): Promise<void> {
   const [failure] = await waitFor(context, nameOf(node), () =>
     context.talos.componentFailures(node.address, node.role),
@@ -135,7 +143,10 @@ export function resumeVerification(context: Context, node: Subject): Promise<voi
   });
 }
 
-/** NodeRestriction forbids a worker to set its own taints and most well-known labels. */
+/**
+ * Sets a worker's declared labels and taints through the Kubernetes API. NodeRestriction forbids a
+ * worker to set its own taints and most well-known labels.
+ */
 export async function applyNodeMetadata(
   api: KubernetesClient,
   node: NodeRef,
@@ -179,7 +190,7 @@ async function assertConfigEffective(
   }
 }
 
-/** Reading logs takes several calls, which a node that is starting can do without. */
+/** Limits how often logs are read, because that takes several calls to a node that is starting. */
 const diagnosisIntervalSeconds = 5;
 
 /** Returns a function that adds the components' own errors to a failed health check. */

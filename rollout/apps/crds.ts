@@ -19,7 +19,7 @@ const inventoryName = ({ name }: ReleaseRef) => `phoebe-crds-${name}`;
 const inventoryPath = (release: ReleaseRef) =>
   `/api/v1/namespaces/${release.namespace}/configmaps/${inventoryName(release)}`;
 
-/** Whether a `lifecycle: crds` release has work. Once it is installed, its CRDs are Flux's. */
+/** Whether a `lifecycle: crds` release lacks CRDs. Once it is installed, Flux manages them. */
 export async function needsCrds(api: ApiReader, release: ReleaseRef): Promise<boolean> {
   if ((await listRevisionsAnywhere(api, release)).length > 0) return false;
   const inventory = await api.find<{ data?: Record<string, string> }>(inventoryPath(release));
@@ -125,7 +125,7 @@ async function readCapabilities(api: ApiReader) {
   return { kubernetesVersion: gitVersion, apiVersions: (await Promise.all(lists)).flat() };
 }
 
-/** Without this metadata, Helm would later refuse to install over the CRD. */
+/** Adds Helm's ownership metadata, without which Helm refuses to install over the CRD. */
 function ownedBy({ namespace, name }: ReleaseRef, crd: KubernetesObject): KubernetesObject {
   const labels = { ...crd.metadata.labels, "app.kubernetes.io/managed-by": "Helm" };
   const annotations = {

@@ -21,7 +21,7 @@ import {
 } from "./revisions.ts";
 import { describeChange, podNetworkChanges, secretValues } from "./values.ts";
 
-/** What the cluster has of one declared release. It holds no Helm values. */
+/** The observed state of one declared release. It holds no Helm values. */
 export type ObservedRelease =
   | {
       readonly lifecycle: "managed";
@@ -35,14 +35,14 @@ export type ObservedRelease =
       readonly missingObjects: readonly string[];
     };
 
-/** What the cluster has of the declared apps. */
+/** The observed state of the declared apps. */
 export interface ObservedApps {
   /** By `<namespace>/<release>`. A release without an entry is unknown, not absent. */
   readonly releases: ReadonlyMap<string, ObservedRelease>;
   /** The identities of the objects from `flux.yaml` that do not exist. Undefined if unknown. */
   readonly missingObjects?: readonly string[];
   readonly warnings: readonly string[];
-  /** Changes that the cluster cannot survive. The caller must stop before it changes anything. */
+  /** Changes that would break the cluster. The caller must stop before it changes anything. */
   readonly refusals: readonly string[];
 }
 
@@ -107,12 +107,12 @@ export function pendingInstalls({ releases }: DeclaredApps, apps: ObservedApps):
   });
 }
 
-/** Returns the objects that follow the release `<namespace>/<name>`. */
+/** Returns the objects that are applied after the release `<namespace>/<name>`. */
 export function objectsOf({ manifests }: DeclaredApps, key: string) {
   return manifests.filter(({ release }) => release === key).flatMap(({ objects }) => objects);
 }
 
-/** Returns the objects that precede the releases. */
+/** Returns the objects that are applied before the releases. */
 export function prerequisitesOf({ manifests }: DeclaredApps) {
   const groups = manifests.filter(({ release }) => !release);
   return {
@@ -121,7 +121,10 @@ export function prerequisitesOf({ manifests }: DeclaredApps) {
   };
 }
 
-/** This must not block the repair of a node. A release is checked again before it is changed. */
+/**
+ * Turns a read error into a warning, so that it cannot block the repair of a node. The release is
+ * checked again before it is changed.
+ */
 function unknownRelease(release: Release, error: unknown): Observation {
   // A decoding error may quote the release's values, so only the status is shown.
   const status = statusOf(error);

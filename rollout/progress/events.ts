@@ -20,6 +20,7 @@ export const progressPhases = [
   "backing up",
 ] as const;
 
+/** The current activity on a node or on the cluster. */
 export type ProgressPhase = (typeof progressPhases)[number];
 
 /** A condition that does not hold yet. */
@@ -28,7 +29,7 @@ export interface Wait {
   readonly condition: string;
   /** Why it does not hold, for example `Longhorn: 1 volume is rebuilding`. */
   readonly reason: string;
-  /** A key of `runbook`, such as `storage`. */
+  /** The troubleshooting topic, such as `storage` or `etcd`. */
   readonly topic: string;
 }
 

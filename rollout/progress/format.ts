@@ -9,7 +9,7 @@ import {
   stateOf,
 } from "./state.ts";
 
-/** For example `45s`, `3m05s` or `1h20m`. */
+/** Formats seconds as `45s`, `3m05s` or `1h20m`. */
 export function formatDuration(seconds: number): string {
   const whole = Math.max(0, Math.floor(seconds));
   const minutes = Math.floor(whole / 60);
@@ -19,7 +19,7 @@ export function formatDuration(seconds: number): string {
   return `${Math.floor(minutes / 60)}h${remainder(minutes)}m`;
 }
 
-/** For example `3 of 7 nodes done`. */
+/** Formats overall progress, such as `3 of 7 nodes done`. */
 export function formatCount(nodes: readonly Pick<Progress, "outcome">[]): string {
   const { done, total } = countNodes(nodes);
   return `${done} of ${total} ${total === 1 ? "node" : "nodes"} done`;
@@ -47,7 +47,10 @@ const shortConditions: Readonly<Record<string, string>> = {
   unhealthy: "health",
 };
 
-/** Omits a wait's reason, because Pulumi leaves about 27 of 100 columns and cuts off the rest. */
+/**
+ * Formats the status of a row in Pulumi's display. Omits a wait's reason, because Pulumi leaves
+ * about 27 of 100 columns and cuts off the rest.
+ */
 export function formatActivity({ phase, waitingFor }: Activity): string {
   const condition = waitingFor && shortConditions[waitingFor.topic];
   if (!condition) return phase;

@@ -9,6 +9,7 @@ import { hasWork, type RunProgress, stateOf } from "./state.ts";
 
 const collection = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 const name = "phoebe-progress";
+/** The API path of the progress Lease. */
 export const progressPath = `${collection}/${name}`;
 /** The annotation that holds the progress as JSON. */
 export const progressAnnotation = "phoebe.dev/progress";
@@ -19,6 +20,7 @@ export const staleAfterSeconds = 15;
 /** The longest that the last report may delay the end of a step. */
 const flushSeconds = 0.5;
 
+/** The fields of the progress Lease that are read. */
 export interface ProgressLease {
   readonly metadata: {
     readonly resourceVersion?: string;
@@ -64,7 +66,7 @@ async function keepPublishing(context: ReadContext, read: () => RunProgress, don
     await context.clock.sleep(intervalSeconds, done);
   }
   await publish();
-  // The last report has no successor, and may have lost a conflict with a parallel step.
+  // Retry the final report once: it may have conflicted with a parallel step's.
   if (!api) await publish();
 }
 

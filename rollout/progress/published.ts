@@ -10,7 +10,7 @@ import {
 } from "./publish.ts";
 import { outcomes } from "./state.ts";
 
-/** Text from the cluster must not control the terminal. */
+/** A string without control characters, so that cluster data cannot inject terminal escapes. */
 const text = z.string().transform((value) => value.replace(/\p{Cc}+/gu, " "));
 
 const progressSchema = z.object({

@@ -7,6 +7,7 @@ import { createJournal, type Journal } from "./journal.ts";
 import { whilePublishing } from "./publish.ts";
 import { initialProgress, stateOf } from "./state.ts";
 
+/** Describes a command for its log and its summary. */
 export interface CommandRun {
   /** What the user would run to resume, such as `phoebe reboot`. */
   readonly command: string;

@@ -46,6 +46,7 @@ export interface RunProgress {
   readonly cluster: Progress;
 }
 
+/** An event with its time, in seconds since the Unix epoch. */
 export type TimedEvent = ProgressEvent & { readonly at: number };
 
 /** The progress of something that has not been started. */
@@ -117,7 +118,7 @@ export function countNodes(nodes: readonly Pick<Progress, "outcome">[]) {
   };
 }
 
-/** What the events say. A run that was killed stays `running`. */
+/** Derives a run's state from its events. A run that was killed stays `running`. */
 export function stateOf({ nodes, cluster }: RunProgress): "running" | "finished" | "failed" {
   const all = [...nodes, cluster];
   if (all.some(({ activity }) => activity)) return "running";

@@ -1,4 +1,7 @@
-/** Establishes that etcd is lost, and who still has its data. Silence proves neither. */
+/**
+ * Establishes that etcd has lost quorum, and which nodes still have its data. An unreachable node
+ * is never taken as evidence of either.
+ */
 
 import { RetryableError } from "../../clients/errors.ts";
 import { docLink } from "../../config/paths.ts";
@@ -24,7 +27,11 @@ export interface Member {
 /** etcd works, so there is nothing to restore. */
 export class QuorumError extends RolloutError {}
 
-/** @throws {QuorumError} If any member has quorum. */
+/**
+ * Reads the state of etcd on each control plane node.
+ *
+ * @throws {QuorumError} If any member has quorum.
+ */
 export function readMembers(context: Context, nodes: readonly NodeSpec[]): Promise<Member[]> {
   return readAll(context, nodes, async (node) => {
     const machine = await readOwnMachine(context, node);

@@ -8,7 +8,7 @@ import { xsalsa20poly1305 } from "@noble/ciphers/salsa.js";
 import { documentsIn } from "../../config/machine-config.ts";
 import { valueAt } from "../../config/yaml.ts";
 
-/** By provider. Each throws, or returns garbage, if the key is wrong. */
+/** Decryption functions by provider. Each throws, or returns garbage, if the key is wrong. */
 const ciphers = {
   secretbox: (key: Buffer, data: Buffer) =>
     xsalsa20poly1305(key, data.subarray(0, 24)).decrypt(data.subarray(24)),
@@ -31,7 +31,10 @@ export interface EncryptedValue {
   readonly data: Buffer;
 }
 
-/** Undefined for a plain value, and for one whose key is in a key management service. */
+/**
+ * Parses the `k8s:enc:` prefix. Undefined for a plain value, and for one whose key is in a key
+ * management service.
+ */
 export function parseEncryptedValue(value: Buffer): EncryptedValue | undefined {
   const match = /^k8s:enc:(\w+):v1:([^:]+):/.exec(value.toString("latin1", 0, 256));
   const [prefix = "", provider = "", keyName = ""] = match ?? [];

@@ -35,7 +35,8 @@ export interface OwnMachine {
 }
 
 /**
- * Returns undefined for a machine in maintenance mode.
+ * Confirms a machine's identity, and reads its config and partitions. Returns undefined for a
+ * machine in maintenance mode.
  *
  * @throws {RolloutError} If the machine at the address is another node, or another cluster's.
  * @throws {RetryableError} If that cannot be told.
@@ -83,7 +84,7 @@ export function warnIfElsewhere(node: NodeRef, address: string): string[] {
   ];
 }
 
-/** Asks all nodes until each has answered in the same round. Errors name every silent node. */
+/** Reads from all nodes until all answer in one round. A timeout names the unreachable ones. */
 export function readAll<Node extends NodeRef, T>(
   context: Context,
   nodes: readonly Node[],
@@ -107,7 +108,11 @@ export function readAll<Node extends NodeRef, T>(
   });
 }
 
-/** @throws {RolloutError} If any of these nodes is paused. */
+/**
+ * Guards commands that would change these nodes.
+ *
+ * @throws {RolloutError} If any of these nodes is paused.
+ */
 export function assertNonePaused(nodes: readonly NodeSpec[]): void {
   const paused = nodes.filter((node) => node.paused).map(({ hostname }) => hostname);
   if (paused.length === 0) return;

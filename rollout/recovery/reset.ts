@@ -23,6 +23,7 @@ import {
   warnIfElsewhere,
 } from "./machines.ts";
 
+/** The arguments of `resetCluster`. */
 export interface ResetRequest {
   /** All declared nodes. */
   readonly nodes: readonly NodeSpec[];

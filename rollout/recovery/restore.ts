@@ -32,13 +32,17 @@ import {
 import { readBootIds, resynchronizeNodes } from "./resynchronize.ts";
 import type { VerifiedSnapshot } from "./snapshot-file.ts";
 
-/** Written just before the snapshot is sent. It never permits wiping a member that has quorum. */
+/**
+ * Lets an interrupted restore resume. Written just before the snapshot is sent. It never permits
+ * wiping a member that has quorum.
+ */
 export interface RestoreRecord {
   readonly snapshotHash: string;
   /** By hostname, for the nodes that answered. */
   readonly bootIds: Readonly<Record<string, string>>;
 }
 
+/** The arguments of `restoreCluster`. */
 export interface RestoreRequest {
   /** All declared nodes. */
   readonly nodes: readonly NodeSpec[];
@@ -64,10 +68,11 @@ interface PlannedMember extends Member {
 }
 
 /**
- * Can be run again after a kill at any point.
+ * Wipes the remaining etcd data, bootstraps from the snapshot and reboots the workers. Can be run
+ * again after a kill at any point.
  *
- * @throws {RolloutError} Before anything is erased, if etcd has or may have quorum, if the
- * snapshot is not this cluster's, or if volumes would be lost.
+ * @throws {RolloutError} Before anything is erased, if etcd has or may have quorum, if the snapshot
+ *   is not this cluster's, or if volumes would be lost.
  */
 export async function restoreCluster(context: Context, request: RestoreRequest): Promise<void> {
   const controlPlane = sortByHostname(request.nodes.filter(isControlPlane));
@@ -158,7 +163,7 @@ function assertAllDeclared(context: Context, restore: Restore, members: readonly
   return assertNoUndeclaredMembers(context, configured, undeclaredMembersOf(restore));
 }
 
-/** Without Kubernetes nobody can tell whether a replica is the last one, so none is erased. */
+/** Refuses to erase any volume data: without Kubernetes, every replica may be the last one. */
 async function assertNoVolumesLost(
   context: Context,
   { snapshot }: Restore,
@@ -231,7 +236,7 @@ async function emptyControlPlane(
   await readAll(context, installed, (node) => assertInstalled(context, node));
 }
 
-/** Attributes progress to a node that is not finished afterwards. */
+/** Returns a context that attributes events to a node, without marking the node as finished. */
 const reportingFor = (context: Context, { hostname }: NodeSpec): Context => ({
   ...context,
   report: (event) => context.report({ hostname, ...event }),

@@ -1,4 +1,4 @@
-/** The end of a restore: brings the nodes in line with an etcd that has gone back in time. */
+/** The end of a restore: synchronizes the nodes with the older state that etcd now has. */
 
 import pMap from "p-map";
 import { changesBetween } from "../../config/machine-config.ts";
@@ -14,7 +14,7 @@ import { waitFor } from "../wait.ts";
 
 type BootIds = Readonly<Record<string, string>>;
 
-/** By hostname, for the control plane and for the running workers that are not paused. */
+/** Reads the boot IDs of the unpaused control plane nodes and running workers, by hostname. */
 export async function readBootIds(context: Context, nodes: readonly NodeSpec[]): Promise<BootIds> {
   const entries = await pMap(
     nodes,
@@ -62,7 +62,7 @@ export async function resynchronizeNodes(
   }
 }
 
-/** Most snapshots are taken in mid-rollout, so they have a node cordoned and unverified. */
+/** Removes the cordon and pending change restored from a snapshot taken during a rollout. */
 function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): Promise<void> {
   return withApi(context, async (api) => {
     const object = await getNode(api, node);
@@ -75,7 +75,10 @@ function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): P
   });
 }
 
-/** With the snapshot's config hashes, the edits made since then would look like drift. */
+/**
+ * Records the node's config if it is the declared one. With the snapshot's config hashes, the edits
+ * made since then would look like drift.
+ */
 async function recordIfDeclared(context: Context, node: NodeSpec): Promise<void> {
   const { active } = await waitFor(context, nameOf(node), () =>
     context.talos.configs(node.address),

@@ -28,7 +28,11 @@ const checksumSize = 32;
 const secretPrefix = "/registry/secrets/";
 const caKey = "/registry/configmaps/kube-system/kube-root-ca.crt";
 
-/** @throws {UserError} If the file is missing, encrypted, compressed, truncated or damaged. */
+/**
+ * Checks a snapshot's integrity, and reads its members and volume paths.
+ *
+ * @throws {UserError} If the file is missing, encrypted, compressed, truncated or damaged.
+ */
 export async function verifySnapshot(path: string): Promise<VerifiedSnapshot> {
   const stats = statSync(path, { throwIfNoEntry: false });
   if (!stats?.isFile() || stats.size <= checksumSize)
@@ -98,7 +102,8 @@ const specOf = (value: Buffer) => JSON.parse(value.toString()).spec ?? {};
 
 /** By resource: the host directories that an object stores data in. */
 const pathReaders: Record<string, (value: Buffer) => string[]> = {
-  // The envelope's raw, then spec.persistentVolumeSource.{hostPath,local}.path.
+  // The protobuf field numbers of Unknown.raw > spec > persistentVolumeSource > hostPath (3) or
+  // local (20) > path.
   persistentvolumes: (value) =>
     [3, 20].flatMap(
       (source) => protobufField(value.subarray(4), 2, 2, 2, source, 1)?.toString() ?? [],

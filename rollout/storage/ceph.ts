@@ -25,6 +25,7 @@ const staleAfterSeconds = 300;
 const blockingChecks = ["PG_DEGRADED", "PG_AVAILABILITY", "MON_DOWN", "error"];
 const unavailableDataChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY", "error"];
 
+/** The checks for Ceph clusters that Rook manages. External clusters are ignored. */
 export const ceph: StorageSystem = {
   name: "Ceph",
   group: "ceph.rook.io",
@@ -79,7 +80,8 @@ function findProblems(object: CephCluster, now: number): StorageProblem[] {
     ];
   }
 
-  // While Ceph recovers its messages change, so they are not given up. Rook replaces lost monitors.
+  // A "stuck" problem times out early only if its message stays the same, which it does not while
+  // Ceph recovers. MON_DOWN is "healing" because Rook replaces lost monitors.
   const problems = Object.entries(details)
     .filter(([check, { severity }]) => blockingChecks.includes(check) || severity === "HEALTH_ERR")
     .map(

@@ -16,6 +16,7 @@ interface Cluster extends StorageObject {
   readonly status?: { readonly readyInstances?: number };
 }
 
+/** The checks for PostgreSQL clusters that CloudNativePG manages. */
 export const cloudNativePg: StorageSystem = {
   name: "CloudNativePG",
   group: "postgresql.cnpg.io",

@@ -1,4 +1,4 @@
-/** Asks all installed storage systems. */
+/** Runs the health, drain and last-replica checks of all installed storage systems. */
 
 import pMap from "p-map";
 import { RetryableError } from "../../clients/errors.ts";
@@ -12,16 +12,19 @@ import { cloudNativePg } from "./cloudnative-pg.ts";
 import { longhorn } from "./longhorn.ts";
 import type { List, StorageProblem, StorageSystem } from "./system.ts";
 
+/** The supported storage systems. */
 export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNativePg];
 
 /** Exempts an object from the health check, but never from the last-replica check. */
 export const ignoreLabel = "phoebe.dev/ignore";
 
+/** The combined health of all installed storage systems. */
 export interface StorageReport {
   readonly problems: readonly (StorageProblem & { readonly system?: StorageSystem })[];
   readonly refreshedAt: Readonly<Record<string, string>>;
 }
 
+/** Returns the supported storage systems whose API groups the cluster serves. */
 export async function findStorageSystems(api: KubernetesClient): Promise<StorageSystem[]> {
   const { groups } = await api.get<{ groups: { name: string }[] }>("/apis");
   return storageSystems.filter(({ group }) => groups.some(({ name }) => name === group));
@@ -35,7 +38,11 @@ function listerFor(api: KubernetesClient, { group, version }: StorageSystem, sel
     );
 }
 
-/** @throws {RetryableError} If any system cannot be asked: an error never counts as healthy. */
+/**
+ * Reads the health of all installed storage systems.
+ *
+ * @throws {RetryableError} If any system cannot be asked: an error never counts as healthy.
+ */
 export async function readStorage(
   { clock }: ReadContext,
   api: KubernetesClient,
@@ -60,7 +67,7 @@ export async function readStorage(
   };
 }
 
-/** What the reboots of these nodes would have to wait for now, and what would block their drains. */
+/** Lists the storage problems that would delay these nodes' reboots or block their drains. */
 export async function describeStorageProblems(
   context: ReadContext,
   api: KubernetesClient,
@@ -94,9 +101,11 @@ async function askAll(
   return (await Promise.all(answers)).flat();
 }
 
+/** Lists the reasons why storage would block a node's drain indefinitely. */
 export const findDrainBlockers = (api: KubernetesClient, hostname: string, pods: readonly Pod[]) =>
   askAll(api, (system, list) => system.findDrainBlockers?.(list, hostname, pods));
 
+/** Describes the data that wiping a node could destroy. Empty if there is none. */
 export function findLastReplicas(api: KubernetesClient, hostname: string): Promise<string[]> {
   const pods = (selector: string) =>
     listItems<Pod>(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);

@@ -29,6 +29,7 @@ interface Replica {
   readonly spec: { volumeName: string; nodeID?: string; healthyAt?: string; failedAt?: string };
 }
 
+/** The checks for Longhorn volumes. */
 export const longhorn: StorageSystem = {
   name: "Longhorn",
   group: "longhorn.io",
@@ -156,7 +157,7 @@ const describeLastReplicas = (volumes: readonly Volume[], advice: string) =>
     ? [`it holds the last replica of ${abbreviate(volumes.map(volumeName))}. ${advice}`]
     : [];
 
-/** Users know a volume by its claim. */
+/** Names a volume by its PersistentVolumeClaim, if it has one. */
 function volumeName({ metadata, status }: Volume): string {
   const { namespace, pvcName } = status?.kubernetesStatus ?? {};
   return pvcName ? `${namespace}/${pvcName}` : metadata.name;

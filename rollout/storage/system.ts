@@ -1,6 +1,7 @@
-/** A storage system that replicates data across nodes. Another one is a file and a list entry. */
+/** The interface to storage systems that replicate data across nodes. */
 import type { KubernetesNode, Pod } from "../../clients/kubernetes-types.ts";
 
+/** A custom resource of a storage system. */
 export interface StorageObject {
   readonly metadata: {
     readonly name: string;
@@ -12,27 +13,30 @@ export interface StorageObject {
 /** Lists the system's objects of one resource, such as `volumes`. */
 export type List = <T>(plural: string) => Promise<(T & StorageObject)[]>;
 
+/** A reason why storage is unhealthy. */
 export interface StorageProblem {
   readonly message: string;
-  /** `stuck` is given up early. `lost` is only reported, because waiting cannot help. */
+  /** `healing` is waited for. `stuck` times out early. `lost` is permanent, and only reported. */
   readonly outlook: "healing" | "stuck" | "lost";
   /** The object that the user can label to have it ignored. */
   readonly object?: StorageObject;
 }
 
+/** The health of one storage system. */
 export interface StorageHealth {
   readonly problems: readonly StorageProblem[];
   /** For statuses that are polled: when each was last refreshed, by object name. */
   readonly refreshedAt?: Readonly<Record<string, string>>;
 }
 
+/** The checks for one storage system. Register new ones in `storageSystems` in health.ts. */
 export interface StorageSystem {
   readonly name: string;
   readonly group: string;
   readonly version: string;
   /** The resource of the objects in its problems. */
   readonly plural: string;
-  /** Part of the selectors of its own disruption budgets, which it opens for a cordoned node. */
+  /** Identifies the selectors of its own disruption budgets, which it relaxes after a cordon. */
   readonly budgetSelector: string;
   /** @param now - Seconds since the Unix epoch. */
   readHealth(list: List, now: number): Promise<StorageHealth>;
@@ -47,9 +51,11 @@ export interface StorageSystem {
   ): Promise<string[]>;
 }
 
+/** Returns `<namespace>/<name>`. */
 export const qualifiedName = ({ metadata }: StorageObject) =>
   `${metadata.namespace}/${metadata.name}`;
 
+/** Joins up to five items. A longer list becomes its first four "and N more". */
 export const abbreviate = (items: readonly string[], separator = ", ") =>
   items.length > 5
     ? `${items.slice(0, 4).join(separator)} and ${items.length - 4} more`

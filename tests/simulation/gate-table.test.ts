@@ -50,7 +50,7 @@ const triggers: Record<Exclude<Disruption, "live">, Trigger> = {
   },
   resync: (sim, strike) => {
     for (const hostname of ["c1", "c2", "c3"]) sim.wipe(hostname);
-    // The hazards strike w1, which has its turn before w2.
+    // Inject the hazard into w1 after its reboot, so that it has to block the reboot of w2.
     sim.after(
       () => sim.cluster.history.at(-1)?.text.endsWith(") has rebooted") === true,
       () => {

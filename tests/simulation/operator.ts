@@ -20,6 +20,7 @@ import { contextFor } from "./model/context.ts";
 import type { Oracle } from "./model/oracle.ts";
 import { Process, type Run } from "./model/process.ts";
 
+/** The outcome of one command. `seconds` is its duration in virtual time. */
 export interface RunResult {
   outcome: "succeeded" | "refused" | "failed" | "killed";
   /** The refusals, or the errors of the failed steps. */
@@ -40,7 +41,10 @@ interface StoredStep extends RecordedStep {
 
 type ActiveRun = Run & RunResult;
 
-/** Its methods need a running scheduler. Tests use them through `Simulation`. */
+/**
+ * Runs phoebe's commands. Its methods need a running scheduler. Tests use them through
+ * `Simulation`.
+ */
 export class Operator {
   /** Pulumi's state, by step name. */
   state = new Map<string, StoredStep>();

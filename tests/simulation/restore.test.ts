@@ -1,4 +1,4 @@
-/** `phoebe restore`. The oracle checks consent, saved data and guarantee 5 at every wipe. */
+/** `phoebe restore`. At every wipe, the oracle checks consent, saved etcd data and volume loss. */
 import { describe, expect, test } from "vitest";
 import {
   converge,

@@ -24,6 +24,7 @@ import type { StorageKind } from "./model/storage.ts";
 import { Operator, type RunResult } from "./operator.ts";
 import { Stack } from "./stack.ts";
 
+/** The size and initial settings of a simulated cluster. */
 export interface Setup {
   /** The default is 3. */
   readonly controlPlane?: number;
@@ -48,8 +49,10 @@ interface Hook {
   readonly action: () => void;
 }
 
+/** A run broke a safety guarantee. The message includes the simulation's history. */
 export class ViolationError extends Error {}
 
+/** A simulated cluster and stack file, with methods to run commands and inject faults. */
 export class Simulation {
   readonly stack = new Stack();
   readonly cluster: Cluster;
@@ -222,7 +225,7 @@ export class Simulation {
     machine.installed = machine.image;
   }
 
-  /** Returns a function that ends the fault. */
+  /** Starts a fault, and returns a function that ends it. */
   inject(...[fault, hostname]: [ClusterFault] | [MachineFault, string]): () => void {
     const { cluster } = this;
     const set = (isActive: boolean) => {

@@ -1,4 +1,4 @@
-/** The user's files. */
+/** A simulated stack file with its patches. */
 import type { Role } from "../../config/schema.ts";
 import {
   type Declared,
@@ -10,6 +10,7 @@ import {
 import { installerOf } from "./model/machine.ts";
 import { baseConfig, type Patch, patchConfig, referencedSecret } from "./model/machine-config.ts";
 
+/** A node's entry in the stack file. */
 export interface StackNode {
   hostname: string;
   address: string;
@@ -22,9 +23,10 @@ export interface StackNode {
   patches: Patch[];
 }
 
+/** A schematic ID that differs from the initial one. */
 export const otherSchematic = "other";
 
-/** Edit it by assigning to its fields. */
+/** The declared cluster. Tests edit it by assigning to its fields. */
 export class Stack {
   talosVersion = "v1.14.1";
   kubernetesVersion = "v1.35.1";

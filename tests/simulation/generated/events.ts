@@ -5,9 +5,11 @@ import type { Simulation } from "../simulation.ts";
 import { otherSchematic, Stack, type StackNode } from "../stack.ts";
 import type { Edit, Incident } from "./scenario.ts";
 
+/** Returns the declared node at an index, which wraps around. */
 export const nodeAt = ({ stack }: Simulation, index: number) =>
   stack.nodes[index % stack.nodes.length] as StackNode;
 
+/** Applies an edit to the simulated stack file. */
 export function applyEdit(sim: Simulation, edit: Edit): void {
   const { stack, cluster } = sim;
   cluster.trace(`* edit ${JSON.stringify(edit)}`);
@@ -51,6 +53,7 @@ export function applyEdit(sim: Simulation, edit: Edit): void {
   }
 }
 
+/** Applies a fault, a manual change or another external event to the simulation. */
 export function applyIncident(sim: Simulation, incident: Incident): void {
   const { hostname } = nodeAt(sim, "node" in incident ? incident.node : 0);
   switch (incident.type) {

@@ -9,7 +9,11 @@ import type { Interruption, Reboot, Removal, Round, Scenario } from "./scenario.
 /** Counts what happened, to show that the scenarios reach what they are meant to. */
 export type Tally = (what: string) => void;
 
-/** @throws {ViolationError} With the history that led to it. */
+/**
+ * Runs a scenario's rounds, then checks that the cluster recovers.
+ *
+ * @throws {ViolationError} With the history that led to it.
+ */
 export async function play(scenario: Scenario, tally: Tally = () => {}): Promise<void> {
   const sim = await start(scenario);
   for (const round of scenario.rounds) await playRound(sim, round, tally);
@@ -120,7 +124,7 @@ async function up(sim: Simulation, struck: readonly string[]) {
   return result;
 }
 
-/** A run answers for what it changed, not for what was done by hand or was already reported. */
+/** Whether a node's fault was caused manually or already reported, so that a run may succeed. */
 function isOldFault({ cluster }: Simulation, hostname: string): boolean {
   const report = new RegExp(
     `${hostname}.*(not found|no such file|no disks matched|crash.* by hand)`,

@@ -8,7 +8,10 @@ import type { Simulation } from "../simulation.ts";
 import type { StackNode } from "../stack.ts";
 import { badPatches, forbiddenPatches } from "./scenario.ts";
 
-/** Returns `converged`, or why the cluster needs more than phoebe can do. */
+/**
+ * Ends all faults, corrects the stack and runs `up`. Returns `converged`, or why the cluster needs
+ * more than phoebe can do.
+ */
 export async function recover(sim: Simulation): Promise<string> {
   sim.heal();
   undoManualChanges(sim);
@@ -31,8 +34,8 @@ export async function recover(sim: Simulation): Promise<string> {
 }
 
 /**
- * A run does only what it planned. An outage hides what other nodes need, and after a failed
- * upgrade the plan cannot tell that the config is to blame.
+ * Whether recovery may need two runs. A run does only what it planned, but an outage hides what
+ * other nodes need, and after a failed upgrade the plan cannot tell that the config is the cause.
  */
 function hidesRepair({ cluster, stack }: Simulation): boolean {
   const { machines, hasApiServer } = cluster;
@@ -53,7 +56,9 @@ function undoManualChanges({ cluster, oracle }: Simulation): void {
   cluster.reconcile();
 }
 
-/** Where the cluster needs a repair first, the node is declared again instead. */
+/**
+ * Completes interrupted removals, or declares the node again if the cluster needs a repair first.
+ */
 async function finishRemovals(sim: Simulation): Promise<void> {
   const { cluster, stack } = sim;
   const isKnown = (machine: Machine) =>
@@ -134,7 +139,7 @@ function reachableVersion(declared: string, running: readonly string[]): string 
   return running.reduce((newest, version) => (isOlder(newest, version) ? version : newest));
 }
 
-/** These need a runbook. Only the guarantees are checked for them. */
+/** Returns why the cluster needs manual recovery, if it does. Convergence is then not checked. */
 function findObstacle({ cluster }: Simulation): string | undefined {
   const { members, machines, nodes, exists } = cluster;
   const voters = members.filter(({ learner }) => !learner);

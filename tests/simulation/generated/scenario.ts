@@ -5,6 +5,7 @@ import { type MachineFault, machineFaults } from "../model/machine.ts";
 import type { PatchName } from "../model/machine-config.ts";
 import type { StorageKind } from "../model/storage.ts";
 
+/** Patches that a healthy cluster accepts. */
 export const goodPatches: PatchName[] = [
   "reboot",
   "kubelet",
@@ -17,7 +18,9 @@ export const goodPatches: PatchName[] = [
   "taint",
   "volume",
 ];
+/** Patches that the plan must refuse on a running cluster. */
 export const forbiddenPatches: PatchName[] = ["podSubnet", "serviceAccountKey", "removeVirtualIp"];
+/** Patches that Talos rejects, that break a node, or that have no effect. */
 export const badPatches: PatchName[] = [
   "crashApiServer",
   "crashKubelet",
@@ -66,12 +69,14 @@ export interface Reboot {
   readonly reboot: readonly number[];
 }
 
+/** `phoebe remove-node` for the node at the index `remove`. */
 export interface Removal {
   readonly remove: number;
   readonly how: "reset" | "lost";
   readonly hasLastReplica: boolean;
 }
 
+/** Edits and incidents, a pause, and then one command that may be interrupted. */
 export interface Round {
   readonly edits: readonly Edit[];
   readonly incidents: readonly Incident[];
@@ -80,6 +85,7 @@ export interface Round {
   readonly interruptions: readonly Interruption[];
 }
 
+/** An initial cluster and the rounds to run on it. `seed` determines all timing. */
 export interface Scenario {
   readonly controlPlane: number;
   readonly workers: number;
@@ -187,6 +193,7 @@ const round = record<Round>({
   ),
 });
 
+/** The fast-check generator of scenarios. */
 export const scenarios = record<Scenario>({
   controlPlane: fc.nat(9).map((index) => [1, 1, 1, 2, 3, 3, 3, 3, 4, 5][index] as number),
   workers: fc.nat(3),

@@ -5,6 +5,7 @@ import type { Process } from "./process.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { Storage, type StorageKind } from "./storage.ts";
 
+/** The injectable faults that affect the whole cluster. */
 export const clusterFaults = [
   /** Only the operator cannot reach port 6443. */
   "apiUnreachable",
@@ -15,14 +16,17 @@ export const clusterFaults = [
   /** Ceph is in `HEALTH_ERR`, or a Longhorn volume cannot be rebuilt. */
   "storageError",
 ] as const;
+/** The name of a cluster-wide fault. */
 export type ClusterFault = (typeof clusterFaults)[number];
 
+/** An etcd member. */
 export interface Member {
   readonly id: string;
   readonly machine: Machine;
   learner: boolean;
 }
 
+/** The simulated cluster, with the controllers that update its state. */
 export class Cluster {
   readonly scheduler: Scheduler;
   readonly storage: Storage;

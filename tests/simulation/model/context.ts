@@ -8,9 +8,10 @@ import type { Oracle } from "./oracle.ts";
 import type { Process } from "./process.ts";
 import { FakeTalos } from "./talos-api.ts";
 
-/** A killed process gets no notice. */
+/** Simulated kills act like SIGKILL, so the abort signal never fires. */
 const neverAborted = new AbortController().signal;
 
+/** Creates a rollout context whose clients, clock and snapshots are simulated. */
 export function contextFor(
   cluster: Cluster,
   process: Process,

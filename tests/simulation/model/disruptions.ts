@@ -5,7 +5,7 @@ import type { Machine } from "./machine.ts";
 import type { MachineConfig } from "./machine-config.ts";
 import type { Process } from "./process.ts";
 
-/** Nothing can notice what happens between its last round of checks and its request. */
+/** Events this recent are not violations: they may have followed phoebe's last check. */
 const graceSeconds = 8;
 
 type Kind = "restart" | "reboot" | "rollback" | "reset";
@@ -20,6 +20,9 @@ interface Change {
   disruptedAt?: number;
 }
 
+/**
+ * Tracks drains, restarts, reboots and resets, and reports those that a gate should have blocked.
+ */
 export class Disruptions {
   /** The process that last rebooted each machine, or changed its Node. */
   readonly lastWriters = new Map<Machine, Process>();
@@ -43,6 +46,7 @@ export class Disruptions {
     );
   }
 
+  /** Whether a fault affected the machine within the grace period. */
   wasJustHit({ faultedAt }: Machine): boolean {
     return this.#isRecent(faultedAt);
   }
@@ -83,7 +87,7 @@ export class Disruptions {
     const change = this.noteChange(process, machine);
     change.kind = kind;
     change.disruptedAt = change.at;
-    // One answer is good for one reboot.
+    // Each reboot needs its own storage check.
     if (kind !== "restart") process.askedStorageAt = undefined;
   }
 
@@ -149,7 +153,7 @@ export class Disruptions {
     return machine.isBrokenByConfig || (kind === "reboot" && hadDataDisk && !machine.hasDataDisk);
   }
 
-  /** The user may skip a gate, and then has no guarantee from it. */
+  /** Reports a violation, unless the user has skipped that gate. */
   #fail({ run }: Process, gate: Gate, message: string): void {
     if (!run.overrides.skipGates.includes(gate)) this.#report(`${gate}: ${message}`);
   }
@@ -172,7 +176,7 @@ export class Disruptions {
 
   #checkQuorum(process: Process, machine: Machine, kind: Kind): void {
     const { hostname } = machine;
-    // A member that is down is no part of the quorum.
+    // A member that is down does not contribute to quorum.
     if (!machine.etcd.value) return;
     for (const other of this.#downMembers(machine)) {
       this.#fail(process, "etcd", `${kind} of ${hostname} while ${other.hostname} is down`);
@@ -189,7 +193,7 @@ export class Disruptions {
   }
 
   #checkNotHalted(process: Process, machine: Machine | undefined): void {
-    // The machines of a new cluster have nothing to lose, and do not wait for each other.
+    // The machines of a new cluster are installed in parallel.
     if (process.run.isBringUp) return;
     for (const { address, hostname, paused } of process.run.declared.nodes) {
       const peer = this.#cluster.machineAt(address);

@@ -1,4 +1,4 @@
-/** Small machine configs, and what the fake Talos makes of them, without any product code. */
+/** Small machine configs, and how the fake Talos interprets them. It uses no production code. */
 import { parseAllDocuments } from "yaml";
 import type { Role } from "../../../config/schema.ts";
 
@@ -9,6 +9,7 @@ export type Json = any;
 export const secretMarker = "s3cr3t";
 /** A value that comes from a 1Password or SOPS reference. */
 export const referencedSecret = `${secretMarker}-from-vault`;
+/** The address of the cluster's Kubernetes endpoint. */
 export const virtualIp = "192.0.2.100";
 
 /** Merge patches for the main document, or further documents if they have a `kind`. */
@@ -47,7 +48,9 @@ export const patches = {
   foreignSecret: { machine: { kubelet: { extraArgs: { note: `${secretMarker}-by-hand` } } } },
 } satisfies Record<string, object>;
 
+/** The name of a predefined patch. */
 export type PatchName = keyof typeof patches;
+/** A predefined patch, a merge patch, or a document with a `kind`. */
 export type Patch = PatchName | object;
 
 function firewallRule(name: string, port: number) {
@@ -88,6 +91,7 @@ export const controlPlaneImages = (version: string) => ({
   },
 });
 
+/** The patch that sets the kubelet's version. */
 export const kubeletImage = (version: string) => ({
   machine: { kubelet: { image: `ghcr.io/siderolabs/kubelet:${version}` } },
 });

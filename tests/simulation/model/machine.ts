@@ -3,10 +3,11 @@ import type { Cluster } from "./cluster.ts";
 import type { MachineConfig } from "./machine-config.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
 
-/** The Talos API answers in every stage but `down`. */
+/** A machine's boot stage. The Talos API answers in every stage but `down`. */
 export type Stage =
   "down" | "maintenance" | "installing" | "booting" | "running" | "rebooting" | "resetting";
 
+/** The injectable faults that affect one machine. */
 export const machineFaults = [
   "powerOff",
   /** Only the operator cannot reach the machine. */
@@ -23,28 +24,33 @@ export const machineFaults = [
   "losesDiskOnReboot",
   "installFails",
 ] as const;
+/** The name of a machine's fault. */
 export type MachineFault = (typeof machineFaults)[number];
 
+/** Identifies a Talos image. */
 export interface Image {
   readonly talosVersion: string;
   readonly schematicId: string;
 }
 
+/** Returns the reference of an image's installer. */
 export const installerOf = ({ schematicId, talosVersion }: Image) =>
   `factory.talos.dev/metal-installer/${schematicId}:${talosVersion}`;
 
+/** The inverse of `installerOf`. */
 export function parseInstaller(installer: string): Image {
   const [, schematicId = "", talosVersion = ""] = /(\w+):(.*)$/.exec(installer) ?? [];
   return { talosVersion, schematicId };
 }
 
+/** A simulated Talos machine. Times are virtual seconds since the Unix epoch. */
 export class Machine {
   readonly hostname: string;
   readonly address: string;
   /** If set, the machine is here instead of at `address` while it has no config. */
   dhcpAddress?: string;
   readonly faults = new Set<MachineFault>();
-  /** When something other than the product last harmed the machine. */
+  /** The time of the last injected fault or manual change. */
   faultedAt = 0;
   /** Since when nothing at all has been wrong with it. Infinite while something is. */
   flawlessSince = Infinity;
@@ -86,7 +92,7 @@ export class Machine {
   readonly etcd: Lagging<boolean>;
   readonly kubelet: Lagging<boolean>;
   readonly apiServer: Lagging<boolean>;
-  /** What Kubernetes believes. */
+  /** The Node's Ready condition, which lags behind the kubelet's state. */
   readonly reportedReady: Lagging<boolean>;
   readonly mayJoinEtcd: Lagging<boolean>;
   readonly replicaSynced: Lagging<boolean>;

@@ -11,13 +11,16 @@ import { type Json, type MachineConfig, parseConfig, secretMarker } from "./mach
 import type { Process, Run } from "./process.ts";
 import { findWipeViolations } from "./wipes.ts";
 
+/** Whether version `a` precedes `b`. Both have the form `v1.x.y`. */
 export const isOlder = (a: string, b: string) => a !== b && rankOf(a) < rankOf(b);
+/** Returns the `x` of `v1.x.y`. */
 export const minorOf = (version: string) => Number(version.split(".")[1]);
 const rankOf = (version: string) => minorOf(version) * 1000 + Number(version.split(".")[2]);
 
 const specOf = ({ declared }: Run, machine: Machine) =>
   declared.nodes.find(({ address }) => address === machine.address);
 
+/** Records safety violations. The fake APIs call its `on…` methods before each change. */
 export class Oracle {
   /** Each starts with the name of the broken rule, such as `etcd:`. */
   readonly violations: string[] = [];
@@ -201,7 +204,7 @@ export class Oracle {
     });
   }
 
-  /** It may join between the product's last question and its request. */
+  /** Ignores a join in the last second, which may have followed phoebe's last check. */
   #hasJoined(machine: Machine): boolean {
     return this.#cluster.scheduler.now - machine.joinedSince > 1;
   }

@@ -29,6 +29,7 @@ export interface Run {
 /** Thrown by a fake API whose server does not answer. The client gives up after some seconds. */
 export const noAnswer = new ClientError("unavailable", "no answer in time");
 
+/** A simulated process. Once it is killed, its pending calls and sleeps never settle. */
 export class Process {
   readonly id: string;
   /** `plan`, `remove-node` or the name of a step. */

@@ -1,5 +1,6 @@
 /** Virtual time. Given the same seed, everything happens in the same order. */
 
+/** An action that is scheduled for a virtual time, in seconds. */
 export interface Timer {
   readonly at: number;
   /** Undefined once the timer is cancelled. */
@@ -88,7 +89,7 @@ export class Lagging<T> {
     this.#onChange = onChange;
   }
 
-  /** Takes between half of the delay and all of it. */
+  /** Sets the value to `target` after a random delay between `seconds / 2` and `seconds`. */
   follow(target: T, seconds: number): void {
     if (target === this.#target && seconds > 0) return;
     this.#target = target;

@@ -3,10 +3,13 @@ import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
 
+/** The storage system of a simulated cluster. */
 export type StorageKind = "none" | "longhorn" | "ceph";
 
+/** Formats seconds since the Unix epoch as RFC 3339. */
 export const timestamp = (seconds: number) => new Date(seconds * 1000).toISOString();
 
+/** Simulates replica health, and the custom resources that report it. */
 export class Storage {
   readonly kind: StorageKind;
   /** Holds the only replica of a second Longhorn volume. */
@@ -39,7 +42,7 @@ export class Storage {
     return this.#holders.filter(({ replicaSynced }) => !replicaSynced.value);
   }
 
-  /** A new node gets its replica without degrading the volume. */
+  /** The machines with a replica. A new node gets its replica without degrading the volume. */
   #holders: Machine[] = [];
 
   reconcile(): void {

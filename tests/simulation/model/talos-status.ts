@@ -14,6 +14,7 @@ import type {
 import type { Machine } from "./machine.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
 
+/** A machine's active and persisted configs. */
 export function configsOf({ active, persisted, reportsPersisted }: Machine): MachineConfigs {
   return {
     active: active?.text ?? "",
@@ -21,7 +22,9 @@ export function configsOf({ active, persisted, reportsPersisted }: Machine): Mac
   };
 }
 
-/** A machine that is shutting down has no unmet conditions. */
+/**
+ * A machine's stage and unmet conditions. A machine that is shutting down has no unmet conditions.
+ */
 export function machineStatusOf(machine: Machine): MachineStatus {
   const { stage, isControlPlane, etcd, kubelet, apiServer } = machine;
   // Talos 1.14 retries a failed installation as a part of its boot.
@@ -39,6 +42,7 @@ export function machineStatusOf(machine: Machine): MachineStatus {
   return { stage: awaitsEtcd ? "booting" : stage, unmetConditions };
 }
 
+/** The state of the container runtime, the kubelet and, on the control plane, etcd. */
 export function servicesOf(machine: Machine, hasQuorum: boolean): Service[] {
   if (!machine.runsServices) return [];
   const { kubelet, etcd } = machine;
@@ -62,6 +66,7 @@ function etcdStateOf({ etcd, etcdData, faults, booted }: Machine): string {
   return etcdData && booted?.breaks.etcd ? "Waiting" : "Preparing";
 }
 
+/** The static pods that a config defines. */
 export function staticPodsOf(config: MachineConfig | undefined): StaticPod[] {
   if (config?.role !== "controlplane") return [];
   const versions = { "talos.dev/config-version": config.specs.pods };
@@ -71,11 +76,12 @@ export function staticPodsOf(config: MachineConfig | undefined): StaticPod[] {
   }));
 }
 
-/** An API server exits if it cannot reach its own node's etcd. */
+/** Whether the API server runs. It exits if it cannot reach its own node's etcd. */
 export function apiServerStateOf({ pods, etcd }: Machine): ApiServerState {
   return pods.value && !pods.value.breaks.apiServer && etcd.value ? "running" : "down";
 }
 
+/** The components that cannot start with a machine's config. */
 export function failuresOf({
   bootId,
   booted,
@@ -98,6 +104,7 @@ export function failuresOf({
   ].filter((found) => typeof found === "object");
 }
 
+/** The status of a config's volumes, kernel modules and sysctls. */
 export function effectsOf(config: MachineConfig | undefined): EffectStatus {
   const { "vm.unknown": unknown, ...sysctls } = config?.machine.sysctls ?? {};
   const modules: string[] = config?.machine.kernel?.modules?.map(({ name }: Json) => name) ?? [];
@@ -122,7 +129,7 @@ export function effectsOf(config: MachineConfig | undefined): EffectStatus {
   };
 }
 
-/** Every machine has a user volume on a second disk. */
+/** A machine's partitions. Every machine has a user volume on a second disk. */
 export function partitionsOf({ hasEtcdPartition }: Machine): Partition[] {
   return [
     { label: "STATE", device: "/dev/sda3" },
@@ -132,6 +139,7 @@ export function partitionsOf({ hasEtcdPartition }: Machine): Partition[] {
   ];
 }
 
+/** The names in a directory. Only volume data is simulated. */
 export function listDirectory({ volumePaths }: Machine, path: string): string[] {
   return [...volumePaths, "/var/mnt/media"]
     .map((directory) => `${directory}/data`)

@@ -1,4 +1,4 @@
-/** The order of a rollout, and what no deletion may touch, as the engine is told of them. */
+/** The dependencies, deletion options and secrets of the resources that the program registers. */
 
 import * as pulumi from "@pulumi/pulumi";
 import type {
@@ -35,12 +35,13 @@ interface Registration {
   readonly protect: boolean;
   readonly retainOnDelete: boolean;
   readonly secretOutputs: readonly string[];
-  /** Without what is marked as secret. */
+  /** The inputs as JSON, with secrets masked. */
   readonly inputs: string;
+  /** The inputs as JSON, including secrets. */
   readonly all: string;
 }
 
-/** A marked value is an object with this key. */
+/** The key by which Pulumi's wire format marks special values, such as secrets. */
 const signature = "4dabf18193072939515e22adb298388d";
 
 const registrations = new Map<string, Registration>();
@@ -146,7 +147,7 @@ async function register(
   }
 }
 
-/** Listens between the program and Pulumi's mocks, which say nothing of dependencies. */
+/** Records each resource registration, because Pulumi's mocks do not expose dependencies. */
 function listen(): void {
   type Callback = (error: unknown, response: RegisterResourceResponse) => void;
   const monitor = settings.getMonitor() as unknown as {

@@ -9,7 +9,7 @@ import {
   storageSystems,
 } from "../../../rollout/storage/health.ts";
 
-/** By the last part of their path. */
+/** Kubernetes objects by resource name, such as `volumes`. */
 type Objects = Record<string, object[]>;
 
 const now = "2026-01-01T12:00:00Z";

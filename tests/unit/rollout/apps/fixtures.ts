@@ -51,13 +51,17 @@ export function revision(
   };
 }
 
+/** Options for a revision that phoebe's install step wrote. */
 export const byStep = { labels: { "installed-by-phoebe": "true" } };
+/** Options for a revision that Pulumi's Kubernetes provider wrote. */
 export const byProvider = { manager: "pulumi-resource-kubernetes" };
-/** Flux's upgrade inherits the labels of the first revision. */
+/** Options for a revision that Flux wrote. It inherits the labels of the first revision. */
 export const byFlux = { ...byStep, manager: "helm-controller" };
 
+/** An error response from the Kubernetes API. */
 export const httpError = (status: number, message = "refused") => new ApiError(status, message);
 
+/** The manifest of the Secret `system/git`. */
 export const secret = {
   apiVersion: "v1",
   kind: "Secret",
