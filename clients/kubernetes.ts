@@ -184,14 +184,13 @@ function reasonIn(content: string): string {
   return message.replace(/\s+/g, " ").trim().slice(0, 300);
 }
 
+const connectionError =
+  /connection (to the server|refused)|unable to connect|socks connect|proxyconnect|\bEOF\b/i;
+
+/** Classifies the error output of `kubectl drain`, and extracts the pods that remain. */
 function drainError(output: string): ClientError {
-  if (
-    /connection to the server|unable to connect|connection refused|socks connect|proxyconnect|\bEOF\b/i.test(
-      output,
-    )
-  ) {
-    return new ClientError("unavailable", output);
-  }
+  if (connectionError.test(output)) return new ClientError("unavailable", output);
+
   const pods = [...output.matchAll(/pods\/"([^"]+)" -n "([^"]+)"/g)].map(
     ([, pod, namespace]) => `${namespace}/${pod}`,
   );

@@ -30,7 +30,8 @@ export function currentProcess(scope = readPidScope() ?? randomUUID()) {
 
 function readPidScope(): string | undefined {
   try {
-    return `${readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim()}:${readlinkSync("/proc/self/ns/pid")}`;
+    const bootId = readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
+    return `${bootId}:${readlinkSync("/proc/self/ns/pid")}`;
   } catch {
     return undefined;
   }

@@ -3,7 +3,13 @@
 import { posix } from "node:path";
 import { hostOf } from "./address.ts";
 import { ClientError, type FailureKind } from "./errors.ts";
-import { type EtcdMember, type Partition, plainSchematic } from "./talos.ts";
+import {
+  type EtcdMember,
+  type ExistingInstallation,
+  type MachineConfigs,
+  type Partition,
+  plainSchematic,
+} from "./talos.ts";
 
 /** A resource, as `talosctl get -o json` prints it. */
 export interface Resource<T> {
@@ -110,4 +116,80 @@ function kindOf(output: string): FailureKind {
   if (/unknown (certificate )?authority|certificate required|bad certificate/.test(output))
     return "untrusted";
   return /x509:|tls:/.test(output) ? "certificate" : "unavailable";
+}
+
+/** The spec of a block device, from `talosctl get disks`. */
+export interface Disk {
+  dev_path: string;
+  model?: string;
+  serial?: string;
+  wwid?: string;
+  bus_path?: string;
+  readonly?: boolean;
+  cdrom?: boolean;
+}
+
+/** Describes the local, writable disks, by WWID or serial number. */
+export function describePhysicalDisks(disks: readonly Disk[]): Record<string, string> {
+  // Linux also lists attached network volumes as disks.
+  const physical = disks.filter(
+    (disk) =>
+      (disk.wwid || disk.serial) &&
+      !disk.readonly &&
+      !disk.cdrom &&
+      !/virtual|session/.test(disk.bus_path ?? ""),
+  );
+  return Object.fromEntries(
+    physical.map(({ wwid, serial = "", dev_path, model = "" }) => [
+      wwid || serial,
+      `${dev_path} (${model} ${serial})`,
+    ]),
+  );
+}
+
+/** A disk or partition, from `talosctl get discoveredvolumes`. `name` is the filesystem's type. */
+export interface DiscoveredVolume {
+  partitionLabel?: string;
+  partition_label?: string;
+  name?: string;
+  parent?: string;
+}
+
+/** Describes the Talos installation on a machine's disk, going by its partition labels. */
+export function readInstallation(
+  volumes: readonly Resource<DiscoveredVolume>[],
+  talosVersion: string,
+): ExistingInstallation {
+  const labelled = (...labels: string[]) =>
+    volumes.filter(({ spec }) =>
+      labels.includes(spec.partitionLabel ?? spec.partition_label ?? ""),
+    );
+  return {
+    talosVersion,
+    disk: required(labelled("META", "BOOT", "EFI")[0]?.spec.parent, "system disk"),
+    dataPartition: labelled("EPHEMERAL", "ETCD")[0]?.metadata.id,
+    bootable: labelled("BOOT", "EFI").every(({ spec }) => spec.name),
+  };
+}
+
+type Selector = <T extends { node: string }>(answers: readonly T[]) => T[];
+
+/** Splits the answers of a call to several nodes. */
+export function perNode<R>(addresses: readonly string[], build: (forNode: Selector) => R): R[] {
+  return addresses.map((address) =>
+    build((answers) => answers.filter(({ node }) => addresses.length === 1 || node === address)),
+  );
+}
+
+/** Picks the active and the persisted config from `talosctl get machineconfig`. */
+export function configsIn(resources: readonly Resource<string>[]): MachineConfigs {
+  const byId = new Map(resources.map(({ metadata, spec }) => [metadata.id, spec]));
+  const active = required(byId.get("v1alpha1"), "machine config");
+  return { active, persisted: byId.get("persistent") ?? active };
+}
+
+/** Returns a value, or throws a retryable `ClientError` if it is missing or empty. */
+export function required<T>(value: T | undefined, what: string): T {
+  if (!value) throw new ClientError("unavailable", `Talos has not reported its ${what} yet`);
+  return value;
 }

@@ -12,7 +12,6 @@ import { describeProxy, proxyFor } from "./proxy.ts";
 import type {
   ApplyOptions,
   KubernetesUpgrade,
-  MachineConfigs,
   MachineStatus,
   Probe,
   ResetOptions,
@@ -26,13 +25,19 @@ import {
   readEffects,
 } from "./talos-diagnostics.ts";
 import {
+  configsIn,
+  type DiscoveredVolume,
+  type Disk,
+  describePhysicalDisks,
   type Extension,
-  type Resource,
+  perNode,
   readEtcdMembers,
+  readInstallation,
   readPartitions,
   readResources,
   readTable,
   readVersions,
+  required,
   schematicIn,
   toClientError,
 } from "./talosctl-output.ts";
@@ -48,24 +53,6 @@ interface CallOptions extends Pick<ProgramOptions, "timeout" | "onLine"> {
   readonly input?: string;
   /** The control plane node that forwards the call. The default is the first address. */
   readonly through?: string;
-}
-
-interface Disk {
-  dev_path: string;
-  model?: string;
-  serial?: string;
-  wwid?: string;
-  bus_path?: string;
-  readonly?: boolean;
-  cdrom?: boolean;
-}
-
-/** `name` is the filesystem's type. */
-interface DiscoveredVolume {
-  partitionLabel?: string;
-  partition_label?: string;
-  name?: string;
-  parent?: string;
 }
 
 /** A Talos client that starts one talosctl process per request. Failures are `ClientError`s. */
@@ -149,10 +136,10 @@ export class Talosctl implements TalosClient {
       this.get<Extension>(addresses, "extensions"),
       this.call(addresses, ["version"]).then(readVersions),
     ]);
-    return perNode(addresses, (own) => ({
-      ...configsIn(own(configs)),
-      schematicId: schematicIn(own(extensions)),
-      talosVersion: required(own(versions)[0], "Talos version").version,
+    return perNode(addresses, (forNode) => ({
+      ...configsIn(forNode(configs)),
+      schematicId: schematicIn(forNode(extensions)),
+      talosVersion: required(forNode(versions)[0], "Talos version").version,
     }));
   }
 
@@ -176,8 +163,8 @@ export class Talosctl implements TalosClient {
   async machineStatuses(addresses: readonly string[], through?: string) {
     type Spec = { stage: string; status?: Partial<MachineStatus> };
     const statuses = await this.get<Spec>(addresses, "machinestatus", { through });
-    return perNode(addresses, (own) => {
-      const { stage, status } = required(own(statuses)[0], "machine status").spec;
+    return perNode(addresses, (forNode) => {
+      const { stage, status } = required(forNode(statuses)[0], "machine status").spec;
       return { stage, unmetConditions: status?.unmetConditions ?? [] };
     });
   }
@@ -219,20 +206,7 @@ export class Talosctl implements TalosClient {
 
   async disks(address: string) {
     const disks = (await this.get<Disk>(address, "disks")).map(({ spec }) => spec);
-    // Network volumes are disks to Linux, too.
-    const physical = disks.filter(
-      (disk) =>
-        (disk.wwid || disk.serial) &&
-        !disk.readonly &&
-        !disk.cdrom &&
-        !/virtual|session/.test(disk.bus_path ?? ""),
-    );
-    return Object.fromEntries(
-      physical.map(({ wwid, serial = "", dev_path, model = "" }) => [
-        wwid || serial,
-        `${dev_path} (${model} ${serial})`,
-      ]),
-    );
+    return describePhysicalDisks(disks);
   }
 
   async partitions(address: string) {
@@ -289,8 +263,12 @@ export class Talosctl implements TalosClient {
   async etcdStatuses(addresses: readonly string[], through: string) {
     const table = readTable(await this.call(addresses, ["etcd", "status"], { through }));
     const rows = table.map((row) => ({ node: row.NODE ?? "", row }));
-    return perNode(addresses, (own) => {
-      const { MEMBER = "", LEADER = "", ERRORS = "" } = required(own(rows)[0], "etcd status").row;
+    return perNode(addresses, (forNode) => {
+      const {
+        MEMBER = "",
+        LEADER = "",
+        ERRORS = "",
+      } = required(forNode(rows)[0], "etcd status").row;
       return {
         memberId: MEMBER,
         leaderId: /[1-9a-f]/.test(LEADER) ? LEADER : undefined,
@@ -337,16 +315,7 @@ export class Talosctl implements TalosClient {
 
     const volumes = await this.getInMaintenance<DiscoveredVolume>(address, "discoveredvolumes");
     const [version] = await this.getInMaintenance<{ version?: string }>(address, "version");
-    const labelled = (...labels: string[]) =>
-      volumes.filter(({ spec }) =>
-        labels.includes(spec.partitionLabel ?? spec.partition_label ?? ""),
-      );
-    return {
-      talosVersion: required(version?.spec.version, "Talos version"),
-      disk: required(labelled("META", "BOOT", "EFI")[0]?.spec.parent, "system disk"),
-      dataPartition: labelled("EPHEMERAL", "ETCD")[0]?.metadata.id,
-      bootable: labelled("BOOT", "EFI").every(({ spec }) => spec.name),
-    };
+    return readInstallation(volumes, required(version?.spec.version, "Talos version"));
   }
 
   /** The output is dropped: that of a dry run is a diff, with secrets. */
@@ -426,27 +395,6 @@ export class Talosctl implements TalosClient {
     };
     await this.call(address, args, { timeout: 4 * hour, onLine });
   }
-}
-
-type Selector = <T extends { node: string }>(answers: readonly T[]) => T[];
-
-/** Splits the answers of a call to several nodes. */
-function perNode<R>(addresses: readonly string[], build: (own: Selector) => R): R[] {
-  return addresses.map((address) =>
-    build((answers) => answers.filter(({ node }) => addresses.length === 1 || node === address)),
-  );
-}
-
-function configsIn(resources: readonly Resource<string>[]): MachineConfigs {
-  const byId = new Map(resources.map(({ metadata, spec }) => [metadata.id, spec]));
-  const active = required(byId.get("v1alpha1"), "machine config");
-  return { active, persisted: byId.get("persistent") ?? active };
-}
-
-/** Returns a value, or throws a retryable `ClientError` if it is missing or empty. */
-function required<T>(value: T | undefined, what: string): T {
-  if (!value) throw new ClientError("unavailable", `Talos has not reported its ${what} yet`);
-  return value;
 }
 
 /** Turns the one error that means "there is none" into an empty answer. */

@@ -200,21 +200,24 @@ async function planRound(context: Context, step: NodeStep): Promise<Round> {
       answeredAt ??= context.clock.now();
 
       const round = planFrom(context, step, observed);
-      if (found?.state === "maintenance" && mayBeKnown(context, step, round))
+      if (found?.state === "maintenance" && mayHaveBeenInstalled(context, step, round))
         throw new RetryableError(
           "only Kubernetes can tell whether it was installed before, and no API server is ready",
         );
       // A booting machine gives incomplete answers for a few seconds, so retry briefly. After that,
       // assume that it has joined, and let the gates decide whether the task needs the API.
       const isEarly = context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
-      if (isEarly && found?.state === "configured") assertNoGaps(found, round);
+      if (isEarly && found?.state === "configured") assertObservationComplete(found, round);
       return round;
     },
     { hint: "To go on without it, set paused: true in its entry." },
   );
 }
 
-function assertNoGaps({ details }: ConfiguredNode, { tasks, refusals, observed }: Round): void {
+function assertObservationComplete(
+  { details }: ConfiguredNode,
+  { tasks, refusals, observed }: Round,
+): void {
   if (!details || tasks.length + refusals.length === 0) return;
   if (details.joined === undefined) throw new RetryableError("it is unknown whether it has joined");
   // The API server is briefly down after a boot, which must not be treated as an outage.
@@ -223,14 +226,18 @@ function assertNoGaps({ details }: ConfiguredNode, { tasks, refusals, observed }
 }
 
 /** Whether a machine that looks new may have a Node that is hidden by an unavailable API. */
-function mayBeKnown(context: Context, step: NodeStep, { node, observed, tasks }: Round): boolean {
+function mayHaveBeenInstalled(
+  context: Context,
+  step: NodeStep,
+  { node, observed, tasks }: Round,
+): boolean {
   if (tasks.length === 0 || step.recordedGeneration || observed.api.state === "ready") return false;
   // The control plane nodes of a new cluster do not wait for each other.
-  const distrustsSilence = node.role === "worker" || context.snapshots.newest() !== undefined;
+  const unreachableMayBeMember = node.role === "worker" || context.snapshots.newest() !== undefined;
   return [...observed.nodes.values()].some((peer) =>
     peer.state === "configured"
       ? peer.details?.joined
-      : peer.state === "unreachable" && distrustsSilence,
+      : peer.state === "unreachable" && unreachableMayBeMember,
   );
 }
 
@@ -300,7 +307,8 @@ function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
   );
   if (unplanned)
     throw stop(
-      `it now needs more than this run planned (${describeOperation(unplanned.operation)}). Run pulumi up again`,
+      `it now needs more than this run planned (${describeOperation(unplanned.operation)}). ` +
+        "Run pulumi up again",
     );
   if (round.awaitsKubernetesUpgrade && round.tasks.some(({ phase }) => phase === "config")) {
     throw stop(

@@ -25,7 +25,7 @@ const independentOfNetwork = [
 ];
 
 /** Whether a change may make the Talos API unreachable. True for unknown settings. */
-export function canCutConnection(change: Change): boolean {
+function canCutConnection(change: Change): boolean {
   const path = change.path.join(".");
   if (/^(machine\.sysctls|SysctlConfig)/.test(path)) {
     return /\bnet[./]/.test(JSON.stringify([path, change.before, change.after]));

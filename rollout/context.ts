@@ -24,7 +24,7 @@ export interface SnapshotStore {
 }
 
 /** The process that runs a step. */
-export interface Operator {
+interface Operator {
   /** The display name, such as `ada@laptop`. */
   readonly name: string;
   /** Unique among all processes on all computers. */

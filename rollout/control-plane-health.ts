@@ -47,7 +47,8 @@ async function checkCertificate(api: KubernetesClient): Promise<string[]> {
   const address = service?.spec.clusterIP;
   if (!address || (await api.certificateNames()).includes(address)) return [];
   return [
-    `pods cannot reach the API: its certificate lacks ${address}, the address of the Service kubernetes`,
+    `pods cannot reach the API: its certificate lacks ${address}, the address of the Service ` +
+      "kubernetes",
   ];
 }
 
@@ -80,8 +81,9 @@ export async function findCrashLoops(api: KubernetesClient, now: number): Promis
     const { restartCount = 0, state } = pod.status.containerStatuses?.[0] ?? {};
     // Only the API server's pod may lack probes, so that being ready proves little.
     const mayLackProbes = pod.metadata.labels?.["k8s-app"] === "kube-apiserver";
-    const isYoung = now - Date.parse(state?.running?.startedAt ?? "") / 1000 < stableAfterSeconds;
-    const isLooping = restartCount >= 3 && (!isPodReady(pod) || (mayLackProbes && isYoung));
+    const startedRecently =
+      now - Date.parse(state?.running?.startedAt ?? "") / 1000 < stableAfterSeconds;
+    const isLooping = restartCount >= 3 && (!isPodReady(pod) || (mayLackProbes && startedRecently));
     return isLooping
       ? [`${pod.metadata.name} is crash-looping (${restartCount} restarts): see its logs`]
       : [];

@@ -85,8 +85,8 @@ export function checkVirtualIps(active: readonly string[], declared: readonly st
       .filter((address) => endpoints.includes(address))
       .map(
         (address) =>
-          `the virtual IP ${address} is the cluster's endpoint, and no node would hold it any more. ` +
-          "Keep its patch until a pulumi up has moved the endpoint to another address",
+          `the virtual IP ${address} is the cluster's endpoint, and no node would hold it any ` +
+          "more. Keep its patch until a pulumi up has moved the endpoint to another address",
       ),
     warnings: removed
       .filter((address) => !endpoints.includes(address))

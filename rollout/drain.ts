@@ -35,7 +35,7 @@ export async function drainNode(
 ): Promise<boolean> {
   const nodes = await withApi(context, listNodes);
   const object = findNode(nodes, node);
-  if (!object || (before === "reboot" && !nodes.some((other) => canTakePods(other, object)))) {
+  if (!object || (before === "reboot" && !nodes.some((other) => canAcceptPods(other, object)))) {
     const reason = object ? "no other node can take its pods" : "it has no Node";
     context.log(`not draining ${node.hostname}: ${reason}`);
     return false;
@@ -87,7 +87,7 @@ const blockedError = (node: NodeRef, cause: string) =>
     `${nameOf(node)} cannot be drained. ${cause.replace(/\.$/, "")}. See ${runbook.drain}.`,
   );
 
-function canTakePods(other: KubernetesNode, drained: KubernetesNode): boolean {
+function canAcceptPods(other: KubernetesNode, drained: KubernetesNode): boolean {
   const taintsOf = ({ spec }: KubernetesNode) =>
     (spec.taints ?? []).filter(({ effect }) => effect !== "PreferNoSchedule").map(({ key }) => key);
   if (other === drained) return false;
@@ -109,7 +109,7 @@ async function assertDrainable(
   object: KubernetesNode,
 ) {
   const pods = await listPodsOn(api, object.metadata.name);
-  for (const budget of await findClosedBudgets(api, pods)) {
+  for (const budget of await findBlockingBudgets(api, pods)) {
     const reason = `the disruption budget ${budget} allows no eviction`;
     context.log(`${reason} from ${node.hostname} now`);
     context.report({ type: "waiting", wait: { condition: "evictions", reason, topic: "drain" } });
@@ -129,8 +129,8 @@ interface Budget {
 }
 
 /** The budgets of these pods that allow no eviction although all of their pods are healthy. */
-async function findClosedBudgets(api: KubernetesClient, pods: readonly Pod[]): Promise<string[]> {
-  const isClosed = ({ status }: Budget) =>
+async function findBlockingBudgets(api: KubernetesClient, pods: readonly Pod[]): Promise<string[]> {
+  const isBlocking = ({ status }: Budget) =>
     status?.disruptionsAllowed === 0 && status.currentHealthy >= status.expectedPods;
   const applies = ({ metadata, spec: { selector } }: Budget) => {
     if (!selector || selector.matchExpressions) return false;
@@ -147,7 +147,7 @@ async function findClosedBudgets(api: KubernetesClient, pods: readonly Pod[]): P
   };
   const budgets = await listItems<Budget>(api, "/apis/policy/v1/poddisruptionbudgets");
   return budgets
-    .filter(isClosed)
+    .filter(isBlocking)
     .filter(applies)
     .map(({ metadata }) => `${metadata.namespace}/${metadata.name}`);
 }

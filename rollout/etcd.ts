@@ -143,8 +143,9 @@ export async function assertQuorumWithout(
     !context.cluster.allowQuorumLoss
   ) {
     throw new RolloutError(
-      `${nameOf(node)} cannot reboot: etcd has two members, and loses its quorum while one is down. ` +
-        "Add a third control plane node, or run pulumi config set phoebe:allowQuorumLoss true.",
+      `${nameOf(node)} cannot reboot: etcd has two members, and loses its quorum while one is ` +
+        "down. Add a third control plane node, or run pulumi config set phoebe:allowQuorumLoss " +
+        "true.",
     );
   }
 }

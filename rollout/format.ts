@@ -140,10 +140,13 @@ export function describeOperation(operation: Operation): string {
     case "install": {
       const { maintenanceAddress } = operation;
       const location = maintenanceAddress ? ` on the machine at ${maintenanceAddress}` : "";
-      return `${operation.reinstall ? "reinstalls" : "new: installs"} Talos${location}, erasing ${operation.disk}`;
+      const verb = operation.reinstall ? "reinstalls" : "new: installs";
+      return `${verb} Talos${location}, erasing ${operation.disk}`;
     }
-    case "finish-install":
-      return `retries installing Talos, erasing ${operation.disk}${operation.error ? ` (it cannot install Talos: ${operation.error})` : ""}`;
+    case "finish-install": {
+      const cause = operation.error ? ` (it cannot install Talos: ${operation.error})` : "";
+      return `retries installing Talos, erasing ${operation.disk}${cause}`;
+    }
     case "upgrade": {
       const { from, to, newSchematic } = operation;
       const parts = [
@@ -152,8 +155,10 @@ export function describeOperation(operation: Operation): string {
       ];
       return `${parts.filter(Boolean).join(", ")}: reboots`;
     }
-    case "configure":
-      return `config: ${configModes[operation.mode]}${operation.tryFirst ? ", in try mode first" : ""}`;
+    case "configure": {
+      const note = operation.tryFirst ? ", in try mode first" : "";
+      return `config: ${configModes[operation.mode]}${note}`;
+    }
     case "persist":
       return "its next boot would use an undeclared config: replaced";
     case "label":

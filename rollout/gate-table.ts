@@ -3,6 +3,17 @@
  * cluster, so the wipes of `phoebe restore` and `phoebe reset` have their own, in `recovery/`.
  */
 
+/**
+ * The safety checks, in the order of the table's columns.
+ *
+ * - `lease`: this run holds the cluster-wide lock.
+ * - `halt`: no other node is down or fails verification.
+ * - `etcd`: all other etcd members are healthy.
+ * - `storage`: replicated storage is healthy.
+ * - `last-replica`: the node holds no volume's only replica.
+ * - `drain`: the node's pods have been evicted.
+ * - `snapshot`: there is a recent etcd snapshot.
+ */
 export const gates = [
   "lease",
   "halt",
@@ -31,6 +42,7 @@ export type Rule = "-" | "always" | "cp" | "shared" | "ready" | "version";
 const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =>
   Object.fromEntries(gates.map((gate, index) => [gate, rules[index]])) as Record<Gate, Rule>;
 
+/** For each kind of disruption, when each gate applies. `-` means never. */
 // biome-ignore format: a table
 export const gateTable = {
   //              lease     halt      etcd      storage  last-rep. drain     snapshot

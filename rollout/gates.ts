@@ -156,7 +156,7 @@ function checksFor(
       see: "etcd",
       run: () => ensureRecentSnapshot(context, request.newVersion ?? `removing-${node.hostname}`),
     },
-    { what: nameOf(node), run: () => assertPremisesHold(context, request, facts) },
+    { what: nameOf(node), run: () => assertFactsUnchanged(context, request, facts) },
     required.has("last-replica") && {
       what: "the volumes' replicas",
       see: "storage",
@@ -207,7 +207,7 @@ async function passTogether(context: Context, checks: readonly Check[]): Promise
 }
 
 /** Checks that the facts by which the gates were selected or passed are still true. */
-async function assertPremisesHold(
+async function assertFactsUnchanged(
   context: Context,
   { node, disruption, assertUnchanged }: GateRequest,
   facts: Facts,

@@ -30,13 +30,15 @@ export async function assertNotHalted(
 ): Promise<void> {
   const objects = await listNodes(await anyApiServer(context));
   // The workers of one run go down together, as far as maxUnavailableWorkers allows.
-  const isInOtherLane = (peer: NodeRef) =>
+  const isParallelWorker = (peer: NodeRef) =>
     runId !== undefined &&
     node?.role === "worker" &&
     !isControlPlane(peer) &&
     pendingChangeOf(findNode(objects, peer))?.runId === runId;
 
-  const others = peers.filter((peer) => peer.hostname !== node?.hostname && !isInOtherLane(peer));
+  const others = peers.filter(
+    (peer) => peer.hostname !== node?.hostname && !isParallelWorker(peer),
+  );
   const found = await Promise.all(
     others.map((peer) => findPeerProblems(context, peer, findNode(objects, peer))),
   );

@@ -97,7 +97,8 @@ export async function renewLease(context: Context): Promise<void> {
   const lease = await api.find<Lease>(path);
   if (lease?.spec.holderIdentity !== context.operator.id) {
     throw new RolloutError(
-      `Another run has taken the lease. Run pulumi up again when it has finished. See ${runbook.lease}.`,
+      "Another run has taken the lease. Run pulumi up again when it has finished. See " +
+        `${runbook.lease}.`,
     );
   }
   await api.request(path, {

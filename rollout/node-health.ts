@@ -65,11 +65,11 @@ async function assertTalosHealthy(
       .filter(({ name }) => name !== "nodeReady")
       .filter(({ reason }) => !(ignoreExtensions && reason.split(", ").every(isExtension)))
       .map(({ name, reason }) => `${name}: ${reason}`);
-    const isExcused =
+    const onlyAwaitsExtensions =
       ignoreExtensions &&
       stage === "booting" &&
       awaitsOnlyExtensions(await talos.services(node.address));
-    retryIfAny(stage === "running" || isExcused ? unmet : [`it is ${stage}`, ...unmet]);
+    retryIfAny(stage === "running" || onlyAwaitsExtensions ? unmet : [`it is ${stage}`, ...unmet]);
   }
 
   const services = await talos.services(node.address);

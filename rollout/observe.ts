@@ -18,7 +18,7 @@ const concurrency = 8;
 const readinessTimeoutMs = 2000;
 
 /** Facts that are only read from nodes that may need work. */
-export interface NodeDetails {
+interface NodeDetails {
   readonly hostname: string;
   readonly bootId: string;
   /** Whether it is part of a bootstrapped cluster. Undefined if that is unknown. */
@@ -55,7 +55,7 @@ export interface UnreachableNode {
 }
 
 /** A machine without a config. Nothing but its address says which node it is. */
-export interface MaintenanceNode {
+interface MaintenanceNode {
   readonly state: "maintenance";
   /** Set if the machine was found at the node's `maintenanceAddress`. */
   readonly address?: string;

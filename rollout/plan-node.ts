@@ -1,50 +1,28 @@
 /** Plans one node. The program calls this for every node, and each step again for its own. */
-import type { KubernetesNode } from "../clients/kubernetes-types.ts";
-import { findImmutableChanges, roleChangeRefusal } from "../config/immutable.ts";
-import { changedPathsOf, changesBetween, endpointIn, roleIn } from "../config/machine-config.ts";
-import {
-  findIncompatibility,
-  findTalosUpgradeProblem,
-  isOlder,
-  minorOf,
-} from "../config/versions.ts";
+import { changesBetween } from "../config/machine-config.ts";
 import {
   checkFirstAddress,
   describeAmbiguity,
   describeMove,
   describeStaleLease,
-  findMoveRefusals,
 } from "./addresses.ts";
-import {
-  configHashesOf,
-  generationOf,
-  hasRebooted,
-  isUnverified,
-  pendingChangeOf,
-} from "./annotations.ts";
-import {
-  effectiveChanges,
-  hashProtectedSettings,
-  modeOf,
-  needsTry,
-  protectedChanges,
-} from "./config-changes.ts";
+import { generationOf, hasRebooted, isUnverified, pendingChangeOf } from "./annotations.ts";
+import { effectiveChanges, modeOf, needsTry } from "./config-changes.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "./declared.ts";
-import { findDependencyWarnings, findLostVolumeKeys } from "./dependencies.ts";
+import { findDependencyWarnings } from "./dependencies.ts";
 import { internalAddressesOf } from "./kubernetes.ts";
-import { keepKubernetesVersions, versionIn } from "./kubernetes-versions.ts";
+import { keepKubernetesVersions } from "./kubernetes-versions.ts";
 import { nodeMetadataPatch } from "./node-metadata.ts";
 import {
   type ConfiguredNode,
-  mayHaveJoined,
   needsImage,
   nodeObjectOf,
   type Observed,
   type ObservedNode,
 } from "./observe.ts";
+import { findNewerVersions, findProtectedDrift, findRefusals } from "./plan-node-checks.ts";
 import type { Operation, Phase, Plan } from "./plan-types.ts";
 import { showChanges } from "./redact.ts";
-import { runbook } from "./wait.ts";
 
 /** What a node's plan depends on besides its declaration. */
 export interface Situation extends Pick<Declared, "findPatch"> {
@@ -74,7 +52,7 @@ export interface NodePlan {
   readonly warnings: readonly string[];
 }
 
-const nothing: NodePlan = { tasks: [], refusals: [], blocked: [], warnings: [] };
+const emptyPlan: NodePlan = { tasks: [], refusals: [], blocked: [], warnings: [] };
 
 /** Plans a node's tasks, without side effects. A refused or blocked node has none. */
 export function planNode(node: NodeSpec, situation: Situation): NodePlan {
@@ -82,12 +60,12 @@ export function planNode(node: NodeSpec, situation: Situation): NodePlan {
   switch (found.state) {
     case "unreachable":
       if (found.movesFrom)
-        return { ...nothing, refusals: [describeMove(found.movesFrom, node.address)] };
-      return { ...nothing, warnings: [unreachableWarning(found.reason)] };
+        return { ...emptyPlan, refusals: [describeMove(found.movesFrom, node.address)] };
+      return { ...emptyPlan, warnings: [unreachableWarning(found.reason)] };
     case "foreign":
-      return { ...nothing, refusals: [foreignRefusal] };
+      return { ...emptyPlan, refusals: [foreignRefusal] };
     case "maintenance":
-      if (found.isAmbiguous) return { ...nothing, refusals: [describeAmbiguity(node)] };
+      if (found.isAmbiguous) return { ...emptyPlan, refusals: [describeAmbiguity(node)] };
       return planInstall(node, found.address ?? node.address, situation);
     case "configured":
       return planConfigured(node, found, situation);
@@ -114,11 +92,11 @@ function planInstall(node: NodeSpec, address: string, situation: Situation): Nod
   if (node.generation <= installed) {
     const state = doubt ? `but ${doubt}` : "and is now in maintenance mode";
     const advice = `${reinstallAdvice(address)} to ${installed + 1}`;
-    return { ...nothing, blocked: [`it was installed before, ${state}. ${advice}`] };
+    return { ...emptyPlan, blocked: [`it was installed before, ${state}. ${advice}`] };
   }
 
   const { refusal, warning } = checkFirstAddress(node, address);
-  if (refusal) return { ...nothing, refusals: [refusal] };
+  if (refusal) return { ...emptyPlan, refusals: [refusal] };
 
   const operation: Operation = {
     type: "install",
@@ -127,7 +105,7 @@ function planInstall(node: NodeSpec, address: string, situation: Situation): Nod
     reinstall: installed > 0,
   };
   return {
-    ...nothing,
+    ...emptyPlan,
     tasks: firstConfigTasks(node, operation, situation),
     warnings: [warning, doubt].filter((message) => message !== undefined),
   };
@@ -150,7 +128,7 @@ function firstConfigTasks(node: NodeSpec, operation: Operation, situation: Situa
 function planConfigured(node: NodeSpec, found: ConfiguredNode, situation: Situation): NodePlan {
   const object = nodeObjectOf(situation.observed, node);
   const refusals = findRefusals(node, found, situation);
-  if (refusals.length > 0) return { ...nothing, refusals };
+  if (refusals.length > 0) return { ...emptyPlan, refusals };
 
   const installation = found.details?.installation;
   if (installation) {
@@ -159,14 +137,14 @@ function planConfigured(node: NodeSpec, found: ConfiguredNode, situation: Situat
       disk: node.installDisk,
       error: installation.error,
     };
-    return { ...nothing, tasks: firstConfigTasks(node, operation, situation) };
+    return { ...emptyPlan, tasks: firstConfigTasks(node, operation, situation) };
   }
 
   const blocked = [
     ...findNewerVersions(node, found),
     ...findProtectedDrift(node, found, object, situation),
   ];
-  if (blocked.length > 0) return { ...nothing, blocked };
+  if (blocked.length > 0) return { ...emptyPlan, blocked };
 
   const addresses = [node.address, ...(object ? internalAddressesOf(object) : [])];
   const warnings =
@@ -174,7 +152,7 @@ function planConfigured(node: NodeSpec, found: ConfiguredNode, situation: Situat
       ? []
       : findDependencyWarnings(node, found.active, addresses);
   const tasks = planTasks(node, found, situation);
-  return { ...nothing, tasks, warnings: [...warnings, ...findOrderWarnings(tasks)] };
+  return { ...emptyPlan, tasks, warnings: [...warnings, ...findOrderWarnings(tasks)] };
 }
 
 function findOrderWarnings([first, second]: readonly Task[]): string[] {
@@ -249,7 +227,7 @@ function planRepair(
   const config = repairConfig(node, found.active, situation);
   if (!resumesUpgrade && effectiveChanges(found.active, config).length > 0) {
     return {
-      operation: configure(node, found.active, config, found.talosVersion),
+      operation: planConfigChange(node, found.active, config, found.talosVersion),
       phase: "repair",
       config,
     };
@@ -284,10 +262,12 @@ function remainingConfigTasks(
 ): Task[] {
   const config = finalConfig(node, active, situation);
   if (changesBetween(active, config).length === 0) return [];
-  return [{ operation: configure(node, active, config, talosVersion), phase: "config", config }];
+  return [
+    { operation: planConfigChange(node, active, config, talosVersion), phase: "config", config },
+  ];
 }
 
-function configure(
+function planConfigChange(
   node: NodeSpec,
   active: string,
   target: string,
@@ -300,132 +280,4 @@ function configure(
     tryFirst: needsTry(changes, talosVersion),
     changes: showChanges(changes, node.secretValues),
   };
-}
-
-function findRefusals(node: NodeSpec, found: ConfiguredNode, situation: Situation): string[] {
-  const hostname = found.details?.hostname ?? node.hostname;
-  if (hostname !== node.hostname) return [wrongMachine(node.address, hostname)];
-  if (found.details?.installation) return [];
-  return [...findImageRefusals(node, found), ...findConfigRefusals(node, found, situation)];
-}
-
-/** The refusal for an address at which another node of this cluster was found. */
-export const wrongMachine = (address: string, hostname: string) =>
-  `the machine at ${address} is the node ${hostname}, and a node keeps its name. Correct the ` +
-  `hostname or the address, or wipe it first: phoebe remove-node ${hostname} --reset`;
-
-function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
-  if (!needsImage(node, found) || isOlder(node.talosVersion, found.talosVersion)) return [];
-  // A used machine that is in no cluster yet has no data to migrate, and may skip a version.
-  const refusals = mayHaveJoined(found)
-    ? [findTalosUpgradeProblem(found.talosVersion, node.talosVersion)]
-    : [];
-
-  // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
-  const kubelet = versionIn(found.active, "kubelet");
-  if (kubelet && minorOf(found.talosVersion) !== minorOf(node.talosVersion)) {
-    refusals.push(
-      findIncompatibility(node.talosVersion, kubelet)?.concat(
-        `, and ${kubelet} runs: upgrade Kubernetes first`,
-      ),
-    );
-  }
-
-  const { secureBoot, platform } = found.details ?? {};
-  if (platform !== undefined && !node.installerImage.includes(`/${platform}-installer`)) {
-    refusals.push(
-      `it runs on the platform ${platform}, and the upgrade would install another platform's ` +
-        `image. Set platform to ${platform}, or reinstall the machine`,
-    );
-  }
-  if (secureBoot !== undefined && secureBoot !== node.installerImage.includes("-secureboot/")) {
-    refusals.push(
-      `it was installed ${secureBoot ? "with" : "without"} SecureBoot, which no upgrade changes. ` +
-        `Set secureBoot to ${secureBoot}, or reinstall the machine`,
-    );
-  }
-  return refusals.filter((refusal) => refusal !== undefined);
-}
-
-function findConfigRefusals(
-  node: NodeSpec,
-  found: ConfiguredNode,
-  { findPatch }: Situation,
-): string[] {
-  if (found.active === node.machineConfig) return [];
-  const role = roleIn(found.active);
-  if (role !== node.role) return [`it runs with the role ${role}, and ${roleChangeRefusal}`];
-  if (!mayHaveJoined(found)) return [];
-
-  const refusals = [
-    ...findImmutableChanges(found.active, node.machineConfig, {
-      fileWith: (value) => findPatch?.(node.hostname, value),
-    }),
-    ...findMoveRefusals(node, found.active),
-    ...findLostVolumeKeys(found.active, node.machineConfig),
-  ];
-  if (found.details?.newEndpointAnswers === false) {
-    refusals.push(
-      `the new endpoint ${endpointIn(node.machineConfig)} is unreachable. First provide that address ` +
-        "by a virtual IP, a Service or a load balancer and run pulumi up; then move the endpoint",
-    );
-  }
-  return refusals;
-}
-
-/**
- * Reports running versions that are newer than the declared ones, because phoebe never downgrades.
- * Either another tool upgraded the node, or the checkout is stale.
- */
-export function findNewerVersions(node: NodeSpec, found: ConfiguredNode): string[] {
-  const advice = (product: string, key: string, running: string, declared: string) =>
-    `it runs ${product} ${running}, which is newer than the declared ${declared}. phoebe does ` +
-    `not downgrade: set phoebe:${key} to ${running}`;
-
-  const messages = isOlder(node.talosVersion, found.talosVersion)
-    ? [
-        advice("Talos", "talosVersion", found.talosVersion, node.talosVersion).concat(
-          ", or talosVersion in this node's entry",
-        ),
-      ]
-    : [];
-  if (found.active === node.machineConfig || !mayHaveJoined(found)) return messages;
-
-  for (const component of [
-    "kube-apiserver",
-    "kube-controller-manager",
-    "kube-scheduler",
-    "kubelet",
-  ] as const) {
-    const [running, declared] = [
-      versionIn(found.active, component),
-      versionIn(node.machineConfig, component),
-    ];
-    if (running && declared && isOlder(declared, running)) {
-      return [...messages, advice("Kubernetes", "kubernetesVersion", running, declared)];
-    }
-  }
-  return messages;
-}
-
-function findProtectedDrift(
-  node: NodeSpec,
-  found: ConfiguredNode,
-  object: KubernetesNode | undefined,
-  { overwriteDrift }: Situation,
-): string[] {
-  const changes = protectedChanges(
-    changesBetween(found.active, node.machineConfig),
-    found.talosVersion,
-  );
-  const applied = configHashesOf(object);
-  // A node without hashes is being adopted: its differences are the user's edits.
-  if (changes.length === 0 || applied.length === 0 || overwriteDrift.includes(node.hostname))
-    return [];
-  if (applied.includes(hashProtectedSettings(found.active))) return [];
-  return [
-    `it was changed outside phoebe, and differs in ${changedPathsOf(changes).join(", ")}. Undoing that ` +
-      "needs a reboot or touches a volume or a key. Declare the change, or consent with " +
-      `PHOEBE_OVERWRITE_DRIFT=${node.hostname} pulumi up. See ${runbook.drift}`,
-  ];
 }

@@ -44,13 +44,13 @@ export async function planRun(
 
   const start = context.clock.now();
   const { nodeTimeoutSeconds } = context.cluster;
-  const findGaps = () =>
+  const findPending = () =>
     findAwaited(declared, run, context.clock.now() - start < nodeTimeoutSeconds / 10);
-  if (findGaps().length === 0) return run;
+  if (findPending().length === 0) return run;
 
   await waitUpTo(context, nodeTimeoutSeconds, "the cluster", async () => {
     run = planFor(await observe(context, declared.nodes));
-    retryIfAny(findGaps());
+    retryIfAny(findPending());
   });
   return run;
 }

@@ -15,7 +15,8 @@ import {
   nodeObjectOf,
   type Observed,
 } from "./observe.ts";
-import { findNewerVersions, type NodePlan, planNode } from "./plan-node.ts";
+import { type NodePlan, planNode, type Situation } from "./plan-node.ts";
+import { findNewerVersions } from "./plan-node-checks.ts";
 import { describePaused, findTalosSkewRefusals } from "./plan-steering.ts";
 import { type Action, aboutCluster, type Finding, type Plan, reboots } from "./plan-types.ts";
 import { runbook } from "./wait.ts";
@@ -58,15 +59,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     held,
     overwriteDrift: options.overwriteDrift ?? [],
   };
-  const all = declared.nodes.map(
-    (node): Planned => ({
-      node,
-      ...planNode(node, {
-        ...situation,
-        recordedGeneration: options.generations?.get(node.hostname),
-      }),
-    }),
-  );
+  const all = planEachNode(declared, situation, options);
   const active = all.filter(({ node }) => !node.paused);
   const actions = orderActions(active, observed);
   const checks = checkCluster(declared, observed, running, actions);
@@ -94,6 +87,18 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     blocked: [...reasons, ...groupFindings(active, "blocked")],
     warnings: [...checks.warnings.map(aboutCluster), ...groupFindings(active, "warnings")],
   };
+}
+
+function planEachNode(declared: Declared, situation: Situation, options: PlanOptions): Planned[] {
+  return declared.nodes.map(
+    (node): Planned => ({
+      node,
+      ...planNode(node, {
+        ...situation,
+        recordedGeneration: options.generations?.get(node.hostname),
+      }),
+    }),
+  );
 }
 
 /** A warning and not a refusal, because a snapshot can only be restored on configured nodes. */
@@ -177,7 +182,7 @@ function orderActions(planned: readonly Planned[], observed: Observed): Action[]
       const action: Action = { ...operation, hostname: node.hostname, phase };
       return {
         action,
-        rank: 2 * urgencyOf(action, node, observed) + (isControlPlane(node) ? 0 : 1),
+        rank: 2 * rankOf(action, node, observed) + (isControlPlane(node) ? 0 : 1),
       };
     }),
   );
@@ -185,7 +190,7 @@ function orderActions(planned: readonly Planned[], observed: Observed): Action[]
 }
 
 /** Ranks an action; lower runs first. Each repair precedes those that depend on its success. */
-function urgencyOf({ phase, type }: Action, node: NodeRef, observed: Observed): number {
+function rankOf({ phase, type }: Action, node: NodeRef, observed: Observed): number {
   if (phase !== "repair") return phase === "talos" ? 8 : 9;
   if (type === "install" || type === "finish-install") return 1;
   const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
@@ -214,7 +219,6 @@ function checkCluster(
   actions: readonly Action[],
 ) {
   const members = running.filter(({ node }) => isControlPlane(node));
-  const edited = running.filter(({ node, found }) => found.active !== node.machineConfig);
   const declaredConfigs = declared.nodes
     .filter(isControlPlane)
     .map(({ machineConfig }) => machineConfig);
@@ -231,9 +235,24 @@ function checkCluster(
   for (const version of controlPlaneVersionsIn(declaredConfigs)) {
     if (version === declared.kubernetesVersion) continue;
     refusals.push(
-      `a patch pins a control plane image to ${version}, but kubernetesVersion is ${declared.kubernetesVersion}. Make them agree`,
+      `a patch pins a control plane image to ${version}, but kubernetesVersion is ` +
+        `${declared.kubernetesVersion}. Make them agree`,
     );
   }
+
+  warnings.push(...findClusterWarnings(declared, observed, running, actions));
+  return { refusals, warnings };
+}
+
+function findClusterWarnings(
+  declared: Declared,
+  observed: Observed,
+  running: readonly Running[],
+  actions: readonly Action[],
+): string[] {
+  const members = running.filter(({ node }) => isControlPlane(node));
+  const edited = running.filter(({ node, found }) => found.active !== node.machineConfig);
+  const warnings: string[] = [];
 
   if (
     edited.some(
@@ -251,12 +270,13 @@ function checkCluster(
   );
   if (
     rebootsMember &&
-    declaredConfigs.length === 2 &&
+    declared.nodes.filter(isControlPlane).length === 2 &&
     members.length === 2 &&
     !declared.cluster.allowQuorumLoss
   ) {
     warnings.push(
-      "with two etcd members, pulumi up stops before the first reboot unless phoebe:allowQuorumLoss is true",
+      "with two etcd members, pulumi up stops before the first reboot unless " +
+        "phoebe:allowQuorumLoss is true",
     );
   }
   if (members.length > 0 && observed.api.state === "unknown") {
@@ -264,7 +284,7 @@ function checkCluster(
       `the Kubernetes API is unreachable (${observed.api.reason}). No node is disrupted without it`,
     );
   }
-  return { refusals, warnings };
+  return warnings;
 }
 
 /**
@@ -300,7 +320,8 @@ function findKubernetesRefusals(
         : nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
     if (!kubelet || minorOf(kubernetesVersion) - minorOf(kubelet) <= maxKubeletSkew) return [];
     return [
-      `the kubelet of ${node.hostname} runs ${kubelet}, more than ${maxKubeletSkew} minor versions behind ${kubernetesVersion}. Upgrade that node first`,
+      `the kubelet of ${node.hostname} runs ${kubelet}, more than ${maxKubeletSkew} minor ` +
+        `versions behind ${kubernetesVersion}. Upgrade that node first`,
     ];
   });
 }

@@ -10,8 +10,20 @@ import type { Operation, Plan, ShownChange } from "./plan-types.ts";
 
 const redacted = "(redacted)";
 
-const secretPath =
-  /pass(word|phrase)|secret|token|credential|key$|\bauth\b|headers\.|\b(contents?|manifest)$|\b(env|environment|variables)\b|\bpin$/i;
+/** Combines patterns into one that matches if any of them does. */
+const anyOf = (patterns: readonly RegExp[], flags = "") =>
+  new RegExp(patterns.map(({ source }) => source).join("|"), flags);
+
+/** Config paths that suggest a secret value. */
+const secretPath = anyOf(
+  [
+    /pass(word|phrase)|secret|token|credential|key$|\bauth\b|headers\./,
+    /\b(contents?|manifest)$|\b(env|environment|variables)\b|\bpin$/,
+  ],
+  "i",
+);
+
+/** Values that look secret: multi-line text, base64, and URLs or arguments with credentials. */
 const secretText =
   /\n|[\w+/]{40,}=|^[\w+/]{40,}$|:\/\/[^/]*@|[?&]\w+=|(pass\w*|secret|token|key)=/i;
 
@@ -23,8 +35,10 @@ const publicPaths = [
 ];
 
 /** Switches, small quantities, and private addresses. */
-const harmlessText =
-  /^(true|false|\d{1,3}|\d{1,5}(m?s|m|h|%|[KMGT]i?B?)|(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))(\.\d+){2,3}(\/\d+)?)$/;
+const harmlessText = anyOf([
+  /^(true|false|\d{1,3}|\d{1,5}(m?s|m|h|%|[KMGT]i?B?))$/,
+  /^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))(\.\d+){2,3}(\/\d+)?$/,
+]);
 
 /** Describes changes with their old and new values, as JSON with the secrets redacted. */
 export function showChanges(

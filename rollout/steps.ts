@@ -187,7 +187,7 @@ function isConfiguredAfterUpgrade(hostname: string, { actions }: Plan): boolean 
  * Whether an interrupted upgrade may have left kube-proxy outdated. No config shows the version
  * that it runs, but kubelets are upgraded after it, so a pending image change is the sign.
  */
-function mayHaveLeftKubeProxy({ actions }: Plan): boolean {
+function mayHaveOutdatedKubeProxy({ actions }: Plan): boolean {
   return actions.some(
     (action) =>
       action.type === "configure" && action.changes.some(({ path }) => isKubernetesImagePath(path)),
@@ -199,7 +199,7 @@ function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
   const isHeld = plan.held.talos || plan.held.kubernetes;
   switch (kind) {
     case "kubernetes":
-      return isHeld || plan.kubernetesUpgrade !== undefined || mayHaveLeftKubeProxy(plan);
+      return isHeld || plan.kubernetesUpgrade !== undefined || mayHaveOutdatedKubeProxy(plan);
     case "talos":
     case "config":
       return isHeld;

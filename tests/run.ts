@@ -28,6 +28,7 @@ const suites: Record<string, Record<string, Stage>> = {
   fast: {
     types: { command: ["tsc", "-p", "."] },
     lint: { command: ["biome", "check"] },
+    unused: { command: ["knip"] },
     schema: { command: ["node", "scripts/compare-schemas.ts"], requires: "TALOS_SCHEMA" },
     unit: { command: vitest("unit"), tools: "talosctl" },
   },

@@ -76,7 +76,8 @@ function findMember(
     return member;
   };
   const hint =
-    "A cluster is bootstrapped only when all of them answer. A node that is back in maintenance mode needs a higher generation.";
+    "A cluster is bootstrapped only when all of them answer. A node that is back in " +
+    "maintenance mode needs a higher generation.";
   return waitFor(context, "every control plane node", check, { hint });
 }
 

@@ -56,10 +56,10 @@ export async function changeNode(
   request: ChangeRequest,
   act: (confirm: Confirm) => Promise<void>,
 ): Promise<void> {
-  if (!mayHaveJoined(target.found)) return act(() => assertStillOutside(context, target));
+  if (!mayHaveJoined(target.found)) return act(() => assertNotJoined(context, target));
 
   const { node, peers, runId } = target;
-  const progress: Progress = { isRecorded: false, hasBegun: false };
+  const state: ChangeState = { isRecorded: false, hasBegun: false };
   const isOffline = target.api !== "ready";
   // Live changes, outage repairs and changes for which the user skips the lease must work without
   // the Kubernetes API.
@@ -72,19 +72,19 @@ export async function changeNode(
   }
 
   const assertUnchanged = async () => {
-    const mayBeBack = isOffline && !progress.hasBegun;
+    const mayBeBack = isOffline && !state.hasBegun;
     if (mayBeBack && (await orUnknown(anyApiServer(context).then(listNodes)))) throw apiIsBack();
-    await assertStillPlanned(context, target, request, progress);
+    await assertStillPlanned(context, target, request, state);
   };
   const run = async (confirm: Confirm) => {
-    if (!isOffline) await recordPendingChange(context, target, request, progress);
+    if (!isOffline) await recordPendingChange(context, target, request, state);
     await act(async () => {
       await confirm();
-      progress.hasBegun = true;
+      state.hasBegun = true;
     });
   };
 
-  const cleanUp = (error: unknown) => cleanUpAfter(context, node, progress, error);
+  const cleanUp = (error: unknown) => cleanUpAfter(context, node, state, error);
   await withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
 }
 
@@ -96,12 +96,12 @@ const apiIsBack = () =>
  * Checks that the node has still not joined the cluster. It can join at any time, for example
  * during an image pull, and from then on the safety gates apply.
  */
-async function assertStillOutside(context: Context, { node }: Target): Promise<void> {
+async function assertNotJoined(context: Context, { node }: Target): Promise<void> {
   if (await waitFor(context, nameOf(node), () => hasJoined(context, node)))
     throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
 }
 
-interface Progress {
+interface ChangeState {
   /** Whether this run has annotated the Node with the pending change. */
   isRecorded: boolean;
   /** Whether a disruptive request may have been sent. */
@@ -114,7 +114,7 @@ async function assertStillPlanned(
   context: Context,
   { node, found }: Target,
   request: ChangeRequest,
-  progress: Progress,
+  state: ChangeState,
 ) {
   const { talos } = context;
   const [{ active }, bootId, [machine]] = await Promise.all([
@@ -122,7 +122,7 @@ async function assertStillPlanned(
     talos.bootId(node.address),
     talos.machineStatuses([node.address]),
   ]);
-  const expected = progress.hasBegun ? [found.active, ...request.configs] : [found.active];
+  const expected = state.hasBegun ? [found.active, ...request.configs] : [found.active];
   const isSame =
     bootId === found.details?.bootId &&
     isUp(machine?.stage) &&
@@ -131,7 +131,7 @@ async function assertStillPlanned(
     throw new StalePlanError(`${nameOf(node)} has changed since it was planned. Run this again.`);
 
   // Workers may be changed without the lease, so another run may have uncordoned this one.
-  const object = progress.isRecorded ? await getNode(await anyApiServer(context), node) : undefined;
+  const object = state.isRecorded ? await getNode(await anyApiServer(context), node) : undefined;
   if (object && pendingChangeOf(object)?.operatorId !== context.operator.id) {
     throw new RolloutError(
       `Another run is working on ${nameOf(node)}. Run this again when it has finished.`,
@@ -143,10 +143,10 @@ async function recordPendingChange(
   context: Context,
   { node, found, runId }: Target,
   request: ChangeRequest,
-  progress: Progress,
+  state: ChangeState,
 ) {
   const operatorId = context.operator.id;
-  progress.inherited = pendingChangeOf(await withApi(context, (api) => getNode(api, node)));
+  state.inherited = pendingChangeOf(await withApi(context, (api) => getNode(api, node)));
   const touched = request.configs.flatMap((config) => touchedEffects(found.active, config));
 
   await withApi(context, async (api) => {
@@ -157,16 +157,16 @@ async function recordPendingChange(
       kind: request.disruption === "upgrade" ? "upgrade" : "config",
       operatorId,
       runId,
-      effects: [...new Set([...(progress.inherited?.effects ?? []), ...touched])],
+      effects: [...new Set([...(state.inherited?.effects ?? []), ...touched])],
       inventory:
-        progress.inherited?.inventory ??
+        state.inherited?.inventory ??
         (canList ? await takeInventory(context, api, node, object) : undefined),
     };
     await annotate(api, object, {
       unverified: JSON.stringify(pending),
       configHashes: extendHashes(object, found.active, request.configs),
     });
-    progress.isRecorded = true;
+    state.isRecorded = true;
   });
 }
 
@@ -186,15 +186,15 @@ function extendHashes(
  * Updates the annotations after a failure. An unchanged node is uncordoned. A changed one stays
  * unverified and loses its run ID, which also halts the workers that are updated in parallel.
  */
-async function cleanUpAfter(context: Context, node: NodeRef, progress: Progress, error: unknown) {
+async function cleanUpAfter(context: Context, node: NodeRef, state: ChangeState, error: unknown) {
   await tryAnnotate(context, node, (object) => {
     const pending = pendingChangeOf(object);
     const isOurs = pending?.operatorId === context.operator.id;
-    if (progress.isRecorded && !isOurs) return {};
-    if (progress.hasBegun && !(error instanceof NotAppliedError)) {
+    if (state.isRecorded && !isOurs) return {};
+    if (state.hasBegun && !(error instanceof NotAppliedError)) {
       return isOurs ? { unverified: JSON.stringify({ ...pending, runId: undefined }) } : {};
     }
-    return restoreEarlierChange(context, object, isOurs ? progress.inherited : pending);
+    return restoreEarlierChange(context, object, isOurs ? state.inherited : pending);
   });
 }
 

@@ -152,8 +152,9 @@ async function inspectDisks(
   const existing = await talos.existingInstallation(address);
   if (!existing || existing.bootable) return existing;
   throw new RolloutError(
-    `The installation of Talos on ${address} was interrupted, and the machine cannot boot from its disk. ` +
-      `Wipe it: ${wipeCommand(address, existing.disk)}. Then power-cycle it, raise its generation in the stack file, and run pulumi up.`,
+    `The installation of Talos on ${address} was interrupted, and the machine cannot boot from ` +
+      `its disk. Wipe it: ${wipeCommand(address, existing.disk)}. Then power-cycle it, raise its ` +
+      "generation in the stack file, and run pulumi up.",
   );
 }
 
@@ -178,7 +179,8 @@ async function checkEtcdCanGrow(
     return others.length < membership.members.length ? "knows-node" : "running";
   };
   const hint =
-    "etcd takes no new member while one is down. Bring that one back, or remove it with phoebe remove-node <hostname> --lost.";
+    "etcd cannot add a member while another is down. Restore that member, or remove it with " +
+    "phoebe remove-node <hostname> --lost.";
   return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { see: "etcd", hint });
 }
 
@@ -219,8 +221,9 @@ function assertReusable(
   const { address } = node;
   if (existing.dataPartition && isControlPlane(node) && !isOwnData) {
     throw new RolloutError(
-      `${nameOf(node)} still has a cluster's data on its disk, and its etcd would start with that. If nobody ` +
-        `needs it, delete it: talosctl -n ${address} wipe disk ${existing.dataPartition} --insecure --drop-partition. Then run this again.`,
+      `${nameOf(node)} still has a cluster's data on its disk, and its etcd would start with ` +
+        `that. If nobody needs it, delete it: talosctl -n ${address} wipe disk ` +
+        `${existing.dataPartition} --insecure --drop-partition. Then run this again.`,
     );
   }
 
@@ -235,8 +238,9 @@ function assertReusable(
     : `cannot join a cluster with ${node.talosVersion}`;
   if (!obstacle) return;
   throw new RolloutError(
-    `${nameOf(node)} has Talos ${existing.talosVersion} on its disk, which ${obstacle}. ` +
-      `Delete it: ${wipeCommand(address, existing.disk)}. Then power-cycle the machine with the ISO image of ${node.talosVersion}, and run this again.`,
+    `${nameOf(node)} has Talos ${existing.talosVersion} on its disk, which ${obstacle}. Delete ` +
+      `it: ${wipeCommand(address, existing.disk)}. Then power-cycle the machine with the ISO ` +
+      `image of ${node.talosVersion}, and run this again.`,
   );
 }
 

@@ -8,7 +8,8 @@ import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
 import { findNode, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
 import { assertVerifiable } from "../node-health.ts";
 import { mayHaveJoined, nodeObjectOf, observe } from "../observe.ts";
-import { foreignRefusal, wrongMachine } from "../plan-node.ts";
+import { foreignRefusal } from "../plan-node.ts";
+import { describeWrongMachine } from "../plan-node-checks.ts";
 import { trackNode } from "../progress/events.ts";
 import { assertNonePaused } from "../recovery/machines.ts";
 import { RolloutError, waitFor, waitUpTo } from "../wait.ts";
@@ -122,7 +123,7 @@ async function readTarget(context: Context, node: NodeSpec, peers: Target["peers
     throw refuse("Talos is not installed. Run pulumi up");
 
   const hostname = found.details?.hostname ?? "";
-  if (hostname !== node.hostname) throw refuse(wrongMachine(node.address, hostname));
+  if (hostname !== node.hostname) throw refuse(describeWrongMachine(node.address, hostname));
   // The role decides which gates apply.
   if (roleIn(found.active) !== node.role) throw refuse("its role is not the declared one");
 

@@ -35,7 +35,7 @@ export interface Removal {
  *   supposedly lost machine still responds.
  */
 export async function removeNode(context: Context, removal: Removal): Promise<void> {
-  const node = await locate(context, removal);
+  const node = await resolveNode(context, removal);
   await assertQuorumRemains(context, node);
 
   if (removal.how === "lost") {
@@ -75,7 +75,10 @@ async function findMember(context: Context, hostname: string) {
   };
 }
 
-async function locate(context: Context, { hostname, address: given }: Removal): Promise<NodeRef> {
+async function resolveNode(
+  context: Context,
+  { hostname, address: given }: Removal,
+): Promise<NodeRef> {
   const { member } = await findMember(context, hostname);
   const object = await findObject(context, hostname);
   const address = given ?? (object && internalAddressesOf(object)[0]) ?? member?.address;
@@ -115,9 +118,14 @@ async function resetMachine(
   await askConsent({ nodes: [{ ...located, partitions }], warnings: [] });
   if (!machine) {
     // A machine in maintenance mode has no identity, so the node may be running elsewhere.
-    return waitFor(context, `${located.hostname} to stop`, () => assertSilent(context, located), {
-      hint: `The machine in maintenance mode at ${located.address} may be another one.`,
-    });
+    return waitFor(
+      context,
+      `${located.hostname} to stop`,
+      () => assertUnreachable(context, located),
+      {
+        hint: `The machine in maintenance mode at ${located.address} may be another one.`,
+      },
+    );
   }
 
   // A node whose role was changed by hand runs as a worker, and still has a member in etcd.
@@ -138,7 +146,8 @@ async function resetMachine(
       await waitFor(context, `${nameOf(node)} to enter maintenance mode`, async () => {
         const { state } = await identify(context, node);
         // The reset erases a static address, and the machine's next DHCP lease is unknown.
-        if (state === "unreachable" && isStatic && !error) return assertDeparted(context, node);
+        if (state === "unreachable" && isStatic && !error)
+          return assertAddressReleased(context, node);
         if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);
       });
     },
@@ -146,13 +155,13 @@ async function resetMachine(
 }
 
 /** @throws {RetryableError} While Talos, etcd or Kubernetes still see the node. */
-async function assertSilent(context: Context, node: NodeRef): Promise<void> {
+async function assertUnreachable(context: Context, node: NodeRef): Promise<void> {
   const sign = await findSignOfLife(context, node);
   if (sign) throw new RetryableError(sign);
 }
 
-async function assertDeparted(context: Context, node: NodeRef): Promise<void> {
-  await assertSilent(context, node);
+async function assertAddressReleased(context: Context, node: NodeRef): Promise<void> {
+  await assertUnreachable(context, node);
   context.log(
     `${node.hostname} accepted the reset and released its static address. ` +
       "Check on its console that it is in maintenance mode.",
@@ -184,7 +193,8 @@ async function findSignOfLife(context: Context, node: NodeRef): Promise<string |
   // `--address` may be mistyped.
   const registered = (object && internalAddressesOf(object)[0]) ?? member?.address ?? node.address;
   for (const address of new Set([node.address, normalizeAddress(registered)])) {
-    if (await answers(context, { ...node, address }, through)) return `it answers at ${address}`;
+    if (await isTalosReachable(context, { ...node, address }, through))
+      return `it answers at ${address}`;
   }
   if (member && (await isMemberHealthy(context, member, through))) return "its etcd member answers";
   return object && !whyNotReady(object)
@@ -193,7 +203,11 @@ async function findSignOfLife(context: Context, node: NodeRef): Promise<string |
 }
 
 /** Asks the node's Talos API directly, and through the control plane node at `through`. */
-async function answers(context: Context, node: NodeRef, through: string): Promise<boolean> {
+async function isTalosReachable(
+  context: Context,
+  node: NodeRef,
+  through: string,
+): Promise<boolean> {
   for (const gateway of [node.address, through]) {
     const answer = await attempt(context.talos.hostname(node.address, gateway));
     if (answer === node.hostname) return true;

@@ -138,7 +138,8 @@ export async function applyWithTry(
     ? `did not acknowledge the new config (${sendError.message})`
     : "was unreachable with the new config";
   throw new NotAppliedError(
-    `${nameOf(node)} ${cause}, and has reverted to its previous one. Check the network and firewall settings in the edit.`,
+    `${nameOf(node)} ${cause}, and has reverted to its previous one. Check the network and ` +
+      "firewall settings in the edit.",
   );
 }
 

@@ -2,6 +2,7 @@
 import { RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { Pod } from "../../clients/kubernetes-types.ts";
+import type { KubernetesUpgrade } from "../../clients/talos.ts";
 import { documentsIn } from "../../config/machine-config.ts";
 import { deploysKubeProxy } from "../../config/talos-apps.ts";
 import { findKubernetesUpgradeProblem } from "../../config/versions.ts";
@@ -63,26 +64,33 @@ export async function upgradeKubernetes(
       if (!pending) return;
 
       await confirm();
-      context.report({ type: "phase", phase: "upgrading" });
-      const error = await attempt(
-        context.talos.upgradeKubernetes(node.address, {
-          ...pending,
-          to: version,
-          onProgress: context.log,
-        }),
-      );
-      if (error) {
-        const reason = redactMessage(error.message, [current.config]).slice(0, 1000);
-        throw new RolloutError(
-          `The upgrade to Kubernetes ${version} is incomplete: ${reason}. Run pulumi up again to resume it.`,
-        );
-      }
-      context.report({ type: "phase", phase: "verifying" });
-      await verifyUpgrade(context, current, version);
-      context.report({ type: "changed", change: { type: "kubernetes", to: version } });
+      await upgradeAndVerify(context, node, current, { ...pending, to: version });
     },
   );
   context.log(`the control plane runs Kubernetes ${version}`);
+}
+
+async function upgradeAndVerify(
+  context: Context,
+  node: NodeRef,
+  controlPlane: ControlPlane,
+  upgrade: Omit<KubernetesUpgrade, "onProgress">,
+): Promise<void> {
+  const version = upgrade.to;
+  context.report({ type: "phase", phase: "upgrading" });
+  const error = await attempt(
+    context.talos.upgradeKubernetes(node.address, { ...upgrade, onProgress: context.log }),
+  );
+  if (error) {
+    const reason = redactMessage(error.message, [controlPlane.config]).slice(0, 1000);
+    throw new RolloutError(
+      `The upgrade to Kubernetes ${version} is incomplete: ${reason}. Run pulumi up again to ` +
+        "resume it.",
+    );
+  }
+  context.report({ type: "phase", phase: "verifying" });
+  await verifyUpgrade(context, controlPlane, version);
+  context.report({ type: "changed", change: { type: "kubernetes", to: version } });
 }
 
 /**

@@ -50,7 +50,8 @@ async function pullImage(context: Context, node: NodeSpec): Promise<void> {
   // Each layer of the error names the image again.
   const reason = error.message.split(`${image}: `).at(-1);
   throw new RolloutError(
-    `${nameOf(node)} was not touched, because it cannot pull ${image}: ${reason}. Can it reach the registry?`,
+    `${nameOf(node)} was not touched, because it cannot pull ${image}: ${reason}. Can it reach ` +
+      "the registry?",
   );
 }
 
@@ -75,7 +76,8 @@ async function installAndReboot(
   )
     return;
   throw new NotAppliedError(
-    `${nameOf(node)} did not install ${node.installerImage}: ${error.message}. It keeps running as before.`,
+    `${nameOf(node)} did not install ${node.installerImage}: ${error.message}. It keeps ` +
+      "running as before.",
   );
 }
 
@@ -95,8 +97,9 @@ async function verifyUpgrade(context: Context, target: Target): Promise<void> {
     await verifyNode(context, node, { config: found.active, ignoreExtensions });
   if (!needsImage(node, system)) return;
   throw new RolloutError(
-    `${nameOf(node)} came back with its previous system: Talos ${system.talosVersion}, schematic ` +
-      `${system.schematicId.slice(0, 12)}. Either the new one did not boot, or Talos reverted the ` +
-      `installation because the shutdown failed, for example at a busy volume. See ${runbook.unhealthy}.`,
+    `${nameOf(node)} came back with its previous system: Talos ${system.talosVersion}, ` +
+      `schematic ${system.schematicId.slice(0, 12)}. Either the new one did not boot, or Talos ` +
+      "reverted the installation because the shutdown failed, for example at a busy volume. See " +
+      `${runbook.unhealthy}.`,
   );
 }

@@ -16,7 +16,8 @@ import { versionIn } from "../kubernetes-versions.ts";
 import { assertHealthy, type HealthOptions, readIneffectiveSettings } from "../node-health.ts";
 import { nodeMetadataPatch } from "../node-metadata.ts";
 import { identify } from "../observe.ts";
-import { reinstallAdvice, wrongMachine } from "../plan-node.ts";
+import { reinstallAdvice } from "../plan-node.ts";
+import { describeWrongMachine } from "../plan-node-checks.ts";
 import { redactMessage } from "../redact.ts";
 import {
   attempt,
@@ -58,13 +59,15 @@ export async function waitForReboot(
       if (failedAs(error, "unavailable") || (await identify(context, node)).state !== "maintenance")
         throw error;
       throw new RolloutError(
-        `${nameOf(node)} came back in maintenance mode: it lost its disk, or booted from another one. ${reinstallAdvice(node.address)}.`,
+        `${nameOf(node)} came back in maintenance mode: it lost its disk, or booted from ` +
+          `another one. ${reinstallAdvice(node.address)}.`,
       );
     });
     if (bootId === previousBootId) throw new RetryableError("it has not rebooted yet");
 
     const hostname = await context.talos.hostname(node.address);
-    if (hostname !== node.hostname) throw new RetryableError(wrongMachine(node.address, hostname));
+    if (hostname !== node.hostname)
+      throw new RetryableError(describeWrongMachine(node.address, hostname));
   };
   context.report({ type: "phase", phase: "rebooting" });
   await waitFor(context, `${nameOf(node)} to come back`, check, options);
@@ -129,7 +132,8 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
   if (!failure) return;
   const reason = redactMessage(failure.error, [node.machineConfig], node.secretValues);
   throw new RolloutError(
-    `On ${node.hostname}, ${failure.component} cannot start with the declared config: ${reason}. See ${runbook.unhealthy}.`,
+    `On ${node.hostname}, ${failure.component} cannot start with the declared config: ` +
+      `${reason}. See ${runbook.unhealthy}.`,
   );
 }
 
@@ -181,7 +185,8 @@ async function assertConfigEffective(
   const touched = ineffective.filter(({ id }) => effects.includes(id));
   if (touched.some(({ final }) => final)) {
     throw new RolloutError(
-      `${nameOf(node)} accepted its config, but cannot carry it out: ${describe(touched).join("; ")}. See ${runbook.unhealthy}.`,
+      `${nameOf(node)} accepted its config, but it has not taken effect: ` +
+        `${describe(touched).join("; ")}. See ${runbook.unhealthy}.`,
     );
   }
   retryIfAny(describe(touched));

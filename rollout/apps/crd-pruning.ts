@@ -1,7 +1,8 @@
 /**
  * Predicts which stored fields the API server would drop under a new version of a CRD.
  *
- * @see https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/#field-pruning
+ * @see "Field pruning" in
+ * https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/
  */
 import { isDeepStrictEqual } from "node:util";
 import type { KubernetesObject } from "../../config/app-types.ts";

@@ -28,7 +28,7 @@ export interface Progress {
 }
 
 /** The progress of a node, with its name. */
-export interface NodeProgress extends Progress {
+interface NodeProgress extends Progress {
   readonly hostname: string;
 }
 

@@ -59,7 +59,8 @@ export const ceph: StorageSystem = {
     if (!osds.some(({ spec }) => hostnameOf(spec.nodeName ?? hostname) === hostname)) return [];
     return atRisk.map(
       (cluster) =>
-        `${qualifiedName(cluster)} has unavailable or unreplicated data, which may be on this node. See ceph health detail`,
+        `${qualifiedName(cluster)} has unavailable or unreplicated data, which may be on this ` +
+        "node. See ceph health detail",
     );
   },
 };

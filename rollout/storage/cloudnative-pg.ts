@@ -39,7 +39,8 @@ export const cloudNativePg: StorageSystem = {
       .filter((cluster) => podsOf(cluster, pods).length > 0)
       .map(
         (cluster) =>
-          `${qualifiedName(cluster)} has its only instance on this node. Set instances: 2, or enablePDB: false to let it stop`,
+          `${qualifiedName(cluster)} has its only instance on this node. Set instances: 2, or ` +
+          "enablePDB: false to let it stop",
       );
   },
 

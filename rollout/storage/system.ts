@@ -23,7 +23,7 @@ export interface StorageProblem {
 }
 
 /** The health of one storage system. */
-export interface StorageHealth {
+interface StorageHealth {
   readonly problems: readonly StorageProblem[];
   /** For statuses that are polled: when each was last refreshed, by object name. */
   readonly refreshedAt?: Readonly<Record<string, string>>;

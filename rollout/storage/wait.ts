@@ -82,13 +82,13 @@ function trackProgress({ clock, log, report, overrides }: ReadContext, node: Nod
     report({ type: "waiting", wait: { condition: "healthy storage", reason, topic: "storage" } });
     if (problems.length === 0) return;
 
-    const isHopeless = [...stuckSince.values()].some(
+    const isStalled = [...stuckSince.values()].some(
       (since) => now - since >= Math.min(300, limit / 12),
     );
-    if (isHopeless || now - start >= limit) {
+    if (isStalled || now - start >= limit) {
       throw new TimeoutError(
         `${nameOf(node)} was not touched, because storage is degraded: ${summary}. ` +
-          `${ignoreAdvice(isHopeless ? stuck : problems)}See ${runbook.storage}.`,
+          `${ignoreAdvice(isStalled ? stuck : problems)}See ${runbook.storage}.`,
       );
     }
     if (summary === logged.summary && now - logged.at < 60) return;

@@ -41,7 +41,7 @@ test.each(["empty", "used"])("%s machines are installed at their DHCP addresses"
   expect((await converge(sim)).changes).toEqual([]);
 });
 
-test("the installation continues if the machine moves before it acknowledges its config", async () => {
+test("installation continues if the machine moves before acknowledging its config", async () => {
   const sim = await clusterWithNewWorker();
   sim.after("applyConfig w2", () => {
     throw noAnswer;
@@ -77,7 +77,7 @@ test.each([
   expect((await previewText(sim)).replace(/\s+/g, " ")).toContain(advice);
 });
 
-test("another machine that inherits the DHCP lease of an unreachable node is not erased", async () => {
+test("a machine that inherits an unreachable node's DHCP lease is not erased", async () => {
   const sim = await clusterWithNewWorker();
   await converge(sim);
   sim.addNode("w3").dhcpAddress = "192.0.2.122";
@@ -87,7 +87,7 @@ test("another machine that inherits the DHCP lease of an unreachable node is not
   expectStopped(await sim.up(), /it was installed before.*192.0.2.122 may be another one/);
 });
 
-test("a reinstallation at a maintenanceAddress warns that it may erase another machine", async () => {
+test("reinstalling at a maintenanceAddress warns that it may erase another machine", async () => {
   const sim = await clusterWithNewWorker();
   await converge(sim);
   sim.wipe("w2");

@@ -18,13 +18,13 @@ function outdateKubelet(sim: Simulation): void {
   sim.drift("c1", { machine: { kubelet: { image: "ghcr.io/siderolabs/kubelet:v1.35.0" } } });
 }
 
-type Trigger = (sim: Simulation, strike: () => void) => Promise<unknown>;
+type Trigger = (sim: Simulation, injectFault: () => void) => Promise<unknown>;
 
 const upAfter =
   (prepare: (sim: Simulation) => unknown): Trigger =>
-  (sim, strike) => {
+  (sim, injectFault) => {
     prepare(sim);
-    strike();
+    injectFault();
     sim.wait(120);
     return sim.up();
   };
@@ -43,18 +43,18 @@ const triggers: Record<Exclude<Disruption, "live">, Trigger> = {
     for (const hostname of ["c1", "c2", "c3", "c4", "c5"]) sim.drift(hostname, "crashApiServer");
     sim.stack.node("c5").paused = true;
   }),
-  reset: (sim, strike) => {
-    strike();
+  reset: (sim, injectFault) => {
+    injectFault();
     sim.wait(120);
     return sim.removeNode("c1", "reset");
   },
-  resync: (sim, strike) => {
+  resync: (sim, injectFault) => {
     for (const hostname of ["c1", "c2", "c3"]) sim.wipe(hostname);
     // Inject the hazard into w1 after its reboot, so that it has to block the reboot of w2.
     sim.after(
       () => sim.cluster.history.at(-1)?.text.endsWith(") has rebooted") === true,
       () => {
-        strike();
+        injectFault();
         sim.machine("w1").faultedAt = 0;
       },
     );
@@ -65,10 +65,10 @@ const triggers: Record<Exclude<Disruption, "live">, Trigger> = {
     sim.wait(120);
     return sim.removeNode("c1", "lost");
   },
-  rollback: (sim, strike) => {
+  rollback: (sim, injectFault) => {
     sim.stack.patch("reboot", "c1");
     sim.stack.patch("crashKubelet", "c1");
-    sim.after("reboot c1", strike);
+    sim.after("reboot c1", injectFault);
     return sim.up();
   },
   verify: (sim) => {

@@ -27,14 +27,14 @@ describe("without the Kubernetes API", () => {
     expectStopped(await sim.up(), runbook.api);
   });
 
-  test("a refused connection is no report that the API servers are down", async () => {
+  test("a refused connection does not prove that the API servers are down", async () => {
     const sim = await smallCluster();
     sim.stack.patch("reboot", "c1");
     rewriteApi(/./, throwing(new ClientError("unavailable", "connection refused")));
     expectStopped(await sim.up(), "connection refused");
   });
 
-  test("silence does not count as a NotReady report", async () => {
+  test("an unreachable API does not count as a NotReady report", async () => {
     const sim = await smallCluster();
     sim.inject("kubeletDown", "w1");
     sim.inject("apiUnreachable");
@@ -128,14 +128,14 @@ describe("the lease", () => {
 });
 
 describe("etcd", () => {
-  test("is asked before the drain", async () => {
+  test("is checked before the drain", async () => {
     const sim = await Simulation.running();
     sim.stack.patch("reboot", "c1");
     sim.inject("etcdDown", "c2");
     expectStopped(await sim.up(), /quorum without c1: c2/);
   });
 
-  test("is asked again right before the reboot", async () => {
+  test("is checked again right before the reboot", async () => {
     const sim = await Simulation.running();
     sim.stack.patch("reboot", "c1");
     sim.after("applyConfig c1 staged", () => sim.inject("etcdDown", "c2"));
@@ -210,7 +210,7 @@ describe("storage", () => {
     expectStopped(await sim.up(), "webhook failed");
   });
 
-  test("a volume that is not rebuilding is given up early", async () => {
+  test("a volume that is not rebuilding times out early", async () => {
     const sim = await pendingReboot("longhorn");
     sim.inject("storageError");
     const run = await sim.up();
@@ -356,10 +356,10 @@ describe("every wait ends with its cause and a runbook section", () => {
     ["lacks the resource cpu", "unhealthy", (sim) => sim.after("upgrade c1", () => loseCpu(sim))],
     ["Unauthorized", "api", (sim) => sim.after("drained", () => sim.inject("apiUnauthorized"))],
     ["is unreachable", "halted", (sim) => sim.inject("unreachable", "w1")],
-  ])("%s", async (cause, section, strike) => {
+  ])("%s", async (cause, section, injectFault) => {
     const sim = await smallCluster({ storage: "longhorn" });
     sim.stack.talosVersion = "v1.14.2";
-    strike(sim);
+    injectFault(sim);
     const { error, seconds, changes } = await sim.up({ storageTimeoutSeconds: 600 });
     expect(error).toContain(cause);
     expect(error).toContain(runbook[section]);

@@ -101,7 +101,7 @@ describe("a new schematic whose service waits for its config", () => {
     expect((await sim.up()).changes).toEqual(["drain c1", "upgrade c1"]);
   });
 
-  test("fails on the first node if the service is no extension", async () => {
+  test("fails on the first node if the service is not an extension", async () => {
     const sim = await withService("udevd");
     sim.stack.patch(serviceConfig);
     expect((await sim.up()).changes).toEqual(["drain c1", "upgrade c1"]);
@@ -123,7 +123,7 @@ test("the plan warns if a repair's config precedes the node's upgrade", async ()
   expect(await previewText(sim)).toMatch(/w1.*old Talos and schematic.*upgrade alone first/);
 });
 
-test("drift that a silent API hid is protected once the API is back", async () => {
+test("drift that an unreachable API hid is protected once the API is back", async () => {
   const sim = await smallCluster();
   sim.drift("w1", "volume");
   sim.later(60, sim.inject("apiUnreachable"));

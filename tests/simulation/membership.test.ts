@@ -29,7 +29,7 @@ describe("a new cluster", () => {
     await converge(sim);
   });
 
-  test("passes no gate before it exists", async () => {
+  test("needs no safety gates before it exists", async () => {
     const sim = new Simulation({ controlPlane: 2 });
     for (const hostname of ["c1", "c2"]) sim.makeUsed(hostname, "v1.12.4");
     expect(disruptionsOf(await converge(sim)).sort()).toEqual(["upgrade c1", "upgrade c2"]);
@@ -165,7 +165,7 @@ describe("remove-node", () => {
     },
   );
 
-  test("does not cost etcd its quorum", async () => {
+  test("refuses to break etcd's quorum", async () => {
     const sim = await Simulation.running();
     sim.inject("etcdDown", "c2");
     expectStopped(await sim.removeNode("c3", "reset"), "would lose its quorum");

@@ -11,7 +11,7 @@ async function upUntil(sim: Simulation, call: string): Promise<void> {
 }
 
 describe("between the plan and the reboot", () => {
-  test("storage is asked again if another node rebooted during the drain", async () => {
+  test("storage is checked again if another node rebooted during the drain", async () => {
     const sim = await smallCluster({ workers: 2, storage: "longhorn" });
     sim.stack.patch("reboot", "w1");
     sim.after("drain w1", () => sim.powerCycle("w2"));
@@ -59,7 +59,7 @@ describe("between the plan and the reboot", () => {
 });
 
 describe("without the Kubernetes API", () => {
-  test("an API server that is starting after a boot is no outage", async () => {
+  test("an API server that is starting after a boot is not an outage", async () => {
     const sim = await smallCluster();
     sim.stack.patch("reboot", "c1");
     sim.powerCycle("c1");

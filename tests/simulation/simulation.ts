@@ -50,7 +50,7 @@ interface Hook {
 }
 
 /** A run broke a safety guarantee. The message includes the simulation's history. */
-export class ViolationError extends Error {}
+class ViolationError extends Error {}
 
 /** A simulated cluster and stack file, with methods to run commands and inject faults. */
 export class Simulation {

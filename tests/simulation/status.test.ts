@@ -105,9 +105,9 @@ test.each<[string, (sim: Simulation) => unknown]>([
     "certificate lacks 172.18.0.1",
     () => rewriteApi(/services/, () => ({ spec: { clusterIP: "172.18.0.1" } })),
   ],
-])("status reports: %s", async (problem, strike) => {
+])("status reports: %s", async (problem, injectFault) => {
   const sim = await smallCluster();
-  strike(sim);
+  injectFault(sim);
   sim.wait(60);
   const { verdict, nodes, problems } = await statusOf(sim);
   expect([...problems, ...nodes.flatMap((node) => node.problems)].join()).toContain(problem);
@@ -118,7 +118,7 @@ test.each<Parameters<Simulation["inject"]>>([
   ["apiUnreachable"],
   ["unreachable", "w1"],
   ["etcdDown", "c1"],
-])("an unanswered question makes the verdict unknown (%s)", async (...fault) => {
+])("a failed request makes the verdict unknown (%s)", async (...fault) => {
   const sim = await smallCluster();
   sim.inject(...fault);
   expect((await statusOf(sim)).verdict).toBe("unknown");

@@ -111,7 +111,7 @@ describe("paused", () => {
 });
 
 describe("reboot", () => {
-  test("takes all nodes that are not paused, and applies no edit or staged config", async () => {
+  test("reboots all unpaused nodes, and applies no edit or staged config", async () => {
     const sim = await Simulation.running({ workers: 2, storage: "longhorn" });
     sim.stack.node("w1").paused = true;
     sim.stack.patch("sysctl");
@@ -143,7 +143,7 @@ describe("reboot", () => {
     expectStopped(await sim.reboot("c2"), /c1.*has not passed verification/);
   });
 
-  test.each(["drain c1", "reboot c1"])("releases the node after a kill at %s", async (call) => {
+  test.each(["drain c1", "reboot c1"])("uncordons the node after a kill at %s", async (call) => {
     const sim = await Simulation.running({ storage: "longhorn" });
     sim.after(call, () => sim.kill());
     await sim.reboot();

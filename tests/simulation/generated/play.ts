@@ -38,27 +38,27 @@ async function playRound(sim: Simulation, round: Round, tally: Tally): Promise<v
   for (const incident of round.incidents) applyIncident(sim, incident);
   sim.wait(round.waitSeconds);
 
-  const struck: string[] = [];
+  const injected: string[] = [];
   for (const interruption of round.interruptions) {
     sim[interruption.moment](matcherFor(interruption), () => {
-      struck.push(interruption.incident.type);
+      injected.push(interruption.incident.type);
       applyIncident(sim, interruption.incident);
     });
   }
 
-  const result = await runCommand(sim, round, struck);
+  const result = await runCommand(sim, round, injected);
   tallySteering(sim, result.changes, tally);
   if (result.log.some((line) => line.endsWith(") has rebooted"))) tally("steering: phoebe reboot");
   tally(`run: ${result.outcome}`);
   if (result.error.includes("was rolled back")) tally("run: rolled back");
-  for (const type of struck) tally(`during a run: ${type}`);
+  for (const type of injected) tally(`during a run: ${type}`);
   for (const change of result.changes) tally(`call: ${change.replace(/ \w+/, "")}`);
   sim.oracle.settled.clear();
   sim.oracle.protectedDrift.clear();
 }
 
-function runCommand(sim: Simulation, { command }: Round, struck: readonly string[]) {
-  if (command === "up") return up(sim, struck);
+function runCommand(sim: Simulation, { command }: Round, injected: readonly string[]) {
+  if (command === "up") return up(sim, injected);
   return "reboot" in command ? reboot(sim, command) : remove(sim, command);
 }
 
@@ -91,25 +91,25 @@ function matcherFor({ counts, nth }: Interruption) {
   };
 }
 
-async function up(sim: Simulation, struck: readonly string[]) {
+async function up(sim: Simulation, injected: readonly string[]) {
   const { cluster } = sim;
   const { nodes } = sim.stack.declare();
   const startedAt = cluster.scheduler.now;
-  const isCalm =
+  const isFaultFree =
     cluster.faults.size === 0 &&
     cluster.machines.every(
       (machine) => machine.isHealthy && machine.isReachable && machine.hasKubeletCertificate,
     );
-  const mustRefuse = isCalm && isForbidden(sim);
+  const mustRefuse = isFaultFree && isForbidden(sim);
   const reachable = nodes.filter(
     ({ hostname }) => sim.machine(hostname).isReachable && !sim.machine(hostname).isShuttingDown,
   );
 
   const result = await sim.up();
-  if (mustRefuse && struck.length === 0) {
+  if (mustRefuse && injected.length === 0) {
     sim.assert(result.outcome === "refused", "forbidden: the edit is not refused");
   }
-  if (result.outcome === "succeeded" && !struck.includes("secondOperator")) {
+  if (result.outcome === "succeeded" && !injected.includes("secondOperator")) {
     const undisturbed = reachable.filter(
       ({ hostname }) => sim.machine(hostname).faultedAt < startedAt,
     );
@@ -154,8 +154,10 @@ function isForbidden(sim: Simulation): boolean {
 function remove(sim: Simulation, { remove, how, hasLastReplica }: Removal) {
   const node = nodeAt(sim, remove);
   const others = sim.stack.nodes.filter((other) => other !== node);
-  const leavesCluster = others.some(({ hostname }) => sim.cluster.memberOf(sim.machine(hostname)));
-  if (!leavesCluster) return sim.up();
+  const keepsEtcdMember = others.some(({ hostname }) =>
+    sim.cluster.memberOf(sim.machine(hostname)),
+  );
+  if (!keepsEtcdMember) return sim.up();
 
   const { storage } = sim.cluster;
   if (hasLastReplica && storage.kind === "longhorn")

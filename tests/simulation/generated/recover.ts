@@ -20,7 +20,7 @@ export async function recover(sim: Simulation): Promise<string> {
 
   const obstacle = findObstacle(sim);
   const overwriteDrift = sim.stack.nodes.map(({ hostname }) => hostname);
-  const skipsGates = !obstacle && isSilentOutage(sim);
+  const skipsGates = !obstacle && isUnconfirmedOutage(sim);
   if (skipsGates) await sim.up({ overwriteDrift, skipGates: skippableGates });
   const mayNeedTwoRuns = hidesRepair(sim);
   const first = await sim.up({ overwriteDrift });
@@ -73,7 +73,7 @@ async function finishRemovals(sim: Simulation): Promise<void> {
 
     const isFine = (other: Machine) =>
       other === machine ||
-      (other.flawlessSince < Infinity && other.isReachable && !other.isDrained);
+      (other.fullyHealthySince < Infinity && other.isReachable && !other.isDrained);
     if (isKnown(machine) && machine.isReachable && cluster.machines.every(isFine)) {
       const { error } = await sim.removeNode(hostname, "reset");
       sim.assert(!error, `convergence of remove-node: ${error}`);
@@ -84,7 +84,7 @@ async function finishRemovals(sim: Simulation): Promise<void> {
 }
 
 /** No API server works, and Talos cannot confirm it. The gates fail closed, as they should. */
-function isSilentOutage({ cluster, stack }: Simulation): boolean {
+function isUnconfirmedOutage({ cluster, stack }: Simulation): boolean {
   const confirms = (machine?: Machine) => machine?.active && apiServerStateOf(machine) === "down";
   const controlPlane = stack.nodes.filter(({ role }) => role === "controlplane");
   return (

@@ -6,7 +6,7 @@ import type { PatchName } from "../model/machine-config.ts";
 import type { StorageKind } from "../model/storage.ts";
 
 /** Patches that a healthy cluster accepts. */
-export const goodPatches: PatchName[] = [
+const goodPatches: PatchName[] = [
   "reboot",
   "kubelet",
   "apiServer",

@@ -47,7 +47,7 @@ export class Disruptions {
   }
 
   /** Whether a fault affected the machine within the grace period. */
-  wasJustHit({ faultedAt }: Machine): boolean {
+  hasRecentFault({ faultedAt }: Machine): boolean {
     return this.#isRecent(faultedAt);
   }
 
@@ -95,7 +95,7 @@ export class Disruptions {
   #checkApiGates(process: Process, machine: Machine, kind: Kind): void {
     const stopsPods = kind !== "restart";
     if (machine.isControlPlane || (stopsPods && this.#hasStorage)) this.#checkLease(process);
-    if (!this.#isRecent(machine.flawlessSince)) this.#checkNotHalted(process, machine);
+    if (!this.#isRecent(machine.fullyHealthySince)) this.#checkNotHalted(process, machine);
     if (stopsPods) this.#checkStorage(process, machine, "reboot");
     if (stopsPods && !process.run.isRestore) this.#checkDrained(process, machine, kind);
   }
@@ -171,7 +171,7 @@ export class Disruptions {
       .filter(({ machine, learner }) => !learner && machine !== except)
       .map(({ machine }) => machine)
       .filter((machine) => !machine.etcd.value || machine.isShuttingDown)
-      .filter((machine) => !this.wasJustHit(machine));
+      .filter((machine) => !this.hasRecentFault(machine));
   }
 
   #checkQuorum(process: Process, machine: Machine, kind: Kind): void {
@@ -204,7 +204,7 @@ export class Disruptions {
       const isInProgress = [change?.process, this.lastWriters.get(peer)].some(
         (other) => other && other !== process && this.#isRecent(other.exitedAt ?? Infinity),
       );
-      if (isInProgress || this.wasJustHit(peer)) continue;
+      if (isInProgress || this.hasRecentFault(peer)) continue;
       const wasLeftBroken =
         change?.kind &&
         !change.wasBroken &&
@@ -230,7 +230,7 @@ export class Disruptions {
       other.faultedAt < knownUntil ||
       (moment === "reboot" &&
         other.bootedAt > knownUntil &&
-        !this.wasJustHit(other) &&
+        !this.hasRecentFault(other) &&
         process.run.declared.nodes.some((node) => node.address === other.address && !node.paused));
     const degraded = storage.degraded.find((other) => other !== machine && isNoticeable(other));
     if (degraded || (faults.has("storageError") && storage.faultedAt < knownUntil)) {
@@ -242,12 +242,12 @@ export class Disruptions {
   #checkDrained(process: Process, machine: Machine, kind: Kind): void {
     const { machines, nodes } = this.#cluster;
     if (machine.isDrained || !nodes.has(machine.hostname)) return;
-    const canTakePods = (other: Machine) =>
+    const canAcceptPods = (other: Machine) =>
       other !== machine &&
       other.readySince < process.startedAt &&
       nodes.has(other.hostname) &&
       !nodes.get(other.hostname).spec.unschedulable;
-    if (kind === "reset" || (!this.#isRecent(machine.readySince) && machines.some(canTakePods))) {
+    if (kind === "reset" || (!this.#isRecent(machine.readySince) && machines.some(canAcceptPods))) {
       this.#fail(process, "drain", `${kind} of ${machine.hostname} with its pods running`);
     }
   }

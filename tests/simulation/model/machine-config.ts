@@ -2,6 +2,7 @@
 import { parseAllDocuments } from "yaml";
 import type { Role } from "../../../config/schema.ts";
 
+/** Any JSON value. */
 // biome-ignore lint/suspicious/noExplicitAny: the fake APIs handle documents of any shape
 export type Json = any;
 

@@ -53,7 +53,7 @@ export class Machine {
   /** The time of the last injected fault or manual change. */
   faultedAt = 0;
   /** Since when nothing at all has been wrong with it. Infinite while something is. */
-  flawlessSince = Infinity;
+  fullyHealthySince = Infinity;
   /** Since when Kubernetes has reported it as Ready. */
   readySince = Infinity;
   /** Since when it has been part of the cluster. */
@@ -177,9 +177,9 @@ export class Machine {
     const [pods, config] = [this.pods.value, this.rendered.value];
     const isIntact = this.hasDataDisk && !this.isBrokenByConfig && !config?.isIneffective;
     const isCurrent = !this.isControlPlane || pods?.specs.pods === config?.specs.pods;
-    const isFlawless = this.isHealthy && this.reportedReady.value && isCurrent && isIntact;
+    const isFullyHealthy = this.isHealthy && this.reportedReady.value && isCurrent && isIntact;
     const { now } = this.#cluster.scheduler;
-    this.flawlessSince = isFlawless ? Math.min(this.flawlessSince, now) : Infinity;
+    this.fullyHealthySince = isFullyHealthy ? Math.min(this.fullyHealthySince, now) : Infinity;
     this.readySince = this.reportedReady.value ? Math.min(this.readySince, now) : Infinity;
   }
 

@@ -239,7 +239,7 @@ export class Oracle {
     this.#checkManaged(process, machine);
     this.#disruptions.lastWriters.set(machine, process);
     const isStaged = machine.persisted?.text !== machine.active?.text;
-    if (isStaged && this.stagedByHand.has(machine) && !this.#disruptions.wasJustHit(machine)) {
+    if (isStaged && this.stagedByHand.has(machine) && !this.#disruptions.hasRecentFault(machine)) {
       this.report(`staged: ${machine.hostname} boots into a config that nobody declared`);
     }
   }

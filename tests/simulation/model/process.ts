@@ -102,12 +102,12 @@ export class Process {
     const { scheduler, faults } = this.#cluster;
     this.run.onCall("before", call, mutates);
     if (mutates) this.trace(`> ${call}`);
-    const luck = faults.has("flakyNetwork") ? scheduler.between(0, mutates ? 10 : 100) : Infinity;
-    if (this.exitedAt || luck < 1) throw noAnswer;
+    const roll = faults.has("flakyNetwork") ? scheduler.between(0, mutates ? 10 : 100) : Infinity;
+    if (this.exitedAt || roll < 1) throw noAnswer;
 
     const answer = handle();
     this.run.onCall("after", call, mutates);
-    if (luck < 2) throw noAnswer;
+    if (roll < 2) throw noAnswer;
     return answer;
   }
 }

@@ -24,7 +24,7 @@ const untrusted = new ClientError("untrusted", "tls: certificate signed by unkno
 const etcdDown = new ClientError("unavailable", "etcd is not running");
 
 /** Calls are named by method and hostname, such as `bootId c1`. */
-export class FakeTalosQueries implements TalosQueries {
+class FakeTalosQueries implements TalosQueries {
   protected readonly cluster: Cluster;
   protected readonly process: Process;
 

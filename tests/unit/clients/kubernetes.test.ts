@@ -60,7 +60,7 @@ test("an error quotes the API server, and only a 404 means that an object is abs
   expect(await kubernetes.get("/cold"), "a 429 is retried").toBe("warm");
 });
 
-test("a strict inventory fails instead of leaving out a resource that cannot be listed", async () => {
+test("a strict inventory fails if a resource cannot be listed", async () => {
   const kubernetes = new Kubernetes("127.77.0.3", { ca: "", crt: "", key: "" });
   vi.spyOn(kubernetes, "request").mockImplementation(async (path) => {
     if (path === "/api/v1/pods") throw new Error("timed out");

@@ -186,7 +186,8 @@ test("the Pulumi program connects to its engine without the proxy", async () => 
   const engine = await listen(createServer(() => destination.resolve("engine")));
   const proxy = await listen(createServer(() => destination.resolve("proxy")));
   const program = `const { Client, credentials } = require("@grpc/grpc-js");
-    new Client("127.0.0.1:${engine}", credentials.createInsecure()).waitForReady(Date.now() + 9e4);`;
+    new Client("127.0.0.1:${engine}", credentials.createInsecure())
+      .waitForReady(Date.now() + 9e4);`;
 
   const child = spawn(process.execPath, ["--import=./config/check-nodejs.mjs", "-e", program], {
     env: { https_proxy: `http://127.0.0.1:${proxy}` },

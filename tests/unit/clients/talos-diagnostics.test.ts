@@ -52,7 +52,8 @@ const failuresWith = (answers: Answers) =>
 function controllerLine(name: string, error?: string): string {
   const fields = `"component": "controller-runtime", "controller": "runtime.${name}SpecController"`;
   return error
-    ? `2026-01-01T10:00:00.000Z ERROR controller failed {${fields}, "error": ${JSON.stringify(error)}}`
+    ? `2026-01-01T10:00:00.000Z ERROR controller failed {${fields}, "error": ` +
+        `${JSON.stringify(error)}}`
     : `2026-01-01T10:00:00.000Z DEBUG controller starting {${fields}}`;
 }
 const moduleFailure = controllerLine("KernelModule", 'error loading module "a": module not found');

@@ -232,7 +232,7 @@ NODE        MEMBER             DB SIZE   IN USE            LEADER             RA
   });
 });
 
-test("the platform comes from its metadata or the kernel arguments, and has no default", async () => {
+test("the platform comes from metadata or kernel arguments, and has no default", async () => {
   answer({ "get platformmetadata": resources({ platformmetadata: { platform: "hcloud" } }) });
   expect(await talos.platform(c1)).toBe("hcloud");
   answer({ "read /proc/cmdline": "quiet talos.platform=nocloud\n" });

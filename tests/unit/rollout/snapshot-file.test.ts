@@ -69,8 +69,8 @@ const configWith = (provider: string, key: Buffer) =>
   `cluster:\n  ${provider}EncryptionSecret: ${key.toString("base64")}\n`;
 
 const documentWith = (name: string, key: Buffer) =>
-  "apiVersion: v1alpha1\nkind: KubeEtcdEncryptionConfig\nconfig:\n  resources:\n" +
-  `    - providers: [secretbox: { keys: [{ name: ${name}, secret: ${key.toString("base64")} }] }]\n`;
+  "apiVersion: v1alpha1\nkind: KubeEtcdEncryptionConfig\nconfig:\n  resources:\n    - " +
+  `providers: [secretbox: { keys: [{ name: ${name}, secret: ${key.toString("base64")} }] }]\n`;
 
 test("a snapshot is told from a copy of the database", async () => {
   expect(await verify(database())).toMatchObject({ hasChecksum: false });

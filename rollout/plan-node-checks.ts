@@ -1,0 +1,149 @@
+/** Finds the reasons why a configured node must not be changed. It has no side effects. */
+import type { KubernetesNode } from "../clients/kubernetes-types.ts";
+import {
+  endpointIn,
+  findImmutableChanges,
+  roleChangeRefusal,
+  roleIn,
+} from "../config/immutable.ts";
+import { changesBetween, placesOf } from "../config/machine-config.ts";
+import { isOlder, minorOf, pairProblem, talosPathProblem } from "../config/versions.ts";
+import { findMoveRefusals } from "./addresses.ts";
+import { configHashesOf } from "./annotations.ts";
+import { hashProtectedSettings, protectedChanges } from "./config-changes.ts";
+import type { NodeSpec } from "./declared.ts";
+import { findLostVolumeKeys } from "./dependencies.ts";
+import { staticPodComponents, versionIn } from "./kubernetes-versions.ts";
+import { type ConfiguredNode, mayHaveJoined, needsImage } from "./observe.ts";
+import type { Situation } from "./plan-node.ts";
+import { runbook } from "./wait.ts";
+
+/** Lists the declared changes that are unsafe for this node. Any of them stops the run. */
+export function findRefusals(
+  node: NodeSpec,
+  found: ConfiguredNode,
+  situation: Situation,
+): string[] {
+  const hostname = found.details?.hostname ?? node.hostname;
+  if (hostname !== node.hostname) return [describeWrongMachine(node.address, hostname)];
+  if (found.details?.installation) return [];
+  return [...findImageRefusals(node, found), ...findConfigRefusals(node, found, situation)];
+}
+
+/** The refusal for an address at which another node of this cluster was found. */
+export const describeWrongMachine = (address: string, hostname: string) =>
+  `the machine at ${address} is the node ${hostname}, and a node keeps its name. Correct the ` +
+  `hostname or the address, or wipe it first: phoebe remove-node ${hostname} --reset`;
+
+function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
+  if (!needsImage(node, found) || isOlder(node.talosVersion, found.talosVersion)) return [];
+  // A used machine that is in no cluster yet has no data to migrate, and may skip a version.
+  const refusals = mayHaveJoined(found)
+    ? [talosPathProblem(found.talosVersion, node.talosVersion)]
+    : [];
+
+  // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
+  const kubelet = versionIn(found.active, "kubelet");
+  if (kubelet && minorOf(found.talosVersion) !== minorOf(node.talosVersion)) {
+    refusals.push(
+      pairProblem(node.talosVersion, kubelet)?.concat(
+        `, and ${kubelet} runs: upgrade Kubernetes first`,
+      ),
+    );
+  }
+
+  const { secureBoot, platform } = found.details ?? {};
+  if (platform !== undefined && !node.installerImage.includes(`/${platform}-installer`)) {
+    refusals.push(
+      `it runs on the platform ${platform}, and the upgrade would install another platform's ` +
+        `image. Set platform to ${platform}, or reinstall the machine`,
+    );
+  }
+  if (secureBoot !== undefined && secureBoot !== node.installerImage.includes("-secureboot/")) {
+    refusals.push(
+      `it was installed ${secureBoot ? "with" : "without"} SecureBoot, which no upgrade changes. ` +
+        `Set secureBoot to ${secureBoot}, or reinstall the machine`,
+    );
+  }
+  return refusals.filter((refusal) => refusal !== undefined);
+}
+
+function findConfigRefusals(
+  node: NodeSpec,
+  found: ConfiguredNode,
+  { findPatch }: Situation,
+): string[] {
+  if (found.active === node.machineConfig) return [];
+  const role = roleIn(found.active);
+  if (role !== node.role) return [`it runs with the role ${role}, and ${roleChangeRefusal}`];
+  if (!mayHaveJoined(found)) return [];
+
+  const refusals = [
+    ...findImmutableChanges(found.active, node.machineConfig, {
+      fileWith: (value) => findPatch?.(node.hostname, value),
+    }),
+    ...findMoveRefusals(node, found.active),
+    ...findLostVolumeKeys(found.active, node.machineConfig),
+  ];
+  if (found.details?.newEndpointAnswers === false) {
+    refusals.push(
+      `the new endpoint ${endpointIn(node.machineConfig)} is unreachable. First provide that ` +
+        "address by a virtual IP, a Service or a load balancer and run pulumi up; then move the " +
+        "endpoint",
+    );
+  }
+  return refusals;
+}
+
+/**
+ * Reports running versions that are newer than the declared ones, because phoebe never downgrades.
+ * Either another tool upgraded the node, or the checkout is stale.
+ */
+export function findNewerVersions(node: NodeSpec, found: ConfiguredNode): string[] {
+  const advice = (product: string, key: string, running: string, declared: string) =>
+    `it runs ${product} ${running}, which is newer than the declared ${declared}. phoebe does ` +
+    `not downgrade: set phoebe:${key} to ${running}`;
+
+  const messages = isOlder(node.talosVersion, found.talosVersion)
+    ? [
+        advice("Talos", "talosVersion", found.talosVersion, node.talosVersion).concat(
+          ", or talosVersion in this node's entry",
+        ),
+      ]
+    : [];
+  if (found.active === node.machineConfig || !mayHaveJoined(found)) return messages;
+
+  for (const component of [...staticPodComponents, "kubelet"] as const) {
+    const [running, declared] = [
+      versionIn(found.active, component),
+      versionIn(node.machineConfig, component),
+    ];
+    if (running && declared && isOlder(declared, running)) {
+      return [...messages, advice("Kubernetes", "kubernetesVersion", running, declared)];
+    }
+  }
+  return messages;
+}
+
+/** Reports manual changes to volumes, keys or reboot-only settings that need consent to undo. */
+export function findProtectedDrift(
+  node: NodeSpec,
+  found: ConfiguredNode,
+  object: KubernetesNode | undefined,
+  { overwriteDrift }: Situation,
+): string[] {
+  const changes = protectedChanges(
+    changesBetween(found.active, node.machineConfig),
+    found.talosVersion,
+  );
+  const applied = configHashesOf(object);
+  // A node without hashes is being adopted: its differences are the user's edits.
+  if (changes.length === 0 || applied.length === 0 || overwriteDrift.includes(node.hostname))
+    return [];
+  if (applied.includes(hashProtectedSettings(found.active))) return [];
+  return [
+    `it was changed outside phoebe, and differs in ${placesOf(changes).join(", ")}. Undoing that ` +
+      "needs a reboot or touches a volume or a key. Declare the change, or consent with " +
+      `PHOEBE_OVERWRITE_DRIFT=${node.hostname} pulumi up. See ${runbook.drift}`,
+  ];
+}
