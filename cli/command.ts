@@ -69,9 +69,6 @@ function parseStack(name: string): string {
   throw new InvalidArgumentError("Expected the name of a stack.");
 }
 
-/** Parses a repeatable option into a list. */
-export const collect = (value: string, previous: readonly string[] = []) => [...previous, value];
-
 /** Parses a repeatable `key=value` option into a map. */
 export function collectPairs(pair: string, previous?: ReadonlyMap<string, string>) {
   const [, key, value = ""] = /^([^=]+)=(.*)$/s.exec(pair) ?? [];

@@ -23,7 +23,7 @@ export interface Release extends ChartRef {
 }
 
 /** A namespace that Pulumi keeps up to date. */
-export interface Namespace {
+interface Namespace {
   name: string;
   labels: Record<string, string>;
   annotations: Record<string, string>;

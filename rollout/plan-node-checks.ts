@@ -1,13 +1,13 @@
 /** Finds the reasons why a configured node must not be changed. It has no side effects. */
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
+import { findImmutableChanges, roleChangeRefusal } from "../config/immutable.ts";
+import { changedPathsOf, changesBetween, endpointIn, roleIn } from "../config/machine-config.ts";
 import {
-  endpointIn,
-  findImmutableChanges,
-  roleChangeRefusal,
-  roleIn,
-} from "../config/immutable.ts";
-import { changesBetween, placesOf } from "../config/machine-config.ts";
-import { isOlder, minorOf, pairProblem, talosPathProblem } from "../config/versions.ts";
+  findIncompatibility,
+  findTalosUpgradeProblem,
+  isOlder,
+  minorOf,
+} from "../config/versions.ts";
 import { findMoveRefusals } from "./addresses.ts";
 import { configHashesOf } from "./annotations.ts";
 import { hashProtectedSettings, protectedChanges } from "./config-changes.ts";
@@ -39,14 +39,14 @@ function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
   if (!needsImage(node, found) || isOlder(node.talosVersion, found.talosVersion)) return [];
   // A used machine that is in no cluster yet has no data to migrate, and may skip a version.
   const refusals = mayHaveJoined(found)
-    ? [talosPathProblem(found.talosVersion, node.talosVersion)]
+    ? [findTalosUpgradeProblem(found.talosVersion, node.talosVersion)]
     : [];
 
   // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
   const kubelet = versionIn(found.active, "kubelet");
   if (kubelet && minorOf(found.talosVersion) !== minorOf(node.talosVersion)) {
     refusals.push(
-      pairProblem(node.talosVersion, kubelet)?.concat(
+      findIncompatibility(node.talosVersion, kubelet)?.concat(
         `, and ${kubelet} runs: upgrade Kubernetes first`,
       ),
     );
@@ -142,8 +142,8 @@ export function findProtectedDrift(
     return [];
   if (applied.includes(hashProtectedSettings(found.active))) return [];
   return [
-    `it was changed outside phoebe, and differs in ${placesOf(changes).join(", ")}. Undoing that ` +
-      "needs a reboot or touches a volume or a key. Declare the change, or consent with " +
-      `PHOEBE_OVERWRITE_DRIFT=${node.hostname} pulumi up. See ${runbook.drift}`,
+    `it was changed outside phoebe, and differs in ${changedPathsOf(changes).join(", ")}. ` +
+      "Undoing that needs a reboot or touches a volume or a key. Declare the change, or consent " +
+      `with PHOEBE_OVERWRITE_DRIFT=${node.hostname} pulumi up. See ${runbook.drift}`,
   ];
 }

@@ -52,7 +52,7 @@ export function showChanges(
 
   return changes.map((change) => {
     const path = change.path.join(".");
-    const declaredTexts = textsIn(change.after);
+    const declaredTexts = stringsIn(change.after);
     // A value that is replaced by a secret was probably a secret too.
     const holdsSecret = declaredTexts.some((text) => secretValues.includes(text));
     const isSafeToObserve = (text: string, at: string) =>

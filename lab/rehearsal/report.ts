@@ -11,7 +11,7 @@ import type { Restored } from "../restore.ts";
 import type { ChartUsage } from "./charts.ts";
 
 /** What the rehearsed cluster consisted of. */
-export interface Fidelity {
+interface Fidelity {
   readonly charts: readonly ChartUsage[];
   /** Absent if the cluster started empty. */
   readonly restored?: Restored;

@@ -46,9 +46,8 @@ export async function configureNode(
   { mode, tryFirst }: { mode: ConfigMode; tryFirst: boolean },
 ) {
   const { node, found } = target;
-  context.log(
-    `changing ${changedPathsOf(changesBetween(found.active, config)).join(", ")} on ${node.hostname}`,
-  );
+  const paths = changedPathsOf(changesBetween(found.active, config)).join(", ");
+  context.log(`changing ${paths} on ${node.hostname}`);
   // Only the next installation reads these settings, so there is nothing to verify.
   if (effectiveChanges(found.active, config).length === 0)
     return applyLive(context, node, config, () => assertConfigUnchanged(context, target));
@@ -171,8 +170,8 @@ async function rollBackAfter(
   failure: RolloutError,
 ): Promise<RolloutError> {
   const { node, found, config } = change;
-  const places = changedPathsOf(changesBetween(found.active, config)).join(", ");
-  const summary = `${nameOf(node)} failed verification with its new config (${places})`;
+  const paths = changedPathsOf(changesBetween(found.active, config)).join(", ");
+  const summary = `${nameOf(node)} failed verification with its new config (${paths})`;
   context.report({ type: "phase", phase: "rolling back" });
   context.log(`${failure.message} Rolling back`);
 

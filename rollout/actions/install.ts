@@ -179,7 +179,7 @@ async function checkEtcdCanGrow(
     return others.length < membership.members.length ? "knows-node" : "running";
   };
   const hint =
-    "etcd cannot add a member while another is down. Restore that member, or remove it with " +
+    "etcd cannot add a member while another is down. Bring it back online, or remove it with " +
     "phoebe remove-node <hostname> --lost.";
   return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { see: "etcd", hint });
 }
