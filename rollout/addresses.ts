@@ -6,7 +6,7 @@ import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { addressOfCidr, enablesDhcp, staticAddressesIn, staticCidrsIn } from "../config/network.ts";
 import { docLink } from "../config/paths.ts";
 import type { ReadContext } from "./context.ts";
-import type { NodeSpec } from "./declared.ts";
+import type { NodeRef, NodeSpec } from "./declared.ts";
 import { internalAddressesOf } from "./kubernetes.ts";
 import type { Subject, UnreachableNode } from "./observe.ts";
 import { orUnknown } from "./wait.ts";
@@ -21,7 +21,7 @@ export const describeMove = (from: string, to: string) =>
   `the stack file and in the patch, and run pulumi up. See ${moveGuide}`;
 
 /** The refusal for a node that has a machine in maintenance mode at both of its addresses. */
-export const describeAmbiguity = ({ address, maintenanceAddress }: NodeSpec) =>
+export const describeAmbiguity = ({ address, maintenanceAddress }: NodeRef) =>
   `a machine is in maintenance mode at both ${address} and ${maintenanceAddress}. To install the ` +
   "first, remove maintenanceAddress. To install the second, choose a free address";
 

@@ -3,6 +3,7 @@
 import pMap from "p-map";
 import { RetryableError } from "../../clients/errors.ts";
 import type { Partition } from "../../clients/talos.ts";
+import { describeAmbiguity } from "../addresses.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
 import { isUp } from "../etcd.ts";
@@ -66,10 +67,16 @@ export async function readOwnMachine(
   );
 }
 
-/** Where a node's machine answers while it is in maintenance mode. */
+/**
+ * Returns the address at which a node's machine answers while it is in maintenance mode.
+ *
+ * @throws {RolloutError} If there is a machine in maintenance mode at each of its two addresses.
+ */
 export async function maintenanceAddressOf(context: Context, node: NodeRef): Promise<string> {
   const found = await locate(context, node);
-  return (found.state === "maintenance" && found.address) || node.address;
+  if (found.state !== "maintenance") return node.address;
+  if (found.isAmbiguous) throw new RolloutError(`${node.hostname}: ${describeAmbiguity(node)}.`);
+  return found.address ?? node.address;
 }
 
 /**

@@ -160,3 +160,14 @@ test.each(["reset", "restore"] as const)(
     expect(shown.join()).toContain(`machine in maintenance mode at ${lease}`);
   },
 );
+
+test("restore does not erase another machine that waits at a node's static address", async () => {
+  const sim = new Simulation({ controlPlane: 1, workers: 0 });
+  makeStatic(sim, "c1");
+  await converge(sim);
+  sim.wipe("c1");
+  sim.wait(120);
+  sim.addNode("w1").dhcpAddress = sim.stack.node("c1").address;
+  sim.stack.remove("w1");
+  expectStopped(await sim.restore(), "in maintenance mode at both");
+});
