@@ -13,4 +13,4 @@ template:
   description: A Talos Linux Kubernetes cluster as one stack, from Image Factory schematic to Flux
   important: true
   quickstart: |
-    Try it on this computer with `npm run lab`, or write down your own cluster with `phoebe init`.
+    Try it on this computer with `npm run lab`, or create your own stack with `phoebe init`.

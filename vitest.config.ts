@@ -14,7 +14,7 @@ export default defineConfig({
         },
       },
       {
-        // Two labs at a time, each at its own addresses: they mostly wait.
+        // Two labs run in parallel, each in its own loopback subnet.
         extends: true,
         test: {
           name: "e2e",
@@ -34,7 +34,7 @@ export default defineConfig({
       },
     ],
     coverage: { provider: "v8", include: ["rollout/**/*.ts"], reporter: ["text", "html"] },
-    // Two cores are the smallest machine this is built for; more workers only fight over them.
+    // The tests must pass on two cores, where more workers would only compete for CPU.
     maxWorkers: 2,
   },
 });

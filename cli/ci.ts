@@ -30,8 +30,10 @@ import { exitCodes } from "./exit-codes.ts";
 export function newestTalosVersion(root: string): string | undefined {
   const versions = [...stackFiles(root).values()].flatMap((file) => {
     const { talosVersion, nodes } = readStackFile(root, file);
-    const ofNodes = Array.isArray(nodes) ? nodes.map((node) => node?.talosVersion) : [];
-    const declared = [talosVersion, ...ofNodes].filter((version) => typeof version === "string");
+    const nodeVersions = Array.isArray(nodes) ? nodes.map((node) => node?.talosVersion) : [];
+    const declared = [talosVersion, ...nodeVersions].filter(
+      (version) => typeof version === "string",
+    );
     const invalid = declared.find((version) => version !== `v${semver.valid(version)}`);
     if (invalid !== undefined)
       throw new UserError(`${file}: talosVersion "${invalid}" is not a version like v1.14.1.`);
@@ -66,7 +68,7 @@ export async function check(
 
   for (const [file] of checks) rmSync(join(results, file), { force: true });
   for (const [file, args] of checks) {
-    const passed = await record(results, file, process.execPath, [
+    const passed = await runAndRecord(results, file, process.execPath, [
       packageScript("cli/main.ts"),
       ...args,
     ]);
@@ -85,7 +87,7 @@ export async function preview(results: string, { stack }: StackOptions): Promise
   rmSync(env.PHOEBE_PLAN_FILE, { force: true });
   const args = ["preview", "--diff", "--non-interactive", "--color=never"];
   if (stack) args.push(`--stack=${stack}`);
-  const passed = await record(results, "preview.txt", "pulumi", args, env);
+  const passed = await runAndRecord(results, "preview.txt", "pulumi", args, env);
   return passed ? exitCodes.success : exitCodes.error;
 }
 
@@ -101,7 +103,7 @@ function assertNoOutsideLinks(top: string): void {
 }
 
 /** Runs a program, shows its output and saves it as a result. Returns whether it succeeded. */
-async function record(
+async function runAndRecord(
   results: string,
   file: ResultFile,
   program: string,

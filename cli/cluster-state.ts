@@ -24,7 +24,7 @@ const clusterType = "phoebe:index:TalosCluster";
  */
 export async function findClusterInState(stack: string) {
   // `forget` needs the stack's passphrase or key, which a plain export would not ask for.
-  const exported = JSON.parse(await runPulumi(stack, ["stack", "export", "--show-secrets"]));
+  const exported = JSON.parse(await runStateCommand(stack, ["stack", "export", "--show-secrets"]));
   const resources: StateResource[] = exported.deployment?.resources ?? [];
   const [cluster, ...others] = resources.filter(({ type }) => type === clusterType);
   if (others.length > 0)
@@ -35,7 +35,7 @@ export async function findClusterInState(stack: string) {
     async forget(): Promise<void> {
       if (!cluster) return;
       const flags = ["--target-dependents", "--force", "--yes"];
-      await runPulumi(stack, ["state", "delete", cluster.urn, ...flags]);
+      await runStateCommand(stack, ["state", "delete", cluster.urn, ...flags]);
     },
   };
 }
@@ -52,7 +52,8 @@ export function findDependents(resources: readonly StateResource[], clusterUrn: 
     .map(({ urn, type }) => `${urn.split("::").at(-1)} (${type})`);
 }
 
-async function runPulumi(stack: string, args: readonly string[]): Promise<string> {
+/** Has no timeout, because killing Pulumi during a state edit would leave the stack locked. */
+async function runStateCommand(stack: string, args: readonly string[]): Promise<string> {
   const flags = ["--non-interactive", "--stack", stack];
   const result = await execa("pulumi", [...args, ...flags], { cwd: projectRoot, reject: false });
   if (!result.failed) return result.stdout;

@@ -37,16 +37,18 @@ export class PhoebeCommand extends Command {
     return fallback;
   }
 
+  /** Adds a command line to the help. */
   example(commandLine: string): this {
     this.examples.push(commandLine);
     return this;
   }
 
+  /** Adds `--stack`. */
   stackOption(description = "the stack (default: the one selected in Pulumi)"): this {
     return this.option("-s, --stack <name>", description, parseStack);
   }
 
-  /** For commands that call `confirmWipe`. */
+  /** Adds `--yes`, for commands that ask before they erase data. */
   yesOption(): this {
     return this.option("-y, --yes", "do not ask for confirmation; required without a terminal");
   }

@@ -1,3 +1,4 @@
+/** The confirmation prompt of commands that erase data. */
 import { isCancel, text } from "@clack/prompts";
 import { UserError } from "../clients/errors.ts";
 import { CancelledError } from "./run-command.ts";

@@ -31,7 +31,11 @@ interface Options {
   encrypted?: string;
 }
 
-/** @param sources - Either nodes' addresses, or machine config files and folders. */
+/**
+ * Writes the stack, and returns an exit code that says whether it reproduces the configs.
+ *
+ * @param sources - Either nodes' addresses, or machine config files and folders.
+ */
 export async function importCluster(sources: string[], options: Options): Promise<number> {
   await checkTools(options.encrypted ? ["talosctl", "sops"] : ["talosctl"]);
   const areFiles = sources.some((path) => existsSync(path) || /\/|\.ya?ml$/.test(path));
@@ -65,7 +69,7 @@ export async function importCluster(sources: string[], options: Options): Promis
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }
 
-const assumptionsAboutFiles = {
+const fileImportNote = {
   path: "assumed",
   detail:
     "these are all the nodes, they are amd64, and they run the Talos version, schematic and " +
@@ -73,7 +77,7 @@ const assumptionsAboutFiles = {
 };
 
 function readFiles(paths: readonly string[]): Findings {
-  return { configs: paths.flatMap(readPath), notes: [assumptionsAboutFiles] };
+  return { configs: paths.flatMap(readPath), notes: [fileImportNote] };
 }
 
 function readPath(path: string): FoundConfig[] {

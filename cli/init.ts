@@ -9,7 +9,7 @@ import { packageRoot, projectRoot } from "../config/paths.ts";
 import { assertProjectFits } from "../config/project.ts";
 import { readSecretsFile } from "../config/secrets.ts";
 import { readStackFile, stackFiles } from "../config/stack-config.ts";
-import { isOlder } from "../config/versions.ts";
+import { isOlder, truncateToMinor } from "../config/versions.ts";
 import { labUpCommand } from "../lab/shell.ts";
 import type { Integration } from "./ci/definition.ts";
 import { discoverMachines } from "./init/discover.ts";
@@ -70,5 +70,5 @@ function newestVersions(root: string): NewStack["versions"] {
       .filter((stack) => stack.talosVersion === talosVersion)
       .map((stack) => stack.kubernetesVersion),
   );
-  return { talosVersion, talosContract: talosVersion.split(".", 2).join("."), kubernetesVersion };
+  return { talosVersion, talosContract: truncateToMinor(talosVersion), kubernetesVersion };
 }

@@ -6,7 +6,11 @@ import { connectStack } from "../rollout/plan-stack.ts";
 import { withProgress } from "../rollout/progress/run.ts";
 import { openSelectedStack } from "./stack.ts";
 
-/** @param named - Hostnames. Without any, all nodes that are not paused are rebooted. */
+/**
+ * Reboots nodes one at a time, and shows the progress.
+ *
+ * @param named - Hostnames. Without any, all nodes that are not paused are rebooted.
+ */
 export async function reboot(named: string[], options: { stack?: string }): Promise<undefined> {
   const stack = await openSelectedStack(options.stack, ["kubectl"]);
   const { nodes } = declare(stack);

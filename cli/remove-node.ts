@@ -21,7 +21,11 @@ const consequences = {
   lost: "The node is removed from etcd and Kubernetes. Never start it from its old disk again.",
 };
 
-/** @throws {UserError} If the node is still declared, or the user does not confirm. */
+/**
+ * Asks for confirmation, then removes a node from etcd and Kubernetes.
+ *
+ * @throws {UserError} If the node is still declared, or the user does not confirm.
+ */
 export async function removeNodeCommand(hostname: string, options: Options): Promise<undefined> {
   if (Boolean(options.reset) === Boolean(options.lost)) {
     throw new UserError(

@@ -1,6 +1,5 @@
-import { mkdirSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
 import { checkTools } from "../config/check-tools.ts";
+import { writeFiles } from "../config/files.ts";
 import type { DeclaredNode, Stack } from "../config/load.ts";
 import { redact, type StackRef } from "../config/resolve-settings.ts";
 import { officialFactory } from "../config/schema.ts";
@@ -66,8 +65,8 @@ function formatBootImages(stack: Stack, node: DeclaredNode): string {
 }
 
 function writeConfigs(folder: string, configs: readonly RenderedConfig[]): void {
-  for (const { path, text } of configs) {
-    mkdirSync(dirname(join(folder, path)), { recursive: true });
-    writeFileSync(join(folder, path), text);
-  }
+  writeFiles(
+    folder,
+    configs.map(({ path, text }) => [path, text]),
+  );
 }

@@ -8,7 +8,7 @@ import { findClusterInState } from "./cluster-state.ts";
 import { promptForConsent } from "./consent.ts";
 import { openSelectedStack, selectedStack } from "./stack.ts";
 
-/** Reads the state first, so that an unreachable backend stops it before anything is erased. */
+/** Destroys the cluster. It reads the state first, so a backend failure erases nothing. */
 export async function reset(options: { stack?: string; yes?: boolean }): Promise<undefined> {
   // Another stack may be selected by the time the nodes are wiped.
   const stackName = options.stack ?? (await selectedStack());

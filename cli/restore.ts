@@ -12,7 +12,11 @@ import { verifySnapshot } from "../rollout/recovery/snapshot-file.ts";
 import { promptForConsent } from "./consent.ts";
 import { openSelectedStack } from "./stack.ts";
 
-/** @param file - An etcd snapshot, or a copy of a member's database. */
+/**
+ * Verifies a snapshot, asks for confirmation, and restores etcd from it.
+ *
+ * @param file - An etcd snapshot, or a copy of a member's database.
+ */
 export async function restore(
   file: string,
   options: { stack?: string; yes?: boolean },
@@ -45,6 +49,7 @@ export async function restore(
   console.log("The cluster is restored. To apply newer changes, run pulumi up --refresh.");
 }
 
+/** Keeps a restore's progress in a file, so that an interrupted run can resume. */
 function journalAt(path: string): RestoreRequest["journal"] {
   return {
     read: () => (existsSync(path) ? JSON.parse(readFileSync(path, "utf8")) : undefined),

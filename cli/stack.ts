@@ -43,7 +43,7 @@ export async function selectedStack(tools: readonly ToolName[] = []): Promise<st
   const names = namedOrAllStacks(undefined).map(({ name }) => name);
   try {
     await requirePulumi(tools);
-    return (await runPulumi("stack", "--show-name")).trim();
+    return (await runPulumi(projectRoot, ["stack", "--show-name"])).trim();
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     throw new UserError(

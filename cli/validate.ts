@@ -2,6 +2,7 @@ import { styleText } from "node:util";
 import { UserError } from "../clients/errors.ts";
 import { checkTools } from "../config/check-tools.ts";
 import { redact, type StackRef } from "../config/resolve-settings.ts";
+import { pluralize } from "../config/strings.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
 import { namedOrAllStacks, readStackOffline } from "./stack.ts";
@@ -53,8 +54,7 @@ function formatValidation(result: Validation): string {
   if (!result.valid)
     return `${result.file}: ${styleText("red", "invalid")}\n${result.error.replace(/^/gm, "  ")}`;
 
-  const count = (number: number, noun: string) => `${number} ${noun}${number === 1 ? "" : "s"}`;
-  const size = `${count(result.nodes, "node")}, ${count(result.releases, "release")}`;
+  const size = `${pluralize(result.nodes, "node")}, ${pluralize(result.releases, "release")}`;
   return [
     `${result.file}: ${styleText("green", "valid")} (${size})`,
     ...result.warnings.map((warning) => `  ${styleText("yellow", "Warning:")} ${warning}`),

@@ -193,3 +193,7 @@ export function required<T>(value: T | undefined, what: string): T {
   if (!value) throw new ClientError("unavailable", `Talos has not reported its ${what} yet`);
   return value;
 }
+
+/** Returns a node's CPU architecture from the output of `talosctl version`. */
+export const parseServerArch = (output: string) =>
+  /^Server:.*OS\/Arch:\s+linux\/arm64/ms.test(output) ? "arm64" : "amd64";

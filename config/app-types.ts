@@ -58,7 +58,7 @@ export interface Apps {
   releases: Release[];
   manifests: Manifests[];
   /** The `<file>:<line>` of each object. */
-  places: Map<KubernetesObject, string>;
+  locations: Map<KubernetesObject, string>;
   /** The `op://` and SOPS references in Secrets. */
   references: Reference[];
   warnings: string[];

@@ -43,7 +43,7 @@ export function readApps(root: string, folders: string | readonly string[]): App
   return reader.finish();
 }
 
-const strings = z
+const stringMap = z
   .record(z.string(), z.string({ error: "expected a string; put it in quotes" }))
   .nullish();
 const namespaceSchema = z.strictObject({
@@ -52,13 +52,15 @@ const namespaceSchema = z.strictObject({
     .literal("Namespace", { error: "expected Namespace; put other objects in manifests/" })
     .optional(),
   metadata: z
-    .strictObject({ name: z.string().optional(), labels: strings, annotations: strings })
+    .strictObject({ name: z.string().optional(), labels: stringMap, annotations: stringMap })
     .nullish(),
 });
 
 type ReleaseLocation = Pick<Release, "folder" | "namespace" | "name">;
+/** The default namespace of a group of manifests, and when and how they are applied. */
 type Placement = Omit<Manifests, "objects"> & { readonly namespace: string };
 
+/** Accumulates the declarations and errors of several app folders. */
 class AppsReader {
   readonly #root: string;
   readonly #repository: Repository;
@@ -70,7 +72,7 @@ class AppsReader {
     namespaces: [],
     releases: [],
     manifests: [],
-    places: new Map(),
+    locations: new Map(),
     references: [],
   };
 
@@ -231,7 +233,7 @@ class AppsReader {
       const object = this.#errors.collect(() => toObject(document, namespace));
       if (!object) return [];
       if (kindOf(document) === "Namespace" && !this.#addNamespace(document, group)) return [];
-      this.#apps.places.set(object, locate(document));
+      this.#apps.locations.set(object, locate(document));
       return [object];
     });
     if (objects.length > 0) this.#apps.manifests.push({ ...group, objects });
@@ -287,19 +289,19 @@ function findPathProblem(top: string, path: string, type?: "file" | "folder"): s
   return type && type !== actual ? `is not a ${type}` : undefined;
 }
 
-function assertNoDuplicates({ releases, places }: Pick<Apps, "releases" | "places">): void {
+function assertNoDuplicates({ releases, locations }: Pick<Apps, "releases" | "locations">): void {
   const declarations = [
     ...releases.map((release) => ({
       id: `release ${releaseKeyOf(release)}`,
-      place: release.folder,
+      location: release.folder,
     })),
-    ...[...places].map(([object, place]) => ({ id: identityOf(object), place })),
+    ...[...locations].map(([object, location]) => ({ id: identityOf(object), location })),
   ];
   const problems = [...Map.groupBy(declarations, ({ id }) => id)]
     .filter(([, group]) => group.length > 1)
-    .map(([path, group]) => ({
-      path,
-      detail: `is declared twice, in ${group.map(({ place }) => place).join(" and ")}. Remove one`,
-    }));
+    .map(([path, group]) => {
+      const sources = group.map(({ location }) => location).join(" and ");
+      return { path, detail: `is declared twice, in ${sources}. Remove one` };
+    });
   if (problems.length > 0) throw new ConfigError("apps", problems);
 }

@@ -1,5 +1,4 @@
 /** Downloads, verifies and caches chart archives. */
-import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { UserError } from "../clients/errors.ts";
@@ -9,6 +8,7 @@ import type { Release } from "./app-types.ts";
 import { ConfigError, ErrorCollector } from "./errors.ts";
 import { writeAtomically } from "./files.ts";
 import type { Cluster } from "./schema.ts";
+import { sha256 } from "./strings.ts";
 
 /** A chart. With `chartMirror`, its repository may be a folder of archives. */
 export interface ChartRef extends ChartAddress {
@@ -94,7 +94,7 @@ export async function fetchChart(root: string, ref: ChartRef): Promise<string> {
   return path;
 }
 
-/** Returns a chart's verified archive from another repository or folder than its own. */
+/** Returns a chart's verified archive from the given repository or mirror folder. */
 export async function fetchArchive(
   root: string,
   repository: string,
@@ -115,8 +115,6 @@ async function download(ref: ChartRef): Promise<Buffer> {
     );
   }
 }
-
-const sha256 = (content: string | Buffer) => createHash("sha256").update(content).digest("hex");
 
 const matchesDigest = ({ digest }: ChartRef, archive: Buffer) =>
   !digest || digest === `sha256:${sha256(archive)}`;

@@ -5,7 +5,7 @@ import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
 import { findTool, installHints, notInstalled, type ToolName } from "../clients/tools.ts";
 import type { Cluster } from "./schema.ts";
-import { isOlder } from "./versions.ts";
+import { minorOf, truncateToMinor } from "./versions.ts";
 
 /** The tools that have a minimum version, and the arguments that print their version. */
 const versioned: Partial<Record<ToolName, { minimum: string; args: string[] }>> = {
@@ -14,7 +14,7 @@ const versioned: Partial<Record<ToolName, { minimum: string; args: string[] }>> 
   helm: { minimum: "v3.13", args: ["version", "--short"] },
 };
 
-/** The tools that reading a stack and its secrets takes. */
+/** Lists the tools that are needed to load a stack with its secrets. */
 export function toolsToOpen(root: string, { secrets }: Cluster): ToolName[] {
   const path = typeof secrets === "string" ? resolve(root, secrets) : "";
   const isFile = statSync(path, { throwIfNoEntry: false })?.isFile();
@@ -38,11 +38,9 @@ export async function checkTools(names: readonly ToolName[], talosVersion?: stri
     throw new UserError(["Install or update these tools:", ...problems].join("\n  "));
 }
 
-/** `v1.14` for `v1.14.0-rc.1`. */
-const toMinor = (version: string) => version.split(".", 2).join(".");
-const isOlderMinor = (a: string, b: string) => isOlder(`${toMinor(a)}.0`, `${toMinor(b)}.0`);
+const isOlderMinor = (a: string, b: string) => minorOf(a) < minorOf(b);
 
-/** By the tool's path. Every render checks talosctl, and an import renders dozens of times. */
+/** A cache by executable path. Every render checks talosctl, and an import renders many times. */
 const versionOutputs = new Map<string, Promise<string>>();
 
 function readVersionOutput(path: string, args: readonly string[]): Promise<string> {
@@ -58,7 +56,7 @@ async function findProblem(name: ToolName, declared?: string): Promise<string | 
   if (!tool) return undefined;
 
   const minimum =
-    declared && isOlderMinor(tool.minimum, declared) ? toMinor(declared) : tool.minimum;
+    declared && isOlderMinor(tool.minimum, declared) ? truncateToMinor(declared) : tool.minimum;
   try {
     // A development build may print no version. It is accepted.
     const [version] = /v\d+\.\d+\.\d+/.exec(await readVersionOutput(path, tool.args)) ?? [];

@@ -36,7 +36,8 @@ function* checkMaintenanceAddresses({ nodes }: Cluster): Generator<Problem> {
       nodes.find(({ address }) => address === value) ??
       nodes.slice(0, index).find(({ maintenanceAddress }) => maintenanceAddress === value);
     if (!owner) continue;
-    const detail = `is already an address of ${owner.hostname}; remove this key from installed nodes`;
+    const { hostname } = owner;
+    const detail = `is already an address of ${hostname}; remove this key from installed nodes`;
     yield { path: `nodes[${index}].maintenanceAddress`, value, detail };
   }
 }

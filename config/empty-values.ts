@@ -7,6 +7,8 @@
  *
  * @see https://github.com/siderolabs/talos/blob/v1.14.1/pkg/machinery/config/types/v1alpha1
  */
+
+import { matchesAny } from "./strings.ts";
 import { isMapping } from "./yaml.ts";
 
 /** Maps and embedded objects, whose content Talos passes on verbatim. */
@@ -14,7 +16,8 @@ const freeFormFields = [
   /^machine\.(nodeLabels|nodeAnnotations|nodeTaints|sysctls|sysfs|pods|baseRuntimeSpecOverrides)$/,
   /^machine\.kubelet\.(extraConfig|credentialProviderConfig)$/,
   /^machine\.seccompProfiles\.value$/,
-  /^cluster\.apiServer\.(auditPolicy|admissionControl\.configuration|authorizationConfig\.webhook)$/,
+  /^cluster\.apiServer\.(auditPolicy|admissionControl\.configuration)$/,
+  /^cluster\.apiServer\.authorizationConfig\.webhook$/,
   /^cluster\.scheduler\.config$/,
   /\.(env|extraArgs|extraTags|extraManifestHeaders)$/,
 ];
@@ -31,8 +34,7 @@ const markerFields = [
 export function withoutUnsetFields(value: unknown, path = ""): unknown {
   if (value === null || value === "") return undefined;
   if (typeof value !== "object") return value;
-  if (freeFormFields.some((field) => field.test(path)))
-    return Object.keys(value).length > 0 ? value : undefined;
+  if (matchesAny(freeFormFields, path)) return Object.keys(value).length > 0 ? value : undefined;
 
   if (Array.isArray(value)) {
     const items = value.map((item) =>
@@ -44,6 +46,6 @@ export function withoutUnsetFields(value: unknown, path = ""): unknown {
   const fields = Object.entries(value)
     .map(([key, field]) => [key, withoutUnsetFields(field, path ? `${path}.${key}` : key)])
     .filter(([, field]) => field !== undefined);
-  const isSet = fields.length > 0 || markerFields.some((field) => field.test(path));
+  const isSet = fields.length > 0 || matchesAny(markerFields, path);
   return isSet ? Object.fromEntries(fields) : undefined;
 }

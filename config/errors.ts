@@ -164,7 +164,7 @@ function alternativesOf(schema: SchemaNode | undefined): SchemaNode[] {
   return schema.options?.flatMap(alternativesOf) ?? alternativesOf(schema.unwrap?.());
 }
 
-/** Returns "; did you mean <candidate>?" if the word looks like a typo, and otherwise `fallback`. */
+/** Returns "; did you mean <candidate>?" if the word looks like a typo, or else `fallback`. */
 export function didYouMean(word: string, candidates: readonly string[], fallback = ""): string {
   const similar = findSimilar(word, candidates);
   return similar ? `; did you mean ${similar}?` : fallback;

@@ -6,8 +6,9 @@
 
 import { documentId } from "./machine-config.ts";
 import { minorOf } from "./versions.ts";
-import { isMapping, valueAt } from "./yaml.ts";
+import { deepMerge, valueAt } from "./yaml.ts";
 
+/** How a setting is written: as a key of the v1alpha1 document, or as its own document. */
 export type Form = "legacy" | "document";
 
 /** A setting with two forms. Paths are dotted, and start with the kind outside v1alpha1. */
@@ -134,8 +135,13 @@ const table = {
   coreDns: { legacy: ["cluster.coreDNS"], document: ["KubeCoreDNSConfig"], controlPlaneOnly },
 } satisfies Record<string, Setting>;
 
+/** The name of a setting that has two forms, such as `kubelet`. */
 export type SettingName = keyof typeof table;
+
+/** The paths of both forms, by setting. */
 export const settings: Readonly<Record<SettingName, Setting>> = table;
+
+/** The names of all settings that have two forms. */
 export const settingNames = Object.keys(table) as SettingName[];
 
 /** The form of each setting for which one was chosen. */
@@ -188,14 +194,7 @@ export function documentWith(path: string, value: unknown): object {
 
 /** Merges documents with the same kind and name, which a patch may contain only once. */
 export function mergeDocuments(documents: readonly object[]): object[] {
-  const merge = (left: unknown, right: unknown): unknown => {
-    if (!isMapping(left) || !isMapping(right)) return right;
-    const merged = Object.entries(right).map(([key, value]) => [key, merge(left[key], value)]);
-    return { ...left, ...Object.fromEntries(merged) };
-  };
-  return [...Map.groupBy(documents, documentId).values()].map(
-    (same) => same.reduce(merge, {}) as object,
-  );
+  return [...Map.groupBy(documents, documentId).values()].map((same) => same.reduce(deepMerge, {}));
 }
 
 /** The value with which a patch deletes a key or a document. */

@@ -1,27 +1,44 @@
+/** Queries and small edits of the git repository around a project. */
 import { spawnSync } from "node:child_process";
-import { appendFileSync, existsSync, readFileSync } from "node:fs";
+import { appendFileSync, chmodSync, existsSync, mkdirSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { UserError } from "../clients/errors.ts";
+import { readIfPresent } from "./files.ts";
+
+/** Never throws. `status` is null if git is not installed. */
+function runGit(cwd: string, ...args: string[]): { status: number | null; stdout: string } {
+  // The default buffer would silently truncate the output in a large repository.
+  const maxBuffer = Number.POSITIVE_INFINITY;
+  const { status, stdout } = spawnSync("git", args, { cwd, encoding: "utf8", maxBuffer });
+  return { status, stdout: stdout ?? "" };
+}
 
 /** Whether git confirms that it ignores a path. A tracked file is never ignored. */
 export const isIgnored = (folder: string, path: string): boolean =>
-  spawnSync("git", ["check-ignore", "--quiet", "--", path], { cwd: folder }).status === 0;
+  runGit(folder, "check-ignore", "--quiet", "--", path).status === 0;
+
+/** Whether a path is in a repository that does not ignore it. */
+export const canBeCommitted = (folder: string, path: string): boolean =>
+  runGit(folder, "check-ignore", "--quiet", "--", path).status === 1;
+
+/** Whether git confirms that paths have neither unstaged changes nor untracked files. */
+export function matchesIndex(folder: string, paths: readonly string[]): boolean {
+  const { status, stdout } = runGit(folder, "status", "--porcelain", "--", ...paths);
+  // The second column compares the working tree with the index.
+  return status === 0 && stdout.split("\n").every((line) => line === "" || line[1] === " ");
+}
 
 /** Returns the result of `git ls-files`, which is empty outside a repository. */
 export function listFiles(folder: string, ...args: string[]): string[] {
-  const { stdout } = spawnSync("git", ["ls-files", "-z", ...args], {
-    cwd: folder,
-    encoding: "utf8",
-    // The default would silently truncate the list in a large repository.
-    maxBuffer: Number.POSITIVE_INFINITY,
-  });
-  return (stdout ?? "").split("\0").filter(Boolean);
+  return runGit(folder, "ls-files", "-z", ...args)
+    .stdout.split("\0")
+    .filter(Boolean);
 }
 
 /** Adds patterns to a folder's .gitignore, and keeps what is already there. */
 export function addIgnorePatterns(folder: string, patterns: readonly string[]): void {
   const file = join(folder, ".gitignore");
-  const lines = (existsSync(file) ? readFileSync(file, "utf8") : "").split("\n");
+  const lines = (readIfPresent(file) ?? "").split("\n");
   // A negation can override any pattern above it.
   const effective = lines.slice(lines.findLastIndex((line) => line.startsWith("!")) + 1);
   const missing = patterns.filter((pattern) => !effective.includes(pattern));
@@ -29,12 +46,19 @@ export function addIgnorePatterns(folder: string, patterns: readonly string[]): 
     appendFileSync(file, `${lines.at(-1) ? "\n" : ""}${missing.join("\n")}\n`);
 }
 
+/** Creates a folder if it is missing, and hides its content from other users and from git. */
+export function ensurePrivateFolder(folder: string): void {
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  chmodSync(folder, 0o700);
+  addIgnorePatterns(folder, ["*"]);
+}
+
 /**
  * Unregisters one worktree, if it exists. `git worktree prune` would also drop the index and HEAD
  * of the user's worktrees that are moved or not mounted, as in a dev container.
  */
 export function removeWorktree(root: string, path: string): void {
-  spawnSync("git", ["worktree", "remove", "--force", path], { cwd: root });
+  runGit(root, "worktree", "remove", "--force", path);
 }
 
 /**
@@ -43,8 +67,7 @@ export function removeWorktree(root: string, path: string): void {
  * @throws {UserError} Outside a git repository.
  */
 export function locateInRepository(folder: string): { top: string; prefix: string } {
-  const args = ["rev-parse", "--show-toplevel", "--show-prefix"];
-  const { status, stdout } = spawnSync("git", args, { cwd: folder, encoding: "utf8" });
+  const { status, stdout } = runGit(folder, "rev-parse", "--show-toplevel", "--show-prefix");
   if (status !== 0) throw new UserError(`${folder} is not in a git repository. Run git init.`);
   const [top = "", prefix = ""] = stdout.split("\n");
   return { top, prefix };
@@ -58,6 +81,6 @@ export function findRepositoryTop(start: string): string {
   }
 }
 
-/** Whether a path is a folder or below it. Symbolic links are not resolved. */
+/** Whether `path` is `folder` or below it. Symbolic links are not resolved. */
 export const isInside = (folder: string, path: string) =>
   relative(folder, path).split(sep)[0] !== "..";

@@ -1,6 +1,6 @@
 /** The Kubernetes images in a machine config. */
 
-/** Where each Kubernetes component's image is, in both forms. */
+/** The paths of each component's image: its v1alpha1 key, then its Talos 1.14 document. */
 export const kubernetesImagePaths = {
   "kube-apiserver": ["cluster.apiServer.image", "KubeAPIServerConfig.image"],
   "kube-controller-manager": [

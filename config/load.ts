@@ -16,7 +16,7 @@ import { checkRemovedApis, checkRemovedSettings, versionWarnings } from "./remov
 import { fillConfig, renderConfigs } from "./render.ts";
 import { type Cluster, type Node, parseCluster } from "./schema.ts";
 import { extensionWarnings, installerImage, readSchematics, type Schematic } from "./schematic.ts";
-import { plainSecretsIn, referencesIn } from "./secret-references.ts";
+import { plainSecretsIn, referencesIn, type Values } from "./secret-references.ts";
 import { assertSecretsUnshared, type Bundle, openSecrets, readSecretsFile } from "./secrets.ts";
 import { checkTalosApps } from "./talos-apps.ts";
 import { minorOf } from "./versions.ts";
@@ -65,29 +65,12 @@ export async function readStack(
   values: Record<string, unknown>,
 ): Promise<Stack> {
   const cluster = parseCluster(values);
-  const errors = new ErrorCollector();
-  const schematics = errors.collect(() => readSchematics(root, cluster));
-  const images = new Map(
-    cluster.nodes.map((node) => [
-      node.hostname,
-      installerImage({ ...cluster, ...node }, schematics?.get(node.hostname) ?? { id: "" }),
-    ]),
+  const { schematics, images, patches, apps, configs, secretsWarnings } = await readReferencedFiles(
+    root,
+    stackFile,
+    cluster,
+    values,
   );
-  const patches = errors.collect(() => readPatches(root, cluster, images));
-  const apps = errors.collect(() => readApps(root, cluster.apps));
-  const secretsWarnings = errors.collect(() => checkSecretsFile(root, cluster, values)) ?? [];
-  errors.collect(() => assertSecretsUnshared(root, basename(stackFile), cluster.secrets));
-
-  // A check is skipped if its input failed to load.
-  const references = patches && errors.collect(() => searchPatches(patches, referencesIn));
-  const configs = references && (await errors.collectAsync(renderConfigs(cluster, patches)));
-  if (configs)
-    errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
-  if (configs && apps) errors.collect(() => checkTalosApps(configs, patches, apps.releases));
-  if (apps) errors.collect(() => checkRemovedApis(cluster.kubernetesVersion, apps.places));
-  errors.throwIfAny();
-  if (!schematics || !patches || !apps || !configs)
-    throw new Error("a file failed to load without reporting an error");
 
   const nodes = cluster.nodes.map((node) => ({
     ...node,
@@ -107,6 +90,39 @@ export async function readStack(
   ];
   const warnings = problems.map(({ path, detail }) => `${path}: ${detail}`);
   return { ...cluster, ...apps, nodes, configs, warnings: [...warnings, ...apps.warnings] };
+}
+
+/** Reads and checks every file that the settings name, and reports all problems together. */
+async function readReferencedFiles(
+  root: string,
+  stackFile: string,
+  cluster: Cluster,
+  values: Record<string, unknown>,
+) {
+  const errors = new ErrorCollector();
+  const schematics = errors.collect(() => readSchematics(root, cluster));
+  const images = new Map(
+    cluster.nodes.map((node) => [
+      node.hostname,
+      installerImage({ ...cluster, ...node }, schematics?.get(node.hostname) ?? { id: "" }),
+    ]),
+  );
+  const patches = errors.collect(() => readPatches(root, cluster, images));
+  const apps = errors.collect(() => readApps(root, cluster.apps));
+  const secretsWarnings = errors.collect(() => checkSecretsFile(root, cluster, values)) ?? [];
+  errors.collect(() => assertSecretsUnshared(root, basename(stackFile), cluster.secrets));
+
+  // A check is skipped if its input failed to load.
+  const references = patches && errors.collect(() => searchPatches(patches, referencesIn));
+  const configs = references && (await errors.collectAsync(renderConfigs(cluster, patches)));
+  if (configs)
+    errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
+  if (configs && apps) errors.collect(() => checkTalosApps(configs, patches, apps.releases));
+  if (apps) errors.collect(() => checkRemovedApis(cluster.kubernetesVersion, apps.locations));
+  errors.throwIfAny();
+  if (!schematics || !patches || !apps || !configs)
+    throw new Error("a file failed to load without reporting an error");
+  return { schematics, images, patches, apps, configs, secretsWarnings };
 }
 
 /**
@@ -161,40 +177,33 @@ export async function openStack(
   { charts = true, onSecrets }: OpenOptions = {},
 ): Promise<OpenedStack> {
   const patches = new Map(stack.nodes.map((node) => [node.hostname, node.patches]));
+  const inPatches = searchPatches(patches, referencesIn);
   const [{ bundle, values }, extensions] = await Promise.all([
-    openSecrets(
-      root,
-      stack.secrets,
-      [...searchPatches(patches, referencesIn), ...stack.references],
-      stack.secretValuesFile,
-    ),
+    openSecrets(root, stack.secrets, [...inPatches, ...stack.references], stack.secretValuesFile),
     charts ? checkExtensions(root, stack) : [],
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
   ]);
   onSecrets?.(bundle);
-  const filled = pMap(
-    stack.nodes,
-    async (node) => {
-      // Yield to the event loop, so that pending requests to the cluster do not time out.
-      await setImmediate();
-      const rendered = stack.configs.get(node.hostname) ?? "";
-      return [
-        node.hostname,
-        await fillConfig({ platform: stack.platform, ...node }, rendered, bundle, values),
-      ] as const;
-    },
-    { concurrency: 2 },
-  );
+
   return {
     ...stack,
     bundle,
-    secretConfigs: new Map(await filled),
-    secretValues: searchPatches(patches, referencesIn).flatMap(
-      ({ reference }) => values.get(reference) ?? [],
-    ),
+    secretConfigs: await fillConfigs(stack, bundle, values),
+    secretValues: inPatches.flatMap(({ reference }) => values.get(reference) ?? []),
     manifests: fillManifests(stack.manifests, values),
     warnings: [...stack.warnings, ...extensions],
   };
+}
+
+/** Returns the machine configs with their secrets, by hostname. */
+async function fillConfigs({ nodes, configs, platform }: Stack, bundle: Bundle, values: Values) {
+  const fill = async (node: DeclaredNode): Promise<[string, string]> => {
+    // Yield to the event loop, so that pending requests to the cluster do not time out.
+    await setImmediate();
+    const rendered = configs.get(node.hostname) ?? "";
+    return [node.hostname, await fillConfig({ platform, ...node }, rendered, bundle, values)];
+  };
+  return new Map(await pMap(nodes, fill, { concurrency: 2 }));
 }
 
 /** Each Talos version has its own list of extensions. */
@@ -212,7 +221,7 @@ function searchPatches<T>(
   patches: ReadonlyMap<string, readonly Patch[]>,
   find: (file: string, text: string) => T[],
 ): T[] {
-  // A base patch is generated, and holds no secret.
+  // Only the patch that phoebe generates has `forms`, and it holds no secret.
   const files = new Map(
     [...patches.values()]
       .flat()

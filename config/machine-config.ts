@@ -146,7 +146,7 @@ interface RebootRule {
  */
 export function changesNeedingReboot(changes: readonly Change[], talosVersion: string): Change[] {
   const appliesAll = minorOf(talosVersion) >= minorOf("v1.14");
-  const rules = (table.later.places as readonly RebootRule[]).filter(
+  const rules = (table.readAtBoot.rules as readonly RebootRule[]).filter(
     ({ until }) => !until || minorOf(talosVersion) <= minorOf(until),
   );
   return changes.filter((change) => {
@@ -154,9 +154,13 @@ export function changesNeedingReboot(changes: readonly Change[], talosVersion: s
     const rule = rules.find(
       ({ at }) => covers(at, path) || (path.length === 1 && at.startsWith(`${path[0]}.`)),
     );
-    if (rule) return takesEffectLater(rule, change);
+    if (rule) return requiresReboot(rule, change);
     const isDocument = /^[A-Z]/.test(path[0] ?? "");
-    return !isDocument && !appliesAll && !table.live.places.some((place) => covers(place, path));
+    return (
+      !isDocument &&
+      !appliesAll &&
+      !table.appliedLive.paths.some((pattern) => covers(pattern, path))
+    );
   });
 }
 
@@ -166,20 +170,26 @@ export const isForInstallation = ({ path }: Change) =>
 
 /** Whether the changes neither restart a service nor touch the network. */
 export function restartsNothing(changes: readonly Change[]): boolean {
-  return changes.every(({ path }) => table.quiet.places.some((place) => covers(place, path)));
+  return changes.every(({ path }) =>
+    table.nonDisruptive.paths.some((pattern) => covers(pattern, path)),
+  );
 }
 
-function covers(place: string, path: readonly string[]): boolean {
-  // Most places are ruled out without splitting them. None has `*` in its first two keys.
+/** Whether a path is at or below a dotted pattern, in which `*` matches any key. */
+function covers(pattern: string, path: readonly string[]): boolean {
+  // Most patterns are ruled out without splitting them. None has `*` in its first two keys.
   const [first = "", second = ""] = path;
-  if (!place.startsWith(first) || (place !== first && !place.startsWith(second, first.length + 1)))
+  if (
+    !pattern.startsWith(first) ||
+    (pattern !== first && !pattern.startsWith(second, first.length + 1))
+  )
     return false;
-  return place
+  return pattern
     .split(".")
     .every((key, i) => (key === "*" ? path[i] !== undefined : key === path[i]));
 }
 
-function takesEffectLater({ at, unless }: RebootRule, { path, before, after }: Change): boolean {
+function requiresReboot({ at, unless }: RebootRule, { path, before, after }: Change): boolean {
   const [, part = ""] = at.split(".");
   // A whole document was added or removed, so compare only the rule's part of it.
   if (at.split(".").length > path.length) {

@@ -4,14 +4,23 @@ import { UserError } from "../clients/errors.ts";
 import type { KubernetesObject, Manifests } from "./app-types.ts";
 import { fieldError, type SourceDocument, stringAt } from "./documents.ts";
 import { isReference, type Values } from "./secret-references.ts";
+import { matchesAny } from "./strings.ts";
 import { isMapping } from "./yaml.ts";
 
 /** Add-ons use k8s.io too, for example gateway.networking.k8s.io and cluster.x-k8s.io. */
-const builtInGroups =
-  /^((apps|autoscaling|batch|policy|(((flowcontrol|internal)\.apiserver|rbac\.authorization|[a-z]+)\.k8s\.io))\/)?v\d/;
+const builtInApiVersions = [
+  /^v\d/,
+  /^(apps|autoscaling|batch|policy)\/v\d/,
+  /^((flowcontrol|internal)\.apiserver|rbac\.authorization|[a-z]+)\.k8s\.io\/v\d/,
+];
 
-const clusterScopedKinds =
-  /^(APIService|Cluster.*|CSI(Driver|Node)|CertificateSigningRequest|CustomResourceDefinition|DeviceTaintRule|FlowSchema|IPAddress|Namespace|Node|PersistentVolume|PriorityLevelConfiguration|ResourceSlice|ServiceCIDR|VolumeAttachment|.*(AdmissionPolicy|AdmissionPolicyBinding|WebhookConfiguration|[a-z]Class))$/;
+const clusterScopedKinds = [
+  /^(APIService|CSIDriver|CSINode|CertificateSigningRequest|CustomResourceDefinition)$/,
+  /^(DeviceTaintRule|FlowSchema|IPAddress|Namespace|Node|PersistentVolume)$/,
+  /^(PriorityLevelConfiguration|ResourceSlice|ServiceCIDR|VolumeAttachment)$/,
+  /^Cluster/,
+  /(AdmissionPolicy|AdmissionPolicyBinding|WebhookConfiguration|[a-z]Class)$/,
+];
 
 /**
  * Validates an object and sets its namespace. The scope of a custom resource is unknown here, so
@@ -29,7 +38,8 @@ export function toObject(document: SourceDocument, defaultNamespace: string): Ku
   assertReferencesAreInSecret(document, object);
   const { namespace = defaultNamespace, ...metadata } = object.metadata;
   const isClusterScoped =
-    builtInGroups.test(object.apiVersion) && clusterScopedKinds.test(object.kind);
+    matchesAny(builtInApiVersions, object.apiVersion) &&
+    matchesAny(clusterScopedKinds, object.kind);
   return { ...object, metadata: isClusterScoped ? metadata : { namespace, ...metadata } };
 }
 

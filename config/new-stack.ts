@@ -6,6 +6,7 @@ import type { Extension } from "./extensions.ts";
 import { projectRoot } from "./paths.ts";
 import { schemaComment } from "./project.ts";
 import { type Node, parseCluster, type Role } from "./schema.ts";
+import { toPulumiConfig } from "./stack-config.ts";
 
 /** Talos's DiscoveredVolume: a partition or a whole disk. `name` is the filesystem type. */
 export interface Volume {
@@ -193,8 +194,7 @@ function settingsOf({ name, nodes, vip, versions, secrets }: NewStack, sharesSch
 }
 
 function formatStackFile(settings: object, { name, nodes }: NewStack): string {
-  const config = Object.entries(settings).map(([key, value]) => [`phoebe:${key}`, value]);
-  const document = new Document({ config: Object.fromEntries(config) });
+  const document = new Document({ config: toPulumiConfig(settings) });
   for (const [index, { machine, disk }] of nodes.entries()) {
     const entry = document.getIn(["config", "phoebe:nodes", index]) as YAMLMap;
     entry.commentBefore = ` ${machine.title}`;

@@ -1,6 +1,6 @@
 /** Per-node Talos versions: a canary runs a newer one than the rest of the cluster. */
 import type { Problem } from "./errors.ts";
-import { findIncompatibility, isOlder, minorOf, newestTalos } from "./versions.ts";
+import { findIncompatibility, isOlder, minorOf, newestTalos, sortVersions } from "./versions.ts";
 
 interface NodeVersion {
   readonly talosVersion?: string;
@@ -20,7 +20,7 @@ export const talosVersionOf = (cluster: Required<NodeVersion>, node: NodeVersion
 /** Every Talos version that the stack declares, oldest first. */
 export function declaredTalosVersions(cluster: ClusterVersions): string[] {
   const versions = cluster.nodes.map((node) => talosVersionOf(cluster, node));
-  return [...new Set([cluster.talosVersion, ...versions])].sort((a, b) => (isOlder(a, b) ? -1 : 1));
+  return sortVersions([cluster.talosVersion, ...versions]);
 }
 
 /** Why a node cannot run the version in its entry; undefined if it can, or has none. */
@@ -41,7 +41,7 @@ export function findNodeVersionProblem(
   );
 }
 
-/** Warns of an untested version, and of a canary's line that was forgotten after the rollout. */
+/** Warns of an untested version, and of a node's version that the stack's has overtaken. */
 export function nodeVersionWarnings(cluster: ClusterVersions): Problem[] {
   return cluster.nodes.flatMap(({ talosVersion }, index) => {
     if (!talosVersion) return [];

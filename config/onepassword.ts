@@ -28,7 +28,7 @@ export async function connect(environment: NodeJS.ProcessEnv = process.env): Pro
 }
 
 /** Resolves `op://` references in one call, because 1Password limits the requests per day. */
-export async function read(references: string[]): Promise<Answers> {
+export async function readReferences(references: string[]): Promise<Answers> {
   const client = await connect();
   const { individualResponses } = await callSdk(() => client.secrets.resolveAll(references));
   const answers = new Map<string, { value: string } | { problem: string }>();

@@ -6,9 +6,14 @@ import { docLink } from "./paths.ts";
 import type { Node } from "./schema.ts";
 import { isMapping } from "./yaml.ts";
 
-/** A usage with the file that it is in. */
+/** A setting that a patch writes or deletes, with the file of that patch. */
 export interface FileUsage extends Usage {
   readonly file: string;
+}
+
+interface PatchFile {
+  readonly file: string;
+  readonly documents: readonly unknown[];
 }
 
 /** What replaces the legacy keys that were renamed or removed in the documents. */
@@ -43,6 +48,7 @@ const replacements: Readonly<Record<string, string>> = {
   "cluster.coreDNS.disabled": "KubeCoreDNSConfig.enabled",
 };
 
+/** The guide to a setting's two forms: a legacy v1alpha1 key, or a document of its own. */
 export const formsGuide = docLink("guides/edit-the-machine-config.md#legacy-keys-and-documents");
 
 /** Reports settings that are written in both forms, and documents that this Talos lacks. */
@@ -81,16 +87,10 @@ function describeConflict({ name, file, path, value }: FileUsage, document: File
 /** Reports patches that change the hostname, role or port by which phoebe finds a node. */
 export function findIdentityProblems(
   { hostname, role }: Pick<Node, "hostname" | "role">,
-  patches: readonly { file: string; documents: readonly unknown[] }[],
+  patches: readonly PatchFile[],
 ): string[] {
   const check = (paths: string[], describe: (value: string) => string | false) => {
-    const last = patches
-      .flatMap(({ file, documents }) =>
-        documents.flatMap((document) =>
-          paths.map((path) => ({ file, value: valueInDocument(document, path) })),
-        ),
-      )
-      .findLast(({ value }) => value);
+    const last = findLastValue(patches, paths);
     const problem = last && !isMapping(last.value) && describe(String(last.value));
     return problem ? [`${last.file}: ${problem}`] : [];
   };
@@ -114,6 +114,17 @@ export function findIdentityProblems(
           `${apiServerPort}. To give clients another port, set phoebe:endpoint to a load balancer`,
     ),
   ];
+}
+
+/** Returns the last value that the patches set at any of the dotted paths, and its file. */
+function findLastValue(patches: readonly PatchFile[], paths: readonly string[]) {
+  return patches
+    .flatMap(({ file, documents }) =>
+      documents.flatMap((document) =>
+        paths.map((path) => ({ file, value: valueInDocument(document, path) })),
+      ),
+    )
+    .findLast(({ value }) => value);
 }
 
 /** Returns a hostname as Kubernetes registers it: in lower case and without its domain. */

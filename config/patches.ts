@@ -25,7 +25,7 @@ export interface Patch {
   /** Where it comes from, for messages. */
   readonly file: string;
   readonly text: string;
-  /** Only on a base patch: the forms that the node's patches choose. */
+  /** Only on a base patch: whether the user writes each setting as a legacy key or a document. */
   readonly forms?: Forms;
 }
 
@@ -35,6 +35,7 @@ export interface ParsedPatch extends Patch {
   readonly usages: readonly FileUsage[];
 }
 
+/** The key of the taint that keeps ordinary pods off control plane nodes. */
 export const controlPlaneTaint = "node-role.kubernetes.io/control-plane";
 
 /** Returns the folders of a node's patches, in merge order. */
@@ -101,7 +102,11 @@ function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): stri
   return files.filter((file) => layers.includes(dirname(file)));
 }
 
-/** @throws {ConfigError} The patch is not valid YAML. */
+/**
+ * Parses a patch, and lists the settings that it writes as a legacy key or as a document.
+ *
+ * @throws {ConfigError} The patch is not valid YAML.
+ */
 export function parsePatch({ file, text }: Patch): ParsedPatch {
   const documents = parseDocuments(file, text).map(({ content }) => content);
   return {

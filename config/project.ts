@@ -2,6 +2,7 @@
 import { existsSync, globSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { UserError } from "../clients/errors.ts";
+import { readIfPresent } from "./files.ts";
 import { addIgnorePatterns } from "./git.ts";
 import { packageRoot } from "./paths.ts";
 
@@ -34,13 +35,15 @@ const ignorePatterns = [
   "/talosconfig",
 ];
 
-const readIfPresent = (path: string) => (existsSync(path) ? readFileSync(path, "utf8") : undefined);
-
 function readManifest(root: string): { type?: string } {
   return JSON.parse(readIfPresent(join(root, "package.json")) ?? "{}");
 }
 
-/** @throws {UserError} If a new project would overwrite or break code that is in the folder. */
+/**
+ * Checks that a folder is a Pulumi project, or can safely become one.
+ *
+ * @throws {UserError} If a new project would overwrite or break code that is in the folder.
+ */
 export function assertProjectFits(root: string): void {
   if (existsSync(join(root, "Pulumi.yaml"))) return;
   const remedy = "Install phoebe in a folder of its own, and run the command there.";

@@ -11,12 +11,13 @@ import { minorOf } from "./versions.ts";
  * A key is a feature gate value (`SidecarContainers=true`), a flag (`kubelet --containerd`) or an
  * API (`networking.k8s.io/v1beta1 ServiceCIDR`). Its value is the replacing apiVersion, if any.
  */
-const removed: Record<string, Record<string, string | null>> = table;
+const removedByMinor: Record<string, Record<string, string | null>> = table;
 
 /** Returns the minor version that removed an entry, if `kubernetesVersion` is affected. */
 const removedIn = (name: string, kubernetesVersion: string) =>
-  Object.keys(removed).find(
-    (minor) => name in (removed[minor] ?? {}) && minorOf(minor) <= minorOf(kubernetesVersion),
+  Object.keys(removedByMinor).find(
+    (minor) =>
+      name in (removedByMinor[minor] ?? {}) && minorOf(minor) <= minorOf(kubernetesVersion),
   );
 
 /** Returns the APIs that an upgrade removes, keyed by `<apiVersion> <kind>`. */
@@ -24,11 +25,11 @@ export function removedKinds(
   from: string,
   to: string,
 ): Map<string, { minor: string; successor: string | null }> {
-  const passed = Object.entries(removed).filter(
+  const crossed = Object.entries(removedByMinor).filter(
     ([minor]) => minorOf(minor) > minorOf(from) && minorOf(minor) <= minorOf(to),
   );
   return new Map(
-    passed.flatMap(([minor, names]) =>
+    crossed.flatMap(([minor, names]) =>
       Object.entries(names)
         .filter(([name]) => / [A-Z]/.test(name))
         .map(([name, successor]) => [name, { minor, successor }] as const),
@@ -37,9 +38,9 @@ export function removedKinds(
 }
 
 /** Returns the bare name of a flag or feature gate, as it appears in a patch. */
-const keyOf = (setting: string) => setting.replace(/^.* --|=.*$/g, "");
+const bareNameOf = (setting: string) => setting.replace(/^.* --|=.*$/g, "");
 const removedKeys = [
-  ...new Set(Object.values(removed).flatMap((names) => Object.keys(names).map(keyOf))),
+  ...new Set(Object.values(removedByMinor).flatMap((names) => Object.keys(names).map(bareNameOf))),
 ];
 
 /** The machine config paths that hold flags or feature gates, and the component of each. */
@@ -74,7 +75,7 @@ export function checkRemovedSettings(
       const minor = removedIn(name, kubernetesVersion);
       if (!minor) continue;
       const file =
-        findPatch(keyOf(name), patches.get(hostname)) ?? `the machine config of ${hostname}`;
+        findPatch(bareNameOf(name), patches.get(hostname)) ?? `the machine config of ${hostname}`;
       const detail =
         `Kubernetes ${minor} no longer accepts ${name}: ` +
         `remove it, or ${component} does not start`;
@@ -107,17 +108,17 @@ function settingsIn(config: string): { path: string; component: string; name: st
 /**
  * Checks manifests for removed APIs.
  *
- * @param places - The file and line of each object.
+ * @param locations - The file and line of each object.
  * @throws {ConfigError} Names each object and the apiVersion to use instead.
  */
 export function checkRemovedApis(
   kubernetesVersion: string,
-  places: ReadonlyMap<KubernetesObject, string>,
+  locations: ReadonlyMap<KubernetesObject, string>,
 ): void {
-  const problems = [...places].flatMap(([{ apiVersion, kind }, path]): Problem[] => {
+  const problems = [...locations].flatMap(([{ apiVersion, kind }, path]): Problem[] => {
     const minor = removedIn(`${apiVersion} ${kind}`, kubernetesVersion);
     if (!minor) return [];
-    const successor = removed[minor]?.[`${apiVersion} ${kind}`];
+    const successor = removedByMinor[minor]?.[`${apiVersion} ${kind}`];
     const detail = successor ? `use ${successor}` : "it has no replacement, so remove the object";
     return [{ path, detail: `Kubernetes ${minor} removed ${kind} of ${apiVersion}: ${detail}` }];
   });
@@ -126,7 +127,7 @@ export function checkRemovedApis(
 
 /** Warns if a Kubernetes version is too new for these checks. */
 export function versionWarnings(kubernetesVersion: string): Problem[] {
-  const newest = Object.keys(removed).at(-1) ?? "";
+  const newest = Object.keys(removedByMinor).at(-1) ?? "";
   if (minorOf(kubernetesVersion) <= minorOf(newest)) return [];
   const detail =
     `is newer than ${newest}, so check its release notes for removed feature gates, flags ` +

@@ -2,11 +2,11 @@
  * Renders machine configs. talosctl runs with throwaway secrets, which are then replaced by
  * placeholders, so a rendered config can be shown and cached. `fillConfig` adds the real secrets.
  */
-import { createHash } from "node:crypto";
 import { existsSync, readFileSync, statSync } from "node:fs";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
 import pMap from "p-map";
 import { UserError } from "../clients/errors.ts";
+import { findTool } from "../clients/tools.ts";
 import { checkTools } from "./check-tools.ts";
 import { ErrorCollector } from "./errors.ts";
 import { writeAtomically } from "./files.ts";
@@ -40,6 +40,7 @@ import {
 import type { Cluster, Node } from "./schema.ts";
 import { isReference, type Values } from "./secret-references.ts";
 import { type Bundle, bundleValues } from "./secrets.ts";
+import { sha256 } from "./strings.ts";
 import { minorOf } from "./versions.ts";
 import { replaceScalars } from "./yaml.ts";
 
@@ -81,7 +82,7 @@ export async function renderConfigs(
 export const renderDefaults = async (options: RenderOptions): Promise<Documents> =>
   contentsIn(await renderCached(options, []));
 
-/** Returns a patch that replaces the contract's defaults with those of the chosen forms. */
+/** Returns a patch that moves Talos's defaults to the legacy keys or documents in `forms`. */
 async function switchForms(options: RenderOptions, forms: Forms): Promise<Patch[]> {
   const documents: object[] = [];
   const defaults: Partial<Record<Form, Documents>> = {};
@@ -106,14 +107,11 @@ function once<T>(compute: () => T): () => T {
 }
 
 const digestOf = (value: unknown, encoding: "hex" | "base64" = "hex") =>
-  createHash("sha256").update(JSON.stringify(value)).digest(encoding);
+  sha256(JSON.stringify(value), encoding);
 
 /** Changes with talosctl and with the code that renders, which invalidates the cache. */
 const rendererDigest = once(() => {
-  const talosctl = (process.env.PATH ?? "")
-    .split(delimiter)
-    .map((folder) => join(folder, "talosctl"))
-    .find(existsSync);
+  const talosctl = findTool("talosctl");
   const sources = ["render", "generate", "placeholders"].map((name) =>
     readFileSync(packageScript(`config/${name}.ts`), "utf8"),
   );

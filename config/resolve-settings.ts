@@ -5,8 +5,9 @@ import { runProgram } from "../clients/process.ts";
 import { formatKeyPath } from "./errors.ts";
 import { projectRoot } from "./paths.ts";
 import { readStackConfig, type Settings, type StackConfig, settingsFrom } from "./stack-config.ts";
-import { isMapping } from "./yaml.ts";
+import { isMapping, stringsIn } from "./yaml.ts";
 
+/** A stack's name and file. */
 export interface StackRef {
   /** As Pulumi takes it, possibly qualified: `home` or `org/project/home`. */
   readonly name: string;
@@ -14,6 +15,7 @@ export interface StackRef {
   readonly file: string;
 }
 
+/** A stack's settings, including its decrypted and ESC values. */
 export interface ResolvedSettings {
   readonly settings: Settings;
   /** The decrypted values, to be hidden with {@link redact}. */
@@ -22,12 +24,8 @@ export interface ResolvedSettings {
   readonly warning?: string;
 }
 
-/** Runs Pulumi in the project and returns its standard output. */
-export function runPulumi(...args: string[]): Promise<string> {
-  return runPulumiIn(projectRoot, args);
-}
-
-function runPulumiIn(root: string, args: readonly string[]): Promise<string> {
+/** Runs Pulumi in a project folder, and returns its standard output. */
+export function runPulumi(root: string, args: readonly string[]): Promise<string> {
   return runProgram("pulumi", [...args, "--non-interactive", "--cwd", root]);
 }
 
@@ -47,7 +45,7 @@ export async function resolveSettings(
   const config = readStackConfig(root, stack.file);
   if (!needsPulumi(config)) return { settings: config.settings, secrets: [] };
   try {
-    return await askPulumi(root, stack, config);
+    return await readPulumiConfig(root, stack, config);
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     return {
@@ -58,16 +56,16 @@ export async function resolveSettings(
   }
 }
 
-async function askPulumi(
+async function readPulumiConfig(
   root: string,
   { name, file }: StackRef,
   config: StackConfig,
 ): Promise<ResolvedSettings> {
   const target = ["--stack", name, "--config-file", join(root, file)];
-  const output = await runPulumiIn(root, ["config", "--json", "--show-secrets", ...target]);
+  const output = await runPulumi(root, ["config", "--json", "--show-secrets", ...target]);
   const entries = Object.entries<{ value: string; secret: boolean }>(JSON.parse(output));
-  const decode = (some: typeof entries) =>
-    settingsFrom(Object.fromEntries(some.map(([key, { value }]) => [key, value])));
+  const decode = (selected: typeof entries) =>
+    settingsFrom(Object.fromEntries(selected.map(([key, { value }]) => [key, value])));
 
   // Pulumi marks a whole list as secret if one value in it is. The stack file says which are not.
   const plain = new Set(stringsIn(config.settings));
@@ -77,14 +75,10 @@ async function askPulumi(
   return { settings: decode(entries), secrets };
 }
 
-function stringsIn(value: unknown): string[] {
-  return typeof value === "string" ? [value] : Object.values(value ?? {}).flatMap(stringsIn);
-}
-
-const isEncrypted = (value: unknown) => isMapping(value) && "secure" in value;
+const isSecureValue = (value: unknown) => isMapping(value) && "secure" in value;
 
 function encryptedPaths(value: unknown, path: PropertyKey[] = []): string[] {
-  if (isEncrypted(value)) return [formatKeyPath(path)];
+  if (isSecureValue(value)) return [formatKeyPath(path)];
   if (typeof value !== "object" || value === null) return [];
   const children = Array.isArray(value) ? [...value.entries()] : Object.entries(value);
   return children.flatMap(([key, child]) => encryptedPaths(child, [...path, key]));
@@ -103,7 +97,9 @@ function withoutEncrypted(settings: Settings): Settings {
     installDisk: () => 'disk.serial == "secret"',
   };
   return JSON.parse(
-    JSON.stringify(settings, (key, value) => (isEncrypted(value) ? placeholders[key]?.() : value)),
+    JSON.stringify(settings, (key, value) =>
+      isSecureValue(value) ? placeholders[key]?.() : value,
+    ),
   );
 }
 

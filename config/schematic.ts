@@ -1,14 +1,13 @@
 /** Reads Image Factory schematics, and computes their IDs and image names offline. */
-import { createHash } from "node:crypto";
-import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Document, parse, visit } from "yaml";
 import { z } from "zod";
 import { httpFetch } from "../clients/http.ts";
 import { ConfigError, didYouMean, ErrorCollector, parseWith } from "./errors.ts";
-import { writeAtomically } from "./files.ts";
+import { readIfPresent, writeAtomically } from "./files.ts";
 import type { Cluster } from "./schema.ts";
-import { parseYaml } from "./yaml.ts";
+import { sha256 } from "./strings.ts";
+import { isMapping, parseYaml } from "./yaml.ts";
 
 /** @see https://github.com/siderolabs/image-factory/blob/main/pkg/schematic/schematic.go */
 const schematicSchema = z.strictObject({
@@ -57,25 +56,22 @@ export function readSchematics(
   { nodes, schematic }: Cluster,
 ): Map<string, Schematic> {
   const errors = new ErrorCollector();
-  const read = new Map<string | undefined, Schematic | undefined>();
-  for (const file of nodes.map((node) => node.schematic ?? schematic)) {
-    if (read.has(file)) continue;
-    read.set(
-      file,
-      errors.collect(() => {
-        if (file === undefined) return parseSchematic("default", "");
-        if (!existsSync(join(root, file)))
-          throw new ConfigError("configuration", [
-            { path: "schematic", value: file, detail: "there is no such file" },
-          ]);
-        return parseSchematic(file, readFileSync(join(root, file), "utf8"));
-      }),
-    );
-  }
+  const files = [...new Set(nodes.map((node) => node.schematic ?? schematic))];
+  const byFile = new Map(
+    files.map((file) => [file, errors.collect(() => readSchematic(root, file))]),
+  );
   errors.throwIfAny();
   return new Map(
-    nodes.map((node) => [node.hostname, read.get(node.schematic ?? schematic) as Schematic]),
+    nodes.map((node) => [node.hostname, byFile.get(node.schematic ?? schematic) as Schematic]),
   );
+}
+
+function readSchematic(root: string, file: string | undefined): Schematic {
+  if (file === undefined) return parseSchematic("default", "");
+  const text = readIfPresent(join(root, file));
+  if (text !== undefined) return parseSchematic(file, text);
+  const detail = "there is no such file";
+  throw new ConfigError("configuration", [{ path: "schematic", value: file, detail }]);
 }
 
 /** Reads a schematic, and computes its ID as Image Factory does. */
@@ -105,50 +101,55 @@ export function parseSchematic(file: string, text: string): Schematic {
   });
   const encoded = encodeLikeGo({ ...canonical, customization: canonical.customization ?? {} });
   return {
-    id: createHash("sha256").update(encoded).digest("hex"),
+    id: sha256(encoded),
     text: encoded,
     file,
     extensions: systemExtensions?.officialExtensions ?? [],
   };
 }
 
+type FactorySettings = Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "cacheDir">;
+
 /** Warns of unknown extensions, which Image Factory reports only when an image is pulled. */
 export async function extensionWarnings(
   root: string,
-  {
-    imageFactoryUrl,
-    talosVersion,
-    cacheDir = "",
-  }: Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "cacheDir">,
+  settings: FactorySettings,
   schematics: Iterable<Schematic>,
 ): Promise<string[]> {
   const used = [...schematics].flatMap(({ file, extensions }) =>
     extensions.map((name) => ({ file, name })),
   );
   if (used.length === 0) return [];
-  // A released version's list does not change.
-  const list = `${new URL(imageFactoryUrl).host.replace(":", "-")}-${talosVersion}.json`;
-  const cache = join(root, cacheDir, ".factory", list);
+
   try {
-    if (!existsSync(cache)) {
-      const url = `${imageFactoryUrl}/version/${talosVersion}/extensions/official`;
-      const response = await httpFetch(url, { signal: AbortSignal.timeout(10_000) });
-      if (!response.ok) throw new Error(`${url}: ${response.status} ${response.statusText}`);
-      writeAtomically(
-        cache,
-        JSON.stringify(((await response.json()) as { name: string }[]).map(({ name }) => name)),
-      );
-    }
-    const known = JSON.parse(readFileSync(cache, "utf8")) as string[];
+    const known = await listOfficialExtensions(root, settings);
     const unknown = used.filter(({ name }) => !known.includes(name));
     return unknown.map(
       ({ file, name }) =>
-        `${file}: Image Factory lists no extension ${name} for Talos ${talosVersion}` +
+        `${file}: Image Factory lists no extension ${name} for Talos ${settings.talosVersion}` +
         didYouMean(name, known),
     );
   } catch (error) {
     return [`Cannot check the system extensions with Image Factory: ${(error as Error).message}`];
   }
+}
+
+/** The result is cached on disk, because a released version's list does not change. */
+async function listOfficialExtensions(
+  root: string,
+  { imageFactoryUrl, talosVersion, cacheDir = "" }: FactorySettings,
+): Promise<string[]> {
+  const host = new URL(imageFactoryUrl).host.replace(":", "-");
+  const cacheFile = join(root, cacheDir, ".factory", `${host}-${talosVersion}.json`);
+  const cached = readIfPresent(cacheFile);
+  if (cached !== undefined) return JSON.parse(cached);
+
+  const url = `${imageFactoryUrl}/version/${talosVersion}/extensions/official`;
+  const response = await httpFetch(url, { signal: AbortSignal.timeout(10_000) });
+  if (!response.ok) throw new Error(`${url}: ${response.status} ${response.statusText}`);
+  const names = ((await response.json()) as { name: string }[]).map(({ name }) => name);
+  writeAtomically(cacheFile, JSON.stringify(names));
+  return names;
 }
 
 /** Reproduces Go's YAML encoder byte for byte, because the ID is a digest of its output. */
@@ -175,10 +176,7 @@ function encodeLikeGo(value: object): string {
 function withoutEmpty(value: object): Record<string, unknown> {
   return Object.fromEntries(
     Object.entries(value).flatMap(([key, member]) => {
-      const kept =
-        typeof member === "object" && member !== null && !Array.isArray(member)
-          ? withoutEmpty(member)
-          : member;
+      const kept = isMapping(member) ? withoutEmpty(member) : member;
       const isEmpty =
         kept === undefined ||
         kept === null ||

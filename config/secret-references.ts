@@ -1,4 +1,4 @@
-/** Finds the placeholders for secrets in YAML files, and secrets that lack one. */
+/** Finds 1Password references, SOPS values and plaintext secrets in YAML files. */
 
 import { ConfigError, type Problem } from "./errors.ts";
 import { docLink } from "./paths.ts";
@@ -57,7 +57,7 @@ const locationOf = (file: string, { line, path }: Scalar) => `${file}:${line}: $
 /** Returns why a reference is unusable, or undefined if it is valid. */
 function checkReference({ value, path, isKey }: Scalar): string | undefined {
   if (isEncrypted(value)) {
-    // Files are validated without the key, which needs their identity and non-string values.
+    // Validation does not decrypt, so it needs the object's identity and all non-string values.
     const isIdentity = /^(apiVersion|kind|metadata\b.*)$/.test(path);
     if (!isIdentity && value.endsWith(",type:str]")) return undefined;
     return (

@@ -1,5 +1,4 @@
 /** Reads, validates and resolves the secrets bundle that `phoebe:secrets` names. */
-import { spawnSync } from "node:child_process";
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -7,6 +6,7 @@ import { z } from "zod";
 import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
 import { ConfigError, type Problem, parseWith } from "./errors.ts";
+import { canBeCommitted } from "./git.ts";
 import type { Answers } from "./onepassword.ts";
 import { decodeSetting, type SecretsSource, secretsSourceOf } from "./schema.ts";
 import {
@@ -61,8 +61,8 @@ export function bundleValues(bundle: Bundle): [key: string, value: string][] {
   return walk(bundle, "");
 }
 
-/** Certificates and the cluster's ID are public. */
-const isPublic = (key: string) => key === "cluster.id" || key.endsWith(".crt");
+/** Whether a dotted bundle key holds no secret: a certificate or the cluster's ID. */
+export const isPublicValue = (key: string) => key === "cluster.id" || key.endsWith(".crt");
 
 /**
  * Reads and validates a secrets file, without resolving its references.
@@ -84,7 +84,7 @@ export function readSecretsFile(root: string, file: string): { file: string; tex
 
   const bundle = parseWith(bundleSchema, content, file, { secret: true });
   const hasPlaintext = bundleValues(bundle).some(
-    ([key, value]) => !isPublic(key) && !isReference(value),
+    ([key, value]) => !isPublicValue(key) && !isReference(value),
   );
   if (hasPlaintext && canBeCommitted(root, path)) {
     const detail =
@@ -93,11 +93,6 @@ export function readSecretsFile(root: string, file: string): { file: string; tex
     throw new ConfigError(file, [{ path: "the file", detail }]);
   }
   return { file, text };
-}
-
-/** False for an ignored file, and for one that is outside any repository. */
-function canBeCommitted(root: string, path: string): boolean {
-  return spawnSync("git", ["check-ignore", "--quiet", path], { cwd: root }).status === 1;
 }
 
 /**
@@ -152,7 +147,7 @@ function identifiersOf(root: string, source: unknown): string[] {
 export async function openSecrets(
   root: string,
   source: SecretsSource,
-  others: readonly Reference[],
+  extraReferences: readonly Reference[],
   secretValuesFile?: string,
 ): Promise<{ bundle: Bundle; values: Values }> {
   const { file, text } =
@@ -162,10 +157,10 @@ export async function openSecrets(
           file: "the output of the secrets command",
           text: runSecretsCommand(root, source.command),
         };
-  const references = [...referencesIn(file, text), ...others];
+  const references = [...referencesIn(file, text), ...extraReferences];
   const values = secretValuesFile
     ? readValuesFile(root, secretValuesFile, references)
-    : await resolveReferences(root, references, readImportedValues(root, file, others));
+    : await resolveReferences(root, references, readImportedValues(root, file, extraReferences));
   return { bundle: parseBundle(file, text, values), values };
 }
 
@@ -254,7 +249,9 @@ async function resolveReferences(
     (reference) => !isEncrypted(reference),
   );
   const answers: Answers =
-    requests.length > 0 ? await (await import("./onepassword.ts")).read(requests) : new Map();
+    requests.length > 0
+      ? await (await import("./onepassword.ts")).readReferences(requests)
+      : new Map();
 
   const problems: Problem[] = [];
   for (const { reference, where } of pending) {

@@ -17,6 +17,7 @@ const topLevelKeys = ["config", "secretsprovider", "encryptedkey", "encryptionsa
 /** Cluster settings by their keys without the prefix. Not validated yet. */
 export type Settings = Record<string, unknown>;
 
+/** A stack's config as it is written in the project's files. */
 export interface StackConfig {
   /** The stack's values over those of `Pulumi.yaml`. Encrypted ones are still `{ secure: … }`. */
   readonly settings: Settings;
@@ -45,6 +46,10 @@ export function settingsFrom(config: Readonly<Record<string, unknown>>): Setting
   }
   return settings;
 }
+
+/** Adds the `phoebe:` prefix to each setting, for the `config` section of a stack file. */
+export const toPulumiConfig = (settings: object) =>
+  Object.fromEntries(Object.entries(settings).map(([key, value]) => [prefix + key, value]));
 
 /**
  * Reads a stack file together with the project-level config.

@@ -3,8 +3,8 @@
  *
  * @see CONTRIBUTING.md#support-a-new-minor-version
  */
-// Every step loads this file, and one function loads much faster than the whole package.
 
+// Every rollout step loads this file, so it imports one function instead of all of semver.
 import coerce from "semver/functions/coerce.js";
 import { docLink } from "./paths.ts";
 
@@ -29,15 +29,22 @@ export function minorOf(version: string): number {
   return major * minorsPerMajor + minor;
 }
 
+/** Drops the patch version and any suffix: `v1.14.0-rc.1` becomes `v1.14`. */
+export const truncateToMinor = (version: string) => version.split(".", 2).join(".");
+
 const formatMinor = (minor: number) =>
   `${Math.floor(minor / minorsPerMajor)}.${minor % minorsPerMajor}`;
 
-/** Whether `a` precedes `b` by SemVer's rules. False if either is not a version, such as `latest`. */
+/** Whether `a` precedes `b` in SemVer. False if either is not a version, such as `latest`. */
 export function isOlder(a: string, b: string): boolean {
   if (a === b) return false;
   const [left, right] = [a, b].map((version) => coerce(version, { includePrerelease: true }));
   return Boolean(left && right && left.compare(right) < 0);
 }
+
+/** Returns the distinct versions in a list, oldest first. */
+export const sortVersions = (versions: readonly string[]) =>
+  [...new Set(versions)].sort((a, b) => Number(isOlder(b, a)) - Number(isOlder(a, b)));
 
 /**
  * Returns why a Talos version cannot run a Kubernetes version, or undefined if it can.

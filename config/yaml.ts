@@ -1,3 +1,4 @@
+/** Parses and edits YAML, and navigates the parsed values. */
 import {
   type Document,
   isPair,
@@ -155,13 +156,9 @@ export function replaceScalars(
           },
         };
         const replacement = replace(scalar);
+        if (replacement === undefined) return;
         // The range of a block scalar includes its final newline.
-        if (replacement !== undefined)
-          edits.push({
-            start,
-            end,
-            replacement: quoteScalar(replacement) + (isBlock ? "\n" : ""),
-          });
+        edits.push({ start, end, replacement: quoteScalar(replacement) + (isBlock ? "\n" : "") });
       },
     });
   }
@@ -198,6 +195,15 @@ export function stringsIn(value: unknown): string[] {
 /** Follows keys through nested mappings. Returns undefined if one is missing. */
 export const valueAt = (value: unknown, ...path: string[]): unknown =>
   path.reduce((inner, key) => (isMapping(inner) ? inner[key] : undefined), value);
+
+/** Merges mappings recursively. Any other value in `overrides`, even a list, replaces the old. */
+export function deepMerge(base: object, overrides: object): Record<string, unknown> {
+  const merged = Object.entries(overrides).map(([key, value]) => {
+    const previous = valueAt(base, key);
+    return [key, isMapping(previous) && isMapping(value) ? deepMerge(previous, value) : value];
+  });
+  return { ...base, ...Object.fromEntries(merged) };
+}
 
 /** Quotes a string as JSON, and also escapes what Go's YAML parser would fold as a line break. */
 export function quoteScalar(value: string): string {

@@ -10,6 +10,7 @@ import { processEnvironment } from "./pulumi.ts";
 import { simulatorPath } from "./simulator.ts";
 import { programOf, pulumi } from "./tools.ts";
 
+/** Where and how to run Pulumi. */
 export interface EngineOptions {
   /** The Pulumi project's folder. Defaults to the user's project. */
   readonly cwd?: string;
@@ -20,6 +21,7 @@ export interface EngineOptions {
   readonly onEvent?: (event: EngineEvent) => void;
 }
 
+/** The outcome of one `pulumi up` or `pulumi preview`. */
 export interface EngineResult {
   readonly succeeded: boolean;
   /** Why it failed. Each entry may have several lines. */
@@ -35,7 +37,7 @@ export interface EngineResult {
  * Runs `pulumi up` or `pulumi preview` without printing anything.
  *
  * It reads the same event log as Pulumi's Automation API. That API is not used because it cannot
- * interrupt Pulumi when this process is killed, which `machines run` does.
+ * interrupt Pulumi when this process is killed, as the simulator's `run` wrapper does.
  */
 export async function runEngine(
   folder: string,

@@ -1,27 +1,35 @@
-import { createHash } from "node:crypto";
 import { createServer } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
+import { sha256 } from "../config/strings.ts";
 import { log } from "./log.ts";
 
 /**
- * Waits for exclusive use of a folder. The lock is an abstract socket, which the kernel releases
+ * Locks a name for this computer. The lock is an abstract socket, which the kernel releases
  * however this process ends.
+ *
+ * @returns A function that releases the lock, or undefined if it is already held.
+ */
+export function tryLock(name: string): Promise<(() => void) | undefined> {
+  const server = createServer().unref();
+  return new Promise((resolve, reject) => {
+    server.once("error", (error: NodeJS.ErrnoException) =>
+      error.code === "EADDRINUSE" ? resolve(undefined) : reject(error),
+    );
+    server.listen(`\0lab-${sha256(name).slice(0, 40)}`, () => resolve(() => server.close()));
+  });
+}
+
+/**
+ * Waits for exclusive use of a folder.
  *
  * @param folder - An absolute path.
  * @param waitingMessage - Printed if the lock is still taken after a second.
  * @returns A function that releases the lock.
  */
 export async function lock(folder: string, waitingMessage: string): Promise<() => void> {
-  const address = `\0lab-${createHash("sha256").update(folder).digest("hex").slice(0, 40)}`;
   for (let attempt = 0; ; attempt++) {
-    const server = createServer().unref();
-    const isAcquired = await new Promise<boolean>((resolve, reject) => {
-      server.once("error", (error: NodeJS.ErrnoException) =>
-        error.code === "EADDRINUSE" ? resolve(false) : reject(error),
-      );
-      server.listen(address, () => resolve(true));
-    });
-    if (isAcquired) return () => server.close();
+    const release = await tryLock(folder);
+    if (release) return release;
     if (attempt === 5) log(waitingMessage);
     await delay(200);
   }

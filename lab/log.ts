@@ -12,6 +12,11 @@ function formatElapsed(startMs: number): string {
 
 function showRunning(): void {
   const line = [...running].map(([title, start]) => `${title} ${formatElapsed(start)}`).join(", ");
+  showStatusLine(line);
+}
+
+/** Replaces the terminal's last line, without wrapping. An empty string erases it. */
+export function showStatusLine(line: string): void {
   stderr.write(`${clearLine}${line.slice(0, (stderr.columns || 80) - 1)}`);
 }
 

@@ -2,15 +2,15 @@
 import { randomBytes } from "node:crypto";
 import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { parse, stringify } from "yaml";
-import { runProgram } from "../clients/process.ts";
+import { stringify } from "yaml";
 import { readApps } from "../config/apps.ts";
+import { generateSecrets } from "../config/generate.ts";
 import { projectRoot } from "../config/paths.ts";
 import { type Cluster, secretsSourceOf } from "../config/schema.ts";
 import { isReference, referencesIn, withoutSopsMetadata } from "../config/secret-references.ts";
-import { type Bundle, openSecrets } from "../config/secrets.ts";
+import { openSecrets } from "../config/secrets.ts";
 import { readStackFile, type Settings } from "../config/stack-config.ts";
-import { replaceScalars } from "../config/yaml.ts";
+import { scalarsIn } from "../config/yaml.ts";
 
 /** The stack that needs secrets. */
 export interface SecretsRequest {
@@ -36,8 +36,7 @@ export async function ensureSecrets(folder: string, request: SecretsRequest): Pr
 
   const bundleFile = typeof cluster.secrets === "string" && resolve(project, cluster.secrets);
   if (bundleFile && !existsSync(bundleFile)) {
-    const args = ["gen", "secrets", "--talos-version", cluster.talosContract, "--output-file", "-"];
-    const bundle: Bundle = parse(await runProgram("talosctl", args));
+    const bundle = await generateSecrets(cluster.talosContract);
     const keys = snapshot ? await readEncryptionKeys(request, snapshot) : undefined;
     Object.assign(bundle.secrets, keys?.inBundle);
     Object.assign(values, keys?.inPatches);
@@ -78,14 +77,11 @@ async function readEncryptionKeys(request: SecretsRequest, snapshot: string) {
 
 function listReferences(request: SecretsRequest): string[] {
   const inApps = readApps(request.project, request.cluster.apps).references;
-  const references = inApps.map(({ reference }) => reference);
-  for (const { text } of readPatchFiles(request)) {
-    replaceScalars(text, ({ value }) => {
-      if (isReference(value)) references.push(value);
-      return undefined;
-    });
-  }
-  return references;
+  const inPatches = readPatchFiles(request).flatMap(({ text }) => scalarsIn(text));
+  return [
+    ...inApps.map(({ reference }) => reference),
+    ...inPatches.map(({ value }) => value).filter(isReference),
+  ];
 }
 
 function readPatchFiles({ project, cluster }: SecretsRequest): { path: string; text: string }[] {

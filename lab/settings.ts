@@ -1,8 +1,8 @@
 /** Gives a lab the settings that only the user's Pulumi backend can read. */
-import { chmodSync, existsSync, mkdirSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { addIgnorePatterns } from "../config/git.ts";
+import { ensurePrivateFolder } from "../config/git.ts";
 import { projectRoot } from "../config/paths.ts";
 import { needsPulumi, type ResolvedSettings, resolveSettings } from "../config/resolve-settings.ts";
 import { readStackConfig, type Settings } from "../config/stack-config.ts";
@@ -42,29 +42,24 @@ export async function readDeclaredSettings(
   if (!isLabShell()) {
     const resolved = await resolveSettings({ name: qualifiedName, file }, project);
     if (!resolved.warning) {
-      makePrivate(folder);
+      // The values also reach the lab's stack file, state and machines, all in this folder.
+      ensurePrivateFolder(folder);
       writeSecret(savedFile, JSON.stringify({ ...resolved, written } satisfies SavedSettings));
       return resolved;
     }
     log(`Warning: ${resolved.warning}`);
   }
 
-  if (existsSync(savedFile)) return reuse(JSON.parse(readFileSync(savedFile, "utf8")), written);
+  if (existsSync(savedFile))
+    return applySavedValues(JSON.parse(readFileSync(savedFile, "utf8")), written);
   if (config.hasEnvironment) log("Warning: the lab runs without the stack's ESC environment.");
   return { settings: written, secrets: [] };
 }
 
 /** Uses the saved value of each setting that has not been edited since. */
-function reuse(saved: SavedSettings, written: Settings): ResolvedSettings {
+function applySavedValues(saved: SavedSettings, written: Settings): ResolvedSettings {
   const unchanged = Object.entries(saved.settings).filter(([key]) =>
     isDeepStrictEqual(saved.written[key], written[key]),
   );
   return { settings: { ...written, ...Object.fromEntries(unchanged) }, secrets: saved.secrets };
-}
-
-/** The values also reach the lab's stack file, state and machines, which are all in this folder. */
-function makePrivate(folder: string): void {
-  mkdirSync(folder, { recursive: true });
-  chmodSync(folder, 0o700);
-  addIgnorePatterns(folder, ["*"]);
 }

@@ -1,8 +1,9 @@
 /** The shell scripts in a lab's `commands` folder. */
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { UserError } from "../clients/errors.ts";
+import { writeAtomically } from "../config/files.ts";
 
 /** Quotes a word for a POSIX shell. */
 export const quote = (word: string) => `'${word.replaceAll("'", `'\\''`)}'`;
@@ -10,9 +11,7 @@ export const quote = (word: string) => `'${word.replaceAll("'", `'\\''`)}'`;
 /** Writes an executable script. It is replaced atomically, because a shell may be reading it. */
 export function writeScript(path: string, lines: readonly string[]): void {
   mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-  const temporary = `${path}.${process.pid}`;
-  writeFileSync(temporary, ["#!/bin/sh", ...lines, ""].join("\n"), { mode: 0o755 });
-  renameSync(temporary, path);
+  writeAtomically(path, ["#!/bin/sh", ...lines, ""].join("\n"), 0o755);
 }
 
 /** The script that updates the lab's copy of the stack file after the user has edited the stack. */

@@ -9,6 +9,7 @@ import { ConfigError, type Problem } from "../config/errors.ts";
 import { projectRoot } from "../config/paths.ts";
 import { type ResolvedSettings, redact } from "../config/resolve-settings.ts";
 import { type Cluster, parseCluster } from "../config/schema.ts";
+import { type Settings, toPulumiConfig } from "../config/stack-config.ts";
 import { sharedMirror } from "./chart-mirror.ts";
 import type { MachineSpec } from "./hardware.ts";
 
@@ -36,8 +37,6 @@ export interface DerivedStack {
   readonly replacedEndpoint?: string;
 }
 
-type Settings = Record<string, unknown>;
-
 /** The keys of a node's entry that apply only to the real machine. */
 const realNodeKeys = ["maintenanceAddress", "platform"];
 
@@ -50,14 +49,14 @@ const realNodeKeys = ["maintenanceAddress", "platform"];
 export function deriveStack(folder: string, lab: Lab, resolved: ResolvedSettings): DerivedStack {
   const hide = (text: string) => redact(text, resolved.secrets);
   try {
-    const { replacedEndpoint, ...derived } = adapt(folder, lab, resolved.settings);
+    const { replacedEndpoint, ...derived } = adaptSettings(folder, lab, resolved.settings);
     return { ...derived, replacedEndpoint: replacedEndpoint && hide(replacedEndpoint) };
   } catch (error) {
     throw error instanceof UserError ? new UserError(hide(error.message)) : error;
   }
 }
 
-function adapt(folder: string, lab: Lab, original: Settings): DerivedStack {
+function adaptSettings(folder: string, lab: Lab, original: Settings): DerivedStack {
   const file = `Pulumi.${lab.stack}.yaml`;
   const overrides = Object.entries(lab.set).map(([key, value]) => [key, parse(value) ?? ""]);
   const settings: Settings = {
@@ -77,13 +76,12 @@ function adapt(folder: string, lab: Lab, original: Settings): DerivedStack {
     address: toLoopback(String(node.address)),
   }));
 
-  const config = Object.entries(settings).map(([key, value]) => [`phoebe:${key}`, value]);
   return {
     cluster: parseCluster(settings),
     // Pulumi needs the same salt to decrypt the lab's state.
     text: stringify({
       encryptionsalt: previous.encryptionsalt,
-      config: Object.fromEntries(config),
+      config: toPulumiConfig(settings),
     }),
     replacedEndpoint: isIPv4(new URL(declared.endpoint).hostname) ? undefined : declared.endpoint,
   };

@@ -7,7 +7,7 @@ import { readApps } from "../config/apps.ts";
 import { projectRoot } from "../config/paths.ts";
 import { type EngineResult, runEngine } from "./engine.ts";
 import { labCommand } from "./folder.ts";
-import { log } from "./log.ts";
+import { log, showStatusLine } from "./log.ts";
 import { BringUpProgress } from "./progress.ts";
 import { saveClientConfigs } from "./pulumi.ts";
 import type { StartedLab } from "./start.ts";
@@ -56,16 +56,14 @@ async function runPulumiUp(
 function showStatus(progress: BringUpProgress): () => void {
   const { stderr } = process;
   const start = Date.now();
-  const redraw = (line: string) =>
-    stderr.write(`\r\x1b[K${line.slice(0, (stderr.columns || 80) - 1)}`);
-  const [print, intervalMs] = stderr.isTTY ? [redraw, 500] : [log, 30_000];
+  const [print, intervalMs] = stderr.isTTY ? [showStatusLine, 500] : [log, 30_000];
   const timer = setInterval(
     () => print(`${progress.status()} (${Math.round((Date.now() - start) / 1000)}s)`),
     intervalMs,
   );
   return () => {
     clearInterval(timer);
-    if (stderr.isTTY) redraw("");
+    if (stderr.isTTY) showStatusLine("");
   };
 }
 

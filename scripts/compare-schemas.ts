@@ -40,7 +40,7 @@ function namesIn(list: Json, properties: Json): string[] {
 }
 
 /** Returns one line for each difference between two parts of the schemas. */
-export function differences(ours: Json, official: Json, path: string): string[] {
+function differences(ours: Json, official: Json, path: string): string[] {
   if (!isFields(ours) || !isFields(official)) {
     const isEqual = format(ours) === format(official);
     return isEqual ? [] : [`${path}: ours ${format(ours)}, official ${format(official)}`];

@@ -3,7 +3,6 @@
  * fresh clone needs no build step. With `--check`, fails if the committed SDK is out of date.
  */
 import {
-  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -12,8 +11,9 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join, relative } from "node:path";
+import { join, relative } from "node:path";
 import { execa } from "execa";
+import { writeFiles } from "../config/files.ts";
 import { packageRoot } from "../config/paths.ts";
 import { goEnvironment } from "../lab/go.ts";
 
@@ -45,7 +45,7 @@ async function compile(sources: Files): Promise<Files> {
   const folder = mkdtempSync(join(tmpdir(), "sdk-"));
   try {
     symlinkSync(join(packageRoot, "node_modules"), join(folder, "node_modules"));
-    writeFiles(join(folder, "source"), sources);
+    writeFiles(join(folder, "source"), Object.entries(sources));
     const config = { compilerOptions, files: ["source/index.ts"] };
     writeFileSync(join(folder, "tsconfig.json"), JSON.stringify(config));
     await execa("tsc", { cwd: folder, preferLocal: true, stdio: "inherit" });
@@ -70,13 +70,6 @@ function compiledManifest(generated: string): string {
     pulumi,
   };
   return `${JSON.stringify(manifest, undefined, 2)}\n`;
-}
-
-function writeFiles(folder: string, files: Files): void {
-  for (const [path, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(folder, path)), { recursive: true });
-    writeFileSync(join(folder, path), text);
-  }
 }
 
 function readFiles(folder: string): Files {
@@ -106,5 +99,5 @@ const sdk = {
 if (process.argv.includes("--check")) check(sdk);
 else {
   rmSync(sdkFolder, { recursive: true });
-  writeFiles(sdkFolder, sdk);
+  writeFiles(sdkFolder, Object.entries(sdk));
 }

@@ -1,9 +1,14 @@
-/** A project folder for one test, with one small stack that is right. */
+/** Temporary projects for tests, each with the files of a small, valid stack. */
+
+import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
+import { stringify } from "yaml";
+import { toPulumiConfig } from "../config/stack-config.ts";
 
+/** The settings of a stack with one control plane node and one worker. */
 export const values = {
   clusterName: "home",
   endpoint: "https://10.0.0.8:6443",
@@ -20,11 +25,16 @@ export const values = {
   apps: "apps",
 };
 
-const references = (keys: string[]) =>
-  keys.map((key) => `    ${key}: op://vault/item/${key}`).join("\n");
-const pair = (name: string) =>
-  `  ${name}:\n${references(["crt", "key"]).replaceAll("item/", `item/${name}.`)}`;
+/** Returns a valid stack file, with settings replaced or, if `undefined`, removed. */
+export function stackFile(settings: object = {}, topLevel: object = {}): string {
+  return stringify({ ...topLevel, config: toPulumiConfig({ ...values, ...settings }) });
+}
 
+const keyPair = (name: string) => `  ${name}:
+    crt: op://vault/item/${name}.crt
+    key: op://vault/item/${name}.key`;
+
+/** A secrets bundle in which every value is a 1Password reference. */
 export const secretsFile = `cluster:
     id: op://vault/item/id
     secret: op://vault/item/secret
@@ -34,27 +44,39 @@ secrets:
 trustdinfo:
     token: op://vault/item/token
 certs:
-${["etcd", "k8s", "k8saggregator", "os"].map(pair).join("\n")}
+${["etcd", "k8s", "k8saggregator", "os"].map(keyPair).join("\n")}
   k8sserviceaccount:
     key: op://vault/item/serviceaccount
 `;
 
-const files: Record<string, string> = {
+const defaultFiles: Record<string, string> = {
   "talsecret.yaml": secretsFile,
   "schematic.yaml": "customization: {}\n",
   "patches/global/time.yaml": "machine: { time: { servers: [time.example] } }\n",
   "apps/kube-system/cilium/release.yaml":
-    "chart: cilium\nversion: 1.20.1\nrepository: https://helm.example\nlifecycle: managed\ncni: true\n",
+    "chart: cilium\nversion: 1.20.1\nrepository: https://helm.example\n" +
+    "lifecycle: managed\ncni: true\n",
 };
 
-/** Makes the folder, with further or other files. A file that is undefined is left out. */
-export function project(others: Record<string, string | undefined> = {}): string {
+/**
+ * Creates a project folder that is removed when the test ends, and returns its path.
+ *
+ * @param files - Added to the default files, by path. `undefined` omits a default file.
+ */
+export function project(files: Record<string, string | undefined> = {}): string {
   const root = mkdtempSync(join(tmpdir(), "project-"));
   onTestFinished(() => rmSync(root, { recursive: true, force: true }));
-  for (const [path, text] of Object.entries({ ...files, ...others })) {
+  for (const [path, text] of Object.entries({ ...defaultFiles, ...files })) {
     if (text === undefined) continue;
     mkdirSync(dirname(join(root, path)), { recursive: true });
     writeFileSync(join(root, path), text);
   }
   return root;
+}
+
+/** Runs git with a test identity, and returns its output. */
+export function git(cwd: string, ...args: string[]): string {
+  const settings = ["user.name=test", "user.email=test@example.org", "commit.gpgSign=false"];
+  const flags = settings.flatMap((setting) => ["-c", setting]);
+  return execFileSync("git", [...flags, ...args], { cwd, encoding: "utf8", stdio: "pipe" });
 }

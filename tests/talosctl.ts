@@ -7,41 +7,24 @@ import type { Bundle } from "../config/secrets.ts";
 export const parseConfig = (text: string) =>
   (parseAllDocuments(text) as { toJS(): unknown }[]).map((document) => document.toJS());
 
-/** What talosctl makes with the real secrets. */
+/** Runs `talosctl gen config` directly, as a reference to compare phoebe's rendering with. */
 export function generateWithTalosctl(
   stack: Omit<Cluster, "nodes">,
   role: string,
-  texts: readonly string[],
+  patches: readonly string[],
   bundle: Bundle,
 ): Promise<string> {
-  return runProgram(
-    "talosctl",
-    [
-      ...[
-        "gen",
-        "config",
-        stack.clusterName,
-        stack.endpoint,
-        "--with-secrets",
-        "/dev/stdin",
-        "--talos-version",
-        stack.talosContract,
-      ],
-      ...[
-        "--kubernetes-version",
-        stack.kubernetesVersion.slice(1),
-        "--output-types",
-        role,
-        "--output",
-        "-",
-        "--with-docs=false",
-        "--with-examples=false",
-      ],
-      ...texts.flatMap((text) => [
-        `--config-patch-${role === "worker" ? "worker" : "control-plane"}`,
-        text,
-      ]),
-    ],
-    { inputs: [JSON.stringify(bundle)] },
-  );
+  const patchFlag = `--config-patch-${role === "worker" ? "worker" : "control-plane"}`;
+  const flags = [
+    "--with-secrets=/dev/stdin",
+    `--talos-version=${stack.talosContract}`,
+    `--kubernetes-version=${stack.kubernetesVersion.slice(1)}`,
+    `--output-types=${role}`,
+    "--output=-",
+    "--with-docs=false",
+    "--with-examples=false",
+    ...patches.flatMap((patch) => [patchFlag, patch]),
+  ];
+  const args = ["gen", "config", stack.clusterName, stack.endpoint, ...flags];
+  return runProgram("talosctl", args, { inputs: [JSON.stringify(bundle)] });
 }

@@ -1,4 +1,4 @@
-/** Finds every node of a running cluster, and the controllers that an import has to know of. */
+/** Finds every node of a running cluster, and detects tuppr and a Helm release of Cilium. */
 
 import { isIP } from "node:net";
 import pMap from "p-map";
@@ -8,11 +8,10 @@ import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { KubernetesNode, Metadata } from "../../clients/kubernetes-types.ts";
 import { ErrorCollector, type Problem } from "../../config/errors.ts";
 import type { FoundConfig } from "../../config/import/read.ts";
-import { linksIn } from "../../config/import/stack-values.ts";
-import { documentsIn, roleIn } from "../../config/machine-config.ts";
+import { roleIn } from "../../config/machine-config.ts";
+import { virtualIpsIn } from "../../config/network.ts";
 import { shortName } from "../../config/patch-checks.ts";
 import { docLink } from "../../config/paths.ts";
-import { valueAt } from "../../config/yaml.ts";
 
 /** What a node reports about itself. */
 export interface RunningNode extends FoundConfig {
@@ -30,7 +29,7 @@ export interface Member {
 
 type KubernetesReader = Pick<KubernetesClient, "get" | "find">;
 
-/** Every request rejects with a `UserError` if it is not answered. */
+/** Read-only access to a cluster. A request that fails rejects with a `UserError`. */
 export interface ClusterReader {
   readNode(address: string): Promise<RunningNode>;
   etcdMembers(address: string): Promise<{ hostname: string; address: string }[]>;
@@ -69,7 +68,7 @@ export async function readCluster(
   const controlPlane = given.find(({ text }) => roleIn(text) === "controlplane");
   if (!controlPlane) throw new UserError("Include the address of a control plane node.");
   if (only) {
-    const shared = given.find((node) => !hasOwnAddress(node));
+    const shared = given.find((node) => !hasStableAddress(node));
     if (shared) throw new UserError(`Use ${shared.hostname}'s own IP, not ${shared.address}.`);
     return toFindings(given, [uncheckedNote]);
   }
@@ -79,7 +78,7 @@ export async function readCluster(
     if (!(error instanceof UserError)) throw error;
     throw new UserError(`Cannot list the cluster's nodes: ${error.message}\n${onlyHint}`);
   });
-  const nodes = await readMembers(reader, members, given.filter(hasOwnAddress));
+  const nodes = await readMembers(reader, members, given.filter(hasStableAddress));
   const [notes, ciliumRelease] = await Promise.all([findTuppr(kubernetes), findCilium(kubernetes)]);
   return { ...toFindings(nodes, notes), ciliumRelease };
 }
@@ -98,13 +97,8 @@ function toFindings(nodes: readonly RunningNode[], notes: readonly Problem[]): F
 }
 
 /** A DNS name or a virtual IP may lead to another node tomorrow. */
-function hasOwnAddress({ address, text }: RunningNode): boolean {
-  const virtualIps = linksIn(documentsIn(text)).map((link) =>
-    String(valueAt(link, "kind")).endsWith("VIPConfig")
-      ? valueAt(link, "name")
-      : valueAt(link, "vip", "ip"),
-  );
-  return isIP(address) !== 0 && !virtualIps.some((ip) => normalizeAddress(String(ip)) === address);
+function hasStableAddress({ address, text }: RunningNode): boolean {
+  return isIP(address) !== 0 && !virtualIpsIn(text).includes(address);
 }
 
 /** No list is complete: discovery can be off, etcd lacks workers, and a Node can be missing. */
@@ -169,7 +163,7 @@ async function readMember(
     try {
       const node = await reader.readNode(address);
       if (shortName(node.hostname) !== hostname) reasons.push(`${address} is ${node.hostname}`);
-      else if (hasOwnAddress(node)) return node;
+      else if (hasStableAddress(node)) return node;
     } catch (error) {
       if (!(error instanceof UserError)) throw error;
       reasons.push(error.message);

@@ -7,13 +7,18 @@ import { UserError } from "../../clients/errors.ts";
 import { Kubernetes } from "../../clients/kubernetes.ts";
 import type { SystemState } from "../../clients/talos.ts";
 import { Talosctl } from "../../clients/talosctl.ts";
+import { parseServerArch } from "../../clients/talosctl-output.ts";
 import { kubernetesCredentials } from "../../config/certificates.ts";
 import { secretsOf } from "../../config/import/read.ts";
 import { changesBetween } from "../../config/machine-config.ts";
 import { parseYaml, valueAt } from "../../config/yaml.ts";
 import type { ClusterReader, Member, RunningNode } from "./cluster.ts";
 
-/** @throws {UserError} The talosconfig is missing, or has no client certificate. */
+/**
+ * Creates a reader with the credentials of a talosconfig's current context.
+ *
+ * @throws {UserError} The talosconfig is missing, or has no client certificate.
+ */
 export function connect(
   talosconfig = process.env.TALOSCONFIG ?? join(homedir(), ".talos/config"),
 ): ClusterReader {
@@ -61,7 +66,7 @@ async function readNode(talos: Talosctl, address: string): Promise<RunningNode> 
     hostname,
     text: active,
     hasStagedConfig: changesBetween(active, persisted).length > 0,
-    arch: /^Server:.*OS\/Arch:\s+linux\/arm64/ms.test(version) ? "arm64" : "amd64",
+    arch: parseServerArch(version),
     talosVersion,
     secureBoot,
     platform,

@@ -4,6 +4,7 @@ import type { Problem } from "../../config/errors.ts";
 import type { NewApps } from "../../config/flux/new-apps.ts";
 import type { Imported } from "../../config/import/stack.ts";
 import { valuesFile } from "../../config/secrets.ts";
+import { pluralize } from "../../config/strings.ts";
 
 /** Says which apps a new stack declares. */
 export function appsNotes(name: string, flux: NewApps, ciliumRelease?: string): Problem[] {
@@ -16,8 +17,6 @@ export function appsNotes(name: string, flux: NewApps, ciliumRelease?: string): 
     ];
   return notes.map((detail) => ({ path: `stacks/${name}/apps`, detail }));
 }
-
-const count = (number: number, noun: string) => `${number} ${noun}${number === 1 ? "" : "s"}`;
 
 /** Formats what was written, what the user should check, and the result of the comparison. */
 export function formatReport(
@@ -33,7 +32,7 @@ export function formatReport(
     ),
     ...[...differences].map(([hostname, paths]) => `${hostname}: differs in ${paths.join(", ")}`),
   ];
-  const nodes = count((stack.nodes as unknown[]).length, "node");
+  const nodes = pluralize((stack.nodes as unknown[]).length, "node");
   const total = new Set([...differences.values()].flat()).size;
   const meaning =
     total === 0
@@ -43,7 +42,7 @@ export function formatReport(
     `Wrote Pulumi.${name}.yaml and ${folder}/.`,
     ...details.map((line) => `  ${line}`),
     "",
-    `${nodes}, ${count(total, "difference")}: ${meaning}`,
+    `${nodes}, ${pluralize(total, "difference")}: ${meaning}`,
     `Next: phoebe validate --stack ${name}`,
   ].join("\n");
 }

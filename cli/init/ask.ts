@@ -5,7 +5,7 @@ import { ErrorCollector } from "../../config/errors.ts";
 import { canPrompt } from "../confirm.ts";
 import { CancelledError } from "../run-command.ts";
 
-/** Answers are text in the syntax of the option, so that one parser checks both. */
+/** A question. Prompt answers use the syntax of its option, so that one parser checks both. */
 export interface Question<T> {
   readonly message: string;
   /** The option that answers it, such as `--vip <address>`. */

@@ -4,11 +4,12 @@ import { isIP } from "node:net";
 import { parse } from "yaml";
 import { UserError } from "../../clients/errors.ts";
 import type { Talosctl } from "../../clients/talosctl.ts";
+import { parseServerArch } from "../../clients/talosctl-output.ts";
 import { type Extension, extensionsFor } from "../../config/extensions.ts";
 import type { Disk, Machine, Volume } from "../../config/new-stack.ts";
 import { minorOf } from "../../config/versions.ts";
 
-/** The fields that are used of each Talos resource type. Boards without SMBIOS omit many. */
+/** The fields that phoebe reads, by Talos resource type. Boards without SMBIOS omit many. */
 interface Specs {
   version: { version: string };
   systeminformation: { manufacturer?: string; productName?: string };
@@ -60,7 +61,7 @@ export async function inspectMachine(
 ): Promise<Machine> {
   const [resources, arch] = await Promise.all([
     readResources(talos, address),
-    readArch(talos, address),
+    talos.maintenance(address, ["version"]).then(parseServerArch),
   ]);
   const schematic = resources.extensions.find(({ metadata }) => metadata.name === "schematic");
   return {
@@ -81,11 +82,6 @@ async function readResources(talos: Talosctl, address: string): Promise<Resource
     return [type, items.map(({ metadata, spec }) => ({ ...spec, id: metadata.id }))];
   });
   return Object.fromEntries(await Promise.all(entries));
-}
-
-async function readArch(talos: Talosctl, address: string): Promise<Machine["arch"]> {
-  const [, server = ""] = (await talos.maintenance(address, ["version"])).split(/^Server:$/m);
-  return /OS\/Arch: +linux\/arm64/.test(server) ? "arm64" : "amd64";
 }
 
 function checkVersion(resources: Resources, address: string, talosContract: string): string {

@@ -14,7 +14,11 @@ import { hostnamePattern } from "../../config/schema.ts";
 
 const secretsFile = "talsecret.yaml";
 
-/** @throws {UserError} If the name is invalid, or a stack of that name would overwrite files. */
+/**
+ * Validates the name of a new stack, and returns it.
+ *
+ * @throws {UserError} If the name is invalid, or a stack of that name would overwrite files.
+ */
 export function parseStackName(name: string): string {
   if (!hostnamePattern.test(name))
     throw new UserError(`Invalid stack name "${name}": use lower-case letters, digits and dashes.`);

@@ -18,7 +18,11 @@ const sourceFields = ["url", "ref", "chart", "version", "sourceRef", "valuesFile
   (key) => `spec.${key}`,
 );
 
-/** @throws {ConfigError} Unless the repository names one exact version of a packaged chart. */
+/**
+ * Returns the name, version and repository of a HelmRelease's chart.
+ *
+ * @throws {ConfigError} Unless the repository names one exact version of a packaged chart.
+ */
 export function readChart(context: ReleaseContext): ChartRef {
   const { document } = context;
   if (!fieldAt(document.content, "spec.chartRef"))

@@ -9,6 +9,7 @@ import { kindOf, type SourceDocument, stringAt } from "../documents.ts";
 import { buildManifests } from "../kustomize.ts";
 import { toObject } from "../manifests.ts";
 import { referencesIn } from "../secret-references.ts";
+import { mostCommon } from "../strings.ts";
 import { readHelmRelease, releaseNameOf, releaseNamespacesOf } from "./helm-release.ts";
 import { type BootstrapEntry, isHelmfile, parseHelmfile } from "./helmfile.ts";
 import { nearestTo, type Repository } from "./repository.ts";
@@ -51,6 +52,7 @@ export function discoverFlux(root: string, clusterName: string): FluxProposal | 
   return new Discovery(repository, helmReleases, clusterName).propose();
 }
 
+/** Builds a proposal, and records everything that it has to leave out. */
 class Discovery {
   readonly #repository: Repository;
   readonly #helmReleases: readonly SourceDocument[];
@@ -81,10 +83,11 @@ class Discovery {
       const release = this.#attempt(key, () => this.#proposeRelease(entry, near));
       if (release) releases.set(key, release);
     }
-    for (const [key, release] of releases) release.after = orOmit(needsOf(key, entries, releases));
+    for (const [key, release] of releases)
+      release.after = nonEmpty(needsOf(key, entries, releases));
 
-    const manifests = orOmit(folder ? this.#findSecrets(folder) : []);
-    const cluster = this.#repository.cluster && this.#show(this.#repository.cluster);
+    const manifests = nonEmpty(folder ? this.#findSecrets(folder) : []);
+    const cluster = this.#repository.cluster && this.#relativePath(this.#repository.cluster);
     const flux = { cluster, namespaces: this.#findNamespaceTree(), manifests };
     const found = [...entries.values()].map(({ name }) => name);
     return { releases, flux, found, omissions: this.#omissions };
@@ -119,7 +122,8 @@ class Discovery {
     return this.#filesIn(folder)
       .filter(([path, text]) => isHelmfile(path, text))
       .flatMap(
-        ([path, text]) => this.#attempt(this.#show(path), () => parseHelmfile(path, text)) ?? [],
+        ([path, text]) =>
+          this.#attempt(this.#relativePath(path), () => parseHelmfile(path, text)) ?? [],
       );
   }
 
@@ -164,8 +168,8 @@ class Discovery {
 
     const manifests = entry.manifests
       .filter((path) => this.#readManifests(context, path))
-      .map((path) => this.#show(path));
-    return { helmRelease: document.file, lifecycle, cni, manifests: orOmit(manifests) };
+      .map((path) => this.#relativePath(path));
+    return { helmRelease: document.file, lifecycle, cni, manifests: nonEmpty(manifests) };
   }
 
   #findHelmRelease({ name, namespace }: BootstrapEntry, near: string) {
@@ -191,7 +195,7 @@ class Discovery {
     return [...new Set(paths)].flatMap((location): unknown[] => {
       const documents = this.#readManifests(this.#createContext("flux.yaml"), location);
       if (!documents) return [];
-      const path = this.#show(location);
+      const path = this.#relativePath(location);
       const lacksNamespace = documents.some(
         (each) => kindOf(each) === "Secret" && !stringAt(each.content, "metadata.namespace"),
       );
@@ -200,7 +204,7 @@ class Discovery {
   }
 
   #readManifests(context: FluxContext, path: string): readonly SourceDocument[] | undefined {
-    return this.#attempt(this.#show(path), () => {
+    return this.#attempt(this.#relativePath(path), () => {
       if (!existsSync(path)) throw new UserError("it does not exist.");
       if (/\{[{%]/.test(this.#repository.texts.get(path) ?? "") && !/\.ya?ml$/.test(path))
         throw new UserError("it is a template. Write plain YAML with op:// or SOPS values.");
@@ -218,9 +222,12 @@ class Discovery {
     );
     const best = nearestTo(near, named.length > 0 ? named : candidates);
     if (best.length <= 1) return best[0];
-    throw new UserError(`it could be ${best.map(({ path }) => this.#show(path)).join(" or ")}.`);
+    throw new UserError(
+      `it could be ${best.map(({ path }) => this.#relativePath(path)).join(" or ")}.`,
+    );
   }
 
+  /** Records a UserError as an omission instead of throwing it. */
   #attempt<T>(subject: string, action: () => T): T | undefined {
     try {
       return action();
@@ -241,7 +248,7 @@ class Discovery {
     return [...this.#repository.texts].filter(([path]) => !relative(folder, path).startsWith(".."));
   }
 
-  #show(path: string): string {
+  #relativePath(path: string): string {
     return relative(this.#repository.root, path);
   }
 }
@@ -260,9 +267,4 @@ function needsOf(
   return [...needs].filter((need) => proposed.has(need));
 }
 
-const orOmit = <T>(list: readonly T[]) => (list.length > 0 ? list : undefined);
-
-function mostCommon(values: readonly string[]): string | undefined {
-  const groups = [...Map.groupBy(values, (value) => value).values()];
-  return groups.sort((a, b) => b.length - a.length)[0]?.[0];
-}
+const nonEmpty = <T>(list: readonly T[]) => (list.length > 0 ? list : undefined);

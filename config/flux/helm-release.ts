@@ -3,7 +3,6 @@
  *
  * @see https://fluxcd.io/flux/components/helm/helmreleases/
  */
-import { createHash } from "node:crypto";
 import type { Release } from "../app-types.ts";
 import {
   fieldAt,
@@ -16,6 +15,7 @@ import {
   stringAt,
 } from "../documents.ts";
 import { ConfigError, ErrorCollector } from "../errors.ts";
+import { sha256 } from "../strings.ts";
 import { readChart } from "./chart.ts";
 import { readInstallOptions } from "./install-options.ts";
 import { assertKnownPaths, assertUnpatched } from "./patches.ts";
@@ -36,8 +36,9 @@ export function releaseNameOf(document: SourceDocument): string {
   const name =
     stringAt(document.content, "spec.releaseName") ??
     [target, nameOf(document)].filter(Boolean).join("-");
+  // Helm allows 53 characters. Flux shortens a longer name with a hash.
   if (name.length <= 53) return name;
-  return `${name.slice(0, 40)}-${createHash("sha256").update(name).digest("hex").slice(0, 12)}`;
+  return `${name.slice(0, 40)}-${sha256(name).slice(0, 12)}`;
 }
 
 /** Returns the namespaces into which Flux installs the release. Empty if no file names one. */

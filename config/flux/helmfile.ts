@@ -14,7 +14,7 @@ export interface BootstrapEntry {
   readonly manifests: readonly string[];
   /** The commands of other hooks, except those that only wait. */
   readonly otherHooks: readonly string[];
-  /** Set if the helmfile has no values for it, so that this is all there is to know. */
+  /** Its chart. Set only if the helmfile passes no values, so the chart fully describes it. */
   readonly chart?: { chart: string; version?: string; repository: string };
 }
 

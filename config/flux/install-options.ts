@@ -45,8 +45,8 @@ export function readInstallOptions(
 
   const options = results[0]?.options;
   if (!options || results.some((each) => !isDeepStrictEqual(each.options, options))) {
-    const repair = `is patched in different ways. Set cluster in flux.yaml, ${declareInstead}`;
-    throw fieldError(written, "spec.install", repair);
+    const detail = `is patched in different ways. Set cluster in flux.yaml, ${declareInstead}`;
+    throw fieldError(written, "spec.install", detail);
   }
   return { options, timeout: Math.max(...results.map(({ timeout = 0 }) => timeout)) || undefined };
 }

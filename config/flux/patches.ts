@@ -22,7 +22,7 @@ import {
   type Repository,
 } from "./repository.ts";
 
-/** The way out of everything in Flux's files that phoebe cannot evaluate. */
+/** The workaround that ends each error about a Flux feature that phoebe cannot evaluate. */
 export const declareInstead =
   "or replace helmRelease in release.yaml with chart, version, repository and a values.yaml";
 
@@ -36,7 +36,7 @@ export interface Patch extends SourceDocument {
   readonly isUncertain?: boolean;
 }
 
-/** A kustomization that may change an object, and its key that does. */
+/** A kustomization that may change an object, and the responsible key. */
 interface Change {
   readonly owner: SourceDocument;
   readonly key: string;
@@ -237,14 +237,18 @@ export function assertUnpatched(
   if (change) throw changeError(object, change);
 }
 
-/** @throws {ConfigError} If a Flux Kustomization whose path is unknown may apply the object. */
+/**
+ * Checks that it is known which Flux Kustomizations apply an object.
+ *
+ * @throws {ConfigError} If a Flux Kustomization whose path is unknown may apply the object.
+ */
 export function assertKnownPaths(repository: Repository, object: SourceDocument): void {
   const owner = repository.chainsTo(object.path).flat().find(hasVariablePath);
   if (!owner) return;
-  const repair =
+  const detail =
     `has a variable without a known value, and may lead to ${object.file}. Write the path in ` +
     `full, set the variable in the parent Kustomization's postBuild.substitute, ${declareInstead}`;
-  throw fieldError(owner, "spec.path", repair);
+  throw fieldError(owner, "spec.path", detail);
 }
 
 /** Creates the error for a change to an object that cannot be evaluated. */
@@ -255,7 +259,7 @@ export function changeError(object: SourceDocument, change: Change): Error {
   return fieldError(change.owner, change.key, detail);
 }
 
-/** Returns a kustomization that may change one of an object's fields, and its key that does. */
+/** Returns a kustomization that may change one of an object's fields, and the responsible key. */
 export function findChange(
   repository: Repository,
   object: SourceDocument,

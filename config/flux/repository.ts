@@ -111,17 +111,17 @@ export class Repository {
   /** Returns every way in which a file is included. A file that nothing includes has one: []. */
   chainsTo(path: string): Chain[] {
     const chains = this.#findChains(path, []);
-    const own = chains.filter((chain) => chain.some((each) => this.#isInCluster(each)));
-    return own.length > 0 ? own : chains;
+    const applied = chains.filter((chain) => chain.some((each) => this.#isInCluster(each)));
+    return applied.length > 0 ? applied : chains;
   }
 
-  /** Returns the documents that this cluster applies, or all if that is not known of any. */
+  /** Returns the documents that this cluster applies, or all of them if it applies none. */
   inCluster<T extends SourceDocument>(documents: readonly T[]): readonly T[] {
     if (!this.cluster) return documents;
-    const own = documents.filter((document) =>
+    const applied = documents.filter((document) =>
       [document, ...this.chainsTo(document.path).flat()].some((each) => this.#isInCluster(each)),
     );
-    return own.length > 0 ? own : documents;
+    return applied.length > 0 ? applied : documents;
   }
 
   /** Leaves out files that the kustomization beside them omits, unless there are no others. */
@@ -173,14 +173,14 @@ export class Repository {
       ...this.search(basename(target)).filter(
         (each) => isKustomizationFile(each.path) && includedPaths(each).includes(target),
       ),
-      ...this.syncing(target),
+      ...this.fluxKustomizationsFor(target),
     ];
     this.#parents.set(target, parents);
     return parents;
   }
 
   /** Returns the Flux Kustomizations that apply a path without a kustomization file listing it. */
-  syncing(target: string): Kustomization[] {
+  fluxKustomizationsFor(target: string): Kustomization[] {
     // Flux descends into subfolders until it meets a kustomization file.
     const above = foldersFrom(dirname(target));
     const end = above.findIndex((each) => !each.startsWith(this.top) || findKustomization(each));

@@ -1,4 +1,4 @@
-/** Reads the namespaces of a Flux tree, and checks the project's place in it. */
+/** Reads the namespaces of a Flux tree, and checks that Flux does not sync the project. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import { kindOf, locate, nameOf, type SourceDocument, stringAt } from "../documents.ts";
@@ -60,7 +60,7 @@ export function syncedProjectWarnings(repository: Repository): string[] {
   const isIgnored =
     existsSync(join(root, ".sourceignore")) ||
     (existsSync(ignoreFile) && readFileSync(ignoreFile, "utf8").includes(basename(root)));
-  const syncing = isIgnored ? [] : repository.syncing(join(root, "Pulumi.yaml"));
+  const syncing = isIgnored ? [] : repository.fluxKustomizationsFor(join(root, "Pulumi.yaml"));
   return syncing
     .filter((each) => !hasVariablePath(each))
     .map(

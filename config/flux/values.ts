@@ -12,7 +12,7 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
-import { isMapping, parseYaml } from "../yaml.ts";
+import { deepMerge, isMapping, parseYaml } from "../yaml.ts";
 import { type ConfigMap, chooseTarget, findConfigMaps } from "./lookup.ts";
 import { assertUnpatched, declareInstead } from "./patches.ts";
 import { type FluxContext, Substitution } from "./variables.ts";
@@ -36,21 +36,13 @@ export function readValues(context: ReleaseContext): Values {
   const values = [
     ...listAt(document.content, field).map((reference) => readReference(context, reference)),
     mappingAt(document.content, "spec.values"),
-  ].reduce(mergeValues, {});
+  ].reduce(deepMerge, {});
 
   if (!context.crdsOnly && JSON.stringify(values).includes("ENC[AES256_GCM,")) {
     const detail = `has encrypted values. Have the chart read a Secret, ${declareInstead}`;
     throw fieldError(document, "spec", detail);
   }
   return values;
-}
-
-function mergeValues(base: Values, overrides: Values): Values {
-  const merged = Object.entries(overrides).map(([key, value]) => {
-    const previous = base[key];
-    return [key, isMapping(previous) && isMapping(value) ? mergeValues(previous, value) : value];
-  });
-  return { ...base, ...Object.fromEntries(merged) };
 }
 
 function readReference(context: ReleaseContext, reference: unknown): Values {

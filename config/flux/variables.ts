@@ -19,7 +19,7 @@ import { findConfigMaps } from "./lookup.ts";
 import { changesField, findChange, fluxKustomizationIn, type Patch } from "./patches.ts";
 import { hasVariablePath, nearestTo, Repository } from "./repository.ts";
 
-/** What it takes to read Flux's files for one `release.yaml` or `flux.yaml`. */
+/** The context for reading Flux's files for one `release.yaml` or `flux.yaml`. */
 export interface FluxContext {
   readonly repository: Repository;
   /** The `release.yaml` or `flux.yaml`, for messages. */
@@ -148,7 +148,7 @@ export class Substitution {
     const unplaced = chains.flat().find(hasVariablePath);
     if (unplaced) return { unknown: `depends on the unknown path at ${locate(unplaced, "path:")}` };
 
-    return agreeOn(
+    return commonValueOf(
       this.#scopes.map((scope) => {
         const removal = scope.find((patch, index) =>
           removesVariables(patch, scope.slice(0, index)),
@@ -198,7 +198,8 @@ function removesVariables(patch: Patch, earlier: Scope): boolean {
   return earlier.some(({ content }) => fieldAt(content, path.replace(/\.\d.*/, "")));
 }
 
-function agreeOn(values: readonly Lookup[]): Lookup {
+/** Returns the value that all candidates share. If they differ, the variable is unknown. */
+function commonValueOf(values: readonly Lookup[]): Lookup {
   const distinct = new Set(values.map((value) => JSON.stringify(value)));
   return distinct.size > 1
     ? {
@@ -235,7 +236,7 @@ function readSource(
       .search("ExternalSecret", name)
       .filter((each) => kindOf(each) === "ExternalSecret")
       .some((each) => (stringAt(each.content, "spec.target.name") ?? nameOf(each)) === name);
-  return { reference, value: agreeOn(values), isExternal: values.length === 0 || isFilled };
+  return { reference, value: commonValueOf(values), isExternal: values.length === 0 || isFilled };
 }
 
 /** Returns the variable's value in each object that a `substituteFrom` entry may refer to. */

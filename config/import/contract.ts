@@ -1,11 +1,11 @@
-/** Finds the version contract, which a machine config does not record. */
+/** Infers `talosContract`: the Talos version whose defaults a machine config was generated with. */
 import { diffTrees } from "../diff.ts";
 import { contractWithForm, type Form, isPartOf, switchedSettings } from "../forms.ts";
 import { renderDefaults } from "../render.ts";
 import type { Cluster } from "../schema.ts";
 import type { SourceNode } from "./read.ts";
 
-/** Defaults accumulate over releases, so the search stops this many paths past its best. */
+/** The search stops at a contract that differs in this many more paths than the best so far. */
 const tolerance = 4;
 
 /** Returns the contract whose defaults are closest to a node's config. The newest wins a tie. */

@@ -16,13 +16,13 @@ export const installerIn = (documents: Documents) =>
       "",
   );
 
-const factoryImage =
-  /^(?<host>[^/]+)\/(?:.*\/)?(?:(?<platform>[\w-]+)-)?installer(?<secure>-secureboot)?\/(?<id>[0-9a-f]{64})/;
+/** Matches `<host>/[<path>/][<platform>-]installer[-secureboot]/<schematic ID>`. */
+const factoryImage = /^([^/]+)\/(?:.*\/)?(?:([\w-]+)-)?installer(-secureboot)?\/([0-9a-f]{64})/;
 
 /** Describes a node's Talos image. What the node reports wins over its config, which may be old. */
 export function talosImageOf(node: SourceNode) {
   const image = installerIn(node.documents);
-  const { host, platform, secure, id } = factoryImage.exec(image)?.groups ?? {};
+  const [, host, platform, secure, id] = factoryImage.exec(image) ?? [];
   return {
     factoryHost: host,
     talosVersion: node.talosVersion ?? /:(v\d+\.\d+\.\d+[^@]*)/.exec(image)?.[1],

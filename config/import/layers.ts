@@ -42,7 +42,7 @@ type Path = string;
 type Leaves = Map<Path, unknown>;
 
 /** A node while the layers are applied one after another. */
-interface Progress extends ComparedNode {
+interface PatchedNode extends ComparedNode {
   readonly current: Leaves;
   readonly target: Leaves;
 }
@@ -116,14 +116,13 @@ export class PatchSolver {
     return new Map(found.filter(([, paths]) => paths.length > 0));
   }
 
-  /** Moves these values one strategy on: write in full, delete first, write the whole parent. */
+  /** Tries the next strategy for these values: write in full, delete first, write the parent. */
   escalate(differences: ReadonlyMap<string, readonly Path[]>): void {
     const culprits = this.#nodes.flatMap((node) =>
       (differences.get(node.hostname) ?? []).map((path) => this.#lastEditOf(node, path)),
     );
-    for (const [key, { folder, path }] of new Map(
-      culprits.map((edit) => [`${edit.folder}\n${edit.path}`, edit]),
-    )) {
+    const distinct = new Map(culprits.map((edit) => [`${edit.folder}\n${edit.path}`, edit]));
+    for (const [key, { folder, path }] of distinct) {
       const failures = (this.#failures.get(key) ?? 0) + 1;
       this.#failures.set(key, failures);
       // A value that no layer edits was lost when Talos merged one of its siblings.
@@ -167,7 +166,7 @@ export class PatchSolver {
   }
 
   /** Returns a layer's edits, and advances its members' `current` values. */
-  #applyLayer(folder: string, members: readonly Progress[]): Map<Path, Edit> {
+  #applyLayer(folder: string, members: readonly PatchedNode[]): Map<Path, Edit> {
     const edits = new Map<Path, Edit>();
     const paths = members.flatMap(({ target, current }) => [...target.keys(), ...current.keys()]);
     for (const path of new Set(paths)) {
@@ -184,7 +183,12 @@ export class PatchSolver {
     return edits;
   }
 
-  #isAllowedIn(folder: string, members: readonly Progress[], path: Path, value: unknown): boolean {
+  #isAllowedIn(
+    folder: string,
+    members: readonly PatchedNode[],
+    path: Path,
+    value: unknown,
+  ): boolean {
     if (folder.startsWith("nodes/")) return true;
     const name = dotted(path);
     if (isNodeIdentity(name, value) || (members.length === 1 && isHardware(name, value)))
@@ -197,6 +201,7 @@ export class PatchSolver {
       .every((setting) => new Set(members.map(({ formOf }) => formOf(setting))).size === 1);
   }
 
+  /** Whether a global edit is also right for a worker that is added later. */
   #suitsFutureWorker(path: Path, { before, value }: Edit): boolean {
     if (!this.#futureWorker) return true;
     const hasSameDefault = equal(this.#leavesOf(this.#futureWorker).get(path), before[0]);
@@ -220,10 +225,10 @@ export class PatchSolver {
 const isEncodingArtifact = (path: Path, value: unknown) =>
   value === null ? /^(\n\w+){1,3}$/.test(path) : equal(value, {}) && /^(\n\w+){0,2}$/.test(path);
 
-const isWanted = (path: Path, members: readonly Progress[]) =>
+const isWanted = (path: Path, members: readonly PatchedNode[]) =>
   members.some(({ target }) => [...target.keys()].some((leaf) => isWithin(leaf, path)));
 
-function findEdit(path: Path, members: readonly Progress[]): Edit | undefined {
+function findEdit(path: Path, members: readonly PatchedNode[]): Edit | undefined {
   const common = commonValue(
     members.map(({ role, target }) => ({ role, value: target.get(path) })),
   );
@@ -236,7 +241,7 @@ function findEdit(path: Path, members: readonly Progress[]): Edit | undefined {
 }
 
 /** Returns the outermost path around a deleted value in which no member keeps anything. */
-function widenDeletion(path: Path, members: readonly Progress[]): Path {
+function widenDeletion(path: Path, members: readonly PatchedNode[]): Path {
   if (isOutermost(path) || isWanted(parentOf(path), members)) return path;
   return widenDeletion(parentOf(path), members);
 }

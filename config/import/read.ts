@@ -50,7 +50,11 @@ export interface Source {
   readonly bundle: Bundle;
 }
 
-/** @throws {UserError} A config is unreadable or foreign, or none is a control plane node's. */
+/**
+ * Parses the machine configs, and replaces the cluster's secrets in them with placeholders.
+ *
+ * @throws {UserError} A config is unreadable or foreign, or none is a control plane node's.
+ */
 export async function readConfigs(found: readonly FoundConfig[]): Promise<Source> {
   const configs = await pMap(found.flatMap(unwrapResources), normalize, { concurrency: 2 });
   const controlPlane = configs.find(({ text }) => roleIn(text) === "controlplane");

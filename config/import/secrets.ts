@@ -1,6 +1,7 @@
 /** Finds the secrets in machine configs that are not in the bundle, such as registry passwords. */
 import type { Documents } from "../machine-config.ts";
 import { isPlaceholder } from "../placeholders.ts";
+import { matchesAny } from "../strings.ts";
 import { isMapping, stringsIn } from "../yaml.ts";
 
 const secretPaths = [
@@ -34,9 +35,6 @@ const secretWords = [
   /\w_key|(api|auth|access|setup|encryption|private|preshared)-?key/i,
   /_(PASS|PSK)$/,
 ];
-
-const matchesAny = (patterns: readonly RegExp[], text: string) =>
-  patterns.some((pattern) => pattern.test(text));
 
 /** A key that refers to a secret or configures its use, such as `secretName` or `tokenFile`. */
 const referringKey = /(name|namespace|ref|file|path|dir|seconds|ttl)$/i;

@@ -1,7 +1,8 @@
-/** Decides which values may go in a shared layer, where nodes that are added later get them too. */
+/** Decides which values may go in a shared patch folder, which also applies to future nodes. */
 import { isDeepStrictEqual } from "node:util";
+import { matchesAny } from "../strings.ts";
 
-/** Would override a later node's entry in the stack file. */
+/** Settings that, if shared, would override a later node's entry in the stack file. */
 const entryPaths = [
   /^HostnameConfig(\.hostname)?$/,
   /^machine\.network\.hostname$/,
@@ -9,7 +10,7 @@ const entryPaths = [
   /^UnattendedInstallConfig(\.provisioning\.diskSelector|$)/,
 ];
 
-/** Usually describes one machine: its links, disks and labels. */
+/** Settings that usually describe one machine: its links, disks and labels. */
 const hardwarePaths = [
   /^machine\.(node(Labels|Annotations|Taints)|disks|systemDiskEncryption|network\.interfaces)/,
   /^(machine\.install|UnattendedInstall)/,
@@ -17,7 +18,7 @@ const hardwarePaths = [
   /^KubeNodeConfig\.(labels|annotations|taints)/,
 ];
 
-/** Talos refuses it on a worker, or it would be wrong or useless there. */
+/** Settings that Talos refuses on a worker, or that would be wrong or useless there. */
 const controlPlanePaths = [
   /^(Layer2VIP|HCloudVIP|Etcd)/,
   /^Kube(?!let|Node|Span|Prism|Network|Cluster|CredentialProvider)/,
@@ -26,20 +27,17 @@ const controlPlanePaths = [
   /node-role\.kubernetes\.io\/(control-plane|master)/,
 ];
 
-const matches = (patterns: readonly RegExp[], path: string) =>
-  patterns.some((pattern) => pattern.test(path));
-
 /** Whether a value, which is undefined for a deletion, must stay in a node's own layer. */
 export const isNodeIdentity = (path: string, value: unknown) =>
-  matches(entryPaths, path) || (path === "HostnameConfig.auto" && value !== undefined);
+  matchesAny(entryPaths, path) || (path === "HostnameConfig.auto" && value !== undefined);
 
 /** Whether a value that only one node shows should not be assumed for other nodes. */
 export const isHardware = (path: string, value: unknown) =>
-  matches(hardwarePaths, path) || /\b(mac\(|link\.)/.test(JSON.stringify(value ?? ""));
+  matchesAny(hardwarePaths, path) || /\b(mac\(|link\.)/.test(JSON.stringify(value ?? ""));
 
 /** Whether a value must be kept from workers, for a cluster that has none to compare with. */
 export const isForControlPlane = (path: string, value: unknown) =>
-  matches(controlPlanePaths, path) || JSON.stringify(value ?? "").includes('"vip":');
+  matchesAny(controlPlanePaths, path) || JSON.stringify(value ?? "").includes('"vip":');
 
 /**
  * Returns the value that all nodes have, or that most nodes of each role have. The others then

@@ -1,4 +1,4 @@
-/** Derives the stack file's keys from machine configs, and asks for what they leave open. */
+/** Derives the stack file's keys from machine configs, and reports what is ambiguous. */
 import { isIP } from "node:net";
 import { normalizeAddress } from "../../clients/address.ts";
 import { UserError } from "../../clients/errors.ts";
@@ -7,13 +7,15 @@ import { defaultForm, settingNames } from "../forms.ts";
 import { kubernetesImagePaths, versionOfImage } from "../kubernetes-images.ts";
 import type { Documents } from "../machine-config.ts";
 import { settingAt } from "../machine-config.ts";
+import { enablesDhcp, staticAddressesIn } from "../network.ts";
 import { controlPlaneTaint, diskExpression } from "../patches.ts";
-import { findIncompatibility, isOlder } from "../versions.ts";
+import { mostCommon } from "../strings.ts";
+import { findIncompatibility, sortVersions } from "../versions.ts";
 import { valueAt } from "../yaml.ts";
 import { mainSchematic, talosImageOf } from "./images.ts";
 import { clusterNameOf, type Source, type SourceNode } from "./read.ts";
 
-/** What the user states, because the machine configs do not. */
+/** Command-line options that supply what the machine configs leave open. */
 export interface Answers {
   /** By hostname. */
   readonly addresses?: ReadonlyMap<string, string>;
@@ -36,6 +38,41 @@ export function stackValuesOf(
   answers: Answers,
 ) {
   const { nodes, primary } = source;
+  const { kubernetesVersion, entries } = deriveNodeEntries(
+    nodes,
+    answers,
+    (hostname) => `stacks/${name}/${schematics.get(hostname)}`,
+  );
+
+  const versions = entries.map((entry) => entry.talosVersion);
+  const talosVersion = sortVersions(versions)[0] as string;
+  const image = {
+    platform: mostCommon(entries.map(({ platform }) => platform)),
+    secureBoot: entries.every(({ secureBoot }) => secureBoot),
+    schematic: `stacks/${name}/${mainSchematic}`,
+  };
+  return {
+    clusterName: clusterNameOf(source) || name,
+    endpoint: endpointOf(primary.documents),
+    talosVersion,
+    kubernetesVersion,
+    nodes: entries.map((entry) =>
+      withoutDefaults(entry, { ...image, talosVersion, arch: "amd64" }),
+    ),
+    // Always explicit, because its default changes with the first worker.
+    allowSchedulingOnControlPlanes: isSchedulable(primary.documents),
+    secrets: `stacks/${name}/talsecret.yaml`,
+    patches: `stacks/${name}/patches`,
+    ...withoutDefaults(image, { platform: "metal", secureBoot: false }),
+  };
+}
+
+/** Collects every ambiguity before it throws, so that the user can settle them in one run. */
+function deriveNodeEntries(
+  nodes: readonly SourceNode[],
+  answers: Answers,
+  schematicOf: (hostname: string) => string,
+) {
   const errors = new ErrorCollector();
   errors.collect(() => checkHostnames(nodes, answers));
   const kubernetesVersion = errors.collect(() => kubernetesVersionOf(nodes, answers));
@@ -48,38 +85,14 @@ export function stackValuesOf(
     talosVersion: errors.collect(() => talosVersionOf(node, kubernetesVersion, answers)) ?? "",
     platform: talosImageOf(node).platform,
     secureBoot: talosImageOf(node).secureBoot,
-    schematic: `stacks/${name}/${schematics.get(node.hostname)}`,
+    schematic: schematicOf(node.hostname),
   }));
   errors.throwIfAny();
-
-  const versions = entries.map((entry) => entry.talosVersion);
-  const talosVersion = versions.reduce((a, b) => (isOlder(b, a) ? b : a));
-  const image = {
-    platform: mostCommon(entries.map(({ platform }) => platform)),
-    secureBoot: entries.every(({ secureBoot }) => secureBoot),
-    schematic: `stacks/${name}/${mainSchematic}`,
-  };
-  return {
-    clusterName: clusterNameOf(source) || name,
-    endpoint: endpointOf(primary.documents),
-    talosVersion,
-    kubernetesVersion: kubernetesVersion as string,
-    nodes: entries.map((entry) =>
-      withoutDefaults(entry, { ...image, talosVersion, arch: "amd64" }),
-    ),
-    // Always explicit, because its default changes with the first worker.
-    allowSchedulingOnControlPlanes: isSchedulable(primary.documents),
-    secrets: `stacks/${name}/talsecret.yaml`,
-    patches: `stacks/${name}/patches`,
-    ...withoutDefaults(image, { platform: "metal", secureBoot: false }),
-  };
+  return { kubernetesVersion: kubernetesVersion as string, entries };
 }
 
 const withoutDefaults = (values: object, defaults: Record<string, unknown>): object =>
   Object.fromEntries(Object.entries(values).filter(([key, value]) => value !== defaults[key]));
-
-const mostCommon = (values: readonly string[]) =>
-  [...Map.groupBy(values, String).values()].sort((a, b) => b.length - a.length)[0]?.[0];
 
 function checkHostnames(nodes: readonly SourceNode[], { addresses, installDisks }: Answers): void {
   const byHostname = Map.groupBy(nodes, ({ hostname }) => hostname);
@@ -154,7 +167,7 @@ function talosVersionOf(
 }
 
 function addressOf(node: SourceNode, { addresses }: Answers): string {
-  const { hostname, source, documents } = node;
+  const { hostname, source, text } = node;
   const known = addresses?.get(hostname) ?? node.address;
   if (known) return normalizeAddress(known);
   if (node.isNamedAfterFile) {
@@ -164,26 +177,13 @@ function addressOf(node: SourceNode, { addresses }: Answers): string {
     );
   }
 
-  const links = linksIn(documents);
-  const candidates = links
-    .flatMap((link) => valueAt(link, "addresses") ?? [])
-    .map((entry) => String(valueAt(entry, "address") ?? entry).replace(/\/\d+$/, ""))
-    .filter(isIP);
-  const usesDhcp = links.some(
-    (link) => valueAt(link, "dhcp") || /^DHCP/.test(String(valueAt(link, "kind"))),
-  );
-  if (candidates[0] && candidates.length === 1 && !usesDhcp) return normalizeAddress(candidates[0]);
+  const candidates = staticAddressesIn(text).filter(isIP);
+  const usesDhcp = enablesDhcp(text);
+  if (candidates[0] && candidates.length === 1 && !usesDhcp) return candidates[0];
 
   const all = [...candidates, ...(usesDhcp ? ["DHCP"] : [])].join(", ");
   const found = candidates.length > 0 ? `several addresses (${all})` : "no static address";
   throw new UserError(`${hostname}: its config has ${found}. Add --address ${hostname}=<ip>`);
-}
-
-/** Returns everything that may configure a link: legacy interfaces, their VLANs, and documents. */
-export function linksIn(documents: Documents): unknown[] {
-  const interfaces = [settingAt(documents, ["machine.network.interfaces"]) ?? []].flat();
-  const vlans = interfaces.flatMap((link) => valueAt(link, "vlans") ?? []);
-  return [...interfaces, ...vlans, ...documents.values()];
 }
 
 function installDiskOf(

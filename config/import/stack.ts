@@ -11,7 +11,7 @@ import { basePatch, layersOf, type Patch, parsePatch, withBasePatch } from "../p
 import { renderConfigs } from "../render.ts";
 import { type Cluster, type Node, officialFactory, parseCluster } from "../schema.ts";
 import { installerImage } from "../schematic.ts";
-import { type Bundle, bundleValues } from "../secrets.ts";
+import { type Bundle, bundleValues, isPublicValue } from "../secrets.ts";
 import { deploysCni, deploysKubeProxy } from "../talos-apps.ts";
 import { findContract } from "./contract.ts";
 import { type Download, findImageFactory, findSchematics, talosImageOf } from "./images.ts";
@@ -39,6 +39,7 @@ export interface Imported {
   readonly followUps: Problem[];
 }
 
+/** The user's options, and the function that downloads schematics. */
 export interface ImportOptions extends Answers {
   readonly imageFactoryUrl?: string;
   /** Values that are secret wherever they appear. */
@@ -65,15 +66,7 @@ export async function importStack(
   const { nodes, primary, bundle } = source;
   const { stack, schematics } = await declareStack(name, source, options);
   const cluster = parseCluster(stack);
-  const images = new Map(
-    nodes.map((node, index) => [
-      node.hostname,
-      installerImage(
-        { ...cluster, ...cluster.nodes[index] },
-        { id: talosImageOf(node).schematicId },
-      ),
-    ]),
-  );
+  const images = installerImagesOf(cluster, nodes);
 
   const secrets = [...(options.secrets ?? []), ...privateValuesOf(bundle)];
   const extractor = new SecretExtractor(name, secrets);
@@ -101,6 +94,18 @@ export async function importStack(
   };
 }
 
+function installerImagesOf(cluster: Cluster, nodes: readonly SourceNode[]): Images {
+  return new Map(
+    nodes.map((node, index) => [
+      node.hostname,
+      installerImage(
+        { ...cluster, ...cluster.nodes[index] },
+        { id: talosImageOf(node).schematicId },
+      ),
+    ]),
+  );
+}
+
 async function declareStack(name: string, source: Source, options: ImportOptions) {
   const { nodes, primary } = source;
   const imageFactoryUrl =
@@ -119,9 +124,9 @@ async function declareStack(name: string, source: Source, options: ImportOptions
 }
 
 const privateValuesOf = (bundle: Bundle) =>
-  bundleValues(bundle).flatMap(([key, value]) => (/\.crt$|^cluster\.id$/.test(key) ? [] : value));
+  bundleValues(bundle).flatMap(([key, value]) => (isPublicValue(key) ? [] : value));
 
-/** Attempts are not validated: a wrong one is corrected by comparing it. */
+/** Skips validation, because the solver corrects an invalid attempt from its differences. */
 async function renderNodes(cluster: Cluster, patchesOf: (node: Node) => Patch[]) {
   const patches = new Map(cluster.nodes.map((node) => [node.hostname, patchesOf(node)]));
   const configs = await renderConfigs(cluster, patches, { validate: false });

@@ -1,11 +1,11 @@
 /** Decides whether an import may write to a stack. */
-import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join, normalize } from "node:path";
 import { UserError } from "../../clients/errors.ts";
 import { secretsSourceOf } from "../schema.ts";
 import { openSecrets } from "../secrets.ts";
 import { readStackFile, stackFiles } from "../stack-config.ts";
+import { sha256 } from "../strings.ts";
 import { isMapping, parseYaml, stringsIn, valueAt } from "../yaml.ts";
 
 /** What an import finds under the stack's name. */
@@ -13,9 +13,6 @@ export type Target = "new" | "same-cluster";
 
 /** Records which cluster a stack was imported from, for clones that cannot open its secrets. */
 export const identityFile = "cluster-id.sha256";
-
-/** Returns a text's SHA-256 digest in hex. */
-export const digestOf = (text: string) => createHash("sha256").update(text).digest("hex");
 
 /**
  * Classifies the stack that an import would write. Equal names do not prove equal clusters.
@@ -36,7 +33,7 @@ export async function inspectTarget(
   if (!isMapping(config) || !Object.keys(config).some((key) => key.startsWith("phoebe:")))
     return "new";
 
-  if ((await readIdentity(root, name)) === digestOf(clusterId)) return "same-cluster";
+  if ((await readIdentity(root, name)) === sha256(clusterId)) return "same-cluster";
   throw new UserError(
     `${file} is the stack of another cluster. Choose another name: --stack <name>`,
   );
@@ -57,7 +54,7 @@ async function readIdentity(root: string, name: string): Promise<string> {
   const file = `Pulumi.${name}.yaml`;
   try {
     const { bundle } = await openSecrets(root, secretsSourceOf(readStackFile(root, file)), []);
-    return digestOf(bundle.cluster.id);
+    return sha256(bundle.cluster.id);
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
     const record = join(root, "stacks", name, identityFile);

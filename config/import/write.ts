@@ -1,4 +1,4 @@
-import { spawnSync } from "node:child_process";
+/** Writes an imported stack into the project, without losing files that git cannot restore. */
 import {
   chmodSync,
   existsSync,
@@ -12,16 +12,17 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parseDocument, stringify } from "yaml";
 import { UserError } from "../../clients/errors.ts";
-import { writeAtomically } from "../files.ts";
-import { addIgnorePatterns, listFiles } from "../git.ts";
+import { readIfPresent, writeAtomically } from "../files.ts";
+import { addIgnorePatterns, listFiles, matchesIndex } from "../git.ts";
 import { schemaComment, starterApps, writeProject } from "../project.ts";
 import type { Node } from "../schema.ts";
 import { isReference } from "../secret-references.ts";
 import { valuesFile } from "../secrets.ts";
 import { readStackFile } from "../stack-config.ts";
+import { sha256 } from "../strings.ts";
 import { parseYaml, valueAt } from "../yaml.ts";
 import type { Imported } from "./stack.ts";
-import { digestOf, identityFile, type Target } from "./target.ts";
+import { identityFile, type Target } from "./target.ts";
 
 /** An import omits these keys when they have their defaults, so earlier values must not remain. */
 const imageKeys = ["talosVersion", "schematic", "platform", "secureBoot"];
@@ -32,7 +33,7 @@ const regeneratedFolders = ["patches", "schematics"];
 /**
  * Writes an imported stack. It replaces only files that git can restore.
  *
- * @param target - The result of `inspectTarget`.
+ * @param target - Whether the stack is new, or already belongs to this cluster.
  * @param release - Cilium's `namespace/name`, if the stack is to declare it with default values.
  */
 export function writeStack(
@@ -43,16 +44,16 @@ export function writeStack(
   release?: string,
 ): void {
   const [stackFile, folder] = [`Pulumi.${name}.yaml`, `stacks/${name}`];
-  const before = target === "same-cluster" ? readStackFile(root, stackFile) : {};
-  const secrets = secretFiles(root, folder, imported, before.secrets);
+  const previous = target === "same-cluster" ? readStackFile(root, stackFile) : {};
+  const secrets = secretFiles(root, folder, imported, previous.secrets);
   const files = new Map([
     ...imported.files,
     ...(release ? ciliumFiles(root, release) : []),
-    [identityFile, `${digestOf(imported.bundle.cluster.id)}\n`],
+    [identityFile, `${sha256(imported.bundle.cluster.id)}\n`],
   ]);
   const inFolder = (file: string) => `${folder}/${file}`;
 
-  assertInGit(root, [stackFile, folder]);
+  assertStaged(root, [stackFile, folder]);
   assertNoneIgnored(root, [...regeneratedFolders, ...files.keys()].map(inFolder));
   for (const file of secrets.keys()) assertUntracked(root, inFolder(file));
 
@@ -66,7 +67,7 @@ export function writeStack(
 
   const hasApps = [...files.keys()].some((file) => file.startsWith("apps/"));
   const apps = target === "same-cluster" ? {} : { apps: hasApps ? inFolder("apps") : [] };
-  updateStackFile(root, stackFile, before, { ...imported.stack, ...apps });
+  updateStackFile(root, stackFile, previous, { ...imported.stack, ...apps });
 }
 
 /** Returns the plaintext secret files to write, by name. */
@@ -81,10 +82,12 @@ function secretFiles(
     ? parseYaml(path, readFileSync(path, "utf8"), { secret: true })
     : undefined;
   const id = isReference(existing) ? existing : valueAt(existing, "cluster", "id");
+  // The caller has already checked that an existing stack belongs to this cluster.
   const isVerifiedReference = isReference(id) && declaredSource !== undefined;
   if (id !== undefined && id !== bundle.cluster.id && !isVerifiedReference)
     throw new UserError(
-      `${folder}/${secretsFile} has the secrets of another cluster. Choose another name: --stack <name>`,
+      `${folder}/${secretsFile} has the secrets of another cluster. ` +
+        "Choose another name: --stack <name>",
     );
 
   const files = new Map<string, string>();
@@ -110,41 +113,38 @@ function writeSecret(path: string, text: string): void {
 function updateStackFile(
   root: string,
   file: string,
-  before: Record<string, unknown>,
+  previous: Record<string, unknown>,
   stack: Record<string, unknown>,
 ): void {
   const path = join(root, file);
   const newStackFile = `${schemaComment(root, file, "phoebe")}config: {}\n`;
-  const document = parseDocument(existsSync(path) ? readFileSync(path, "utf8") : newStackFile);
+  const document = parseDocument(readIfPresent(path) ?? newStackFile);
   if (!document.get("config")) document.set("config", document.createNode({}));
   Object.assign(document.get("config") as object, { flow: false });
-  const known = new Map(((before.nodes ?? []) as Node[]).map((node) => [node.hostname, node]));
+
+  const known = new Map(((previous.nodes ?? []) as Node[]).map((node) => [node.hostname, node]));
   const nodes = (stack.nodes as Node[]).map((node) => {
     const entry = Object.entries({ ...known.get(node.hostname), ...node });
     return Object.fromEntries(entry.filter(([key]) => key in node || !imageKeys.includes(key)));
   });
+
   for (const key of imageKeys) if (!(key in stack)) document.deleteIn(["config", `phoebe:${key}`]);
   for (const [key, value] of Object.entries({ ...stack, nodes })) {
-    const isUsersChoice = key === "secrets" && before[key] !== undefined;
-    if (!isUsersChoice && !isDeepStrictEqual(before[key], value))
+    const isUsersChoice = key === "secrets" && previous[key] !== undefined;
+    if (!isUsersChoice && !isDeepStrictEqual(previous[key], value))
       document.setIn(["config", `phoebe:${key}`], document.createNode(value));
   }
   writeAtomically(path, document.toString({ lineWidth: 0 }));
 }
 
 /** Refuses to replace files that git cannot restore. */
-function assertInGit(root: string, paths: readonly string[]): void {
-  const written = paths.filter((path) => existsSync(join(root, path)));
-  const { status, stdout } = spawnSync("git", ["status", "--porcelain", "--", ...written], {
-    cwd: root,
-    encoding: "utf8",
-  });
-  const isKnown =
-    status === 0 && stdout.split("\n").every((line) => line === "" || line[1] === " ");
-  if (written.length > 0 && !isKnown)
-    throw new UserError(
-      `${written.join(" and ")} would be replaced, and git does not have them as they are: git add ${written.join(" ")}`,
-    );
+function assertStaged(root: string, paths: readonly string[]): void {
+  const existing = paths.filter((path) => existsSync(join(root, path)));
+  if (existing.length === 0 || matchesIndex(root, existing)) return;
+  throw new UserError(
+    `The import would overwrite unstaged changes in ${existing.join(" or ")}. ` +
+      `Stage them first: git add ${existing.join(" ")}`,
+  );
 }
 
 /** `git status` does not list ignored files, such as a patch that holds a key. */
@@ -160,7 +160,8 @@ function assertNoneIgnored(root: string, paths: readonly string[]): void {
 function assertUntracked(root: string, path: string): void {
   if (listFiles(root, "--", path).length > 0)
     throw new UserError(
-      `${path} would hold plaintext secrets, but git tracks it. Run git rm --cached ${path}, and commit.`,
+      `${path} would hold plaintext secrets, but git tracks it. ` +
+        `Run git rm --cached ${path}, and commit.`,
     );
 }
 

@@ -1,7 +1,7 @@
 /** The lab's stand-in for the Pulumi `command` provider. It implements `local.Command`. */
-import { spawn } from "node:child_process";
+import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
-import { hasUnknown, randomId, serve, show, signal, type Values } from "./plugin.ts";
+import { hasUnknown, randomId, serve, showStatus, signal, type Values } from "./plugin.ts";
 
 const supportedInputs = [
   "create",
@@ -50,8 +50,21 @@ async function runCommand(urn: string, inputs: Values, before?: Values) {
   // The command may exit without reading its input.
   child.stdin.on("error", () => {}).end(stdin);
 
-  const output = { stdout: "", stderr: "", combined: "" };
-  let hasLongLine = false;
+  const output = captureOutput(child, urn, logging);
+  const failure = await new Promise<string | undefined>((resolve) => {
+    child.once("error", ({ message }) => signal.aborted || resolve(message));
+    child.once("close", (code, killedBy) => resolve(describeFailure(code, killedBy)));
+  });
+  if (output.hasLongLine)
+    throw new Error("a line of more than 64 KiB was printed, at which the official plugin hangs");
+  if (failure)
+    throw new Error(`${failure}: running ${JSON.stringify(command)}:\n${output.combined}`);
+  return { stdout: output.stdout.replace(/\n$/, ""), stderr: output.stderr.replace(/\n$/, "") };
+}
+
+/** Collects output in the returned object, and shows the streams that `logging` selects. */
+function captureOutput(child: ChildProcessWithoutNullStreams, urn: string, logging: string) {
+  const output = { stdout: "", stderr: "", combined: "", hasLongLine: false };
   for (const stream of ["stdout", "stderr"] as const) {
     child[stream].setEncoding("utf8").on("data", (text: string) => {
       output[stream] += text;
@@ -59,21 +72,12 @@ async function runCommand(urn: string, inputs: Values, before?: Values) {
     });
     if (logging !== "stdoutAndStderr" && logging !== stream) continue;
     createInterface(child[stream]).on("line", (line) => {
-      hasLongLine ||= line.length > maxLineLength;
-      if (hasLongLine) child.kill("SIGKILL");
-      else show(urn, line);
+      output.hasLongLine ||= line.length > maxLineLength;
+      if (output.hasLongLine) child.kill("SIGKILL");
+      else showStatus(urn, line);
     });
   }
-
-  const failure = await new Promise<string | undefined>((resolve) => {
-    child.once("error", ({ message }) => signal.aborted || resolve(message));
-    child.once("close", (code, killedBy) => resolve(describeFailure(code, killedBy)));
-  });
-  if (hasLongLine)
-    throw new Error("a line of more than 64 KiB was printed, at which the official plugin hangs");
-  if (failure)
-    throw new Error(`${failure}: running ${JSON.stringify(command)}:\n${output.combined}`);
-  return { stdout: output.stdout.replace(/\n$/, ""), stderr: output.stderr.replace(/\n$/, "") };
+  return output;
 }
 
 /** Follows the wording of Go's `exec.ExitError`. Undefined for success. */

@@ -180,7 +180,7 @@ async function read(plugin: Plugin, request: provider.ReadRequest) {
 let engineClient: EngineClient | undefined;
 
 /** Shows a status line beside a resource in Pulumi's progress display. */
-export function show(urn: string, line: string): void {
+export function showStatus(urn: string, line: string): void {
   engineClient ??= new EngineClient(process.argv[2] ?? "", grpc.credentials.createInsecure(), {
     "grpc.enable_http_proxy": 0,
   });

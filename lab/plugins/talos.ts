@@ -1,4 +1,4 @@
-/** The lab's plugin for the Pulumi package `talos`: schematics and kubeconfigs. */
+/** The lab's stand-in for the Pulumi `talos` provider. It implements schematics and kubeconfigs. */
 import { X509Certificate } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { parse } from "yaml";
@@ -7,72 +7,76 @@ import { Talosctl } from "../../clients/talosctl.ts";
 import { secret, serve, signal, type Values } from "./plugin.ts";
 import { reencodeSchematic } from "./talos-schematic.ts";
 
-const [schematic, kubeconfig] = [
-  "talos:imageFactory/schematic:Schematic",
-  "talos:cluster/kubeconfig:Kubeconfig",
-];
-let imageFactory = "";
+const schematicType = "talos:imageFactory/schematic:Schematic";
+const kubeconfigType = "talos:cluster/kubeconfig:Kubeconfig";
+const retryTimeoutMs = 600_000;
+const renewalWindowMs = 30 * 24 * 3_600_000;
+
+let imageFactoryUrl = "";
 
 serve({
   version: "0.8.1",
   async configure(settings) {
-    imageFactory = settings["talos:config:imageFactoryUrl"] ?? "";
+    imageFactoryUrl = settings["talos:config:imageFactoryUrl"] ?? "";
   },
   outdated: (type, outputs) =>
-    type === kubeconfig && expiresSoon(outputs) ? "kubernetesClientConfiguration" : undefined,
+    type === kubeconfigType && expiresSoon(outputs) ? "kubernetesClientConfiguration" : undefined,
   async apply({ type, inputs, before, preview }) {
-    if (type === kubeconfig && before && !expiresSoon(before))
+    if (type === kubeconfigType && before && !expiresSoon(before))
       return { outputs: { ...before, ...inputs } };
     if (preview) return {};
-    if (type === kubeconfig) return fetchKubeconfig(inputs);
-    if (type !== schematic) throw new Error(`the lab's plugin has no ${type}`);
-    const response = await httpFetch(`${imageFactory}/schematics`, {
-      method: "POST",
-      body: reencodeSchematic(inputs.schematic),
-      signal,
-    });
-    const text = await response.text();
-    if (!response.ok) throw new Error(`${imageFactory}: ${response.status} ${text}`);
-    return { id: JSON.parse(text).id };
+    if (type === kubeconfigType) return fetchKubeconfig(inputs);
+    if (type === schematicType) return { id: await postSchematic(inputs.schematic) };
+    throw new Error(`the lab's plugin has no ${type}`);
   },
 });
 
+/** Submits a schematic to Image Factory, and returns its ID. */
+async function postSchematic(schematic: string): Promise<string> {
+  const body = reencodeSchematic(schematic);
+  const response = await httpFetch(`${imageFactoryUrl}/schematics`, {
+    method: "POST",
+    body,
+    signal,
+  });
+  const text = await response.text();
+  if (!response.ok) throw new Error(`${imageFactoryUrl}: ${response.status} ${text}`);
+  return JSON.parse(text).id;
+}
+
 /** Retries for ten minutes, like the official plugin. */
-async function fetchKubeconfig({
-  node,
-  clientConfiguration,
-  ...others
-}: Values): Promise<{ id: string; outputs: Values }> {
-  const { caCertificate: ca, clientCertificate: crt, clientKey: key } = clientConfiguration;
+async function fetchKubeconfig(inputs: Values): Promise<{ id: string; outputs: Values }> {
+  const { caCertificate: ca, clientCertificate: crt, clientKey: key } = inputs.clientConfiguration;
   const talos = new Talosctl({ ca, crt, key });
-  for (const start = Date.now(); ; await delay(500, undefined, { signal })) {
+  const deadline = Date.now() + retryTimeoutMs;
+  for (;;) {
     try {
-      const text = await talos.call(node, ["kubeconfig", "--merge=false", "-"]);
-      const { clusters, users } = parse(text) as { clusters: Values[]; users: Values[] };
-      const [cluster, user] = [clusters[0]?.cluster, users[0]?.user];
-      const client = {
-        host: cluster.server,
-        caCertificate: cluster["certificate-authority-data"],
-        clientCertificate: user["client-certificate-data"],
-        clientKey: secret(user["client-key-data"]),
-      };
-      const outputs = {
-        node,
-        clientConfiguration,
-        ...others,
-        kubeconfigRaw: secret(text),
-        kubernetesClientConfiguration: client,
-      };
-      return { id: clusters[0]?.name, outputs };
+      const text = await talos.call(inputs.node, ["kubeconfig", "--merge=false", "-"]);
+      return toKubeconfigResource(inputs, text);
     } catch (error) {
-      if (Date.now() - start > 600_000) throw error;
+      if (Date.now() > deadline) throw error;
     }
+    await delay(500, undefined, { signal });
   }
+}
+
+function toKubeconfigResource(inputs: Values, kubeconfig: string) {
+  const { clusters, users } = parse(kubeconfig);
+  const [{ name, cluster }] = clusters;
+  const [{ user }] = users;
+  const kubernetesClientConfiguration = {
+    host: cluster.server,
+    caCertificate: cluster["certificate-authority-data"],
+    clientCertificate: user["client-certificate-data"],
+    clientKey: secret(user["client-key-data"]),
+  };
+  const outputs = { ...inputs, kubeconfigRaw: secret(kubeconfig), kubernetesClientConfiguration };
+  return { id: name, outputs };
 }
 
 /** Whether the client certificate expires within 30 days. */
 function expiresSoon({ kubernetesClientConfiguration: client }: Values): boolean {
   const certificate =
     client && new X509Certificate(Buffer.from(client.clientCertificate, "base64"));
-  return !certificate || certificate.validToDate.getTime() - Date.now() < 720 * 3_600_000;
+  return !certificate || certificate.validToDate.getTime() - Date.now() < renewalWindowMs;
 }

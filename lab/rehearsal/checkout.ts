@@ -1,8 +1,9 @@
 /** Checks out the commit that the cluster runs now, so that its stack can be brought up. */
-import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
+import { existsSync, mkdirSync, symlinkSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { execa } from "execa";
 import { UserError } from "../../clients/errors.ts";
+import { readIfPresent } from "../../config/files.ts";
 
 /** The root folders of the user's repository and of the checkout. */
 interface Trees {
@@ -64,14 +65,11 @@ async function providePackages({ repository, checkout }: Trees, folder: string):
 
   const lockFile = readLockFile(previous);
   if (lockFile && lockFile !== readLockFile(current))
-    await run(previous, "npm", ["ci", "--no-audit", "--no-fund"]);
+    await runForCheckout(previous, "npm", ["ci", "--no-audit", "--no-fund"]);
   else link(join(current, "node_modules"), join(previous, "node_modules"));
 }
 
-function readLockFile(folder: string): string | undefined {
-  const file = join(folder, "package-lock.json");
-  return existsSync(file) ? readFileSync(file, "utf8") : undefined;
-}
+const readLockFile = (folder: string) => readIfPresent(join(folder, "package-lock.json"));
 
 /** Creates a symbolic link at `path`, and any folders above it. */
 export function link(target: string, path: string): void {
@@ -84,9 +82,13 @@ function ancestorsOf(path: string): string[] {
   return path === "" || path === "." ? ["."] : [path, ...ancestorsOf(dirname(path))];
 }
 
-const git = (cwd: string, ...args: string[]) => run(cwd, "git", args);
+const git = (cwd: string, ...args: string[]) => runForCheckout(cwd, "git", args);
 
-async function run(cwd: string, program: string, args: readonly string[]): Promise<string> {
+async function runForCheckout(
+  cwd: string,
+  program: string,
+  args: readonly string[],
+): Promise<string> {
   const result = await execa(program, args, { cwd, reject: false, stdin: "ignore" });
   if (!result.failed) return result.stdout;
   const reason = (result.stderr || String(result.shortMessage)).replace(/\s+/g, " ").slice(0, 500);

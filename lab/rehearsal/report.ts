@@ -2,6 +2,7 @@
 
 import { relative } from "node:path";
 import { redact } from "../../config/resolve-settings.ts";
+import { pluralize } from "../../config/strings.ts";
 import { formatPlan } from "../../rollout/format.ts";
 import { isKubernetesImagePath } from "../../rollout/kubernetes-versions.ts";
 import type { Plan } from "../../rollout/plan-types.ts";
@@ -10,7 +11,7 @@ import type { EngineResult } from "../engine.ts";
 import type { Restored } from "../restore.ts";
 import type { ChartUsage } from "./charts.ts";
 
-/** What the rehearsed cluster consisted of. */
+/** Which parts of the rehearsed cluster were real, and which were simulated. */
 interface Fidelity {
   readonly charts: readonly ChartUsage[];
   /** Absent if the cluster started empty. */
@@ -105,17 +106,17 @@ function formatFailure({ message, logFolder }: Failure, seconds: number): string
   ];
 }
 
-const countNodes = (count: number) => `${count} ${count === 1 ? "node" : "nodes"}`;
-
 function listChanges({ plan, before, after, resources }: Success): string[] {
   const events = after.flatMap((machine) => describeMachine(before, machine) ?? []);
   const changes = [...Map.groupBy(events, (event) => event)].map(
-    ([event, { length }]) => `${countNodes(length)} ${event}`,
+    ([event, { length }]) => `${pluralize(length, "node")} ${event}`,
   );
 
   const reconfigured = countReconfigured(plan);
   if (reconfigured > 0)
-    changes.push(`${countNodes(reconfigured)} ${reconfigured === 1 ? "was" : "were"} reconfigured`);
+    changes.push(
+      `${pluralize(reconfigured, "node")} ${reconfigured === 1 ? "was" : "were"} reconfigured`,
+    );
   const upgrade = plan.kubernetesUpgrade;
   if (upgrade) changes.push(`Kubernetes went from ${upgrade.from} to ${upgrade.to}`);
 

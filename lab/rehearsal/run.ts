@@ -80,7 +80,7 @@ async function rehearse(options: RehearsalOptions, observations: Observations): 
     hasSimulatedCni,
     standInPlugins: lab.standIns,
   };
-  observations.warnings = await inspect(await connectToLab(lab, signal), target);
+  observations.warnings = await collectWarnings(await connectToLab(lab, signal), target);
   const before = await machinesOf(rehearsalFolder);
 
   await startLab(rehearsalFolder, target);
@@ -126,7 +126,7 @@ async function getSnapshot(data: DataSource): Promise<string | undefined> {
   );
 }
 
-async function inspect(
+async function collectWarnings(
   { api, context, stack }: LabConnection,
   target: Revision,
 ): Promise<string[]> {

@@ -1,17 +1,17 @@
-/** A rehearsal's files, which hold real cluster data. Every command loads this module. */
-import { createHash } from "node:crypto";
-import { cpSync, existsSync, globSync, mkdirSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
+/** A rehearsal's files, which hold real cluster data. Keep it light: every command loads it. */
+import { cpSync, existsSync, globSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { UserError } from "../../clients/errors.ts";
-import { addIgnorePatterns, removeWorktree } from "../../config/git.ts";
+import { ensurePrivateFolder, removeWorktree } from "../../config/git.ts";
 import { projectRoot } from "../../config/paths.ts";
+import { tryLock } from "../lock.ts";
 
 /** The folder of the rehearsal's lab. */
 export const rehearsalFolder = join(projectRoot, ".lab/rehearsal");
 /** The git worktree of the commit that the cluster runs now. */
 export const checkoutFolder = join(projectRoot, ".lab/rehearsal-from");
 const logFolder = join(projectRoot, ".lab/rehearsal-logs");
+const lockName = `rehearsal in ${projectRoot}`;
 
 /**
  * Runs an action with an empty rehearsal folder, then stops its lab and deletes its files.
@@ -21,12 +21,12 @@ const logFolder = join(projectRoot, ".lab/rehearsal-logs");
 export async function withWorkspace<T>(action: () => Promise<T>): Promise<T> {
   if (process.platform !== "linux")
     throw new UserError("A rehearsal needs Linux. Run it in a container or virtual machine.");
-  const unlock = await tryLock();
+  const unlock = await tryLock(lockName);
   if (!unlock) throw new UserError("Another rehearsal is running in this project.");
   try {
     await removeWorkspace();
     rmSync(logFolder, { recursive: true, force: true });
-    createPrivateFolder(rehearsalFolder);
+    ensurePrivateFolder(rehearsalFolder);
     return await action();
   } finally {
     await removeWorkspace().finally(unlock);
@@ -36,7 +36,7 @@ export async function withWorkspace<T>(action: () => Promise<T>): Promise<T> {
 /** Deletes what a killed rehearsal left behind. A running rehearsal is not affected. */
 export async function removeAbandonedRehearsal(): Promise<void> {
   if (process.platform !== "linux" || ![rehearsalFolder, checkoutFolder].some(existsSync)) return;
-  const unlock = await tryLock();
+  const unlock = await tryLock(lockName);
   if (!unlock) return;
   await removeWorkspace().finally(unlock);
   console.error("Deleted the cluster data that an interrupted rehearsal left behind.");
@@ -56,7 +56,7 @@ async function removeWorkspace(): Promise<void> {
 export function keepLogs(): string | undefined {
   const logs = globSync(["logs/*.log", "machines/*/run/log/*.log"], { cwd: rehearsalFolder });
   if (logs.length === 0) return undefined;
-  createPrivateFolder(logFolder);
+  ensurePrivateFolder(logFolder);
   for (const log of logs) {
     const name = log.replace(/^(logs|machines)\//, "").replace("/run/log/", "/");
     try {
@@ -67,21 +67,4 @@ export function keepLogs(): string | undefined {
     }
   }
   return logFolder;
-}
-
-function createPrivateFolder(folder: string): void {
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
-  addIgnorePatterns(folder, ["*"]);
-}
-
-/** The lock is an abstract socket, which the kernel releases however the process ends. */
-function tryLock(): Promise<(() => void) | undefined> {
-  const address = `\0rehearsal-${createHash("sha256").update(projectRoot).digest("hex")}`;
-  const server = createServer().unref();
-  return new Promise((resolve, reject) => {
-    server.once("error", (error: NodeJS.ErrnoException) =>
-      error.code === "EADDRINUSE" ? resolve(undefined) : reject(error),
-    );
-    server.listen(address, () => resolve(() => server.close()));
-  });
 }

@@ -1,4 +1,4 @@
-# The lab's machines need nothing beyond plain Talos.
+# An example extension. The lab's simulated machines do not need it.
 customization:
   systemExtensions:
     officialExtensions:

@@ -1,15 +1,14 @@
-import { once } from "node:events";
 import { chmodSync, existsSync, readFileSync, symlinkSync } from "node:fs";
 import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { execa } from "execa";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { formatComment, postComment } from "../../../cli/ci/comment.ts";
 import { newestTalosVersion } from "../../../cli/ci.ts";
 import { packageScript } from "../../../config/paths.ts";
 import { project } from "../../project.ts";
+import { listen } from "../../proxies.ts";
 import { planWith, upgrade } from "../rollout/plans.ts";
 
 const phoebe = (cwd: string, args: string[], env: Record<string, string> = {}) =>
@@ -95,10 +94,8 @@ describe("the comment", () => {
         JSON.stringify([{ id: 3, body: `<!-- phoebe: /${prefix} -->`, user: { type } }]),
       );
     });
-    await once(server.listen(0, "127.0.0.1"), "listening");
-    onTestFinished(() => void server.close());
 
-    const repositoryUrl = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const repositoryUrl = `http://127.0.0.1:${await listen(server)}`;
     await postComment({ repositoryUrl, number: "7", token: "token" }, "talos/", "text");
     expect(requests.at(-1)).toBe(expected);
   });

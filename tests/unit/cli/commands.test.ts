@@ -6,8 +6,8 @@ import { formatMachine } from "../../../cli/init/format.ts";
 import { openSelectedStack } from "../../../cli/stack.ts";
 import type { Machine } from "../../../config/new-stack.ts";
 import { readStackFile } from "../../../config/stack-config.ts";
-import { values } from "../../project.ts";
-import { cliProject, stackFile } from "./phoebe.ts";
+import { stackFile, values } from "../../project.ts";
+import { cliProject } from "./phoebe.ts";
 
 /** A fake Pulumi that prints what `pulumi config --json --show-secrets` would. */
 function pulumiWithSecrets(secrets: object) {
@@ -82,9 +82,9 @@ describe("the tool check", () => {
       { "talsecret.yaml": "sops: {}\n" },
       { talosctl: "echo Tag: v1.13.2" },
     );
-    expect((await run("backup", "--stack", "home")).stderr).toMatch(
-      /talosctl v1.13.2 is too old. Install v1.14 or newer: https:.*\n.*sops is not installed: https:/,
-    );
+    const { stderr } = await run("backup", "--stack", "home");
+    expect(stderr).toContain("talosctl v1.13.2 is too old. Install v1.14 or newer: https:");
+    expect(stderr).toContain("sops is not installed: https:");
   });
 
   test("offers --stack in place of a missing Pulumi", async () => {

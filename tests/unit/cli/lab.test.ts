@@ -9,8 +9,7 @@ import { machineNameOf } from "../../../lab/folder.ts";
 import { installPlugins } from "../../../lab/install-plugins.ts";
 import { BringUpProgress } from "../../../lab/progress.ts";
 import { quote, syncScriptOf, writeScript } from "../../../lab/shell.ts";
-import { project } from "../../project.ts";
-import { stackFile } from "./phoebe.ts";
+import { project, stackFile } from "../../project.ts";
 
 test("fault finds a machine by the hostname that the running stack gives it", () => {
   const machines = [
@@ -60,7 +59,7 @@ test("stand-in plugins stay until the official ones have been downloaded", async
   expect(readdirSync(home)).toEqual(["plugins"]);
 });
 
-test("the first run says what it will build and how long that takes, before it starts", async () => {
+test("the first run announces what it will build and how long that takes", async () => {
   // Without Go and without a download server, the first build fails at once.
   const env = { LAB_TOOLS: project(), LAB_PUBLISHERS: "http://127.0.0.1:1", PATH: "" };
   const { stderr } = await execa(process.execPath, ["cli/main.ts", "lab", "build"], {

@@ -2,18 +2,10 @@
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
-import { stringify } from "yaml";
 import { findTool, type ToolName } from "../../../clients/tools.ts";
 import { packageRoot } from "../../../config/paths.ts";
 import { writeScript } from "../../../lab/shell.ts";
-import { project, values } from "../../project.ts";
-
-/** A valid stack file, with settings replaced or, if `undefined`, removed. */
-export function stackFile(settings: object = {}, topLevel: object = {}): string {
-  const entries = Object.entries({ ...values, ...settings });
-  const config = Object.fromEntries(entries.map(([key, value]) => [`phoebe:${key}`, value]));
-  return stringify({ ...topLevel, config });
-}
+import { project, stackFile } from "../../project.ts";
 
 /**
  * Creates a project with the stack `home`. Its PATH has only talosctl, git and the fake tools.

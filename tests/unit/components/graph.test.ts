@@ -105,7 +105,7 @@ beforeAll(async () => {
         ],
       },
     ],
-    places: new Map(),
+    locations: new Map(),
     references: [],
     configs: new Map(),
     secretConfigs,

@@ -1,17 +1,16 @@
-import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { prepareBackupDir } from "../../../config/backup-dir.ts";
 import { isIgnored, listFiles } from "../../../config/git.ts";
-import { project } from "../../project.ts";
+import { git, project } from "../../project.ts";
 
 test.each(["new/snapshots", ".", "patches", "negated"])(
   "git ignores snapshots in %s, and no other file",
   (folder) => {
     const root = project({ ".gitignore": "*.log", "negated/.gitignore": "*.db\n!*.db\n" });
-    execFileSync("git", ["init", "--quiet"], { cwd: root });
-    execFileSync("git", ["add", "."], { cwd: root });
+    git(root, "init", "--quiet");
+    git(root, "add", ".");
 
     prepareBackupDir(join(root, folder));
     for (const file of ["home.db", "home.db.12.part", "old.log", "notes.md"])
@@ -25,13 +24,13 @@ test.each(["new/snapshots", ".", "patches", "negated"])(
 test("snapshots are ignored in a repository that is created later", () => {
   const root = project();
   prepareBackupDir(root);
-  execFileSync("git", ["init", "--quiet"], { cwd: root });
+  git(root, "init", "--quiet");
   expect(isIgnored(root, "home.db")).toBe(true);
 });
 
 test("snapshots that the guide writes by hand are ignored in any folder", () => {
   const root = project({ ".gitignore": readFileSync(".gitignore", "utf8") });
-  execFileSync("git", ["init", "--quiet"], { cwd: root });
+  git(root, "init", "--quiet");
   const guide = readFileSync("docs/guides/back-up-and-restore.md", "utf8");
   const names = guide.match(/(?<=backups\/)(rescued|restored)[^\s`)]*/g) ?? [];
   expect(names).not.toEqual([]);
@@ -40,7 +39,7 @@ test("snapshots that the guide writes by hand are ignored in any folder", () => 
 
 test("a snapshot is ignored although a negation matches its name", () => {
   const root = project({ ".gitignore": "*.db\n*.db.*\n!home-*\n" });
-  execFileSync("git", ["init", "--quiet"], { cwd: root });
+  git(root, "init", "--quiet");
   prepareBackupDir(root, "home-1.db");
   expect(isIgnored(root, "home-1.db")).toBe(true);
 });

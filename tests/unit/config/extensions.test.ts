@@ -17,7 +17,11 @@ test.each([
   ["Lunar Lake", ["pci 0300 8086:64a0 "], ["xe"]],
   ["Arc A380", ["pci 0300 8086:56a5 "], ["i915", "mei"]],
   ["Arc B580", ["pci 0300 8086:e20b "], ["xe", "mei"]],
-  ["AMD's GPU, not its sound", ["pci 0300 1002:1638 ", "pci 0403 1002:1637 "], ["amdgpu"]],
+  [
+    "AMD's GPU, but not its audio device",
+    ["pci 0300 1002:1638 ", "pci 0403 1002:1637 "],
+    ["amdgpu"],
+  ],
   [
     "RTX 3060",
     ["pci 0300 10de:2504 "],

@@ -5,23 +5,28 @@ import { findImmutableChanges } from "../../../config/immutable.ts";
 const endpoint = "https://10.0.0.8:6443";
 const yaml = (...documents: object[]) =>
   documents.map((document) => stringify(document)).join("---\n");
-/** The same cluster in the form of a contract up to v1.13, and in that of v1.14. */
-const older = ({ pods = "10.244.0.0/16", at = endpoint, extraArgs = {}, key = "a" } = {}) =>
+/** The same cluster with v1alpha1 keys, and with the documents of Talos 1.14. */
+const legacyConfig = ({ pods = "10.244.0.0/16", url = endpoint, extraArgs = {}, key = "a" } = {}) =>
   yaml({
     machine: { type: "controlplane" },
     cluster: {
-      controlPlane: { endpoint: at },
+      controlPlane: { endpoint: url },
       network: { podSubnets: [pods] },
       apiServer: { extraArgs },
       secretboxEncryptionSecret: `${key.repeat(43)}=`,
     },
   });
-const newer = ({ pods = "10.244.0.0/16", at = endpoint, accepted = {}, keys = ["a"] } = {}) =>
+const documentConfig = ({
+  pods = "10.244.0.0/16",
+  url = endpoint,
+  accepted = {},
+  keys = ["a"],
+} = {}) =>
   yaml(
     { machine: { type: "controlplane" } },
-    { kind: "KubeClusterConfig", endpoint: at },
+    { kind: "KubeClusterConfig", endpoint: url },
     { kind: "KubeNetworkConfig", podSubnets: [pods] },
-    { kind: "KubeServiceAccountConfig", issuer: { issuerURL: at }, accepted },
+    { kind: "KubeServiceAccountConfig", issuer: { issuerURL: url }, accepted },
     {
       kind: "KubeEtcdEncryptionConfig",
       config: {
@@ -31,7 +36,7 @@ const newer = ({ pods = "10.244.0.0/16", at = endpoint, accepted = {}, keys = ["
   );
 
 test("moving settings to Talos 1.14 documents is not a change", () => {
-  expect(findImmutableChanges(older(), newer())).toEqual([]);
+  expect(findImmutableChanges(legacyConfig(), documentConfig())).toEqual([]);
 });
 
 test("a CA is compared by its content, not by its encoding", () => {
@@ -43,45 +48,55 @@ test("a CA is compared by its content, not by its encoding", () => {
 });
 
 test("a refusal names both values and the patch", () => {
-  const [problem, ...others] = findImmutableChanges(newer(), newer({ pods: "10.42.0.0/16" }), {
-    fileWith: (value) => `the file with ${value}`,
-  });
-  expect(problem).toMatch(
-    /^the pod subnets cannot change.* It is 10\.244\.0\.0\/16, and 10\.42\.0\.0\/16 is declared in the file with 10\.42\.0\.0\/16$/,
+  const [problem, ...others] = findImmutableChanges(
+    documentConfig(),
+    documentConfig({ pods: "10.42.0.0/16" }),
+    {
+      fileWith: (value) => `the file with ${value}`,
+    },
+  );
+  expect(problem).toMatch(/^the pod subnets cannot change/);
+  expect(problem).toContain(
+    "It is 10.244.0.0/16, and 10.42.0.0/16 is declared in the file with 10.42.0.0/16",
   );
   expect(others).toEqual([]);
 });
 
 describe("changing the endpoint", () => {
-  const at = "https://10.0.0.9:6443";
+  const url = "https://10.0.0.9:6443";
 
   test("is refused until a patch accepts the old token issuer", () => {
-    const [problem = ""] = findImmutableChanges(newer(), newer({ at }));
+    const [problem = ""] = findImmutableChanges(documentConfig(), documentConfig({ url }));
     expect(problem).toContain(`accepted: {issuers: ["${endpoint}"]`);
-    expect(findImmutableChanges(newer(), newer({ at, accepted: { issuers: [endpoint] } }))).toEqual(
-      [],
-    );
+    expect(
+      findImmutableChanges(
+        documentConfig(),
+        documentConfig({ url, accepted: { issuers: [endpoint] } }),
+      ),
+    ).toEqual([]);
   });
 
   test("before contract v1.14 requires keeping the old token issuer", () => {
-    expect(findImmutableChanges(older(), older({ at }))).toEqual([
+    expect(findImmutableChanges(legacyConfig(), legacyConfig({ url }))).toEqual([
       expect.stringContaining(`service-account-issuer: "${endpoint}"`),
     ]);
     expect(
       findImmutableChanges(
-        older(),
-        older({ at, extraArgs: { "service-account-issuer": endpoint } }),
+        legacyConfig(),
+        legacyConfig({ url, extraArgs: { "service-account-issuer": endpoint } }),
       ),
     ).toEqual([]);
   });
 });
 
 test("the encryption key of Secrets can be rotated, but not replaced in one step", () => {
-  expect(findImmutableChanges(older(), older({ key: "b" }))).toEqual([
+  expect(findImmutableChanges(legacyConfig(), legacyConfig({ key: "b" }))).toEqual([
     expect.stringContaining("Secrets are encrypted with a key"),
   ]);
-  expect(findImmutableChanges(newer(), newer({ keys: ["b", "a"] }))).toEqual([]);
-  expect(findImmutableChanges(newer({ keys: ["b", "a"] }), newer({ keys: ["b"] }))).toEqual([]);
+  expect(findImmutableChanges(documentConfig(), documentConfig({ keys: ["b", "a"] }))).toEqual([]);
+  expect(
+    findImmutableChanges(documentConfig({ keys: ["b", "a"] }), documentConfig({ keys: ["b"] })),
+  ).toEqual([]);
 });
 
 test.each([
@@ -123,6 +138,9 @@ test.each([
 
 test("another spelling of an IPv6 subnet is not a change", () => {
   expect(
-    findImmutableChanges(older({ pods: "FD00:0::/56" }), newer({ pods: "fd00::/56" })),
+    findImmutableChanges(
+      legacyConfig({ pods: "FD00:0::/56" }),
+      documentConfig({ pods: "fd00::/56" }),
+    ),
   ).toEqual([]);
 });

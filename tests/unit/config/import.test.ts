@@ -23,23 +23,18 @@ import { parseSchematic } from "../../../config/schematic.ts";
 import type { Bundle } from "../../../config/secrets.ts";
 import { readStackFile } from "../../../config/stack-config.ts";
 import { replaceScalars } from "../../../config/yaml.ts";
-import {
-  expectFaithfulImport,
-  type Fixture,
-  git,
-  importFixture,
-  newProject,
-} from "./import/helpers.ts";
+import { git } from "../../project.ts";
+import { expectFaithfulImport, type Fixture, importFixture, newProject } from "./import/helpers.ts";
 
 const repository = join(import.meta.dirname, "../../..");
 
 interface Cluster extends Fixture {
-  /** The length of the hand-written patches. */
+  /** The number of lines in the hand-written patches. */
   lines: number;
 }
 
-/** The paths of the secrets that render.sh removed. */
-const places: [RegExp, (bundle: Bundle, key: "crt" | "key") => string | undefined][] = [
+/** The secrets that talhelper/render.sh redacts from the fixtures, and their replacements. */
+const secretsByPath: [RegExp, (bundle: Bundle, key: "crt" | "key") => string | undefined][] = [
   [/^machine\.token$/, ({ trustdinfo }) => trustdinfo.token],
   [/^machine\.ca\./, ({ certs }, key) => certs.os[key]],
   [/^cluster\.id$/, ({ cluster }) => cluster.id],
@@ -59,7 +54,7 @@ async function talhelper(name: string, lines = 0): Promise<Cluster> {
   const withSecrets = (text: string) =>
     replaceScalars(text, ({ value, path }) =>
       value === "thrown-away"
-        ? places.find(([place]) => place.test(path))?.[1](
+        ? secretsByPath.find(([pattern]) => pattern.test(path))?.[1](
             bundle,
             path.endsWith("crt") ? "crt" : "key",
           )
@@ -72,7 +67,9 @@ async function talhelper(name: string, lines = 0): Promise<Cluster> {
   const schematics = [...talconfig.nodes, talconfig.controlPlane, talconfig.worker].map((part) =>
     stringify(part?.schematic ?? {}),
   );
-  const own = globSync(join(folder, "schematic.yaml")).map((file) => readFileSync(file, "utf8"));
+  const schematicFiles = globSync(join(folder, "schematic.yaml")).map((file) =>
+    readFileSync(file, "utf8"),
+  );
   return {
     configs: files.map((file) => ({
       source: file.slice(file.indexOf("-") + 1),
@@ -85,13 +82,13 @@ async function talhelper(name: string, lines = 0): Promise<Cluster> {
       ]),
     ),
     download: async (url) =>
-      [...schematics, ...own].find((text) => url.endsWith(parseSchematic("", text).id)),
+      [...schematics, ...schematicFiles].find((text) => url.endsWith(parseSchematic("", text).id)),
     lines,
   };
 }
 
 /** The machine configs of one of the project's own stacks. */
-async function ownStack(name: string): Promise<Cluster> {
+async function exampleStack(name: string): Promise<Cluster> {
   const stack = await readStack(
     repository,
     `Pulumi.${name}.yaml`,
@@ -120,6 +117,7 @@ async function ownStack(name: string): Promise<Cluster> {
   };
 }
 
+/** Counts YAML lines, without blank lines, comments and document separators. */
 const linesIn = (texts: Iterable<string>) =>
   [...texts].flatMap((text) => text.split("\n")).filter((line) => /^\s*[^\s#-]|^\s*- /.test(line))
     .length;
@@ -131,8 +129,8 @@ test.each([
   ["older", talhelper, 79],
   ["flannel", talhelper, 10],
   ["overrides", talhelper, 64],
-  ["homelab", ownStack, 0],
-  ["phoebe", ownStack, 0],
+  ["homelab", exampleStack, 0],
+  ["phoebe", exampleStack, 0],
 ])(
   "%s imports faithfully, with patches no longer than the hand-written ones",
   async (name, read, lines) => {
@@ -219,7 +217,7 @@ test("pinned images and plaintext secrets are reported", async () => {
   ]);
 });
 
-test("a cluster with Talos's own network has a stack without apps", async () => {
+test("a cluster whose CNI Talos deploys gets a stack without apps", async () => {
   const { root } = await importFixture(await talhelper("flannel"));
   expect(readFileSync(join(root, "Pulumi.home.yaml"), "utf8")).toContain("\n  phoebe:apps: []\n");
 });
@@ -235,7 +233,7 @@ describe("a second import", () => {
     );
     appendFileSync(file, "  phoebe:maxUnavailableWorkers: 2\nencryptionsalt: v1:abc\n");
     await expect(importFixture(cluster, root)).rejects.toThrow(
-      "git does not have them as they are: git add Pulumi.home.yaml stacks/home",
+      "Stage them first: git add Pulumi.home.yaml stacks/home",
     );
     git(root, "add", "--all");
     await importFixture(cluster, root);
@@ -317,7 +315,7 @@ test("a stack file from pulumi stack init keeps its salt, and gets no default ap
   });
 });
 
-test("a node that is added later has a name of its own", async () => {
+test("a node that is added later inherits no hostname setting", async () => {
   const cluster = await talhelper("overrides");
   const configs = cluster.configs.map(({ source, text }) => ({
     source,

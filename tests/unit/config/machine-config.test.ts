@@ -15,7 +15,7 @@ const base = {
 const yaml = (...documents: unknown[]) =>
   documents.map((document) => stringify(document)).join("---\n");
 const machine = (more: object) => ({ ...base, machine: { ...base.machine, ...more } });
-const reboots = (talos: string, before: unknown[], after: unknown[]) =>
+const pathsNeedingReboot = (talos: string, before: unknown[], after: unknown[]) =>
   changedPathsOf(changesNeedingReboot(changesBetween(yaml(...before), yaml(...after)), talos));
 
 test("unset fields and the order of documents are not changes", () => {
@@ -64,9 +64,9 @@ describe("a meaningful empty value is a change", () => {
       { ...volume, encryption: nodeID },
       { ...volume, encryption: tpm },
     ],
-  ])("%s", (place, before, after) => {
-    expect(changedPathsOf(changesBetween(yaml(before), yaml(after)))).toEqual([place]);
-    expect(changedPathsOf(changesBetween(yaml(after), yaml(before)))).toEqual([place]);
+  ])("%s", (path, before, after) => {
+    expect(changedPathsOf(changesBetween(yaml(before), yaml(after)))).toEqual([path]);
+    expect(changedPathsOf(changesBetween(yaml(after), yaml(before)))).toEqual([path]);
   });
 });
 
@@ -91,14 +91,20 @@ test("a change is reported by its path, without its value", () => {
 describe("changes that need a reboot", () => {
   test("files, which Talos writes at boot", () => {
     expect(
-      reboots("v1.14.0", [base], [machine({ files: [{ path: "/var/x", content: "x" }] })]),
+      pathsNeedingReboot(
+        "v1.14.0",
+        [base],
+        [machine({ files: [{ path: "/var/x", content: "x" }] })],
+      ),
     ).toEqual(["machine.files"]);
   });
 
   test("unknown settings, up to Talos 1.13", () => {
-    expect(reboots("v1.13.3", [base], [machine({ tomorrow: true })])).toEqual(["machine.tomorrow"]);
-    expect(reboots("v1.14.0", [base], [machine({ tomorrow: true })])).toEqual([]);
-    expect(reboots("v1.14.0", [base], [base, { kind: "TomorrowConfig" }])).toEqual([]);
+    expect(pathsNeedingReboot("v1.13.3", [base], [machine({ unknown: true })])).toEqual([
+      "machine.unknown",
+    ]);
+    expect(pathsNeedingReboot("v1.14.0", [base], [machine({ unknown: true })])).toEqual([]);
+    expect(pathsNeedingReboot("v1.14.0", [base], [base, { kind: "UnknownConfig" }])).toEqual([]);
   });
 
   test.each<[string, object]>([
@@ -106,14 +112,14 @@ describe("changes that need a reboot", () => {
     ["a kubelet", { kubelet: { image: "k:v2" } }],
     ["an installer image", { install: { image: "i" } }],
   ])("not %s", (_, more) => {
-    expect(reboots("v1.14.0", [base], [machine(more)])).toEqual([]);
+    expect(pathsNeedingReboot("v1.14.0", [base], [machine(more)])).toEqual([]);
   });
 
-  test("a kernel module is loaded at once, and never unloaded", () => {
+  test("removing a kernel module, but not adding one", () => {
     const modules = (...names: string[]) =>
       machine({ kernel: { modules: names.map((name) => ({ name })) } });
-    expect(reboots("v1.14.0", [modules("zfs")], [modules("nbd", "zfs")])).toEqual([]);
-    expect(reboots("v1.14.0", [modules("zfs", "nbd")], [modules("zfs")])).toEqual([
+    expect(pathsNeedingReboot("v1.14.0", [modules("zfs")], [modules("nbd", "zfs")])).toEqual([]);
+    expect(pathsNeedingReboot("v1.14.0", [modules("zfs", "nbd")], [modules("zfs")])).toEqual([
       "machine.kernel.modules",
     ]);
   });
@@ -121,22 +127,23 @@ describe("changes that need a reboot", () => {
   test("a volume's encryption, and not its size", () => {
     const volume = (more: object) => ({ kind: "VolumeConfig", name: "EPHEMERAL", ...more });
     expect(
-      reboots("v1.14.0", [base], [base, volume({ encryption: { provider: "luks2" } })]),
+      pathsNeedingReboot("v1.14.0", [base], [base, volume({ encryption: { provider: "luks2" } })]),
     ).toEqual(["VolumeConfig"]);
     expect(
-      reboots("v1.14.0", [base], [base, volume({ provisioning: { maxSize: "1GiB" } })]),
+      pathsNeedingReboot("v1.14.0", [base], [base, volume({ provisioning: { maxSize: "1GiB" } })]),
     ).toEqual([]);
   });
 
   test("credentials of a registry, up to Talos 1.13", () => {
     const config = machine({ registries: { config: { "ghcr.io": { auth: { username: "x" } } } } });
-    expect(reboots("v1.13.3", [base], [config])).toEqual(["machine.registries.config"]);
-    expect(reboots("v1.14.0", [base], [config])).toEqual([]);
+    expect(pathsNeedingReboot("v1.13.3", [base], [config])).toEqual(["machine.registries.config"]);
+    expect(pathsNeedingReboot("v1.14.0", [base], [config])).toEqual([]);
   });
 });
 
 test("a label restarts nothing, and a kubelet's image does", () => {
-  const of = (more: object) => restartsNothing(changesBetween(yaml(base), yaml(machine(more))));
-  expect(of({ nodeLabels: { a: "b" } })).toBe(true);
-  expect(of({ nodeLabels: { a: "b" }, kubelet: { image: "k:v2" } })).toBe(false);
+  const isNonDisruptive = (more: object) =>
+    restartsNothing(changesBetween(yaml(base), yaml(machine(more))));
+  expect(isNonDisruptive({ nodeLabels: { a: "b" } })).toBe(true);
+  expect(isNonDisruptive({ nodeLabels: { a: "b" }, kubelet: { image: "k:v2" } })).toBe(false);
 });

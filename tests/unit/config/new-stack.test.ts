@@ -1,8 +1,9 @@
-import { mkdirSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { askQuestions } from "../../../cli/init/questions.ts";
+import { writeFiles } from "../../../config/files.ts";
 import { readStack } from "../../../config/load.ts";
 import {
   type Disk,
@@ -122,10 +123,7 @@ function generateAndRead({ nodes, vip }: Pick<NewStack, "nodes" | "vip">) {
   });
   const root = project({ "Pulumi.home.yaml": stackFile });
   mkdirSync(join(root, "stacks/home/apps"), { recursive: true });
-  for (const [path, text] of files) {
-    mkdirSync(dirname(join(root, "stacks/home", path)), { recursive: true });
-    writeFileSync(join(root, "stacks/home", path), text);
-  }
+  writeFiles(join(root, "stacks/home"), files);
   return readStack(root, "Pulumi.home.yaml", readStackFile(root, "Pulumi.home.yaml"));
 }
 
@@ -158,13 +156,13 @@ describe("the generated stack is valid", () => {
     expect(stack.nodes.map(({ schematic }) => schematic.extensions)).toEqual(
       machines.map(({ extensions }) => extensions.map(({ name }) => name)),
     );
-    // The ID below is the one in Talos's Raspberry Pi guide.
-    if (vip)
-      expect(stack.configs.get("home-3")).toMatch(/kind: KernelModuleConfig\nname: nvidia_uvm$/m);
-    if (vip)
-      expect(stack.nodes[1]?.schematic.id).toBe(
-        "ee21ef4a5ef808a9b7484cc0dda0f25075021691c8c09a276591eedb638ea1f9",
-      );
+    if (!vip) return;
+
+    expect(stack.configs.get("home-3")).toMatch(/kind: KernelModuleConfig\nname: nvidia_uvm$/m);
+    // This ID is the one in Talos's Raspberry Pi guide.
+    expect(stack.nodes[1]?.schematic.id).toBe(
+      "ee21ef4a5ef808a9b7484cc0dda0f25075021691c8c09a276591eedb638ea1f9",
+    );
   });
 });
 

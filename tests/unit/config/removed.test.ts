@@ -77,7 +77,10 @@ test.each([
 test("removed settings and APIs are reported together, each with its file", async () => {
   const root = project({
     "patches/controller/gates.yaml": gates("SidecarContainers=true"),
-    "patches/nodes/c1/kubelet.yaml": `# SidecarContainers=true is in another patch.\n${kubelet("extraArgs: { containerd: a }")}`,
+    "patches/nodes/c1/kubelet.yaml": [
+      "# SidecarContainers=true is in another patch.",
+      kubelet("extraArgs: { containerd: a }"),
+    ].join("\n"),
     "apps/web/manifests/range.yaml":
       "apiVersion: networking.k8s.io/v1beta1\nkind: ServiceCIDR\nmetadata: { name: more }\n",
   });
@@ -85,10 +88,14 @@ test("removed settings and APIs are reported together, each with its file", asyn
     (error: Error) => error.message,
   );
   expect(problems).toBe(`Kubernetes v1.37.3: 2 problems
-  patches/controller/gates.yaml: cluster.apiServer.extraArgs.feature-gates: Kubernetes 1.37 no longer accepts SidecarContainers=true: remove it, or kube-apiserver does not start
-  patches/nodes/c1/kubelet.yaml: machine.kubelet.extraArgs.containerd: Kubernetes 1.37 no longer accepts kubelet --containerd: remove it, or kubelet does not start
+  patches/controller/gates.yaml: cluster.apiServer.extraArgs.feature-gates: \
+Kubernetes 1.37 no longer accepts SidecarContainers=true: \
+remove it, or kube-apiserver does not start
+  patches/nodes/c1/kubelet.yaml: machine.kubelet.extraArgs.containerd: \
+Kubernetes 1.37 no longer accepts kubelet --containerd: remove it, or kubelet does not start
 Kubernetes v1.37.3: one problem
-  apps/web/manifests/range.yaml:1: Kubernetes 1.37 removed ServiceCIDR of networking.k8s.io/v1beta1: use networking.k8s.io/v1`);
+  apps/web/manifests/range.yaml:1: \
+Kubernetes 1.37 removed ServiceCIDR of networking.k8s.io/v1beta1: use networking.k8s.io/v1`);
 });
 
 test("config/removed.json covers every stack: npm run generate:removed", () => {

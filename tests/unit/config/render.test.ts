@@ -21,9 +21,9 @@ test.each([...stackFiles(root)])(
   async (_, file) => {
     const stack = await readStack(root, file, readStackFile(root, file));
     for (const node of stack.nodes) {
-      const shown = stack.configs.get(node.hostname) ?? "";
-      for (const [key, secret] of bundleValues(bundle)) expect(shown, key).not.toContain(secret);
-      const config = await fillConfig(node, shown, bundle, new Map());
+      const rendered = stack.configs.get(node.hostname) ?? "";
+      for (const [key, secret] of bundleValues(bundle)) expect(rendered, key).not.toContain(secret);
+      const config = await fillConfig(node, rendered, bundle, new Map());
       const texts = node.patches.map(({ text }) => text);
       expect(parseConfig(config)).toEqual(
         parseConfig(
@@ -38,15 +38,16 @@ describe("a secret in a patch", () => {
   const reference = "op://vault/wg/key";
   const value = Buffer.alloc(32, 7).toString("base64");
   const patch = (key: string) =>
-    `machine: { network: { interfaces: [{ interface: wg0, wireguard: { privateKey: "${key}" } }] } }`;
+    `machine:
+  network: { interfaces: [{ interface: wg0, wireguard: { privateKey: "${key}" } }] }`;
 
   test("stays a reference until the config is filled", async () => {
     const configs = await renderConfigs(cluster, patches(patch(reference)));
-    const shown = configs.get("w1") ?? "";
-    expect(shown).toContain(reference);
+    const rendered = configs.get("w1") ?? "";
+    expect(rendered).toContain(reference);
     const config = await fillConfig(
       { hostname: "w1", role: "worker" },
-      shown,
+      rendered,
       bundle,
       new Map([[reference, value]]),
     );
@@ -106,7 +107,7 @@ test("an AES-CBC encryption key is never dropped silently", async () => {
   await expect(config("v1.13")).rejects.toThrow(/<?secrets.(aescbc|secretbox)encryptionsecret/);
 });
 
-test("kernel arguments that an upgrade would lose are warned of", async () => {
+test("kernel arguments that an upgrade would lose cause a warning", async () => {
   const files = {
     "patches/global/install.yaml": "machine: { install: { extraKernelArgs: [net.ifnames=0] } }\n",
   };
@@ -130,13 +131,13 @@ describe("a mistake in a patch is reported with its file and a fix", () => {
       /^\S+ JSON6902 .*\$patch: delete/,
     ],
     [
-      "one name for all nodes",
+      "a hostname",
       "v1.11",
       "machine: { network: { hostname: a } }",
       /renames c1 to a\. .* remove it from the patch/,
     ],
     [
-      "the same in a document",
+      "a hostname in HostnameConfig",
       "v1.14",
       "apiVersion: v1alpha1\nkind: HostnameConfig\nhostname: a",
       /renames c1 to a\./,
@@ -154,7 +155,7 @@ describe("a mistake in a patch is reported with its file and a fix", () => {
       /to port 443\. .* at port 6443/,
     ],
     [
-      "the same in a document",
+      "a port in KubeAPIServerConfig",
       "v1.14",
       "apiVersion: v1alpha1\nkind: KubeAPIServerConfig\napiPort: 443",
       /to port 443\./,

@@ -1,16 +1,16 @@
 import { describe, expect, test } from "vitest";
 import { parseSchematic } from "../../../config/schematic.ts";
 
-const nothing = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
+const emptyId = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
 
-describe("the ID is the one that Image Factory gives", () => {
+describe("the ID matches Image Factory's", () => {
   test.each([
-    ["", nothing],
-    ["customization: {}", nothing],
-    ["customization:\n  # extraKernelArgs: []\noverlay:\n", nothing],
+    ["", emptyId],
+    ["customization: {}", emptyId],
+    ["customization:\n  # extraKernelArgs: []\noverlay:\n", emptyId],
     [
       "customization: { extraKernelArgs: [], systemExtensions: { officialExtensions: [] } }",
-      nothing,
+      emptyId,
     ],
     [
       "customization: { extraKernelArgs: [noapic, nolapic] }",
@@ -29,7 +29,8 @@ describe("the ID is the one that Image Factory gives", () => {
       "fa8e05f142a851d3ee568eb0a8e5841eaf6b0ebc8df9a63df16ac5ed2c04f3e6",
     ],
     [
-      'customization: { meta: [{ key: 10, value: "addresses:\\n  - address: 192.168.1.101/24\\nlinks: []\\n" }] }',
+      "customization: { meta: [{ key: 10, value: " +
+        '"addresses:\\n  - address: 192.168.1.101/24\\nlinks: []\\n" }] }',
       "5cafb467d3f2600383259c828bea9d556041ad39b5a4caff106e9bd19ed423bd",
     ],
     [

@@ -1,4 +1,3 @@
-import { execFileSync } from "node:child_process";
 import { chmodSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -9,14 +8,14 @@ import type { SecretsSource } from "../../../config/schema.ts";
 import { plainSecretsIn, referencesIn } from "../../../config/secret-references.ts";
 import { assertSecretsUnshared, openSecrets, readSecretsFile } from "../../../config/secrets.ts";
 import { replaceScalars } from "../../../config/yaml.ts";
-import { project, secretsFile, values } from "../../project.ts";
+import { git, project, secretsFile, values } from "../../project.ts";
 
 const plain = await generateSecrets("v1.6");
 
 describe("reading secrets", () => {
   test("plaintext is accepted only if git ignores the file", async () => {
     const root = project({ "talsecret.yaml": stringify(plain), ".gitignore": "talsecret.yaml\n" });
-    execFileSync("git", ["init", "--quiet"], { cwd: root });
+    git(root, "init", "--quiet");
     expect((await openSecrets(root, "talsecret.yaml", [])).bundle).toEqual(plain);
     writeFileSync(join(root, ".gitignore"), "");
     expect(() => readSecretsFile(root, "talsecret.yaml")).toThrow(
@@ -44,7 +43,7 @@ describe("reading secrets", () => {
     const root = project({ "values.json": "{}" });
     const open = () => openSecrets(root, "talsecret.yaml", [], "values.json");
     await expect(open()).rejects.toThrow("is not in values.json");
-    execFileSync("git", ["init", "--quiet"], { cwd: root });
+    git(root, "init", "--quiet");
     await expect(open()).rejects.toThrow("git must ignore it");
   });
 
@@ -136,7 +135,8 @@ function encrypted(path: string, content: object, secrets = /./): Record<string,
       : `ENC[AES256_GCM,data:${Buffer.from(value).toString("base64")},iv:eA==,tag:eA==,type:str]`,
   );
   const metadata =
-    "sops:\n    age:\n        - recipient: age1abcdefgh\n          enc: |\n            x\n    mac: ENC[AES256_GCM,data:eA==,type:str]\n";
+    "sops:\n    age:\n        - recipient: age1abcdefgh\n          enc: |\n            x\n" +
+    "    mac: ENC[AES256_GCM,data:eA==,type:str]\n";
   return { [path]: hidden + metadata, [`${path}.opened`]: opened };
 }
 
@@ -238,7 +238,7 @@ test("a pull request is checked without the secrets file that git ignores", asyn
   await expect(readStack(root, "Pulumi.home.yaml", values)).rejects.toThrow(
     "there is no such file",
   );
-  execFileSync("git", ["init", "--quiet"], { cwd: root });
+  git(root, "init", "--quiet");
   const { warnings } = await readStack(root, "Pulumi.home.yaml", values);
   expect(warnings).toEqual([expect.stringContaining("talsecret.yaml: is not on this computer")]);
   await expect(openSecrets(root, "talsecret.yaml", [])).rejects.toThrow("there is no such file");
@@ -247,7 +247,8 @@ test("a pull request is checked without the secrets file that git ignores", asyn
 test.each<[string, string, string | undefined]>([
   [
     "a registry's password",
-    "machine: { registries: { config: { a.b: { auth: { username: puller, password: hunter2 } } } } }",
+    "machine: { registries: { config: { a.b: " +
+      "{ auth: { username: puller, password: hunter2 } } } } }",
     "auth.password",
   ],
   [
@@ -272,12 +273,14 @@ test.each<[string, string, string | undefined]>([
   ],
   [
     "a reference",
-    "machine: { registries: { config: { a.b: { auth: { password: op://vault/registry/password } } } } }",
+    "machine: { registries: { config: { a.b: " +
+      "{ auth: { password: op://vault/registry/password } } } } }",
     undefined,
   ],
   [
     "a flag",
-    "cluster: { apiServer: { extraArgs: { authentication-token-webhook-cache-ttl: 10s, token-auth-file: /a } } }",
+    "cluster: { apiServer: { extraArgs: " +
+      "{ authentication-token-webhook-cache-ttl: 10s, token-auth-file: /a } } }",
     undefined,
   ],
 ])("the plaintext warning classifies %s", async (_, text, path) => {

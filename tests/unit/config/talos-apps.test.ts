@@ -25,9 +25,9 @@ test.each([
   ["kube-proxy", newer, document("KubeProxyConfig", "$patch: delete"), "cilium"],
   ["CoreDNS", newer, document("KubeCoreDNSConfig", "enabled: true"), "coredns"],
 ])("%s cannot come from both Talos and a release", async (name, cluster, patch, release) => {
-  const root = project({ ...files, "patches/controller/own.yaml": patch });
+  const root = project({ ...files, "patches/controller/a.yaml": patch });
   await expect(readStack(root, "Pulumi.home.yaml", cluster)).rejects.toThrow(
-    `patches/controller/own.yaml: Talos deploys ${name}, which apps/kube-system/${release} replaces`,
+    `patches/controller/a.yaml: Talos deploys ${name}, which apps/kube-system/${release} replaces`,
   );
   await expect(
     readStack(root, "Pulumi.home.yaml", { ...cluster, apps: [] }),

@@ -1,4 +1,3 @@
-import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
@@ -7,7 +6,7 @@ import { readApps } from "../../../config/apps.ts";
 import { checkOut } from "../../../lab/rehearsal/checkout.ts";
 import { findUnrehearsedReleases } from "../../../lab/rehearsal/findings.ts";
 import { formatReport } from "../../../lab/rehearsal/report.ts";
-import { project } from "../../project.ts";
+import { git, project } from "../../project.ts";
 
 describe("the checkout of a project in a subfolder", () => {
   function setUp() {
@@ -20,10 +19,9 @@ describe("the checkout of a project in a subfolder", () => {
       "talos/backups/home.db": "",
       "talos/node_modules/phoebe/index.js": "",
     });
-    const git = (...args: string[]) => execFileSync("git", args, { cwd: repository });
-    git("init", "--quiet");
-    git("add", ".");
-    git("-c", "user.name=user", "-c", "user.email=user@example.org", "commit", "--message=stack");
+    git(repository, "init");
+    git(repository, "add", ".");
+    git(repository, "commit", "--message=stack");
     const folder = join(repository, "talos");
     return {
       repository,

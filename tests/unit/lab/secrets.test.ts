@@ -5,8 +5,8 @@ import { parse } from "yaml";
 import { parseCluster } from "../../../config/schema.ts";
 import type { Bundle } from "../../../config/secrets.ts";
 import { ensureSecrets } from "../../../lab/secrets.ts";
-import { project, values } from "../../project.ts";
-import { labFolder, stackFile } from "./fixtures.ts";
+import { project, stackFile, values } from "../../project.ts";
+import { labFolder } from "./fixtures.ts";
 
 async function createLab(snapshot?: string): Promise<{ folder: string; bundle: Bundle }> {
   const folder = labFolder();

@@ -3,7 +3,8 @@ import { join } from "node:path";
 import { afterEach, expect, test, vi } from "vitest";
 import { readDeclaredSettings } from "../../../lab/settings.ts";
 import { syncScriptOf, writeScript } from "../../../lab/shell.ts";
-import { cliProject, stackFile } from "../cli/phoebe.ts";
+import { stackFile } from "../../project.ts";
+import { cliProject } from "../cli/phoebe.ts";
 import { labFolder } from "./fixtures.ts";
 
 afterEach(() => void vi.unstubAllEnvs());

@@ -43,11 +43,11 @@ const ours = () => ({
 });
 
 describe("comparing our Talos schema with the official one", () => {
-  test("accepts a part of it, in other words", () => {
+  test("accepts a subset with different descriptions", () => {
     expect(compareSchemas(ours(), official)).toEqual([]);
   });
 
-  test("names a secret that is not marked", () => {
+  test("reports a secret that is not marked", () => {
     const schema = ours();
     schema.types["talos:machine/generated:Key"].properties.key = { type: "string" };
     expect(compareSchemas(schema, official)).toEqual([
@@ -55,7 +55,7 @@ describe("comparing our Talos schema with the official one", () => {
     ]);
   });
 
-  test("names what is required there and not here, another type, and another version", () => {
+  test("reports a different version, type and list of required properties", () => {
     const schema = { ...ours(), version: "0.8.2" };
     schema.types["talos:machine/generated:Key"].required = [];
     schema.types["talos:machine/generated:Key"].properties.key.type = "number";
@@ -66,7 +66,7 @@ describe("comparing our Talos schema with the official one", () => {
     ]);
   });
 
-  test("names tokens and properties that are ours alone", () => {
+  test("reports a resource that the official schema lacks", () => {
     const schema = ours();
     Object.assign(schema.resources, { "talos:machine/upgrade:Upgrade": { inputProperties: {} } });
     expect(compareSchemas(schema, official)).toEqual([

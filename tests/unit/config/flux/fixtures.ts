@@ -1,9 +1,9 @@
 /** A git repository with a Flux tree in `apps/` and a project in `talos/`. */
-import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { stringify } from "yaml";
-import { project } from "../../../project.ts";
+import { git, project } from "../../../project.ts";
 
+/** File contents by path. `undefined` omits a default file. */
 export type Files = Record<string, string | undefined>;
 
 /** The folder of the release tools/greeter. */
@@ -47,6 +47,6 @@ export function fluxProject(files: Files = {}): string {
     [`${app}/helmrelease.yaml`]: helmRelease(),
     ...files,
   });
-  execFileSync("git", ["init", "--quiet"], { cwd: top });
+  git(top, "init", "--quiet");
   return join(top, "talos");
 }

@@ -1,5 +1,4 @@
 /** Generates machine configs with talosctl, imports them, and checks the resulting stack. */
-import { execFileSync } from "node:child_process";
 import { expect } from "vitest";
 import { plainSchematic } from "../../../../clients/talos.ts";
 import { generateSecrets } from "../../../../config/generate.ts";
@@ -17,7 +16,7 @@ import {
 import { fillConfig } from "../../../../config/render.ts";
 import { parseCluster } from "../../../../config/schema.ts";
 import { readStackFile } from "../../../../config/stack-config.ts";
-import { project, values } from "../../../project.ts";
+import { git, project, values } from "../../../project.ts";
 import { generateWithTalosctl } from "../../../talosctl.ts";
 
 /** The input of an import. */
@@ -27,12 +26,14 @@ export interface Fixture extends Partial<ImportOptions> {
 
 const bundle = await generateSecrets("v1.6");
 
+/** Builds a machine config document of a kind. */
 export const doc = (kind: string, content: object = {}) => ({
   apiVersion: "v1alpha1",
   kind,
   ...content,
 });
 
+/** Returns the name of an installer image with the default schematic. */
 export const installer = (repository = "metal-installer", version = "v1.14.1") =>
   `factory.talos.dev/${repository}/${plainSchematic}:${version}`;
 
@@ -54,9 +55,7 @@ export async function nodeConfig(
   return { source: `${hostname}.yaml`, text, address: `10.0.0.1${hostname.slice(1)}` };
 }
 
-export const git = (root: string, ...args: string[]) =>
-  execFileSync("git", args, { cwd: root, encoding: "utf8" });
-
+/** Creates a temporary project in a new git repository. */
 export function newProject(): string {
   const root = project();
   git(root, "init", "--quiet");
@@ -82,6 +81,7 @@ export async function importFixture(fixture: Fixture, root = newProject()) {
   };
 }
 
+/** Loads the imported stack `home`, with some settings overridden. */
 export const readImported = (root: string, overrides: object = {}) =>
   readStack(root, "Pulumi.home.yaml", { ...readStackFile(root, "Pulumi.home.yaml"), ...overrides });
 

@@ -3,10 +3,10 @@ import { stringify } from "yaml";
 import { findImageFactory } from "../../../../config/import/images.ts";
 import { readConfigs } from "../../../../config/import/read.ts";
 import { containsSecret, SecretExtractor } from "../../../../config/import/secrets.ts";
+import { git } from "../../../project.ts";
 import {
   doc,
   expectFaithfulImport,
-  git,
   importFixture,
   installer,
   nodeConfig,

@@ -1,6 +1,6 @@
 #!/bin/sh
-# What talhelper makes of the clusters here, which are invented. Its secrets are thrown away at once.
-# Building it takes five minutes of a processor, so the result is committed.
+# Regenerates the import fixtures: talhelper's output for the fictional clusters in this folder,
+# with the secrets redacted. The output is committed, because talhelper takes minutes to build.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 tools=$(mktemp -d)
@@ -13,10 +13,12 @@ export WIREGUARD_KEY=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA= UPS_PASSWORD=i
 for cluster in "$here"/*/; do
   cd "$cluster"
   rm -rf clusterconfig
-  # The oldest cluster has an older key for its Secrets.
-  case $cluster in */older/) made=v1.2 ;; *) made=v1.13 ;; esac
-  talosctl gen secrets --force --output-file "$tools/secrets" --talos-version $made
-  "$tools/talhelper" genconfig --offline-mode --no-gitignore --env-file talenv.yaml --secret-file "$tools/secrets"
+  # The oldest cluster encrypts Secrets with AES-CBC, as Talos did before 1.3.
+  case $cluster in */older/) contract=v1.2 ;; *) contract=v1.13 ;; esac
+  talosctl gen secrets --force --output-file "$tools/secrets" --talos-version $contract
+  "$tools/talhelper" genconfig --offline-mode --no-gitignore --env-file talenv.yaml \
+    --secret-file "$tools/secrets"
   rm clusterconfig/talosconfig
-  sed -i -E 's/^( +(crt|key|token|id|secret|secretboxEncryptionSecret|aescbcEncryptionSecret): )[^"].*/\1thrown-away/' clusterconfig/*
+  keys='crt|key|token|id|secret|secretboxEncryptionSecret|aescbcEncryptionSecret'
+  sed -i -E "s/^( +($keys): )[^\"].*/\1thrown-away/" clusterconfig/*
 done

@@ -1,4 +1,4 @@
-# Intel with a microcode of its own.
+# An Intel machine, with its microcode extension.
 customization:
   systemExtensions:
     officialExtensions:

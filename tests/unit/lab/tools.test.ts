@@ -1,12 +1,11 @@
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { once } from "node:events";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
 import { join } from "node:path";
-import { afterEach, expect, onTestFinished, test, vi } from "vitest";
-import { project } from "../project.ts";
+import { afterEach, expect, test, vi } from "vitest";
+import { project } from "../../project.ts";
+import { listen } from "../../proxies.ts";
 
 const executable = "an executable";
 const sha256 = (content: string | Buffer) => createHash("sha256").update(content).digest("hex");
@@ -18,7 +17,7 @@ async function loadWithMirror(checksum = sha256(executable)) {
   const folder = project({ "release/etcd": "", "release/etcdutl": "", "release/helm": "" });
   vi.stubEnv("LAB_TOOLS", join(folder, "cache"));
   vi.resetModules();
-  const tools = await import("../../lab/tools.ts");
+  const tools = await import("../../../lab/tools.ts");
 
   const archive = execFileSync("tar", ["-cz", "-C", folder, "release"]);
   const archiveName = `etcd-${tools.etcd().version}-linux-${tools.arch}.tar.gz`;
@@ -29,10 +28,8 @@ async function loadWithMirror(checksum = sha256(executable)) {
     if (/\.(sha256|txt)$/.test(url)) return response.end(checksum);
     return response.end(url.endsWith(".tar.gz") ? archive : executable);
   });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  onTestFinished(() => void server.close());
-  vi.stubEnv("LAB_PUBLISHERS", `http://127.0.0.1:${(server.address() as AddressInfo).port}`);
-  return { ...tools, ...(await import("../../lab/install-tools.ts")) };
+  vi.stubEnv("LAB_PUBLISHERS", `http://127.0.0.1:${await listen(server)}`);
+  return { ...tools, ...(await import("../../../lab/install-tools.ts")) };
 }
 
 test("extracts an archive", async () => {
@@ -67,7 +64,7 @@ test("rejects a download that differs from the pinned checksum", async () => {
 
 test("phoebe ci tools installs each tool under its plain name, outside the cache", async () => {
   const { toolCache } = await loadWithMirror();
-  const { installTools } = await import("../../cli/ci.ts");
+  const { installTools } = await import("../../../cli/ci.ts");
   const folder = join(project(), "tools");
   await installTools(folder);
   for (const name of ["talosctl", "helm", "sops"])

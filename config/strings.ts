@@ -1,0 +1,20 @@
+/** String helpers that have no dependencies. */
+import { createHash } from "node:crypto";
+
+/** Formats a count with a regular English noun, such as "1 node" or "3 nodes". */
+export const pluralize = (count: number, noun: string) =>
+  `${count} ${noun}${count === 1 ? "" : "s"}`;
+
+/** Returns the SHA-256 digest of a text or a file's content. */
+export const sha256 = (content: string | Buffer, encoding: "hex" | "base64" = "hex") =>
+  createHash("sha256").update(content).digest(encoding);
+
+/** Whether at least one pattern matches a text. */
+export const matchesAny = (patterns: readonly RegExp[], text: string) =>
+  patterns.some((pattern) => pattern.test(text));
+
+/** Returns the most frequent value. The one that appears first wins a tie. */
+export function mostCommon(values: readonly string[]): string | undefined {
+  const groups = [...Map.groupBy(values, (value) => value).values()];
+  return groups.sort((a, b) => b.length - a.length)[0]?.[0];
+}
