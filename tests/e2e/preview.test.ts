@@ -103,7 +103,8 @@ exec ${talosctl} "$@"
 `,
   );
   chmodSync(join(root, lab.path("talosctl")), 0o755);
-  const { text } = await lab.up({ PATH: `${join(root, lab.path("."))}:${process.env.PATH}` });
+  const searchPath = [join(root, lab.path(".")), join(lab.folder, "commands"), process.env.PATH];
+  const { text } = await lab.up({ PATH: searchPath.join(":") });
   expect(text).toMatch(
     /talosVersion: v1\.15\.0 is newer than v1\.14, the newest version that phoebe is tested with/,
   );
