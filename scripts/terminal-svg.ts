@@ -65,7 +65,8 @@ ${animate("cover", rows, (count) => count)}
 @media (prefers-reduced-motion){#scroll,#cover{animation:none}}
 </style>
 <rect width="100%" height="100%" rx="8"/>
-<svg x="${margin}" y="${margin}" width="${width - margin}" height="${visibleRows * row}">
+<svg aria-hidden="true"
+  x="${margin}" y="${margin}" width="${width - margin}" height="${visibleRows * row}">
 <g id="scroll">
 ${texts.join("\n")}
 <rect id="cover" width="100%" height="100%"/>
