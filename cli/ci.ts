@@ -25,7 +25,8 @@ import { exitCodes } from "./exit-codes.ts";
 /**
  * Returns the newest Talos version of any stack or node in a project.
  *
- * @throws {UserError} If one is invalid. In a URL, "../" would select another repository.
+ * @throws {UserError} If one is invalid. The version goes into a download URL, where "../" could
+ *   select another repository.
  */
 export function newestTalosVersion(root: string): string | undefined {
   const versions = [...stackFiles(root).values()].flatMap((file) => {

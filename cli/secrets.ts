@@ -37,7 +37,7 @@ export async function initSecrets(file: string, options: InitSecretsOptions): Pr
   if (!from) await checkTools(["talosctl"], talos);
 
   const bundle = await (from ? readBundle(from) : generateSecrets(talos));
-  // A second attempt would find the item, so a wrong path has to fail first.
+  // Check the path first: once the item exists, the command cannot be retried.
   prepareFolder(dirname(file));
   await createItem(vault, item, bundle);
 

@@ -34,7 +34,7 @@ export function namedOrAllStacks(name: string | undefined): StackRef[] {
 /**
  * Returns the name of the stack that `pulumi up` would use.
  *
- * @param tools - The command's other tools, which are reported together with a missing Pulumi.
+ * @param tools - Other required tools. If Pulumi is missing, one error lists all missing tools.
  */
 export async function selectedStack(tools: readonly ToolName[] = []): Promise<string> {
   const fromEnvironment = process.env.PULUMI_OPTION_STACK || process.env.PULUMI_STACK;
@@ -60,7 +60,8 @@ async function requirePulumi(tools: readonly ToolName[]): Promise<void> {
 function locateStack(name: string): StackRef {
   const { PULUMI_OPTION_STACK: selected, PULUMI_OPTION_CONFIG_FILE: file } = process.env;
   if (!file) return stackNamed(name);
-  // Pulumi would still use that file. The named stack's own file may describe a real cluster.
+  // Refuse another stack: Pulumi would still read the lab's file, while that stack's own file may
+  // describe a real cluster.
   if (selected && stackNamed(selected).file !== stackNamed(name).file) {
     throw new UserError(
       `This shell uses the stack ${selected} (PULUMI_OPTION_CONFIG_FILE). ` +

@@ -19,7 +19,7 @@ export type EffectKind = "volume" | "module" | "sysctl";
 interface VolumeStatus {
   readonly phase: string;
   readonly error?: string;
-  /** The keys that Talos could not add, update or remove. The volume is ready nevertheless. */
+  /** The encryption keys that Talos could not add, update or remove. The volume is still ready. */
   readonly failedKeySyncs?: readonly string[];
 }
 
@@ -48,8 +48,8 @@ export interface ComponentFailure {
   /** The component's own error. */
   readonly error: string;
   /**
-   * The same throughout a crash loop; differs for another boot, pod or error. It does not depend on
-   * the active config, because a node still shows the old failure for a while after a fix.
+   * Identifies this failure. It stays the same during a crash loop, and changes with the boot, pod
+   * or error. It ignores the config, because a node shows the old failure for a while after a fix.
    */
   readonly instance: string;
 }

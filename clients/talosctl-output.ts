@@ -13,7 +13,7 @@ import {
 
 /** A resource, as `talosctl get -o json` prints it. */
 export interface Resource<T> {
-  /** The address by which the node was asked. */
+  /** The node's address, as it was passed to talosctl. */
   readonly node: string;
   readonly metadata: { readonly id: string; readonly version: string };
   readonly spec: T;
@@ -91,7 +91,7 @@ export function readPartitions(volumes: readonly Resource<VolumeStatus>[]): Part
 
 /** Returns the schematic ID among a node's extensions. Empty for a custom image without one. */
 export function schematicIn(extensions: readonly Resource<Extension>[]): string {
-  // Sidero Labs' own installer image names no schematic, and is equivalent to the plain one.
+  // Sidero Labs' own installer image names no schematic, and is equivalent to the empty one.
   if (extensions.length === 0) return plainSchematic;
   return (
     extensions.find(({ spec }) => spec.metadata.name === "schematic")?.spec.metadata.version ?? ""
@@ -155,7 +155,7 @@ export interface DiscoveredVolume {
   parent?: string;
 }
 
-/** Describes the Talos installation on a machine's disk, going by its partition labels. */
+/** Describes the Talos installation on a machine's disk, based on its partition labels. */
 export function readInstallation(
   volumes: readonly Resource<DiscoveredVolume>[],
   talosVersion: string,

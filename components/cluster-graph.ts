@@ -85,7 +85,7 @@ export class ClusterGraph {
     );
 
     steps.create("ready", { ...opts, dependsOn: cni ? [cni] : [] });
-    // Only the first snapshot: later ones are taken before versions change.
+    // This step runs once, for the first etcd snapshot. Upgrades take their own snapshots.
     steps.create("backup", { ...opts, ignoreChanges: ["stdin"] });
     return kubeconfig;
   }
@@ -98,7 +98,7 @@ export class ClusterGraph {
 
   #createKubeconfig(bootstrap: pulumi.Resource): Kubeconfig {
     const { stack, declared, observed } = this.#args;
-    // The same order as in the bootstrap and in the observation, so that the choice is stable.
+    // Sort by hostname, as the etcd bootstrap does, so that every run picks the same node.
     const controlPlane = sortByHostname(stack.nodes.filter(isControlPlane));
     const { address: node } = (controlPlane.find(({ paused }) => !paused) ??
       controlPlane[0]) as NodeRef;
@@ -120,7 +120,7 @@ export class ClusterGraph {
 
   #createTalosconfig(): pulumi.Output<string> {
     const { clusterName, nodes } = this.#args.stack;
-    const addressesOf = (some: readonly NodeRef[]) => some.map(({ address }) => address);
+    const addressesOf = (subset: readonly NodeRef[]) => subset.map(({ address }) => address);
     return this.#secrets.forUsers.apply((credentials) =>
       talosconfigFor(
         clusterName,

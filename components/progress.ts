@@ -25,7 +25,7 @@ import {
 
 const refreshIntervalMs = 500;
 
-/** The components whose rows show progress. A step's own row is filled by `[diff: …]`. */
+/** Progress is shown in these components' rows, because `[diff: …]` fills their children's. */
 export interface ProgressRows {
   readonly cluster: pulumi.Resource;
   /** By hostname. */
@@ -59,7 +59,7 @@ export function followRun(declared: Declared, planned: PlannedStack, rows: Progr
 
 /** Writes the log of a run that stops before its first step. */
 export function logRefusedRun({ clusterName, cacheDir }: Stack, reason: string): void {
-  // An interactive `pulumi up` is refused in its preview, which the program cannot tell apart.
+  // An interactive `pulumi up` stops in its preview, which looks the same as `pulumi preview`.
   const command = pulumi.runtime.isDryRun() ? "pulumi preview or up" : "pulumi up";
   const start = { ...describeRun(), command, nodes: [], cluster: initialProgress("failed") };
   const journal = createJournal(projectRoot, clusterName, start, cacheDir);

@@ -18,7 +18,7 @@ export function reportPlan(plan: Plan): void {
     error.stack = error.message;
     throw error;
   }
-  // In an update, Pulumi would print the steps last, below the error of the one that failed.
+  // Omit the planned steps during `pulumi up`: Pulumi would print them last, below any error.
   const lines = pulumi.runtime.isDryRun() ? formatPlan(plan) : formatNotices(plan);
   const needsAttention = plan.blocked.length + plan.warnings.length > 0;
   if (lines.length > 0) pulumi.log[needsAttention ? "warn" : "info"](lines.join("\n"));

@@ -66,7 +66,7 @@ class AppsReader {
   readonly #repository: Repository;
   readonly #errors = new ErrorCollector();
   readonly #warnings = new Set<string>();
-  /** The namespaces that come from the user's Flux files, and are only created. */
+  /** The namespaces that come from the user's Flux files. phoebe never updates them. */
   readonly #fluxNamespaces = new Set<string>();
   readonly #apps: Omit<Apps, "warnings"> = {
     namespaces: [],
@@ -239,7 +239,7 @@ class AppsReader {
     if (objects.length > 0) this.#apps.manifests.push({ ...group, objects });
   }
 
-  /** A namespace may be declared more than once. Returns whether it stays among the manifests. */
+  /** A namespace may be declared more than once. Returns whether to apply this manifest too. */
   #addNamespace(document: SourceDocument, group: Omit<Manifests, "objects">): boolean {
     const { name, labels, annotations } = toObject(document, "").metadata;
     if (name === "_")

@@ -1,7 +1,8 @@
 /**
  * Talos has two forms for many settings: a legacy key of the v1alpha1 document, and a document of
  * its own. A config may mix them, but each setting must use only one. A setting takes the form in
- * which a node's patches write it, and otherwise that of the cluster's contract.
+ * which a node's patches write it, and otherwise the default of the cluster's contract: the Talos
+ * version that configs are generated for (`talosctl gen config --talos-version`).
  */
 
 import { documentId } from "./machine-config.ts";
@@ -11,9 +12,9 @@ import { deepMerge, valueAt } from "./yaml.ts";
 /** How a setting is written: as a key of the v1alpha1 document, or as its own document. */
 export type Form = "legacy" | "document";
 
-/** A setting with two forms. Paths are dotted, and start with the kind outside v1alpha1. */
+/** A setting with two forms. Paths are dotted: `machine.kubelet` or `ResolverConfig.hostDNS`. */
 export interface Setting {
-  /** The paths that select the legacy form. Talos refuses each of them beside the document. */
+  /** The paths that select the legacy form. Talos rejects them if the document also exists. */
   readonly legacy: readonly [string, ...string[]];
   /** The paths that select the document form. */
   readonly document: readonly [string, ...string[]];
@@ -147,7 +148,7 @@ export const settingNames = Object.keys(table) as SettingName[];
 /** The form of each setting for which one was chosen. */
 export type Forms = Readonly<Partial<Record<SettingName, Form>>>;
 
-/** The contract from which a setting's defaults come when its form is not the cluster's. */
+/** For each form, a contract for which talosctl generates the defaults in that form. */
 export const contractWithForm = { legacy: "v1.13", document: "v1.14" } as const;
 
 /** Returns the first Talos minor version that has a setting's document. */
@@ -220,7 +221,7 @@ export function usagesIn(documents: Iterable<unknown>): Usage[] {
   return [...documents].flatMap((document) =>
     selectors.flatMap((selector) => {
       const value = valueInDocument(document, selector.path);
-      // Talos accepts these beside the document while they are off.
+      // Talos accepts these legacy keys together with the document if they are false.
       const isOff = value === false && /stableHostname|disableSearchDomain/.test(selector.path);
       if (value === undefined || isOff) return [];
       return { ...selector, value, isDeletion: valueAt(value, "$patch") === "delete" };

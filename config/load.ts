@@ -126,8 +126,8 @@ async function readReferencedFiles(
 }
 
 /**
- * Validates the secrets file, and returns warnings. It may be missing from a new stack that names
- * none, and from a checkout in which git ignores it, such as a pull request's.
+ * Validates the secrets file, and returns warnings. A missing file is only a warning if the
+ * `secrets` setting is unset, as in a new stack, or if git ignores the file, as in a CI checkout.
  */
 function checkSecretsFile(
   root: string,
@@ -221,7 +221,7 @@ function searchPatches<T>(
   patches: ReadonlyMap<string, readonly Patch[]>,
   find: (file: string, text: string) => T[],
 ): T[] {
-  // Only the patch that phoebe generates has `forms`, and it holds no secret.
+  // Skip the patch that phoebe generates (the only one with `forms`): it holds no secrets.
   const files = new Map(
     [...patches.values()]
       .flat()

@@ -132,7 +132,8 @@ export function patchWarnings(root: string, { patches, nodes }: Cluster): Proble
 }
 
 /**
- * Puts a node's base patch before its other patches, in the forms that those choose.
+ * Prepends a node's base patch. It writes each setting in the same form as the user's patches: as
+ * a legacy v1alpha1 key, or as a separate document.
  *
  * @throws {UserError} The patches conflict with each other or with the stack file.
  */
@@ -171,7 +172,7 @@ function keepInstallDisk(
   return [{ file: `the installDisk of ${hostname}`, text }];
 }
 
-/** A device fits both forms, but a selector is a legacy key and an expression needs a document. */
+/** A disk selector needs the legacy key, and a CEL expression the document. A path fits either. */
 function installDiskUsages({ hostname, installDisk }: Node): FileUsage[] {
   if (isDevice(installDisk)) return [];
   const path = typeof installDisk === "string" ? "UnattendedInstallConfig" : "machine.install";

@@ -151,7 +151,7 @@ async function findFailingPatch(options: RenderOptions, patches: readonly Patch[
   return patches[count - 1]?.file;
 }
 
-// Later contracts have an RSA key, which takes about a second to generate.
+// The secrets for later Talos versions include an RSA key, which takes about a second to generate.
 const throwawaySecrets = once(() => generateSecrets("v1.6"));
 
 /** Swaps the encryption key for that of clusters that were created before Talos 1.3. */
@@ -170,7 +170,7 @@ async function render(options: RenderOptions, patches: readonly Patch[]): Promis
   const references = new Map<string, string>();
   const substitute = ({ value }: { value: string }) => {
     if (!isReference(value)) return secrets.get(value);
-    // Talos accepts base64 almost anywhere.
+    // Use a dummy value for a 1Password or SOPS reference. Talos accepts base64 almost anywhere.
     const standIn = digestOf(value, "base64");
     references.set(standIn, value);
     return standIn;

@@ -213,7 +213,7 @@ function parseValuesFile(path: string): Values {
   return new Map(Object.entries(parseWith(schema, content, path, { secret: true })));
 }
 
-/** Takes every value from one file, so that no secret store is asked. */
+/** Takes every value from one file, so that no secret store is queried. */
 function readValuesFile(root: string, file: string, references: readonly Reference[]): Values {
   const path = resolve(root, file);
   if (!existsSync(path) || canBeCommitted(root, path))

@@ -42,8 +42,8 @@ export function isOnline(): Promise<boolean> {
 }
 
 /**
- * Installs a download in a folder. An archive loses its top-level directory, and an executable
- * loses the version and platform in its name.
+ * Installs a download in a folder. Strips an archive's top-level directory, or the version and
+ * platform from an executable's name.
  *
  * @throws {ChecksumError} If the content is not what was published. Nothing is kept.
  */

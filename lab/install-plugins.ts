@@ -1,4 +1,4 @@
-/** Installs Pulumi's official plugins, or the stand-ins in `lab/plugins` while that fails. */
+/** Installs Pulumi's official plugins, falling back to the stand-ins in `lab/plugins`. */
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";

@@ -23,10 +23,10 @@ import {
 } from "./tools.ts";
 
 /**
- * Says what is missing and how long it takes, gets it, and fills `<folder>/commands`. From then on,
- * this process finds the tools there too.
+ * Downloads or builds the missing tools, links them into `<folder>/commands`, and adds that folder
+ * to this process's PATH.
  *
- * @returns The names of the Pulumi plugins that are stand-ins.
+ * @returns The names of the Pulumi plugins for which the lab's own substitutes are used.
  */
 export async function prepareTools(folder: string, kubernetesVersion: string): Promise<string[]> {
   if (process.platform !== "linux")

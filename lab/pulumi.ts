@@ -47,7 +47,7 @@ export function processEnvironment(folder: string, stack: string): NodeJS.Proces
   return {
     ...Object.fromEntries(inherited),
     ...labVariables(folder, stack),
-    // A sync would wait forever for the lock that the lab command holds.
+    // Skip `phoebe lab sync`, which would wait forever for the lock that this command holds.
     LAB_SYNCED: "1",
   };
 }
@@ -64,8 +64,8 @@ export function shellCommands(variables: Readonly<Record<string, string>>): stri
 }
 
 /**
- * Writes the lab's sync script and its `pulumi`, which syncs before it reads the lab's copy of the
- * stack file. `pulumi config` edits the user's stack file instead of that copy.
+ * Writes a script that updates the lab's copy of the stack file, and a `pulumi` wrapper that runs
+ * it first. `pulumi config` edits the user's stack file instead of that copy.
  */
 export function writeShellWrappers(folder: string, stack: string, cluster: Cluster): void {
   writeSyncScript(folder, stack, cluster);

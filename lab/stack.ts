@@ -23,7 +23,7 @@ export interface Lab {
   readonly factory: string;
   /** The folder of downloaded and built tools. */
   readonly tools: string;
-  /** The command that gets a version of Kubernetes, which is appended to it. */
+  /** The command that downloads or builds Kubernetes. The caller appends the version. */
   readonly build: readonly string[];
   machines: MachineSpec[];
 }
@@ -94,7 +94,7 @@ function labSettings(folder: string, { stack, factory }: Lab): Settings {
     // Simulated machines report this platform, and an upgrade to another one is refused.
     platform: "metal",
     chartMirror: sharedMirror,
-    // Stand-ins cannot match, and real charts are verified when they enter the mirror.
+    // The lab's fake charts have other digests. Real ones are verified as they enter the mirror.
     verifyChartDigests: false,
     cacheDir: inLab("."),
     secrets: inLab(`talsecret.${stack}.yaml`),

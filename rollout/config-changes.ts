@@ -33,7 +33,7 @@ function canCutConnection(change: Change): boolean {
   return !restartsNothing([change]) && !independentOfNetwork.some((pattern) => pattern.test(path));
 }
 
-/** Whether the part of an edit that applies without a reboot has to be tried first. */
+/** Whether the part of an edit that applies without a reboot needs Talos's try mode first. */
 export function needsTry(changes: readonly Change[], talosVersion: string): boolean {
   const deferred = changesNeedingReboot(changes, talosVersion);
   return changes.some((change) => !deferred.includes(change) && canCutConnection(change));

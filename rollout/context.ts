@@ -64,6 +64,6 @@ export interface ReadContext {
 export interface Context extends ReadContext {
   readonly talos: TalosClient;
   readonly operator: Operator;
-  /** Renders a minimal config that lets an older Talos on a used machine be upgraded. */
+  /** Renders a minimal config that lets an older, already installed Talos boot for its upgrade. */
   renderForOlderTalos(node: NodeRef, machineConfig: string): Promise<string>;
 }

@@ -1,4 +1,4 @@
-/** Turns a loaded stack into the rollout's input. Steps do not import this. */
+/** Turns a loaded stack into the rollout's input. The subprocesses of a run do not import this. */
 
 import { identityOf, releaseKeyOf } from "../config/app-types.ts";
 import type { DeclaredNode, OpenedStack, Stack } from "../config/load.ts";
@@ -67,7 +67,7 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
     generation: node.generation,
     installDisk: typeof installDisk === "string" ? installDisk : JSON.stringify(installDisk),
     machineConfig,
-    // References are filled in as quoted strings.
+    // Secrets from 1Password or SOPS appear in the config as quoted strings.
     secretValues: stack.secretValues
       .filter((value) => machineConfig.includes(quoteScalar(value)))
       .sort(),

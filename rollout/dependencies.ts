@@ -22,7 +22,7 @@ function volumesIn(config: string): string[] {
   return [...mountpoints, ...namesOf(config, /^(User|Raw|Existing|External)VolumeConfig$/)];
 }
 
-/** The encryption keys of each volume, whichever form the config has. */
+/** The encryption keys of each volume, from legacy v1alpha1 keys and from documents. */
 function volumeKeysIn(config: string): Map<string, unknown[]> {
   const documents = documentsIn(config);
   const legacy = ["state", "ephemeral"].map(

@@ -49,7 +49,7 @@ export async function drainNode(
     context.report({ type: "cordon", hostname: node.hostname, cordoned: true });
     await annotate(api, object, { cordoned: "true" });
   });
-  // Pulumi quotes the output of a step that it has killed.
+  // Log the advice now: if Pulumi kills this process, it shows the output so far.
   if (!isManual) context.log(`cordoned ${node.hostname}; if this is interrupted, run it again`);
   context.log(`draining ${object.metadata.name}`);
   await withApi(context, (api) =>
@@ -58,7 +58,8 @@ export async function drainNode(
     }),
   );
 
-  // An attached volume would be recorded as one of the node's disks. Those of DaemonSets stay.
+  // A volume that is still attached would be recorded as a disk to expect after the reboot.
+  // DaemonSet volumes never detach, so a timeout is not an error.
   await waitUpTo(
     context,
     detachTimeoutSeconds,
@@ -160,9 +161,9 @@ async function findBlockingBudgets(api: KubernetesClient, pods: readonly Pod[]):
 export function removeStaleCordons(context: Context, node: NodeRef): Promise<void> {
   return withApi(context, async (api) => {
     const nodes = await listNodes(api);
-    const own = findNode(nodes, node);
+    const target = findNode(nodes, node);
     for (const object of nodes.filter(hasOurCordon)) {
-      if (object !== own && hasRebooted(object)) continue;
+      if (object !== target && hasRebooted(object)) continue;
       await annotate(api, object, { cordoned: null });
       reportUncordoned(context, hostnameOf(object.metadata.name), object);
     }

@@ -6,7 +6,7 @@ import { valueAt } from "../config/yaml.ts";
 
 /** A setting that Talos accepted but has not carried out. */
 export interface IneffectiveSetting {
-  /** Stable across runs and config contracts, such as "sysctl vm.swappiness". */
+  /** Stable across runs and config formats, such as "sysctl vm.swappiness". */
   readonly id: string;
   /** Names the setting and Talos's reason. */
   readonly message: string;
@@ -34,7 +34,7 @@ const parameterSources = [
   { label: "sysfs", field: "sysfs", document: "SysfsConfig", root: "sys" },
 ];
 
-/** Files that exist from boot or never. Others may appear with a module, device or interface. */
+/** If missing at boot, these never exist. Others may appear with a module, device or interface. */
 const staticParameter = /^\/proc\/sys\/(vm|kernel|user|fs|fs\/inotify|net\/(core|ipv4))\/[^/]+$/;
 
 /** The kinds of status needed to verify a config. */
@@ -50,7 +50,7 @@ export function touchedEffects(beforeConfig: string, afterConfig: string): strin
     .map(({ id }) => id);
 }
 
-/** Lists the settings that are not in effect. Kinds that `status` lacks are not judged. */
+/** Lists the settings that are not in effect. Kinds that `status` lacks are skipped. */
 export function findIneffectiveSettings(
   machineConfig: string,
   status: EffectStatus,

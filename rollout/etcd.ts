@@ -63,7 +63,7 @@ export function assertMembersDeclared({ cluster }: ReadContext, { members }: Mem
 /**
  * Whether a control plane node has etcd's data.
  *
- * @throws {RetryableError} If that cannot be told yet.
+ * @throws {RetryableError} If that is not known yet.
  */
 export async function holdsEtcdData(
   { talos }: ReadContext,
@@ -77,16 +77,16 @@ export async function holdsEtcdData(
   throw new RetryableError(`its etcd is ${etcd?.state ?? "not started"} and has no data`);
 }
 
-/** One sentence for each of these members that is unhealthy. */
+/** Returns one message for each unhealthy member. */
 export async function findMemberProblems(
   context: ReadContext,
   { members, through }: Membership,
 ): Promise<string[]> {
   const addresses = members.map(({ address }) => address);
   const [statuses, machines] = await Promise.all([
-    askEach(addresses, (some) => context.talos.etcdStatuses(some, through)),
+    askEach(addresses, (batch) => context.talos.etcdStatuses(batch, through)),
     // A member whose node was told to reboot stays healthy for some seconds more.
-    askEach(addresses, (some) => context.talos.machineStatuses(some, through)),
+    askEach(addresses, (batch) => context.talos.machineStatuses(batch, through)),
   ]);
   const leaders = new Set(
     statuses.flatMap((status) => (status instanceof RetryableError ? [] : (status.leaderId ?? []))),
@@ -118,7 +118,7 @@ function problemOf(member: EtcdMember, status: EtcdStatus | RetryableError): str
 /**
  * Checks that every member other than this node's is healthy.
  *
- * @param stopsEtcd - Whether the member stops temporarily, which two members cannot survive.
+ * @param stopsEtcd - Whether the member stops temporarily. With two members, that loses quorum.
  * @throws {RetryableError} Names the unhealthy members.
  */
 export async function assertQuorumWithout(

@@ -1,4 +1,4 @@
-/** Turns a plan into text. It imports no package: the pull request comment runs without any. */
+/** Turns a plan into text. Import no npm packages: the job that comments on PRs installs none. */
 import {
   type Action,
   type Finding,
@@ -10,7 +10,7 @@ import {
 
 const maxValueLength = 160;
 
-/** The whole plan without its refusals, one line each. Empty if there is nothing to say. */
+/** Formats a plan as lines, omitting its refusals (the errors that prevent a run). */
 export function formatPlan(plan: Plan): string[] {
   const steps = formatSteps(plan);
   const source =

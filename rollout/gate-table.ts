@@ -34,7 +34,7 @@ export const skippableGates: readonly Gate[] = gates.filter((gate) => gate !== "
  *
  * - `cp`: to control plane nodes.
  * - `shared`: to control plane nodes, and to workers if the cluster has replicated storage.
- * - `ready`: unless Kubernetes reports the node as NotReady. Silence is no such report.
+ * - `ready`: unless Kubernetes reports the node as NotReady. An unreachable API does not count.
  * - `version`: if the kubelet's version changes.
  */
 export type Rule = "-" | "always" | "cp" | "shared" | "ready" | "version";
@@ -52,7 +52,7 @@ export const gateTable = {
   upgrade:    row("shared", "always", "cp",     "ready", "-",      "ready",  "always"),
   kubernetes: row("always", "always", "always", "-",     "-",      "-",      "always"),
   reset:      row("shared", "always", "cp",     "ready", "always", "always", "cp"),
-  // A worker's reboot after a restore. Until then its kubelet would not notice an eviction.
+  // A worker's reboot after a restore. No drain: its kubelet ignores evictions until the reboot.
   resync:     row("shared", "always", "-",      "ready", "-",      "-",      "-"),
   // Removing the etcd member of a lost machine, whose quorum remove-node.ts checks.
   forget:     row("cp",     "-",      "-",      "-",     "-",      "-",      "cp"),
@@ -60,7 +60,7 @@ export const gateTable = {
   rollback:   row("-",      "-",      "cp",     "-",     "-",      "-",      "-"),
   // A control plane config change while Talos reports every API server as down.
   outage:     row("-",      "-",      "cp",     "-",     "-",      "-",      "version"),
-  // Verifying uncordons a node, which must not happen under a run that is draining it.
+  // Verifying uncordons a node, which must not happen while another run is draining it.
   verify:     row("shared", "-",      "-",      "-",     "-",      "-",      "-"),
 };
 

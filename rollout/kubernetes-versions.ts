@@ -45,8 +45,8 @@ export const sortVersions = (versions: readonly string[]) =>
   [...new Set(versions)].sort((a, b) => (isOlder(a, b) ? -1 : 1));
 
 /**
- * The declared config with the Kubernetes versions that run now. A repair comes before the
- * upgrade, and must not upgrade anything by itself.
+ * The declared config with the Kubernetes versions that run now. A run repairs broken nodes before
+ * it upgrades Kubernetes, and the config for that repair must not change any version.
  *
  * @param active - The node's config; empty for a machine that has none.
  * @param fallback - The version of components that `active` does not name.

@@ -25,7 +25,9 @@ export interface HealthOptions {
 }
 
 /**
- * Checks Talos, the services, the static pods, the Node, and what the node had before a reboot.
+ * Checks Talos, the services, the static pods, the Node, and that a reboot lost no hardware or
+ * DaemonSet pods.
+ *
  * `MachineStatus` alone is not enough: it is "ready" during a shutdown and before static pods
  * exist.
  */
@@ -60,7 +62,7 @@ async function assertTalosHealthy(
   { ignoreExtensions }: HealthOptions,
 ): Promise<void> {
   for (const { stage, unmetConditions } of await talos.machineStatuses([node.address])) {
-    // Readiness is judged through Kubernetes: without a CNI no Node can be Ready.
+    // Readiness is checked through Kubernetes: without a CNI no Node can be Ready.
     const unmet = unmetConditions
       .filter(({ name }) => name !== "nodeReady")
       .filter(({ reason }) => !(ignoreExtensions && reason.split(", ").every(isExtension)))
@@ -188,7 +190,7 @@ export async function readIneffectiveSettings(
     : [];
 }
 
-/** Checks what an earlier run would have verified, going by the Node's annotation. */
+/** Checks the node's health, and the settings that an earlier run annotated as unverified. */
 export async function assertVerifiable(
   context: ReadContext,
   node: NodeRef,

@@ -13,7 +13,7 @@ import { holdsEtcdData, isUp } from "./etcd.ts";
 import { findNode, hasRegistered, listNodes, readyApiServer, whyNotReady } from "./kubernetes.ts";
 import { attempt, orUnknown } from "./wait.ts";
 
-/** How many nodes are asked at a time where a call cannot be batched. */
+/** How many nodes are queried at a time where a call cannot be batched. */
 const concurrency = 8;
 const readinessTimeoutMs = 2000;
 
@@ -371,7 +371,7 @@ async function askIfJoined(
 /**
  * Asks Talos whether a node is part of a bootstrapped cluster.
  *
- * @throws {RetryableError} If that cannot be told yet.
+ * @throws {RetryableError} If that is not known yet.
  */
 export function hasJoined(context: ReadContext, node: NodeRef): Promise<boolean> {
   return isControlPlane(node)

@@ -37,7 +37,7 @@ export const describeWrongMachine = (address: string, hostname: string) =>
 
 function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
   if (!needsImage(node, found) || isOlder(node.talosVersion, found.talosVersion)) return [];
-  // A used machine that is in no cluster yet has no data to migrate, and may skip a version.
+  // A machine that has not joined a cluster has no data to migrate, and may skip a version.
   const refusals = mayHaveJoined(found)
     ? [findTalosUpgradeProblem(found.talosVersion, node.talosVersion)]
     : [];
@@ -129,15 +129,16 @@ export function findNewerVersions(node: NodeSpec, found: ConfiguredNode): string
 export function findProtectedDrift(
   node: NodeSpec,
   found: ConfiguredNode,
-  object: KubernetesNode | undefined,
+  kubernetesNode: KubernetesNode | undefined,
   { overwriteDrift }: Situation,
 ): string[] {
   const changes = protectedChanges(
     changesBetween(found.active, node.machineConfig),
     found.talosVersion,
   );
-  const applied = configHashesOf(object);
-  // A node without hashes is being adopted: its differences are the user's edits.
+  const applied = configHashesOf(kubernetesNode);
+  // phoebe annotates a Node with hashes of the configs it applied. A node without them is being
+  // adopted, so its differences are the user's edits rather than drift.
   if (changes.length === 0 || applied.length === 0 || overwriteDrift.includes(node.hostname))
     return [];
   if (applied.includes(hashProtectedSettings(found.active))) return [];

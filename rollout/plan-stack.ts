@@ -20,18 +20,18 @@ export interface PlannedStack extends PlannedRun {
 
 type Options = Pick<Connection, "log" | "signal">;
 
-/** A context for commands that apply steps. Talos issues its Kubernetes credentials. */
+/** Creates the API clients for a CLI command. Their Kubernetes credentials come from Talos. */
 export function connectStack(stack: OpenedStack, options: Options = {}): RealContext {
   return connect(settingsOf(stack), { ...options, talos: talosCredentials(stack.bundle) });
 }
 
-/** An observation that is under way. */
+/** A read of the cluster's state that is still in progress. */
 export interface Survey {
   readonly context: RealContext;
   readonly result: Promise<Observed>;
 }
 
-/** Starts to read the cluster. That takes the secrets, but no machine config. */
+/** Starts to read the cluster. It needs the secrets, but no machine config. */
 export function startSurvey(stack: Stack, bundle: Bundle, options: Options = {}): Survey {
   const talos = talosCredentials(bundle);
   const kubernetes = kubernetesCredentials(bundle);

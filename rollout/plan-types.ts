@@ -5,7 +5,7 @@ export interface ShownChange {
   readonly path: string;
   readonly before?: string;
   readonly after?: string;
-  /** When it takes effect. `version` is an image that only follows a declared version. */
+  /** When it takes effect. `version` marks an image reference that only reflects an upgrade. */
   readonly effect: "now" | "version" | "next-install" | "next-kubernetes-upgrade";
 }
 
@@ -40,7 +40,7 @@ export type Operation =
       readonly tryFirst: boolean;
       readonly changes: readonly ShownChange[];
     }
-  /** Replaces a staged config that is not declared, or ends a pending try. */
+  /** Replaces a staged config that is not declared, or one that is still in try mode. */
   | { readonly type: "persist" }
   /** Sets the labels and taints that a worker may not set on itself. */
   | { readonly type: "label" }
@@ -50,7 +50,7 @@ export type Operation =
 /** An operation, with its node and the phase in which it runs. */
 export type Action = Operation & { readonly hostname: string; readonly phase: Phase };
 
-/** A refusal, a block or a warning. Without hostnames it is about the whole cluster. */
+/** An entry of a plan's `refusals`, `blocked` or `warnings`. No hostnames means the cluster. */
 export interface Finding {
   readonly hostnames: readonly string[];
   readonly message: string;
@@ -76,7 +76,7 @@ export interface Plan {
   readonly needsReadinessCheck: boolean;
   /** Version rollouts that cannot proceed. `blocked` says why. */
   readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
-  /** Paused nodes, and what each is missing. */
+  /** Paused nodes, and their pending operations. */
   readonly paused: readonly {
     readonly hostname: string;
     readonly missing: readonly Operation[];
@@ -131,7 +131,7 @@ export const reboots = (operation: Operation) =>
 /** Creates a finding that concerns no particular node. */
 export const aboutCluster = (message: string): Finding => ({ hostnames: [], message });
 
-/** Adds what was found about the releases to the nodes' plan. */
+/** Adds the Helm releases' refusals and warnings to the nodes' plan. */
 export function addAppFindings(
   plan: Plan,
   apps: Record<"refusals" | "warnings", readonly string[]>,

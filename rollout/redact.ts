@@ -71,7 +71,7 @@ export function showChanges(
 
 /**
  * Hides the text values that a plan replaces or removes. Any of them may have come from a secret
- * reference that is no longer declared, which only Pulumi's record of the node can tell.
+ * reference that is no longer declared. Only Pulumi's state records which ones did.
  *
  * @param recorded - The hostnames of the nodes that were planned with their recorded secrets.
  */

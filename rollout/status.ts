@@ -166,7 +166,7 @@ async function readEtcdState(
   };
 }
 
-/** Each API server is asked, because certificates and token keys can differ between them. */
+/** Checks each API server, because certificates and token keys can differ between them. */
 async function readControlPlaneProblems(
   context: ReadContext,
   { etcdMembers }: Plan,

@@ -174,10 +174,10 @@ function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
 
 /** Whether a node's upgrade is followed by a config change other than new image versions. */
 function isConfiguredAfterUpgrade(hostname: string, { actions }: Plan): boolean {
-  const own = actions.filter((action) => action.hostname === hostname);
-  const last = own.at(-1);
+  const nodeActions = actions.filter((action) => action.hostname === hostname);
+  const last = nodeActions.at(-1);
   return (
-    own.some(({ type }) => type === "upgrade") &&
+    nodeActions.some(({ type }) => type === "upgrade") &&
     last?.type === "configure" &&
     last.changes.some(({ path, effect }) => effect === "now" && !isKubernetesImagePath(path))
   );

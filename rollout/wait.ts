@@ -135,7 +135,7 @@ export function retryIfAny(problems: readonly string[]): void {
   if (problems.length > 0) throw new RetryableError(problems.join("; "));
 }
 
-/** Asks all nodes in one call. If that fails, each is asked alone and gets its own error. */
+/** Queries all nodes in one call. If that fails, queries each separately for a per-node error. */
 export async function askEach<T>(
   addresses: readonly string[],
   ask: (addresses: readonly string[]) => Promise<T[]>,

@@ -45,7 +45,7 @@ const resourceTypes: readonly (keyof Specs)[] = [
   "extensions",
 ];
 
-/** A used machine boots the Talos on its disk, which `pulumi up` can upgrade from this version. */
+/** The oldest Talos already on a machine's disk that `pulumi up` can upgrade. */
 const oldestInstalledTalos = "v1.12";
 
 /**

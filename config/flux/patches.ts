@@ -95,8 +95,8 @@ function namespacesBefore(
 
   // Only this kind of patch runs after the namespace of its own layer is set.
   const override = isTop(owner) ? stringAt(flux?.content, "spec.targetNamespace") : undefined;
-  const own = override ?? stringAt(owner.content, "namespace");
-  if (own && key === "patchesJson6902") namespaces.push(own);
+  const layerNamespace = override ?? stringAt(owner.content, "namespace");
+  if (layerNamespace && key === "patchesJson6902") namespaces.push(layerNamespace);
   return [stringAt(object.content, "metadata.namespace") ?? "default", ...namespaces];
 }
 

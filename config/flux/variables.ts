@@ -47,7 +47,7 @@ const substituteFrom = "spec.postBuild.substituteFrom";
 
 const expressions = /\$\$|\$\{([^}]*)\}/g;
 
-/** Strings that YAML emitters quote. Flux substitutes in emitted YAML, so others change type. */
+/** Strings that YAML emitters quote. Flux substitutes in text, so unquoted ones can change type. */
 const needsQuotes = /^[\s!"#%&'*,>@[\]`{|}]|^[-?] |: | #|[:\s]$|\n/;
 
 /** Substitutes the variables that apply to one document. */
@@ -209,7 +209,7 @@ function commonValueOf(values: readonly Lookup[]): Lookup {
     : values[0];
 }
 
-/** Later sources override earlier ones, so a value is known only if none of those is external. */
+/** Later sources override earlier ones, so a value is known only if no later one is external. */
 function lastValueIn(sources: readonly Source[]): Lookup {
   const index = sources.findLastIndex(({ value }) => value !== undefined);
   const value = sources[index]?.value;

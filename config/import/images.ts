@@ -36,7 +36,7 @@ export function talosImageOf(node: SourceNode) {
 export type Download = (url: string) => Promise<string | undefined>;
 
 /**
- * Returns the URL of the nodes' Image Factory. An image's name has no scheme, so both are tried.
+ * Returns the URL of the nodes' Image Factory. Tries HTTPS, then HTTP: images have no scheme.
  *
  * @throws {UserError} The nodes use several factories, or theirs does not answer.
  */

@@ -65,7 +65,7 @@ function* kubernetesNotes(cluster: Cluster, { role, documents }: SourceNode): Ge
   }
 }
 
-/** Names files that git will track and that hold a secret where no reference is possible. */
+/** Warns about files to be committed that hold a secret which could not be extracted. */
 export function plaintextNotes(
   files: ReadonlyMap<string, string>,
   secrets: readonly string[],

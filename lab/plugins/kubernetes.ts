@@ -28,6 +28,7 @@ serve({
     );
   },
   check: (type, inputs) => (type === releaseType ? checkRelease(inputs) : inputs),
+  // The outputs that a refresh updates, and the differences that need an update or a replacement.
   refreshed: (type, { version, values }) => (type === releaseType ? { version, values } : {}),
   outdated: (type, ...args) => (type === releaseType ? diffRelease(...args) : undefined),
   replaced: (type, ...args) =>

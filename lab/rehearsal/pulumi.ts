@@ -54,6 +54,6 @@ async function runPulumi(
 /** Prefers the revision's own phoebe, so that an update of phoebe is rehearsed too. */
 function launcherOf(project: string): string {
   const current = packageScript("lab/run-program.ts");
-  const own = join(project, relative(projectRoot, current));
-  return existsSync(own) ? own : current;
+  const inRevision = join(project, relative(projectRoot, current));
+  return existsSync(inRevision) ? inRevision : current;
 }

@@ -1,6 +1,6 @@
 /**
  * Starts etcd, once in a cluster's life. Talos only looks at one node's data, and would start a
- * second cluster on a node that lost its disk, so every control plane node is asked first.
+ * second cluster on a node that lost its disk, so every control plane node is checked first.
  */
 
 import { failedAs, RetryableError } from "../../clients/errors.ts";

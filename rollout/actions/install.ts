@@ -1,6 +1,6 @@
 /**
- * Gives a machine its first config. That installs Talos only where there is none, and Talos
- * refuses upgrades in maintenance mode, so a used machine is inspected first.
+ * Gives a machine its first config. If Talos is already on the disk, the machine boots that version
+ * instead of installing, and cannot be upgraded in maintenance mode. So the disk is checked first.
  */
 import { RetryableError } from "../../clients/errors.ts";
 import { apiServerUrl } from "../../clients/kubernetes.ts";
@@ -68,7 +68,7 @@ export async function installNode(
   context.report({ type: "changed", change: { type: "install" } });
 
   if (isReinstall) {
-    // Replace the pending change: the previous machine's disks and resources are not expected.
+    // Overwrite the Node's annotation, so that verification does not expect the old hardware.
     const unverified = JSON.stringify({
       kind: "config",
       operatorId: context.operator.id,
@@ -165,9 +165,9 @@ const wipeCommand = (address: string, disk: string) =>
 async function checkEtcdCanGrow(
   context: Context,
   node: NodeRef,
-  isUsed: boolean,
+  hasTalos: boolean,
 ): Promise<"absent" | "running" | "knows-node"> {
-  const member = await findRunningMember(context, node, isUsed);
+  const member = await findRunningMember(context, node, hasTalos);
   if (!member) return "absent";
 
   const check = async () => {
@@ -187,7 +187,7 @@ async function checkEtcdCanGrow(
 async function findRunningMember(
   context: Context,
   node: NodeRef,
-  isUsed: boolean,
+  hasTalos: boolean,
 ): Promise<NodeRef | undefined> {
   const others = context.cluster.controlPlane.filter(({ hostname }) => hostname !== node.hostname);
   // An empty machine need not wait for peers that are being installed. With Talos on the disk,
@@ -195,7 +195,7 @@ async function findRunningMember(
   const listening = await Promise.all(
     others.map(({ address }) => context.canConnect(apiServerUrl(address))),
   );
-  if (!isUsed && !listening.includes(true)) return undefined;
+  if (!hasTalos && !listening.includes(true)) return undefined;
 
   return waitFor(context, "the other control plane nodes", async () => {
     const answers = await askForEtcdData(context, others);
@@ -234,7 +234,7 @@ function assertReusable(
     minor < declaredMinor && minor >= oldest && !existing.dataPartition && !joinsEtcd;
   if (minor === declaredMinor) return;
   const obstacle = canUpgrade
-    ? whyPlainConfigFails(node, isOwnData)
+    ? whyMinimalConfigFails(node, isOwnData)
     : `cannot join a cluster with ${node.talosVersion}`;
   if (!obstacle) return;
   throw new RolloutError(
@@ -246,13 +246,13 @@ function assertReusable(
 
 /**
  * Returns why the node cannot boot with a minimal config before its upgrade, if it cannot. An older
- * Talos starts without the user's patches, and a worker with a throwaway CA.
+ * Talos starts without the user's patches. On a worker, it also uses a throwaway CA.
  */
-function whyPlainConfigFails(
+function whyMinimalConfigFails(
   { machineConfig, address, maintenanceAddress }: NodeSpec,
-  isKnown: boolean,
+  isRejoining: boolean,
 ): string | undefined {
-  if (isKnown) return "is too old to rejoin the cluster as this node";
+  if (isRejoining) return "is too old to rejoin the cluster as this node";
   if (address === maintenanceAddress) return "would start without the static address";
   const declaresSystemVolumes = [...documentsIn(machineConfig).values()].some((document) =>
     valueAt(document, "kind") === "VolumeConfig"

@@ -45,7 +45,7 @@ export async function upgradeKubernetes(
   if (!controlPlane) return;
   if ((await findPendingUpgrade(context, controlPlane, version)) === undefined) return;
 
-  // Without an approval, only what a killed upgrade left over may be finished: kube-proxy.
+  // If the plan has no upgrade, only kube-proxy may be upgraded, to finish an interrupted run.
   if (!approval && controlPlane.configuredVersions.some((configured) => configured !== version)) {
     throw new RolloutError(
       "The Kubernetes upgrade was not in this run's plan. Run pulumi up again.",
@@ -157,7 +157,7 @@ async function listComponents(
     spec,
   }));
 
-  // Where a release has replaced kube-proxy, an old one may be left that nothing upgrades.
+  // Ignore kube-proxy unless Talos deploys it: a leftover DaemonSet would never be upgraded.
   type DaemonSet = { spec: { template: Pick<Pod, "spec"> } };
   const proxy =
     deploysKubeProxy(documentsIn(config)) &&

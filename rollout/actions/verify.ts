@@ -97,7 +97,8 @@ export async function verifyNode(
     await assertConfigEffective(context, node, { ...expected, effects });
     await applyNodeMetadata(api, node, object, expected.config);
 
-    // An unknown hash is drift, which verification must not record as applied by phoebe.
+    // The Node lists hashes of the configs that phoebe applied. Never add one here: if this hash is
+    // missing, the config has drifted.
     const hash = hashProtectedSettings(expected.config);
     const configHashes = configHashesOf(object).includes(hash) ? hash : undefined;
     await annotate(api, object, { unverified: null, cordoned: null, configHashes });
@@ -203,8 +204,8 @@ function failureExplainer(context: Context, node: Subject, expected: Expectation
   const { config, replaced = config, knownFailures } = expected;
   let readAt = context.clock.now();
   let failures: readonly ComponentFailure[] = [];
-  const quote = (some: readonly ComponentFailure[]) =>
-    some.map(({ component, error }) =>
+  const quote = (subset: readonly ComponentFailure[]) =>
+    subset.map(({ component, error }) =>
       redactMessage(`${component} failed: ${error}`, [config, replaced], node.secretValues),
     );
   const isNew = ({ component, instance }: ComponentFailure) =>

@@ -1,4 +1,4 @@
-/** The entry point of an app step. It reads its task and a kubeconfig from standard input. */
+/** Pulumi runs this script to install a release, CRDs or manifests. Its input is JSON on stdin. */
 import { json } from "node:stream/consumers";
 import { connect } from "./connect.ts";
 import { type AppTask, runAppTask } from "./step.ts";

@@ -19,7 +19,7 @@ import {
 } from "./revisions.ts";
 import { describeChange, podNetworkChanges } from "./values.ts";
 
-/** A release with `lifecycle: bootstrap` or `crds`, as its step receives it. */
+/** A Helm release that is installed once and never upgraded (`lifecycle: bootstrap` or `crds`). */
 export interface BootstrapRelease extends Omit<HelmInstall, "labels" | "chart"> {
   /** It is downloaded only if something has to be installed. */
   readonly chart: ChartRef;
@@ -38,7 +38,8 @@ export interface AppsContext extends ApiContext {
   fetchChart(chart: ChartRef): Promise<string>;
 }
 
-const history = "Helm's release history";
+/** What `waitForApi` reports that it is waiting for. */
+const subject = "Helm's release history";
 
 /**
  * Whether a bootstrap release has no history, or none but phoebe's own unfinished install.
@@ -57,7 +58,7 @@ export async function installIfAbsent(
   release: BootstrapRelease,
 ): Promise<boolean> {
   const { api, helm } = context;
-  const revisions = await waitForApi(context, history, () => listRevisionsAnywhere(api, release));
+  const revisions = await waitForApi(context, subject, () => listRevisionsAnywhere(api, release));
   if (!needsInstall(revisions)) return false;
   const chart = await context.fetchChart(release.chart);
 
@@ -68,7 +69,7 @@ export async function installIfAbsent(
   // The Helm CLI cannot store a release outside its namespace, but Flux can.
   const { namespace, storageNamespace = namespace } = release;
   if (storageNamespace !== namespace) {
-    await waitForApi(context, history, async () => {
+    await waitForApi(context, subject, async () => {
       for (const revision of await listRevisions(api, release))
         await moveRevision(api, revision, storageNamespace);
     });
@@ -87,9 +88,10 @@ async function clearPendingRevisions(api: AppsApi, release: ReleaseRef): Promise
   }
 }
 
+/** A release that Pulumi's Kubernetes provider installs and upgrades. */
 type ManagedRelease = Pick<HelmInstall, "namespace" | "name" | "chart" | "values">;
 
-/** The plan has the same check, but may have been made while the release could not be read. */
+/** Repeats the plan's check, because the release may have been unreadable during planning. */
 function assertPodNetworkKept(release: ManagedRelease, revisions: readonly Revision[]): void {
   const deployed = revisions.find(isDeployed);
   const changes = deployed ? podNetworkChanges(decodeRevision(deployed), release.values) : [];
@@ -110,7 +112,7 @@ export async function prepareManagedRelease(
   operation: "create" | "update",
 ): Promise<void> {
   const { api } = context;
-  const revisions = await waitForApi(context, history, () => listRevisions(api, release));
+  const revisions = await waitForApi(context, subject, () => listRevisions(api, release));
   if (operation === "create" && revisions.some(isDeployed)) {
     throw new UserError(
       `${release.namespace}/${release.name} is already installed, but could not be adopted when ` +
@@ -118,6 +120,6 @@ export async function prepareManagedRelease(
     );
   }
   assertPodNetworkKept(release, revisions);
-  await waitForApi(context, history, () => clearPendingRevisions(api, release));
+  await waitForApi(context, subject, () => clearPendingRevisions(api, release));
   if (operation === "update") await upgradeCrds(context, release);
 }

@@ -35,10 +35,10 @@ const reportSchema = z.object({
   cluster: progressSchema,
 });
 
-/** A published `RunProgress`. Its times are by the clock of the computer that runs it. */
+/** A run's published progress. Its timestamps come from the publishing computer's clock. */
 export type Report = z.infer<typeof reportSchema>;
 
-/** A report, judged by its age. A `stale` run was killed, or is not reporting. */
+/** A report with its age. A `stale` run was killed, or is not reporting. */
 export interface RolloutStatus extends Omit<Report, "state"> {
   readonly state: Report["state"] | "stale";
   readonly ageSeconds: number;

@@ -14,7 +14,7 @@ import { type OwnMachine, readAll, readOwnMachine } from "./machines.ts";
 /** A control plane node during a restore. */
 export interface Member {
   readonly node: NodeSpec;
-  /** Undefined in maintenance mode. */
+  /** The machine, if it has this cluster's config. Undefined in maintenance mode. */
   readonly machine?: OwnMachine;
   /**
    * - `empty`: it has no data, and waits for a cluster to join.
@@ -86,7 +86,7 @@ const quorumError = (node: NodeRef) =>
 /**
  * Checks that no control plane node outside the stack file is alive.
  *
- * @param configured - The nodes whose cluster discovery is asked.
+ * @param configured - The nodes whose cluster discovery is queried.
  * @param suspects - Undeclared etcd members, which are probed.
  */
 export async function assertNoUndeclaredMembers(

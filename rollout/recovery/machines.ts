@@ -40,7 +40,7 @@ export interface OwnMachine {
  * machine in maintenance mode.
  *
  * @throws {RolloutError} If the machine at the address is another node, or another cluster's.
- * @throws {RetryableError} If that cannot be told.
+ * @throws {RetryableError} If that cannot be determined.
  */
 export async function readOwnMachine(
   context: Context,

@@ -103,7 +103,7 @@ const specOf = (value: Buffer) => JSON.parse(value.toString()).spec ?? {};
 /** By resource: the host directories that an object stores data in. */
 const pathReaders: Record<string, (value: Buffer) => string[]> = {
   // The protobuf field numbers of Unknown.raw > spec > persistentVolumeSource > hostPath (3) or
-  // local (20) > path.
+  // local (20) > path. The first four bytes are Kubernetes's "k8s\0" prefix.
   persistentvolumes: (value) =>
     [3, 20].flatMap(
       (source) => protobufField(value.subarray(4), 2, 2, 2, source, 1)?.toString() ?? [],
@@ -135,6 +135,7 @@ function findKeyProblem(objects: ReadonlyMap<string, Buffer>, machineConfig: str
   const [ca] =
     /-----BEGIN [^-]+-----[^-]+-----END [^-]+-----\n/.exec(`${objects.get(caKey)}`) ?? [];
   const compact = (text: string) => text.replace(/\s/g, "");
-  const isOwn = ca && [btoa(ca), compact(ca)].some((form) => compact(machineConfig).includes(form));
-  return isOwn ? undefined : "the snapshot does not have this cluster's Kubernetes CA";
+  const hasSameCa =
+    ca && [btoa(ca), compact(ca)].some((form) => compact(machineConfig).includes(form));
+  return hasSameCa ? undefined : "the snapshot does not have this cluster's Kubernetes CA";
 }

@@ -46,7 +46,7 @@ export const ceph: StorageSystem = {
     };
   },
 
-  /** Kubernetes does not say where Ceph keeps what, so any data at risk protects every OSD. */
+  /** Kubernetes does not show which OSD holds which data, so any OSD may have the last replica. */
   async findLastReplicas(list, hostname, pods) {
     const atRisk = (await listLocalClusters(list)).filter(
       ({ status }) =>

@@ -50,8 +50,8 @@ export const cloudNativePg: StorageSystem = {
     const mayBeLocal = ({ spec }: Pod) => hostnameOf(spec.nodeName ?? hostname) === hostname;
     return (await list<Cluster>("clusters")).flatMap((cluster) => {
       if (isHibernated(cluster)) return [describeHibernated(cluster)];
-      const own = podsOf(cluster, instances);
-      return own.some(mayBeLocal) && own.every((pod) => mayBeLocal(pod) || !isPodReady(pod))
+      const members = podsOf(cluster, instances);
+      return members.some(mayBeLocal) && members.every((pod) => mayBeLocal(pod) || !isPodReady(pod))
         ? [`${qualifiedName(cluster)} has no ready instance on another node. Add or move one`]
         : [];
     });

@@ -9,7 +9,7 @@ import { abbreviate } from "./system.ts";
 
 type Problems = StorageReport["problems"];
 
-/** How soon a failed request, or a status that is about to be refreshed, is asked again. */
+/** The delay before retrying a failed request, or rereading a status that is about to refresh. */
 const retrySeconds = 2;
 
 /**

@@ -25,7 +25,7 @@ async function poll(condition: () => Promise<boolean>): Promise<void> {
   while (!(await condition())) await delay(100);
 }
 
-/** Wipes the machines and writes their configs to files. The baseline does not pay for this. */
+/** Wipes the machines and writes their configs to files. This is not timed. */
 async function prepareScript(lab: Lab): Promise<OpenedStack> {
   await lab.writeCredentials();
   for (const { name } of await lab.machines()) await lab.power(name, "wipe");

@@ -11,7 +11,7 @@ const releaseFile = (lifecycle: string) =>
     .replace(/^after:.*$/m, "")
     .replace("lifecycle: bootstrap", `lifecycle: ${lifecycle}`);
 
-test("a bootstrap release belongs to whoever upgrades it", async () => {
+test("a bootstrap release is installed once, and external upgrades are kept", async () => {
   const settings = {
     endpoint: "https://10.177.0.11:6443",
     nodes: nodes("once", "10.177.0", 1),
@@ -26,7 +26,7 @@ test("a bootstrap release belongs to whoever upgrades it", async () => {
   const pulumi = (...args: string[]) => lab.run("pulumi", ...args, "--non-interactive");
   const kubectl = (...args: string[]) => lab.kubectl(...args, inNamespace);
   const branch = () => kubectl("get", "configmap/sync", "--output=jsonpath={.data.branch}");
-  const definitions = () => kubectl("get", "crds", "--output=jsonpath={.items[*].metadata.uid}");
+  const readCrdUids = () => kubectl("get", "crds", "--output=jsonpath={.items[*].metadata.uid}");
   const history = () =>
     kubectl(
       "get",
@@ -46,11 +46,11 @@ test("a bootstrap release belongs to whoever upgrades it", async () => {
   await lab.writeCredentials();
 
   await step("a killed install is finished, and a missing object is created", async () => {
-    const before = await definitions();
+    const before = await readCrdUids();
     await kubectl("label", "secrets", "-l", "owner=helm", "--overwrite", "status=pending-install");
     await kubectl("delete", "configmap/sync");
     await lab.up();
-    expect([await history(), await branch(), await definitions()]).toEqual([
+    expect([await history(), await branch(), await readCrdUids()]).toEqual([
       "deployed",
       "main",
       before,
@@ -61,9 +61,9 @@ test("a bootstrap release belongs to whoever upgrades it", async () => {
   await step("up --refresh keeps an upgrade that was made outside", async () => {
     await upgradeOutside();
     await kubectl("patch", "configmap/sync", '--patch={"data":{"branch":"next"}}');
-    const before = await definitions();
+    const before = await readCrdUids();
     const output = await pulumi("up", "--refresh", "--yes", "--skip-preview");
-    expect(await definitions()).toBe(before);
+    expect(await readCrdUids()).toBe(before);
     expect([await history(), await branch()]).toEqual(["superseded deployed", "next"]);
     expect(output).not.toMatch(/flux2\S* +(creat|updat|delet)/);
   });
@@ -85,9 +85,9 @@ test("a bootstrap release belongs to whoever upgrades it", async () => {
 
   await step("as a bootstrap release again, it is left alone", async () => {
     await upgradeOutside();
-    const before = [await history(), await definitions()];
+    const before = [await history(), await readCrdUids()];
     lab.write(`${folder}/release.yaml`, releaseFile("bootstrap"));
     await pulumi("up", "--refresh", "--yes", "--skip-preview");
-    expect([await history(), await definitions()]).toEqual(before);
+    expect([await history(), await readCrdUids()]).toEqual(before);
   });
 });

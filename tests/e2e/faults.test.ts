@@ -35,7 +35,7 @@ test("an upgrade resumes after a failed pull and a lost disk", async () => {
     await lab.fault("fault-c3", "clear");
   });
 
-  await step("a new generation reinstalls that node", async () => {
+  await step("raising the node's generation setting reinstalls it", async () => {
     await lab.configure({
       nodes: settings.nodes.map((node) =>
         node.hostname === "fault-c3" ? { ...node, generation: 2 } : node,

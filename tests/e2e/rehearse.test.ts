@@ -79,7 +79,7 @@ async function declareStack(project: Project, lab: Lab): Promise<void> {
     extraArgs: { "runtime-config": "storage.k8s.io/v1beta1=true", "bind-address": "::" },
   });
 
-  // A rehearsal creates no real machines, so it needs neither their program nor their password.
+  // The user's index.ts may create real VMs. A rehearsal must not run it, or need its credentials.
   project.edit(stackFile, "config:\n", "config:\n  proxmox:password: { secure: v1:a:b }\n");
   writeFileSync(join(project.root, "index.ts"), 'throw new Error("a real machine");\n');
 

@@ -77,7 +77,7 @@ test("a bad edit leaves the node on its previous config", async () => {
     );
   });
 
-  await step("without access to the cluster, a preview compares with the record", async () => {
+  await step("without access to the cluster, a preview compares with Pulumi's state", async () => {
     for (const name of ["safe-c1", "safe-w1"]) await lab.power(name, "off");
     const preview = await lab.preview();
     expect(preview).toMatch(

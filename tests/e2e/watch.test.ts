@@ -7,7 +7,7 @@ import { Lab, nodes, root, step, toLoopback } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
 import { SimulatedStorage } from "./storage.ts";
 
-/** Healthy storage is confirmed after 5 s, and storage that does not heal fails after 25 s. */
+/** Scales the storage waits: healthy storage passes after 5 s, and stuck storage fails at 25 s. */
 const env = { PHOEBE_STORAGE_TIMEOUT: "300" };
 
 const readLog = (output: string) =>

@@ -141,7 +141,7 @@ describe("a rollback", () => {
     expect(seconds).toBeGreaterThan(300);
   });
 
-  test("does not reboot if etcd would lose quorum, and leaves it cordoned", async () => {
+  test("does not reboot if etcd would lose quorum, and leaves the node cordoned", async () => {
     const sim = await Simulation.running();
     sim.stack.patch("reboot");
     sim.stack.patch("crashKubelet");

@@ -36,7 +36,7 @@ describe("a new cluster", () => {
     expect(sim.cluster.lease).toBeUndefined();
   });
 
-  test.each([0, 1])("comes up on four used machines (timing %i)", async (seed) => {
+  test.each([0, 1])("comes up on four preinstalled machines (timing %i)", async (seed) => {
     const sim = new Simulation({ workers: 1, seed });
     for (const { hostname } of sim.stack.nodes) sim.makeUsed(hostname);
     expect((await converge(sim)).log.join()).not.toContain("another cluster");
@@ -68,7 +68,7 @@ describe("a new cluster", () => {
     [{ dataPartition: "sda6" }, "wipe disk sda6"],
     [{ bootable: false }, "was interrupted"],
     [{ talosVersion: "v1.9.0" }, "has Talos v1.9.0 on its disk"],
-  ])("sends nothing to a used machine with %o", async (found, advice) => {
+  ])("sends nothing to a preinstalled machine with %o", async (found, advice) => {
     rewriteTalos("existingInstallation", () => ({
       talosVersion: "v1.14.1",
       disk: "sda",
@@ -122,7 +122,7 @@ describe("a wiped cluster", () => {
     return sim;
   }
 
-  test("is not taken for a new one", async () => {
+  test("is not mistaken for a new one", async () => {
     const sim = await wipedCluster();
     expect((await sim.preview()).actions).toEqual([]);
     expectStopped(await sim.up(), "it was installed before");

@@ -1,4 +1,4 @@
-/** Somebody who runs phoebe: a computer, a Pulumi state, and a model of Pulumi's engine. */
+/** A simulated user of phoebe: a computer, a Pulumi state, and a model of Pulumi's engine. */
 
 import { isDeepStrictEqual } from "node:util";
 import { UserError } from "../../clients/errors.ts";
@@ -151,7 +151,7 @@ export class Operator {
     });
   }
 
-  /** The oracle accepts a wipe only after the user has confirmed it. */
+  /** Records the user's consent, without which the simulation reports a wipe as a violation. */
   #ask(run: ActiveRun, consent: Pick<Run, "removes" | "wipes">): AskConsent {
     return async (plan) => {
       this.#oracle.onOutput(JSON.stringify(plan));
@@ -222,7 +222,8 @@ export class Operator {
     if (stored && !fresh && isDeepStrictEqual([stored.input, stored.cluster], [input, cluster]))
       return;
 
-    // With `ignoreChanges`, Pulumi passes the value that it stored.
+    // An approval says what the plan allows this step to do. Without a new one,
+    // Pulumi passes the stored one (`ignoreChanges`).
     const approval = fresh ?? stored?.approval;
     if (!stored && skipCreate) return void this.state.set(name, { input, cluster, approval });
 

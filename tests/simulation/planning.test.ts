@@ -321,7 +321,7 @@ describe("a preview without access to the cluster", () => {
     return sim;
   }
 
-  test("compares with the record, and says so", async () => {
+  test("compares with Pulumi's state, and says so", async () => {
     expect(await previewText(await offlineCluster())).toMatch(/last recorded run.*\nNo changes.$/);
   });
 

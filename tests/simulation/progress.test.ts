@@ -10,8 +10,8 @@ import { stepsOf } from "../../rollout/steps.ts";
 import { smallCluster } from "./helpers.ts";
 import type { Setup, Simulation } from "./simulation.ts";
 
-/** Runs the steps that have work, and returns the progress after each event. */
-async function followUp(sim: Simulation) {
+/** Simulates `pulumi up`, and returns the progress after each event. */
+async function recordUp(sim: Simulation) {
   const declared = sim.stack.declare();
   const history: RunProgress[] = [];
   const latest = () => history.at(-1) as RunProgress;
@@ -45,8 +45,8 @@ async function beforeUpgrade(setup?: Setup): Promise<Simulation> {
   return sim;
 }
 
-test("an upgrade reports each phase, and counts the nodes up", async () => {
-  const { history, state, summary } = await followUp(await beforeUpgrade());
+test("an upgrade reports each phase, and a rising count of finished nodes", async () => {
+  const { history, state, summary } = await recordUp(await beforeUpgrade());
   const phases = new Set(history.flatMap(({ nodes }) => nodes[1]?.activity?.phase ?? []));
   expect([...phases].join()).toBe("checking,pulling,draining,upgrading,rebooting,verifying");
 
@@ -58,7 +58,7 @@ test("an upgrade reports each phase, and counts the nodes up", async () => {
 });
 
 test("a wait for storage is reported until the drain begins", async () => {
-  const { history } = await followUp(await beforeUpgrade({ storage: "longhorn" }));
+  const { history } = await recordUp(await beforeUpgrade({ storage: "longhorn" }));
   const waits = history
     .flatMap(({ nodes }) => nodes[2]?.activity ?? [])
     .filter(({ waitingFor }) => waitingFor?.topic === "storage");
@@ -67,17 +67,17 @@ test("a wait for storage is reported until the drain begins", async () => {
 });
 
 test.each(["the cordon", "drain w1", "upgrade w1"])(
-  "a kill after %s names the cordoned node",
+  "the summary of a run killed after %s names the cordoned node",
   async (call) => {
     const sim = await beforeUpgrade();
     sim.after(call === "the cordon" ? () => sim.isCordoned("w1") : call, () => sim.kill());
-    const { summary } = await followUp(sim);
+    const { summary } = await recordUp(sim);
     expect(sim.isCordoned("w1")).toBe(true);
     expect(summary).toMatch(
       /w1 +interrupted.*\n +w2 +not started\nStill cordoned: w1\..*\nTo resume/,
     );
 
-    const resumed = await followUp(sim);
+    const resumed = await recordUp(sim);
     expect(resumed.history[0]?.nodes[1]?.cordoned).toBe(true);
     expect(resumed.state).toBe("finished");
     expect(resumed.summary).not.toContain("cordoned");
@@ -87,7 +87,7 @@ test.each(["the cordon", "drain w1", "upgrade w1"])(
 test("a failed drain leaves no cordon in the summary", async () => {
   const sim = await beforeUpgrade();
   sim.inject("drainBlocked", "w1");
-  const { summary, state } = await followUp(sim);
+  const { summary, state } = await recordUp(sim);
   expect([state, sim.isCordoned("w1")]).toEqual(["failed", false]);
   expect(summary).toMatch(/w1 +failed .*while draining/);
   expect(summary).not.toContain("cordoned");
@@ -97,7 +97,7 @@ test("paused and unchanged nodes are listed, but not counted", async () => {
   const sim = await smallCluster({ workers: 2 });
   sim.stack.patch("sysctl", "w1", "w2");
   sim.stack.node("w2").paused = true;
-  expect((await followUp(sim)).summary).toMatch(
+  expect((await recordUp(sim)).summary).toMatch(
     /1 of 1 node done.*\n +c1 +unchanged\n +w1 +done .*config applied\n +w2 +paused$/,
   );
 });
@@ -106,13 +106,13 @@ test("a new node is not done unless it joins", async () => {
   const sim = await smallCluster();
   sim.addNode("w2");
   sim.inject("installFails", "w2");
-  expect((await followUp(sim)).summary).toMatch(/w2 +unfinished .*installation started/);
+  expect((await recordUp(sim)).summary).toMatch(/w2 +unfinished .*installation started/);
 });
 
 test("a Kubernetes upgrade is summarized for the cluster", async () => {
   const sim = await smallCluster();
   sim.stack.kubernetesVersion = "v1.36.0";
-  const { summary, state } = await followUp(sim);
+  const { summary, state } = await recordUp(sim);
   expect(summary).toMatch(/cluster +done .*Kubernetes upgraded to v1.36.0/);
   expect(state).toBe("finished");
 });

@@ -1,10 +1,13 @@
-/** Defects that generated scenarios found. The oracle fails a test whose run breaks a guarantee. */
+/**
+ * Defects that generated scenarios found. Some tests need no assertion, because a simulated run
+ * rejects if it breaks a safety guarantee. A "used" machine has Talos on its disk, but no config.
+ */
 import { describe, expect, test } from "vitest";
 import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";
 import { kubeletImage } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 
-async function upUntil(sim: Simulation, call: string): Promise<void> {
+async function killUpAfter(sim: Simulation, call: string): Promise<void> {
   sim.after(call, () => sim.kill());
   expect((await sim.up()).outcome).toBe("killed");
   sim.wait(120);
@@ -37,7 +40,7 @@ describe("between the plan and the reboot", () => {
     expect(sim.isCordoned("w1")).toBe(false);
   });
 
-  test("an edit for the next installation is not resent to a node that has changed", async () => {
+  test("a machine.install edit is not retried if the node's config has changed", async () => {
     const sim = await smallCluster();
     sim.stack.patch({ machine: { install: { wipe: true } } }, "c1");
     sim.drift("c1", "kubelet", "staged");
@@ -45,7 +48,7 @@ describe("between the plan and the reboot", () => {
     expectStopped(await sim.up(), "needs more than this run planned");
   });
 
-  test("a used machine that joins while it pulls its image passes the gates", async () => {
+  test("a used machine that joins while it pulls its image is drained first", async () => {
     const sim = await smallCluster({ workers: 0 });
     sim.addNode("w1");
     sim.makeUsed("w1");
@@ -76,7 +79,7 @@ describe("without the Kubernetes API", () => {
     expectStopped(await sim.up(), "not declared here: c1");
   });
 
-  test("skipping gates repairs an outage that Talos cannot confirm", async () => {
+  test("skipping safety checks repairs an outage that Talos cannot confirm", async () => {
     const sim = await Simulation.running({ controlPlane: 2 });
     sim.drift("c1", "crashEtcd", "reboot");
     sim.wait(60);
@@ -87,12 +90,12 @@ describe("without the Kubernetes API", () => {
     const sim = await smallCluster();
     const endOutage = sim.inject("etcdDown", "c1");
     sim.stack.patch("crashKubelet", "c1");
-    await upUntil(sim, "applyConfig c1");
+    await killUpAfter(sim, "applyConfig c1");
     endOutage();
     expect((await sim.up()).error).toContain("unknown flag");
   });
 
-  test("a wiped node is not taken for a new one after the state was lost", async () => {
+  test("a wiped node is not mistaken for a new one after the state was lost", async () => {
     const sim = await smallCluster();
     sim.wipe("w1");
     sim.wait(60);
@@ -129,7 +132,7 @@ describe("a first config", () => {
     await converge(sim);
   });
 
-  test("with which a used worker has joined is not rolled back to the plain one", async () => {
+  test("is not rolled back once a used worker has joined with it", async () => {
     const sim = await smallCluster({ workers: 0 });
     sim.addNode("w1");
     sim.makeUsed("w1", "v1.13.0");
@@ -166,7 +169,7 @@ describe("a Kubernetes upgrade that was killed before kube-proxy", () => {
   test("is finished although the state is lost", async () => {
     const sim = await smallCluster();
     sim.stack.kubernetesVersion = "v1.36.0";
-    await upUntil(sim, "upgradeComponents c1");
+    await killUpAfter(sim, "upgradeComponents c1");
     sim.loseState();
     await converge(sim);
     expect(sim.cluster.proxyVersion).toBe("v1.36.0");
@@ -184,7 +187,7 @@ describe("a Kubernetes upgrade that was killed before kube-proxy", () => {
   test("waits while a control plane node is paused", async () => {
     const sim = await Simulation.running();
     sim.stack.kubernetesVersion = "v1.36.0";
-    await upUntil(sim, "upgradeComponents c3");
+    await killUpAfter(sim, "upgradeComponents c3");
     sim.stack.node("c3").paused = true;
     expect(disruptionsOf(await sim.up())).toEqual([]);
   });
@@ -215,7 +218,7 @@ describe("repairs do not wait for each other:", () => {
   test("a broken config is replaced before an upgrade that had only drained", async () => {
     const sim = await Simulation.running();
     sim.stack.talosVersion = "v1.14.2";
-    await upUntil(sim, "drain c1");
+    await killUpAfter(sim, "drain c1");
     sim.drift("c1", "crashApiServer");
     sim.wait(60);
     await converge(sim);
@@ -224,7 +227,7 @@ describe("repairs do not wait for each other:", () => {
   test("a healthy node is uncordoned before an unhealthy one needs storage", async () => {
     const sim = await Simulation.running({ storage: "longhorn" });
     sim.stack.patch("reboot");
-    await upUntil(sim, "reboot c2");
+    await killUpAfter(sim, "reboot c2");
     sim.drift("c3", "crashApiServer");
     sim.wait(60);
     await converge(sim);
@@ -233,7 +236,7 @@ describe("repairs do not wait for each other:", () => {
   test("a cordoned node is repaired before an unhealthy one needs storage", async () => {
     const sim = await Simulation.running({ storage: "longhorn" });
     sim.stack.patch("reboot");
-    await upUntil(sim, "reboot c1");
+    await killUpAfter(sim, "reboot c1");
     sim.stack.patch("etcd");
     sim.drift("c2", "crashApiServer");
     sim.wait(60);
@@ -243,7 +246,7 @@ describe("repairs do not wait for each other:", () => {
   test("an ineffective setting is reverted before an interrupted upgrade resumes", async () => {
     const sim = await smallCluster();
     sim.stack.patch("unknownSysctl", "w1");
-    await upUntil(sim, "applyConfig w1");
+    await killUpAfter(sim, "applyConfig w1");
     sim.stack.talosVersion = "v1.14.2";
     sim.before("upgrade w1", () => sim.kill());
     await sim.up();
@@ -254,7 +257,7 @@ describe("repairs do not wait for each other:", () => {
   test("of two unverified nodes, the cordoned one comes first", async () => {
     const sim = await Simulation.running({ storage: "longhorn" });
     sim.stack.patch("reboot", "c3");
-    await upUntil(sim, "reboot c3");
+    await killUpAfter(sim, "reboot c3");
     sim.cluster.patchNode("c2", { metadata: { annotations: { "phoebe.dev/unverified": "{}" } } });
     sim.stack.patch("etcd", "c2", "c3");
     await converge(sim);

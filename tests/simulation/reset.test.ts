@@ -47,7 +47,7 @@ test.each<[string, (sim: Simulation) => unknown, string]>([
     "is the node w1",
   ],
   ["etcd's data cannot be saved", (sim) => sim.inject("snapshotFails"), "PHOEBE_SKIP_GATES"],
-])("nothing is wiped or forgotten if %s", async (_, arrange, reason) => {
+])("the disks and Pulumi's state are kept if %s", async (_, arrange, reason) => {
   const sim = await runningCluster();
   arrange(sim);
   expectStopped(await sim.reset(), reason);
@@ -60,14 +60,14 @@ test("the user can skip saving etcd's data", async () => {
   await succeed(sim, sim.reset({ skipGates: ["snapshot"] }));
 });
 
-test("the cluster is not forgotten if a power cut prevents a wipe", async () => {
+test("the cluster stays in Pulumi's state if a power cut prevents a wipe", async () => {
   const sim = await runningCluster();
   sim.after("reset c3", () => sim.powerCycle("c3"));
   expect((await sim.reset()).error).toMatch(/c3.* to enter maintenance mode/);
   expect(sim.operator.state.has("bootstrap")).toBe(true);
 });
 
-test("forgetting a cluster whose disks are already empty needs consent, too", async () => {
+test("reset needs consent even if the disks are already empty", async () => {
   const sim = await Simulation.running({ controlPlane: 1 });
   sim.wipe("c1");
   declineConsent(sim);
@@ -75,7 +75,7 @@ test("forgetting a cluster whose disks are already empty needs consent, too", as
   expect(sim.cluster.snapshots).toHaveLength(1);
 });
 
-test("an undeclared worker is named, and keeps running", async () => {
+test("reset warns about an undeclared worker, and leaves it running", async () => {
   const sim = await smallCluster();
   sim.stack.remove("w1");
   sim.operator.askConsent = async ({ warnings }) =>

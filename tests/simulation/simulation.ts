@@ -8,8 +8,9 @@
  * const { outcome, error, changes } = await sim.up();
  * ```
  *
- * Nodes are named c1, c2, … and w1, w2, …. Any run rejects if it breaks a guarantee. To see what
- * happened, print `sim.history()`.
+ * Nodes are named c1, c2, … and w1, w2, …. An operator is a simulated user with a Pulumi state.
+ * The oracle checks the safety guarantees, such as etcd's quorum, and a run that breaks one
+ * rejects. To see what happened, print `sim.history()`.
  */
 import { rebootNodes, selectNodes } from "../../rollout/actions/reboot.ts";
 import type { Context, Overrides } from "../../rollout/context.ts";
@@ -61,7 +62,7 @@ export class Simulation {
   #hooks: Hook[] = [];
   readonly #background: Promise<unknown>[] = [];
 
-  /** Machines in maintenance mode, and an empty state. */
+  /** Starts with machines in maintenance mode and an empty Pulumi state. */
   constructor({ controlPlane = 3, workers = 0, storage = "none", seed = 0, ...setup }: Setup = {}) {
     this.cluster = new Cluster(new Scheduler(seed), storage);
     this.oracle = new Oracle(this.cluster);
@@ -146,7 +147,7 @@ export class Simulation {
 
   /**
    * Starts `up` on another computer, with the stack as it is now and a copy of the state. It
-   * proceeds alongside the current or next run, so await the result only after that one's.
+   * proceeds alongside the current or next run, so await that run first.
    */
   startSecondOperator(overrides: Partial<Overrides> = {}): Promise<RunResult> {
     const second = this.#newOperator("bob");
@@ -156,17 +157,17 @@ export class Simulation {
     return run;
   }
 
-  /** Acts once, just before a call of the next run arrives. A `ClientError` fails the call. */
+  /** Runs `action` before the next run's first matching call. Throw a `ClientError` to fail it. */
   before(matcher: CallMatcher, action: () => void): void {
     this.#hooks.push({ moment: "before", matcher, action });
   }
 
-  /** Acts once, after a call took effect. Throwing `noAnswer` loses its acknowledgement. */
+  /** Like `before`, but after the call took effect. Throw `noAnswer` to drop the response. */
   after(matcher: CallMatcher, action: () => void): void {
     this.#hooks.push({ moment: "after", matcher, action });
   }
 
-  /** Acts when so much virtual time has passed. */
+  /** Runs `action` after a delay in virtual time. */
   later(seconds: number, action: () => void): void {
     this.cluster.scheduler.after(seconds, action);
   }
@@ -251,7 +252,7 @@ export class Simulation {
 
   /** Changes a node's config as somebody with talosctl would. `reboot` stages it and reboots. */
   drift(hostname: string, patch: Patch, mode: "no-reboot" | "staged" | "reboot" = "no-reboot") {
-    const machine = this.#touch(hostname, `gets ${JSON.stringify(patch)} by hand (${mode})`);
+    const machine = this.#recordEvent(hostname, `gets ${JSON.stringify(patch)} by hand (${mode})`);
     if (!machine.active) return;
     const config = patchConfig(machine.active, patch);
     if (mode === "staged") this.oracle.stagedByHand.set(machine, config);
@@ -261,23 +262,23 @@ export class Simulation {
 
   /** Upgrades Talos as another tool would. The node is back after `wait(60)`. */
   upgradeByHand(hostname: string, talosVersion: string): void {
-    const machine = this.#touch(hostname, `is upgraded to ${talosVersion} by hand`);
+    const machine = this.#recordEvent(hostname, `is upgraded to ${talosVersion} by hand`);
     machine.installed = { ...machine.image, talosVersion };
     machine.reboot();
   }
 
   /** Cuts the power for a moment. */
   powerCycle(hostname: string): void {
-    this.#touch(hostname, "loses power for a moment").powerCycle();
+    this.#recordEvent(hostname, "loses power for a moment").powerCycle();
   }
 
   /** Replaces the disk. The machine is in maintenance mode after `wait(60)`. */
   wipe(hostname: string): void {
-    this.#touch(hostname, "loses its disk").wipe({ keepTalos: false });
+    this.#recordEvent(hostname, "loses its disk").wipe({ keepTalos: false });
   }
 
   cordonByHand(hostname: string): void {
-    this.oracle.manualCordons.add(this.#touch(hostname, "is cordoned by hand"));
+    this.oracle.manualCordons.add(this.#recordEvent(hostname, "is cordoned by hand"));
     this.cluster.patchNode(hostname, { spec: { unschedulable: true } });
   }
 
@@ -298,7 +299,7 @@ export class Simulation {
     if (first) throw new ViolationError(`${first}\n\n${this.history()}`);
   }
 
-  #touch(hostname: string, what: string): Machine {
+  #recordEvent(hostname: string, what: string): Machine {
     const machine = this.machine(hostname);
     this.cluster.trace(`* ${hostname} ${what}`);
     machine.faultedAt = this.cluster.scheduler.now;

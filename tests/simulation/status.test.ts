@@ -17,7 +17,7 @@ async function statusOf(sim: Simulation): Promise<ClusterStatus> {
   return status ?? expect.unreachable(error);
 }
 
-test("a healthy cluster is as declared, whatever a paused node does", async () => {
+test("a paused node that is powered off does not affect the verdict", async () => {
   const sim = await smallCluster();
   sim.inject("powerOff", "w1");
   sim.stack.node("w1").paused = true;
@@ -27,7 +27,7 @@ test("a healthy cluster is as declared, whatever a paused node does", async () =
   });
 });
 
-test("status has the preview's plan", async () => {
+test("status reports the same plan as the preview", async () => {
   const sim = await smallCluster();
   sim.drift("w1", "foreignSecret");
   sim.wait(60);
@@ -55,7 +55,7 @@ test.each([
 });
 
 test.each(["nodeLabels", "sysctls", "sysfs"])(
-  "a secret reference that was in %s stays hidden without Pulumi's record",
+  "a secret that was removed from %s stays redacted after Pulumi's state is lost",
   async (setting) => {
     const patch = { machine: { [setting]: { a: referencedSecret } } };
     const sim = await smallCluster({ workers: 2, patches: [patch] });

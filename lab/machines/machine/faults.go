@@ -20,7 +20,7 @@ const (
 	faultClear Fault = "clear"
 )
 
-// Failures, which stay active until they are consumed or cleared.
+// Failures, which stay active until they are cleared or, if marked "once" below, triggered.
 const (
 	faultDrop             Fault = "drop"
 	faultHang             Fault = "hang"

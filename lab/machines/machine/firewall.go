@@ -13,7 +13,7 @@ import (
 )
 
 // firewallAllows reports whether source may open a connection to the Talos API, given the config's
-// ingress firewall and the hang fault.
+// ingress firewall and whether a test has injected connection timeouts (faultHang).
 func (b *boot) firewallAllows(source netip.Addr) bool {
 	if b.hasFault(faultHang) {
 		return false

@@ -22,7 +22,7 @@ export async function recover(sim: Simulation): Promise<string> {
   const overwriteDrift = sim.stack.nodes.map(({ hostname }) => hostname);
   const skipsGates = !obstacle && isUnconfirmedOutage(sim);
   if (skipsGates) await sim.up({ overwriteDrift, skipGates: skippableGates });
-  const mayNeedTwoRuns = hidesRepair(sim);
+  const mayNeedTwoRuns = hasUndetectableRepair(sim);
   const first = await sim.up({ overwriteDrift });
   const { error } = first.error && mayNeedTwoRuns ? await sim.up({ overwriteDrift }) : first;
   if (obstacle) return obstacle;
@@ -37,7 +37,7 @@ export async function recover(sim: Simulation): Promise<string> {
  * Whether recovery may need two runs. A run does only what it planned, but an outage hides what
  * other nodes need, and after a failed upgrade the plan cannot tell that the config is the cause.
  */
-function hidesRepair({ cluster, stack }: Simulation): boolean {
+function hasUndetectableRepair({ cluster, stack }: Simulation): boolean {
   const { machines, hasApiServer } = cluster;
   const broken = machines.filter((machine) => machine.isBrokenByConfig);
   const isOutdated = ({ image }: Machine) => installerOf(image) !== installerOf(stack);
@@ -114,7 +114,7 @@ function correctStack(sim: Simulation): void {
     const machine = sim.machine(node.hostname);
     node.paused = false;
     node.talosVersion = undefined;
-    // What a node was installed with has to stay.
+    // These settings are immutable, so keep declaring them if the node was installed with them.
     if (machine.active?.text.includes("172.20.")) node.patches.push("podSubnet");
     if (machine.active?.text.includes("other-key")) node.patches.push("serviceAccountKey");
     if (machine.active) continue;

@@ -1,4 +1,4 @@
-/** The part of the oracle that judges whether the cluster can afford a disruption. */
+/** Verifies in the simulation that phoebe's safety checks ("gates") block unsafe disruptions. */
 import type { Gate } from "../../../rollout/gate-table.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
@@ -10,7 +10,7 @@ const graceSeconds = 8;
 
 type Kind = "restart" | "reboot" | "rollback" | "reset";
 
-/** The last change that the product made to a machine. */
+/** The last change that phoebe made to a machine. */
 interface Change {
   readonly process: Process;
   readonly hadDataDisk: boolean;
@@ -38,7 +38,7 @@ export class Disruptions {
     this.#report = report;
   }
 
-  /** No API server works, for another reason than that it is starting. */
+  /** Whether all API servers are down, and not just starting. */
   get isOutage(): boolean {
     const { apiUpSince, controlPlaneIntactSince, rebootSeconds } = this.#cluster;
     return (
@@ -65,7 +65,7 @@ export class Disruptions {
   }
 
   noteChange(process: Process, machine: Machine): Change {
-    // What a node had is recorded on its Node, and only while it is Ready and can be drained.
+    // phoebe records a node's disks on its Node object, but only if it is Ready and can be drained.
     const hadDataDisk =
       machine.hasDataDisk && !this.isOutage && !this.#isRecent(machine.readySince);
     const last = this.#changes.get(machine);
@@ -218,8 +218,8 @@ export class Disruptions {
   }
 
   /**
-   * A drain degrades storage itself, so storage is asked before it. Of the faults that strike after
-   * that, only the reboot of a node can be noticed.
+   * phoebe checks storage before the drain, because draining degrades it. After that check, the
+   * only fault that phoebe can detect is another node's reboot.
    */
   #checkStorage(process: Process, machine: Machine, moment: "drain" | "reboot"): void {
     const { storage, scheduler, faults } = this.#cluster;

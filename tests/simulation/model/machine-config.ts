@@ -125,7 +125,7 @@ export function baseConfig(hostname: string, role: Role, image: string, kubernet
   });
 }
 
-/** For an older Talos: no patches, and for a worker a CA with which it cannot join. */
+/** The config that an older Talos boots before its upgrade. A worker's CA keeps it from joining. */
 export function plainConfig(hostname: string, declared: string): string {
   const { role, machine, kubeletVersion } = parseConfig(declared);
   const base = baseConfig(hostname, role, machine.install.image, kubeletVersion);
@@ -150,7 +150,7 @@ export function patchConfig(config: MachineConfig, patch: Patch): MachineConfig 
   return result;
 }
 
-/** Parses a config that the product sends. */
+/** Parses a config that phoebe sends. */
 export function parseConfig(text: string): MachineConfig {
   const parse = () => parseAllDocuments(text).map((document) => document.toJS());
   return cached(text, () => configOf(parse().filter(Boolean)));
@@ -186,7 +186,7 @@ export class MachineConfig {
   readonly role: Role;
   readonly kubeletVersion: string;
   readonly controlPlaneVersion: string;
-  /** Each changes when that part of a node has to restart. */
+  /** The serialized settings of each part of a node, for detecting which parts an edit affects. */
   readonly specs: Record<"kubelet" | "pods" | "network" | "boot" | "volumes" | "immutable", string>;
   readonly breaks: Record<"apiServer" | "kubelet" | "etcd" | "boot" | "access", boolean>;
   readonly isRejected: boolean;

@@ -10,7 +10,7 @@ export type Stage =
 /** The injectable faults that affect one machine. */
 export const machineFaults = [
   "powerOff",
-  /** Only the operator cannot reach the machine. */
+  /** phoebe cannot reach the machine, but the other nodes can. */
   "unreachable",
   "etcdDown",
   "kubeletDown",
@@ -52,19 +52,19 @@ export class Machine {
   readonly faults = new Set<MachineFault>();
   /** The time of the last injected fault or manual change. */
   faultedAt = 0;
-  /** Since when nothing at all has been wrong with it. Infinite while something is. */
+  /** When it last became fully healthy. `Infinity` while it is unhealthy. */
   fullyHealthySince = Infinity;
-  /** Since when Kubernetes has reported it as Ready. */
+  /** When its Node last became Ready. */
   readySince = Infinity;
-  /** Since when it has been part of the cluster. */
+  /** When it joined the cluster. */
   joinedSince = Infinity;
 
   stage: Stage = "maintenance";
   boots = 0;
   bootedAt = 0;
-  /** The Talos that runs. */
+  /** The running Talos image. */
   image: Image;
-  /** The Talos on the disk. */
+  /** The Talos image on the disk. */
   installed: Image | undefined;
   active: MachineConfig | undefined;
   persisted: MachineConfig | undefined;
@@ -139,7 +139,7 @@ export class Machine {
     return this.faults.has("etcdDown") || !!this.booted?.breaks.etcd;
   }
 
-  /** Whether the operator can connect to the Talos API. */
+  /** Whether phoebe can connect to the Talos API. */
   get isReachable(): boolean {
     return this.stage !== "down" && !this.faults.has("unreachable") && !this.active?.breaks.access;
   }
@@ -222,7 +222,7 @@ export class Machine {
     this.#cluster.reconcile();
   }
 
-  /** Changes the active config only, and reverts to the config that was active before. */
+  /** Talos's try mode: changes only the active config, and reverts it after `seconds`. */
   try(config: MachineConfig, seconds: number): void {
     const previous = this.active;
     this.#cancelTry();

@@ -1,6 +1,6 @@
 /**
- * Checks the guarantees at every request that changes something. It judges by the fake cluster's
- * own state: it uses none of the product's code, and reads none of its annotations.
+ * Checks the guarantees at every request that changes something. It relies on the fake cluster's
+ * own state: it uses none of phoebe's code, and reads none of its annotations.
  */
 
 import type { NodeSpec } from "../../../rollout/declared.ts";

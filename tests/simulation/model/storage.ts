@@ -16,7 +16,7 @@ export class Storage {
   lastReplicaOn: Machine | undefined;
   /** The longest time that a replica takes to catch up. */
   rebuildSeconds = 90;
-  /** When the fault `storageError` struck. */
+  /** When the fault `storageError` was injected. */
   faultedAt = 0;
 
   readonly #cluster: Cluster;

@@ -1,9 +1,9 @@
-/** The part of the oracle that judges `phoebe restore` and `phoebe reset`. */
+/** The simulation's safety checks for `phoebe restore` and `phoebe reset`. */
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Run } from "./process.ts";
 
-/** The rules that a reset without leaving etcd would break. */
+/** Lists the rules broken by wiping the partitions in `labels` without first leaving etcd. */
 export function findWipeViolations(
   cluster: Cluster,
   { wipes, overrides }: Run,

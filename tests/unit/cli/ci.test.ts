@@ -22,7 +22,7 @@ describe("the version of talosctl", () => {
     expect(newestTalosVersion(root)).toBe("v1.15.0-beta.1");
   });
 
-  test("cannot select another repository", () => {
+  test("cannot inject a path into the download URL", () => {
     const root = project({ "Pulumi.a.yaml": stackWith("v9.0.0/../../../../other/repo/v1") });
     expect(() => newestTalosVersion(root)).toThrow("is not a version");
   });

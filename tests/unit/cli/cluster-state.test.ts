@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { findDependents } from "../../../cli/cluster-state.ts";
 
-test("reset names the user's resources that leave the state with the cluster", () => {
+test("findDependents lists the user's resources that depend on the cluster", () => {
   const resource = (type: string, name: string) => ({
     type,
     urn: `urn:pulumi:a::b::${type}::${name}`,

@@ -110,7 +110,7 @@ test("validate --json reports every stack, and fails if one is invalid", async (
   expect(exitCode).toBe(1);
 });
 
-test("validate suggests a mistyped stack, without colour in a pipe", async () => {
+test("validate suggests a fix for a mistyped stack, without colour in a pipe", async () => {
   const { stdout } = await cliProject().run("validate", "--stack", "hone");
   expect(stdout).toBe(
     "Pulumi.hone.yaml: invalid\n  Pulumi.hone.yaml does not exist; did you mean home?",
@@ -158,7 +158,7 @@ test.each([
   await expect(openSelectedStack(name)).rejects.toThrow(message);
 });
 
-test("init wraps hardware at 100 columns, without losing a word", () => {
+test("init wraps hardware descriptions at 100 columns, without losing a word", () => {
   const why = "Alder Lake-P Integrated Graphics Controller ".repeat(5).trim();
   const machine = { disks: [], extensions: [{ name: "siderolabs/i915", why }] };
   const text = formatMachine(machine as unknown as Machine);

@@ -55,7 +55,7 @@ test("rook-ceph/cluster and rook/ceph-cluster have separate archives", async () 
   expect(paths.map((path) => readFileSync(path, "utf8"))).toEqual(["a", "b"]);
 });
 
-test("opening a stack does not download the charts that Flux takes over", async () => {
+test("fetchCharts skips the releases that Flux takes over", async () => {
   const releases = [declare({ lifecycle: "bootstrap" }), declare({ lifecycle: "crds" })];
   await fetchCharts(project(), cluster, releases);
   expect(pull).not.toHaveBeenCalled();

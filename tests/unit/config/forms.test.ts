@@ -52,7 +52,7 @@ test("machine.kubelet.extraMounts works with contract v1.14", async () => {
   expect(documents.has("KubeNodeConfig")).toBe(true);
 });
 
-test("a legacy key beside its document is refused with its replacement", async () => {
+test("a conflict between a legacy key and its document names the replacement", async () => {
   await expect(render({}, extraMounts, kubeletDocument)).rejects.toThrow(
     /0\.yaml: .*KubeletConfig \(.*1\.yaml\)\. Replace machine.kubelet.extraMounts with a UserVol/,
   );

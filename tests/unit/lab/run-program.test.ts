@@ -5,8 +5,8 @@ import { packageRoot } from "../../../config/paths.ts";
 import { project } from "../../project.ts";
 
 test.each([
-  ["starts the lab's launcher", "lab/run-program.js", "ran"],
-  ["ignores the lab's launcher", "cmd/run.js", "would run the project's own program"],
+  ["runs the lab's launcher succeeds", "lab/run-program.js", "ran"],
+  ["ignores the lab's launcher is stopped", "cmd/run.js", "would run the project's own program"],
 ])("a language host that %s", async (_, script, expected) => {
   const cwd = project({ [script]: 'console.log("ran")' });
   const env = { PULUMI_LANGUAGE_NODEJS_RUN_PATH: join(cwd, "lab/run-program.js") };

@@ -64,7 +64,7 @@ test("removes only what was declared before", () => {
   });
 });
 
-test("a patch of labels alone cannot conflict", () => {
+test("a labels-only patch omits resourceVersion, so it cannot conflict", () => {
   expect(nodeMetadataPatch(declared, nodeWith({}, [ours]))).toEqual({
     metadata: { labels: { [role]: "" }, annotations: expect.anything() },
   });
@@ -72,7 +72,7 @@ test("a patch of labels alone cannot conflict", () => {
 
 test.each([
   ["replaces an owned taint's effect", "NoExecute", '["storage"]', []],
-  ["keeps another's taint with the same key", "NoExecute", "[]", [ours]],
+  ["keeps an unowned taint with the same key", "NoExecute", "[]", [ours]],
   ["never repeats a key and effect", "NoSchedule", "[]", []],
 ])("%s", (_, effect, keys, kept) => {
   const config = `machine: { nodeTaints: { storage: ${effect} } }`;

@@ -54,7 +54,7 @@ test("the chart comes from a HelmRepository", () => {
   });
 });
 
-test("an OCI digest is not taken for the archive's", () => {
+test("an OCI digest is not mistaken for the archive's digest", () => {
   const release = readRelease(withSource({ ref: { tag: "1.2.3_a", digest: "sha256:1" } }));
   expect(release).toMatchObject({ version: "1.2.3+a", manifestDigest: "sha256:1" });
   expect(release?.digest).toBeUndefined();

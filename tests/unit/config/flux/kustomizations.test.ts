@@ -11,8 +11,9 @@ import {
 } from "./fixtures.ts";
 
 const file = `${app}/helmrelease.yaml`;
-const sync = "flux/apps/ks.yaml";
-const root = "flux/root/ks.yaml";
+const appKs = "flux/apps/ks.yaml";
+const parentKs = "flux/root/ks.yaml";
+// phoebe's release.yaml and its content, which points to the HelmRelease.
 const reference = "talos/apps/tools/greeter/release.yaml";
 const pointer = `helmRelease: ../${file}\n`;
 const release = helmRelease({ values: { a: variable("A:=default") }, install: { crds: "Skip" } });
@@ -22,12 +23,13 @@ const read = (files: Files) =>
 const readValue = (files: Files) => read(files).releases[0]?.values.a;
 const manifest = (kind: string, name: string, rest: object) =>
   stringify({ kind, metadata: { name }, ...rest });
+// These two build parts of a Flux Kustomization's spec.
 const setting = (substitute: object) => ({ postBuild: { substitute } });
 const patching = (kind: string, patch: unknown, target = {}) => ({
   patches: [{ target: { kind, ...target }, patch: stringify(patch) }],
 });
 const withParent = (spec: object) => ({
-  [root]: fluxKustomization({ path: "flux/apps", ...spec }),
+  [parentKs]: fluxKustomization({ path: "flux/apps", ...spec }),
 });
 const secret = { kind: "Secret", name: "private" };
 const valuesPatch = { spec: { values: { a: "patched" } } };
@@ -35,7 +37,7 @@ const valuesPatch = { spec: { values: { a: "patched" } } };
 describe("a variable from substituteFrom", () => {
   const configMap = { kind: "ConfigMap", name: "vars" };
   const from = (substituteFrom: object[], substitute = {}) => ({
-    [sync]: fluxKustomization({ postBuild: { substituteFrom, substitute } }),
+    [appKs]: fluxKustomization({ postBuild: { substituteFrom, substitute } }),
     "vars.yaml": manifest("ConfigMap", "vars", { data: { A: "public" } }),
   });
   const otherKeys = { "secret.yaml": manifest("Secret", "private", { data: { B: "b" } }) };
@@ -71,7 +73,7 @@ describe("a variable from substituteFrom", () => {
 });
 
 describe("a variable in a Kustomization's path", () => {
-  const at = (path: string) => ({ [sync]: fluxKustomization({ path, ...setting({ A: "set" }) }) });
+  const at = (path: string) => ({ [appKs]: fluxKustomization({ path, ...setting({ A: "set" }) }) });
 
   test.each([
     [app, "set"],
@@ -92,15 +94,15 @@ describe("a variable in a Kustomization's path", () => {
 });
 
 test.each<[string, Files]>([
-  ["a variable in components", { [sync]: fluxKustomization({ components: [variable("C")] }) }],
+  ["a variable in components", { [appKs]: fluxKustomization({ components: [variable("C")] }) }],
   [
     "a variable in a patch's target",
-    { [sync]: fluxKustomization(patching("HelmRelease", valuesPatch, { name: variable("N") })) },
+    { [appKs]: fluxKustomization(patching("HelmRelease", valuesPatch, { name: variable("N") })) },
   ],
   [
     "a patched path",
     {
-      [sync]: fluxKustomization(),
+      [appKs]: fluxKustomization(),
       ...withParent(patching("Kustomization", { spec: { path: "a" } })),
     },
   ],
@@ -110,7 +112,7 @@ test.each<[string, Files]>([
 
 describe("install options", () => {
   const patched = (patch: unknown) => ({
-    [sync]: fluxKustomization(patching("HelmRelease", patch)),
+    [appKs]: fluxKustomization(patching("HelmRelease", patch)),
   });
   const noHooks = { spec: { timeout: "2m", install: { disableHooks: true } } };
 
@@ -170,7 +172,7 @@ describe("a FluxInstance's patch", () => {
     ]),
   });
   const instance = passingDown(patching("HelmRelease", valuesPatch));
-  const withFile = (text: string) => ({ [sync]: fluxKustomization(), "instance.yaml": text });
+  const withFile = (text: string) => ({ [appKs]: fluxKustomization(), "instance.yaml": text });
 
   test.each([
     ["a manifest", manifest("FluxInstance", "flux", { spec: instance })],
@@ -191,7 +193,7 @@ describe("a FluxInstance's patch", () => {
 
   test("is refused if a variable refers to itself", () => {
     const text = stringify({ instance: passingDown(setting({ A: variable("A") })) });
-    const files = { [sync]: fluxKustomization(), [`${app}/instance.yaml`]: text };
+    const files = { [appKs]: fluxKustomization(), [`${app}/instance.yaml`]: text };
     expect(() => read(files)).toThrow("depends on another variable");
   });
 });

@@ -8,7 +8,7 @@ import { validateConfig } from "../../../../config/generate.ts";
 import { parseConfig } from "../../../talosctl.ts";
 import { doc, expectFaithfulImport, installer, nodeConfig } from "./helpers.ts";
 
-/** A setting in both forms. This table is deliberately independent of the one in the product. */
+/** A setting in both forms. This table is deliberately independent of config/forms.ts. */
 interface Setting {
   /** The keys that contract v1.13 generates, and a pattern for the kinds that v1.14 does. */
   readonly generated: [keys: string, kinds: string];

@@ -16,7 +16,7 @@ import {
 const deleted = { $patch: "delete" };
 const installedFrom = (image: string) => ({ machine: { install: { image } } });
 
-test("a half-migrated control plane imports, and later workers get no VIP", async () => {
+test("a mix of legacy keys and documents imports, and later workers get no VIP", async () => {
   const patches = [
     { machine: { install: deleted, kubelet: deleted, nodeLabels: deleted } },
     { machine: { network: { interfaces: [{ interface: "eth0", vip: { ip: "10.0.0.8" } }] } } },
@@ -69,7 +69,7 @@ test("each node keeps its platform, SecureBoot and Talos version, until they cha
     expect(node.installerImage).toBe(installer("hcloud-installer", "v1.14.2"));
 });
 
-test("everything ambiguous is asked at once, and the answers settle it", async () => {
+test("one error lists all missing options, and the import succeeds with them", async () => {
   const link = doc("LinkConfig", {
     name: "eth0",
     addresses: [{ address: "10.0.0.11/24" }, { address: "fd00::11/64" }],

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { secretValues } from "../../../../rollout/apps/values.ts";
 
-test("values of a running release that look secret are found, unless they are declared", () => {
+test("secretValues lists a running release's undeclared values that look like secrets", () => {
   const running = {
     auth: { adminPassword: "hunter2", user: "admin" },
     tokens: ["abc"],
