@@ -39,7 +39,7 @@ const webhook = {
   ],
 };
 
-test("a snapshot is restoreWith in a lab of another clone", async () => {
+test("a snapshot is restored in a lab of another clone", async () => {
   const settings = {
     endpoint: "https://10.156.0.11:6443",
     nodes: nodes("snap", "10.156.0", 1, 1),
@@ -97,7 +97,7 @@ test("a snapshot is restoreWith in a lab of another clone", async () => {
       { snapshot: join(checkout, file), project: checkout },
     );
   await step("refuses a damaged file", () =>
-    expect(restoreWith(key)).rejects.toThrow(/kept\.db cannot be restoreWith/),
+    expect(restoreWith(key)).rejects.toThrow(/kept\.db cannot be restored/),
   );
   cpSync(snapshot, join(checkout, file));
   await step("refuses another cluster's encryption key", () =>
