@@ -4,7 +4,11 @@ import { forgottenApps } from "../../rollout/apps/forgotten.ts";
 import type { SnapshotStore } from "../../rollout/context.ts";
 import type { NodeImage } from "../../rollout/declared.ts";
 import { planStack, startSurvey } from "../../rollout/plan-stack.ts";
-import { judgeReport, type RolloutStatus, readReport } from "../../rollout/progress/published.ts";
+import {
+  type RolloutStatus,
+  readReport,
+  rolloutStatusOf,
+} from "../../rollout/progress/published.ts";
 import { type ClusterStatus, type NodeStatus, readStatus } from "../../rollout/status.ts";
 import { orUnknown } from "../../rollout/wait.ts";
 
@@ -61,6 +65,6 @@ export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> 
     })),
     appRemovals,
     snapshot: context.snapshots.newest(),
-    rollout: report && judgeReport(report, context.clock.now()),
+    rollout: report && rolloutStatusOf(report, context.clock.now()),
   };
 }

@@ -7,7 +7,7 @@ import { declare } from "../../rollout/declare.ts";
 import { anyApiServer } from "../../rollout/kubernetes.ts";
 import { survey } from "../../rollout/observe.ts";
 import { startSurvey } from "../../rollout/plan-stack.ts";
-import { judgeReport, type Report, readReport } from "../../rollout/progress/published.ts";
+import { type Report, readReport, rolloutStatusOf } from "../../rollout/progress/published.ts";
 import { overviewOf } from "../../rollout/status.ts";
 import { attempt, sleep } from "../../rollout/wait.ts";
 import { rolloutSettingsOf } from "./read.ts";
@@ -79,7 +79,7 @@ export function followReports(context: ReadContext) {
       report = latest;
     },
     current: (): Pick<WatchFrame, "rollout" | "isApiAvailable"> => ({
-      rollout: report && judgeReport(report, context.clock.now(), renewedAt),
+      rollout: report && rolloutStatusOf(report, context.clock.now(), renewedAt),
       isApiAvailable,
     }),
   };

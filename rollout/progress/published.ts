@@ -64,7 +64,7 @@ export async function readReport(api: KubernetesClient): Promise<Report | undefi
  * @param renewedAt - When the reader saw the report change. Without it, the two computers' clocks
  *   have to agree, and a report from the future is stale too.
  */
-export function judgeReport(
+export function rolloutStatusOf(
   report: Report,
   now: number,
   renewedAt = report.updatedAt,
