@@ -78,7 +78,10 @@ export async function check(
   return exitCodes.success;
 }
 
-/** Runs `pulumi preview`. A pull request can edit the secrets command, so none runs by default. */
+/**
+ * Runs `pulumi preview`. The stack's secrets command runs only if `PHOEBE_ALLOWED_SECRETS_COMMAND`
+ * names it, because a pull request can edit that command.
+ */
 export async function preview(results: string, { stack }: StackOptions): Promise<number> {
   assertNoOutsideLinks(findRepositoryTop(projectRoot));
   const env = {
@@ -92,7 +95,10 @@ export async function preview(results: string, { stack }: StackOptions): Promise
   return passed ? exitCodes.success : exitCodes.error;
 }
 
-/** A `values.yaml` that links to the runner's credentials would put them in the comment. */
+/**
+ * Refuses symbolic links that lead out of the repository. A `values.yaml` that links to the CI
+ * runner's credentials would publish them in the pull request comment.
+ */
 function assertNoOutsideLinks(top: string): void {
   const targetOf = (link: string) =>
     existsSync(link) ? realpathSync.native(link) : resolve(dirname(link), readlinkSync(link));

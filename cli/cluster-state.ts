@@ -23,7 +23,7 @@ const clusterType = "phoebe:index:TalosCluster";
  * @throws {UserError} If the state cannot be read, or has several clusters.
  */
 export async function findClusterInState(stack: string) {
-  // `forget` needs the stack's passphrase or key, which a plain export would not ask for.
+  // --show-secrets makes this fail early without the passphrase or key that `forget` will need.
   const exported = JSON.parse(await runStateCommand(stack, ["stack", "export", "--show-secrets"]));
   const resources: StateResource[] = exported.deployment?.resources ?? [];
   const [cluster, ...others] = resources.filter(({ type }) => type === clusterType);
@@ -40,7 +40,10 @@ export async function findClusterInState(stack: string) {
   };
 }
 
-/** Names the user's resources that depend on the cluster. A state is in dependency order. */
+/**
+ * Names the user's resources that depend on the cluster, directly or indirectly. One pass is
+ * enough, because Pulumi's state lists each resource after its dependencies.
+ */
 export function findDependents(resources: readonly StateResource[], clusterUrn: string): string[] {
   const removed = new Set([clusterUrn]);
   for (const { urn, parent, provider, deletedWith, dependencies = [] } of resources) {
@@ -52,7 +55,10 @@ export function findDependents(resources: readonly StateResource[], clusterUrn: 
     .map(({ urn, type }) => `${urn.split("::").at(-1)} (${type})`);
 }
 
-/** Has no timeout, because killing Pulumi during a state edit would leave the stack locked. */
+/**
+ * Runs a Pulumi command and returns its output. There is no timeout, because killing Pulumi during
+ * a state edit would leave the stack locked.
+ */
 async function runStateCommand(stack: string, args: readonly string[]): Promise<string> {
   const flags = ["--non-interactive", "--stack", stack];
   const result = await execa("pulumi", [...args, ...flags], { cwd: projectRoot, reject: false });

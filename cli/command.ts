@@ -15,7 +15,7 @@ type Implementation = (...args: never[]) => Promise<unknown>;
 export class PhoebeCommand extends Command {
   /** Complete command lines, shown in `--help` and in the reference. */
   readonly examples: string[] = [];
-  /** Commander's error with suggestions, which its type declarations omit. */
+  /** Commander's method that reports an unknown command. Its type declarations omit it. */
   declare private unknownCommand: () => never;
 
   override createCommand(name?: string): PhoebeCommand {
@@ -65,7 +65,10 @@ export class PhoebeCommand extends Command {
   }
 }
 
-/** An unset shell variable must not fall back to the selected stack. */
+/**
+ * Validates the value of `--stack`. An empty value, as from an unset shell variable, is an error so
+ * that the command does not fall back to the selected stack.
+ */
 function parseStack(name: string): string {
   if (/^[\w.-]+(\/[\w.-]+){0,2}$/.test(name)) return name;
   throw new InvalidArgumentError("Expected the name of a stack.");

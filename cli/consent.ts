@@ -2,7 +2,10 @@ import { UserError } from "../clients/errors.ts";
 import type { AskConsent, WipePlan } from "../rollout/recovery/machines.ts";
 import { confirmWipe } from "./confirm.ts";
 
-/** Connects a rollout's request for consent to the confirmation prompt. */
+/**
+ * Returns the callback with which an operation asks the user before it erases data. If the
+ * operation reports `doubts`, `--yes` is refused and the user must confirm on a terminal.
+ */
 export function promptForConsent(
   clusterName: string,
   consequences: readonly string[],

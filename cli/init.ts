@@ -57,7 +57,10 @@ function nextCommand(stack: string): string {
   return labUpCommand(stack) ?? `pulumi stack init ${stack} && pulumi up`;
 }
 
-/** The newest versions among a project's stacks. The first stack gets those of phoebe's lab. */
+/**
+ * Returns the newest versions that the project's stacks declare. For a project without stacks, it
+ * returns those in phoebe's own `Pulumi.lab.yaml`.
+ */
 function newestVersions(root: string): NewStack["versions"] {
   const stacks = [...stackFiles(root).values()].map(
     (file) => readStackFile(root, file) as Omit<NewStack["versions"], "talosContract">,

@@ -12,7 +12,7 @@ import { newestTalosVersion } from "./ci.ts";
 import type { StackOptions } from "./command.ts";
 
 interface GeneratedFile {
-  /** Absolute. */
+  /** The file's absolute path. */
   readonly path: string;
   readonly text: string;
   /** What the user has to do for the file to take effect. */
@@ -32,7 +32,7 @@ export async function integrate(
 ): Promise<void> {
   const stack = options.stack ?? [...stackFiles(projectRoot).keys()][0];
   if (!stack) throw new UserError("Create a stack first, with phoebe init or phoebe import.");
-  // Fails for a mistyped name.
+  // Read the stack file only to check that the stack exists.
   readStackFile(projectRoot, `Pulumi.${stack}.yaml`);
 
   for (const { path, text, nextStep } of tools.map((tool) => generators[tool](stack))) {
@@ -63,7 +63,10 @@ function generateWorkflow(stack: string): GeneratedFile {
   return { path: join(top, file), text: workflow.toString({ lineWidth: 0 }) };
 }
 
-/** A repository that already uses Renovate gets a preset, so that its own file stays unchanged. */
+/**
+ * Generates the Renovate configuration. A repository that already uses Renovate gets a preset, so
+ * that its own file stays unchanged.
+ */
 function generateRenovateRules(): GeneratedFile {
   const { top, prefix } = locateInRepository(projectRoot);
   const template = JSON.parse(readTemplate(".github/renovate.json"));

@@ -1,4 +1,4 @@
-/** `phoebe reboot`: a rolling reboot through the safety gates. */
+/** `phoebe reboot`: a rolling reboot, with the same safety checks as `pulumi up`. */
 import { abortOnSignals } from "../clients/system.ts";
 import { rebootNodes, selectNodes } from "../rollout/actions/reboot.ts";
 import { declare } from "../rollout/declare.ts";
@@ -9,18 +9,21 @@ import { openSelectedStack } from "./stack.ts";
 /**
  * Reboots nodes one at a time, and shows the progress.
  *
- * @param named - Hostnames. Without any, all nodes that are not paused are rebooted.
+ * @param requestedHostnames - If empty, all nodes that are not paused are rebooted.
  */
-export async function reboot(named: string[], options: { stack?: string }): Promise<undefined> {
+export async function reboot(
+  requestedHostnames: string[],
+  options: { stack?: string },
+): Promise<undefined> {
   const stack = await openSelectedStack(options.stack, ["kubectl"]);
   const { nodes } = declare(stack);
-  const selected = selectNodes(nodes, named);
+  const selected = selectNodes(nodes, requestedHostnames);
 
   const commandFor = (hostnames: string[]) => ["phoebe reboot", ...hostnames].join(" ");
   await withProgress(
     connectStack(stack, { signal: abortOnSignals() }),
     {
-      command: commandFor(named),
+      command: commandFor(requestedHostnames),
       resume: commandFor,
       stack: options.stack,
       cacheDir: stack.cacheDir,

@@ -18,7 +18,7 @@ interface RehearseOptions extends StackOptions {
 
 /** `phoebe rehearse`: applies the declared change to a simulated copy of the cluster. */
 export async function rehearse(options: RehearseOptions): Promise<number> {
-  // The lab brings all other tools.
+  // The lab downloads or builds all other tools itself.
   await checkTools(["git"]);
   const name = options.stack ?? (await selectedStack());
   // The name may be qualified, as in org/project/home.

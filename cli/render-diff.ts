@@ -32,7 +32,7 @@ export async function diffAgainst(
     mkdirSync(before);
     if (hasStack(project, stack)) {
       const args = ["render", "--out", before, ...(stack ? ["--stack", stack] : [])];
-      await run(process.execPath, [prepareProgram(project), ...args], { cwd: project });
+      await run(process.execPath, [prepareCliScript(project), ...args], { cwd: project });
     }
     writeCurrent(join(folder, "after"));
     return await diffFolders(folder);
@@ -51,8 +51,11 @@ function hasStack(project: string, stack: string | undefined): boolean {
   return stack ? stackFiles(project).has(basename(stack)) : stackFiles(project).size > 0;
 }
 
-/** In phoebe's own repository a commit renders with its own code, so that code changes show. */
-function prepareProgram(project: string): string {
+/**
+ * Returns the CLI script with which to render the other commit. In phoebe's own repository that is
+ * the commit's own script, so that the diff also shows the effect of code changes.
+ */
+function prepareCliScript(project: string): string {
   const program = join(project, "cli/main.ts");
   if (projectRoot !== packageRoot || !existsSync(program)) return packageScript("cli/main.ts");
   symlinkSync(join(projectRoot, "node_modules"), join(project, "node_modules"));

@@ -10,15 +10,15 @@ import { openSelectedStack, selectedStack } from "./stack.ts";
 
 /** Destroys the cluster. It reads the state first, so a backend failure erases nothing. */
 export async function reset(options: { stack?: string; yes?: boolean }): Promise<undefined> {
-  // Another stack may be selected by the time the nodes are wiped.
+  // Resolve the name once: the user could select another stack while the nodes are being wiped.
   const stackName = options.stack ?? (await selectedStack());
   const stack = await openSelectedStack(stackName, ["pulumi"]);
-  const recorded = await findClusterInState(stackName);
+  const clusterInState = await findClusterInState(stackName);
   const { nodes } = declare(stack);
   const consequences = [
     "This destroys the cluster, including all volumes and replicas on these partitions.",
     "It is removed from Pulumi's state, so the next pulumi up creates an empty one.",
-    ...recorded.dependents.map((name) => `${name} depends on it, and also leaves the state.`),
+    ...clusterInState.dependents.map((name) => `${name} depends on it, and also leaves the state.`),
   ];
   const askConsent = promptForConsent(stack.clusterName, consequences, options);
 
@@ -30,7 +30,7 @@ export async function reset(options: { stack?: string; yes?: boolean }): Promise
       cacheDir: stack.cacheDir,
       hostnames: nodes.map(({ hostname }) => hostname),
     },
-    (context) => resetCluster(context, { nodes, askConsent, forgetCluster: recorded.forget }),
+    (context) => resetCluster(context, { nodes, askConsent, forgetCluster: clusterInState.forget }),
   );
   console.log("All nodes are in maintenance mode. To create a new cluster, run pulumi up.");
 }

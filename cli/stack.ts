@@ -56,7 +56,10 @@ async function requirePulumi(tools: readonly ToolName[]): Promise<void> {
   if (!findTool("pulumi")) await checkTools(["pulumi", "talosctl", ...tools]);
 }
 
-/** Like Pulumi, honours `PULUMI_OPTION_CONFIG_FILE`, which a lab's shell sets for its stack. */
+/**
+ * Returns a stack's name and file. Like Pulumi, it honours `PULUMI_OPTION_CONFIG_FILE`, which
+ * `phoebe lab env` sets to the lab's copy of the stack file.
+ */
 function locateStack(name: string): StackRef {
   const { PULUMI_OPTION_STACK: selected, PULUMI_OPTION_CONFIG_FILE: file } = process.env;
   if (!file) return stackNamed(name);

@@ -11,7 +11,7 @@ interface StatusOptions {
   readonly watch?: boolean;
 }
 
-/** Prints the status, and returns the exit code of its verdict. */
+/** Prints the status, and returns an exit code that says whether the cluster matches the stack. */
 export async function status({ stack: name, json = false, watch }: StatusOptions): Promise<number> {
   const stack = await openSelectedStack(name);
   if (watch) return watchStack(stack, json);

@@ -44,9 +44,9 @@ export interface KubernetesObject {
 
 /** The objects of one file or folder. */
 export interface Manifests {
-  /** The `<namespace>/<release>` that they follow. Without it, they precede all releases. */
+  /** The `<namespace>/<release>` to apply them after. By default they precede all releases. */
   release?: string;
-  /** Whether they come from the user's Flux files. Updating them would conflict with Flux. */
+  /** Set for objects from the user's Flux files: phoebe creates them, and Flux updates them. */
   createOnly?: boolean;
   objects: KubernetesObject[];
 }

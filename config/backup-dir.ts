@@ -1,7 +1,7 @@
 import { mkdirSync, readdirSync } from "node:fs";
 import { addIgnorePatterns, isIgnored } from "./git.ts";
 
-/** Finished and partial snapshots. */
+/** The .gitignore patterns for finished and partial etcd snapshots. */
 const snapshotPatterns = ["*.db", "*.db.*"];
 
 /**
@@ -13,7 +13,7 @@ export function prepareBackupDir(folder: string, fileName = "sample.db"): void {
   const samples = [fileName, `${fileName}.part`];
   if (samples.every((sample) => isIgnored(folder, sample))) return;
 
-  // In a new folder the file also ignores itself, so that a snapshot leaves the checkout clean.
+  // In a new folder, .gitignore also ignores itself, so that `git status` stays clean.
   const isEmpty = readdirSync(folder).length === 0;
   addIgnorePatterns(folder, isEmpty ? ["/.gitignore", ...snapshotPatterns] : snapshotPatterns);
 }

@@ -47,7 +47,10 @@ export function bootstrapManifests(machineConfig: string): string[] {
   ];
 }
 
-/** Whether a change reaches objects that already exist only with the next Kubernetes upgrade. */
+/**
+ * Whether a config change affects a bootstrap manifest. Objects that already exist get such a
+ * change only with the next Kubernetes upgrade.
+ */
 export function isManifestChange({ path }: Change): boolean {
   return manifestPaths.some((prefix) => `${path.join(".")}.`.startsWith(`${prefix}.`));
 }

@@ -20,8 +20,8 @@ const renewalPeriodMs = 180 * dayMs;
 const ed25519Header = Buffer.from("302e020100300506032b657004220420", "hex");
 
 /**
- * Returns the stack's Talos API credentials, valid as long as the CA. They are the same in every
- * run, because they are an input of every step.
+ * Returns the stack's Talos API credentials, valid as long as the CA. They must be the same in
+ * every run, because they are an input of the Pulumi resources that run the rollout's steps.
  */
 export function talosCredentials({ certs: { os } }: Bundle): Credentials {
   const { from, until } = validityOf(os);

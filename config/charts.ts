@@ -27,8 +27,9 @@ export const chartFolder = ({ clusterName, cacheDir = "" }: ChartSettings) =>
   `./${join(cacheDir, ".charts", clusterName)}`;
 
 /**
- * The path of a managed release's chart. It is a resource input, so it does not depend on the
- * source or version. Neither name can contain "_", so no two releases share a path.
+ * Returns the path of a managed release's chart. The path is a Pulumi resource input, so it is kept
+ * independent of the chart's source and version. Namespaces and release names cannot contain "_",
+ * so no two releases share a path.
  */
 export const chartPath = (
   settings: ChartSettings,

@@ -22,8 +22,8 @@ if (!isSupported) {
   process.exit(1);
 }
 
-// A lab replaces the user's program, which may create real machines, through a variable that Pulumi
-// does not document. Stop if the language host has ignored it.
+// The user's Pulumi program may create real machines, so a lab substitutes its own through the
+// undocumented PULUMI_LANGUAGE_NODEJS_RUN_PATH. Stop if Pulumi has ignored that variable.
 const isLabLauncher = (path = "") => /\/lab\/run-program\.[jt]s$/.test(path);
 const isLabProgram =
   process.argv.includes("--monitor") && isLabLauncher(process.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH);

@@ -8,8 +8,8 @@ import type { Cluster } from "./schema.ts";
 import { minorOf, truncateToMinor } from "./versions.ts";
 
 /** The tools that have a minimum version, and the arguments that print their version. */
-const versioned: Partial<Record<ToolName, { minimum: string; args: string[] }>> = {
-  // Older versions cannot upgrade a node without draining it themselves.
+const versionRequirements: Partial<Record<ToolName, { minimum: string; args: string[] }>> = {
+  // An older talosctl lacks `upgrade --drain=false`, and phoebe drains nodes itself.
   talosctl: { minimum: "v1.13", args: ["version", "--client"] },
   helm: { minimum: "v3.13", args: ["version", "--short"] },
 };
@@ -40,7 +40,7 @@ export async function checkTools(names: readonly ToolName[], talosVersion?: stri
 
 const isOlderMinor = (a: string, b: string) => minorOf(a) < minorOf(b);
 
-/** A cache by executable path. Every render checks talosctl, and an import renders many times. */
+/** Caches version output by executable path, because an import checks talosctl many times. */
 const versionOutputs = new Map<string, Promise<string>>();
 
 function readVersionOutput(path: string, args: readonly string[]): Promise<string> {
@@ -52,7 +52,7 @@ function readVersionOutput(path: string, args: readonly string[]): Promise<strin
 async function findProblem(name: ToolName, declared?: string): Promise<string | undefined> {
   const path = findTool(name);
   if (!path) return notInstalled(name);
-  const tool = versioned[name];
+  const tool = versionRequirements[name];
   if (!tool) return undefined;
 
   const minimum =

@@ -28,7 +28,10 @@ function* checkUniqueness({ nodes }: Cluster): Generator<Problem> {
   }
 }
 
-/** With a shared address, one machine could be installed with the config of another node. */
+/**
+ * Reports each `maintenanceAddress` that is already in use. With a shared address, one machine
+ * could be installed with the config of another node.
+ */
 function* checkMaintenanceAddresses({ nodes }: Cluster): Generator<Problem> {
   for (const [index, { maintenanceAddress: value }] of nodes.entries()) {
     if (!value) continue;

@@ -106,7 +106,8 @@ function describeUnknownKeys(
 ): Problem[] {
   const validKeys = keysAt(schema, path);
   return keys.map((key) => {
-    // A missing colon can turn a secret value into a key, so only near misses are shown.
+    // A missing colon can turn a secret value into a key. In a secret file, an unknown key is
+    // therefore shown only if it resembles a valid key.
     const mayBeSecret = secret && !findSimilar(key, validKeys);
     const hint = didYouMean(key, validKeys, `; valid keys: ${validKeys.join(", ")}`);
     return {

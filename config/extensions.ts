@@ -11,11 +11,11 @@ interface Rule extends Extension {
   readonly pattern: RegExp;
 }
 
-const gpu = "GPU driver and firmware";
-const nvidia = "GPU driver";
-const network = "network card firmware";
+const gpuReason = "GPU driver and firmware";
+const nvidiaReason = "GPU driver";
+const networkReason = "network card firmware";
 /** The PCI device IDs of Intel's GPUs from Lunar Lake and Battlemage on. */
-const xe = "(64[2ab]0|b0[89ab].|d7[45].|e2..|fd8.)";
+const xeDeviceIds = "(64[2ab]0|b0[89ab].|d7[45].|e2..|fd8.)";
 
 /**
  * The system extensions that hardware needs to work, or to work well. Sources:
@@ -30,35 +30,35 @@ const rules: readonly Rule[] = [
     pattern: /^cpu .*(AMD|Advanced Micro Devices)/,
     why: "CPU microcode updates",
   },
-  { name: "i915", pattern: new RegExp(`^pci 03.. 8086:(?!${xe})`), why: gpu },
-  { name: "xe", pattern: new RegExp(`^pci 03.. 8086:${xe}`), why: gpu },
+  { name: "i915", pattern: new RegExp(`^pci 03.. 8086:(?!${xeDeviceIds})`), why: gpuReason },
+  { name: "xe", pattern: new RegExp(`^pci 03.. 8086:${xeDeviceIds}`), why: gpuReason },
   {
     name: "mei",
     pattern: /^pci 03.. 8086:(56|e2)/,
     why: "Management Engine driver, which Intel Arc GPUs require",
   },
-  { name: "amdgpu", pattern: /^pci 03.. 1002:/, why: gpu },
+  { name: "amdgpu", pattern: /^pci 03.. 1002:/, why: gpuReason },
   {
     name: "nvidia-open-gpu-kernel-modules-lts",
     pattern: /^pci 03.. 10de:(1[ef]|[23])/,
-    why: nvidia,
+    why: nvidiaReason,
   },
-  { name: "nonfree-kmod-nvidia-lts", pattern: /^pci 03.. 10de:1[3-9a-d]/, why: nvidia },
+  { name: "nonfree-kmod-nvidia-lts", pattern: /^pci 03.. 10de:1[3-9a-d]/, why: nvidiaReason },
   {
     name: "nvidia-container-toolkit-lts",
     pattern: /^pci 03.. 10de:(1[3-9a-f]|[23])/,
     why: "lets containers use the GPU",
   },
-  { name: "realtek-firmware", pattern: /^pci 02.. 10ec:|^link r8152/, why: network },
-  { name: "intel-ice-firmware", pattern: /^pci 02.. 8086:.... ice/, why: network },
-  { name: "bnx2-bnx2x", pattern: /^pci 02.. 14e4:.... bnx2/, why: network },
+  { name: "realtek-firmware", pattern: /^pci 02.. 10ec:|^link r8152/, why: networkReason },
+  { name: "intel-ice-firmware", pattern: /^pci 02.. 8086:.... ice/, why: networkReason },
+  { name: "bnx2-bnx2x", pattern: /^pci 02.. 14e4:.... bnx2/, why: networkReason },
   {
     name: "qlogic-firmware",
     pattern: /^pci 0[12c].. 1077:/,
     why: "network or storage adapter firmware",
   },
   { name: "chelsio-drivers", pattern: /^pci 02.. 1425:/, why: "network card driver" },
-  { name: "chelsio-firmware", pattern: /^pci 02.. 1425:/, why: network },
+  { name: "chelsio-firmware", pattern: /^pci 02.. 1425:/, why: networkReason },
   { name: "gasket-driver", pattern: /^pci .... 1ac1:089a/, why: "accelerator driver" },
   { name: "hailort", pattern: /^pci .... 1e60:/, why: "accelerator driver" },
   {

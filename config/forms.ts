@@ -158,7 +158,7 @@ export const documentSince = (name: SettingName) => settings[name].since ?? "v1.
 export const defaultForm = (name: SettingName, version: string): Form =>
   minorOf(version) < minorOf(documentSince(name)) ? "legacy" : "document";
 
-/** Lists the settings of a role whose chosen form is not the contract's. */
+/** Lists the settings of a node role whose chosen form differs from the contract's default. */
 export const switchedSettings = (forms: Forms, contract: string, role: string) =>
   settingNames.filter(
     (name) =>
@@ -195,7 +195,9 @@ export function documentWith(path: string, value: unknown): object {
 
 /** Merges documents with the same kind and name, which a patch may contain only once. */
 export function mergeDocuments(documents: readonly object[]): object[] {
-  return [...Map.groupBy(documents, documentId).values()].map((same) => same.reduce(deepMerge, {}));
+  return [...Map.groupBy(documents, documentId).values()].map((group) =>
+    group.reduce(deepMerge, {}),
+  );
 }
 
 /** The value with which a patch deletes a key or a document. */
@@ -234,6 +236,6 @@ export function formsOf(usages: readonly Usage[]): Forms {
   const forms: Forms = Object.fromEntries(
     usages.filter(({ isDeletion }) => !isDeletion).map(({ name, form }) => [name, form]),
   );
-  // Legacy discovery reads only the legacy identity.
+  // `cluster.discovery` works only with the legacy `cluster.id` and `cluster.secret`.
   return forms.discovery === "legacy" ? { identity: "legacy", ...forms } : forms;
 }

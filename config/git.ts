@@ -5,7 +5,7 @@ import { dirname, join, relative, sep } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { readIfPresent } from "./files.ts";
 
-/** Never throws. `status` is null if git is not installed. */
+/** Runs git without throwing. `status` is null if git is not installed. */
 function runGit(cwd: string, ...args: string[]): { status: number | null; stdout: string } {
   // The default buffer would silently truncate the output in a large repository.
   const maxBuffer = Number.POSITIVE_INFINITY;

@@ -124,13 +124,13 @@ export function findImmutableChanges(
 
 const formatValue = (value: unknown = "none") => [value].flat().join(", ");
 
-/** Another spelling of an IPv6 subnet is not a change. */
+/** Normalizes a list of subnets, so that two spellings of an IPv6 subnet compare as equal. */
 function normalizeSubnets(value: unknown): unknown {
   if (!Array.isArray(value)) return value;
   return value.map((subnet) => String(subnet).replace(/^[^/]+/, normalizeAddress));
 }
 
-/** The key that currently encrypts Secrets in etcd must remain, at least as a secondary key. */
+/** Refuses a config that drops the key which encrypts Secrets in etcd. It may become secondary. */
 function checkEncryptionKey(before: Documents, declared: string): string[] {
   const paths = [
     "cluster.secretboxEncryptionSecret",
@@ -147,7 +147,10 @@ function checkEncryptionKey(before: Documents, declared: string): string[] {
   ];
 }
 
-/** The issuer of service account tokens defaults to the endpoint, and so changes with it. */
+/**
+ * Refuses a config that no longer accepts the current issuer of service account tokens. The issuer
+ * defaults to the cluster's endpoint, so changing the endpoint also changes the issuer.
+ */
 function checkIssuer(before: Documents, after: Documents): string[] {
   if (settingAt(after, ["machine.type"]) === "worker") return [];
   const [issuer] = issuersIn(before);
@@ -175,7 +178,7 @@ function issuersIn(documents: Documents): string[] {
   return stringsIn([current, settingAt(documents, ["KubeServiceAccountConfig.accepted.issuers"])]);
 }
 
-/** Legacy keys hold PEM in base64, and documents hold it as text. */
+/** Returns PEM text. v1alpha1 keys hold it in base64, and the newer documents as plain text. */
 function toPem(value: unknown): string {
   const decoded = Buffer.from(String(value), "base64").toString("utf8");
   return (decoded.startsWith("-----BEGIN") ? decoded : String(value)).trim();

@@ -73,7 +73,10 @@ function buildAll(root: string, paths: readonly string[], parents: string[]): Bu
   };
 }
 
-/** A mere list of files is read directly, which keeps line numbers and saves a process. */
+/**
+ * Builds a kustomization. One that only lists files and sets a namespace is evaluated without
+ * running kustomize, which is faster and keeps line numbers for error messages.
+ */
 function buildKustomization(root: string, path: string, parents: string[]): Build {
   const [kustomization] = readDocuments(root, path);
   if (!kustomization) return { objects: [], sources: [] };

@@ -143,7 +143,10 @@ function checkSecretsFile(
   return [];
 }
 
-/** From contract v1.12 on, Talos rejects extraKernelArgs itself, so no warning is needed. */
+/**
+ * Warns of `machine.install.extraKernelArgs`, which a Talos upgrade loses. With a `talosContract`
+ * of v1.12 or later, Talos rejects the key itself, so no warning is needed.
+ */
 function kernelArgumentWarnings(
   { talosContract }: Cluster,
   configs: ReadonlyMap<string, string>,
@@ -206,7 +209,7 @@ async function fillConfigs({ nodes, configs, platform }: Stack, bundle: Bundle, 
   return new Map(await pMap(nodes, fill, { concurrency: 2 }));
 }
 
-/** Each Talos version has its own list of extensions. */
+/** Warns of system extensions that Image Factory does not list for a node's Talos version. */
 async function checkExtensions(root: string, stack: Stack): Promise<string[]> {
   const warnings = declaredTalosVersions(stack).map((talosVersion) => {
     const nodes = stack.nodes.filter((node) => talosVersionOf(stack, node) === talosVersion);

@@ -145,7 +145,7 @@ interface RebootRule {
  * reporting which those are. Older versions refuse live changes that are not on their allowlist.
  */
 export function changesNeedingReboot(changes: readonly Change[], talosVersion: string): Change[] {
-  const appliesAll = minorOf(talosVersion) >= minorOf("v1.14");
+  const acceptsEveryChange = minorOf(talosVersion) >= minorOf("v1.14");
   const rules = (table.readAtBoot.rules as readonly RebootRule[]).filter(
     ({ until }) => !until || minorOf(talosVersion) <= minorOf(until),
   );
@@ -158,7 +158,7 @@ export function changesNeedingReboot(changes: readonly Change[], talosVersion: s
     const isDocument = /^[A-Z]/.test(path[0] ?? "");
     return (
       !isDocument &&
-      !appliesAll &&
+      !acceptsEveryChange &&
       !table.appliedLive.paths.some((pattern) => covers(pattern, path))
     );
   });

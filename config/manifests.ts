@@ -7,7 +7,10 @@ import { isReference, type Values } from "./secret-references.ts";
 import { matchesAny } from "./strings.ts";
 import { isMapping } from "./yaml.ts";
 
-/** Add-ons use k8s.io too, for example gateway.networking.k8s.io and cluster.x-k8s.io. */
+/**
+ * Matches Kubernetes's own API groups, but not those of add-ons with similar names, such as
+ * gateway.networking.k8s.io and cluster.x-k8s.io.
+ */
 const builtInApiVersions = [
   /^v\d/,
   /^(apps|autoscaling|batch|policy)\/v\d/,
@@ -23,8 +26,8 @@ const clusterScopedKinds = [
 ];
 
 /**
- * Validates an object and sets its namespace. The scope of a custom resource is unknown here, so
- * it always gets one. The API server ignores that if the kind is cluster-scoped.
+ * Validates an object and sets its namespace. A custom resource always gets a namespace, because
+ * its scope is unknown here. The API server ignores it if the kind is cluster-scoped.
  */
 export function toObject(document: SourceDocument, defaultNamespace: string): KubernetesObject {
   const { content } = document;

@@ -68,7 +68,7 @@ export function dataOn(disk: Disk): string[] {
   });
 }
 
-/** etcd needs lower write latency than hard disks and SD cards provide. */
+/** Whether a disk is a hard disk or an SD card, whose write latency is too high for etcd. */
 const isSlow = ({ rotational, transport }: Disk) => rotational || transport === "mmc";
 
 /** The minimum and recommended disk sizes in Talos's system requirements, in bytes. */
@@ -163,7 +163,7 @@ export function generateStackFiles(stack: NewStack): {
   };
 }
 
-/** Undefined values are omitted from the stack file. */
+/** Returns a new stack's settings. Undefined values are omitted from the stack file. */
 function settingsOf({ name, nodes, vip, versions, secrets }: NewStack, sharesSchematic: boolean) {
   const folder = `stacks/${name}`;
   const entries = nodes.map(({ hostname, role, machine, disk, staticAddress }) => {

@@ -41,7 +41,9 @@ export function findNodeVersionProblem(
   );
 }
 
-/** Warns of an untested version, and of a node's version that the stack's has overtaken. */
+/**
+ * Warns if a node's own Talos version is older than the stack's, or too new to have been tested.
+ */
 export function nodeVersionWarnings(cluster: ClusterVersions): Problem[] {
   return cluster.nodes.flatMap(({ talosVersion }, index) => {
     if (!talosVersion) return [];

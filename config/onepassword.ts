@@ -54,7 +54,7 @@ const reasons: Partial<Record<ResolveReferenceError["type"], string>> = {
     "several fields have this name: name the section too, or use the field's ID",
 };
 
-/** The SDK's own messages are omitted, because they may quote a secret. */
+/** Explains why a reference failed, without the SDK's own message, which may quote a secret. */
 function reasonOf(error: ResolveReferenceError | undefined): string {
   return (
     (error && reasons[error.type]) ?? `1Password cannot read it${error ? ` (${error.type})` : ""}`

@@ -51,7 +51,10 @@ const replacements: Readonly<Record<string, string>> = {
 /** The guide to a setting's two forms: a legacy v1alpha1 key, or a document of its own. */
 export const formsGuide = docLink("guides/edit-the-machine-config.md#legacy-keys-and-documents");
 
-/** Reports settings that are written in both forms, and documents that this Talos lacks. */
+/**
+ * Reports settings that are written both as a legacy v1alpha1 key and as a separate document, and
+ * documents that the node's Talos version does not support.
+ */
 export function findFormProblems(usages: readonly FileUsage[], talosVersion: string): string[] {
   const remaining = usages.filter(
     ({ path }, index) =>

@@ -93,7 +93,7 @@ function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): stri
   const problems = files.flatMap((file): Problem[] => {
     const [path, layer] = [join(folder, file), dirname(file)];
     if (file.endsWith(".json")) return [{ path, detail: "a patch must be a YAML file" }];
-    // A node's entry may be commented out until its machine returns.
+    // Allow folders of undeclared nodes: an entry may be commented out during a repair.
     if (layers.includes(layer) || /^nodes\/[^/]+$/.test(layer)) return [];
     const hint = didYouMean(layer, layers, `; use one of ${layers.join(", ")}`);
     return [{ path, detail: `no node takes patches from this folder${hint}` }];
@@ -157,7 +157,10 @@ export function withBasePatch(
   ];
 }
 
-/** Talos erases the disk selector when it merges an UnattendedInstallConfig that has none. */
+/**
+ * Returns a final patch that sets the install disk again, if one is needed. Talos erases the disk
+ * selector when it merges an UnattendedInstallConfig that has none.
+ */
 function keepInstallDisk(
   { hostname, installDisk }: Node,
   patches: readonly ParsedPatch[],
@@ -172,7 +175,10 @@ function keepInstallDisk(
   return [{ file: `the installDisk of ${hostname}`, text }];
 }
 
-/** A disk selector needs the legacy key, and a CEL expression the document. A path fits either. */
+/**
+ * Returns the form of the install section that a node's `installDisk` requires: `machine.install`
+ * for a selector, and UnattendedInstallConfig for a CEL expression. A device path works in both.
+ */
 function installDiskUsages({ hostname, installDisk }: Node): FileUsage[] {
   if (isDevice(installDisk)) return [];
   const path = typeof installDisk === "string" ? "UnattendedInstallConfig" : "machine.install";
@@ -208,13 +214,16 @@ export const patchText = (documents: readonly object[]) =>
 /** Values by setting, form and dotted path. */
 type BaseValues = Partial<Record<SettingName, Record<Form, object>>>;
 
-/** Talos's Flannel, kube-proxy and CoreDNS are off, because Helm releases replace them. */
+/**
+ * Returns the values of a node's base patch, both as legacy keys and as documents. Talos's Flannel,
+ * kube-proxy and CoreDNS are off, because Helm releases replace them.
+ */
 function baseValues(
   cluster: Cluster,
   { role, hostname, installDisk }: Node,
   image: string,
 ): BaseValues {
-  // talosctl sets a default disk.
+  // With a selector, delete the default disk that talosctl generates.
   const disk =
     typeof installDisk === "string"
       ? { disk: installDisk }

@@ -17,7 +17,7 @@ runtime:
     nodeargs: --import=phoebe/check-nodejs
 `;
 
-const program = `import { loadStack, TalosCluster } from "phoebe";
+const programSource = `import { loadStack, TalosCluster } from "phoebe";
 
 const stack = await loadStack();
 const cluster = new TalosCluster("cluster", { stack });
@@ -47,7 +47,7 @@ function readManifest(root: string): { type?: string } {
 export function assertProjectFits(root: string): void {
   if (existsSync(join(root, "Pulumi.yaml"))) return;
   const remedy = "Install phoebe in a folder of its own, and run the command there.";
-  if ((readIfPresent(join(root, "index.ts")) ?? program) !== program)
+  if ((readIfPresent(join(root, "index.ts")) ?? programSource) !== programSource)
     throw new UserError(`${join(root, "index.ts")} already exists. ${remedy}`);
 
   if (readManifest(root).type === "module") return;
@@ -70,7 +70,7 @@ export function writeProject(root: string): void {
 
   const manifest = { private: true, ...readManifest(root), type: "module" };
   writeFileSync(join(root, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
-  writeFileSync(join(root, "index.ts"), program);
+  writeFileSync(join(root, "index.ts"), programSource);
   // Written last, so that an interrupted run is completed by the next one.
   writeFileSync(join(root, "Pulumi.yaml"), projectFile);
 }

@@ -63,9 +63,9 @@ export async function renderConfigs(
   const renderNode = async (node: Node) => {
     const options = { ...cluster, ...node };
     const nodePatches = patches.get(node.hostname) ?? [];
-    const switches = await switchForms(options, nodePatches[0]?.forms ?? {});
+    const formPatches = await switchForms(options, nodePatches[0]?.forms ?? {});
     const validateFor = validate ? options.platform : undefined;
-    return renderCached({ ...options, validateFor }, [...switches, ...nodePatches]);
+    return renderCached({ ...options, validateFor }, [...formPatches, ...nodePatches]);
   };
 
   const errors = new ErrorCollector();
@@ -109,7 +109,7 @@ function once<T>(compute: () => T): () => T {
 const digestOf = (value: unknown, encoding: "hex" | "base64" = "hex") =>
   sha256(JSON.stringify(value), encoding);
 
-/** Changes with talosctl and with the code that renders, which invalidates the cache. */
+/** A part of every cache key, which changes whenever talosctl or the rendering code changes. */
 const rendererDigest = once(() => {
   const talosctl = findTool("talosctl");
   const sources = ["render", "generate", "placeholders"].map((name) =>
@@ -118,7 +118,7 @@ const rendererDigest = once(() => {
   return digestOf([talosctl && statSync(talosctl).mtimeMs, sources]);
 });
 
-/** Most nodes are unchanged from one preview to the next, so rendered configs are kept on disk. */
+/** Renders a config through a disk cache, because most nodes do not change between previews. */
 async function renderCached(options: RenderOptions, patches: readonly Patch[]): Promise<string> {
   const { clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor } = options;
   const inputs = [clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor];
@@ -136,8 +136,9 @@ async function renderCached(options: RenderOptions, patches: readonly Patch[]): 
 }
 
 /**
- * talosctl does not name the patch that it refuses. The search runs backwards, because an earlier
- * patch may be valid only together with a later one.
+ * Returns the file of the patch that talosctl refuses, which its error does not name. Patches are
+ * dropped from the end until the error changes, because an earlier patch may be valid only together
+ * with a later one.
  */
 async function findFailingPatch(options: RenderOptions, patches: readonly Patch[]) {
   const errorWith = (count: number) =>
@@ -154,7 +155,7 @@ async function findFailingPatch(options: RenderOptions, patches: readonly Patch[
 // The secrets for later Talos versions include an RSA key, which takes about a second to generate.
 const throwawaySecrets = once(() => generateSecrets("v1.6"));
 
-/** Swaps the encryption key for that of clusters that were created before Talos 1.3. */
+/** Replaces the secretbox key with an AES-CBC key, as in clusters created before Talos 1.3. */
 function withAescbcKey(bundle: Bundle): Bundle {
   const aescbcencryptionsecret = digestOf(bundle.cluster.secret, "base64");
   const { bootstraptoken } = bundle.secrets;
@@ -164,16 +165,16 @@ function withAescbcKey(bundle: Bundle): Bundle {
 async function render(options: RenderOptions, patches: readonly Patch[]): Promise<string> {
   const throwaway = await throwawaySecrets();
   const aescbc = withAescbcKey(throwaway);
-  // talosctl takes one encryption key, but a patch may name the other.
+  // talosctl gets either the secretbox or the AES-CBC key, but patches may refer to both.
   const bundle = { ...throwaway, secrets: { ...throwaway.secrets, ...aescbc.secrets } };
   const secrets = secretsByPlaceholder(bundle);
   const references = new Map<string, string>();
   const substitute = ({ value }: { value: string }) => {
     if (!isReference(value)) return secrets.get(value);
     // Use a dummy value for a 1Password or SOPS reference. Talos accepts base64 almost anywhere.
-    const standIn = digestOf(value, "base64");
-    references.set(standIn, value);
-    return standIn;
+    const dummyValue = digestOf(value, "base64");
+    references.set(dummyValue, value);
+    return dummyValue;
   };
   const texts = patches
     .map(({ text }) => text.replaceAll(kubernetesVersionPlaceholder, options.kubernetesVersion))
@@ -191,7 +192,7 @@ async function render(options: RenderOptions, patches: readonly Patch[]): Promis
   return rendered;
 }
 
-/** A throwaway value that stayed in a config would reach the node instead of the real secret. */
+/** Checks that no throwaway value remains: it would reach the node instead of the real secret. */
 function assertReplaced(rendered: string, placeholders: ReadonlyMap<string, string>): void {
   for (const [value, placeholder] of placeholders) {
     // PEM is indented in the config, so only single lines of it can be found.

@@ -67,7 +67,8 @@ async function readPulumiConfig(
   const decode = (selected: typeof entries) =>
     settingsFrom(Object.fromEntries(selected.map(([key, { value }]) => [key, value])));
 
-  // Pulumi marks a whole list as secret if one value in it is. The stack file says which are not.
+  // Pulumi marks a whole list as secret if one value in it is. Do not redact the values that the
+  // stack file shows in plain text.
   const plain = new Set(stringsIn(config.settings));
   const secrets = stringsIn(decode(entries.filter(([, { secret }]) => secret))).filter(
     (value) => !plain.has(value),

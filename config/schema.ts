@@ -16,11 +16,15 @@ export const officialFactory = "https://factory.talos.dev";
 /** A DNS label as defined in RFC 1123. */
 export const hostnamePattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 
-const text = (pattern: RegExp, error: string) => z.string({ error }).regex(pattern, { error });
+const stringMatching = (pattern: RegExp, error: string) =>
+  z.string({ error }).regex(pattern, { error });
 const hostname = () =>
-  text(hostnamePattern, "expected at most 63 lowercase letters, digits and dashes");
+  stringMatching(hostnamePattern, "expected at most 63 lowercase letters, digits and dashes");
 const path = () =>
-  text(/^(?!\/)(?!.*\.\.).+$/, "expected a path inside the project, without .. and not absolute");
+  stringMatching(
+    /^(?!\/)(?!.*\.\.).+$/,
+    "expected a path inside the project, without .. and not absolute",
+  );
 const flag = () => z.boolean({ error: "expected true or false" });
 const count = () => z.int({ error: "expected a positive integer" }).min(1);
 const ipAddress = () => {
@@ -30,13 +34,14 @@ const ipAddress = () => {
     .refine((value) => isIP(value) && !value.includes("%"), { error })
     .overwrite(normalizeAddress);
 };
-const version = (example: string) => text(versionPattern, `expected a version such as ${example}`);
+const version = (example: string) =>
+  stringMatching(versionPattern, `expected a version such as ${example}`);
 
 const partitionPattern =
   /^\/dev\/((s|v|xv|h)d[a-z]+\d+|(nvme\d+n|mmcblk)\d+p\d+|disk\/.*-part\d+)$/;
 const diskError =
   "expected a device such as /dev/nvme0n1, or an expression such as disk.serial == 'S6B0NX0W'";
-const disk = text(/^\/dev\/\S+$|\bdisk\./, diskError).refine(
+const disk = stringMatching(/^\/dev\/\S+$|\bdisk\./, diskError).refine(
   (device) => !partitionPattern.test(device),
   {
     error: "expected a whole disk; this is a partition",
@@ -60,7 +65,7 @@ const diskSelector = z.strictObject({
 });
 
 const platform = () =>
-  text(/^[a-z][a-zA-Z-]*$/, "expected a Talos platform such as metal, nocloud or hcloud");
+  stringMatching(/^[a-z][a-zA-Z-]*$/, "expected a Talos platform such as metal, nocloud or hcloud");
 
 const nodeSchema = z.strictObject(
   {
@@ -98,7 +103,10 @@ const nodeSchema = z.strictObject(
         "Increase this number to reinstall a node that is back in maintenance mode, for " +
           "example after a disk replacement. It is your consent to erase `installDisk`.",
       ),
-    talosVersion: text(versionPattern, "expected a full version with its v, for example v1.14.1")
+    talosVersion: stringMatching(
+      versionPattern,
+      "expected a full version with its v, for example v1.14.1",
+    )
       .optional()
       .describe("Overrides the stack's Talos version, for example to upgrade this node first"),
     paused: flag()
@@ -134,7 +142,7 @@ const clusterSchema = z.strictObject({
   clusterName: hostname().describe(
     "The cluster's name in machine configs, the kubeconfig and snapshot file names.",
   ),
-  endpoint: text(
+  endpoint: stringMatching(
     /^https:\/\/([^/:@\s]+|\[[\da-fA-F:.]+\]):\d{1,5}$/,
     "expected https://<host>:<port> without a path, such as https://10.80.0.8:6443 or " +
       "https://[fd00::8]:6443",
@@ -152,7 +160,10 @@ const clusterSchema = z.strictObject({
     "The Talos version, such as `v1.14.1`. Change it to upgrade, by at most one minor " +
       "version at a time.",
   ),
-  talosContract: text(minorPattern, "expected a major and minor version such as v1.13").describe(
+  talosContract: stringMatching(
+    minorPattern,
+    "expected a major and minor version such as v1.13",
+  ).describe(
     "The Talos minor version that the cluster was created with, such as `v1.14`. It " +
       "selects the format and defaults of machine configs, like `talosctl gen config " +
       "--talos-version`. Leave it unchanged when you upgrade Talos.",
@@ -184,13 +195,13 @@ const clusterSchema = z.strictObject({
       "A JSON file that maps every secret reference to its value, and replaces 1Password and " +
         "SOPS. Meant for test clusters with throwaway secrets. Git must ignore it.",
     ),
-  imageFactoryUrl: text(
+  imageFactoryUrl: stringMatching(
     /^https?:\/\/[^/@\s]+$/,
     `expected a URL without a path, for example ${officialFactory}`,
   )
     .default(officialFactory)
     .describe("The Image Factory that stores the schematics and serves the installer images."),
-  chartMirror: text(
+  chartMirror: stringMatching(
     /^(https?:\/\/[^@\s]+[^/@\s]|[^:@\s]+)$/,
     "expected a chart repository URL without a trailing slash, or a directory of chart archives",
   )

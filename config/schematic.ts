@@ -134,7 +134,10 @@ export async function extensionWarnings(
   }
 }
 
-/** The result is cached on disk, because a released version's list does not change. */
+/**
+ * Lists the system extensions that Image Factory offers for a Talos version. The result is cached
+ * on disk, because a released version's list does not change.
+ */
 async function listOfficialExtensions(
   root: string,
   { imageFactoryUrl, talosVersion, cacheDir = "" }: FactorySettings,
@@ -186,7 +189,7 @@ function withoutEmpty(value: object): Record<string, unknown> {
   );
 }
 
-/** Go's encoder sorts the keys of a map. */
+/** Sorts the keys of mappings recursively, as Go's YAML encoder does. */
 function sortKeys(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(sortKeys);
   if (typeof value !== "object" || value === null) return value;

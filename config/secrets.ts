@@ -206,7 +206,7 @@ function readImportedValues(
   return path ? parseValuesFile(path) : new Map();
 }
 
-/** JSON.parse would quote the secrets in a syntax error. */
+/** Reads a JSON file of secrets with the YAML parser, because JSON.parse quotes input in errors. */
 function parseValuesFile(path: string): Values {
   const content = parseYaml(path, readFileSync(path, "utf8"), { secret: true });
   const schema = z.record(z.string(), z.string());
@@ -276,7 +276,7 @@ async function decryptFile(root: string, file: string): Promise<[string, string]
   );
 }
 
-/** Walks a tree and its decrypted copy in parallel. */
+/** Pairs each encrypted value in a tree with the value at the same path in its decrypted copy. */
 function pairValues(encrypted: unknown, decrypted: unknown): [string, string][] {
   if (isEncrypted(encrypted)) return [[encrypted, String(decrypted)]];
   if (typeof encrypted !== "object" || encrypted === null) return [];

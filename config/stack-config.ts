@@ -85,7 +85,7 @@ export const readStackFile = (root: string, file: string): Settings =>
 
 function readProject(root: string): Record<string, unknown> {
   const project = readMapping(root, "Pulumi.yaml");
-  // Older projects name the folder in `config`.
+  // Older Pulumi projects name the stack files' folder in `config` instead of `stackConfigDir`.
   const key = typeof project.config === "string" ? "config" : "stackConfigDir";
   if (resolve(root, String(project[key] ?? ".")) === resolve(root)) return project;
   throw new UserError(

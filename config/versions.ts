@@ -4,7 +4,7 @@
  * @see CONTRIBUTING.md#support-a-new-minor-version
  */
 
-// Every rollout step loads this file, so it imports one function instead of all of semver.
+// Import one function instead of all of semver: every process of a rollout loads this file.
 import coerce from "semver/functions/coerce.js";
 import { docLink } from "./paths.ts";
 

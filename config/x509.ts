@@ -24,7 +24,7 @@ interface CertificateRequest {
   readonly notAfter: Date;
 }
 
-/** By the type of the CA's key. Talos generates Ed25519 and ECDSA keys; older CAs use RSA. */
+/** Signature algorithms by CA key type. Talos generates Ed25519 and ECDSA; older CAs use RSA. */
 const signatureAlgorithms: Record<string, Partial<asn1.AlgorithmIdentifier>> = {
   ed25519: { algorithm: "1.3.101.112" },
   ec: { algorithm: "1.2.840.10045.4.3.2" }, // ecdsa-with-SHA256

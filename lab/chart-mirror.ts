@@ -1,4 +1,7 @@
-/** Provides the lab's charts. The small stand-ins in `lab/charts` need no internet access. */
+/**
+ * Provides the lab's Helm charts. A stand-in is a small chart in `lab/charts` that replaces the
+ * real chart of the same name, so that the lab needs no internet access.
+ */
 import { execFileSync } from "node:child_process";
 import {
   cpSync,

@@ -47,7 +47,7 @@ export async function withCni(
   const finished = new AbortController();
   const connection = await connectToLab(lab, AbortSignal.any([signal, finished.signal]));
   const installation = installIfMissing(connection);
-  // If both fail, the error of `bringUp` names the cause.
+  // Avoid an unhandled rejection. If `bringUp` fails too, its error is the one to report.
   installation.catch(() => {});
   try {
     await bringUp();
@@ -69,7 +69,7 @@ async function installIfMissing({ stack, context, node, api }: LabConnection): P
     await api.request(path, { method: "POST", body: daemonSet });
     return true;
   };
-  // Pulumi may download its plugins before it starts the cluster.
+  // The timeout is long, because Pulumi may download its plugins before it starts the cluster.
   return waitFor(context, "the API server", install, { timeoutSeconds: 1800, see: "api" });
 }
 

@@ -26,8 +26,8 @@ export interface MachineStatus {
 }
 
 /**
- * Starts the simulator in the background, and waits until it is ready. It outlives this process,
- * but not the one whose PID is in `LAB_OWNER`.
+ * Starts the simulator in the background, and waits until it is ready. It keeps running after this
+ * process exits. If `LAB_OWNER` holds a PID, the simulator exits when that process does.
  *
  * @throws {UserError} If it cannot start, for example because an address is in use.
  */

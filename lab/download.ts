@@ -17,7 +17,10 @@ export type Download =
 /** A download differs from what was published. Nothing falls back to another source after this. */
 export class ChecksumError extends UserError {}
 
-/** `LAB_PUBLISHERS` names a mirror, which serves `https://dl.k8s.io/x` as `/dl.k8s.io/x`. */
+/**
+ * Fetches a URL, and throws unless the request succeeds. The optional variable `LAB_PUBLISHERS`
+ * names a mirror, which serves `https://dl.k8s.io/x` as `/dl.k8s.io/x`.
+ */
 async function get(url: string, signal?: AbortSignal): Promise<Response> {
   const mirror = process.env.LAB_PUBLISHERS;
   const response = await httpFetch(mirror ? url.replace("https:/", mirror) : url, { signal }).catch(

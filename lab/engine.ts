@@ -36,8 +36,9 @@ export interface EngineResult {
 /**
  * Runs `pulumi up` or `pulumi preview` without printing anything.
  *
- * It reads the same event log as Pulumi's Automation API. That API is not used because it cannot
- * interrupt Pulumi when this process is killed, as the simulator's `run` wrapper does.
+ * It reads the same event log as Pulumi's Automation API. That API would leave Pulumi running if
+ * this process were killed, so Pulumi is started through the simulator's `run` subcommand, which
+ * interrupts it in that case.
  */
 export async function runEngine(
   folder: string,

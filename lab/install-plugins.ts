@@ -1,4 +1,7 @@
-/** Installs Pulumi's official plugins, falling back to the stand-ins in `lab/plugins`. */
+/**
+ * Installs Pulumi's official plugins. One that cannot be downloaded is replaced by a stand-in: a
+ * minimal implementation in `lab/plugins`.
+ */
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
@@ -18,7 +21,7 @@ const sdks = ["@pulumiverse/talos", "@pulumi/kubernetes", "@pulumi/command"];
 const executableOf = (home: string, { name, version }: Plugin) =>
   join(home, `plugins/resource-${name}-v${version}/pulumi-resource-${name}`);
 
-/** A stand-in is a two-line script, and an official plugin is a large binary. */
+/** Whether an official plugin is at a path. It is a large binary; a stand-in is a tiny script. */
 const isOfficial = (path: string) => existsSync(path) && statSync(path).size > 1000;
 
 /** The resource plugins whose official build is not in the `PULUMI_HOME` folder `home`. */

@@ -52,7 +52,10 @@ async function tryDownload(tool: Tool): Promise<void> {
   }
 }
 
-/** Fails before any build starts, because a build takes minutes. */
+/**
+ * Returns a function that builds a tool. It throws immediately if the tool cannot be built, so that
+ * the user does not first wait minutes for other builds.
+ */
 function prepareBuild(tool: Tool): () => Promise<void> {
   const { source } = tool;
   const title = `${tool.name} ${tool.version}`;

@@ -4,8 +4,8 @@ import { sha256 } from "../config/strings.ts";
 import { log } from "./log.ts";
 
 /**
- * Locks a name for this computer. The lock is an abstract socket, which the kernel releases
- * however this process ends.
+ * Tries to take a named lock that all processes on this computer share. The lock is a Linux
+ * abstract socket, so the kernel releases it even if this process is killed.
  *
  * @returns A function that releases the lock, or undefined if it is already held.
  */

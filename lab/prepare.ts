@@ -35,10 +35,10 @@ export async function prepareTools(folder: string, kubernetesVersion: string): P
   const tools = [pulumi(), talosctl(), etcd(), helmCli(), kubernetes(kubernetesVersion)];
   const plugins = missingPlugins(pulumiHome).map(({ name }) => name);
   const online = (plugins.length > 0 || tools.some(isMissing)) && (await isOnline());
-  // The stand-in for the Kubernetes plugin installs releases with a helper of its own.
+  // The lab's offline replacement for the Kubernetes plugin needs a helper to install releases.
   if (!online && plugins.includes("kubernetes")) tools.push(helmHelper());
 
-  announce(tools.filter(isMissing), plugins, { online });
+  announceSetup(tools.filter(isMissing), plugins, { online });
   await ensureTools(tools);
   await ensureSimulator();
   linkCommands(join(folder, "commands"), kubernetesVersion);
@@ -49,7 +49,7 @@ export async function prepareTools(folder: string, kubernetesVersion: string): P
   return standIns;
 }
 
-function announce(
+function announceSetup(
   tools: readonly Tool[],
   plugins: readonly string[],
   { online }: { online: boolean },

@@ -26,7 +26,7 @@ export function labVariables(folder: string, stack: string): Record<string, stri
     LAB_TOOLS: toolCache,
     PULUMI_HOME: pulumiHome,
     PULUMI_LANGUAGE_NODEJS_RUN_PATH: packageScript("lab/run-program.ts"),
-    // Metadata files are not written atomically, so a kill could leave the state unreadable.
+    // metadata=skip: a kill while Pulumi writes a metadata file could leave the state unreadable.
     PULUMI_BACKEND_URL: `file://${folder}/state?metadata=skip`,
     PULUMI_CONFIG_PASSPHRASE_FILE: join(folder, "passphrase"),
     PULUMI_OPTION_STACK: stack,
@@ -38,7 +38,7 @@ export function labVariables(folder: string, stack: string): Record<string, stri
   };
 }
 
-/** The user's own Pulumi variables could redirect the lab to a real backend. */
+/** Matches the variables that a lab must not inherit: they could point it at a real backend. */
 const isPulumiVariable = (name: string) => name.startsWith("PULUMI_");
 
 /** The complete environment for a process that a lab command starts. */

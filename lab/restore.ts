@@ -47,7 +47,10 @@ export function restoreSnapshot(
   });
 }
 
-/** The API server can be briefly unavailable while the other etcd members join. */
+/**
+ * Retries a Kubernetes request. The API server can be briefly unavailable while the other etcd
+ * members join.
+ */
 function retry<T>({ context }: LabConnection, request: () => Promise<T>): Promise<T> {
   return waitFor(context, "the restored API server", request, { see: "api" });
 }
@@ -85,7 +88,10 @@ async function recoverEtcd(
   );
 }
 
-/** An API server with the wrong key never becomes ready, but reading a Secret says why. */
+/**
+ * Waits until the API server is ready. With the wrong encryption key it would never be, so this
+ * also reads a Secret, whose error reveals that cause immediately.
+ */
 function waitForApiServer(lab: LabConnection, snapshot: string): Promise<void> {
   return retry(lab, async () => {
     await lab.api.get("/api/v1/secrets?limit=1").catch((error) => {
@@ -99,7 +105,10 @@ function waitForApiServer(lab: LabConnection, snapshot: string): Promise<void> {
   });
 }
 
-/** No pod serves them in the lab, and unavailable APIs break discovery. */
+/**
+ * Deletes the APIServices that pods serve. No container runs in the lab, and an unavailable API
+ * breaks API discovery.
+ */
 async function removeAggregatedApis({ api }: LabConnection): Promise<void> {
   type ApiService = { metadata: { name: string }; spec: { service?: object } };
   const path = "/apis/apiregistration.k8s.io/v1/apiservices";
@@ -107,7 +116,10 @@ async function removeAggregatedApis({ api }: LabConnection): Promise<void> {
     if (spec.service) await api.request(`${path}/${metadata.name}`, { method: "DELETE" });
 }
 
-/** Admission webhooks need no such step: the lab's API servers never call them. */
+/**
+ * Disables the conversion webhooks of CRDs, which nothing serves in the lab. Admission webhooks can
+ * stay, because the lab's API servers never call them.
+ */
 async function disableConversionWebhooks({ api }: LabConnection): Promise<void> {
   type Definition = { metadata: { name: string }; spec: { conversion?: { strategy: string } } };
   const path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -140,7 +152,10 @@ async function replaceNodes(lab: LabConnection): Promise<void> {
   }
 }
 
-/** Controllers recreate the pods. A snapshot taken during a rollout holds that rollout's lease. */
+/**
+ * Deletes all pods, which their controllers recreate, and phoebe's rollout Lease, which is still
+ * held if the snapshot was taken during a rollout.
+ */
 async function removePodsAndLeases(
   lab: LabConnection,
   pods: readonly { metadata: { namespace?: string } }[],

@@ -32,7 +32,7 @@ function arePackagesInstalled() {
 
 function installPackages() {
   console.error("Installing the npm packages, which takes about a minute");
-  // Standard output belongs to the script.
+  // Send npm's output to standard error, so that standard output has only the script's.
   const { status } = spawnSync("npm", ["ci", "--no-audit", "--no-fund", "--loglevel=error"], {
     cwd: root,
     stdio: ["ignore", process.stderr, process.stderr],

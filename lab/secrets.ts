@@ -49,7 +49,10 @@ export async function ensureSecrets(folder: string, request: SecretsRequest): Pr
   writeSecret(valuesFile, JSON.stringify(values, undefined, 2));
 }
 
-/** A snapshot in a lab's `backups` folder has that lab's keys, and any other the real cluster's. */
+/**
+ * Reads the keys that encrypt a snapshot's Secrets. They come from a lab's secrets if the snapshot
+ * is in that lab's `backups` folder, and otherwise from the real cluster's.
+ */
 async function readEncryptionKeys(request: SecretsRequest, snapshot: string) {
   const stackFile = `Pulumi.${request.stack}.yaml`;
   const origin = dirname(dirname(snapshot));

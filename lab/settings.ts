@@ -10,7 +10,7 @@ import { log } from "./log.ts";
 import { writeSecret } from "./secrets.ts";
 import { isLabShell } from "./shell.ts";
 
-/** Pulumi's last answer, with the settings as they were written at that time. */
+/** The settings that Pulumi last decrypted. `written` is what the stack file said at that time. */
 interface SavedSettings extends ResolvedSettings {
   readonly written: Settings;
 }
@@ -25,9 +25,9 @@ export interface SettingsSource {
 }
 
 /**
- * Reads a stack's settings with their `secure:` and ESC values. A lab's shell cannot reach the
- * user's backend, so these are saved in `folder`, which is first closed to other users and to git.
- * Values that cannot be read stay encrypted.
+ * Reads a stack's settings with their `secure:` and ESC values. After `phoebe lab env`, a shell
+ * cannot reach the user's Pulumi backend, so the values are saved in `folder`, where other users
+ * cannot read them and git ignores them. Values that cannot be read stay encrypted.
  */
 export async function readDeclaredSettings(
   folder: string,

@@ -130,7 +130,10 @@ function toLoopback(address: string): string {
   return `127.${octets.join(".")}`;
 }
 
-/** The lab has neither DNS nor IPv6, so a control plane node stands in for such an endpoint. */
+/**
+ * Returns the cluster's endpoint in the lab. An IPv4 address is mapped to loopback. The lab has
+ * neither DNS nor IPv6, so any other host is replaced by a control plane node's address.
+ */
 function chooseEndpoint({ endpoint, nodes }: Cluster, previous: unknown): string | undefined {
   const { hostname } = new URL(endpoint);
   if (isIPv4(hostname)) return endpoint.replace(hostname, toLoopback(hostname));

@@ -57,7 +57,7 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   const { stack } = lab;
   const declared = options.declared ?? (await readDeclaredSettings(folder, { stack, project }));
   const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, declared);
-  assignMachines(lab, cluster, checkHardware(cluster, options));
+  assignMachines(lab, cluster, validateHardwareOption(cluster, options));
   const snapshot = options.snapshot && resolve(options.snapshot);
   if (snapshot) await prepareForSnapshot(folder, stack, snapshot);
 
@@ -81,7 +81,7 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   return snapshot ? { ...started, restored: await restore(started, snapshot, signal) } : started;
 }
 
-function checkHardware({ nodes }: Cluster, { hardware = new Map() }: LabOptions) {
+function validateHardwareOption({ nodes }: Cluster, { hardware = new Map() }: LabOptions) {
   for (const name of hardware.keys()) {
     if (!nodes.some(({ hostname }) => hostname === name))
       throw new UserError(`--hardware ${name}: no node has this hostname.`);
@@ -89,7 +89,11 @@ function checkHardware({ nodes }: Cluster, { hardware = new Map() }: LabOptions)
   return Object.fromEntries(hardware);
 }
 
-/** The lab's own snapshots rewind it and keep its keys. Any other snapshot needs a new lab. */
+/**
+ * Prepares a lab to start from a snapshot. For one of the lab's own snapshots, it deletes the
+ * machines and the Pulumi state but keeps the secrets. Any other snapshot is refused if the lab has
+ * already generated secrets for this stack.
+ */
 async function prepareForSnapshot(folder: string, stack: string, snapshot: string): Promise<void> {
   if (!existsSync(snapshot)) throw new UserError(`The snapshot ${snapshot} does not exist.`);
   if (snapshot.startsWith(join(folder, "backups/"))) {
@@ -130,7 +134,7 @@ export async function stopLab(folder: string): Promise<boolean> {
   return wasRunning;
 }
 
-/** Folders in `.lab` that do not belong to the default lab. */
+/** Folders in `.lab` that a reset keeps, because they do not belong to the default lab. */
 const sharedFolders = ["bin", "tools", "tests", "charts", "rehearsal", "rehearsal-from"];
 
 /** Stops the lab and deletes its files, except for tools and other labs inside its folder. */

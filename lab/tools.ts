@@ -138,7 +138,7 @@ export function kubernetesVersions(): string[] {
     .sort();
 }
 
-/** The helper with which the stand-in for the Kubernetes plugin installs releases. */
+/** The Go program that `lab/plugins/kubernetes.ts` runs to install Helm releases. */
 export function helmHelper(): Tool {
   const module = "tools/helm";
   const version = pinnedVersion(module, "helm.sh/helm/v3");

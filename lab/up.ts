@@ -77,7 +77,10 @@ function formatFailure(folder: string, { errors, logFile }: EngineResult): strin
   ].join("\n");
 }
 
-/** The simulator takes a moment to notice which node holds a virtual IP or a LoadBalancer. */
+/**
+ * Waits until the cluster's endpoint accepts connections. The simulator takes a moment to notice
+ * which node holds a virtual IP or a LoadBalancer.
+ */
 async function waitForEndpoint(endpoint: string): Promise<void> {
   const deadline = Date.now() + 20_000;
   while (Date.now() < deadline) {

@@ -52,7 +52,8 @@ async function build(): Promise<void> {
   const copy = (from: string, to = from) =>
     cpSync(join(packageRoot, from), join(dist, to), { recursive: true });
   for (const path of [...globSync(assets, { cwd: packageRoot }), ...simulatorSources()]) copy(path);
-  // The generated SDK is on no registry. Here it cannot conflict with a user's own Talos SDK.
+  // Bundle the generated Talos SDK, which is not published. In dist/node_modules it cannot conflict
+  // with a Talos SDK that the user has installed.
   copy("sdks/talos", "node_modules/@pulumiverse/talos");
   writeFileSync(join(dist, simulatorManifest), JSON.stringify(describeSimulator(), undefined, 2));
 }

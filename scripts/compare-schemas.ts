@@ -12,7 +12,7 @@ type Fields = { [key: string]: Json };
 
 const ignoredKeys = new Set(["description", "deprecationMessage", "methods"]);
 
-/** Maps whose keys are names, of which ours may have fewer. */
+/** Matches the paths of the maps in which our schema may omit entries of the official one. */
 const namedMaps = /(^|\.)(resources|functions|types|variables|properties|inputProperties)$/;
 
 /** These determine how the plugin is found and how code is generated. */

@@ -4,7 +4,7 @@ import { httpFetch } from "../../clients/http.ts";
 import { formatPlan, formatRefusals } from "../../rollout/format.ts";
 import type { Plan } from "../../rollout/plan-types.ts";
 
-/** GitHub accepts 65,536 characters. The rest is for the headings. */
+/** The combined length of the results. GitHub allows 65,536 characters, headings included. */
 const maxLength = 60_000;
 const pageSize = 100;
 
@@ -40,7 +40,10 @@ export function formatComment(
   return [notice, ...body, ...(runUrl ? [`[Full log](${runUrl})`] : [])].join("\n");
 }
 
-/** A pull request may update phoebe to a plan format that the base branch cannot read. */
+/**
+ * Formats `plan.json` as text, and tolerates an unreadable plan. A pull request may update phoebe
+ * to a plan format that the base branch cannot read.
+ */
 function describePlan(json: string): string {
   try {
     const plan = JSON.parse(json) as Plan;
@@ -89,7 +92,7 @@ async function findComment(pull: PullRequest, marker: string): Promise<Comment |
   for (let page = 1; ; page++) {
     const path = `${pull.number}/comments?per_page=${pageSize}&page=${page}`;
     const comments = (await request(pull, "GET", path)) as Comment[];
-    // A person can post the marker too.
+    // Match only a bot's comment, because a person could also post the marker.
     const found = comments.find(
       ({ body, user }) => body.startsWith(marker) && user?.type === "Bot",
     );

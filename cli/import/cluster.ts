@@ -37,7 +37,7 @@ export interface ClusterReader {
   kubernetes(controlPlane: RunningNode): KubernetesReader;
 }
 
-/** The input of an import. */
+/** What an import has read from the running cluster or from files. */
 export interface Findings {
   readonly configs: readonly FoundConfig[];
   readonly notes: readonly Problem[];
@@ -62,15 +62,17 @@ export async function readCluster(
   addresses: readonly string[],
   { only = false } = {},
 ): Promise<Findings> {
-  const given = await pMap(addresses, (address) => reader.readNode(normalizeAddress(address)), {
-    concurrency: 4,
-  });
-  const controlPlane = given.find(({ text }) => roleIn(text) === "controlplane");
+  const listedNodes = await pMap(
+    addresses,
+    (address) => reader.readNode(normalizeAddress(address)),
+    { concurrency: 4 },
+  );
+  const controlPlane = listedNodes.find(({ text }) => roleIn(text) === "controlplane");
   if (!controlPlane) throw new UserError("Include the address of a control plane node.");
   if (only) {
-    const shared = given.find((node) => !hasStableAddress(node));
+    const shared = listedNodes.find((node) => !hasStableAddress(node));
     if (shared) throw new UserError(`Use ${shared.hostname}'s own IP, not ${shared.address}.`);
-    return toFindings(given, [uncheckedNote]);
+    return toFindings(listedNodes, [uncheckedNote]);
   }
 
   const kubernetes = reader.kubernetes(controlPlane);
@@ -78,13 +80,13 @@ export async function readCluster(
     if (!(error instanceof UserError)) throw error;
     throw new UserError(`Cannot list the cluster's nodes: ${error.message}\n${onlyHint}`);
   });
-  const nodes = await readMembers(reader, members, given.filter(hasStableAddress));
+  const nodes = await readMembers(reader, members, listedNodes.filter(hasStableAddress));
   const [notes, ciliumRelease] = await Promise.all([findTuppr(kubernetes), findCilium(kubernetes)]);
   return { ...toFindings(nodes, notes), ciliumRelease };
 }
 
 function toFindings(nodes: readonly RunningNode[], notes: readonly Problem[]): Findings {
-  // The stack file is the same whichever node was asked first.
+  // Sort the nodes, so that the stack file does not depend on which address the user gave.
   const configs = nodes.toSorted((a, b) =>
     a.hostname.localeCompare(b.hostname, "en", { numeric: true }),
   );
@@ -96,12 +98,15 @@ function toFindings(nodes: readonly RunningNode[], notes: readonly Problem[]): F
   };
 }
 
-/** A DNS name or a virtual IP may lead to another node tomorrow. */
+/** Whether a node was reached at its own IP. A DNS name or virtual IP can move to another node. */
 function hasStableAddress({ address, text }: RunningNode): boolean {
   return isIP(address) !== 0 && !virtualIpsIn(text).includes(address);
 }
 
-/** No list is complete: discovery can be off, etcd lacks workers, and a Node can be missing. */
+/**
+ * Merges the node lists of Kubernetes, etcd and Talos's cluster discovery. None is complete by
+ * itself: a Node object can be missing, etcd has no workers, and discovery can be disabled.
+ */
 async function listMembers(
   reader: ClusterReader,
   kubernetes: KubernetesReader,
@@ -124,11 +129,11 @@ async function listMembers(
     entries,
     ({ hostname, addresses }) => shortName(hostname) || String(addresses),
   );
-  return [...byName].map(([hostname, same]) => ({
+  return [...byName].map(([hostname, nodeEntries]) => ({
     hostname,
     addresses: [
       ...new Set(
-        same
+        nodeEntries
           .flatMap(({ addresses }) => addresses)
           .filter(isIP)
           .map(normalizeAddress),
@@ -140,17 +145,17 @@ async function listMembers(
 async function readMembers(
   reader: ClusterReader,
   members: readonly Member[],
-  given: readonly RunningNode[],
+  listedNodes: readonly RunningNode[],
 ): Promise<RunningNode[]> {
   const errors = new ErrorCollector();
   const missing = members.filter(
-    ({ hostname }) => !given.some((node) => shortName(node.hostname) === hostname),
+    ({ hostname }) => !listedNodes.some((node) => shortName(node.hostname) === hostname),
   );
   const others = await pMap(missing, (member) => errors.collectAsync(readMember(reader, member)), {
     concurrency: 4,
   });
   errors.throwIfAny();
-  return [...given, ...(others as RunningNode[])];
+  return [...listedNodes, ...(others as RunningNode[])];
 }
 
 /** Tries a member's addresses in order, because some may be on networks that only nodes reach. */
@@ -177,7 +182,12 @@ async function readMember(
 
 type ObjectList = { items: { metadata: Metadata }[] };
 
-/** @see https://github.com/home-operations/tuppr */
+/**
+ * Returns a note for each upgrade resource of tuppr, a controller that also upgrades Talos and
+ * Kubernetes.
+ *
+ * @see https://github.com/home-operations/tuppr
+ */
 async function findTuppr(kubernetes: KubernetesReader): Promise<Problem[]> {
   const group = await kubernetes.find<{ preferredVersion: { groupVersion: string } }>(
     "/apis/tuppr.home-operations.com",

@@ -69,7 +69,7 @@ function prompt({ message, suggested, choices, parse }: Question<unknown>) {
       throw error;
     }
   };
-  // Unlike the lists, a text field does not indent the further lines of its message.
+  // Unlike the selection prompts, clack's text prompt does not indent continuation lines.
   const indented = message.replaceAll("\n", "\n   ");
   return text({
     ...common,

@@ -7,7 +7,7 @@ import { ClientError, UserError } from "../../clients/errors.ts";
 import { canConnect } from "../../clients/network.ts";
 import { type Talosctl, talosApiUrl } from "../../clients/talosctl.ts";
 
-/** Scanning a /20 takes about half a minute. */
+/** The prefix length of the largest network to scan. A /20 takes about half a minute. */
 const shortestPrefix = 20;
 
 /**

@@ -25,7 +25,7 @@ export function formatMachine(machine: Machine): string {
     ...machine.extensions.map(({ name, why }) => `${name} (${why})`),
   ];
   const lines = [`${machine.address}  ${machine.title}`, ...details.map((line) => `  ${line}`)];
-  // A command has to stay on one line.
+  // The leftover data hint is not wrapped, so that the user can copy its command.
   return [...lines.map(wrap), ...formatLeftoverData(machine)].join("\n");
 }
 

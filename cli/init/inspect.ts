@@ -110,7 +110,7 @@ function describeHardware({ systeminformation: [system], processors, memorymodul
   return parts.filter(Boolean).join(", ");
 }
 
-/** Loop, RAM and device-mapper devices have no transport. */
+/** Lists disks with their volumes. Skips virtual devices (loop, RAM), which have no transport. */
 function physicalDisks({ disks, discoveredvolumes }: Resources): Disk[] {
   return disks
     .filter(({ transport }) => transport)

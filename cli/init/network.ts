@@ -71,7 +71,7 @@ function assertAssignable(
     throw invalid("is a network or broadcast address");
 }
 
-/** A /31 or /32 has no reserved addresses (RFC 3021). */
+/** Returns a subnet's network and broadcast addresses. A /31 or /32 has neither (RFC 3021). */
 function reservedAddresses(cidr: string): string[] {
   const { IPv4 } = ipaddr;
   if (IPv4.parseCIDR(cidr)[1] > 30) return [];

@@ -21,7 +21,7 @@ export interface InitOptions {
   readonly stack?: string;
   readonly controlPlane?: string;
   readonly hostnames?: string;
-  /** By machine address. */
+  /** The install disks, by machine address. */
   readonly disk?: ReadonlyMap<string, string>;
   readonly addresses?: string;
   readonly vip?: string;
@@ -148,7 +148,7 @@ function diskQuestion({ address, disks }: Machine, options: InitOptions): Questi
     option: `--disk ${address}=<serial number or device>`,
     given: given ?? (candidates.length === 1 ? suggested : undefined),
     suggested,
-    // If no disk is empty the user has to type one, so that Enter alone never selects data.
+    // If no disk is empty, the user must type a name, so that Enter cannot pick a disk with data.
     choices: suggested ? { pick: "one", options: offered } : undefined,
     parse(answer) {
       const [disk, ...others] = disks.filter(

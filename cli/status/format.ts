@@ -10,11 +10,11 @@ type Node = StackStatus["nodes"][number];
 /** The table of nodes, followed by problems, the plan, the rollout and the last snapshot. */
 export function formatStatus(status: StackStatus): string[] {
   const { nodes, problems, plan, appRemovals, snapshot, rollout, verdict } = status;
-  const isRelevant = rollout?.state === "running" || verdict !== "as declared";
+  const showsRollout = rollout?.state === "running" || verdict !== "as declared";
   return [
     ...formatTable(nodes),
     "",
-    ...(rollout && isRelevant ? [formatRollout(rollout)] : []),
+    ...(rollout && showsRollout ? [formatRollout(rollout)] : []),
     ...nodes.flatMap((node) => node.problems.map((problem) => `${node.hostname}: ${problem}`)),
     ...problems,
     ...appRemovals.map(

@@ -31,7 +31,7 @@ export interface StackStatus extends ClusterStatus {
   readonly rollout: RolloutStatus | undefined;
 }
 
-/** Compares a node's entry with the stack's Talos version. */
+/** Returns a node's declared Talos version, and whether it is paused or a canary. */
 export function rolloutSettingsOf(
   { talosVersion, paused }: NodeImage,
   stackVersion: string,
@@ -39,7 +39,7 @@ export function rolloutSettingsOf(
   return { declaredTalosVersion: talosVersion, paused, canary: talosVersion !== stackVersion };
 }
 
-/** Observes the cluster once. */
+/** Surveys the cluster (reads the state of its nodes) once, and compares it with the stack. */
 export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> {
   const survey = startSurvey(stack, stack.bundle);
   const planned = await planStack(stack, "preview", survey);

@@ -17,7 +17,7 @@ export interface WatchFrame {
 
 type Progress = RolloutStatus["cluster"];
 
-/** The lines above the table, the table, and the reasons for the waits below it. */
+/** Formats a frame as header lines, table rows, and lines that explain why nodes are waiting. */
 export function formatFrame(frame: WatchFrame) {
   const { clusterName, rollout, isApiAvailable } = frame;
   const rows = rowsOf(frame);
@@ -57,7 +57,8 @@ const formatWait = (name: string | undefined, wait: Wait | undefined) =>
 
 function rowsOf({ nodes, rollout }: WatchFrame): { cells: string[]; progress?: Progress }[] {
   const reported = new Map(rollout?.nodes.map((node) => [node.hostname, node]));
-  // A node that is being removed, or that only the other computer's checkout declares.
+  // The rollout may report nodes that this stack file lacks: a node that is being removed, or one
+  // that is declared only on the computer that runs the rollout.
   const others: [string, Progress][] = [...reported].filter(([name]) =>
     nodes.every(({ hostname }) => hostname !== name),
   );
@@ -73,7 +74,7 @@ function rowsOf({ nodes, rollout }: WatchFrame): { cells: string[]; progress?: P
   ];
 }
 
-/** The phase, and the time that the run has spent on the node. */
+/** Returns the PHASE and ELAPSED cells. ELAPSED is the time that the run has spent on the node. */
 function progressCells(rollout?: RolloutStatus, progress?: Progress): string[] {
   if (!rollout || !progress) return ["-", "-"];
   const { activity, outcome, seconds } = progress;
@@ -87,8 +88,11 @@ function progressCells(rollout?: RolloutStatus, progress?: Progress): string[] {
 /** Fits a frame on a screen. If not all nodes fit, the active ones come first. */
 export function formatScreen(frame: WatchFrame, columns: number, height: number): string[] {
   const { header, rows, reasons } = formatFrame(frame);
-  const wrapped = new RegExp(`.{1,${columns}}(?= |$)|.{${columns}}`, "g");
-  const footer = ["", ...reasons.flatMap((line) => line.match(wrapped) ?? [])].slice(0, height / 3);
+  const wrapPattern = new RegExp(`.{1,${columns}}(?= |$)|.{${columns}}`, "g");
+  const footer = ["", ...reasons.flatMap((line) => line.match(wrapPattern) ?? [])].slice(
+    0,
+    height / 3,
+  );
 
   const room = Math.max(2, height - header.length - footer.length);
   const activeFirst = rows.toSorted((a, b) => Number(b.isActive) - Number(a.isActive));

@@ -1,4 +1,7 @@
-/** `phoebe status --watch`. It reads only the cluster, so it works on any computer. */
+/**
+ * `phoebe status --watch`. It reads a rollout's progress from the cluster, so it can follow a
+ * rollout that runs on another computer.
+ */
 import { RetryableError } from "../../clients/errors.ts";
 import { abortOnSignals } from "../../clients/system.ts";
 import type { OpenedStack } from "../../config/load.ts";
@@ -52,7 +55,8 @@ async function watch(stack: OpenedStack, json: boolean, signal: AbortSignal): Pr
       await sleep(context, seconds);
     }
   };
-  // A rebooting node delays the survey, which must not freeze the rest of the table.
+  // Separate loops keep the table live while a rebooting node delays `survey`, which reads the
+  // state of every node.
   await Promise.all([
     repeat(intervalSeconds.draw, draw),
     repeat(intervalSeconds.progress, reports.refresh),
@@ -62,7 +66,10 @@ async function watch(stack: OpenedStack, json: boolean, signal: AbortSignal): Pr
   ]);
 }
 
-/** Keeps the latest report, and measures its age with this computer's clock once it has changed. */
+/**
+ * Tracks the progress report that a rollout publishes in the cluster. Once the report has been seen
+ * to change, its age is measured with this computer's clock instead of its own timestamp.
+ */
 export function followReports(context: ReadContext) {
   let report: Report | undefined;
   let renewedAt: number | undefined;
@@ -74,7 +81,7 @@ export function followReports(context: ReadContext) {
       const wasAvailable = isApiAvailable;
       isApiAvailable = !(latest instanceof RetryableError);
       if (latest instanceof RetryableError || latest?.updatedAt === report?.updatedAt) return;
-      // After a gap, the report may have changed long ago.
+      // If the previous read failed, the time at which the report changed is unknown.
       renewedAt = wasAvailable ? context.clock.now() : undefined;
       report = latest;
     },
@@ -93,7 +100,7 @@ function drawScreen(frame: WatchFrame): void {
   process.stdout.write(cursorHome + text + eraseBelow);
 }
 
-/** For pipes: prints a frame only if more than the time has changed. */
+/** Returns a printer for pipes and JSON, which skips frames that differ only in timestamps. */
 function printChanges(json: boolean): (frame: WatchFrame) => void {
   let previous = "";
   return (frame) => {

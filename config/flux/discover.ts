@@ -31,7 +31,7 @@ export interface FluxProposal {
 /** Matches the release names of CNIs. Flux may prefix a name with its namespace. */
 export const cniName = /(^|-)(cilium|calico|tigera-operator|flannel|kube-ovn)$/;
 
-/** Without a helmfile, these are what a cluster needs until Flux runs, in install order. */
+/** The releases to propose if there is no helmfile: those that Flux needs, in install order. */
 const essentialNames = [cniName, /(^|-)coredns$/, /(^|-)flux(2|-operator)?$/, /flux-instance$/];
 
 /**
@@ -72,7 +72,7 @@ class Discovery {
     const listed = folder ? this.#readHelmfiles(folder) : [];
     const entries = new Map(
       (listed.length > 0 ? listed : this.#findEssentialReleases())
-        // A full install includes the CRDs, so it replaces an entry for those alone.
+        // Sort CRD-only entries first, so that a full install of the same release replaces them.
         .toSorted((a, b) => Number(b.crdsOnly) - Number(a.crdsOnly))
         .map((entry) => [releaseKeyOf(entry), entry]),
     );
@@ -174,15 +174,18 @@ class Discovery {
 
   #findHelmRelease({ name, namespace }: BootstrapEntry, near: string) {
     const named = this.#helmReleases.filter((each) => releaseNameOf(each) === name);
-    const placed = named.filter((each) =>
+    const inNamespace = named.filter((each) =>
       releaseNamespacesOf(this.#repository, each).includes(namespace),
     );
-    return this.#choose(this.#repository.inCluster(placed.length > 0 ? placed : named), near);
+    return this.#choose(
+      this.#repository.inCluster(inNamespace.length > 0 ? inNamespace : named),
+      near,
+    );
   }
 
   /** Returns the files with Secrets, or the outermost kustomizations that include them. */
   #findSecrets(folder: string): unknown[] {
-    // Only a bootstrap folder is known to hold nothing else.
+    // In any other folder, the Secrets may have nothing to do with bootstrapping.
     if (!folder.endsWith(`${sep}bootstrap`)) return [];
     const paths = this.#filesIn(folder)
       .filter(([, text]) => /^kind: Secret\b/m.test(text))
@@ -215,7 +218,7 @@ class Discovery {
     });
   }
 
-  /** Prefers a path with the cluster's name in it, then the closest one. */
+  /** Picks a candidate: preferably with the cluster's name in its path, then closest to `near`. */
   #choose<T extends { path: string }>(candidates: readonly T[], near: string): T | undefined {
     const named = candidates.filter(({ path }) =>
       relative(this.#repository.top, path).split(sep).includes(this.#clusterName),
@@ -238,7 +241,7 @@ class Discovery {
     }
   }
 
-  /** Warnings are shown later, when the new stack is validated. */
+  /** Creates a context that discards warnings. Validating the new stack shows them later. */
   #createContext(file: string): FluxContext {
     return { repository: this.#repository, file, substitute: {}, warn: () => {} };
   }
@@ -253,7 +256,10 @@ class Discovery {
   }
 }
 
-/** Returns what a release waits for. A release that is left out is replaced by its own needs. */
+/**
+ * Returns the proposed releases that a release waits for. A dependency that was left out of the
+ * proposal is replaced by its own dependencies.
+ */
 function needsOf(
   key: string,
   entries: ReadonlyMap<string, BootstrapEntry>,

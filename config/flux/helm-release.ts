@@ -94,7 +94,10 @@ function selectDocument({ repository, file }: FluxContext, path: string, name: s
   throw new ConfigError(file, [{ path: "helmRelease", detail }]);
 }
 
-/** Under another name or namespace, Flux would install a second release beside phoebe's. */
+/**
+ * Checks that the HelmRelease describes the release that phoebe's folder names. Under another name
+ * or namespace, Flux would install a second release beside phoebe's.
+ */
 function assertSameRelease(flux: FluxContext, document: SourceDocument, declared: Declared): void {
   if (fieldAt(document.content, "spec.kubeConfig"))
     throw fieldError(document, "spec.kubeConfig", `targets another cluster. Remove ${flux.file}`);

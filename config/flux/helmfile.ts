@@ -8,7 +8,7 @@ export interface BootstrapEntry {
   readonly namespace: string;
   readonly name: string;
   readonly crdsOnly: boolean;
-  /** As `<namespace>/<release>`. */
+  /** The releases that it waits for, as `<namespace>/<release>`. */
   readonly needs: readonly string[];
   /** The absolute paths that its hooks pass to `kubectl apply`. */
   readonly manifests: readonly string[];

@@ -33,7 +33,7 @@ export function readInstallOptions(
 
       const patch = patches.findLast((each) => changesField(each, field));
       const value = fieldAt((patch ?? written).content, field);
-      // A variable in a patch may belong to any Kustomization on the way.
+      // Refuse a variable in a patch: any of the enclosing Flux Kustomizations could substitute it.
       if (patch && (patch.isUncertain || String(value).includes("${")))
         throw changeError(written, { owner: patch, key: "patches" });
 

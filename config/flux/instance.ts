@@ -28,7 +28,7 @@ export function rootKustomizationsIn(documents: readonly SourceDocument[]): Kust
   return instances
     .filter(({ content }) => buildFields.test(patchTextOf(content)))
     .flatMap((instance) => {
-      // Helm values can be split over several files.
+      // Helm values can be split over several files, so look for a missing `sync` in the others.
       const syncs = syncOf(instance).length > 0 ? syncOf(instance) : instances.flatMap(syncOf);
       return syncs.map((sync) => generateRoot(instance, sync));
     });

@@ -95,8 +95,8 @@ export function chooseTarget<T extends SourceDocument>(
   });
   const body = ({ content }: T) => fieldAt(content, "spec") ?? fieldAt(content, "data");
   const [first, ...others] = nearestTo(from.path, repository.withoutUnlisted(possible));
-  const rival = first && others.find((other) => !isDeepStrictEqual(body(other), body(first)));
-  if (!rival) return first;
-  const problem = `matches both ${first.file} and ${rival.file}`;
+  const conflicting = first && others.find((other) => !isDeepStrictEqual(body(other), body(first)));
+  if (!conflicting) return first;
+  const problem = `matches both ${first.file} and ${conflicting.file}`;
   throw fieldError(from, field, `${problem}. Set cluster in flux.yaml, ${declareInstead}`);
 }

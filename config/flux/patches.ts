@@ -1,4 +1,8 @@
-/** Finds the kustomize patches that Flux applies to an object. */
+/**
+ * Finds the kustomize patches that Flux applies to an object. A chain is the list of kustomizations
+ * through which a file is included, innermost first. An owner is the kustomization that declares a
+ * patch.
+ */
 import { existsSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
@@ -28,7 +32,7 @@ export const declareInstead =
 
 const patchKeys = ["patches", "spec.patches", "patchesStrategicMerge", "patchesJson6902"];
 
-/** A patch at the location of its kustomization, in the shape of a merge patch. */
+/** A patch, converted to a merge patch. Its file and line are those of its kustomization. */
 export interface Patch extends SourceDocument {
   /** The operation and the dotted paths that it changes, if it was written as a JSON patch. */
   readonly operation?: { readonly op: string; readonly paths: readonly string[] };
@@ -51,17 +55,18 @@ export function patchesFor(repository: Repository, object: SourceDocument, chain
         const target = fieldAt(entry, "target");
         const namespaces = namespacesBefore(repository, object, owners, { owner, key });
         const isInFlux = key === "spec.patches";
-        const known = isInFlux && target ? withoutVariables(mappingAt(entry, "target")) : target;
+        const knownTarget =
+          isInFlux && target ? withoutVariables(mappingAt(entry, "target")) : target;
         const isUncertain =
           owner.isUncertain ||
-          !isDeepStrictEqual(known, target) ||
+          !isDeepStrictEqual(knownTarget, target) ||
           (isInFlux && owners.slice(index + 1).some(removesPatches));
 
         return readPatch(repository, owner, entry)
           .filter((patch) =>
-            selects(known ?? implicitTarget(patch), object, owners.slice(0, index)),
+            selects(knownTarget ?? implicitTarget(patch), object, owners.slice(0, index)),
           )
-          .filter((patch) => selectsNamespace(known, patch, namespaces))
+          .filter((patch) => selectsNamespace(knownTarget, patch, namespaces))
           .flatMap((patch) =>
             Array.isArray(patch) ? patch.flatMap(fromJsonPatch) : [{ content: patch }],
           )
@@ -74,7 +79,7 @@ export function patchesFor(repository: Repository, object: SourceDocument, chain
 const withoutVariables = (target: object) =>
   Object.fromEntries(Object.entries(target).filter(([, value]) => !String(value).includes("${")));
 
-/** Whether a patch does more to a Flux Kustomization's own patches than append to them. */
+/** Whether a patch may remove or replace entries in a Flux Kustomization's `spec.patches`. */
 const removesPatches = (patch: Patch) =>
   changesField(patch, "spec.patches") && patch.operation?.paths[0] !== "spec.patches.-";
 
@@ -93,14 +98,17 @@ function namespacesBefore(
     .filter((each) => !isTop(each))
     .flatMap(({ content }) => stringAt(content, "namespace") ?? []);
 
-  // Only this kind of patch runs after the namespace of its own layer is set.
+  // kustomize applies only `patchesJson6902` after the `namespace` of the same kustomization.
   const override = isTop(owner) ? stringAt(flux?.content, "spec.targetNamespace") : undefined;
   const layerNamespace = override ?? stringAt(owner.content, "namespace");
   if (layerNamespace && key === "patchesJson6902") namespaces.push(layerNamespace);
   return [stringAt(object.content, "metadata.namespace") ?? "default", ...namespaces];
 }
 
-/** A target matches the original or the current namespace. A patch without one may name any. */
+/**
+ * Whether a patch applies to an object that has had these namespaces. A `target` must match the
+ * first or the last of them. A patch without a `target` may name any of them.
+ */
 function selectsNamespace(target: unknown, patch: unknown, namespaces: readonly string[]): boolean {
   const pattern = target ? stringAt(target, "namespace") : stringAt(patch, "metadata.namespace");
   const candidates = target ? [namespaces[0], namespaces.at(-1)] : namespaces;
@@ -184,7 +192,8 @@ function fromJsonPatch(entry: unknown): Pick<Patch, "content" | "operation" | "i
 }
 
 /**
- * Criteria that are not evaluated count as matching, so that no patch is overlooked.
+ * Whether a patch's `target` selects an object. Criteria that are not evaluated count as matching,
+ * so that no patch is overlooked.
  *
  * @param earlier - The kustomizations that have already added their metadata to the object.
  */
@@ -299,7 +308,7 @@ export function findTransformer(
   return undefined;
 }
 
-/** These rename every object, or may change anything. */
+/** Kustomization keys that phoebe does not evaluate: they rename objects or can change anything. */
 const opaqueKeys = [
   "namePrefix",
   "nameSuffix",

@@ -22,7 +22,10 @@ type PathResolver = (repository: Repository, owner: SourceDocument, path: string
 
 const syncPathOf = ({ content }: SourceDocument) => stringAt(content, "spec.path") ?? "";
 
-/** Whether a Flux Kustomization's path has a variable. In a chain, its value is unknown. */
+/**
+ * Whether a Flux Kustomization's path has a variable. In a {@link Chain}, known variables are
+ * already substituted, so any that remains has an unknown value.
+ */
 export const hasVariablePath = (document: SourceDocument) => syncPathOf(document).includes("${");
 
 /** Whether a document is Flux's Kustomization, as opposed to kustomize's. */
@@ -104,11 +107,13 @@ export class Repository {
   /** Returns the objects of a kind and name, preferring those in the same file as `from`. */
   find(kind: string, name: string, from: SourceDocument): readonly SourceDocument[] {
     const matches = (each: SourceDocument) => kindOf(each) === kind && nameOf(each) === name;
-    const beside = this.documentsIn(from.path).filter(matches);
-    return beside.length > 0 ? beside : this.inCluster(this.search(kind, name).filter(matches));
+    const inSameFile = this.documentsIn(from.path).filter(matches);
+    return inSameFile.length > 0
+      ? inSameFile
+      : this.inCluster(this.search(kind, name).filter(matches));
   }
 
-  /** Returns every way in which a file is included. A file that nothing includes has one: []. */
+  /** Returns each chain that includes a file, or one empty chain if nothing includes it. */
   chainsTo(path: string): Chain[] {
     const chains = this.#findChains(path, []);
     const applied = chains.filter((chain) => chain.some((each) => this.#isInCluster(each)));
@@ -124,7 +129,10 @@ export class Repository {
     return applied.length > 0 ? applied : documents;
   }
 
-  /** Leaves out files that the kustomization beside them omits, unless there are no others. */
+  /**
+   * Drops the documents whose folder has a kustomization file, but which nothing includes. If that
+   * would leave none, it returns all of them.
+   */
   withoutUnlisted<T extends SourceDocument>(documents: readonly T[]): readonly T[] {
     const listed = documents.filter(
       ({ path }) =>
@@ -207,14 +215,14 @@ export class Repository {
     return resolve(join(this.top, syncPathOf(document)));
   }
 
-  /** Variables in the path match anything. */
+  /** Whether a Flux Kustomization may build one of the folders. Path variables match anything. */
   #maySync(document: SourceDocument, folders: readonly string[]): boolean {
     const folder = this.folderOf(document);
     if (hasVariablePath(document)) {
       const [prefix = "", suffix = ""] = folder.split(/\$+\{.*\}/);
       return folders.some((each) => (each + sep).startsWith(prefix) && each.endsWith(suffix));
     }
-    // Every repository has a top folder, so that path alone does not identify this one.
+    // The path "./" fits any repository, so it counts only if its source is flux-system.
     const isOwnSource =
       folder !== this.top || stringAt(document.content, "spec.sourceRef.name") === "flux-system";
     return isOwnSource && folders.includes(folder);
@@ -225,7 +233,8 @@ export class Repository {
     const known = this.#resolved.get(document);
     if (known) return known;
 
-    // A Kustomization cannot supply its own path, so it is hidden while that is resolved.
+    // Hide this Kustomization while its path is resolved, so that the lookup cannot recurse into
+    // it.
     this.#resolved.set(document, []);
     try {
       const path = this.#resolvePath(this, document, syncPathOf(document));

@@ -38,7 +38,7 @@ function readNamespace(repository: Repository, folder: string): SourceDocument {
   return inNamespace(manifest, name ?? basename(folder));
 }
 
-/** Looks in the folder itself, then in the components that its kustomization includes. */
+/** Finds a Namespace manifest in a folder, or else in what its kustomization includes. */
 function findNamespaceManifest(repository: Repository, folder: string) {
   const paths = new Set(readdirSync(folder).map((name) => join(folder, name)));
   for (const path of paths) {

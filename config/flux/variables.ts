@@ -145,8 +145,9 @@ export class Substitution {
 
   #lookUp(name: string): Lookup {
     const chains = this.#context.repository.chainsTo(this.#document.path);
-    const unplaced = chains.flat().find(hasVariablePath);
-    if (unplaced) return { unknown: `depends on the unknown path at ${locate(unplaced, "path:")}` };
+    const withUnknownPath = chains.flat().find(hasVariablePath);
+    if (withUnknownPath)
+      return { unknown: `depends on the unknown path at ${locate(withUnknownPath, "path:")}` };
 
     return commonValueOf(
       this.#scopes.map((scope) => {
@@ -163,7 +164,10 @@ export class Substitution {
     );
   }
 
-  /** A Kustomization is itself subject to its parent's substitution. */
+  /**
+   * Reads a variable from a Kustomization's `postBuild.substitute`. The value may itself contain
+   * variables, which the parent Kustomization substitutes.
+   */
   #readInline(owner: SourceDocument, name: string): string | undefined {
     const value = mappingAt(owner.content, "spec.postBuild.substitute")[name]?.toString();
     const key = `${locate(owner)} ${name}`;
@@ -186,7 +190,7 @@ export class Substitution {
   }
 }
 
-/** Whether a patch does more to `postBuild` than set variables and sources. */
+/** Whether a patch may remove variables or sources from a Flux Kustomization's `postBuild`. */
 function removesVariables(patch: Patch, earlier: Scope): boolean {
   if (earlier.length === 0 || !changesField(patch, "spec.postBuild")) return false;
   if (patch.isUncertain) return true;
@@ -209,7 +213,10 @@ function commonValueOf(values: readonly Lookup[]): Lookup {
     : values[0];
 }
 
-/** Later sources override earlier ones, so a value is known only if no later one is external. */
+/**
+ * Returns a variable's value from the last source that sets it. The value is unknown if that source
+ * or a later one may have other keys in the cluster than in the repository.
+ */
 function lastValueIn(sources: readonly Source[]): Lookup {
   const index = sources.findLastIndex(({ value }) => value !== undefined);
   const value = sources[index]?.value;
@@ -278,7 +285,7 @@ function substituteInPath(repository: Repository, owner: SourceDocument, path: s
   const warn = (location: string) => warnings.push(location);
   const context = { repository, file: owner.file, substitute: {}, warn };
   const substituted = new Substitution(context, owner).inText(path);
-  // A default that the cluster may override does not tell which files Flux applies.
+  // A warning means that the cluster may override a default, so leave the path unresolved.
   return warnings.length > 0 ? path : substituted;
 }
 

@@ -26,7 +26,8 @@ export async function findContract(
         (path) => !switched.some((name) => isPartOf(name, path)),
       ),
     );
-    // A setting in the other form starts from another contract's defaults.
+    // A setting can be a legacy v1alpha1 key or a separate document. If the node uses the form that
+    // this contract does not generate, compare it with a contract that does.
     for (const name of switched) {
       const others = await differingPaths(contractWithForm[forms[name] as Form]);
       for (const path of others) if (isPartOf(name, path)) paths.add(path);

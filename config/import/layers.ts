@@ -2,6 +2,9 @@
  * Computes the patches that turn the default configs into the imported ones. Each value is written
  * once, in the widest layer whose nodes share it. Talos's merge rules are not modelled: where a
  * rendered config still differs, `escalate` switches to a more forceful way of writing the value.
+ *
+ * A layer is a patch folder (`global`, `controller`, `worker` or `nodes/<hostname>`), and its
+ * members are the nodes that it applies to.
  */
 import { isDeepStrictEqual as equal } from "node:util";
 import { diffTrees } from "../diff.ts";
@@ -19,7 +22,7 @@ import type { Node } from "../schema.ts";
 import { isMapping } from "../yaml.ts";
 import { commonValue, isForControlPlane, isHardware, isNodeIdentity } from "./sharing.ts";
 
-/** A node's imported config, and its config with only the base patch. */
+/** A node's imported config (`wanted`), and what the stack file alone would render (`base`). */
 export interface ComparedNode extends Pick<Node, "hostname" | "role"> {
   readonly wanted: Documents;
   readonly base: Documents;
@@ -69,11 +72,11 @@ export class PatchSolver {
   readonly #futureWorker: Documents | undefined;
   /** Default documents that are deleted and written again, to change their position. */
   readonly #reordered: readonly string[];
-  /** Paths that are written as one leaf. */
+  /** Paths whose whole value is written at once, instead of key by key. */
   readonly #atomic = new Set<Path>();
   /** How often a value did not render as wanted, by folder and path. */
   readonly #failures = new Map<string, number>();
-  /** By folder. */
+  /** The edits of the current attempt, by folder and path. */
   readonly #edits = new Map<string, Map<Path, Edit>>();
 
   /** @param futureWorker - A worker's base config, if the cluster has no worker. */
@@ -84,7 +87,7 @@ export class PatchSolver {
       base: new Map([...node.base].filter(([id]) => !this.#reordered.includes(id))),
     }));
     this.#futureWorker = futureWorker;
-    // Part of a document that only patches create may be invalid on a node that lacks the rest.
+    // Never split a non-default document between layers: a part of it may be invalid by itself.
     for (const id of nodes.flatMap(({ wanted }) => [...wanted.keys()]))
       if (!this.#nodes.some(({ base }) => base.has(id))) this.#atomic.add(id);
   }
@@ -116,12 +119,15 @@ export class PatchSolver {
     return new Map(found.filter(([, paths]) => paths.length > 0));
   }
 
-  /** Tries the next strategy for these values: write in full, delete first, write the parent. */
+  /**
+   * Selects the next strategy for each value that rendered wrongly. In order, the strategies are to
+   * write the value in full, to delete it before writing it, and to write its whole parent.
+   */
   escalate(differences: ReadonlyMap<string, readonly Path[]>): void {
-    const culprits = this.#nodes.flatMap((node) =>
+    const failedEdits = this.#nodes.flatMap((node) =>
       (differences.get(node.hostname) ?? []).map((path) => this.#lastEditOf(node, path)),
     );
-    const distinct = new Map(culprits.map((edit) => [`${edit.folder}\n${edit.path}`, edit]));
+    const distinct = new Map(failedEdits.map((edit) => [`${edit.folder}\n${edit.path}`, edit]));
     for (const [key, { folder, path }] of distinct) {
       const failures = (this.#failures.get(key) ?? 0) + 1;
       this.#failures.set(key, failures);
@@ -130,7 +136,10 @@ export class PatchSolver {
     }
   }
 
-  /** Writes the documents that a talosctl error names in full. False if they already were. */
+  /**
+   * Marks the documents that a talosctl error names, so that the next attempt writes each one
+   * whole. Returns false if there was none left to mark.
+   */
   escalateRefused(message: string): boolean {
     const refused = [...this.#edits.values()]
       .flatMap((edits) => [...edits.keys()])
@@ -193,9 +202,10 @@ export class PatchSolver {
     const name = dotted(path);
     if (isNodeIdentity(name, value) || (members.length === 1 && isHardware(name, value)))
       return false;
-    // Deleting the section would also delete the hostname of a later node.
+    // A shared deletion of this section would also delete the hostname of a node added later.
     if (name === "machine.network") return false;
-    // Writing a setting selects its form, so all members have to agree on that.
+    // A shared patch gives every member the same form of a setting (legacy key or document), so
+    // they must all use the same form already.
     return settingNames
       .filter((setting) => isPartOf(setting, name))
       .every((setting) => new Set(members.map(({ formOf }) => formOf(setting))).size === 1);
@@ -221,7 +231,10 @@ export class PatchSolver {
   }
 }
 
-/** Talos writes some unset legacy fields. Deeper down an empty value can matter: `tpm: {}`. */
+/**
+ * Whether an empty value is only Talos's encoding of an unset v1alpha1 field. That is assumed only
+ * near the top of the document, because a deeper one such as `tpm: {}` can have an effect.
+ */
 const isEncodingArtifact = (path: Path, value: unknown) =>
   value === null ? /^(\n\w+){1,3}$/.test(path) : equal(value, {}) && /^(\n\w+){0,2}$/.test(path);
 
@@ -234,7 +247,8 @@ function findEdit(path: Path, members: readonly PatchedNode[]): Edit | undefined
   );
   const before = members.map(({ current }) => current.get(path));
   if (!common || before.every((value) => equal(value, common.value))) return undefined;
-  // Talos refuses to delete what is absent, and an empty section that gets filled can stay.
+  // Skip a deletion if a member lacks the value, which Talos would refuse, or if the path is an
+  // empty section that other edits will fill.
   if (common.value === undefined && (before.includes(undefined) || isWanted(path, members)))
     return undefined;
   return { before, value: common.value };
@@ -246,7 +260,10 @@ function widenDeletion(path: Path, members: readonly PatchedNode[]): Path {
   return widenDeletion(parentOf(path), members);
 }
 
-/** Talos appends to most lists, so the first attempt writes only a list's new items. */
+/**
+ * Chooses how to write a value, given how many attempts have failed. Talos appends to most lists,
+ * so the first attempt writes only a list's new items.
+ */
 function chooseStrategy(
   { before, value }: Edit,
   failures = 0,
@@ -266,7 +283,10 @@ function documentAt(path: Path, value: unknown): object {
   return kind ? { apiVersion: "v1alpha1", kind, ...(name && { name }), ...content } : content;
 }
 
-/** The API server asks authorizers in document order, and a patch can only append documents. */
+/**
+ * Lists the default authorizer documents that must be deleted and written again to reorder them.
+ * The API server asks authorizers in document order, and a patch can only append documents.
+ */
 function reorderedDefaults({ base, wanted }: ComparedNode): string[] {
   const authorizersIn = (documents: Documents) =>
     [...documents.keys()].filter((id) => id.startsWith("KubeAuthorizerConfig "));

@@ -22,8 +22,8 @@ export function nodeNotes(
       ...kubernetesNotes(cluster, node),
     ].map((note) => ({ hostname: node.hostname, note })),
   );
-  return [...Map.groupBy(notes, ({ note }) => note)].map(([detail, same]) => ({
-    path: same.map(({ hostname }) => hostname).join(", "),
+  return [...Map.groupBy(notes, ({ note }) => note)].map(([detail, group]) => ({
+    path: group.map(({ hostname }) => hostname).join(", "),
     detail,
   }));
 }

@@ -1,4 +1,4 @@
-/** Writes the layers' patch documents as files, one for each topic. */
+/** Splits the documents of each layer (patch folder) into files, one for each topic. */
 import { Document, isScalar, visit } from "yaml";
 import {
   defaultForm,
@@ -25,7 +25,7 @@ const topics: readonly (readonly [RegExp, string])[] = [
   [/^cluster|^machine\.(kubelet|node|pods)|^Kube/, "kubernetes"],
 ];
 
-/** These files sort before the topics, so they are applied first. */
+/** The header comments of clear.yaml and forms.yaml, which sort and apply before the topics. */
 const headers: Readonly<Record<string, string>> = {
   clear: "# Talos would merge these values with the ones in the next files, not replace them.\n",
   forms: "# Selects the legacy key or the document for these settings, and keeps their defaults.\n",
@@ -57,7 +57,10 @@ export function patchFiles(layers: readonly Layer[], cluster: Cluster): Patch[] 
   });
 }
 
-/** Returns empty keys and documents for the forms that the patches so far do not select. */
+/**
+ * Returns the content of a layer's forms.yaml. An empty legacy key or document makes phoebe render
+ * a setting in that form. One is needed where the other patches would leave the wrong form.
+ */
 function formSelectors(
   { folder, members }: Layer,
   written: ReadonlyMap<string, readonly object[]>,
@@ -79,7 +82,10 @@ function formSelectors(
   });
 }
 
-/** Lets images from another registry follow `kubernetesVersion`. A digest cannot follow it. */
+/**
+ * Replaces the version in Kubernetes image tags with a placeholder, so that images from a custom
+ * registry follow `kubernetesVersion`. Images that are pinned by digest stay unchanged.
+ */
 function unpinImages(document: object, version: string): object {
   const overrides = Object.values(kubernetesImagePaths)
     .flat()
@@ -106,7 +112,10 @@ function topicOf(document: { kind?: string; machine?: object }): string {
   return topics.find(([pattern]) => pattern.test(document.kind ?? section))?.[1] ?? "machine";
 }
 
-/** Sorts by kind, so that a second import is a short diff. Within a kind, order can matter. */
+/**
+ * Encodes documents as YAML, sorted by kind so that importing again gives a short diff. Documents
+ * of the same kind keep their order, which can matter to Talos.
+ */
 function encode(documents: readonly object[]): string {
   const kindOf = (document: object) => documentId(document).replace(/ .*/, "");
   return mergeDocuments(documents)

@@ -27,7 +27,7 @@ export interface FoundConfig {
   readonly secureBoot?: boolean;
   /** The device that Talos is installed on. */
   readonly systemDisk?: string;
-  /** Newer images carry their schematic's text. */
+  /** The running image's schematic. Only newer images report its text. */
   readonly schematic?: { readonly id: string; readonly text?: string };
 }
 
@@ -53,7 +53,7 @@ export interface Source {
 /**
  * Parses the machine configs, and replaces the cluster's secrets in them with placeholders.
  *
- * @throws {UserError} A config is unreadable or foreign, or none is a control plane node's.
+ * @throws {UserError} If a config is unreadable or from another cluster, or all are workers'.
  */
 export async function readConfigs(found: readonly FoundConfig[]): Promise<Source> {
   const configs = await pMap(found.flatMap(unwrapResources), normalize, { concurrency: 2 });
@@ -63,7 +63,8 @@ export async function readConfigs(found: readonly FoundConfig[]): Promise<Source
 
   const bundle = await secretsOf(controlPlane.text);
   const primary = readNode(controlPlane, bundle, {});
-  // A legacy setting can be absent, such as the labels of a worker that has none.
+  // Where a node lacks a setting, such as a worker without labels, assume that it uses the legacy
+  // v1alpha1 key if the primary node does.
   const legacy = Object.entries(primary.forms).filter(([, form]) => form === "legacy");
   const nodes = configs.map((config) => readNode(config, bundle, Object.fromEntries(legacy)));
   return { nodes, primary, bundle };
@@ -75,7 +76,10 @@ export async function secretsOf(config: string): Promise<Bundle> {
   return parseWith(bundleSchema, await extractSecrets(config), subject, { secret: true });
 }
 
-/** `talosctl get machineconfig -o yaml` prints each node's active and persisted config. */
+/**
+ * Extracts the active configs from the output of `talosctl get machineconfig -o yaml`, which also
+ * has the persisted ones. A plain machine config is returned unchanged.
+ */
 function unwrapResources(found: FoundConfig): FoundConfig[] {
   if (!/^spec:/m.test(found.text)) return [found];
   const active = parseDocuments(found.source, found.text, { secret: true })
@@ -85,7 +89,10 @@ function unwrapResources(found: FoundConfig): FoundConfig[] {
   return active.length > 0 ? active : [found];
 }
 
-/** An empty patch makes talosctl encode durations, sizes and modes as it does when rendering. */
+/**
+ * Re-encodes a config, so that it can be compared with rendered ones. An empty patch makes talosctl
+ * encode durations, sizes and modes as it does when rendering.
+ */
 async function normalize(found: FoundConfig): Promise<FoundConfig> {
   const args = ["machineconfig", "patch", "/dev/stdin", "--patch", "machine: {}"];
   try {

@@ -74,7 +74,11 @@ export class SecretExtractor {
     this.#known = known;
   }
 
-  /** @param base - The node's config without patches, none of whose values is a secret. */
+  /**
+   * Returns a node's documents with each secret replaced by a reference.
+   *
+   * @param base - The node's config without patches, none of whose values is a secret.
+   */
   extract(documents: Documents, base: Documents): Documents {
     const defaults = new Set(stringsIn([...base.values()]));
     const walk = (value: unknown, path: string): unknown => {

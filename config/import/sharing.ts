@@ -31,11 +31,11 @@ const controlPlanePaths = [
 export const isNodeIdentity = (path: string, value: unknown) =>
   matchesAny(entryPaths, path) || (path === "HostnameConfig.auto" && value !== undefined);
 
-/** Whether a value that only one node shows should not be assumed for other nodes. */
+/** Whether a value is probably specific to one machine, such as a disk or a MAC address. */
 export const isHardware = (path: string, value: unknown) =>
   matchesAny(hardwarePaths, path) || /\b(mac\(|link\.)/.test(JSON.stringify(value ?? ""));
 
-/** Whether a value must be kept from workers, for a cluster that has none to compare with. */
+/** Whether a value suits only control plane nodes. Used if there is no worker to compare with. */
 export const isForControlPlane = (path: string, value: unknown) =>
   matchesAny(controlPlanePaths, path) || JSON.stringify(value ?? "").includes('"vip":');
 

@@ -67,7 +67,10 @@ export function stackValuesOf(
   };
 }
 
-/** Collects every ambiguity before it throws, so that the user can settle them in one run. */
+/**
+ * Returns the Kubernetes version and the entries of `nodes`. It reports all ambiguities together,
+ * so that the user can settle them in one run.
+ */
 function deriveNodeEntries(
   nodes: readonly SourceNode[],
   answers: Answers,
@@ -97,10 +100,10 @@ const withoutDefaults = (values: object, defaults: Record<string, unknown>): obj
 function checkHostnames(nodes: readonly SourceNode[], { addresses, installDisks }: Answers): void {
   const byHostname = Map.groupBy(nodes, ({ hostname }) => hostname);
   const duplicates = [...byHostname]
-    .filter(([, same]) => same.length > 1)
+    .filter(([, group]) => group.length > 1)
     .map(
-      ([hostname, same]) =>
-        `${same.map(({ source }) => source).join(" and ")} are both ${hostname}. Pass only one.`,
+      ([hostname, group]) =>
+        `${group.map(({ source }) => source).join(" and ")} are both ${hostname}. Pass only one.`,
     );
   const unknown = [...(addresses?.keys() ?? []), ...(installDisks?.keys() ?? [])]
     .filter((hostname) => !byHostname.has(hostname))

@@ -26,7 +26,7 @@ import { type Answers, stackValuesOf } from "./stack-values.ts";
 export interface Imported {
   /** The keys of the stack file. */
   readonly stack: Record<string, unknown>;
-  /** By path in the stack's folder. */
+  /** The text of each file, by its path in the stack's folder. */
   readonly files: ReadonlyMap<string, string>;
   readonly bundle: Bundle;
   /** The secrets in patches, by reference. */
@@ -50,7 +50,10 @@ export interface ImportOptions extends Answers {
 /** Installer images by hostname. */
 type Images = ReadonlyMap<string, string>;
 
-/** Most imports need two rounds. Each further level of escalation takes up to three. */
+/**
+ * The limit on attempts to find patches that reproduce the configs. Most imports need two. Each
+ * time that the solver falls back to writing a value's parent, it needs up to three more.
+ */
 const maxRounds = 12;
 
 /**
@@ -126,7 +129,10 @@ async function declareStack(name: string, source: Source, options: ImportOptions
 const privateValuesOf = (bundle: Bundle) =>
   bundleValues(bundle).flatMap(([key, value]) => (isPublicValue(key) ? [] : value));
 
-/** Skips validation, because the solver corrects an invalid attempt from its differences. */
+/**
+ * Renders each node's config without validating it, because the solver needs to see the differences
+ * of an invalid attempt in order to correct it.
+ */
 async function renderNodes(cluster: Cluster, patchesOf: (node: Node) => Patch[]) {
   const patches = new Map(cluster.nodes.map((node) => [node.hostname, patchesOf(node)]));
   const configs = await renderConfigs(cluster, patches, { validate: false });
@@ -164,7 +170,10 @@ async function createSolver(
   return new PatchSolver(compared, futureWorker);
 }
 
-/** A config's installer image is often stale, and a patch with it would pin the Talos version. */
+/**
+ * Replaces an imported config's installer image with the one that the stack generates. The imported
+ * image is often stale, and a patch that preserved it would pin the Talos version.
+ */
 function withInstaller(documents: Documents, image: string | undefined): Documents {
   const sections = {
     "machine.install": { image },

@@ -15,7 +15,7 @@ export type Target = "new" | "same-cluster";
 export const identityFile = "cluster-id.sha256";
 
 /**
- * Classifies the stack that an import would write. Equal names do not prove equal clusters.
+ * Returns whether the stack is new or already describes this cluster, based on the cluster's ID.
  *
  * @throws {UserError} The stack belongs to another cluster, or its cluster is unknown.
  */
@@ -39,7 +39,7 @@ export async function inspectTarget(
   );
 }
 
-/** An import rewrites `stacks/<name>/`, which a renamed or copied stack may still use. */
+/** Checks that no other stack uses files in `stacks/<name>/`, which the import rewrites. */
 function assertFolderUnshared(root: string, name: string): void {
   const folder = `stacks/${name}/`;
   for (const [other, file] of stackFiles(root)) {

@@ -24,7 +24,7 @@ import { parseYaml, valueAt } from "../yaml.ts";
 import type { Imported } from "./stack.ts";
 import { identityFile, type Target } from "./target.ts";
 
-/** An import omits these keys when they have their defaults, so earlier values must not remain. */
+/** Keys to delete from an existing stack file if the import omits them, meaning "the default". */
 const imageKeys = ["talosVersion", "schematic", "platform", "secureBoot"];
 
 const secretsFile = "talsecret.yaml";
@@ -91,7 +91,7 @@ function secretFiles(
     );
 
   const files = new Map<string, string>();
-  // Secrets that were moved elsewhere stay there.
+  // Do not write plaintext again if the user has moved the secrets, for example to 1Password.
   if ((declaredSource ?? stack.secrets) === stack.secrets && !isVerifiedReference)
     files.set(secretsFile, stringify(bundle));
   if (values.size > 0)
@@ -99,7 +99,7 @@ function secretFiles(
   return files;
 }
 
-/** Git cannot restore a secret file, so different content is kept as a backup. */
+/** Writes a secret file. Different old content is backed up, because git cannot restore it. */
 function writeSecret(path: string, text: string): void {
   if (existsSync(path)) {
     chmodSync(path, 0o600);
@@ -147,7 +147,7 @@ function assertStaged(root: string, paths: readonly string[]): void {
   );
 }
 
-/** `git status` does not list ignored files, such as a patch that holds a key. */
+/** Refuses to replace files that git ignores, such as a patch that holds a key. */
 function assertNoneIgnored(root: string, paths: readonly string[]): void {
   const ignored = listFiles(root, "--others", "--ignored", "--exclude-standard", "--", ...paths);
   if (ignored.length > 0)
@@ -156,7 +156,7 @@ function assertNoneIgnored(root: string, paths: readonly string[]): void {
     );
 }
 
-/** .gitignore has no effect on a tracked file. */
+/** Refuses to write secrets to a file that git tracks, on which .gitignore has no effect. */
 function assertUntracked(root: string, path: string): void {
   if (listFiles(root, "--", path).length > 0)
     throw new UserError(
@@ -165,7 +165,7 @@ function assertUntracked(root: string, path: string): void {
     );
 }
 
-/** Declares Cilium as a bootstrap release, so that the running one is not changed. */
+/** Declares Cilium with `lifecycle: bootstrap`, which never changes an installed release. */
 const ciliumFiles = (root: string, release: string) =>
   starterApps(root, "apps/kube-system/cilium/{release,values}.yaml").map(
     ([path, text]): [path: string, text: string] => [

@@ -1,4 +1,4 @@
-/** The lab's stand-in for the Pulumi `command` provider. It implements `local.Command`. */
+/** The lab's offline replacement for Pulumi's `command` provider. It implements `local.Command`. */
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { hasUnknown, randomId, serve, showStatus, signal, type Values } from "./plugin.ts";
@@ -27,7 +27,10 @@ serve({
   },
 });
 
-/** Like the official provider, passes both previous streams whatever their length. */
+/**
+ * Returns the command's environment. Like the official provider, it includes the previous run's
+ * stdout and stderr without truncating them.
+ */
 function environmentOf({ environment, addPreviousOutputInEnv = true }: Values, before?: Values) {
   const previous = addPreviousOutputInEnv ? before : undefined;
   return {
@@ -80,7 +83,7 @@ function captureOutput(child: ChildProcessWithoutNullStreams, urn: string, loggi
   return output;
 }
 
-/** Follows the wording of Go's `exec.ExitError`. Undefined for success. */
+/** Describes a failed exit in the words of Go's `exec.ExitError`. Returns undefined for success. */
 function describeFailure(code: number | null, killedBy: string | null): string | undefined {
   if (killedBy) return `signal: ${killedBy === "SIGKILL" ? "killed" : killedBy}`;
   return code === 0 ? undefined : `exit status ${code}`;

@@ -1,4 +1,4 @@
-/** The gRPC server of a stand-in plugin. */
+/** The gRPC server that the lab's replacements for Pulumi's plugins share. */
 import grpc from "@grpc/grpc-js";
 
 /** An error that sends `metadata` to the engine along with its message. */

@@ -1,7 +1,7 @@
 /**
- * The stand-in for Pulumi's Kubernetes plugin. It copies the official plugin's behaviour, quirks
- * included, with two exceptions: a change of an immutable field fails as an update instead of a
- * replacement, and it exits with the engine.
+ * The lab's offline replacement for Pulumi's Kubernetes plugin. It copies the official plugin's
+ * behaviour, quirks included, with two exceptions: changing an immutable field fails instead of
+ * replacing the object, and this plugin exits when Pulumi's engine does.
  *
  * @see https://github.com/pulumi/pulumi-kubernetes/tree/master/provider/pkg/provider
  */
@@ -17,7 +17,7 @@ import { hasUnknown, serve } from "./plugin.ts";
 
 const releaseType = "kubernetes:helm.sh/v3:Release";
 
-/** Whether the cluster is reachable is decided once, when the provider is configured. */
+/** The connection, or why it failed. It is attempted only once, when the provider is configured. */
 let cluster: Cluster | Error;
 
 serve({
@@ -28,10 +28,10 @@ serve({
     );
   },
   check: (type, inputs) => (type === releaseType ? checkRelease(inputs) : inputs),
-  // The outputs that a refresh updates, and the differences that need an update or a replacement.
-  refreshed: (type, { version, values }) => (type === releaseType ? { version, values } : {}),
-  outdated: (type, ...args) => (type === releaseType ? diffRelease(...args) : undefined),
-  replaced: (type, ...args) =>
+  selectRefreshedOutputs: (type, { version, values }) =>
+    type === releaseType ? { version, values } : {},
+  findUpdateCause: (type, ...args) => (type === releaseType ? diffRelease(...args) : undefined),
+  findReplacementCause: (type, ...args) =>
     type !== releaseType && cluster instanceof Error ? diffNamespaceOffline(...args) : undefined,
   async apply(change) {
     const isRelease = change.type === releaseType;

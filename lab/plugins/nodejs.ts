@@ -1,4 +1,4 @@
-/** The stand-in for Pulumi's Node.js language host, which runs the program for the engine. */
+/** The lab's replacement for Pulumi's Node.js language host, which runs the Pulumi program. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createRequire } from "node:module";

@@ -49,11 +49,11 @@ interface Plugin {
   /** Returns the inputs to store in the state. */
   readonly check?: (type: string, inputs: Values) => Values;
   /** Finds a difference that requires an update. */
-  readonly outdated?: FindDifference;
+  readonly findUpdateCause?: FindDifference;
   /** Finds a difference that requires a replacement. */
-  readonly replaced?: FindDifference;
+  readonly findReplacementCause?: FindDifference;
   /** Selects the outputs that a refresh takes from the result of `read`. */
-  readonly refreshed?: (type: string, live: Values) => Values;
+  readonly selectRefreshedOutputs?: (type: string, live: Values) => Values;
   /** Creates or updates a resource. The outputs default to the inputs. */
   readonly apply: (change: Change) => Promise<{ id?: string; outputs?: Values }>;
   /** Returns the inputs that describe a live resource, or undefined if it does not exist. */
@@ -154,10 +154,10 @@ function diff(plugin: Plugin, request: provider.DiffRequest): provider.DiffRespo
   const args = [typeOf(request.getUrn()), outputs, inputs, request.getIgnorechangesList()] as const;
   const response = new provider.DiffResponse();
 
-  const replaced = plugin.replaced?.(...args);
-  if (replaced) return response.setChanges(DIFF_SOME).setReplacesList([replaced]);
-  const outdated = plugin.outdated?.(...args);
-  if (outdated) return response.setChanges(DIFF_SOME).setDiffsList([outdated]);
+  const replacementCause = plugin.findReplacementCause?.(...args);
+  if (replacementCause) return response.setChanges(DIFF_SOME).setReplacesList([replacementCause]);
+  const updateCause = plugin.findUpdateCause?.(...args);
+  if (updateCause) return response.setChanges(DIFF_SOME).setDiffsList([updateCause]);
 
   // With DIFF_UNKNOWN, the engine works out which inputs differ.
   const isSame = isDeepStrictEqual(fromStruct(request.getOldInputs()), inputs);
@@ -173,7 +173,10 @@ async function read(plugin: Plugin, request: provider.ReadRequest) {
 
   const response = new provider.ReadResponse().setId(request.getId());
   if (purpose === "import") return response.setInputs(toStruct(live)).setProperties(toStruct(live));
-  const outputs = { ...fromStruct(request.getProperties()), ...plugin.refreshed?.(type, live) };
+  const outputs = {
+    ...fromStruct(request.getProperties()),
+    ...plugin.selectRefreshedOutputs?.(type, live),
+  };
   return response.setInputs(toStruct(inputs)).setProperties(toStruct(outputs));
 }
 

@@ -1,4 +1,4 @@
-/** The lab's stand-in for the Pulumi `talos` provider. It implements schematics and kubeconfigs. */
+/** The lab's offline replacement for Pulumi's `talos` provider: schematics and kubeconfigs only. */
 import { X509Certificate } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { parse } from "yaml";
@@ -19,7 +19,7 @@ serve({
   async configure(settings) {
     imageFactoryUrl = settings["talos:config:imageFactoryUrl"] ?? "";
   },
-  outdated: (type, outputs) =>
+  findUpdateCause: (type, outputs) =>
     type === kubeconfigType && expiresSoon(outputs) ? "kubernetesClientConfiguration" : undefined,
   async apply({ type, inputs, before, preview }) {
     if (type === kubeconfigType && before && !expiresSoon(before))
@@ -44,7 +44,7 @@ async function postSchematic(schematic: string): Promise<string> {
   return JSON.parse(text).id;
 }
 
-/** Retries for ten minutes, like the official plugin. */
+/** Gets a kubeconfig from a node. Retries for ten minutes, like the official plugin. */
 async function fetchKubeconfig(inputs: Values): Promise<{ id: string; outputs: Values }> {
   const { caCertificate: ca, clientCertificate: crt, clientKey: key } = inputs.clientConfiguration;
   const talos = new Talosctl({ ca, crt, key });

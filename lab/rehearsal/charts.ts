@@ -1,4 +1,6 @@
-/** Chooses between a rehearsal's real charts and the lab's stand-ins. */
+/**
+ * Provides a rehearsal's charts: the real ones, or stand-ins (small imitations in `lab/charts`).
+ */
 
 import { UserError } from "../../clients/errors.ts";
 import { httpFetch } from "../../clients/http.ts";
@@ -63,7 +65,10 @@ async function download(project: string, requests: readonly ChartRequest[]) {
   return { archives };
 }
 
-/** Any HTTP response counts, so that a missing version or a refused login stays an error. */
+/**
+ * Whether a chart repository answers. Any HTTP response counts, so that a missing version or a
+ * refused login stays an error.
+ */
 function isReachable(repository: string): Promise<boolean> {
   return httpFetch(repository.replace(/^oci:/, "https:"), {
     method: "HEAD",

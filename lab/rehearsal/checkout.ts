@@ -41,7 +41,10 @@ async function assertChangedSince(repository: string, commit: string): Promise<v
   );
 }
 
-/** A stack may need ignored files, such as a patch with a secret in it. */
+/**
+ * Links the files that git ignores into the checkout. A stack may need ignored files, such as a
+ * patch with a secret in it.
+ */
 async function linkIgnoredFiles({ repository, checkout }: Trees): Promise<void> {
   const exclusions = ["node_modules", ".*", "backups"].map(
     (name) => `:(exclude,glob)**/${name}/**`,
@@ -58,7 +61,10 @@ async function linkIgnoredFiles({ repository, checkout }: Trees): Promise<void> 
   }
 }
 
-/** Installs the commit's own packages if they differ, so that a phoebe update is rehearsed too. */
+/**
+ * Links `node_modules` into the checkout. If the commit has a different lock file, it installs that
+ * commit's packages instead, so that an update of phoebe is rehearsed too.
+ */
 async function providePackages({ repository, checkout }: Trees, folder: string): Promise<void> {
   const [current, previous] = [join(repository, folder), join(checkout, folder)];
   if (!existsSync(join(current, "node_modules"))) return;

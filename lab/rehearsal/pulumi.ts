@@ -31,14 +31,15 @@ async function runPulumi(
   const result = await runEngine(rehearsalFolder, stack, operation, {
     cwd: project,
     env: {
-      // Storage never heals in a lab. The plan says what a real run would wait for.
+      // Skip the storage health check: no storage system runs in a lab, so it could never pass. The
+      // plan still says what a real run would wait for.
       PHOEBE_SKIP_GATES: "storage",
       PHOEBE_PLAN_FILE: planFile,
       PULUMI_LANGUAGE_NODEJS_RUN_PATH: launcherOf(project),
-      // The user's program may create real machines.
+      // Never run the user's own Pulumi program, which may create real machines.
       LAB_PROGRAM: undefined,
     },
-    // Pulumi would wait for its other steps, and the rehearsal's state is discarded anyway.
+    // Stop at the first error instead of letting other resources finish. The state is disposable.
     signal: AbortSignal.any([signal, firstError.signal]),
     onEvent(event) {
       if (summarizeEvents([event]).errors.length > 0) firstError.abort();
@@ -51,7 +52,10 @@ async function runPulumi(
   throw new UserError(error.replace(/^(error: )?(exit status \d+: running .*\n)?/, ""));
 }
 
-/** Prefers the revision's own phoebe, so that an update of phoebe is rehearsed too. */
+/**
+ * Returns the script that starts the lab's Pulumi program. It prefers the one from the revision's
+ * own version of phoebe, so that an update of phoebe is rehearsed too.
+ */
 function launcherOf(project: string): string {
   const current = packageScript("lab/run-program.ts");
   const inRevision = join(project, relative(projectRoot, current));

@@ -43,7 +43,7 @@ export interface Success {
 
 interface Failure {
   readonly type: "failure";
-  /** The cause is its last line. */
+  /** The error message, whose last line is the cause. */
   readonly message: string;
   /** Absent if it failed before the lab started. */
   readonly logFolder?: string;
@@ -132,7 +132,7 @@ function describeMachine(before: readonly MachineStatus[], now: MachineStatus): 
   return now.boots > previous.boots ? "rebooted" : undefined;
 }
 
-/** Images that only follow a new version do not count as a config change. */
+/** Counts the nodes whose config changes in more than the image tags of a version upgrade. */
 function countReconfigured({ actions }: Plan): number {
   const edits = actions.filter(
     (action) =>

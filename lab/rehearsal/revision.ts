@@ -49,7 +49,7 @@ export async function readRevisions(options: RevisionOptions) {
       `${from} has no Pulumi.${stack}.yaml. Commit the stack as it runs now, then make the change.`,
     );
   }
-  // The lab's stack file names the lab's files relative to the project.
+  // Link the lab's folder into the checkout, where the lab's relative paths must also resolve.
   link(rehearsalFolder, join(project, relative(projectRoot, rehearsalFolder)));
   return { baseline: await readRevision(project, options), target };
 }
@@ -57,7 +57,7 @@ export async function readRevisions(options: RevisionOptions) {
 async function readRevision(project: string, options: RevisionOptions): Promise<Revision> {
   const { stack } = options;
   const set = new Map([
-    // Simulated machines and pods are ready within seconds, or never.
+    // Use short timeouts: a simulated node or pod that is not ready within seconds is stuck.
     ["nodeTimeout", "180"],
     ["drainTimeout", "60"],
     ...(options.set ?? []),

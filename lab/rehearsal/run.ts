@@ -106,7 +106,7 @@ async function assertAddressesFree({ cluster }: Revision): Promise<void> {
   );
 }
 
-/** Does everything that can fail without a cluster, before one is started. */
+/** Gets the tools and charts, and validates the target, so that errors precede the slow start. */
 async function prepare(baseline: Revision, target: Revision): Promise<ChartUsage[]> {
   await prepareTools(rehearsalFolder, baseline.cluster.kubernetesVersion);
   await ensureTools([kubernetes(target.cluster.kubernetesVersion)]);

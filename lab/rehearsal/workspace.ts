@@ -1,4 +1,7 @@
-/** A rehearsal's files, which hold real cluster data. Keep it light: every command loads it. */
+/**
+ * Creates and deletes a rehearsal's files, which hold real cluster data. Every `phoebe` command
+ * loads this module, so it must not have slow imports.
+ */
 import { cpSync, existsSync, globSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { UserError } from "../../clients/errors.ts";

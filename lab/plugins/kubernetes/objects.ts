@@ -1,4 +1,4 @@
-/** Kubernetes objects, by server-side apply. */
+/** Reads Kubernetes objects, and creates and updates them with server-side apply. */
 import { setTimeout as delay } from "node:timers/promises";
 import { ApiError } from "../../../clients/errors.ts";
 import type { Kubernetes } from "../../../clients/kubernetes.ts";
@@ -6,7 +6,10 @@ import { type Change, NotReadyError, randomId, signal, type Values } from "../pl
 
 const readyTimeoutMs = 600_000;
 
-/** Without a cluster, the official plugin assumes that every custom resource is namespaced. */
+/**
+ * Returns `metadata.namespace` if it differs between the state and the inputs. Without a cluster,
+ * the official plugin assumes that every custom resource is namespaced.
+ */
 export function diffNamespaceOffline(
   outputs: Values,
   inputs: Values,
@@ -68,7 +71,10 @@ const isNotFound = (error: unknown) => error instanceof ApiError && error.status
 const annotationOf = ({ metadata }: Values, name: string): string | undefined =>
   metadata.annotations?.[`pulumi.com/${name}`];
 
-/** By default each create gets a new field manager, which owns none of an earlier one's fields. */
+/**
+ * Returns the field manager for server-side apply. By default each create gets a new field manager,
+ * which owns none of an earlier one's fields.
+ */
 const fieldManagerOf = ({ inputs, before }: Change): string =>
   annotationOf(inputs, "patchFieldManager") ??
   before?.__fieldManager ??
@@ -89,7 +95,10 @@ async function serverSideApply(
   });
 }
 
-/** Kubernetes does not store `stringData`, so server-side apply cannot track its keys. */
+/**
+ * Moves a Secret's `stringData` into `data`. Kubernetes does not store `stringData`, so server-side
+ * apply cannot track its keys.
+ */
 function encodeStringData({ stringData, ...object }: Values): Values {
   if (!stringData) return object;
   const encoded = Object.entries(stringData).map(([key, text]) => [

@@ -78,7 +78,10 @@ function readChartVersion(archive: string): string {
   return parse(execFileSync("tar", args, { encoding: "utf8" })).version;
 }
 
-/** Helm does not record where a chart came from. Returns `<repository>/<chart>` if one lists it. */
+/**
+ * Returns `<repository>/<chart>` for the first configured Helm repository that lists a chart
+ * version. The search is needed because a release does not record where its chart came from.
+ */
 function searchRepositories({ helm }: Cluster, chart: string, version: string) {
   const { repositoryConfigPath = "", repositoryCache = "" } = helm;
   const readYaml = (path: string) => (existsSync(path) ? parse(readFileSync(path, "utf8")) : {});

@@ -3,7 +3,7 @@ import type { Context, SnapshotStore } from "../../../rollout/context.ts";
 import type { Cluster } from "./cluster.ts";
 import { FakeKubernetes } from "./kubernetes-api.ts";
 import type { Machine } from "./machine.ts";
-import { plainConfig, virtualIp } from "./machine-config.ts";
+import { configForOlderTalos, virtualIp } from "./machine-config.ts";
 import type { Oracle } from "./oracle.ts";
 import type { Process } from "./process.ts";
 import { FakeTalos } from "./talos-api.ts";
@@ -41,7 +41,7 @@ export function contextFor(
     },
     report: (event) => oracle.onOutput(JSON.stringify(event)),
     renderForOlderTalos: async ({ hostname }, machineConfig) =>
-      plainConfig(hostname, machineConfig),
+      configForOlderTalos(hostname, machineConfig),
   };
 }
 

@@ -126,7 +126,7 @@ export function baseConfig(hostname: string, role: Role, image: string, kubernet
 }
 
 /** The config that an older Talos boots before its upgrade. A worker's CA keeps it from joining. */
-export function plainConfig(hostname: string, declared: string): string {
+export function configForOlderTalos(hostname: string, declared: string): string {
   const { role, machine, kubeletVersion } = parseConfig(declared);
   const base = baseConfig(hostname, role, machine.install.image, kubeletVersion);
   return patchConfig(base, role === "worker" ? { cluster: { ca: { crt: "throwaway" } } } : {}).text;
