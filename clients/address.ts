@@ -19,7 +19,10 @@ export function hostPort(host: string, port: number | string): string {
   return isIPv6(host) ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** Returns a URL's DNS name or normalized address, without brackets. Empty if it is no URL. */
+/**
+ * Returns a URL's DNS name or normalized address, without brackets. Returns an empty string if the
+ * URL is invalid.
+ */
 export function hostOf(url: string | URL): string {
   return normalizeAddress(URL.parse(String(url))?.hostname.replace(/^\[|\]$/g, "") ?? "");
 }

@@ -1,7 +1,10 @@
 /** An error that the user can fix. It is printed without a stack trace and quotes no secret. */
 export class UserError extends Error {}
 
-/** A condition that does not hold yet, or a failed request. Waits retry it. */
+/**
+ * A condition that does not hold yet, or a failed request. Polling functions such as `waitFor`
+ * catch this error and try again.
+ */
 export class RetryableError extends UserError {}
 
 /**
@@ -14,7 +17,10 @@ export class RetryableError extends UserError {}
  */
 export type FailureKind = "unavailable" | "untrusted" | "certificate" | "rejected";
 
-/** A request to Talos or Kubernetes failed. Treat the result as unknown, never as "no". */
+/**
+ * A request to Talos or Kubernetes failed. Callers must treat the answer as unknown: a failed read
+ * does not mean that the thing it asked about is absent.
+ */
 export class ClientError extends RetryableError {
   readonly kind: FailureKind;
 

@@ -48,7 +48,10 @@ export class EtcdDatabase {
     }
   }
 
-  /** There are two meta pages. The one with the higher transaction ID is current. */
+  /**
+   * Returns the root page named by the current meta page. A database has two meta pages, and the
+   * one with the higher transaction ID is current.
+   */
   #rootPage(): Buffer {
     const first = this.#read(headerSize, 64);
     if (first.readUInt32LE() !== magic) throw new DatabaseError("it is not an etcd database");

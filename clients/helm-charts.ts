@@ -54,7 +54,11 @@ function registryArguments({ repository, chart, version, manifestDigest }: Chart
   return isLocal ? [...reference, "--plain-http"] : reference;
 }
 
-/** Helm uses the credentials of `helm repo add` only if the repository is called by its name. */
+/**
+ * Returns the `helm pull` arguments for a chart in an HTTP repository. If the user has added the
+ * repository with `helm repo add`, they refer to it by name, because only then does Helm use the
+ * saved credentials.
+ */
 async function repositoryArguments(address: ChartAddress, folder: string) {
   const { repository, chart, version } = address;
   const cache = `--repository-cache=${folder}`;

@@ -66,8 +66,9 @@ export class Helm {
   }
 
   /**
-   * Helm reads its kubeconfig repeatedly, which a file descriptor does not allow on macOS. So it
-   * gets a real file, and an exec plugin reads the private key from the environment.
+   * Returns a kubeconfig that contains no private key. Helm reads its kubeconfig repeatedly, which
+   * a file descriptor does not allow on macOS. So it gets a real file, and an exec plugin reads the
+   * private key from the environment.
    */
   #kubeconfig(): string {
     const cluster = { server: this.#server, "certificate-authority-data": this.#credentials.ca };

@@ -18,7 +18,7 @@ export interface RequestOptions {
   readonly accept?: string;
   /** In milliseconds. The default is ten seconds. */
   readonly timeout?: number;
-  /** Send it even though the process has been told to exit. */
+  /** Sends the request even if the client's abort signal has fired, as it does after Ctrl-C. */
   readonly isCleanup?: boolean;
 }
 
@@ -41,7 +41,10 @@ export interface KubernetesClient {
   drain(nodeName: string, timeoutSeconds: number): Promise<void>;
 }
 
-/** A control plane node's own API server, which works before the cluster's endpoint does. */
+/**
+ * Returns the URL of one control plane node's API server. It is reachable before the cluster's
+ * shared endpoint is.
+ */
 export const apiServerUrl = (address: string) => `https://${hostPort(address, apiServerPort)}`;
 
 /** The client for a control plane node's API server. It uses HTTPS, and kubectl for drains. */
@@ -160,8 +163,8 @@ export class Kubernetes implements KubernetesClient {
 const maxThrottledRetries = 3;
 
 /**
- * Like client-go, retries a 429 that has `Retry-After`. The API server sends one for the first
- * request to a custom resource, while it fills its cache.
+ * Sends a request and reads the response. Like client-go, retries a 429 that has `Retry-After`. The
+ * API server sends one for the first request to a custom resource, while it fills its cache.
  */
 async function send(url: string, request: HttpRequest) {
   for (let retries = 0; ; retries++) {

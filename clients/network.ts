@@ -84,7 +84,10 @@ async function openHttpTunnel(socket: Socket, proxy: URL, target: URL): Promise<
   if (statusCode !== 200) throw new Error(`${statusCode} ${statusMessage}`);
 }
 
-/** Only users of a SOCKS proxy pay for loading its client. */
+/**
+ * Returns a function that opens a SOCKS5 tunnel. The SOCKS library is imported on demand, to keep
+ * startup fast for users without such a proxy.
+ */
 async function loadSocksTunnel(): Promise<typeof openHttpTunnel> {
   const { SocksClient } = await import("socks");
   return async (socket, proxy, target) => {
@@ -127,7 +130,8 @@ export const isTlsError = ({ code }: NodeJS.ErrnoException) => Boolean(code?.sta
 /** Whether something accepts connections at an https URL such as `https://10.0.0.1:6443`. */
 export async function canConnect(url: string, timeoutMs = 2000): Promise<boolean> {
   const target = new URL(url);
-  // `ssh -D` confirms a tunnel before it has connected, so only a reply proves anything.
+  // An `ssh -D` proxy reports success before it has connected to the target. So through a proxy,
+  // only a TLS reply shows that the target is listening.
   const attempt = proxyFor(target)
     ? inspectTls(target, timeoutMs)
     : openTcp(target, { timeoutMs }).then((socket) => socket.destroy());
@@ -136,7 +140,7 @@ export async function canConnect(url: string, timeoutMs = 2000): Promise<boolean
 
 /** Credentials in the form that `node:tls` takes. */
 export function tlsOptionsOf({ ca, crt, key }: Credentials) {
-  // Talos labels its keys in a way that OpenSSL does not know.
+  // Talos uses the PEM label "ED25519 PRIVATE KEY", which OpenSSL does not recognize.
   const decode = (base64: string) => atob(base64).replaceAll("ED25519 PRIVATE", "PRIVATE");
   return { ca: decode(ca), cert: decode(crt), key: decode(key) };
 }

@@ -23,7 +23,10 @@ export interface ProgramOptions {
 /** A program failed or timed out. The message is its standard error, on one line. */
 export class ProgramError extends RetryableError {}
 
-/** By default, talosctl spends a quarter of a short call on collecting garbage. */
+/**
+ * Environment variables that make Go programs collect garbage less often. By default, talosctl
+ * spends a quarter of a short call on garbage collection.
+ */
 const goRuntimeSettings = { GOGC: "800", GOMEMLIMIT: "512MiB" };
 
 /**

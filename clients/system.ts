@@ -14,8 +14,12 @@ export const systemClock = {
 };
 
 /**
- * This process. A process ID only has a meaning within one PID namespace of one boot: containers
- * can share a hostname. Where that scope is unknown, no other process counts as exited.
+ * Returns this process's display name and unique ID, and a function that tells whether the process
+ * with another such ID has exited.
+ *
+ * PIDs can only be compared within one `scope`: the same PID namespace and the same boot. The
+ * hostname is not enough, because containers can share one. If the scopes differ or are unknown,
+ * `hasExited` returns false.
  */
 export function currentProcess(scope = readPidScope() ?? randomUUID()) {
   return {
@@ -55,8 +59,9 @@ function exists(pid: number): boolean {
 }
 
 /**
- * Aborts on the first Ctrl-C, SIGTERM or SIGHUP, so that the process can clean up. A second one
- * ends it, except within a second: npx forwards a Ctrl-C that the terminal has already delivered.
+ * Returns an AbortSignal that fires on the first Ctrl-C, SIGTERM or SIGHUP, so that the process can
+ * clean up. Repeating the signal kills the process. A repeat within one second is ignored, because
+ * npx forwards a Ctrl-C that the terminal has already delivered.
  */
 export function abortOnSignals(): AbortSignal {
   const controller = new AbortController();
@@ -71,7 +76,10 @@ export function abortOnSignals(): AbortSignal {
   return controller.signal;
 }
 
-/** Aborts when the parent or the grandparent exits: for a step, the plugin or Pulumi's engine. */
+/**
+ * Returns an AbortSignal that fires when this process's parent or grandparent exits. In a process
+ * started by a Pulumi `Command`, these are the command plugin and Pulumi's engine.
+ */
 export function abortWhenOrphaned(): AbortSignal {
   const controller = new AbortController();
   const parent = process.ppid;

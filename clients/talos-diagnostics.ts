@@ -23,7 +23,10 @@ interface VolumeStatus {
   readonly failedKeySyncs?: readonly string[];
 }
 
-/** What a node reports about such settings. A kind that was not read is absent. */
+/**
+ * What a node reports about its volumes, kernel modules and sysctls. A field is absent if the
+ * caller did not ask for it.
+ */
 export interface EffectStatus {
   /** By volume ID, such as "u-data". */
   readonly volumes?: Readonly<Record<string, VolumeStatus>>;
@@ -41,7 +44,7 @@ export interface EffectStatus {
   };
 }
 
-/** A failure that waiting does not fix. */
+/** A component that cannot start with the node's config. Waiting does not fix this. */
 export interface ComponentFailure {
   /** A control plane pod such as "kube-apiserver", or "etcd", "kubelet" or "boot". */
   readonly component: string;
@@ -54,7 +57,10 @@ export interface ComponentFailure {
   readonly instance: string;
 }
 
-/** "running" describes the container, and does not imply that the API server is ready. */
+/**
+ * The state of a node's API server container, according to Talos. "running" describes the
+ * container, and does not imply that the API server is ready.
+ */
 export type ApiServerState = "running" | "down" | "unknown";
 
 interface MachineStatus {
@@ -200,7 +206,8 @@ export async function readApiServerState(
     if (containers.some(({ name, state }) => name === "kube-apiserver" && state.running))
       return "running";
 
-    // Pod statuses lag and vanish with the kubelet, so only the container runtime can say "down".
+    // Pod statuses can be out of date, and disappear when the kubelet stops. So ask the container
+    // runtime before concluding that the API server is down.
     if (!(await readRunningServices(talos, address)).includes("cri"))
       return (await readMachineStatus(talos, address))?.stage === "booting" ? "down" : "unknown";
     const table = await talos.call(address, ["containers", "--kubernetes"]);

@@ -2,7 +2,7 @@
 
 /** The node's address, and for a container the runtime's timestamp, stream and tag. */
 const linePrefix = /^\S+: (\S+ std(out|err) [FP] )?/;
-/** A plain line with which cobra or Go's flag package ends a program. */
+/** Matches the unstructured error line that cobra or Go's flag package prints before exiting. */
 const plainError = /^(Error: |flag provided but not defined|invalid (boolean )?value )/;
 /** A klog or JSON record, as opposed to the usage text that may follow an error. */
 const logRecord = /^([IWEF]\d{4} |\{"|panic: )/;
@@ -43,14 +43,20 @@ export function findControllerError(log: string, controller: string): string {
   return errorField(last ?? "");
 }
 
-/** Why Talos has halted the boot. The cause follows on the next line, or as a list. */
+/**
+ * Returns the reason why Talos has halted the boot, if it has. In the kernel log, the cause follows
+ * the "failed, rebooting" line, either as one line or as a list.
+ */
 export function findBootError(dmesg: string): string | undefined {
   const text = dmesg.replace(/^.*?\[\d{4}-[^\]]+\]: (\[talos\] )?/gm, "");
   const match = /(\w+ failed), rebooting in \d+ minutes.*\n(.+(?:\n\s*\* .+)*)/.exec(text);
   return match ? `${match[1]}: ${match[2]}`.replace(/\s+/g, " ") : undefined;
 }
 
-/** Go's quoting is not always valid JSON, so this does not use `JSON.parse`. */
+/**
+ * Extracts the `err` or `error` field of a log record. Go's quoting is not always valid JSON, so
+ * this does not use `JSON.parse`.
+ */
 function errorField(record: string): string {
   const [, quoted = ""] = /(?:\berr=|"err(?:or)?": ?)"((?:[^"\\]|\\.)*)"/.exec(record) ?? [];
   const escapes: Record<string, string> = { n: "\n", t: "\t" };

@@ -8,8 +8,8 @@ export const plainSchematic = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80b
 export interface MachineConfigs {
   readonly active: string;
   /**
-   * What the next boot uses. Between a boot and the first apply outside try mode Talos does not
-   * report it, and it reads as the active config.
+   * The config that the next boot uses. After a boot, Talos does not report it until a config has
+   * been applied in a mode other than `try`. Until then, this field equals `active`.
    */
   readonly persisted: string;
 }
@@ -124,23 +124,29 @@ export interface TalosQueries {
   probe(address: string): Promise<Probe>;
   /** The proxy through which an address is reached, if any, for messages. */
   proxyTo?(address: string): string | undefined;
-  /** In the order of `addresses`; the first forwards to the others. Fails if any node fails. */
+  /**
+   * Reads each node's version, schematic and configs, in the order of `addresses`. The first node
+   * forwards the request to the others. Fails if any node fails.
+   */
   systemStates(addresses: readonly string[]): Promise<SystemState[]>;
   configs(address: string): Promise<MachineConfigs>;
-  /** In lower case. */
+  /** Returns the node's hostname in lower case. */
   hostname(address: string, through?: string): Promise<string>;
   bootId(address: string): Promise<string>;
-  /** In the order of `addresses`. Fails if any node fails. */
+  /** Returns one status per node, in the order of `addresses`. Fails if any node fails. */
   machineStatuses(addresses: readonly string[], through?: string): Promise<MachineStatus[]>;
   services(address: string): Promise<Service[]>;
   /** The running Talos platform, such as `metal` or `nocloud`. */
   platform(address: string): Promise<string>;
   usesSecureBoot(address: string): Promise<boolean>;
-  /** Undefined once Talos is installed, and before Talos 1.14, which does not report it. */
+  /**
+   * Reports an installation that has not finished, with its error if it is failing. Undefined once
+   * Talos is installed, and before Talos 1.14, which does not report it.
+   */
   pendingInstallation(address: string): Promise<{ error?: string } | undefined>;
   /** Descriptions of the local physical disks, by WWID or serial number. */
   disks(address: string): Promise<Record<string, string>>;
-  /** Fails until the STATE partition is among them. */
+  /** Lists the node's partitions. Rejects if Talos has not reported the STATE partition yet. */
   partitions(address: string): Promise<Partition[]>;
   /** The names in a directory on the node. Empty if it does not exist. */
   listDirectory(address: string, path: string): Promise<string[]>;
@@ -152,20 +158,24 @@ export interface TalosQueries {
 
   hasEtcdData(address: string): Promise<boolean>;
   etcdMembers(address: string): Promise<EtcdMember[]>;
-  /** In the order of `addresses`. Fails if any member fails. */
+  /** Returns one status per member, in the order of `addresses`. Fails if any member fails. */
   etcdStatuses(addresses: readonly string[], through: string): Promise<EtcdStatus[]>;
   /** Writes a snapshot to a local file and checks its integrity. */
   snapshotEtcd(address: string, file: string): Promise<void>;
   /** Copies a member's database to a local file. It works while etcd is down. */
   copyEtcdDatabase(address: string, file: string): Promise<void>;
 
+  /** Reads the status of the node's volumes, kernel modules or sysctls. */
   effects(address: string, kinds: EffectKind[]): Promise<EffectStatus>;
   componentFailures(address: string, role: "controlplane" | "worker"): Promise<ComponentFailure[]>;
   apiServerState(address: string): Promise<"running" | "down" | "unknown">;
 
-  /** The stage, read without credentials. A configured node fails this as `untrusted`. */
+  /**
+   * Reads the stage of a machine in maintenance mode, without credentials. If the machine already
+   * has a config, this rejects with an `untrusted` error.
+   */
   maintenanceStage(address: string): Promise<string>;
-  /** Read without credentials. Undefined if no disk has Talos. */
+  /** Looks for Talos on the disks of a machine in maintenance mode. Undefined if there is none. */
   existingInstallation(address: string): Promise<ExistingInstallation | undefined>;
 }
 

@@ -174,7 +174,10 @@ export function readInstallation(
 
 type Selector = <T extends { node: string }>(answers: readonly T[]) => T[];
 
-/** Splits the answers of a call to several nodes. */
+/**
+ * Builds one result per address from the output of a call to several nodes. `build` receives a
+ * filter that keeps only the current node's entries.
+ */
 export function perNode<R>(addresses: readonly string[], build: (forNode: Selector) => R): R[] {
   return addresses.map((address) =>
     build((answers) => answers.filter(({ node }) => addresses.length === 1 || node === address)),

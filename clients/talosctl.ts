@@ -318,7 +318,10 @@ export class Talosctl implements TalosClient {
     return readInstallation(volumes, required(version?.spec.version, "Talos version"));
   }
 
-  /** The output is dropped: that of a dry run is a diff, with secrets. */
+  /**
+   * Sends a machine config. Discards talosctl's output, because a dry run prints a diff that
+   * contains secrets.
+   */
   async applyConfig(address: string, config: string, options: ApplyOptions) {
     const args = ["apply-config", "--file", "/dev/stdin"];
     const call = { input: config, timeout: options.mode === "try" ? 15 : 60 };
@@ -378,7 +381,7 @@ export class Talosctl implements TalosClient {
       "upgrade-k8s",
       `--from=${from}`,
       `--to=${to}`,
-      // The cluster's endpoint may depend on workloads.
+      // Use the node's own API server: the cluster's endpoint may depend on workloads.
       `--endpoint=${apiServerUrl(address)}`,
       "--upgrade-kubelet=false",
       "--with-docs=false",
@@ -397,7 +400,10 @@ export class Talosctl implements TalosClient {
   }
 }
 
-/** Turns the one error that means "there is none" into an empty answer. */
+/**
+ * Returns a `catch` handler that returns `empty` if the error message matches `pattern`, and
+ * rethrows any other error.
+ */
 function ifAbsent<T>(pattern: RegExp, empty: T) {
   return (error: Error) => {
     if (pattern.test(error.message)) return empty;

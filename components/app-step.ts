@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import { Command } from "@pulumi/command/local/command.js";
 import * as pulumi from "@pulumi/pulumi";
 import type { AppTask } from "../rollout/apps/step.ts";
-import { runOnToken, stepCommands } from "./step-command.ts";
+import { runTriggerOptions, stepCommands } from "./step-command.ts";
 
 /** The arguments of {@link AppStep}. */
 export interface AppStepArgs {
@@ -10,21 +10,26 @@ export interface AppStepArgs {
   readonly task: AppTask;
   /** An administrator's kubeconfig. */
   readonly kubeconfig: pulumi.Input<string>;
-  /** Whether something was observed to be absent. Undefined if the cluster could not be read. */
+  /**
+   * Whether any of the task's releases or objects is missing from the cluster. Undefined if the
+   * cluster could not be read.
+   */
   readonly hasWork: boolean | undefined;
 }
 
 /**
- * Installs a release or creates objects if they are absent. Once they exist, a changed task is not
- * a change. Refresh and delete do nothing.
+ * A Pulumi `Command` that installs a release or creates objects if they are absent. Once they
+ * exist, Pulumi shows no diff even if the task is edited. Refresh and delete do nothing.
  */
 export class AppStep extends Command {
   constructor(name: string, args: AppStepArgs, opts?: pulumi.CustomResourceOptions) {
-    // Without an observation, a preview shows no change, and an update lets the step check.
+    // If the cluster could not be read, a preview shows no change, and `pulumi up` runs the
+    // command, which checks for itself what is missing.
     const { task, kubeconfig, hasWork = !pulumi.runtime.isDryRun() } = args;
-    // All inputs are ignored together, so that the step never runs with an outdated task.
+    // While nothing is missing, changes to all of these inputs are ignored. Ignoring only some
+    // would let the others trigger a run with an outdated task.
     const inputs = ["create", "stdin", "environment"];
-    const { environment, ...run } = runOnToken(hasWork ? randomUUID() : undefined, inputs);
+    const { environment, ...run } = runTriggerOptions(hasWork ? randomUUID() : undefined, inputs);
     const stdin = pulumi
       .secret(kubeconfig)
       .apply((text) => JSON.stringify({ kubeconfig: text, task }));

@@ -4,11 +4,14 @@ import type { StepGraph } from "./step-graph.ts";
 
 /** The arguments of {@link Bootstrap}. */
 export interface BootstrapArgs {
-  /** The cluster's steps. */
+  /** Creates the steps of the rollout, each of which is a Pulumi `Command`. */
   readonly steps: StepGraph;
 }
 
-/** Starts etcd once. It is protected, so that `pulumi destroy` cannot forget the cluster. */
+/**
+ * Bootstraps etcd once. Its resource is protected, so that `pulumi destroy` cannot delete the
+ * record that this cluster has already been bootstrapped.
+ */
 export class Bootstrap extends Component {
   /** The step after which an API server is ready. */
   readonly step: pulumi.Resource;

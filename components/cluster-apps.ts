@@ -9,7 +9,11 @@ import {
 import type { ChartSettings } from "../config/charts.ts";
 import type { OpenedStack } from "../config/load.ts";
 import { helmRepositories, writeChartIndex } from "../rollout/apps/chart-index.ts";
-import { type ObservedApps, objectsOf, prerequisitesOf } from "../rollout/apps/observe.ts";
+import {
+  type ObservedApps,
+  objectsAfterRelease,
+  prerequisitesOf,
+} from "../rollout/apps/observe.ts";
 import { AppStep } from "./app-step.ts";
 import { Component } from "./component.ts";
 import { HelmRelease } from "./helm-release.ts";
@@ -106,7 +110,10 @@ export class ClusterApps extends Component {
     return [new AppStep(name, { task, kubeconfig, hasWork }, { parent: this, dependsOn })];
   }
 
-  /** Returns the CNI release. The stack lists releases in dependency order. */
+  /**
+   * Creates all releases except the CRD-only ones, and returns the CNI's release. The stack lists
+   * releases in dependency order.
+   */
   #createReleases(prerequisites: readonly pulumi.Resource[]): HelmRelease | undefined {
     const { stack, nodeSteps } = this.#args;
     const created = new Map<string, HelmRelease>();
@@ -138,12 +145,13 @@ export class ClusterApps extends Component {
   }
 
   /**
-   * Creates a release's `after/` objects as siblings, so that other releases do not wait for them.
+   * Creates the objects in a release's `after/` folder. They are siblings of the release component
+   * rather than its children, so that releases that depend on it do not also wait for them.
    */
   #createAfterObjects(release: Release, dependsOn: HelmRelease): void {
     const { stack, kubeconfig } = this.#args;
     const key = releaseKeyOf(release);
-    const objects = objectsOf(stack, key);
+    const objects = objectsAfterRelease(stack, key);
     if (objects.length === 0) return;
 
     if (release.lifecycle === "managed") {

@@ -90,7 +90,7 @@ export class ClusterGraph {
     return kubeconfig;
   }
 
-  /** Loaded on demand, because a preview does not need it. */
+  /** Starts the progress display. Its module is imported on demand: a preview does not use it. */
   async #showProgress(nodes: ReadonlyMap<string, TalosNode>): Promise<void> {
     const { followRun } = await import("./progress.ts");
     followRun(this.#args.declared, this.#args, { cluster: this.#parent, nodes });

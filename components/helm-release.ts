@@ -32,7 +32,10 @@ export class HelmRelease extends Component {
     this.registerOutputs();
   }
 
-  /** A `Release` would revert Flux's upgrades after a refresh, even with `ignoreChanges`. */
+  /**
+   * Creates a command that installs the release only if it is missing. Pulumi's `Release` resource
+   * is unsuitable: after a refresh it would revert Flux's upgrades, even with `ignoreChanges`.
+   */
   #installIfAbsent(resourceName: string, args: HelmReleaseArgs): void {
     const { charts, kubeconfig, observed } = args;
     const { namespace, name, values, storageNamespace, options, timeout = 300 } = args.release;

@@ -25,9 +25,12 @@ export interface KubeconfigArgs {
 
 /** Kubeconfigs with an administrator's certificate, which the provider renews before it expires. */
 export class Kubeconfig extends Component {
-  /** For users. It names the cluster's endpoint. */
+  /** The kubeconfig for users, which points to the cluster's endpoint. */
   readonly forUsers: pulumi.Output<string>;
-  /** For the stack. It names a node, because the endpoint may depend on the CNI. */
+  /**
+   * The kubeconfig for the stack's own resources. It points to a control plane node, because the
+   * cluster's endpoint may not work until the CNI is installed.
+   */
   readonly forStack: pulumi.Output<string>;
 
   constructor(name: string, args: KubeconfigArgs, opts?: pulumi.ComponentResourceOptions) {

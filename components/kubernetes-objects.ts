@@ -1,6 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
 import { identityOf, type KubernetesObject } from "../config/app-types.ts";
-import { isDefinition } from "../rollout/apps/objects.ts";
+import { isCrd } from "../rollout/apps/objects.ts";
 import { Component } from "./component.ts";
 
 /** The arguments of {@link KubernetesObjects}. */
@@ -12,19 +12,19 @@ export interface KubernetesObjectsArgs {
 }
 
 /**
- * Kubernetes objects that Pulumi updates but never deletes. Each is named after its identity
- * instead of its parent, so that a manifest can move to another folder.
+ * Kubernetes objects that Pulumi updates but never deletes. Each Pulumi resource is named after the
+ * Kubernetes object instead of this component, so that a manifest can move to another folder.
  */
 export class KubernetesObjects extends Component {
   constructor(name: string, args: KubernetesObjectsArgs, opts?: pulumi.ComponentResourceOptions) {
     super("KubernetesObjects", name, opts);
     const { objects, wait = false } = args;
     const definitions = objects
-      .filter(isDefinition)
+      .filter(isCrd)
       .map((object) => new ApiObject(annotate(object, true), this.child));
 
     const dependsOn = definitions.length > 0 ? definitions : this.child.dependsOn;
-    for (const object of objects.filter((each) => !isDefinition(each)))
+    for (const object of objects.filter((each) => !isCrd(each)))
       new ApiObject(annotate(object, wait), { ...this.child, dependsOn });
     this.registerOutputs();
   }
@@ -42,7 +42,10 @@ function annotate(object: KubernetesObject, wait: boolean): KubernetesObject {
   return { ...object, metadata: { ...object.metadata, annotations } };
 }
 
-/** An object of any kind, by the type that the provider's SDK has for it. */
+/**
+ * A Kubernetes object of any kind, registered with the same Pulumi type token that the Kubernetes
+ * provider's SDK would use.
+ */
 class ApiObject extends pulumi.CustomResource {
   constructor(object: KubernetesObject, options: pulumi.CustomResourceOptions) {
     const group = object.apiVersion.includes("/") ? object.apiVersion : `core/${object.apiVersion}`;

@@ -12,7 +12,12 @@ import { type Cluster, isSettingKey, parseCluster } from "../config/schema.ts";
 import type { Bundle } from "../config/secrets.ts";
 import { settingsFrom } from "../config/stack-config.ts";
 import { pendingInstalls } from "../rollout/apps/observe.ts";
-import { type PlannedStack, planStack, type Survey, startSurvey } from "../rollout/plan-stack.ts";
+import {
+  type PendingSurvey,
+  type PlannedStack,
+  planStack,
+  startSurvey,
+} from "../rollout/plan-stack.ts";
 import { safeMessageOf } from "../rollout/progress/events.ts";
 import { logRefusedRun } from "./progress.ts";
 import { reportPlan } from "./report.ts";
@@ -82,7 +87,7 @@ export async function loadStack(): Promise<LoadedStack> {
   };
 }
 
-/** Pulumi prints a RunError without a stack trace. */
+/** Rethrows a `UserError` as a `RunError`, which Pulumi prints without a stack trace. */
 function throwAsRunError(error: unknown): never {
   throw error instanceof UserError ? new pulumi.RunError(error.message) : error;
 }
@@ -107,14 +112,17 @@ async function checkProgramTools(cluster: Cluster): Promise<void> {
   const tools = toolsToOpen(projectRoot, cluster);
   if (cluster.apps.length > 0) tools.push("helm");
   if (!isPreview) tools.push("kubectl");
-  // A preview changes nothing, so it does not spend time on asking for versions.
+  // A preview changes nothing, so it skips the slow version checks if all tools are installed.
   if (!isPreview || !tools.every(findTool))
     await checkTools(tools, declaredTalosVersions(cluster).at(-1));
 }
 
-/** Observes the cluster while the machine configs are being completed. */
+/**
+ * Reads the stack's secrets and completes its machine configs. To save time, the survey (the first
+ * read of the cluster's state) starts as soon as the secrets are available.
+ */
 async function openAndSurvey(declared: Stack) {
-  let survey: Survey | undefined;
+  let survey: PendingSurvey | undefined;
   const onSecrets = (bundle: Bundle) => {
     survey = startSurvey(declared, bundle, { log });
   };
@@ -123,11 +131,12 @@ async function openAndSurvey(declared: Stack) {
   return { stack, survey };
 }
 
-async function planAndReport(stack: OpenedStack, started?: Survey): Promise<PlannedStack> {
+async function planAndReport(stack: OpenedStack, started?: PendingSurvey): Promise<PlannedStack> {
   const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
   const survey = started ?? startSurvey(stack, stack.bundle, { log });
   const planned = await planStack(stack, mode, survey);
-  // Otherwise a preview reports later, when Pulumi has shown what it recorded.
+  // A preview without refusals prints its plan later, once resource hooks have read the previous
+  // run's inputs from Pulumi's state.
   if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);
   // Find out about a missing chart before any machine is installed.
   if (planned.plan.isNewCluster)

@@ -25,7 +25,10 @@ import {
 
 const refreshIntervalMs = 500;
 
-/** Progress is shown in these components' rows, because `[diff: …]` fills their children's. */
+/**
+ * The components whose rows in Pulumi's display show progress. The rows of their child resources
+ * have no room for it, because Pulumi prints `[diff: …]` there.
+ */
 export interface ProgressRows {
   readonly cluster: pulumi.Resource;
   /** By hostname. */
@@ -90,7 +93,10 @@ function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
   };
 }
 
-/** After Ctrl-C, Pulumi ends the program with a signal, for which Node.js emits no `exit`. */
+/**
+ * Calls `callback` once, when the process exits or receives SIGINT or SIGTERM. After Ctrl-C, Pulumi
+ * ends the program with a signal, for which Node.js emits no `exit`.
+ */
 function onExit(callback: () => void): void {
   let wasCalled = false;
   const callOnce = () => {
@@ -107,7 +113,10 @@ function onExit(callback: () => void): void {
   }
 }
 
-/** `pulumi.log` is asynchronous, but the engine also shows the program's standard output. */
+/**
+ * Prints synchronously to standard output, which Pulumi displays. `pulumi.log` is asynchronous, and
+ * so cannot be used while the process exits.
+ */
 function printNow(text: string): void {
   try {
     writeSync(1, `${text}\n`);

@@ -6,7 +6,7 @@ import type { Plan } from "../rollout/plan-types.ts";
 /**
  * Prints a plan, and writes it as JSON to the file that `PHOEBE_PLAN_FILE` names.
  *
- * @throws {pulumi.RunError} If the plan has refusals.
+ * @throws {pulumi.RunError} If the plan has refusals: unsafe changes that stop the whole run.
  */
 export function reportPlan(plan: Plan): void {
   const file = process.env.PHOEBE_PLAN_FILE;

@@ -1,9 +1,10 @@
 import { isSourceCheckout } from "../config/paths.ts";
 
 /**
- * The shell commands of the steps. They are resource inputs, so they must not depend on where the
- * project is, or on where and in which version the package is installed. A step exits when its
- * parent does, so no shell may stay between it and the plugin.
+ * The shell commands that the steps (Pulumi `Command` resources) run. They are resource inputs, so
+ * they must not depend on the project's path, or on the package's path or version. They use `exec`
+ * because a step exits when its parent process does, and that parent must be Pulumi's plugin rather
+ * than a shell.
  */
 export const stepCommands = isSourceCheckout
   ? {
@@ -18,13 +19,16 @@ export const stepCommands = isSourceCheckout
     };
 
 /**
- * Returns the environment and options that every step has. A Command cannot read drift, so a new
- * run token makes it run, and the lack of one is ignored.
+ * Returns the environment and resource options that control whether a step runs.
+ *
+ * A `Command` cannot detect drift: Pulumi only runs it when its inputs change. So a step that has
+ * work gets a new token in the variable `RUN`. For a step without work, changes to `RUN` are
+ * ignored, so that dropping the previous token does not run it.
  *
  * @param token - Unique per run. Undefined if the step has no work.
  * @param idleInputs - Other inputs whose changes do not matter while it has no work.
  */
-export function runOnToken(token: string | undefined, idleInputs: readonly string[] = []) {
+export function runTriggerOptions(token: string | undefined, idleInputs: readonly string[] = []) {
   return {
     environment: { RUN: token ?? "", NODE_COMPILE_CACHE: "node_modules/.cache/node" },
     ignoreChanges: token ? [] : ["environment.RUN", ...idleInputs],

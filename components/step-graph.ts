@@ -7,7 +7,7 @@ import type { Plan } from "../rollout/plan-types.ts";
 import type { RecordedStep } from "../rollout/recorded.ts";
 import type { StepRequest } from "../rollout/run-step.ts";
 import { onlyRunsPlannedWork, type Step, stepsOf } from "../rollout/steps.ts";
-import { runOnToken, stepCommands } from "./step-command.ts";
+import { runTriggerOptions, stepCommands } from "./step-command.ts";
 
 /** The arguments of {@link StepGraph}. */
 export interface StepGraphArgs {
@@ -26,15 +26,20 @@ type StepOptions = Pick<pulumi.CustomResourceOptions, "parent" | "protect" | "ig
 };
 
 /**
- * Creates the `Command` of each step, below whichever component it belongs to. Order is between
- * steps, never between components: the Kubernetes upgrade comes between a node's two steps.
- * Deleting a step does nothing.
+ * Creates the steps of the rollout. A step is one Pulumi `Command`, such as a node's Talos upgrade,
+ * and is a child of the component that it belongs to. Deleting a step does nothing.
+ *
+ * Dependencies connect steps rather than components, because the Kubernetes upgrade has to run
+ * between a control plane node's Talos step and its config step.
  */
 export class StepGraph {
   readonly #args: StepGraphArgs;
   readonly #steps: ReadonlyMap<string, Step>;
   readonly #commands = new Map<string, Command>();
-  /** By resource name. A step that will not run has no entry, and a new one has `undefined`. */
+  /**
+   * Each step's previous input and result from Pulumi's state, by resource name. A step that will
+   * not run has no entry, and a new step has the value `undefined`.
+   */
   readonly #recorded = new Map<string, RecordedStep | undefined>();
   readonly #hooks: pulumi.ResourceHook[];
 
@@ -52,7 +57,10 @@ export class StepGraph {
       : [];
   }
 
-  /** Creates one step of `stepsOf`. All steps have to be created in the same tick, in any order. */
+  /**
+   * Creates the `Command` for the named step. Steps may be created in any order, but all in the
+   * same event loop tick, because their dependencies are looked up right afterwards.
+   */
   create(stepName: string, { dependsOn = [], ignoreChanges = [], ...opts }: StepOptions): Command {
     const step = this.#steps.get(stepName) as Step;
     const predecessors = () =>
@@ -60,7 +68,9 @@ export class StepGraph {
         ? step.after.map((name) => this.#commands.get(name) as Command)
         : this.#args.prerequisites;
 
-    const { environment, ...run } = runOnToken(step.approval && JSON.stringify(step.approval));
+    const { environment, ...run } = runTriggerOptions(
+      step.approval && JSON.stringify(step.approval),
+    );
     const inputs = { ...this.#inputsOf(step), environment };
     const resource = new Command(stepName, inputs, {
       ...opts,
@@ -116,7 +126,10 @@ export class StepGraph {
     });
   }
 
-  /** Known once every step has run; unknown in a preview in which any will. */
+  /**
+   * An output that resolves once every step has run. In a preview, it is unknown if any step is
+   * going to run.
+   */
   get finished(): pulumi.Output<unknown> {
     return pulumi.unsecret(pulumi.all([...this.#commands.values()].map(({ stdout }) => stdout)));
   }

@@ -34,7 +34,7 @@ export class TalosCluster extends pulumi.ComponentResource {
   readonly #graph: Promise<ClusterGraph>;
 
   constructor(name: string, { stack }: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
-    // They are registered first, so that their plugins start while the cluster is observed.
+    // Register the providers first, so that their plugins start while the cluster is being read.
     const providers = [
       new talos.Provider("phoebe", { imageFactoryUrl: stack.imageFactoryUrl }),
       new CommandProvider("phoebe"),

@@ -7,7 +7,7 @@ import type { StepGraph } from "./step-graph.ts";
 export interface TalosNodeArgs {
   /** The node's hostname, address and role. */
   readonly node: NodeRef;
-  /** The cluster's steps, which hold the node's declaration and its place in the rollout. */
+  /** Creates the node's steps (Pulumi `Command` resources), with their inputs and dependencies. */
   readonly steps: StepGraph;
 }
 

@@ -8,7 +8,7 @@ import { docLink } from "../config/paths.ts";
 import type { ReadContext } from "./context.ts";
 import type { NodeRef, NodeSpec } from "./declared.ts";
 import { internalAddressesOf } from "./kubernetes.ts";
-import type { Subject, UnreachableNode } from "./observe.ts";
+import type { NodeToObserve, UnreachableNode } from "./observe.ts";
 import { orUnknown } from "./wait.ts";
 
 /** The page that explains how to change a node's address. */
@@ -20,20 +20,23 @@ export const describeMove = (from: string, to: string) =>
   `the address with talosctl -e ${from} -n ${from} edit machineconfig, declare the new one in ` +
   `the stack file and in the patch, and run pulumi up. See ${moveGuide}`;
 
-/** The refusal for a node that has a machine in maintenance mode at both of its addresses. */
+/**
+ * The error message for when machines in maintenance mode answer at both a node's `address` and its
+ * `maintenanceAddress`.
+ */
 export const describeAmbiguity = ({ address, maintenanceAddress }: NodeRef) =>
   `a machine is in maintenance mode at both ${address} and ${maintenanceAddress}. To install the ` +
   "first, remove maintenanceAddress. To install the second, choose a free address";
 
 /** Warns that DHCP may have given an installed node's former address to another machine. */
-export const describeStaleLease = ({ address, maintenanceAddress }: NodeSpec) =>
+export const describeStaleDhcpLease = ({ address, maintenanceAddress }: NodeSpec) =>
   `${address} does not answer, and the machine in maintenance mode at ${maintenanceAddress} may ` +
   "be another one. Compare maintenanceAddress with the address on the node's console";
 
 /**
  * Checks that the first config of a machine leaves it at its declared address.
  *
- * @param current - Where the machine is in maintenance mode.
+ * @param current - The address at which the machine now answers in maintenance mode.
  */
 export function checkFirstAddress(
   { machineConfig, address }: NodeSpec,
@@ -73,12 +76,12 @@ export function findMoveRefusals({ machineConfig, address }: NodeSpec, active: s
 /** Looks for an unreachable node at its other known addresses, to report the likely cause. */
 export async function explainUnreachable(
   { talos }: ReadContext,
-  node: Subject,
-  found: UnreachableNode,
-  object: KubernetesNode | undefined,
+  node: NodeToObserve,
+  observedNode: UnreachableNode,
+  kubeNode: KubernetesNode | undefined,
 ): Promise<UnreachableNode> {
-  const registered = object ? internalAddressesOf(object) : [];
-  if (registered.includes(node.address)) return found;
+  const registered = kubeNode ? internalAddressesOf(kubeNode) : [];
+  if (registered.includes(node.address)) return observedNode;
   const assignsAddress = (config = "") => staticAddressesIn(config).includes(node.address);
   const isStatic = assignsAddress(node.machineConfig);
 
@@ -87,11 +90,11 @@ export async function explainUnreachable(
     if ((await orUnknown(talos.hostname(other))) !== node.hostname) continue;
     const configs = await orUnknown(talos.configs(other));
     const isMove = isStatic && configs && !assignsAddress(configs.active);
-    const reason = `${found.reason}; it answers at ${other}`;
-    return { ...found, reason, movesFrom: isMove ? other : undefined };
+    const reason = `${observedNode.reason}; it answers at ${other}`;
+    return { ...observedNode, reason, movesFrom: isMove ? other : undefined };
   }
 
-  if (object || node.maintenanceAddress || !isStatic) return found;
+  if (kubeNode || node.maintenanceAddress || !isStatic) return observedNode;
   const hint = "if it is a new machine, set maintenanceAddress to its DHCP address";
-  return { ...found, reason: `${found.reason}; ${hint}` };
+  return { ...observedNode, reason: `${observedNode.reason}; ${hint}` };
 }

@@ -1,6 +1,7 @@
 /**
- * What phoebe records on a Node. Unlike Pulumi's state, it is written before a change begins, is
- * shared by all operators and survives a lost state.
+ * The annotations that phoebe keeps on Kubernetes Nodes. Unlike Pulumi's state, they are written
+ * before a change begins, are visible to everyone who runs phoebe, and survive the loss of that
+ * state.
  */
 import type { KubernetesClient } from "../clients/kubernetes.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
@@ -9,11 +10,17 @@ import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 export const annotations = {
   /** Distinguishes phoebe's cordon from a manual one, which is never removed. */
   cordoned: "phoebe.dev/cordoned",
-  /** A `PendingChange`, from before a change until the node has passed verification. */
+  /**
+   * Holds a `PendingChange` as JSON. It is set before a node is changed, and removed once the node
+   * has passed its health checks (verification).
+   */
   unverified: "phoebe.dev/unverified",
   /** The hashes of the configs that phoebe applied, separated by commas. */
   configHashes: "phoebe.dev/config-hashes",
-  /** The node's `generation` when it was last installed or recorded. */
+  /**
+   * The node's `generation` when it was last installed or recorded. Users raise that number in the
+   * stack file to allow a reinstall.
+   */
   generation: "phoebe.dev/generation",
 } as const;
 
@@ -31,11 +38,14 @@ export interface Inventory {
 /** A change that has not passed verification. The `unverified` annotation holds it as JSON. */
 export interface PendingChange {
   readonly kind: "upgrade" | "config";
-  /** The process that began it. */
+  /** The ID of the process that began the change. */
   readonly operatorId: string;
-  /** The run that began it. Workers of one run may be down together. */
+  /**
+   * The ID of the `pulumi up` that began the change. Workers with the same run ID are allowed to be
+   * down at the same time.
+   */
   readonly runId?: string;
-  /** The IDs of the settings that have to take effect. */
+  /** The IDs of the changed volumes, kernel modules and sysctls, which have to take effect. */
   readonly effects: readonly string[];
   readonly inventory?: Inventory;
 }
@@ -81,7 +91,10 @@ export function hasRebooted(node: KubernetesNode): boolean {
 /** New annotation values. `null` removes an annotation, and `undefined` leaves it alone. */
 export type AnnotationUpdate = Partial<Record<keyof typeof annotations, string | null>>;
 
-/** Updates our annotations, if they differ. Our cordon is set and removed with its annotation. */
+/**
+ * Updates phoebe's annotations on a Node, if they differ. Setting or removing `cordoned` also
+ * cordons or uncordons the Node, in the same request.
+ */
 export async function annotate(
   api: KubernetesClient,
   node: KubernetesNode,

@@ -1,4 +1,9 @@
-/** Runs one step. Minutes may have passed since the plan, so it observes and plans again. */
+/**
+ * Runs one step of a rollout: the work of one Pulumi `Command`, such as configuring one node.
+ *
+ * Minutes may have passed since `pulumi up` made its plan, so the step reads the cluster and plans
+ * again. The original plan reaches it as an approval, which limits how disruptive the step may be.
+ */
 
 import { RetryableError } from "../clients/errors.ts";
 import { awaitReadyNodes, recordConfig } from "./actions/await-ready.ts";
@@ -33,17 +38,17 @@ const maxRounds = 10;
 /**
  * Runs one step, and returns the record that Pulumi stores for it.
  *
- * @param offered - The approval that Pulumi passed, which may be that of an earlier run.
+ * @param passedApproval - The approval that Pulumi passed, which may be that of an earlier run.
  * @param previous - What this step returned when it last succeeded.
  * @throws {RolloutError} Says what is wrong and what to do. Running the step again resumes it.
  */
 export function applyStep(
   context: Context,
   input: StepInput,
-  offered: Approval | undefined,
+  passedApproval: Approval | undefined,
   previous: StepRecord | undefined,
 ): Promise<StepRecord> {
-  const run = (tracked: Context) => runStep(tracked, input, offered, previous);
+  const run = (tracked: Context) => runStep(tracked, input, passedApproval, previous);
   // A repair tracks each of its nodes separately.
   if (input.kind === "repair") return run(context);
   return trackNode(context, "node" in input ? input.node.hostname : undefined, run, input.kind);
@@ -52,11 +57,11 @@ export function applyStep(
 async function runStep(
   context: Context,
   input: StepInput,
-  offered: Approval | undefined,
+  passedApproval: Approval | undefined,
   previous: StepRecord | undefined,
 ): Promise<StepRecord> {
-  const approval = offered?.runId === previous?.runId ? undefined : offered;
-  const record = { runId: offered?.runId };
+  const approval = passedApproval?.runId === previous?.runId ? undefined : passedApproval;
+  const record = { runId: passedApproval?.runId };
 
   switch (input.kind) {
     case "repair":
@@ -98,10 +103,14 @@ async function runStep(
 
 interface NodeStep {
   readonly kind: Phase;
-  /** The `talos` step has no machine config, so that editing one does not run it. */
+  /**
+   * The node's declaration. The `talos` step gets it without the machine config, so that editing
+   * the config does not make Pulumi run that step.
+   */
   readonly node: NodeSpec | NodeImage;
   readonly kubernetesVersion?: string;
   readonly approval: Approval | undefined;
+  /** The node's generation (its reinstall counter) when this step last succeeded. */
   readonly recordedGeneration?: number;
   /** Runs once the node has been installed, before its other tasks. */
   readonly afterInstall?: () => Promise<void>;
@@ -115,7 +124,7 @@ interface Round extends NodePlan {
 }
 
 /** The highest impact that the run's plan approved for the step's node. */
-const limitOf = ({ approval, node }: NodeStep) =>
+const approvedImpactOf = ({ approval, node }: NodeStep) =>
   approval?.limits.find(({ hostname }) => hostname === node.hostname)?.impact;
 
 async function repairNodes(
@@ -192,22 +201,23 @@ async function planRound(context: Context, step: NodeStep): Promise<Round> {
     nameOf(step.node),
     async () => {
       const observed = await observe(context, [step.node, ...peers]);
-      const found = observed.nodes.get(hostname);
-      if (found?.state === "unreachable") {
+      const observedNode = observed.nodes.get(hostname);
+      if (observedNode?.state === "unreachable") {
         answeredAt = undefined;
-        throw new RetryableError(found.reason);
+        throw new RetryableError(observedNode.reason);
       }
       answeredAt ??= context.clock.now();
 
       const round = planFrom(context, step, observed);
-      if (found?.state === "maintenance" && mayHaveBeenInstalled(context, step, round))
+      if (observedNode?.state === "maintenance" && mayHaveBeenInstalled(context, step, round))
         throw new RetryableError(
           "only Kubernetes can tell whether it was installed before, and no API server is ready",
         );
       // A booting machine gives incomplete answers for a few seconds, so retry briefly. After that,
       // assume that it has joined, and let the gates decide whether the task needs the API.
       const isEarly = context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
-      if (isEarly && found?.state === "configured") assertObservationComplete(found, round);
+      if (isEarly && observedNode?.state === "configured")
+        assertObservationComplete(observedNode, round);
       return round;
     },
     { hint: "To go on without it, set paused: true in its entry." },
@@ -225,14 +235,19 @@ function assertObservationComplete(
     throw new RetryableError("no API server is ready");
 }
 
-/** Whether a machine that looks new may have a Node that is hidden by an unavailable API. */
+/**
+ * Whether a machine in maintenance mode may be a former cluster member rather than a new one. Its
+ * Node object would show that, but cannot be read while the Kubernetes API is unavailable.
+ */
 function mayHaveBeenInstalled(
   context: Context,
   step: NodeStep,
   { node, observed, tasks }: Round,
 ): boolean {
   if (tasks.length === 0 || step.recordedGeneration || observed.api.state === "ready") return false;
-  // The control plane nodes of a new cluster do not wait for each other.
+  // An unreachable control plane node may belong to an existing cluster. Another control plane node
+  // assumes so only if there is a snapshot. Otherwise a new cluster's nodes would wait for each
+  // other.
   const unreachableMayBeMember = node.role === "worker" || context.snapshots.newest() !== undefined;
   return [...observed.nodes.values()].some((peer) =>
     peer.state === "configured"
@@ -242,8 +257,8 @@ function mayHaveBeenInstalled(
 }
 
 function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
-  const found = observed.nodes.get(step.node.hostname);
-  const machineConfig = found?.state === "configured" ? found.active : "";
+  const observedNode = observed.nodes.get(step.node.hostname);
+  const machineConfig = observedNode?.state === "configured" ? observedNode.active : "";
   const node: NodeSpec = {
     machineConfig,
     generation: 0,
@@ -268,7 +283,9 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
   const tasks = plan.tasks.filter((task) => belongsTo(step, task));
   // The config step handles machines in maintenance mode.
   const blocked =
-    step.kind === "talos" && found?.state === "maintenance" && !limitOf(step) ? [] : plan.blocked;
+    step.kind === "talos" && observedNode?.state === "maintenance" && !approvedImpactOf(step)
+      ? []
+      : plan.blocked;
   return {
     ...plan,
     tasks,
@@ -285,12 +302,14 @@ function belongsTo(step: NodeStep, { operation, phase }: Task): boolean {
 }
 
 /**
- * Returns false for a node that the run's plan found blocked, which the `ready` step reports.
+ * Decides whether the step may change its node. Returns false if the original plan already found
+ * the node blocked (in need of a decision by the user). The `ready` step fails the run for such
+ * nodes later.
  *
  * @throws {RolloutError} If the node is refused, is newly blocked, or needs unplanned work.
  */
 function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
-  const limit = limitOf(step);
+  const limit = approvedImpactOf(step);
   const stop = (reason: string) =>
     new RolloutError(`${nameOf(step.node)} was not changed: ${reason}.`);
   const wasPlannedAsBlocked = Boolean(step.approval?.blocked.length);
@@ -370,7 +389,7 @@ async function runTask(
 function targetOf({ approval }: NodeStep, { node, observed }: Round): Target {
   return {
     node,
-    found: observed.nodes.get(node.hostname) as ConfiguredNode,
+    observedNode: observed.nodes.get(node.hostname) as ConfiguredNode,
     api: observed.api.state,
     wasUnverified: isUnverified(nodeObjectOf(observed, node)),
     isConfiguredAfterUpgrade: approval?.configuredAfterUpgrade?.includes(node.hostname),
@@ -385,12 +404,14 @@ async function finish(
   { node, observed }: Round,
   config: string,
 ): Promise<"done"> {
-  const object = nodeObjectOf(observed, node);
-  if (step.kind !== "config" || !object) return "done";
+  const kubeNode = nodeObjectOf(observed, node);
+  if (step.kind !== "config" || !kubeNode) return "done";
 
-  // Once its config is recorded, the `ready` step no longer checks a node's first config.
-  const isFirst = limitOf(step) === "install";
-  const effects = isFirst || configHashesOf(object).length === 0 ? touchedEffects("", config) : [];
+  // Verify a new node's config here, because the `ready` step skips nodes whose config hash has
+  // already been recorded.
+  const isFirst = approvedImpactOf(step) === "install";
+  const effects =
+    isFirst || configHashesOf(kubeNode).length === 0 ? touchedEffects("", config) : [];
   if (effects.length > 0)
     await verifyConfig(context, node, { config, effects: isFirst ? effects : [] });
   await recordConfig(context, node, config);

@@ -78,7 +78,10 @@ const volumesAndKeys = [
   /^(\w*CAConfig|KubeEtcdEncryptionConfig|KubeServiceAccountConfig|DiscoveryIdentityConfig)\b/,
 ];
 
-/** The changes that are not undone without consent: volumes, keys, CAs, and what needs a reboot. */
+/**
+ * Selects the changes to protected settings: volumes, keys, CAs, and anything that needs a reboot.
+ * If someone has changed these by hand, phoebe reverts them only with the user's consent.
+ */
 export function protectedChanges(changes: readonly Change[], talosVersion: string): Change[] {
   const deferred = changesNeedingReboot(changes, talosVersion);
   return changes.filter(

@@ -15,7 +15,7 @@ import { snapshotsIn } from "./snapshot-store.ts";
 /** The credentials and process settings for `connect`. */
 export interface Connection {
   readonly talos: Credentials;
-  /** Without these, Talos is asked to issue some. */
+  /** Credentials for the Kubernetes API. If omitted, Talos is asked to issue them. */
   readonly kubernetes?: Credentials;
   readonly signal?: AbortSignal;
   /** The default writes to standard error. */
@@ -64,7 +64,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     // `withJournal` replaces this for runs that change the cluster.
     report: () => {},
     signal,
-    // Rarely needed, and slow to load.
+    // The renderer is imported on demand, because it is rarely needed and slow to load.
     renderForOlderTalos: async (node, config) =>
       (await import("../config/render.ts")).renderForOlderTalos(node, config),
   };
@@ -88,7 +88,8 @@ function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credent
 /**
  * Reads the user's overrides for this run from environment variables.
  *
- * @throws {UserError} If a gate cannot be skipped, or the timeout is invalid.
+ * @throws {UserError} If `PHOEBE_SKIP_GATES` names something other than a skippable safety check
+ *   (gate), or the timeout is invalid.
  */
 export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
   const list = (value = "") => value.split(/[\s,]+/).filter(Boolean);

@@ -1,4 +1,7 @@
-/** Everything that the rollout takes from outside, so that a simulation can replace it. */
+/**
+ * The rollout's external dependencies, such as API clients and the clock. They are passed in as a
+ * context, so that tests can replace them with a simulation.
+ */
 
 import type { KubernetesClient } from "../clients/kubernetes.ts";
 import type { TalosClient, TalosQueries } from "../clients/talos.ts";
@@ -17,13 +20,16 @@ export interface Clock {
 /** The etcd snapshots of one cluster. */
 export interface SnapshotStore {
   newest(): { path: string; label: string; ageSeconds: number } | undefined;
-  /** Keeps the file only if `write` succeeds. Returns its path. */
+  /** Calls `write` to create a snapshot file, and returns its path. Keeps no file on failure. */
   save(label: string, write: (file: string) => Promise<void>): Promise<string>;
-  /** Moves all snapshots to a subfolder that `newest` ignores. Returns it, if there were any. */
+  /**
+   * Moves all snapshots to a subfolder that `newest` ignores. Returns the subfolder, or undefined
+   * if there were no snapshots.
+   */
   archive(): string | undefined;
 }
 
-/** The process that runs a step. */
+/** Identifies the phoebe process that is changing the cluster. Not a Kubernetes operator. */
 interface Operator {
   /** The display name, such as `ada@laptop`. */
   readonly name: string;
@@ -35,8 +41,12 @@ interface Operator {
 
 /** What the user allows for one run. */
 export interface Overrides {
+  /** The safety checks to skip, from `PHOEBE_SKIP_GATES`. */
   readonly skipGates: readonly Gate[];
-  /** Hostnames of nodes whose protected manual changes may be overwritten. */
+  /**
+   * The hostnames of nodes on which manual changes to volumes, keys or reboot-only settings may be
+   * overwritten.
+   */
   readonly overwriteDrift: readonly string[];
   readonly storageTimeoutSeconds: number;
 }

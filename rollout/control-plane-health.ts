@@ -5,7 +5,10 @@ import { isPodReady, listControlPlanePods, listItems } from "./kubernetes.ts";
 /** The age at which a leader's Lease counts as expired. It allows for clock skew. */
 const leaderTimeoutSeconds = 120;
 
-/** A crashing pod is "Running, Ready" for up to 18 s at a time (observed on Talos 1.13). */
+/**
+ * How long a restarted API server must run before it counts as stable. A crashing pod is "Running,
+ * Ready" for up to 18 s at a time (observed on Talos 1.13).
+ */
 const stableAfterSeconds = 30;
 
 /**
@@ -79,7 +82,8 @@ async function checkTokens(api: KubernetesClient): Promise<string[]> {
 export async function findCrashLoops(api: KubernetesClient, now: number): Promise<string[]> {
   return (await listControlPlanePods(api)).flatMap((pod) => {
     const { restartCount = 0, state } = pod.status.containerStatuses?.[0] ?? {};
-    // Only the API server's pod may lack probes, so that being ready proves little.
+    // The API server's pod may have no probes, and is then Ready between crashes. So for this pod,
+    // a recent start also counts as a sign of a crash loop.
     const mayLackProbes = pod.metadata.labels?.["k8s-app"] === "kube-apiserver";
     const startedRecently =
       now - Date.parse(state?.running?.startedAt ?? "") / 1000 < stableAfterSeconds;

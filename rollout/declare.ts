@@ -42,7 +42,7 @@ export function declare(stack: OpenedStack): Declared {
         .find((node) => node.hostname === hostname)
         ?.patches.find(({ text }) => text.includes(value))?.file,
     maxUnavailableWorkers: stack.maxUnavailableWorkers,
-    // Any release needs a network, whoever provides it.
+    // Releases need a pod network, so a stack that installs any must get a CNI from somewhere.
     expectsCni:
       stack.releases.some(({ lifecycle }) => lifecycle !== "crds") || nodes.some(hasTalosCni),
     apps: [

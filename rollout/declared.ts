@@ -1,4 +1,4 @@
-/** What the user's files declare, as plain data that can be a step's input. */
+/** The desired state from the user's files, as plain data that can be passed to a subprocess. */
 import type { Role } from "../config/schema.ts";
 
 /** A declared node's name, addresses and role. */
@@ -6,12 +6,12 @@ export interface NodeRef {
   readonly hostname: string;
   /** Normalized, and without brackets. */
   readonly address: string;
-  /** Where the machine is in maintenance mode, if not at `address`. */
+  /** The machine's address while it is in maintenance mode, if that differs from `address`. */
   readonly maintenanceAddress?: string;
   readonly role: Role;
 }
 
-/** A node without its machine config. */
+/** A declared node with the Talos image that it should run, but without its machine config. */
 export interface NodeImage extends NodeRef {
   readonly talosVersion: string;
   readonly schematicId: string;
@@ -23,7 +23,7 @@ export interface NodeImage extends NodeRef {
 
 /** A node's complete declaration. It holds secrets. */
 export interface NodeSpec extends NodeImage {
-  /** The user raises it to consent to reinstalling a known node. */
+  /** A counter that the user raises to allow reinstalling a node that was installed before. */
   readonly generation: number;
   /** A device or a selector, for display. */
   readonly installDisk: string;

@@ -56,7 +56,10 @@ export function findLostVolumeKeys(active: string, declared: string): string[] {
   });
 }
 
-/** A TPM's options and a KMS's address can change without the key changing. */
+/**
+ * Whether two config entries describe the same disk encryption key. TPM options and KMS addresses
+ * are ignored, because they can change without the key changing.
+ */
 function isSameKey(...keys: [unknown, unknown]): boolean {
   const [a, b] = keys.map((key) =>
     JSON.stringify([
@@ -69,7 +72,11 @@ function isSameKey(...keys: [unknown, unknown]): boolean {
   return a === b;
 }
 
-/** Compares the virtual IPs of the whole control plane, since any one node can hold them. */
+/**
+ * Reports the virtual IPs that the declared configs remove: as a refusal if the IP is the cluster's
+ * endpoint, and otherwise as a warning. It compares the configs of the whole control plane, since
+ * any one node can hold a virtual IP.
+ */
 export function checkVirtualIps(active: readonly string[], declared: readonly string[]) {
   const kept = declared.flatMap((config) => [
     ...virtualIpsIn(config),
@@ -98,7 +105,8 @@ export function checkVirtualIps(active: readonly string[], declared: readonly st
 }
 
 /**
- * Warns if the declared config removes an address or a volume, or selects no known address.
+ * Warns if the declared config removes an address or a volume, or has a kubelet or etcd subnet
+ * filter that matches none of the node's addresses.
  *
  * @param addresses - The addresses that the node is known to have.
  */

@@ -1,4 +1,4 @@
-/** Cordons and drains. */
+/** Cordons and drains nodes, and removes the cordons that interrupted runs left behind. */
 import { failedAs, RetryableError } from "../clients/errors.ts";
 import type { KubernetesClient } from "../clients/kubernetes.ts";
 import type { KubernetesNode, Pod } from "../clients/kubernetes-types.ts";
@@ -34,26 +34,29 @@ export async function drainNode(
   before: "reboot" | "reset",
 ): Promise<boolean> {
   const nodes = await withApi(context, listNodes);
-  const object = findNode(nodes, node);
-  if (!object || (before === "reboot" && !nodes.some((other) => canAcceptPods(other, object)))) {
-    const reason = object ? "no other node can take its pods" : "it has no Node";
+  const kubeNode = findNode(nodes, node);
+  if (
+    !kubeNode ||
+    (before === "reboot" && !nodes.some((other) => canAcceptPods(other, kubeNode)))
+  ) {
+    const reason = kubeNode ? "no other node can take its pods" : "it has no Node";
     context.log(`not draining ${node.hostname}: ${reason}`);
     return false;
   }
 
   context.report({ type: "phase", phase: "draining" });
-  const isManual = object.spec.unschedulable && !hasOurCordon(object);
+  const isManual = kubeNode.spec.unschedulable && !hasOurCordon(kubeNode);
   await withApi(context, async (api) => {
-    await assertDrainable(context, api, node, object);
+    await assertDrainable(context, api, node, kubeNode);
     if (isManual) return;
     context.report({ type: "cordon", hostname: node.hostname, cordoned: true });
-    await annotate(api, object, { cordoned: "true" });
+    await annotate(api, kubeNode, { cordoned: "true" });
   });
   // Log the advice now: if Pulumi kills this process, it shows the output so far.
   if (!isManual) context.log(`cordoned ${node.hostname}; if this is interrupted, run it again`);
-  context.log(`draining ${object.metadata.name}`);
+  context.log(`draining ${kubeNode.metadata.name}`);
   await withApi(context, (api) =>
-    api.drain(object.metadata.name, context.cluster.drainTimeoutSeconds).catch((error: Error) => {
+    api.drain(kubeNode.metadata.name, context.cluster.drainTimeoutSeconds).catch((error: Error) => {
       throw failedAs(error, "rejected") ? blockedError(node, error.message) : error;
     }),
   );
@@ -78,7 +81,7 @@ export async function drainNode(
   return true;
 }
 
-/** Reports that our cordon was removed, if the Node had it before. */
+/** Emits an "uncordoned" progress event if the Node, as it was `before`, had phoebe's cordon. */
 export function reportUncordoned(context: Context, hostname: string, before: KubernetesNode): void {
   if (hasOurCordon(before)) context.report({ type: "cordon", hostname, cordoned: false });
 }
@@ -107,9 +110,9 @@ async function assertDrainable(
   context: Context,
   api: KubernetesClient,
   node: NodeRef,
-  object: KubernetesNode,
+  kubeNode: KubernetesNode,
 ) {
-  const pods = await listPodsOn(api, object.metadata.name);
+  const pods = await listPodsOn(api, kubeNode.metadata.name);
   for (const budget of await findBlockingBudgets(api, pods)) {
     const reason = `the disruption budget ${budget} allows no eviction`;
     context.log(`${reason} from ${node.hostname} now`);
@@ -129,7 +132,10 @@ interface Budget {
   readonly status?: { disruptionsAllowed: number; currentHealthy: number; expectedPods: number };
 }
 
-/** The budgets of these pods that allow no eviction although all of their pods are healthy. */
+/**
+ * Names the PodDisruptionBudgets that cover any of these pods, and that allow no eviction even
+ * though all of their pods are healthy.
+ */
 async function findBlockingBudgets(api: KubernetesClient, pods: readonly Pod[]): Promise<string[]> {
   const isBlocking = ({ status }: Budget) =>
     status?.disruptionsAllowed === 0 && status.currentHealthy >= status.expectedPods;
@@ -154,18 +160,18 @@ async function findBlockingBudgets(api: KubernetesClient, pods: readonly Pod[]):
 }
 
 /**
- * Removes the cordons of killed runs, which keep storage degraded. Call it only while holding the
- * lease, which rules out a concurrent drain. Other nodes that rebooted and have not passed
- * verification stay cordoned.
+ * Removes the cordons that killed runs left behind, because they keep storage degraded. Call it
+ * only while holding the cluster-wide lock (the lease), which rules out a concurrent drain. Nodes
+ * other than `node` stay cordoned if they have rebooted and have not passed verification.
  */
 export function removeStaleCordons(context: Context, node: NodeRef): Promise<void> {
   return withApi(context, async (api) => {
     const nodes = await listNodes(api);
     const target = findNode(nodes, node);
-    for (const object of nodes.filter(hasOurCordon)) {
-      if (object !== target && hasRebooted(object)) continue;
-      await annotate(api, object, { cordoned: null });
-      reportUncordoned(context, hostnameOf(object.metadata.name), object);
+    for (const kubeNode of nodes.filter(hasOurCordon)) {
+      if (kubeNode !== target && hasRebooted(kubeNode)) continue;
+      await annotate(api, kubeNode, { cordoned: null });
+      reportUncordoned(context, hostnameOf(kubeNode.metadata.name), kubeNode);
     }
   });
 }

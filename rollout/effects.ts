@@ -1,4 +1,8 @@
-/** Compares the volumes, kernel modules and sysctls in a machine config with a node's status. */
+/**
+ * Compares the volumes, kernel modules and sysctls in a machine config with a node's status. Talos
+ * accepts these settings even if it cannot carry them out, so phoebe checks that they took effect.
+ * The code calls such settings "effects".
+ */
 import { isDeepStrictEqual } from "node:util";
 import type { EffectKind, EffectStatus } from "../clients/talos-diagnostics.ts";
 import { type Documents, documentsIn } from "../config/machine-config.ts";
@@ -34,7 +38,10 @@ const parameterSources = [
   { label: "sysfs", field: "sysfs", document: "SysfsConfig", root: "sys" },
 ];
 
-/** If missing at boot, these never exist. Others may appear with a module, device or interface. */
+/**
+ * Matches the sysctl files that either exist from boot or never do. Other sysctl files may appear
+ * later, with a module, device or interface.
+ */
 const staticParameter = /^\/proc\/sys\/(vm|kernel|user|fs|fs\/inotify|net\/(core|ipv4))\/[^/]+$/;
 
 /** The kinds of status needed to verify a config. */
@@ -70,7 +77,10 @@ function findProblem(setting: Setting, status: EffectStatus, documents: Document
   return volumeProblem(setting, status, documents);
 }
 
-/** Talos syncs keys only while it opens a volume, so waiting does not help. */
+/**
+ * Reports encryption keys that Talos failed to add, update or remove. The failure is final, because
+ * Talos syncs keys only while it opens a volume.
+ */
 function keyProblem(
   { key, slots }: Extract<Setting, { slots: unknown }>,
   { volumes }: EffectStatus,
@@ -88,27 +98,35 @@ function volumeProblem({ key }: Setting, { volumes }: EffectStatus, documents: D
   const { phase, error = "" } = volumes[key] ?? { phase: "not reported yet" };
   if (phase === "ready") return undefined;
 
-  // Talos retries other errors, and an array or logical volume appears as a disk later.
+  // Only a selector that matches no disk is final, because Talos retries other errors. Even that
+  // can resolve itself if the config creates a RAID array or logical volume, which appears as a
+  // disk later.
   const createsDisks = [...documents.keys()].some((name) => /^(LVM|RAID)/.test(name));
   const final = phase === "failed" && error.includes("no disks matched selector") && !createsDisks;
   return { reason: error || `it is ${phase}`, final };
 }
 
-/** Only an error counts: a built-in module or an alias works without being listed as loaded. */
+/**
+ * Reports a kernel module for which Talos logged a load error. Being absent from the loaded modules
+ * is not enough, because built-in modules and aliases are never listed.
+ */
 function moduleProblem({ key }: Setting, { modules }: EffectStatus): Problem {
   const reason = modules?.errors[key];
   if (!reason || modules.loaded.includes(key.replaceAll("-", "_"))) return undefined;
   return { reason, final: reason.includes("module not found") };
 }
 
-/** Talos reports the text that it wrote, so the kernel's own formatting does not matter. */
+/**
+ * Reports a sysctl or sysfs parameter that does not have its declared value. Talos reports the text
+ * that it wrote, so the kernel's own formatting does not matter.
+ */
 function parameterProblem(
   { key, value, file }: Extract<Setting, { kind: "sysctl" }>,
   { sysctls }: EffectStatus,
 ): Problem {
   if (!sysctls || sysctls.applied[key]?.trim() === value) return undefined;
   const reason = sysctls.errors[file] ?? "Talos has not set it";
-  // A failed write may stem from the previous value, while the controller backs off.
+  // A write error is not final: it may concern the previous value, if Talos has not retried yet.
   return { reason, final: /^open .*no such file/.test(reason) && staticParameter.test(file) };
 }
 
@@ -179,7 +197,10 @@ function parametersIn(documents: Documents): Setting[] {
   );
 }
 
-/** As in sysctl.d(5): if the first separator is a dot, dots and slashes are swapped. */
+/**
+ * Converts a sysctl name to a relative file path. As in sysctl.d(5): if the first separator is a
+ * dot, dots and slashes are swapped.
+ */
 function toPath(name: string): string {
   if (/^[^.]*\//.test(name)) return name;
   return name.replace(/[./]/g, (separator) => (separator === "." ? "/" : "."));

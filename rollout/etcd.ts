@@ -127,7 +127,7 @@ export async function assertQuorumWithout(
   stopsEtcd: boolean,
 ): Promise<void> {
   const etcd = (await context.talos.services(node.address)).find(({ name }) => name === "etcd");
-  // A member that is down does not contribute to quorum, and the change may repair it.
+  // If this node's etcd is already down, disrupting the node cannot harm quorum, and may repair it.
   if (etcd && ["Failed", "Finished", "Skipped"].includes(etcd.state)) return;
   if (etcd?.state !== "Running" && (await cannotStartEtcd(context, node))) return;
 
@@ -150,7 +150,10 @@ export async function assertQuorumWithout(
   }
 }
 
-/** Whether a node's etcd is broken rather than still starting. True for the only member. */
+/**
+ * Whether a node's etcd is broken rather than still starting. Always true for a cluster's only
+ * control plane node, because there are no other members to check.
+ */
 async function cannotStartEtcd(context: ReadContext, node: NodeRef): Promise<boolean> {
   if (context.cluster.controlPlane.every(({ address }) => address === node.address)) return true;
   const failures = await context.talos.componentFailures(node.address, node.role);

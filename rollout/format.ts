@@ -1,4 +1,7 @@
-/** Turns a plan into text. Import no npm packages: the job that comments on PRs installs none. */
+/**
+ * Turns a plan into text. This module must not import npm packages, because the CI job that
+ * comments on pull requests runs without installing them.
+ */
 import {
   type Action,
   type Finding,

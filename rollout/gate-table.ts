@@ -1,6 +1,7 @@
 /**
- * Which safety checks guard which disruption. `gates.ts` carries them out. They need a working
- * cluster, so the wipes of `phoebe restore` and `phoebe reset` have their own, in `recovery/`.
+ * Defines which safety checks (gates) must pass before each kind of disruption. `gates.ts` runs
+ * them. The gates need a working cluster, so `phoebe restore` and `phoebe reset` use separate
+ * checks, in `recovery/`, before they wipe a node.
  */
 
 /**
@@ -54,9 +55,9 @@ export const gateTable = {
   reset:      row("shared", "always", "cp",     "ready", "always", "always", "cp"),
   // A worker's reboot after a restore. No drain: its kubelet ignores evictions until the reboot.
   resync:     row("shared", "always", "-",      "ready", "-",      "-",      "-"),
-  // Removing the etcd member of a lost machine, whose quorum remove-node.ts checks.
+  // Removing the etcd member of a lost machine. remove-node.ts does its own quorum check.
   forget:     row("cp",     "-",      "-",      "-",     "-",      "-",      "cp"),
-  // The lease is still held, and the node is still drained.
+  // Rebooting into the previous config. The failed change already took the lease and drained.
   rollback:   row("-",      "-",      "cp",     "-",     "-",      "-",      "-"),
   // A control plane config change while Talos reports every API server as down.
   outage:     row("-",      "-",      "cp",     "-",     "-",      "-",      "version"),

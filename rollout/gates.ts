@@ -28,7 +28,7 @@ export interface GateRequest {
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
   readonly runId?: string;
-  /** Names the snapshot, for example `talos-v1.14.2`. */
+  /** The version being upgraded to, such as `talos-v1.14.2`. It labels the etcd snapshot. */
   readonly newVersion?: string;
   /** Whether the node reboots, which stops its etcd member temporarily. */
   readonly reboots?: boolean;
@@ -44,19 +44,21 @@ export class StalePlanError extends RolloutError {}
 /** Checks the gates once more. Call it immediately before each disruptive request. */
 export type Confirm = () => Promise<void>;
 
-type PeerBoots = ReadonlyMap<NodeRef, string | undefined>;
+type PeerBootIds = ReadonlyMap<NodeRef, string | undefined>;
 
-interface Facts {
+/** The cluster state on which the selection and the results of the gates are based. */
+interface GateFacts {
   readonly hasStorage: boolean;
   readonly isReportedNotReady: boolean;
   readonly isDrained?: boolean;
   /** The boot IDs of the other nodes before storage was found healthy. */
-  readonly peerBoots?: PeerBoots;
+  readonly peerBootIds?: PeerBootIds;
 }
 
 /**
- * Takes the lease, waits for storage and drains the node, as far as the disruption requires, and
- * then runs `act`. `act` must call `confirm` immediately before each disruptive request.
+ * Takes the cluster-wide lock (the lease), waits for healthy storage and drains the node, as far as
+ * the disruption requires, and then runs `act`. `act` must call `confirm` immediately before each
+ * disruptive request.
  *
  * @throws {StalePlanError} If the node has changed since it was planned.
  * @throws {RolloutError} If a gate does not pass in time.
@@ -77,7 +79,7 @@ export async function withGates<T>(
     if (waitsForStorage || required.has("drain")) await confirm();
     if (waitsForStorage) {
       if (required.has("lease")) await removeStaleCordons(context, node);
-      facts = { ...facts, peerBoots: await readPeerBoots(context, request) };
+      facts = { ...facts, peerBootIds: await readPeerBootIds(context, request) };
       await waitForHealthyStorage(context, node);
     }
     if (required.has("drain")) {
@@ -95,7 +97,7 @@ export async function withGates<T>(
   return required.has("lease") ? withLease(context, node.hostname, run) : run();
 }
 
-async function readFacts(context: Context, { disruption, node }: GateRequest): Promise<Facts> {
+async function readFacts(context: Context, { disruption, node }: GateRequest): Promise<GateFacts> {
   const rules = gates
     .filter((gate) => !isSkipped(context, gate))
     .map((gate) => gateTable[disruption][gate]);
@@ -104,11 +106,11 @@ async function readFacts(context: Context, { disruption, node }: GateRequest): P
 
   return withApi(context, async (api) => {
     const [systems, nodes] = await Promise.all([findStorageSystems(api), listNodes(api)]);
-    const object = findNode(nodes, node);
+    const kubeNode = findNode(nodes, node);
     return {
-      hasStorage: systems.length > 0 && nodes.some((other) => other !== object),
+      hasStorage: systems.length > 0 && nodes.some((other) => other !== kubeNode),
       isReportedNotReady:
-        rules.includes("ready") && object !== undefined && whyNotReady(object) !== undefined,
+        rules.includes("ready") && kubeNode !== undefined && whyNotReady(kubeNode) !== undefined,
     };
   });
 }
@@ -119,7 +121,7 @@ const isSkipped = ({ overrides }: Context, gate: Gate) =>
 function selectGates(
   context: Context,
   { disruption, node, newVersion }: GateRequest,
-  facts: Facts,
+  facts: GateFacts,
 ): Set<Gate> {
   const holds: Record<Rule, boolean> = {
     "-": false,
@@ -146,7 +148,7 @@ function checksFor(
   context: Context,
   request: GateRequest,
   required: ReadonlySet<Gate>,
-  facts: Facts,
+  facts: GateFacts,
 ): Check[] {
   const { node, disruption, peers, runId } = request;
   const subject = disruption === "kubernetes" ? undefined : node;
@@ -168,7 +170,7 @@ function checksFor(
       hint: "To go on without a node, set paused: true in its entry.",
       run: () => assertNotHalted(context, { node: subject, peers, runId }),
     },
-    facts.peerBoots !== undefined && {
+    facts.peerBootIds !== undefined && {
       what: "the nodes that hold replicas",
       see: "storage",
       run: () => assertNoPeerRebooted(context, request, facts),
@@ -187,7 +189,10 @@ function checksFor(
   return checks.filter((check) => check !== false);
 }
 
-/** After waiting for one check the earlier answers are stale, so all have to pass in one round. */
+/**
+ * Waits until all checks pass in a row without a retry. Whenever a check has to wait, the results
+ * of the earlier checks are out of date, so the sequence starts again.
+ */
 async function passTogether(context: Context, checks: readonly Check[]): Promise<void> {
   const round = async () => {
     for (const check of checks) {
@@ -210,15 +215,15 @@ async function passTogether(context: Context, checks: readonly Check[]): Promise
 async function assertFactsUnchanged(
   context: Context,
   { node, disruption, assertUnchanged }: GateRequest,
-  facts: Facts,
+  facts: GateFacts,
 ) {
   await assertUnchanged?.();
   if (disruption === "outage") await assertOutage(context, node);
   if (!facts.isReportedNotReady && !facts.isDrained) return;
-  const object = await getNode(await anyApiServer(context), node);
-  if (object && facts.isDrained && !object.spec.unschedulable)
+  const kubeNode = await getNode(await anyApiServer(context), node);
+  if (kubeNode && facts.isDrained && !kubeNode.spec.unschedulable)
     throw new StalePlanError(`${nameOf(node)} was uncordoned after its drain. Run this again.`);
-  if (object && facts.isReportedNotReady && !whyNotReady(object))
+  if (kubeNode && facts.isReportedNotReady && !whyNotReady(kubeNode))
     throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);
 }
 
@@ -230,7 +235,10 @@ async function assertOutage(context: Context, { address }: NodeRef): Promise<voi
     throw new StalePlanError("An API server is running again. Run this again.");
 }
 
-async function readPeerBoots({ talos }: Context, { node, peers }: GateRequest): Promise<PeerBoots> {
+async function readPeerBootIds(
+  { talos }: Context,
+  { node, peers }: GateRequest,
+): Promise<PeerBootIds> {
   const others = peers.filter(({ hostname }) => hostname !== node.hostname);
   const read = async (peer: NodeRef) =>
     [peer, await orUnknown(talos.bootId(peer.address))] as const;
@@ -241,9 +249,13 @@ async function readPeerBoots({ talos }: Context, { node, peers }: GateRequest): 
  * Fails if another node has rebooted since the storage check, because it then has replicas to
  * rebuild. The storage check itself cannot be repeated: the drain has degraded storage.
  */
-async function assertNoPeerRebooted(context: Context, request: GateRequest, { peerBoots }: Facts) {
-  for (const [peer, bootId] of await readPeerBoots(context, request)) {
-    if (bootId === peerBoots?.get(peer)) continue;
+async function assertNoPeerRebooted(
+  context: Context,
+  request: GateRequest,
+  { peerBootIds }: GateFacts,
+) {
+  for (const [peer, bootId] of await readPeerBootIds(context, request)) {
+    if (bootId === peerBootIds?.get(peer)) continue;
     if (!bootId) throw new RetryableError(`${nameOf(peer)} is unreachable`);
     throw new StalePlanError(
       `${nameOf(peer)} may have rebooted since storage was checked. Run this again.`,

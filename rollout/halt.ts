@@ -8,12 +8,15 @@ import { hasRebooted, isUnverified, pendingChangeOf } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "./declared.ts";
 import { anyApiServer, findNode, hasRegistered, listNodes } from "./kubernetes.ts";
-import { assertVerifiable } from "./node-health.ts";
+import { assertHealthyAndEffective } from "./node-health.ts";
 import { locate } from "./observe.ts";
 import { attempt, retryIfAny } from "./wait.ts";
 
 interface Scope {
-  /** The node that is about to be disrupted; none for the whole control plane. */
+  /**
+   * The node that is about to be disrupted. Undefined for a Kubernetes upgrade, which affects the
+   * whole control plane.
+   */
   readonly node?: NodeRef;
   readonly peers: readonly NodeRef[];
   readonly runId?: string;
@@ -22,31 +25,32 @@ interface Scope {
 /**
  * Checks that the other nodes allow a disruption. An unhealthy node may always be repaired.
  *
- * @throws {RetryableError} While a peer is down or unverified, unless the node is unhealthy too.
+ * @throws {RetryableError} While another node is down, or is still unhealthy after its last change,
+ *   unless `node` is unhealthy too.
  */
 export async function assertNotHalted(
   context: ReadContext,
   { node, peers, runId }: Scope,
 ): Promise<void> {
-  const objects = await listNodes(await anyApiServer(context));
+  const kubeNodes = await listNodes(await anyApiServer(context));
   // The workers of one run go down together, as far as maxUnavailableWorkers allows.
   const isParallelWorker = (peer: NodeRef) =>
     runId !== undefined &&
     node?.role === "worker" &&
     !isControlPlane(peer) &&
-    pendingChangeOf(findNode(objects, peer))?.runId === runId;
+    pendingChangeOf(findNode(kubeNodes, peer))?.runId === runId;
 
   const others = peers.filter(
     (peer) => peer.hostname !== node?.hostname && !isParallelWorker(peer),
   );
-  const found = await Promise.all(
-    others.map((peer) => findPeerProblems(context, peer, findNode(objects, peer))),
+  const problemsByPeer = await Promise.all(
+    others.map((peer) => findPeerProblems(context, peer, findNode(kubeNodes, peer))),
   );
-  const problems = found.flat();
+  const problems = problemsByPeer.flat();
   if (
     problems.length > 0 &&
     node &&
-    (await isKnownUnhealthy(context, node, findNode(objects, node)))
+    (await isKnownUnhealthy(context, node, findNode(kubeNodes, node)))
   )
     return;
   retryIfAny(problems);
@@ -55,16 +59,16 @@ export async function assertNotHalted(
 async function findPeerProblems(
   context: ReadContext,
   peer: NodeRef,
-  object: KubernetesNode | undefined,
+  kubeNode: KubernetesNode | undefined,
 ): Promise<string[]> {
   const probe = await context.talos.probe(peer.address);
   const state = probe === "trusted" ? "configured" : (await locate(context, peer, probe)).state;
   if (state === "maintenance")
-    return hasRegistered(object) ? [`${nameOf(peer)} is in maintenance mode`] : [];
+    return hasRegistered(kubeNode) ? [`${nameOf(peer)} is in maintenance mode`] : [];
   if (state !== "configured") return [`${nameOf(peer)} is ${state}`];
-  if (!isUnverified(object)) return [];
+  if (!isUnverified(kubeNode)) return [];
 
-  const failure = await attempt(assertVerifiable(context, peer));
+  const failure = await attempt(assertHealthyAndEffective(context, peer));
   return failure ? [`${nameOf(peer)} has not passed verification: ${failure.message}`] : [];
 }
 
@@ -72,10 +76,11 @@ async function findPeerProblems(
 async function isKnownUnhealthy(
   context: ReadContext,
   node: NodeRef,
-  object: KubernetesNode | undefined,
+  kubeNode: KubernetesNode | undefined,
 ): Promise<boolean> {
-  // Between its upgrade and its config a node serves pods, although its extensions still wait.
-  const ignoreExtensions = !object || !hasRebooted(object);
-  const failure = await attempt(assertVerifiable(context, node, { ignoreExtensions }));
+  // Between a node's upgrade and its config change, its extension services may still be waiting for
+  // their config. The node runs pods nevertheless, so that does not make it unhealthy.
+  const ignoreExtensions = !kubeNode || !hasRebooted(kubeNode);
+  const failure = await attempt(assertHealthyAndEffective(context, node, { ignoreExtensions }));
   return failure instanceof RetryableError && !(failure instanceof ClientError);
 }

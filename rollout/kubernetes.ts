@@ -111,6 +111,9 @@ export async function hasCni(api: KubernetesClient): Promise<boolean> {
   );
 }
 
-/** Whether a kubelet has reported on a Node. One may be created in advance, to carry labels. */
+/**
+ * Whether a kubelet has ever reported this Node's status. The object's existence does not prove
+ * that, because users can create a Node in advance to give it labels.
+ */
 export const hasRegistered = (node: KubernetesNode | undefined) =>
   Boolean(node?.status.nodeInfo.bootID);

@@ -47,7 +47,7 @@ async function acquire(context: Context, subject: string): Promise<void> {
   // Clocks may differ, so expiry is measured by how long the lease is seen unchanged.
   let seen = { version: "", since: 0 };
 
-  /** Returns who holds it instead, if anyone does. */
+  /** Tries to take the lease. Returns undefined on success, and otherwise the current holder. */
   const tryAcquire = async (api: KubernetesClient): Promise<string | undefined> => {
     const lease = await api.find<Lease>(path);
     const { resourceVersion } = lease?.metadata ?? {};
@@ -77,7 +77,10 @@ async function acquire(context: Context, subject: string): Promise<void> {
   await waitFor(context, "the lease", check, { timeoutSeconds, see: "lease" });
 }
 
-/** With the `resourceVersion` that was read, the API server refuses concurrent writes. */
+/**
+ * Builds the Lease object to write. `metadata` carries the `resourceVersion` that was read, so the
+ * API server rejects the write if another process has written in between.
+ */
 function leaseBody({ clock }: Context, metadata: Lease["metadata"], holderIdentity: string) {
   const renewTime = new Date(clock.now() * 1000).toISOString().replace("Z", "000Z");
   return {
@@ -111,7 +114,8 @@ async function keepRenewing(context: Context, done: AbortSignal): Promise<void> 
   for (;;) {
     await context.clock.sleep(durationSeconds / 6, done);
     if (done.aborted || context.signal.aborted) return;
-    // The API may be down with the node. A lost lease is noticed before the next disruption.
+    // Ignore failures: the API may be down while a node reboots. If another run takes the lease,
+    // the renewal before the next disruption detects that.
     await renewLease(context).catch(() => {});
   }
 }

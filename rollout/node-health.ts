@@ -20,7 +20,10 @@ import { retryIfAny } from "./wait.ts";
 
 /** What a health check tolerates. */
 export interface HealthOptions {
-  /** Talos stays in the stage `booting` while an extension service waits for its config. */
+  /**
+   * Tolerates extension services that have not started. Talos stays in the stage `booting` while an
+   * extension service waits for its config.
+   */
   readonly ignoreExtensions?: boolean;
 }
 
@@ -41,19 +44,19 @@ export async function assertHealthy(
   const api = isControlPlane(node)
     ? await readyApiServer(context, node.address)
     : await anyApiServer(context);
-  const [object, bootId] = await Promise.all([
+  const [kubeNode, bootId] = await Promise.all([
     getNode(api, node),
     context.talos.bootId(node.address),
   ]);
-  if (!object) throw new RetryableError("it has no Node yet");
-  if (object.status.nodeInfo.bootID !== bootId)
+  if (!kubeNode) throw new RetryableError("it has no Node yet");
+  if (kubeNode.status.nodeInfo.bootID !== bootId)
     throw new RetryableError("its Node has not reported since the boot");
-  if (isControlPlane(node)) await assertStaticPodsCurrent(context, api, node, object);
+  if (isControlPlane(node)) await assertStaticPodsCurrent(context, api, node, kubeNode);
 
-  const notReady = whyNotReady(object);
+  const notReady = whyNotReady(kubeNode);
   if (notReady && (await hasCni(api))) throw new RetryableError(notReady);
-  if (hasRebooted(object)) await assertInventoryComplete(context, api, node, object);
-  return { api, object };
+  if (hasRebooted(kubeNode)) await assertInventoryComplete(context, api, node, kubeNode);
+  return { api, kubeNode };
 }
 
 async function assertTalosHealthy(
@@ -96,9 +99,9 @@ async function assertStaticPodsCurrent(
   { talos }: ReadContext,
   api: KubernetesClient,
   node: NodeRef,
-  object: KubernetesNode,
+  kubeNode: KubernetesNode,
 ) {
-  const nodeName = object.metadata.name;
+  const nodeName = kubeNode.metadata.name;
   const [wanted, pods] = await Promise.all([
     talos.staticPods(node.address),
     listPodsOn(api, nodeName),
@@ -134,13 +137,15 @@ export async function takeInventory(
   { talos }: ReadContext,
   api: KubernetesClient,
   node: NodeRef,
-  object: KubernetesNode,
+  kubeNode: KubernetesNode,
 ): Promise<Inventory> {
-  const pods = (await listPodsOn(api, object.metadata.name)).filter(daemonSetOf).filter(isPodReady);
+  const pods = (await listPodsOn(api, kubeNode.metadata.name))
+    .filter(daemonSetOf)
+    .filter(isPodReady);
   return {
-    bootId: object.status.nodeInfo.bootID,
+    bootId: kubeNode.status.nodeInfo.bootID,
     disks: await talos.disks(node.address),
-    resources: resourcesOf(object),
+    resources: resourcesOf(kubeNode),
     daemonSets: Object.fromEntries(pods.map((pod) => [daemonSetOf(pod), containerIdOf(pod)])),
   };
 }
@@ -149,12 +154,12 @@ async function assertInventoryComplete(
   { talos }: ReadContext,
   api: KubernetesClient,
   node: NodeRef,
-  object: KubernetesNode,
+  kubeNode: KubernetesNode,
 ) {
-  const before = pendingChangeOf(object)?.inventory as Inventory;
+  const before = pendingChangeOf(kubeNode)?.inventory as Inventory;
   const [disks, pods] = await Promise.all([
     talos.disks(node.address),
-    listPodsOn(api, object.metadata.name),
+    listPodsOn(api, kubeNode.metadata.name),
   ]);
   // A DaemonSet that was deleted meanwhile has no pod, and is not waited for.
   const isAwaited = (pod: Pod) => {
@@ -167,14 +172,14 @@ async function assertInventoryComplete(
       disks[id] ? [] : [`the disk ${disk}`],
     ),
     ...before.resources
-      .filter((name) => !resourcesOf(object).includes(name))
+      .filter((name) => !resourcesOf(kubeNode).includes(name))
       .map((name) => `the resource ${name}`),
     ...pods.filter(isAwaited).map((pod) => `a ready pod of ${daemonSetOf(pod)}`),
   ];
   if (missing.length === 0) return;
   throw new RetryableError(
     `since it rebooted it lacks ${missing.join(", ")} (if that is intended: ` +
-      `kubectl annotate node ${object.metadata.name} ${annotations.unverified}-)`,
+      `kubectl annotate node ${kubeNode.metadata.name} ${annotations.unverified}-)`,
   );
 }
 
@@ -190,14 +195,17 @@ export async function readIneffectiveSettings(
     : [];
 }
 
-/** Checks the node's health, and the settings that an earlier run annotated as unverified. */
-export async function assertVerifiable(
+/**
+ * Checks that the node is healthy, and that the volumes, kernel modules and sysctls of its last
+ * unverified change have taken effect. It neither waits nor updates the Node's annotations.
+ */
+export async function assertHealthyAndEffective(
   context: ReadContext,
   node: NodeRef,
   options?: HealthOptions,
 ): Promise<void> {
-  const { object } = await assertHealthy(context, node, options);
-  const touched = pendingChangeOf(object)?.effects ?? [];
+  const { kubeNode } = await assertHealthy(context, node, options);
+  const touched = pendingChangeOf(kubeNode)?.effects ?? [];
   if (touched.length === 0) return;
 
   const { active } = await context.talos.configs(node.address);

@@ -1,4 +1,6 @@
 /**
+ * Computes the patch that gives a worker's Node its declared labels and taints.
+ *
  * Talos updates a worker's Node with the kubelet's credentials, in one request. NodeRestriction
  * refuses it if it changes a taint or a restricted label, so an administrator has to make that
  * change. Talos's annotations record which keys came from the machine config.
@@ -72,7 +74,10 @@ function changedTaints(declared: Map<string, string>, node: NodeObject): Taint[]
   return isSame ? undefined : taints;
 }
 
-/** A key may occur once per effect. Talos compares only its last occurrence. */
+/**
+ * Returns the taints with `wanted` added or updated. A taint key may occur once per effect, and
+ * Talos compares only the key's last occurrence.
+ */
 function withTaint(taints: Taint[], wanted: Taint, isOwned: boolean): Taint[] {
   const sameKey = taints.filter(({ key }) => key === wanted.key);
   const last = sameKey.at(-1);
@@ -90,12 +95,15 @@ function parseTaint(key: string, text: string): Taint {
   return colon > 0 ? { key, value: text.slice(0, colon), effect } : { key, effect };
 }
 
-/** Talos derives these from the installed extensions, not from the machine config. */
+/** Whether Talos derives a label from the installed extensions, and not from the machine config. */
 function isExtensionLabel(key: string): boolean {
   return key.startsWith("extensions.talos.dev/");
 }
 
-/** An unreadable annotation owns nothing, so nothing is removed because of it. */
+/**
+ * Returns the label or taint keys listed in one of Talos's ownership annotations. A malformed
+ * annotation gives an empty list, so that nothing is removed because of it.
+ */
 function ownedKeys(node: NodeObject, annotation: string): string[] {
   try {
     const keys: unknown = JSON.parse(node.metadata.annotations?.[annotation] ?? "[]");
@@ -109,7 +117,10 @@ function encodeKeys(keys: readonly string[]): string | null {
   return keys.length > 0 ? JSON.stringify([...new Set(keys)].sort()) : null;
 }
 
-/** Parses as little as possible, because a preview does this for every worker. */
+/**
+ * Reads the node labels and taints from a machine config. Parses as little as possible, because a
+ * preview does this for every worker.
+ */
 function declaredMetadata(machineConfig: string) {
   const documents = machineConfig
     .split(/^---(?=\s)/m)
@@ -127,7 +138,7 @@ function declaredMetadata(machineConfig: string) {
   return { labels: read("labels", "nodeLabels"), taints: read("taints", "nodeTaints") };
 }
 
-/** Reduces a main document, as talosctl formats it, to its labels and taints. */
+/** Reduces the v1alpha1 document, as talosctl formats it, to its labels and taints. */
 function trimMainDocument(text: string): string {
   const match = /^machine:\n(( +)\w.*(?:\n(?:[ #].*)?$)*)/m.exec(text);
   if (!match) return text;

@@ -25,9 +25,12 @@ interface NodeDetails {
   readonly joined: boolean | undefined;
   /** What Talos or Kubernetes report as unhealthy. */
   readonly problems: readonly string[];
-  /** Read only from a control plane node that has problems. */
+  /** Whether etcd is not running. Read only from a control plane node that has problems. */
   readonly isEtcdDown?: boolean;
-  /** Whether a component cannot start. Read only if it needs an upgrade and has not joined. */
+  /**
+   * Whether a component, such as the kubelet, cannot start. Read only if the node needs an upgrade
+   * and has not joined the cluster.
+   */
   readonly hasFailures?: boolean;
   /** Present until Talos is installed. */
   readonly installation?: { readonly error?: string };
@@ -50,7 +53,7 @@ export interface ConfiguredNode extends SystemState {
 export interface UnreachableNode {
   readonly state: "unreachable";
   readonly reason: string;
-  /** The address that it still has, if the user has declared a new static one. */
+  /** The node's old address, if it still answers there and a new static address is declared. */
   readonly movesFrom?: string;
 }
 
@@ -68,7 +71,7 @@ export type ObservedNode =
   | ConfiguredNode
   | UnreachableNode
   | MaintenanceNode
-  /** Its certificate is from another CA. */
+  /** The machine belongs to another cluster: its certificate is from another CA. */
   | { readonly state: "foreign" };
 
 /** The state of the Kubernetes API, with the Node objects if it is ready. */
@@ -77,7 +80,7 @@ export type ObservedApi =
   | { readonly state: "ready"; readonly address: string; readonly nodes: readonly KubernetesNode[] }
   /** Talos itself reports every API server as down. */
   | { readonly state: "down"; readonly reason: string }
-  /** No API server answered. It may still be serving everybody else. */
+  /** No API server answered this computer. The API may still be working for other clients. */
   | { readonly state: "unknown"; readonly reason: string };
 
 /** The cluster's state. It holds machine configs with their secrets: never print or store it. */
@@ -88,7 +91,7 @@ export interface Observed {
 }
 
 /** A node, with as much of its declaration as the caller has. */
-export type Subject = NodeRef &
+export type NodeToObserve = NodeRef &
   Partial<NodeImage> & {
     readonly machineConfig?: string;
     /** Read its details even if it runs what is declared. */
@@ -96,11 +99,18 @@ export type Subject = NodeRef &
   };
 
 /** Observes these nodes and the Kubernetes API. */
-export async function observe(context: ReadContext, nodes: readonly Subject[]): Promise<Observed> {
+export async function observe(
+  context: ReadContext,
+  nodes: readonly NodeToObserve[],
+): Promise<Observed> {
   return addDetails(context, nodes, await survey(context, nodes));
 }
 
-/** The first half of `observe`. It needs no machine config, so it can run while they render. */
+/**
+ * Reads the basic state of each node (reachability, version and configs) and of the Kubernetes API.
+ * This "survey" is the first half of `observe`. It does not need the declared machine configs, so
+ * it can run while they are being rendered.
+ */
 export async function survey(context: ReadContext, nodes: readonly NodeRef[]): Promise<Observed> {
   const probes = new Map(nodes.map(({ address }) => [address, context.talos.probe(address)]));
   const [states, api] = await Promise.all([
@@ -139,8 +149,9 @@ async function surveyNodes(
 }
 
 /**
- * Like `identify`, but unless the node is installed, also looks at its `maintenanceAddress`.
- * DHCP may have reassigned that address, so anything there but maintenance mode is ignored.
+ * Finds a node's machine: at its `address` or, if no configured machine answers there, at its
+ * `maintenanceAddress`. DHCP may have reassigned the latter, so a machine there only counts if it
+ * is in maintenance mode.
  */
 export async function locate(
   context: ReadContext,
@@ -148,16 +159,20 @@ export async function locate(
   knownProbe?: Probe,
 ): Promise<ObservedNode> {
   const probe = knownProbe ?? (await context.talos.probe(node.address));
-  const found = await identify(context, node, probe);
+  const observedNode = await identify(context, node, probe);
   const address = node.maintenanceAddress;
-  if (!address || (probe !== "unreachable" && found.state !== "maintenance")) return found;
+  if (!address || (probe !== "unreachable" && observedNode.state !== "maintenance"))
+    return observedNode;
 
   const { state } = await identify(context, { address });
-  if (state !== "maintenance") return found;
+  if (state !== "maintenance") return observedNode;
   return probe === "unreachable" ? { state, address } : { state, isAmbiguous: true };
 }
 
-/** Finds out what is at a node's address. */
+/**
+ * Classifies the machine at an address: configured for this cluster, in maintenance mode, foreign
+ * (part of another cluster) or unreachable.
+ */
 export async function identify(
   { talos }: ReadContext,
   { address }: Pick<NodeRef, "address">,
@@ -219,26 +234,31 @@ export async function areAllApiServersDown({ talos, cluster }: ReadContext): Pro
   return (await Promise.all(cluster.controlPlane.map(isDown))).every(Boolean);
 }
 
-/** The second half of `observe`: looks closer at the nodes that may need work. */
+/**
+ * Adds health and identity details to the result of `survey`, for the nodes that may need work.
+ * This is the second half of `observe`.
+ */
 export async function addDetails(
   context: ReadContext,
-  nodes: readonly Subject[],
+  nodes: readonly NodeToObserve[],
   surveyed: Observed,
 ): Promise<Observed> {
   const entries = await pMap(
     nodes,
     async (node): Promise<[string, ObservedNode]> => {
-      const found = surveyed.nodes.get(node.hostname) as ObservedNode;
-      const object = nodeObjectOf(surveyed, node);
-      if (found.state === "unreachable")
-        return [node.hostname, await explainUnreachable(context, node, found, object)];
-      if (found.state !== "configured" || !needsDetails(node, found, object))
-        return [node.hostname, found];
+      const observedNode = surveyed.nodes.get(node.hostname) as ObservedNode;
+      const kubeNode = nodeObjectOf(surveyed, node);
+      if (observedNode.state === "unreachable")
+        return [node.hostname, await explainUnreachable(context, node, observedNode, kubeNode)];
+      if (observedNode.state !== "configured" || !needsDetails(node, observedNode, kubeNode))
+        return [node.hostname, observedNode];
 
-      const details = await attempt(readDetails(context, node, found, object));
+      const details = await attempt(readDetails(context, node, observedNode, kubeNode));
       return [
         node.hostname,
-        details instanceof RetryableError ? unreachable(details.message) : { ...found, details },
+        details instanceof RetryableError
+          ? unreachable(details.message)
+          : { ...observedNode, details },
       ];
     },
     { concurrency },
@@ -258,8 +278,8 @@ export async function addDetails(
 
 /** A node's Node object; undefined if there is none, or if the API did not answer. */
 export function nodeObjectOf({ api }: Observed, node: NodeRef): KubernetesNode | undefined {
-  const object = api.state === "ready" ? findNode(api.nodes, node) : undefined;
-  return hasRegistered(object) ? object : undefined;
+  const kubeNode = api.state === "ready" ? findNode(api.nodes, node) : undefined;
+  return hasRegistered(kubeNode) ? kubeNode : undefined;
 }
 
 /** Whether no node answered, as in a pull request without access to the cluster. */
@@ -271,26 +291,32 @@ export const mayHaveJoined = (node: ObservedNode | undefined): boolean =>
   node?.state === "configured" && node.details?.joined !== false;
 
 /** Whether a node runs another Talos version or schematic than the declared one. */
-export const needsImage = (node: Subject, found: SystemState) =>
+export const needsImage = (node: NodeToObserve, observedNode: SystemState) =>
   node.talosVersion !== undefined &&
-  (node.talosVersion !== found.talosVersion || node.schematicId !== found.schematicId);
+  (node.talosVersion !== observedNode.talosVersion ||
+    node.schematicId !== observedNode.schematicId);
 
 function needsDetails(
-  node: Subject,
-  found: SystemState,
-  object: KubernetesNode | undefined,
+  node: NodeToObserve,
+  observedNode: SystemState,
+  kubeNode: KubernetesNode | undefined,
 ): boolean {
   if (node.inDetail) return true;
-  if (!object || whyNotReady(object) || isUnverified(object) || needsImage(node, found))
+  if (
+    !kubeNode ||
+    whyNotReady(kubeNode) ||
+    isUnverified(kubeNode) ||
+    needsImage(node, observedNode)
+  )
     return true;
-  return changesBetween(found.active, node.machineConfig ?? found.active).length > 0;
+  return changesBetween(observedNode.active, node.machineConfig ?? observedNode.active).length > 0;
 }
 
 async function readDetails(
   context: ReadContext,
-  node: Subject,
-  found: SystemState,
-  object: KubernetesNode | undefined,
+  node: NodeToObserve,
+  observedNode: SystemState,
+  kubeNode: KubernetesNode | undefined,
 ): Promise<NodeDetails> {
   const { talos } = context;
   const { address } = node;
@@ -298,26 +324,26 @@ async function readDetails(
     talos.hostname(address),
     talos.bootId(address),
     talos.machineStatuses([address]),
-    needsImage(node, found) ? readImageVariant(context, node) : {},
-    probeNewEndpoint(context, node, found),
+    needsImage(node, observedNode) ? readImageVariant(context, node) : {},
+    probeNewEndpoint(context, node, observedNode),
   ]);
   if (!machine || !isUp(machine.stage)) throw new RetryableError(`it is ${machine?.stage}`);
 
   // A reinstalled machine still has the Node of its predecessor, so only the boot ID proves that
   // it has joined.
-  const hasReported = object?.status.nodeInfo.bootID === bootId;
+  const hasReported = kubeNode?.status.nodeInfo.bootID === bootId;
   const installation = hasReported ? undefined : await talos.pendingInstallation(address);
   const joined =
-    hasReported || (!installation && (await askIfJoined(context, node, found, object)));
+    hasReported || (!installation && (await askIfJoined(context, node, observedNode, kubeNode)));
 
   const problems = [
     machine.stage !== "running" && `it is ${machine.stage}`,
     ...machine.unmetConditions
       .filter(({ name }) => name !== "nodeReady")
       .map(({ name, reason }) => `${name}: ${reason}`),
-    object && whyNotReady(object),
+    kubeNode && whyNotReady(kubeNode),
   ].filter((problem) => typeof problem === "string");
-  const causes = problems.length > 0 ? await readCauses(context, node, found, joined) : {};
+  const causes = problems.length > 0 ? await readCauses(context, node, observedNode, joined) : {};
   return {
     hostname,
     bootId,
@@ -339,15 +365,15 @@ async function readImageVariant({ talos }: ReadContext, { address }: NodeRef) {
   return { secureBoot, platform };
 }
 
-/** What decides the order of an unhealthy node's repair. */
+/** Reads why a node is unhealthy. The plan uses this to decide which node to repair first. */
 async function readCauses(
   { talos }: ReadContext,
-  node: Subject,
-  found: SystemState,
+  node: NodeToObserve,
+  observedNode: SystemState,
   joined: boolean | undefined,
 ): Promise<Pick<NodeDetails, "isEtcdDown" | "hasFailures">> {
   if (joined === false) {
-    if (!needsImage(node, found)) return {};
+    if (!needsImage(node, observedNode)) return {};
     const failures = await orUnknown(talos.componentFailures(node.address, node.role));
     return { hasFailures: Boolean(failures?.length) };
   }
@@ -361,11 +387,11 @@ async function readCauses(
 async function askIfJoined(
   context: ReadContext,
   node: NodeRef,
-  found: SystemState,
-  object: KubernetesNode | undefined,
+  observedNode: SystemState,
+  kubeNode: KubernetesNode | undefined,
 ) {
-  if (object) return true;
-  return orUnknown(hasJoined(context, { ...node, role: roleIn(found.active) }));
+  if (kubeNode) return true;
+  return orUnknown(hasJoined(context, { ...node, role: roleIn(observedNode.active) }));
 }
 
 /**
@@ -381,7 +407,7 @@ export function hasJoined(context: ReadContext, node: NodeRef): Promise<boolean>
 
 function probeNewEndpoint(
   context: ReadContext,
-  { machineConfig }: Subject,
+  { machineConfig }: NodeToObserve,
   { active }: SystemState,
 ) {
   const endpoint = machineConfig && endpointIn(machineConfig);

@@ -15,19 +15,22 @@ import type { NodeSpec } from "./declared.ts";
 import { findLostVolumeKeys } from "./dependencies.ts";
 import { staticPodComponents, versionIn } from "./kubernetes-versions.ts";
 import { type ConfiguredNode, mayHaveJoined, needsImage } from "./observe.ts";
-import type { Situation } from "./plan-node.ts";
+import type { PlanInputs } from "./plan-node.ts";
 import { runbook } from "./wait.ts";
 
 /** Lists the declared changes that are unsafe for this node. Any of them stops the run. */
 export function findRefusals(
   node: NodeSpec,
-  found: ConfiguredNode,
-  situation: Situation,
+  observedNode: ConfiguredNode,
+  inputs: PlanInputs,
 ): string[] {
-  const hostname = found.details?.hostname ?? node.hostname;
+  const hostname = observedNode.details?.hostname ?? node.hostname;
   if (hostname !== node.hostname) return [describeWrongMachine(node.address, hostname)];
-  if (found.details?.installation) return [];
-  return [...findImageRefusals(node, found), ...findConfigRefusals(node, found, situation)];
+  if (observedNode.details?.installation) return [];
+  return [
+    ...findImageRefusals(node, observedNode),
+    ...findConfigRefusals(node, observedNode, inputs),
+  ];
 }
 
 /** The refusal for an address at which another node of this cluster was found. */
@@ -35,16 +38,17 @@ export const describeWrongMachine = (address: string, hostname: string) =>
   `the machine at ${address} is the node ${hostname}, and a node keeps its name. Correct the ` +
   `hostname or the address, or wipe it first: phoebe remove-node ${hostname} --reset`;
 
-function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
-  if (!needsImage(node, found) || isOlder(node.talosVersion, found.talosVersion)) return [];
+function findImageRefusals(node: NodeSpec, observedNode: ConfiguredNode): string[] {
+  if (!needsImage(node, observedNode) || isOlder(node.talosVersion, observedNode.talosVersion))
+    return [];
   // A machine that has not joined a cluster has no data to migrate, and may skip a version.
-  const refusals = mayHaveJoined(found)
-    ? [findTalosUpgradeProblem(found.talosVersion, node.talosVersion)]
+  const refusals = mayHaveJoined(observedNode)
+    ? [findTalosUpgradeProblem(observedNode.talosVersion, node.talosVersion)]
     : [];
 
   // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
-  const kubelet = versionIn(found.active, "kubelet");
-  if (kubelet && minorOf(found.talosVersion) !== minorOf(node.talosVersion)) {
+  const kubelet = versionIn(observedNode.active, "kubelet");
+  if (kubelet && minorOf(observedNode.talosVersion) !== minorOf(node.talosVersion)) {
     refusals.push(
       findIncompatibility(node.talosVersion, kubelet)?.concat(
         `, and ${kubelet} runs: upgrade Kubernetes first`,
@@ -52,7 +56,7 @@ function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
     );
   }
 
-  const { secureBoot, platform } = found.details ?? {};
+  const { secureBoot, platform } = observedNode.details ?? {};
   if (platform !== undefined && !node.installerImage.includes(`/${platform}-installer`)) {
     refusals.push(
       `it runs on the platform ${platform}, and the upgrade would install another platform's ` +
@@ -70,22 +74,22 @@ function findImageRefusals(node: NodeSpec, found: ConfiguredNode): string[] {
 
 function findConfigRefusals(
   node: NodeSpec,
-  found: ConfiguredNode,
-  { findPatch }: Situation,
+  observedNode: ConfiguredNode,
+  { findPatch }: PlanInputs,
 ): string[] {
-  if (found.active === node.machineConfig) return [];
-  const role = roleIn(found.active);
+  if (observedNode.active === node.machineConfig) return [];
+  const role = roleIn(observedNode.active);
   if (role !== node.role) return [`it runs with the role ${role}, and ${roleChangeRefusal}`];
-  if (!mayHaveJoined(found)) return [];
+  if (!mayHaveJoined(observedNode)) return [];
 
   const refusals = [
-    ...findImmutableChanges(found.active, node.machineConfig, {
+    ...findImmutableChanges(observedNode.active, node.machineConfig, {
       fileWith: (value) => findPatch?.(node.hostname, value),
     }),
-    ...findMoveRefusals(node, found.active),
-    ...findLostVolumeKeys(found.active, node.machineConfig),
+    ...findMoveRefusals(node, observedNode.active),
+    ...findLostVolumeKeys(observedNode.active, node.machineConfig),
   ];
-  if (found.details?.newEndpointAnswers === false) {
+  if (observedNode.details?.newEndpointAnswers === false) {
     refusals.push(
       `the new endpoint ${endpointIn(node.machineConfig)} is unreachable. First provide that ` +
         "address by a virtual IP, a Service or a load balancer and run pulumi up; then move the " +
@@ -99,23 +103,23 @@ function findConfigRefusals(
  * Reports running versions that are newer than the declared ones, because phoebe never downgrades.
  * Either another tool upgraded the node, or the checkout is stale.
  */
-export function findNewerVersions(node: NodeSpec, found: ConfiguredNode): string[] {
+export function findNewerVersions(node: NodeSpec, observedNode: ConfiguredNode): string[] {
   const advice = (product: string, key: string, running: string, declared: string) =>
     `it runs ${product} ${running}, which is newer than the declared ${declared}. phoebe does ` +
     `not downgrade: set phoebe:${key} to ${running}`;
 
-  const messages = isOlder(node.talosVersion, found.talosVersion)
+  const messages = isOlder(node.talosVersion, observedNode.talosVersion)
     ? [
-        advice("Talos", "talosVersion", found.talosVersion, node.talosVersion).concat(
+        advice("Talos", "talosVersion", observedNode.talosVersion, node.talosVersion).concat(
           ", or talosVersion in this node's entry",
         ),
       ]
     : [];
-  if (found.active === node.machineConfig || !mayHaveJoined(found)) return messages;
+  if (observedNode.active === node.machineConfig || !mayHaveJoined(observedNode)) return messages;
 
   for (const component of [...staticPodComponents, "kubelet"] as const) {
     const [running, declared] = [
-      versionIn(found.active, component),
+      versionIn(observedNode.active, component),
       versionIn(node.machineConfig, component),
     ];
     if (running && declared && isOlder(declared, running)) {
@@ -128,20 +132,20 @@ export function findNewerVersions(node: NodeSpec, found: ConfiguredNode): string
 /** Reports manual changes to volumes, keys or reboot-only settings that need consent to undo. */
 export function findProtectedDrift(
   node: NodeSpec,
-  found: ConfiguredNode,
+  observedNode: ConfiguredNode,
   kubernetesNode: KubernetesNode | undefined,
-  { overwriteDrift }: Situation,
+  { overwriteDrift }: PlanInputs,
 ): string[] {
   const changes = protectedChanges(
-    changesBetween(found.active, node.machineConfig),
-    found.talosVersion,
+    changesBetween(observedNode.active, node.machineConfig),
+    observedNode.talosVersion,
   );
   const applied = configHashesOf(kubernetesNode);
   // phoebe annotates a Node with hashes of the configs it applied. A node without them is being
   // adopted, so its differences are the user's edits rather than drift.
   if (changes.length === 0 || applied.length === 0 || overwriteDrift.includes(node.hostname))
     return [];
-  if (applied.includes(hashProtectedSettings(found.active))) return [];
+  if (applied.includes(hashProtectedSettings(observedNode.active))) return [];
   return [
     `it was changed outside phoebe, and differs in ${changedPathsOf(changes).join(", ")}. ` +
       "Undoing that needs a reboot or touches a volume or a key. Declare the change, or consent " +

@@ -1,10 +1,13 @@
-/** Plans one node. The program calls this for every node, and each step again for its own. */
+/**
+ * Plans the tasks for one node. The Pulumi program does this for every node. Each node's step (its
+ * Pulumi `Command`) does it again just before changing the node.
+ */
 import { changesBetween } from "../config/machine-config.ts";
 import {
   checkFirstAddress,
   describeAmbiguity,
   describeMove,
-  describeStaleLease,
+  describeStaleDhcpLease,
 } from "./addresses.ts";
 import { generationOf, hasRebooted, isUnverified, pendingChangeOf } from "./annotations.ts";
 import { effectiveChanges, modeOf, needsTry } from "./config-changes.ts";
@@ -25,14 +28,17 @@ import type { Operation, Phase, Plan } from "./plan-types.ts";
 import { showChanges } from "./redact.ts";
 
 /** What a node's plan depends on besides its declaration. */
-export interface Situation extends Pick<Declared, "findPatch"> {
+export interface PlanInputs extends Pick<Declared, "findPatch"> {
   readonly observed: Observed;
   /** The control plane's oldest Kubernetes version, while it is not yet at the declared one. */
   readonly outdatedKubernetes: string | undefined;
   /** Which version upgrades are suspended for the whole cluster. */
   readonly held: Plan["held"];
   readonly overwriteDrift: readonly string[];
-  /** The generation that Pulumi recorded for this node. */
+  /**
+   * The generation that Pulumi recorded for this node. A reinstall is only allowed if the user
+   * declares a higher one.
+   */
   readonly recordedGeneration?: number;
 }
 
@@ -55,20 +61,20 @@ export interface NodePlan {
 const emptyPlan: NodePlan = { tasks: [], refusals: [], blocked: [], warnings: [] };
 
 /** Plans a node's tasks, without side effects. A refused or blocked node has none. */
-export function planNode(node: NodeSpec, situation: Situation): NodePlan {
-  const found = situation.observed.nodes.get(node.hostname) as ObservedNode;
-  switch (found.state) {
+export function planNode(node: NodeSpec, inputs: PlanInputs): NodePlan {
+  const observedNode = inputs.observed.nodes.get(node.hostname) as ObservedNode;
+  switch (observedNode.state) {
     case "unreachable":
-      if (found.movesFrom)
-        return { ...emptyPlan, refusals: [describeMove(found.movesFrom, node.address)] };
-      return { ...emptyPlan, warnings: [unreachableWarning(found.reason)] };
+      if (observedNode.movesFrom)
+        return { ...emptyPlan, refusals: [describeMove(observedNode.movesFrom, node.address)] };
+      return { ...emptyPlan, warnings: [unreachableWarning(observedNode.reason)] };
     case "foreign":
       return { ...emptyPlan, refusals: [foreignRefusal] };
     case "maintenance":
-      if (found.isAmbiguous) return { ...emptyPlan, refusals: [describeAmbiguity(node)] };
-      return planInstall(node, found.address ?? node.address, situation);
+      if (observedNode.isAmbiguous) return { ...emptyPlan, refusals: [describeAmbiguity(node)] };
+      return planInstall(node, observedNode.address ?? node.address, inputs);
     case "configured":
-      return planConfigured(node, found, situation);
+      return planConfigured(node, observedNode, inputs);
   }
 }
 
@@ -85,13 +91,17 @@ export const reinstallAdvice = (address: string) =>
   `To reinstall it, check installDisk (talosctl -n ${address} get disks --insecure) and raise ` +
   "its generation in the stack file";
 
-function planInstall(node: NodeSpec, address: string, situation: Situation): NodePlan {
-  const object = nodeObjectOf(situation.observed, node);
-  const installed = Math.max(object ? generationOf(object) : 0, situation.recordedGeneration ?? 0);
-  const doubt = installed > 0 && address !== node.address ? describeStaleLease(node) : undefined;
-  if (node.generation <= installed) {
-    const state = doubt ? `but ${doubt}` : "and is now in maintenance mode";
-    const advice = `${reinstallAdvice(address)} to ${installed + 1}`;
+function planInstall(node: NodeSpec, address: string, inputs: PlanInputs): NodePlan {
+  const kubeNode = nodeObjectOf(inputs.observed, node);
+  const installedGeneration = Math.max(
+    kubeNode ? generationOf(kubeNode) : 0,
+    inputs.recordedGeneration ?? 0,
+  );
+  const addressWarning =
+    installedGeneration > 0 && address !== node.address ? describeStaleDhcpLease(node) : undefined;
+  if (node.generation <= installedGeneration) {
+    const state = addressWarning ? `but ${addressWarning}` : "and is now in maintenance mode";
+    const advice = `${reinstallAdvice(address)} to ${installedGeneration + 1}`;
     return { ...emptyPlan, blocked: [`it was installed before, ${state}. ${advice}`] };
   }
 
@@ -102,56 +112,61 @@ function planInstall(node: NodeSpec, address: string, situation: Situation): Nod
     type: "install",
     ...(address !== node.address && { maintenanceAddress: address }),
     disk: node.installDisk,
-    reinstall: installed > 0,
+    reinstall: installedGeneration > 0,
   };
   return {
     ...emptyPlan,
-    tasks: firstConfigTasks(node, operation, situation),
-    warnings: [warning, doubt].filter((message) => message !== undefined),
+    tasks: firstConfigTasks(node, operation, inputs),
+    warnings: [warning, addressWarning].filter((message) => message !== undefined),
   };
 }
 
 /**
- * Plans an installation. A former member is reinstalled first, at the running Kubernetes version.
+ * Plans an installation. A node that already has a Node object is reinstalled in the repair phase,
+ * before other nodes change, and with the Kubernetes version that the cluster runs now.
  */
-function firstConfigTasks(node: NodeSpec, operation: Operation, situation: Situation): Task[] {
-  if (!nodeObjectOf(situation.observed, node)) {
-    return [{ operation, phase: "config", config: finalConfig(node, "", situation) }];
+function firstConfigTasks(node: NodeSpec, operation: Operation, inputs: PlanInputs): Task[] {
+  if (!nodeObjectOf(inputs.observed, node)) {
+    return [{ operation, phase: "config", config: finalConfig(node, "", inputs) }];
   }
-  const config = repairConfig(node, "", situation);
+  const config = repairConfig(node, "", inputs);
   return [
     { operation, phase: "repair", config },
-    ...remainingConfigTasks(node, config, node.talosVersion, situation),
+    ...remainingConfigTasks(node, config, node.talosVersion, inputs),
   ];
 }
 
-function planConfigured(node: NodeSpec, found: ConfiguredNode, situation: Situation): NodePlan {
-  const object = nodeObjectOf(situation.observed, node);
-  const refusals = findRefusals(node, found, situation);
+function planConfigured(
+  node: NodeSpec,
+  observedNode: ConfiguredNode,
+  inputs: PlanInputs,
+): NodePlan {
+  const kubeNode = nodeObjectOf(inputs.observed, node);
+  const refusals = findRefusals(node, observedNode, inputs);
   if (refusals.length > 0) return { ...emptyPlan, refusals };
 
-  const installation = found.details?.installation;
+  const installation = observedNode.details?.installation;
   if (installation) {
     const operation: Operation = {
       type: "finish-install",
       disk: node.installDisk,
       error: installation.error,
     };
-    return { ...emptyPlan, tasks: firstConfigTasks(node, operation, situation) };
+    return { ...emptyPlan, tasks: firstConfigTasks(node, operation, inputs) };
   }
 
   const blocked = [
-    ...findNewerVersions(node, found),
-    ...findProtectedDrift(node, found, object, situation),
+    ...findNewerVersions(node, observedNode),
+    ...findProtectedDrift(node, observedNode, kubeNode, inputs),
   ];
   if (blocked.length > 0) return { ...emptyPlan, blocked };
 
-  const addresses = [node.address, ...(object ? internalAddressesOf(object) : [])];
+  const addresses = [node.address, ...(kubeNode ? internalAddressesOf(kubeNode) : [])];
   const warnings =
-    found.active === node.machineConfig
+    observedNode.active === node.machineConfig
       ? []
-      : findDependencyWarnings(node, found.active, addresses);
-  const tasks = planTasks(node, found, situation);
+      : findDependencyWarnings(node, observedNode.active, addresses);
+  const tasks = planTasks(node, observedNode, inputs);
   return { ...emptyPlan, tasks, warnings: [...warnings, ...findOrderWarnings(tasks)] };
 }
 
@@ -164,10 +179,10 @@ function findOrderWarnings([first, second]: readonly Task[]): string[] {
 }
 
 /** Plans repair, upgrade and config change, each against the state after the previous one. */
-function planTasks(node: NodeSpec, found: ConfiguredNode, situation: Situation): Task[] {
-  const upgrade = situation.held.talos ? undefined : planUpgrade(node, found);
-  const repair = planRepair(node, found, upgrade, situation);
-  const config = repair?.config ?? found.active;
+function planTasks(node: NodeSpec, observedNode: ConfiguredNode, inputs: PlanInputs): Task[] {
+  const upgrade = inputs.held.talos ? undefined : planUpgrade(node, observedNode);
+  const repair = planRepair(node, observedNode, upgrade, inputs);
+  const config = repair?.config ?? observedNode.active;
 
   const tasks: Task[] = repair ? [repair] : [];
   if (upgrade && upgrade !== repair?.operation) {
@@ -177,63 +192,67 @@ function planTasks(node: NodeSpec, found: ConfiguredNode, situation: Situation):
     ...remainingConfigTasks(
       node,
       config,
-      upgrade ? node.talosVersion : found.talosVersion,
-      situation,
+      upgrade ? node.talosVersion : observedNode.talosVersion,
+      inputs,
     ),
   );
   if (tasks.length > 0) return tasks;
 
   // Any other task also persists the config and sets the labels, so these are only planned alone.
-  const object = nodeObjectOf(situation.observed, node);
-  if (changesBetween(found.active, found.persisted).length > 0) {
+  const kubeNode = nodeObjectOf(inputs.observed, node);
+  if (changesBetween(observedNode.active, observedNode.persisted).length > 0) {
     tasks.push({ operation: { type: "persist" }, phase: "config", config });
   }
-  if (object && !isControlPlane(node) && nodeMetadataPatch(config, object)) {
+  if (kubeNode && !isControlPlane(node) && nodeMetadataPatch(config, kubeNode)) {
     tasks.push({ operation: { type: "label" }, phase: "config", config });
   }
   return tasks;
 }
 
-function planUpgrade(node: NodeSpec, found: ConfiguredNode): Operation | undefined {
-  if (!needsImage(node, found)) return undefined;
+function planUpgrade(node: NodeSpec, observedNode: ConfiguredNode): Operation | undefined {
+  if (!needsImage(node, observedNode)) return undefined;
   return {
     type: "upgrade",
-    from: found.talosVersion,
+    from: observedNode.talosVersion,
     to: node.talosVersion,
-    newSchematic: found.schematicId !== node.schematicId,
+    newSchematic: observedNode.schematicId !== node.schematicId,
   };
 }
 
-/** Plans the task for an unhealthy or unverified node, which runs before healthy nodes change. */
+/**
+ * Plans the repair of a node that is unhealthy, or unverified (its last change has not passed the
+ * health checks). Repairs run before any healthy node is changed.
+ */
 function planRepair(
   node: NodeSpec,
-  found: ConfiguredNode,
+  observedNode: ConfiguredNode,
   upgrade: Operation | undefined,
-  situation: Situation,
+  inputs: PlanInputs,
 ): Task | undefined {
-  const object = nodeObjectOf(situation.observed, node);
-  const unverified = isUnverified(object);
-  if (!unverified && !isRepairable(node, found, situation.observed)) return undefined;
+  const kubeNode = nodeObjectOf(inputs.observed, node);
+  const unverified = isUnverified(kubeNode);
+  if (!unverified && !isRepairable(node, observedNode, inputs.observed)) return undefined;
 
-  // Ineffective settings, or problems before the reboot, point to the config and not an upgrade.
+  // The config is the likely cause, rather than an interrupted upgrade, if the unverified change
+  // touched volumes, modules or sysctls, or if the node has problems without having rebooted.
   const suspectsConfig =
-    Boolean(pendingChangeOf(object)?.effects.length) ||
-    (Boolean(found.details?.problems.length) && !(object && hasRebooted(object)));
+    Boolean(pendingChangeOf(kubeNode)?.effects.length) ||
+    (Boolean(observedNode.details?.problems.length) && !(kubeNode && hasRebooted(kubeNode)));
   const resumesUpgrade =
     upgrade !== undefined &&
     unverified &&
     !suspectsConfig &&
-    pendingChangeOf(object)?.kind !== "config";
-  const config = repairConfig(node, found.active, situation);
-  if (!resumesUpgrade && effectiveChanges(found.active, config).length > 0) {
+    pendingChangeOf(kubeNode)?.kind !== "config";
+  const config = repairConfig(node, observedNode.active, inputs);
+  if (!resumesUpgrade && effectiveChanges(observedNode.active, config).length > 0) {
     return {
-      operation: planConfigChange(node, found.active, config, found.talosVersion),
+      operation: planConfigChange(node, observedNode.active, config, observedNode.talosVersion),
       phase: "repair",
       config,
     };
   }
   return unverified
-    ? { operation: upgrade ?? { type: "verify" }, phase: "repair", config: found.active }
+    ? { operation: upgrade ?? { type: "verify" }, phase: "repair", config: observedNode.active }
     : undefined;
 }
 
@@ -244,23 +263,25 @@ function isRepairable(node: NodeSpec, { details }: ConfiguredNode, { api }: Obse
   return isControlPlane(node) && (api.state === "down" || details.problems.length > 0);
 }
 
-function repairConfig(node: NodeSpec, active: string, { outdatedKubernetes }: Situation): string {
+/** Returns the declared config, but with the Kubernetes versions that run now. */
+function repairConfig(node: NodeSpec, active: string, { outdatedKubernetes }: PlanInputs): string {
   return outdatedKubernetes
     ? keepKubernetesVersions(node.machineConfig, active, outdatedKubernetes)
     : node.machineConfig;
 }
 
-function finalConfig(node: NodeSpec, active: string, situation: Situation): string {
-  return situation.held.kubernetes ? repairConfig(node, active, situation) : node.machineConfig;
+/** Returns the config that the node should have at the end of this run. */
+function finalConfig(node: NodeSpec, active: string, inputs: PlanInputs): string {
+  return inputs.held.kubernetes ? repairConfig(node, active, inputs) : node.machineConfig;
 }
 
 function remainingConfigTasks(
   node: NodeSpec,
   active: string,
   talosVersion: string,
-  situation: Situation,
+  inputs: PlanInputs,
 ): Task[] {
-  const config = finalConfig(node, active, situation);
+  const config = finalConfig(node, active, inputs);
   if (changesBetween(active, config).length === 0) return [];
   return [
     { operation: planConfigChange(node, active, config, talosVersion), phase: "config", config },

@@ -1,4 +1,4 @@
-/** Observes and plans, for every entry point. It changes nothing. */
+/** Reads the cluster and plans a run, for both Pulumi and the CLI. It changes nothing. */
 
 import { isUnverified } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
@@ -20,7 +20,8 @@ export interface PlannedRun {
 
 /**
  * Observes the cluster and plans a run. A preview observes once. `up` first waits for nodes that
- * are likely to be booting, because a step may do no more than what was planned for it.
+ * are likely to be booting: no work can be planned for an unreachable node, and unplanned work is
+ * refused later in the run.
  *
  * @param surveyed - An observation that the caller has already started.
  */
@@ -45,7 +46,7 @@ export async function planRun(
   const start = context.clock.now();
   const { nodeTimeoutSeconds } = context.cluster;
   const findPending = () =>
-    findAwaited(declared, run, context.clock.now() - start < nodeTimeoutSeconds / 10);
+    findReasonsToWait(declared, run, context.clock.now() - start < nodeTimeoutSeconds / 10);
   if (findPending().length === 0) return run;
 
   await waitUpTo(context, nodeTimeoutSeconds, "the cluster", async () => {
@@ -61,7 +62,7 @@ export async function planRun(
  * @param isEarly - If true, waits for the API and any node; otherwise only for nodes that are
  *   unverified or have no known Node object.
  */
-function findAwaited(
+function findReasonsToWait(
   declared: Declared,
   { observed, plan }: PlannedRun,
   isEarly: boolean,
@@ -70,12 +71,12 @@ function findAwaited(
   const { api } = observed;
 
   const awaited = declared.nodes.flatMap((node) => {
-    const found = observed.nodes.get(node.hostname);
-    if (node.paused || found?.state !== "unreachable") return [];
-    const object = nodeObjectOf(observed, node);
-    const hint = object ? " (to go on without it, set paused: true)" : "";
-    const isAwaited = isEarly || !object || isUnverified(object);
-    return isAwaited ? [`${nameOf(node)}: ${found.reason}${hint}`] : [];
+    const observedNode = observed.nodes.get(node.hostname);
+    if (node.paused || observedNode?.state !== "unreachable") return [];
+    const kubeNode = nodeObjectOf(observed, node);
+    const hint = kubeNode ? " (to go on without it, set paused: true)" : "";
+    const isAwaited = isEarly || !kubeNode || isUnverified(kubeNode);
+    return isAwaited ? [`${nameOf(node)}: ${observedNode.reason}${hint}`] : [];
   });
   // Only the API knows which nodes an earlier run left unverified.
   const awaitsApi = isEarly && api.state !== "ready" && plan.etcdMembers.length > 0;

@@ -25,19 +25,22 @@ export function connectStack(stack: OpenedStack, options: Options = {}): RealCon
   return connect(settingsOf(stack), { ...options, talos: talosCredentials(stack.bundle) });
 }
 
-/** A read of the cluster's state that is still in progress. */
-export interface Survey {
+/**
+ * A survey (the first read of the nodes and the Kubernetes API) that is running in the background,
+ * with the clients that it uses.
+ */
+export interface PendingSurvey {
   readonly context: RealContext;
   readonly result: Promise<Observed>;
 }
 
 /** Starts to read the cluster. It needs the secrets, but no machine config. */
-export function startSurvey(stack: Stack, bundle: Bundle, options: Options = {}): Survey {
+export function startSurvey(stack: Stack, bundle: Bundle, options: Options = {}): PendingSurvey {
   const talos = talosCredentials(bundle);
   const kubernetes = kubernetesCredentials(bundle);
   const context = connect(settingsOf(stack), { ...options, talos, kubernetes });
   const result = survey(context, stack.nodes);
-  // `planStack` reports a failure, which must not count as unhandled until then.
+  // Avoid an unhandled rejection. `planStack` awaits the result later, and reports any failure.
   result.catch(() => {});
   return { context, result };
 }
@@ -46,7 +49,7 @@ export function startSurvey(stack: Stack, bundle: Bundle, options: Options = {})
 export async function planStack(
   stack: OpenedStack,
   mode: "up" | "preview",
-  started?: Survey,
+  started?: PendingSurvey,
 ): Promise<PlannedStack> {
   const { context, result } = started ?? startSurvey(stack, stack.bundle);
   const declared = declare(stack);

@@ -1,4 +1,4 @@
-/** The parts of a plan that concern paused nodes and per-node Talos versions. Pure. */
+/** The parts of a plan that concern paused nodes and per-node Talos versions. No side effects. */
 import { isOlder, minorOf } from "../config/versions.ts";
 import { isControlPlane, type NodeSpec } from "./declared.ts";
 import { versionIn } from "./kubernetes-versions.ts";
@@ -6,11 +6,15 @@ import { mayHaveJoined, nodeObjectOf, type Observed } from "./observe.ts";
 import type { NodePlan } from "./plan-node.ts";
 import type { Operation, Plan } from "./plan-types.ts";
 
-/** For an unreachable node, the version that its kubelet reported last. */
+/**
+ * Returns the Talos version that a cluster member runs. For an unreachable node, this is the
+ * version that its kubelet reported last.
+ */
 function runningTalosVersion(node: NodeSpec, observed: Observed): string | undefined {
-  const found = observed.nodes.get(node.hostname);
-  if (found?.state === "configured") return mayHaveJoined(found) ? found.talosVersion : undefined;
-  if (found?.state !== "unreachable") return undefined;
+  const observedNode = observed.nodes.get(node.hostname);
+  if (observedNode?.state === "configured")
+    return mayHaveJoined(observedNode) ? observedNode.talosVersion : undefined;
+  if (observedNode?.state !== "unreachable") return undefined;
   return /^Talos \((v.+)\)$/.exec(nodeObjectOf(observed, node)?.status.nodeInfo.osImage ?? "")?.[1];
 }
 
@@ -52,7 +56,8 @@ export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Obse
     ({ paused, version }) => paused && target - minorOf(version) > 1,
   );
 
-  // The members are upgraded before a new one is installed.
+  // Existing members are upgraded before a new one is installed, so compare with the versions that
+  // they will have by then.
   const oldest = Math.min(
     ...members.map(({ version, talosVersion, paused }) =>
       Math.max(minorOf(version), paused ? 0 : minorOf(talosVersion)),

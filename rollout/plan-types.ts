@@ -9,7 +9,10 @@ export interface ShownChange {
   readonly effect: "now" | "version" | "next-install" | "next-kubernetes-upgrade";
 }
 
-/** The step that carries an action out. */
+/**
+ * The part of a run in which an action happens. In order: repairs of unhealthy nodes, Talos
+ * upgrades of the control plane, and config changes (which include the workers' upgrades).
+ */
 export type Phase = "repair" | "talos" | "config";
 
 /** What applying a config disrupts: nothing, some services, or the whole node. */
@@ -44,7 +47,7 @@ export type Operation =
   | { readonly type: "persist" }
   /** Sets the labels and taints that a worker may not set on itself. */
   | { readonly type: "label" }
-  /** Verifies a node that an earlier run left unverified. */
+  /** Runs the health checks for a change that an earlier run made but did not verify. */
   | { readonly type: "verify" };
 
 /** An operation, with its node and the phase in which it runs. */
@@ -80,7 +83,7 @@ export interface Plan {
   readonly paused: readonly {
     readonly hostname: string;
     readonly missing: readonly Operation[];
-    /** What is unknown about it, or will keep it from catching up. */
+    /** What is unknown about the node, or would prevent its operations once it is unpaused. */
     readonly notes?: readonly string[];
   }[];
   /** Running nodes of which Pulumi has no record, and that need no change. */

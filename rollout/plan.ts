@@ -15,7 +15,7 @@ import {
   nodeObjectOf,
   type Observed,
 } from "./observe.ts";
-import { type NodePlan, planNode, type Situation } from "./plan-node.ts";
+import { type NodePlan, type PlanInputs, planNode } from "./plan-node.ts";
 import { findNewerVersions } from "./plan-node-checks.ts";
 import { describePaused, findTalosSkewRefusals } from "./plan-steering.ts";
 import { type Action, aboutCluster, type Finding, type Plan, reboots } from "./plan-types.ts";
@@ -23,20 +23,23 @@ import { runbook } from "./wait.ts";
 
 /** The inputs of a plan besides the declared and the observed state. */
 export interface PlanOptions {
-  /** The hostnames of nodes whose protected manual changes may be overwritten. */
+  /**
+   * The hostnames of nodes on which manual changes to volumes, keys or reboot-only settings may be
+   * overwritten.
+   */
   readonly overwriteDrift?: readonly string[];
-  /** The generations that Pulumi recorded, by hostname. */
+  /** Each node's generation (its reinstall counter) in Pulumi's state, by hostname. */
   readonly generations?: ReadonlyMap<string, number>;
   /** Whether a snapshot or Pulumi's state shows that the cluster was once bootstrapped. */
   readonly existedBefore?: boolean;
 }
 
-interface Running {
+interface RunningNode {
   readonly node: NodeSpec;
-  readonly found: ConfiguredNode;
+  readonly observedNode: ConfiguredNode;
 }
 
-type Planned = NodePlan & { readonly node: NodeSpec };
+type PlannedNode = NodePlan & { readonly node: NodeSpec };
 
 /** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
 const maxKubeletSkew = 3;
@@ -52,14 +55,14 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
   );
   const { held, reasons } = findHolds(declared, running, outdatedKubernetes);
 
-  const situation = {
+  const inputs = {
     findPatch: declared.findPatch,
     observed,
     outdatedKubernetes,
     held,
     overwriteDrift: options.overwriteDrift ?? [],
   };
-  const all = planEachNode(declared, situation, options);
+  const all = planEachNode(declared, inputs, options);
   const active = all.filter(({ node }) => !node.paused);
   const actions = orderActions(active, observed);
   const checks = checkCluster(declared, observed, running, actions);
@@ -74,7 +77,8 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
       ? undefined
       : planKubernetesUpgrade(declared, members, outdatedKubernetes),
     needsBootstrap:
-      observed.api.state !== "ready" && members.every(({ found }) => !found.details?.joined),
+      observed.api.state !== "ready" &&
+      members.every(({ observedNode }) => !observedNode.details?.joined),
     needsReadinessCheck: active.some((planned) => awaitsFirstCheck(planned, observed)),
     held,
     paused: all
@@ -89,42 +93,51 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
   };
 }
 
-function planEachNode(declared: Declared, situation: Situation, options: PlanOptions): Planned[] {
+function planEachNode(declared: Declared, inputs: PlanInputs, options: PlanOptions): PlannedNode[] {
   return declared.nodes.map(
-    (node): Planned => ({
+    (node): PlannedNode => ({
       node,
       ...planNode(node, {
-        ...situation,
+        ...inputs,
         recordedGeneration: options.generations?.get(node.hostname),
       }),
     }),
   );
 }
 
-/** A warning and not a refusal, because a snapshot can only be restored on configured nodes. */
+/**
+ * The message for a cluster that has lost its etcd data. It is only a warning, so that the run
+ * still configures the nodes: a snapshot can only be restored on configured nodes.
+ */
 const lostCluster =
   "this cluster existed before, and no control plane node has its data. It is not bootstrapped " +
   `again, so pulumi up will fail. See ${runbook.lostCluster}`;
 
 function hasLostEtcd({ cluster }: Declared, { nodes }: Observed): boolean {
   return cluster.controlPlane.every(({ hostname }) => {
-    const found = nodes.get(hostname);
-    return found?.state === "configured" ? !mayHaveJoined(found) : found?.state === "maintenance";
+    const observedNode = nodes.get(hostname);
+    return observedNode?.state === "configured"
+      ? !mayHaveJoined(observedNode)
+      : observedNode?.state === "maintenance";
   });
 }
 
-function runningNodes(declared: Declared, observed: Observed): Running[] {
+function runningNodes(declared: Declared, observed: Observed): RunningNode[] {
   return declared.nodes.flatMap((node) => {
-    const found = observed.nodes.get(node.hostname);
-    return found?.state === "configured" && mayHaveJoined(found) ? [{ node, found }] : [];
+    const observedNode = observed.nodes.get(node.hostname);
+    return observedNode?.state === "configured" && mayHaveJoined(observedNode)
+      ? [{ node, observedNode }]
+      : [];
   });
 }
 
 /** The Kubernetes versions of the observed control plane, oldest first. */
 export function runningKubernetesVersions(nodes: readonly NodeRef[], observed: Observed): string[] {
   const configs = nodes.filter(isControlPlane).flatMap(({ hostname }) => {
-    const found = observed.nodes.get(hostname);
-    return found?.state === "configured" && mayHaveJoined(found) ? [found.active] : [];
+    const observedNode = observed.nodes.get(hostname);
+    return observedNode?.state === "configured" && mayHaveJoined(observedNode)
+      ? [observedNode.active]
+      : [];
   });
   return controlPlaneVersionsIn(configs);
 }
@@ -140,15 +153,17 @@ export function findOutdatedKubernetes(
 }
 
 /**
- * Decides which upgrades are suspended by a node that is too new, or a paused control plane node.
+ * Decides which version upgrades are held (suspended for the whole cluster). A node that is newer
+ * than declared holds Talos and Kubernetes upgrades. A paused control plane node holds the
+ * Kubernetes upgrade.
  */
 function findHolds(
   declared: Declared,
-  running: readonly Running[],
+  running: readonly RunningNode[],
   outdatedKubernetes: string | undefined,
 ) {
   const hasNewerNode = running.some(
-    ({ node, found }) => !node.paused && findNewerVersions(node, found).length > 0,
+    ({ node, observedNode }) => !node.paused && findNewerVersions(node, observedNode).length > 0,
   );
   const paused = outdatedKubernetes
     ? declared.nodes.filter((node) => node.paused && isControlPlane(node))
@@ -157,7 +172,8 @@ function findHolds(
     "a paused control plane node holds the Kubernetes upgrade back. Remove paused: true";
   return {
     held: {
-      talos: hasNewerNode && running.some(({ node, found }) => needsImage(node, found)),
+      talos:
+        hasNewerNode && running.some(({ node, observedNode }) => needsImage(node, observedNode)),
       kubernetes: outdatedKubernetes !== undefined && (hasNewerNode || paused.length > 0),
     },
     reasons:
@@ -167,16 +183,18 @@ function findHolds(
 
 function planKubernetesUpgrade(
   declared: Declared,
-  members: readonly Running[],
+  members: readonly RunningNode[],
   from: string | undefined,
 ) {
   if (!from) return undefined;
   // The upgrade precedes the config changes, so it applies the manifests of the running configs.
-  const manifests = new Set(members.flatMap(({ found }) => bootstrapManifests(found.active)));
+  const manifests = new Set(
+    members.flatMap(({ observedNode }) => bootstrapManifests(observedNode.active)),
+  );
   return { from, to: declared.kubernetesVersion, manifests: [...manifests] };
 }
 
-function orderActions(planned: readonly Planned[], observed: Observed): Action[] {
+function orderActions(planned: readonly PlannedNode[], observed: Observed): Action[] {
   const ranked = planned.flatMap(({ node, tasks }) =>
     tasks.map(({ operation, phase }) => {
       const action: Action = { ...operation, hostname: node.hostname, phase };
@@ -196,18 +214,22 @@ function rankOf({ phase, type }: Action, node: NodeRef, observed: Observed): num
   const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
   // Verifying a healthy node needs nothing else, and removes its cordon.
   if (type === "verify") return details?.problems.length ? 6 : -1;
-  // A reinstalled node joins only a healthy etcd, and the other repairs need all of its members.
+  // Repair broken etcd members early: reinstalls and the other repairs need a healthy etcd.
   if (details?.isEtcdDown) return 0;
-  // A node that fails verification halts the others, and a cordon keeps storage degraded.
-  const object = nodeObjectOf(observed, node);
-  const mayFail = details?.problems.length || pendingChangeOf(object)?.effects.length;
-  if (hasOurCordon(object)) return mayFail ? 2 : 4;
+  // Among the remaining repairs, unhealthy nodes go early because they block changes to other
+  // nodes, and cordoned nodes because they keep storage degraded.
+  const kubeNode = nodeObjectOf(observed, node);
+  const mayFail = details?.problems.length || pendingChangeOf(kubeNode)?.effects.length;
+  if (hasOurCordon(kubeNode)) return mayFail ? 2 : 4;
   if (!mayFail) return 7;
-  return isUnverified(object) ? 3 : 5;
+  return isUnverified(kubeNode) ? 3 : 5;
 }
 
-/** Whether a node has yet to be seen Ready, which is when it gets its first config hash. */
-function awaitsFirstCheck({ node, tasks }: Planned, observed: Observed): boolean {
+/**
+ * Whether a node still needs its first readiness check. That check annotates the Node with a config
+ * hash, so a Node without one has not passed it.
+ */
+function awaitsFirstCheck({ node, tasks }: PlannedNode, observed: Observed): boolean {
   if (tasks.some(({ operation }) => operation.type === "install")) return true;
   return configHashesOf(nodeObjectOf(observed, node)).length === 0;
 }
@@ -215,7 +237,7 @@ function awaitsFirstCheck({ node, tasks }: Planned, observed: Observed): boolean
 function checkCluster(
   declared: Declared,
   observed: Observed,
-  running: readonly Running[],
+  running: readonly RunningNode[],
   actions: readonly Action[],
 ) {
   const members = running.filter(({ node }) => isControlPlane(node));
@@ -223,7 +245,7 @@ function checkCluster(
     .filter(isControlPlane)
     .map(({ machineConfig }) => machineConfig);
   const { refusals, warnings } = checkVirtualIps(
-    members.map(({ found }) => found.active),
+    members.map(({ observedNode }) => observedNode.active),
     declaredConfigs,
   );
 
@@ -247,17 +269,19 @@ function checkCluster(
 function findClusterWarnings(
   declared: Declared,
   observed: Observed,
-  running: readonly Running[],
+  running: readonly RunningNode[],
   actions: readonly Action[],
 ): string[] {
   const members = running.filter(({ node }) => isControlPlane(node));
-  const edited = running.filter(({ node, found }) => found.active !== node.machineConfig);
+  const edited = running.filter(
+    ({ node, observedNode }) => observedNode.active !== node.machineConfig,
+  );
   const warnings: string[] = [];
 
   if (
     edited.some(
-      ({ node, found }) =>
-        usesKubeDocuments(found.active) !== usesKubeDocuments(node.machineConfig),
+      ({ node, observedNode }) =>
+        usesKubeDocuments(observedNode.active) !== usesKubeDocuments(node.machineConfig),
     )
   ) {
     warnings.push(
@@ -291,11 +315,16 @@ function findClusterWarnings(
  * Refuses a downgrade of all nodes. If only some nodes are newer, they are blocked, and the others
  * can still be repaired.
  */
-function findTalosDowngrade(running: readonly Running[]): string[] {
+function findTalosDowngrade(running: readonly RunningNode[]): string[] {
   const [first] = running;
-  if (!first || !running.every(({ node, found }) => isOlder(node.talosVersion, found.talosVersion)))
+  if (
+    !first ||
+    !running.every(({ node, observedNode }) =>
+      isOlder(node.talosVersion, observedNode.talosVersion),
+    )
+  )
     return [];
-  const version = first.found.talosVersion;
+  const version = first.observedNode.talosVersion;
   return [
     `Talos ${first.node.talosVersion} is older than ${version}, which runs. Set ` +
       `phoebe:talosVersion to ${version}, or see ${docLink("guides/upgrade.md#downgrade-talos")}`,
@@ -313,10 +342,10 @@ function findKubernetesRefusals(
 
   // Paused and unreachable nodes count, too.
   return nodes.flatMap((node) => {
-    const found = observed.nodes.get(node.hostname);
+    const observedNode = observed.nodes.get(node.hostname);
     const kubelet =
-      found?.state === "configured"
-        ? versionIn(found.active, "kubelet")
+      observedNode?.state === "configured"
+        ? versionIn(observedNode.active, "kubelet")
         : nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
     if (!kubelet || minorOf(kubernetesVersion) - minorOf(kubelet) <= maxKubeletSkew) return [];
     return [
@@ -328,7 +357,7 @@ function findKubernetesRefusals(
 
 /** Names each finding once, with all the nodes that it applies to. */
 function groupFindings(
-  planned: readonly Planned[],
+  planned: readonly PlannedNode[],
   kind: "refusals" | "blocked" | "warnings",
 ): Finding[] {
   const findings = planned.flatMap((entry) =>

@@ -1,4 +1,8 @@
-/** Completes a preview's plan with what Pulumi recorded, which only resource hooks can read. */
+/**
+ * Completes a preview's plan with the "record": the inputs and results that Pulumi's state holds
+ * for each step (`Command` resource). This is a second pass, because the program can only read the
+ * record through resource hooks.
+ */
 
 import { describeMove } from "./addresses.ts";
 import type { Declared, NodeSpec } from "./declared.ts";
@@ -16,8 +20,8 @@ export interface RecordedStep {
 }
 
 /**
- * Plans again, with the generations and secrets from Pulumi's state. If no node answered, as in a
- * pull request, the recorded inputs stand in for the cluster.
+ * Plans again, with the nodes' generations (reinstall counters) and secrets from Pulumi's state. If
+ * no node answered, as in a pull request, the nodes are assumed to run what the last run recorded.
  */
 export function planWithRecord(
   declared: Declared,
@@ -78,7 +82,10 @@ function findPausedInRecord(declared: Declared, steps: readonly RecordedStep[]):
   return hostnames.length > 0 ? [{ hostnames, message }] : [];
 }
 
-/** Only a warning: without the cluster, it is unknown whether the node has already been moved. */
+/**
+ * Warns about nodes whose declared address has changed since the last run. It does not refuse them,
+ * because without access to the cluster it is unknown whether they have already been moved.
+ */
 function findChangedAddresses(declared: Declared, steps: readonly RecordedStep[]): Finding[] {
   return steps.flatMap(({ input }) => {
     if (input.kind !== "config") return [];
@@ -104,6 +111,7 @@ function withRecordedSecrets(declared: Declared, steps: readonly RecordedStep[])
   return { ...declared, nodes };
 }
 
+/** Builds the cluster state that the recorded inputs imply, for when no node is reachable. */
 function observeRecord(
   declared: Declared,
   steps: readonly RecordedStep[],
@@ -115,10 +123,12 @@ function observeRecord(
     declared.nodes.some((node) => node.hostname === hostname);
 
   const stateOf = (node: NodeSpec): ObservedNode => {
-    const own = inputs.filter((input) => "node" in input && input.node.hostname === node.hostname);
-    const last = own.find((input) => input.kind === "config")?.node;
+    const nodeInputs = inputs.filter(
+      (input) => "node" in input && input.node.hostname === node.hostname,
+    );
+    const last = nodeInputs.find((input) => input.kind === "config")?.node;
     if (last && node.generation <= (generations.get(node.hostname) as number)) {
-      return asConfigured({ ...last, ...own.find((input) => input.kind === "talos")?.node });
+      return asConfigured({ ...last, ...nodeInputs.find((input) => input.kind === "talos")?.node });
     }
     const renamed = previousNodes.find(
       ({ address, hostname }) => address === node.address && !isDeclared(hostname),

@@ -1,6 +1,7 @@
 /**
- * Makes machine config values safe to show. The declared side has known secrets. The observed side
- * may hold secrets that the stack has never seen, so its values are hidden unless known to be safe.
+ * Makes machine config values safe to show. In a declared config, phoebe knows which values are
+ * secret. A config read from a node may hold secrets that the stack has never seen, so its values
+ * are hidden unless they are known to be safe.
  */
 import { isManifestChange } from "../config/bootstrap-manifests.ts";
 import { type Change, contentsIn, isForInstallation } from "../config/machine-config.ts";
@@ -34,7 +35,7 @@ const publicPaths = [
   /\.(kind|apiVersion|interface|link|protocol|ingress|provider)$/,
 ];
 
-/** Switches, small quantities, and private addresses. */
+/** Values that are safe to show: booleans, small quantities, and private IP addresses. */
 const harmlessText = anyOf([
   /^(true|false|\d{1,3}|\d{1,5}(m?s|m|h|%|[KMGT]i?B?))$/,
   /^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))(\.\d+){2,3}(\/\d+)?$/,
@@ -129,9 +130,10 @@ export function redactMessage(
   configs: readonly string[],
   secretValues: readonly string[] = [],
 ): string {
-  const found: string[] = [];
+  const suspectedSecrets: string[] = [];
   const collect = (text: string, path: string) => {
-    if (secretPath.test(path) || secretText.test(text)) found.push(text, ...text.split("\n"));
+    if (secretPath.test(path) || secretText.test(text))
+      suspectedSecrets.push(text, ...text.split("\n"));
     return true;
   };
   for (const config of configs) mask([...contentsIn(config).values()], "", collect);
@@ -139,7 +141,7 @@ export function redactMessage(
   // Replacing very short values that only look secret would garble the message.
   const secrets = [
     ...secretValues,
-    ...found.map((text) => text.trim()).filter(({ length }) => length >= 6),
+    ...suspectedSecrets.map((text) => text.trim()).filter(({ length }) => length >= 6),
   ]
     .flatMap((secret) => [secret, JSON.stringify(secret).slice(1, -1), secret.replace(/\s+/g, " ")])
     .filter(Boolean)

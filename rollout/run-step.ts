@@ -1,6 +1,7 @@
 /**
- * The process that a step's `Command` starts. It reads a `StepRequest` from standard input and the
- * approval from `RUN`, logs to standard error, and prints its `StepRecord`.
+ * The script that Pulumi's `Command` resources run for each step of a rollout. It reads a
+ * `StepRequest` from standard input, and the approval (what the plan allows this step to do) from
+ * the variable `RUN`. It logs to standard error, and prints its `StepRecord`.
  */
 
 import { json } from "node:stream/consumers";

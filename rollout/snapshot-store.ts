@@ -7,7 +7,8 @@ const timestamp = () => new Date().toISOString().replace(/[-:]|\.\d+/g, "");
 
 /** Keeps snapshots as `<folder>/<cluster>-<UTC time>-<label>.db`, and never deletes one. */
 export function snapshotsIn(folder: string, clusterName: string): SnapshotStore {
-  // The time follows the name, so the cluster "home" has none of "home-lab".
+  // The timestamp must directly follow the cluster's name, so that the cluster "home" does not
+  // match the snapshots of "home-lab".
   const pattern = new RegExp(
     `^${clusterName}-(\\d{4})(\\d\\d)(\\d\\dT\\d\\d)(\\d\\d)(\\d\\dZ)-(.*)\\.db$`,
   );
@@ -18,7 +19,7 @@ export function snapshotsIn(folder: string, clusterName: string): SnapshotStore 
     newest() {
       const file = list().at(-1);
       if (!file) return undefined;
-      // The name tells the age: copying a file resets its modification time.
+      // Take the time from the file's name, because copying a file resets its modification time.
       const takenAt = Date.parse(file.replace(pattern, "$1-$2-$3:$4:$5"));
       return {
         path: join(folder, file),
@@ -30,7 +31,7 @@ export function snapshotsIn(folder: string, clusterName: string): SnapshotStore 
     async save(label, write) {
       const path = join(folder, `${clusterName}-${timestamp()}-${label}.db`);
       prepareBackupDir(folder, basename(path));
-      // Workers are upgraded in parallel.
+      // Include the PID, because parallel worker upgrades may each take a snapshot at once.
       const temporary = `${path}.${process.pid}`;
       try {
         await write(temporary);

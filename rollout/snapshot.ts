@@ -27,7 +27,10 @@ export async function takeSnapshot(
   throw new RetryableError(`no control plane node gave an etcd snapshot (${causes.join("; ")})`);
 }
 
-/** Takes a snapshot labelled `before-<change>`, unless one was taken before a recent change. */
+/**
+ * Takes a snapshot labelled `before-<change>`, unless the newest snapshot is recent and also has a
+ * `before-` label.
+ */
 export async function ensureRecentSnapshot(context: ReadContext, change: string): Promise<void> {
   const newest = context.snapshots.newest();
   if (newest?.label.startsWith("before-") && newest.ageSeconds < maxAgeSeconds) return;

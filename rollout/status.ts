@@ -80,19 +80,19 @@ export async function readStatus(
   };
 }
 
-/** The part of a node's status that a survey provides. */
+/** The part of a node's status that is known without additional health checks. */
 export type NodeOverview = Omit<NodeStatus, "config" | "etcd" | "problems">;
 
 /** Summarizes an observed node without further requests. */
 export function overviewOf(node: NodeSpec, observed: Observed): NodeOverview {
-  const found = observed.nodes.get(node.hostname) as ObservedNode;
-  const object = nodeObjectOf(observed, node);
+  const observedNode = observed.nodes.get(node.hostname) as ObservedNode;
+  const kubeNode = nodeObjectOf(observed, node);
   return {
     hostname: node.hostname,
-    state: found.state,
-    talosVersion: found.state === "configured" ? found.talosVersion : undefined,
-    kubernetes: observed.api.state === "ready" ? kubernetesStateOf(object) : "unknown",
-    kubeletVersion: object?.status.nodeInfo.kubeletVersion,
+    state: observedNode.state,
+    talosVersion: observedNode.state === "configured" ? observedNode.talosVersion : undefined,
+    kubernetes: observed.api.state === "ready" ? kubernetesStateOf(kubeNode) : "unknown",
+    kubeletVersion: kubeNode?.status.nodeInfo.kubeletVersion,
   };
 }
 
@@ -102,12 +102,12 @@ async function readNodeStatus(
   observed: Observed,
   membership: Membership | undefined,
 ): Promise<NodeStatus> {
-  const found = observed.nodes.get(node.hostname) as ObservedNode;
-  const object = nodeObjectOf(observed, node);
+  const observedNode = observed.nodes.get(node.hostname) as ObservedNode;
+  const kubeNode = nodeObjectOf(observed, node);
   const overview = overviewOf(node, observed);
-  if (found.state !== "configured") return { ...overview, problems: [] };
+  if (observedNode.state !== "configured") return { ...overview, problems: [] };
 
-  const installation = found.details?.installation;
+  const installation = observedNode.details?.installation;
   if (installation) {
     return {
       ...overview,
@@ -120,30 +120,33 @@ async function readNodeStatus(
   const etcd = isControlPlane(node) ? await readEtcdState(context, node, membership) : undefined;
   return {
     ...overview,
-    config: changesBetween(found.active, node.machineConfig).length > 0 ? "differs" : "same",
+    config: changesBetween(observedNode.active, node.machineConfig).length > 0 ? "differs" : "same",
     etcd: etcd?.state,
-    problems: [...findNodeProblems(found, object, overview.kubernetes), ...(etcd?.problems ?? [])],
+    problems: [
+      ...findNodeProblems(observedNode, kubeNode, overview.kubernetes),
+      ...(etcd?.problems ?? []),
+    ],
   };
 }
 
-function kubernetesStateOf(object: KubernetesNode | undefined): NodeStatus["kubernetes"] {
-  if (!object) return "not joined";
-  if (whyNotReady(object)) return "NotReady";
-  return object.spec.unschedulable ? "cordoned" : "Ready";
+function kubernetesStateOf(kubeNode: KubernetesNode | undefined): NodeStatus["kubernetes"] {
+  if (!kubeNode) return "not joined";
+  if (whyNotReady(kubeNode)) return "NotReady";
+  return kubeNode.spec.unschedulable ? "cordoned" : "Ready";
 }
 
 function findNodeProblems(
-  found: ConfiguredNode,
-  object: KubernetesNode | undefined,
+  observedNode: ConfiguredNode,
+  kubeNode: KubernetesNode | undefined,
   state: NodeStatus["kubernetes"],
 ): string[] {
-  const problems = [...(found.details?.problems ?? [])];
+  const problems = [...(observedNode.details?.problems ?? [])];
   if (state === "not joined") problems.push("it has no Kubernetes Node");
-  if (object?.spec.unschedulable) {
+  if (kubeNode?.spec.unschedulable) {
     problems.push(
-      hasOurCordon(object)
+      hasOurCordon(kubeNode)
         ? "an unfinished run cordoned it: if that run has stopped, run pulumi up"
-        : `it is cordoned: kubectl uncordon ${object.metadata.name}`,
+        : `it is cordoned: kubectl uncordon ${kubeNode.metadata.name}`,
     );
   }
   return problems;
@@ -196,13 +199,15 @@ function findUndeclared(
   const members = (membership?.members ?? []).filter(
     (member) => !nodes.some((node) => isMemberOf(node, member)),
   );
-  const objects =
+  const kubeNodes =
     api.state === "ready"
-      ? api.nodes.filter((object) => !nodes.some((node) => findNode(api.nodes, node) === object))
+      ? api.nodes.filter(
+          (kubeNode) => !nodes.some((node) => findNode(api.nodes, node) === kubeNode),
+        )
       : [];
   const names = new Set([
     ...members.map((member) => member.hostname || memberName(member)),
-    ...objects.map(({ metadata }) => metadata.name),
+    ...kubeNodes.map(({ metadata }) => metadata.name),
   ]);
   return [...names].map(
     (name) => `${name} is in the cluster and not declared: declare it, or run phoebe remove-node`,

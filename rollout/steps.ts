@@ -1,4 +1,7 @@
-/** The steps of a run and their order. Each becomes one Pulumi `Command`. */
+/**
+ * Defines the steps of a run and their order. A step is a unit of work, such as upgrading one node,
+ * and becomes one Pulumi `Command` resource that runs in its own process.
+ */
 import {
   type Declared,
   isControlPlane,
@@ -25,7 +28,10 @@ export type StepInput =
   | {
       readonly kind: "kubernetes";
       readonly kubernetesVersion: string;
-      /** A control plane node is paused. The upgrade would change all of them. */
+      /**
+       * Whether any control plane node is paused. The upgrade is then skipped, because it cannot
+       * leave out a node.
+       */
       readonly paused?: boolean;
     }
   | { readonly kind: "config"; readonly node: NodeSpec; readonly kubernetesVersion: string }
@@ -38,7 +44,10 @@ export type StepInput =
     }
   | { readonly kind: "backup"; readonly label: string };
 
-/** What the run's plan lets a step do. A step without one only checks and records. */
+/**
+ * What the plan made at the start of `pulumi up` allows a step to do. It is computed from the plan,
+ * not entered by the user. A step without an approval only checks and records.
+ */
 export interface Approval {
   /** Unique per run, so that Pulumi runs the step although its input is unchanged. */
   readonly runId: string;
@@ -48,8 +57,12 @@ export interface Approval {
   readonly peers: readonly NodeRef[];
   /** The nodes that get a config change after their upgrade, which new extensions may need. */
   readonly configuredAfterUpgrade?: readonly string[];
+  /** Which version upgrades are suspended for the whole cluster. */
   readonly held: Plan["held"];
-  /** Why a node's step skips its node, and why the `ready` step fails the run. */
+  /**
+   * Problems that need the user's decision. A node's step skips a node that has one, and the
+   * `ready` step then fails the run with these messages.
+   */
   readonly blocked: Plan["blocked"];
 }
 
@@ -57,7 +70,10 @@ export interface Approval {
 export interface StepRecord {
   /** The ID of the last approval. Pulumi may pass that approval again, and it is then ignored. */
   readonly runId?: string;
-  /** The generation that the node was last installed with, or found running with. */
+  /**
+   * The node's generation (the counter that users raise to allow a reinstall) when it was last
+   * installed or found running.
+   */
   readonly generation?: number;
 }
 
@@ -69,11 +85,17 @@ export interface Step {
   readonly approval: Approval | undefined;
   /** The names of the steps that have to succeed first. */
   readonly after: readonly string[];
-  /** Creating it need not start a process, because it has nothing to do or to record. */
+  /**
+   * Whether Pulumi can create the resource without starting the step's process, because the step
+   * has nothing to do or to record.
+   */
   readonly skipCreate: boolean;
 }
 
-/** Whether a step records nothing, so that it has nothing to do without an approval. */
+/**
+ * Whether this kind of step only has to run if the plan has work for it. The other kinds also run
+ * without planned work, to record their result in Pulumi's state.
+ */
 export const onlyRunsPlannedWork = ({ kind }: StepInput) =>
   ["repair", "talos", "kubernetes"].includes(kind);
 
@@ -120,9 +142,9 @@ function orderSteps(declared: Declared, isNewCluster: boolean): Draft[] {
   const workers = nodes.filter((node) => !isControlPlane(node)).map(configStep);
 
   // A new cluster has no quorum or workloads to protect, so its machines install in parallel.
-  const behind = (step?: { name: string }) => (step && !isNewCluster ? [step.name] : []);
+  const dependencyOn = (step?: { name: string }) => (step && !isNewCluster ? [step.name] : []);
   return [
-    ...serial.map((step, index) => ({ ...step, after: behind(serial[index - 1]) })),
+    ...serial.map((step, index) => ({ ...step, after: dependencyOn(serial[index - 1]) })),
     {
       name: "bootstrap",
       input: { kind: "bootstrap", controlPlane: sortByHostname(controlPlane).map(entryOf) },
@@ -130,7 +152,7 @@ function orderSteps(declared: Declared, isNewCluster: boolean): Draft[] {
     },
     ...workers.map((step, index) => {
       const previous = workers[index - declared.maxUnavailableWorkers];
-      return { ...step, after: previous ? [previous.name] : behind(serial.at(-1)) };
+      return { ...step, after: previous ? [previous.name] : dependencyOn(serial.at(-1)) };
     }),
     {
       name: "ready",
@@ -159,13 +181,13 @@ function blocksOf(input: StepInput, { blocked }: Plan): Plan["blocked"] {
 }
 
 function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
-  const isOwn = ({ phase, hostname, type }: Action) => {
+  const belongsToStep = ({ phase, hostname, type }: Action) => {
     if (!("node" in input)) return phase === input.kind;
     // If a node recovers before its repair, its regular step makes the same change instead.
     const mayBeLeftOver = phase === "repair" && (input.kind === "config" || type === "upgrade");
     return hostname === input.node.hostname && (phase === input.kind || mayBeLeftOver);
   };
-  const byNode = Map.groupBy(plan.actions.filter(isOwn), ({ hostname }) => hostname);
+  const byNode = Map.groupBy(plan.actions.filter(belongsToStep), ({ hostname }) => hostname);
   return [...byNode].map(([hostname, actions]) => ({
     hostname,
     impact: mostDisruptive(actions.map(impactOf)),
@@ -184,8 +206,9 @@ function isConfiguredAfterUpgrade(hostname: string, { actions }: Plan): boolean 
 }
 
 /**
- * Whether an interrupted upgrade may have left kube-proxy outdated. No config shows the version
- * that it runs, but kubelets are upgraded after it, so a pending image change is the sign.
+ * Whether an interrupted upgrade may have left kube-proxy outdated. The machine configs do not show
+ * which version kube-proxy runs. But kubelets are upgraded after it, so a pending change to a
+ * Kubernetes image indicates that the upgrade may be unfinished.
  */
 function mayHaveOutdatedKubeProxy({ actions }: Plan): boolean {
   return actions.some(
@@ -195,7 +218,8 @@ function mayHaveOutdatedKubeProxy({ actions }: Plan): boolean {
 }
 
 function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
-  // A step sees only a part of the cluster, and has to be told that versions are held.
+  // A step reads only a part of the cluster, so it cannot tell that upgrades are suspended. It
+  // needs an approval to learn that, even if it has no other work.
   const isHeld = plan.held.talos || plan.held.kubernetes;
   switch (kind) {
     case "kubernetes":

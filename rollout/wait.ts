@@ -1,10 +1,10 @@
-/** Bounded waits, and the error that ends a step. */
+/** Helpers that retry a check until it passes or times out, and the errors that stop a rollout. */
 
 import { RetryableError, UserError } from "../clients/errors.ts";
 import { docLink } from "../config/paths.ts";
 import type { Clock, ReadContext } from "./context.ts";
 
-/** Ends a step. Its message says what is wrong and what to do. */
+/** An error that stops the rollout and is not retried. It says what is wrong and what to do. */
 export class RolloutError extends UserError {}
 
 /** A wait reached its limit. */
@@ -130,7 +130,9 @@ export async function orUnknown<T>(request: Promise<T>): Promise<T | undefined> 
   return result instanceof RetryableError ? undefined : result;
 }
 
-/** Makes a wait retry while there are problems. */
+/**
+ * Throws a `RetryableError` that lists the problems, if there are any, so that `waitFor` retries.
+ */
 export function retryIfAny(problems: readonly string[]): void {
   if (problems.length > 0) throw new RetryableError(problems.join("; "));
 }

@@ -24,7 +24,8 @@ import { assertInstalled } from "./install.ts";
 import { applyNodeMetadata, resumeVerification, verifyConfig } from "./verify.ts";
 
 /**
- * Waits until every unpaused node is Ready, then verifies the new and the unverified ones.
+ * Waits until every unpaused node is Ready. Then verifies the new nodes, and those that are still
+ * annotated as unverified because their last change has not passed its health checks.
  *
  * @param expectsCni - If false and no CNI is installed, the nodes only have to join.
  * @throws {RolloutError} Names the nodes that are not Ready in time, or that fail verification.
@@ -36,7 +37,7 @@ export async function awaitReadyNodes(
 ): Promise<void> {
   const nodes = declared.filter(({ paused }) => !paused);
   context.report({ type: "phase", phase: "verifying" });
-  const { objects, canBeReady } = await waitFor(
+  const { kubeNodes, canBeReady } = await waitFor(
     context,
     "all nodes to be Ready",
     () => assertAllReady(context, nodes, expectsCni),
@@ -47,10 +48,10 @@ export async function awaitReadyNodes(
   );
 
   for (const node of nodes) {
-    if (isUnverified(findNode(objects, node))) await resumeVerification(context, node);
+    if (isUnverified(findNode(kubeNodes, node))) await resumeVerification(context, node);
   }
-  const fresh = nodes.filter((node) => configHashesOf(findNode(objects, node)).length === 0);
-  await pMap(fresh, (node) => completeFirstCheck(context, node), { concurrency: 8 });
+  const newNodes = nodes.filter((node) => configHashesOf(findNode(kubeNodes, node)).length === 0);
+  await pMap(newNodes, (node) => completeFirstCheck(context, node), { concurrency: 8 });
 
   context.log(
     canBeReady
@@ -61,15 +62,15 @@ export async function awaitReadyNodes(
 
 async function assertAllReady(context: Context, nodes: readonly NodeEntry[], expectsCni: boolean) {
   const api = await anyApiServer(context);
-  const objects = await listNodes(api);
+  const kubeNodes = await listNodes(api);
   const canBeReady = expectsCni || (await hasCni(api));
 
   const problems = await pMap(
     nodes,
     async (node) => {
-      const object = findNode(objects, node);
-      const problem = object
-        ? canBeReady && whyNotReady(object)
+      const kubeNode = findNode(kubeNodes, node);
+      const problem = kubeNode
+        ? canBeReady && whyNotReady(kubeNode)
         : ((await attempt(assertInstalled(context, node)))?.message ?? "it has not joined yet");
       return problem ? [`${nameOf(node)}: ${problem}`] : [];
     },
@@ -86,7 +87,7 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
   await Promise.all(
     nodes.filter(isControlPlane).map(({ address }) => readyApiServer(context, address)),
   );
-  return { objects, canBeReady };
+  return { kubeNodes, canBeReady };
 }
 
 /**
@@ -101,15 +102,18 @@ async function completeFirstCheck(context: Context, node: NodeEntry): Promise<vo
   await recordConfig(context, node, active);
 }
 
-/** Records on the Node that this config is the declared one, and sets its labels and taints. */
+/**
+ * Annotates the Node with the config's hash, for drift detection, and with its generation (the
+ * counter that users raise to allow a reinstall). Also sets a worker's labels and taints.
+ */
 export function recordConfig(context: Context, node: NodeEntry, config: string): Promise<void> {
   return withApi(context, async (api) => {
-    const object = await getNode(api, node);
-    if (!object) return;
-    await applyNodeMetadata(api, node, object, config);
-    await annotate(api, object, {
-      configHashes: hashesAfter(object, config),
-      generation: String(Math.max(node.generation, generationOf(object))),
+    const kubeNode = await getNode(api, node);
+    if (!kubeNode) return;
+    await applyNodeMetadata(api, node, kubeNode, config);
+    await annotate(api, kubeNode, {
+      configHashes: hashesAfter(kubeNode, config),
+      generation: String(Math.max(node.generation, generationOf(kubeNode))),
     });
   });
 }
@@ -118,7 +122,7 @@ export function recordConfig(context: Context, node: NodeEntry, config: string):
  * Returns the new value of the config hash annotation. The hashes of another run's pending change
  * are kept.
  */
-function hashesAfter(object: KubernetesNode, config: string): string {
-  const kept = isUnverified(object) ? configHashesOf(object) : [];
+function hashesAfter(kubeNode: KubernetesNode, config: string): string {
+  const kept = isUnverified(kubeNode) ? configHashesOf(kubeNode) : [];
   return [...new Set([...kept, hashProtectedSettings(config)])].join();
 }

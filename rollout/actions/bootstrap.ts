@@ -16,7 +16,8 @@ import { askForEtcdData } from "./install.ts";
 /**
  * Starts etcd unless a node already has its data, then waits for an API server.
  *
- * @param existedBefore - Whether Pulumi recorded a cluster. A wiped one looks like a new one.
+ * @param existedBefore - Whether Pulumi's state records an earlier bootstrap. The nodes cannot show
+ *   this, because a wiped cluster looks like a new one.
  * @throws {RolloutError} If there is evidence of an earlier cluster, or a wait times out.
  */
 export async function bootstrapCluster(

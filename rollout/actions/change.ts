@@ -1,4 +1,8 @@
-/** Wraps each change to a running node in safety gates, and tracks it in Node annotations. */
+/**
+ * Wraps each change to a running node in safety checks (gates). The Node is annotated as
+ * "unverified" from before the change until it has passed its health checks, so that a later run
+ * can tell that a change failed or was interrupted.
+ */
 
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import { changesBetween } from "../../config/machine-config.ts";
@@ -22,15 +26,18 @@ import { takeInventory } from "../node-health.ts";
 import { type ConfiguredNode, hasJoined, mayHaveJoined, type ObservedApi } from "../observe.ts";
 import { orUnknown, RolloutError, waitFor } from "../wait.ts";
 
-/** A node as it was when its task was planned. */
+/** The node to change, and its state at the time when the change was planned. */
 export interface Target {
   readonly node: NodeSpec;
   /** The node's observed state. */
-  readonly found: ConfiguredNode;
+  readonly observedNode: ConfiguredNode;
   readonly api: ObservedApi["state"];
   /** Whether an earlier change to the node had not passed verification. */
   readonly wasUnverified: boolean;
-  /** Its extension services are verified after its config change, not after its upgrade. */
+  /**
+   * Whether a config change follows the node's upgrade. If so, its extension services are only
+   * verified after that change, because they may need the new config to start.
+   */
   readonly isConfiguredAfterUpgrade?: boolean;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
@@ -47,8 +54,9 @@ export interface ChangeRequest extends Pick<GateRequest, "disruption" | "newVers
 export class NotAppliedError extends RolloutError {}
 
 /**
- * Runs `act` behind the gates, with the node annotated as unverified. `act` ends with `verifyNode`,
- * which removes the annotation. Before a node has joined a cluster, neither applies.
+ * Passes the gates, annotates the Node as unverified, and runs `act`. `act` must end with
+ * `verifyNode`, which removes the annotation. For a node that has not joined a cluster, both the
+ * gates and the annotation are skipped.
  */
 export async function changeNode(
   context: Context,
@@ -56,13 +64,14 @@ export async function changeNode(
   request: ChangeRequest,
   act: (confirm: Confirm) => Promise<void>,
 ): Promise<void> {
-  if (!mayHaveJoined(target.found)) return act(() => assertNotJoined(context, target));
+  if (!mayHaveJoined(target.observedNode)) return act(() => assertNotJoined(context, target));
 
   const { node, peers, runId } = target;
   const state: ChangeState = { isRecorded: false, hasBegun: false };
   const isOffline = target.api !== "ready";
-  // Live changes, outage repairs and changes for which the user skips the lease must work without
-  // the Kubernetes API.
+  // Three kinds of change must work without the Kubernetes API: those that restart nothing, those
+  // that repair an API outage, and those for which the user skips the cluster-wide lock (the
+  // lease).
   const needsNoApi =
     ["live", "outage"].includes(request.disruption) ||
     context.overrides.skipGates.includes("lease");
@@ -84,11 +93,14 @@ export async function changeNode(
     });
   };
 
-  const cleanUp = (error: unknown) => cleanUpAfter(context, node, state, error);
+  const cleanUp = (error: unknown) => cleanUpAfterFailure(context, node, state, error);
   await withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
 }
 
-/** A plan made without the API saw no annotations: neither drift nor an unverified change. */
+/**
+ * Creates the error that forces a new plan once the Kubernetes API is back. The old plan could not
+ * read the Node's annotations, so it may have missed drift or an unverified change.
+ */
 const apiIsBack = () =>
   new StalePlanError("The Kubernetes API is available again. Run this again.");
 
@@ -106,13 +118,13 @@ interface ChangeState {
   isRecorded: boolean;
   /** Whether a disruptive request may have been sent. */
   hasBegun: boolean;
-  /** What an earlier run left unverified. */
+  /** The change that an earlier run began on this node and did not verify, if any. */
   inherited?: PendingChange;
 }
 
 async function assertStillPlanned(
   context: Context,
-  { node, found }: Target,
+  { node, observedNode }: Target,
   request: ChangeRequest,
   state: ChangeState,
 ) {
@@ -122,17 +134,19 @@ async function assertStillPlanned(
     talos.bootId(node.address),
     talos.machineStatuses([node.address]),
   ]);
-  const expected = state.hasBegun ? [found.active, ...request.configs] : [found.active];
+  const expected = state.hasBegun
+    ? [observedNode.active, ...request.configs]
+    : [observedNode.active];
   const isSame =
-    bootId === found.details?.bootId &&
+    bootId === observedNode.details?.bootId &&
     isUp(machine?.stage) &&
     expected.some((config) => changesBetween(active, config).length === 0);
   if (!isSame)
     throw new StalePlanError(`${nameOf(node)} has changed since it was planned. Run this again.`);
 
   // Workers may be changed without the lease, so another run may have uncordoned this one.
-  const object = state.isRecorded ? await getNode(await anyApiServer(context), node) : undefined;
-  if (object && pendingChangeOf(object)?.operatorId !== context.operator.id) {
+  const kubeNode = state.isRecorded ? await getNode(await anyApiServer(context), node) : undefined;
+  if (kubeNode && pendingChangeOf(kubeNode)?.operatorId !== context.operator.id) {
     throw new RolloutError(
       `Another run is working on ${nameOf(node)}. Run this again when it has finished.`,
     );
@@ -141,18 +155,18 @@ async function assertStillPlanned(
 
 async function recordPendingChange(
   context: Context,
-  { node, found, runId }: Target,
+  { node, observedNode, runId }: Target,
   request: ChangeRequest,
   state: ChangeState,
 ) {
   const operatorId = context.operator.id;
   state.inherited = pendingChangeOf(await withApi(context, (api) => getNode(api, node)));
-  const touched = request.configs.flatMap((config) => touchedEffects(found.active, config));
+  const touched = request.configs.flatMap((config) => touchedEffects(observedNode.active, config));
 
   await withApi(context, async (api) => {
-    const object = await getNode(api, node);
-    if (!object) return;
-    const canList = request.reboots && !whyNotReady(object);
+    const kubeNode = await getNode(api, node);
+    if (!kubeNode) return;
+    const canTakeInventory = request.reboots && !whyNotReady(kubeNode);
     const pending: PendingChange = {
       kind: request.disruption === "upgrade" ? "upgrade" : "config",
       operatorId,
@@ -160,11 +174,11 @@ async function recordPendingChange(
       effects: [...new Set([...(state.inherited?.effects ?? []), ...touched])],
       inventory:
         state.inherited?.inventory ??
-        (canList ? await takeInventory(context, api, node, object) : undefined),
+        (canTakeInventory ? await takeInventory(context, api, node, kubeNode) : undefined),
     };
-    await annotate(api, object, {
+    await annotate(api, kubeNode, {
       unverified: JSON.stringify(pending),
-      configHashes: extendHashes(object, found.active, request.configs),
+      configHashes: extendHashes(kubeNode, observedNode.active, request.configs),
     });
     state.isRecorded = true;
   });
@@ -172,44 +186,51 @@ async function recordPendingChange(
 
 /** Adds the new configs' hashes, so that no config looks like drift if the run is killed. */
 function extendHashes(
-  object: KubernetesNode,
+  kubeNode: KubernetesNode,
   active: string,
   configs: readonly string[],
 ): string | undefined {
   if (configs.length === 0) return undefined;
-  const known = configHashesOf(object);
+  const known = configHashesOf(kubeNode);
   const previous = known.length > 0 ? known : [hashProtectedSettings(active)];
   return [...new Set([...previous, ...configs.map(hashProtectedSettings)])].join();
 }
 
 /**
- * Updates the annotations after a failure. An unchanged node is uncordoned. A changed one stays
- * unverified and loses its run ID, which also halts the workers that are updated in parallel.
+ * Updates the Node's annotations after a failure. If the node was not changed, it is uncordoned.
+ * Otherwise it stays unverified, and the run ID is removed from its annotation. Workers that this
+ * run updates in parallel then treat it as failed rather than in progress, and stop too.
  */
-async function cleanUpAfter(context: Context, node: NodeRef, state: ChangeState, error: unknown) {
-  await tryAnnotate(context, node, (object) => {
-    const pending = pendingChangeOf(object);
+async function cleanUpAfterFailure(
+  context: Context,
+  node: NodeRef,
+  state: ChangeState,
+  error: unknown,
+) {
+  await tryAnnotate(context, node, (kubeNode) => {
+    const pending = pendingChangeOf(kubeNode);
     const isOurs = pending?.operatorId === context.operator.id;
     if (state.isRecorded && !isOurs) return {};
     if (state.hasBegun && !(error instanceof NotAppliedError)) {
       return isOurs ? { unverified: JSON.stringify({ ...pending, runId: undefined }) } : {};
     }
-    return restoreEarlierChange(context, object, isOurs ? state.inherited : pending);
+    return restoreEarlierChange(context, kubeNode, isOurs ? state.inherited : pending);
   });
 }
 
+/** Returns the annotation update that undoes this run's changes to a Node's annotations. */
 function restoreEarlierChange(
   { operator }: Context,
-  object: KubernetesNode,
+  kubeNode: KubernetesNode,
   earlier: PendingChange | undefined,
 ): AnnotationUpdate {
   if (!earlier) return { unverified: null, cordoned: null };
-  const isOurs = pendingChangeOf(object)?.operatorId === operator.id;
+  const isOurs = pendingChangeOf(kubeNode)?.operatorId === operator.id;
   // The run that began the earlier change may still be relying on the cordon.
   const isAbandoned = !earlier.runId || operator.hasExited(earlier.operatorId);
   return {
     unverified: JSON.stringify(earlier),
-    cordoned: isOurs && isAbandoned && !hasRebooted(object) ? null : undefined,
+    cordoned: isOurs && isAbandoned && !hasRebooted(kubeNode) ? null : undefined,
   };
 }
 
@@ -217,15 +238,15 @@ function restoreEarlierChange(
 export async function tryAnnotate(
   context: Context,
   node: NodeRef,
-  update: (object: KubernetesNode) => AnnotationUpdate,
+  update: (kubeNode: KubernetesNode) => AnnotationUpdate,
 ) {
   const send = async () => {
     const api = await anyApiServer(context);
-    const object = await getNode(api, node);
-    if (!object) return;
-    const values = update(object);
-    await annotate(api, object, values);
-    if (values.cordoned === null) reportUncordoned(context, node.hostname, object);
+    const kubeNode = await getNode(api, node);
+    if (!kubeNode) return;
+    const values = update(kubeNode);
+    await annotate(api, kubeNode, values);
+    if (values.cordoned === null) reportUncordoned(context, node.hostname, kubeNode);
   };
   await orUnknown(send());
 }

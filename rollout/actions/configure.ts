@@ -1,4 +1,7 @@
-/** Changes the machine config of a running node: dry run, gates, apply, verify, or roll back. */
+/**
+ * Changes the machine config of a running node: validates it with a dry run, passes the safety
+ * checks (gates), applies it, and verifies the node or rolls it back.
+ */
 import { changedPathsOf, changesBetween } from "../../config/machine-config.ts";
 import { pendingChangeOf } from "../annotations.ts";
 import { effectiveChanges, hashProtectedSettings, livePartOf } from "../config-changes.ts";
@@ -29,8 +32,11 @@ const maxBackOffSeconds = 300;
 interface ConfigChange extends Target {
   readonly config: string;
   readonly mode: ConfigMode;
-  /** The config to apply in try mode first: all of the change, or its live part. */
-  readonly tried: string | undefined;
+  /**
+   * The config to apply in Talos's try mode first: the new config, without any changes that need a
+   * reboot. Undefined if try mode is not needed.
+   */
+  readonly tryConfig: string | undefined;
 }
 
 /**
@@ -45,16 +51,18 @@ export async function configureNode(
   config: string,
   { mode, tryFirst }: { mode: ConfigMode; tryFirst: boolean },
 ) {
-  const { node, found } = target;
-  const paths = changedPathsOf(changesBetween(found.active, config)).join(", ");
+  const { node, observedNode } = target;
+  const paths = changedPathsOf(changesBetween(observedNode.active, config)).join(", ");
   context.log(`changing ${paths} on ${node.hostname}`);
   // Only the next installation reads these settings, so there is nothing to verify.
-  if (effectiveChanges(found.active, config).length === 0)
+  if (effectiveChanges(observedNode.active, config).length === 0)
     return applyLive(context, node, config, () => assertConfigUnchanged(context, target));
 
   const reboots = mode === "reboot";
   const livePart =
-    reboots && tryFirst ? livePartOf(found.active, config, found.talosVersion) : config;
+    reboots && tryFirst
+      ? livePartOf(observedNode.active, config, observedNode.talosVersion)
+      : config;
   await sendConfig(context, node, config, { mode: reboots ? "staged" : "no-reboot", dryRun: true });
   if (livePart !== config)
     await sendConfig(context, node, livePart, { mode: "no-reboot", dryRun: true });
@@ -64,17 +72,21 @@ export async function configureNode(
   const request = {
     disruption: isOutage ? ("outage" as const) : mode,
     reboots,
-    newVersion: kubelet === versionIn(found.active, "kubelet") ? undefined : `kubelet-${kubelet}`,
+    newVersion:
+      kubelet === versionIn(observedNode.active, "kubelet") ? undefined : `kubelet-${kubelet}`,
     configs: [livePart, config],
   };
-  const change = { ...target, config, mode, tried: tryFirst ? livePart : undefined };
+  const change = { ...target, config, mode, tryConfig: tryFirst ? livePart : undefined };
   await changeNode(context, target, request, (confirm) => applyAndVerify(context, change, confirm));
   if (isOutage)
     await tryAnnotate(context, node, () => ({ configHashes: hashProtectedSettings(config) }));
 }
 
-async function assertConfigUnchanged(context: Context, { node, found }: Target): Promise<void> {
-  if (!(await isActive(context, node, found.active)))
+async function assertConfigUnchanged(
+  context: Context,
+  { node, observedNode }: Target,
+): Promise<void> {
+  if (!(await isActive(context, node, observedNode.active)))
     throw new StalePlanError(`${nameOf(node)} has changed since it was planned. Run this again.`);
 }
 
@@ -83,17 +95,18 @@ async function applyAndVerify(
   change: ConfigChange,
   confirm: Confirm,
 ): Promise<void> {
-  const { node, found, config, mode } = change;
+  const { node, observedNode, config, mode } = change;
   const knownFailures =
     mode === "live"
       ? undefined
       : await orUnknown(context.talos.componentFailures(node.address, node.role));
   const wasBroken = Boolean(knownFailures?.length) || change.api === "down";
-  // One sample can miss a crash loop, and the old pod's next crash would then count as new.
+  // `knownFailures` misses a crash-looping pod that happened to be running when it was read. That
+  // pod's next crash must not be blamed on the new config.
   const mayBeCrashLooping =
     change.wasUnverified ||
     change.api !== "ready" ||
-    (isControlPlane(node) && Boolean(found.details?.problems.length));
+    (isControlPlane(node) && Boolean(observedNode.details?.problems.length));
   const backOffSeconds = wasBroken || mayBeCrashLooping ? maxBackOffSeconds : 0;
 
   context.report({ type: "phase", phase: "configuring" });
@@ -104,8 +117,8 @@ async function applyAndVerify(
   try {
     await verify(context, change, {
       config,
-      replaced: found.active,
-      effects: touchedEffects(found.active, config),
+      replaced: observedNode.active,
+      effects: touchedEffects(observedNode.active, config),
       knownFailures: mayBeCrashLooping && !previousBootId ? undefined : knownFailures,
       timeoutSeconds: context.cluster.nodeTimeoutSeconds + backOffSeconds,
     });
@@ -122,16 +135,17 @@ async function apply(
   change: ConfigChange,
   confirm: Confirm,
 ): Promise<string | undefined> {
-  const { node, found, config, mode, tried } = change;
-  if (tried) await applyWithTry(context, node, found.active, tried, confirm);
+  const { node, observedNode, config, mode, tryConfig } = change;
+  if (tryConfig) await applyWithTry(context, node, observedNode.active, tryConfig, confirm);
 
   if (mode === "reboot") {
     return stageAndReboot(context, node, config, confirm).catch(async (error) => {
-      if (!context.signal.aborted) await tryUnstage(context, node, tried ?? found.active);
+      if (!context.signal.aborted)
+        await tryUnstage(context, node, tryConfig ?? observedNode.active);
       throw error;
     });
   }
-  if (!tried) {
+  if (!tryConfig) {
     await applyLive(context, node, config, confirm);
     if (mode === "restart") await sleep(context, settleSeconds);
   }
@@ -140,17 +154,18 @@ async function apply(
 
 async function verify(
   context: Context,
-  { node, found, mode, api, wasUnverified, isConfiguredAfterUpgrade }: ConfigChange,
+  { node, observedNode, mode, api, wasUnverified, isConfiguredAfterUpgrade }: ConfigChange,
   expected: Expectation,
 ) {
   // If the node's boot had halted, the observation could not determine whether it has joined.
   const joined =
-    found.details?.joined ??
+    observedNode.details?.joined ??
     (await waitFor(context, nameOf(node), () => hasJoined(context, node), { see: "unhealthy" }));
   if (!joined) return verifyConfig(context, node, expected);
 
-  const problems = found.details?.problems ?? [];
-  const isVerificationDue = wasUnverified || (isConfiguredAfterUpgrade && !needsImage(node, found));
+  const problems = observedNode.details?.problems ?? [];
+  const isVerificationDue =
+    wasUnverified || (isConfiguredAfterUpgrade && !needsImage(node, observedNode));
   if (mode !== "live" || isVerificationDue || (api === "ready" && problems.length === 0)) {
     return verifyNode(context, node, expected);
   }
@@ -158,8 +173,8 @@ async function verify(
   await verifyConfig(context, node, expected);
   for (const problem of problems)
     context.log(`warning: ${node.hostname}, unrelated to this change: ${problem}`);
-  await tryAnnotate(context, node, (object) =>
-    pendingChangeOf(object)?.operatorId === context.operator.id ? { unverified: null } : {},
+  await tryAnnotate(context, node, (kubeNode) =>
+    pendingChangeOf(kubeNode)?.operatorId === context.operator.id ? { unverified: null } : {},
   );
 }
 
@@ -169,8 +184,8 @@ async function rollBackAfter(
   change: ConfigChange,
   failure: RolloutError,
 ): Promise<RolloutError> {
-  const { node, found, config } = change;
-  const paths = changedPathsOf(changesBetween(found.active, config)).join(", ");
+  const { node, observedNode, config } = change;
+  const paths = changedPathsOf(changesBetween(observedNode.active, config)).join(", ");
   const summary = `${nameOf(node)} failed verification with its new config (${paths})`;
   context.report({ type: "phase", phase: "rolling back" });
   context.log(`${failure.message} Rolling back`);
@@ -191,20 +206,21 @@ async function rollBackAfter(
 }
 
 async function rollBack(context: Context, change: ConfigChange): Promise<void> {
-  const { node, found, peers, config } = change;
-  const previous = found.active;
+  const { node, observedNode, peers, config } = change;
+  const previous = observedNode.active;
   if (!(await waitFor(context, nameOf(node), () => isActive(context, node, config)))) {
     throw new RolloutError("It does not run the config that this run applied.");
   }
   // The node joined during the change, so no gates were checked. Its previous config may also be
   // one with which it cannot join.
   if (
-    !mayHaveJoined(found) &&
+    !mayHaveJoined(observedNode) &&
     (await waitFor(context, nameOf(node), () => hasJoined(context, node)))
   )
     throw new RolloutError("It has joined the cluster with this config.");
 
-  // A boot opens STATE with the keys of the last active config, not those of the staged one.
+  // At boot, Talos unlocks the STATE partition with the keys of the last active config, not the
+  // staged one. So if those keys changed, the previous config is applied live before the reboot.
   const restoresStateKeys = touchedEffects(config, previous).includes(keysEffectOf("STATE"));
   if (change.mode === "reboot") {
     const request = {
@@ -221,7 +237,7 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
       }
       return stageAndReboot(context, node, previous, confirm);
     };
-    const bootId = await (mayHaveJoined(found)
+    const bootId = await (mayHaveJoined(observedNode)
       ? withGates(context, request, reboot)
       : reboot(async () => {}));
     await waitForReboot(context, node, bootId);

@@ -117,11 +117,11 @@ export async function finishInstall(
  */
 export async function assertInstalled(context: Context, node: NodeRef): Promise<void> {
   const probe = await context.talos.probe(node.address);
-  const found = probe === "trusted" ? undefined : await locate(context, node, probe);
-  if (found?.state === "foreign") throw new RetryableError(foreignRefusal);
-  if (found?.state === "unreachable") throw new RetryableError(found.reason);
-  if (found?.state === "maintenance") {
-    await inspectDisks(context, { ...node, address: found.address ?? node.address });
+  const observedNode = probe === "trusted" ? undefined : await locate(context, node, probe);
+  if (observedNode?.state === "foreign") throw new RetryableError(foreignRefusal);
+  if (observedNode?.state === "unreachable") throw new RetryableError(observedNode.reason);
+  if (observedNode?.state === "maintenance") {
+    await inspectDisks(context, { ...node, address: observedNode.address ?? node.address });
     throw new InMaintenanceError("it is in maintenance mode");
   }
 
@@ -161,7 +161,13 @@ async function inspectDisks(
 const wipeCommand = (address: string, disk: string) =>
   `talosctl -n ${address} wipe disk ${disk} --insecure --skip-volume-check`;
 
-/** A control plane node joins etcd by itself, which is only safe while all members are healthy. */
+/**
+ * Waits until all other etcd members are healthy. A control plane node joins etcd as soon as it has
+ * its config, which is unsafe while a member is down.
+ *
+ * @returns `absent` if no running etcd was found, `knows-node` if etcd still lists this node as a
+ *   member, and `running` otherwise.
+ */
 async function checkEtcdCanGrow(
   context: Context,
   node: NodeRef,
@@ -227,7 +233,8 @@ function assertReusable(
     );
   }
 
-  // etcd refuses a member of an older version, and keeps a learner that blocks all later ones.
+  // etcd refuses a member of an older version. The failed member remains as a learner, which
+  // prevents any other member from joining.
   const [minor, declaredMinor] = [minorOf(existing.talosVersion), minorOf(node.talosVersion)];
   const oldest = minorOf(oldestUpgradableTalos);
   const canUpgrade =
@@ -245,8 +252,9 @@ function assertReusable(
 }
 
 /**
- * Returns why the node cannot boot with a minimal config before its upgrade, if it cannot. An older
- * Talos starts without the user's patches. On a worker, it also uses a throwaway CA.
+ * An older Talos on the disk is first booted with a minimal config, and then upgraded. Returns the
+ * reason why that would not work for this node, if there is one. The minimal config lacks the
+ * user's patches, and on a worker it uses a throwaway CA.
  */
 function whyMinimalConfigFails(
   { machineConfig, address, maintenanceAddress }: NodeSpec,

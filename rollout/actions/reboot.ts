@@ -6,7 +6,7 @@ import { isUnverified } from "../annotations.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
 import { findNode, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
-import { assertVerifiable } from "../node-health.ts";
+import { assertHealthyAndEffective } from "../node-health.ts";
 import { mayHaveJoined, nodeObjectOf, observe } from "../observe.ts";
 import { foreignRefusal } from "../plan-node.ts";
 import { describeWrongMachine } from "../plan-node-checks.ts";
@@ -38,7 +38,8 @@ export function selectNodes(nodes: readonly NodeSpec[], hostnames: readonly stri
 }
 
 /**
- * Reboots the selected nodes through the gates, and stops at the first that fails verification.
+ * Reboots the selected nodes, each after its safety checks (gates) have passed. Stops at the first
+ * node that is unhealthy afterwards.
  *
  * @param declared - All declared nodes.
  */
@@ -48,10 +49,11 @@ export async function rebootNodes(
   selected: readonly NodeSpec[],
 ): Promise<void> {
   const peers = declared.filter(({ paused }) => !paused);
-  // The user skips the lease to reboot a node while the API is down.
+  // Users skip the lease (the cluster-wide lock) to reboot a node while the Kubernetes API is down,
+  // so do not query the API in that case.
   const unhealthy = context.overrides.skipGates.includes("lease")
     ? []
-    : await releaseRecoveredNodes(context, peers);
+    : await verifyRecoveredNodes(context, peers);
 
   // Unhealthy nodes go first: a reboot may fix them, and they would halt the other reboots.
   const first = selected.filter((node) => unhealthy.includes(node));
@@ -62,18 +64,21 @@ export async function rebootNodes(
   }
 }
 
-/** Verifies what an interrupted run left cordoned. Returns the nodes that are still unhealthy. */
-async function releaseRecoveredNodes(context: Context, nodes: readonly NodeSpec[]) {
-  const objects = await withApi(context, listNodes);
+/**
+ * Verifies and uncordons the nodes that an interrupted run left unfinished, if they have become
+ * healthy. Returns the nodes that are still unhealthy.
+ */
+async function verifyRecoveredNodes(context: Context, nodes: readonly NodeSpec[]) {
+  const kubeNodes = await withApi(context, listNodes);
   const unhealthy: NodeSpec[] = [];
   for (const node of nodes) {
-    const object = findNode(objects, node);
-    if (!isUnverified(object)) {
-      if (object && whyNotReady(object)) unhealthy.push(node);
+    const kubeNode = findNode(kubeNodes, node);
+    if (!isUnverified(kubeNode)) {
+      if (kubeNode && whyNotReady(kubeNode)) unhealthy.push(node);
       continue;
     }
     const seconds = context.cluster.nodeTimeoutSeconds / 2;
-    const check = () => assertVerifiable(context, node);
+    const check = () => assertHealthyAndEffective(context, node);
     if (await waitUpTo(context, seconds, `${nameOf(node)} to be healthy`, check))
       await trackNode(
         context,
@@ -99,15 +104,16 @@ export async function rebootNode(
   const target = await waitFor(context, nameOf(node), () => readTarget(context, node, peers), {
     hint: "To go on without it, set paused: true in its entry.",
   });
-  const { found } = target;
-  const bootId = found.details?.bootId;
+  const { observedNode } = target;
+  const bootId = observedNode.details?.bootId;
 
   await changeNode(context, target, { disruption, reboots: true, configs: [] }, async (confirm) => {
     await persistActiveConfig(context, node);
     await sendReboot(context, node, bootId, confirm);
     await waitForReboot(context, node, bootId);
     await assertSameImage(context, target);
-    if (mayHaveJoined(found)) await verifyNode(context, node, { config: found.active });
+    if (mayHaveJoined(observedNode))
+      await verifyNode(context, node, { config: observedNode.active });
   });
   context.log(`${nameOf(node)} has rebooted`);
 }
@@ -116,27 +122,30 @@ async function readTarget(context: Context, node: NodeSpec, peers: Target["peers
   const refuse = (reason: string) =>
     new RolloutError(`${nameOf(node)} was not rebooted: ${reason}.`);
   const observed = await observe(context, [{ ...node, inDetail: true }]);
-  const found = observed.nodes.get(node.hostname);
-  if (found?.state === "unreachable") throw new RetryableError(found.reason);
-  if (found?.state === "foreign") throw refuse(foreignRefusal);
-  if (found?.state !== "configured" || found.details?.installation)
+  const observedNode = observed.nodes.get(node.hostname);
+  if (observedNode?.state === "unreachable") throw new RetryableError(observedNode.reason);
+  if (observedNode?.state === "foreign") throw refuse(foreignRefusal);
+  if (observedNode?.state !== "configured" || observedNode.details?.installation)
     throw refuse("Talos is not installed. Run pulumi up");
 
-  const hostname = found.details?.hostname ?? "";
+  const hostname = observedNode.details?.hostname ?? "";
   if (hostname !== node.hostname) throw refuse(describeWrongMachine(node.address, hostname));
   // The role decides which gates apply.
-  if (roleIn(found.active) !== node.role) throw refuse("its role is not the declared one");
+  if (roleIn(observedNode.active) !== node.role) throw refuse("its role is not the declared one");
 
   const wasUnverified = isUnverified(nodeObjectOf(observed, node));
-  return { node, found, api: observed.api.state, wasUnverified, peers, runId: undefined };
+  return { node, observedNode, api: observed.api.state, wasUnverified, peers, runId: undefined };
 }
 
 /** Fails if the reboot activated an image that an interrupted upgrade had installed. */
-async function assertSameImage(context: Context, { node, found }: Target): Promise<void> {
+async function assertSameImage(context: Context, { node, observedNode }: Target): Promise<void> {
   const [system] = await waitFor(context, nameOf(node), () =>
     context.talos.systemStates([node.address]),
   );
-  if (system?.talosVersion === found.talosVersion && system.schematicId === found.schematicId)
+  if (
+    system?.talosVersion === observedNode.talosVersion &&
+    system.schematicId === observedNode.schematicId
+  )
     return;
   throw new RolloutError(
     `${nameOf(node)} came back with another image (Talos ${system?.talosVersion}). Run pulumi up.`,

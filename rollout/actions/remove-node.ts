@@ -11,7 +11,11 @@ import { findMemberProblems, memberName, readMembership } from "../etcd.ts";
 import { withGates } from "../gates.ts";
 import { hostnameOf, internalAddressesOf, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
 import { identify } from "../observe.ts";
-import { type AskConsent, readOwnMachine, systemPartitionsOf } from "../recovery/machines.ts";
+import {
+  type AskConsent,
+  readIdentifiedMachine,
+  systemPartitionsOf,
+} from "../recovery/machines.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../wait.ts";
 import { tryAnnotate } from "./change.ts";
 
@@ -20,7 +24,7 @@ export interface Removal {
   readonly hostname: string;
   /** `reset` wipes the machine. `lost` cleans up after one that is permanently gone. */
   readonly how: "reset" | "lost";
-  /** For a machine that neither etcd nor Kubernetes knows. */
+  /** The machine's IP address. Required if neither etcd nor Kubernetes knows the node. */
   readonly address?: string;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
@@ -46,9 +50,9 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
   }
 
   await removeMember(context, node);
-  const object = await findObject(context, node.hostname);
-  if (object) {
-    const path = `/api/v1/nodes/${object.metadata.name}`;
+  const kubeNode = await findKubeNode(context, node.hostname);
+  if (kubeNode) {
+    const path = `/api/v1/nodes/${kubeNode.metadata.name}`;
     await withApi(
       context,
       async (api) => (await api.find(path)) && api.request(path, { method: "DELETE" }),
@@ -59,7 +63,7 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
 }
 
 /** Finds a Node by name only, because another node may have taken over its address. */
-async function findObject(context: Context, hostname: string) {
+async function findKubeNode(context: Context, hostname: string) {
   return (await withApi(context, listNodes)).find(
     ({ metadata }) => hostnameOf(metadata.name) === hostname,
   );
@@ -80,8 +84,8 @@ async function resolveNode(
   { hostname, address: given }: Removal,
 ): Promise<NodeRef> {
   const { member } = await findMember(context, hostname);
-  const object = await findObject(context, hostname);
-  const address = given ?? (object && internalAddressesOf(object)[0]) ?? member?.address;
+  const kubeNode = await findKubeNode(context, hostname);
+  const address = given ?? (kubeNode && internalAddressesOf(kubeNode)[0]) ?? member?.address;
   if (!address) {
     throw new RolloutError(
       `Neither etcd nor Kubernetes knows a node ${hostname}. ` +
@@ -111,9 +115,14 @@ async function resetMachine(
   { peers, askConsent }: Removal,
 ): Promise<void> {
   const hint = `If its machine is permanently gone: phoebe remove-node ${located.hostname} --lost.`;
-  const machine = await waitFor(context, nameOf(located), () => readOwnMachine(context, located), {
-    hint,
-  });
+  const machine = await waitFor(
+    context,
+    nameOf(located),
+    () => readIdentifiedMachine(context, located),
+    {
+      hint,
+    },
+  );
   const partitions = machine ? systemPartitionsOf(machine) : [];
   await askConsent({ nodes: [{ ...located, partitions }], warnings: [] });
   if (!machine) {
@@ -131,7 +140,7 @@ async function resetMachine(
   // A node whose role was changed by hand runs as a worker, and still has a member in etcd.
   const node = { ...located, role: roleIn(machine.config) };
   const isStatic = staticAddressesIn(machine.config).includes(node.address);
-  const assertUnchanged = async () => void (await readOwnMachine(context, node));
+  const assertUnchanged = async () => void (await readIdentifiedMachine(context, node));
   const cleanUp = () => tryAnnotate(context, node, () => ({ cordoned: null }));
   await withGates(
     context,
@@ -189,15 +198,16 @@ async function assertLost(context: Context, node: NodeRef): Promise<void> {
 
 async function findSignOfLife(context: Context, node: NodeRef): Promise<string | undefined> {
   const { member, through } = await findMember(context, node.hostname);
-  const object = await findObject(context, node.hostname);
-  // `--address` may be mistyped.
-  const registered = (object && internalAddressesOf(object)[0]) ?? member?.address ?? node.address;
+  const kubeNode = await findKubeNode(context, node.hostname);
+  // Also check the address that the cluster has for the node, in case `--address` is mistyped.
+  const registered =
+    (kubeNode && internalAddressesOf(kubeNode)[0]) ?? member?.address ?? node.address;
   for (const address of new Set([node.address, normalizeAddress(registered)])) {
     if (await isTalosReachable(context, { ...node, address }, through))
       return `it answers at ${address}`;
   }
   if (member && (await isMemberHealthy(context, member, through))) return "its etcd member answers";
-  return object && !whyNotReady(object)
+  return kubeNode && !whyNotReady(kubeNode)
     ? "its Node is Ready, so its kubelet reported recently"
     : undefined;
 }

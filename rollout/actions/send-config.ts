@@ -1,4 +1,7 @@
-/** The ways to send a config to a node. The caller has passed the gates. */
+/**
+ * The ways to send a config to a node. The caller must already have passed the safety checks
+ * (gates). The `confirm` callbacks repeat those checks just before a disruptive request.
+ */
 import { ClientError, failedAs, RetryableError } from "../../clients/errors.ts";
 import type { ApplyOptions } from "../../clients/talos.ts";
 import { changesBetween } from "../../config/machine-config.ts";
@@ -13,7 +16,7 @@ import { NotAppliedError } from "./change.ts";
 /** The pause after an apply. Talos acknowledges a config before its controllers act on it. */
 export const settleSeconds = 3;
 
-/** Talos's own default. */
+/** How long a config stays in try mode before Talos reverts it. This is Talos's own default. */
 const tryTimeoutSeconds = 60;
 
 /**
@@ -108,7 +111,8 @@ export async function applyWithTry(
   );
   await waitFor(context, nameOf(node), async () => {
     await confirm();
-    // After a boot Talos reports no persisted config, and the next run could not see a pending try.
+    // Apply the current config again first. After a boot, Talos reports no persisted config until
+    // one is applied. Without it, a later run could not tell that a config is still in try mode.
     await sendConfigOnce(context, node, previous, { mode: "no-reboot" });
   });
 

@@ -32,7 +32,8 @@ interface ControlPlane {
 /**
  * Upgrades the control plane components and kube-proxy, unless they already run `version`.
  *
- * @param approval - Present if the run's plan has work for this step.
+ * @param approval - The permission to upgrade. Present only if the plan made at the start of this
+ *   `pulumi up` has work for this step.
  * @throws {RolloutError} If the upgrade is unplanned, unsupported or incomplete.
  */
 export async function upgradeKubernetes(
@@ -58,7 +59,8 @@ export async function upgradeKubernetes(
     context,
     { disruption: "kubernetes", node, peers, newVersion: `kubernetes-${version}` },
     async (confirm) => {
-      // Another run may have held the lease for the same upgrade, or a later one.
+      // Read the versions again. While this run waited for the cluster-wide lock, another run may
+      // have upgraded to this version or a later one.
       const current = (await observeControlPlane(context, approval)) ?? controlPlane;
       const pending = await findPendingUpgrade(context, current, version);
       if (!pending) return;
@@ -106,8 +108,8 @@ function observeControlPlane(
     const observed = await observe(context, nodes);
     retryIfAny(
       (approval?.peers ?? []).flatMap(({ hostname }) => {
-        const found = observed.nodes.get(hostname);
-        return found?.state === "unreachable" ? [`${hostname}: ${found.reason}`] : [];
+        const observedNode = observed.nodes.get(hostname);
+        return observedNode?.state === "unreachable" ? [`${hostname}: ${observedNode.reason}`] : [];
       }),
     );
 
@@ -138,7 +140,7 @@ async function findPendingUpgrade(context: Context, controlPlane: ControlPlane, 
     .map((running) => findKubernetesUpgradeProblem(running, version))
     .find(Boolean);
   if (problem) throw new RolloutError(`Kubernetes was not changed. ${problem}.`);
-  // The user's own registry is kept.
+  // Keep each component's image repository, which may be in the user's own registry.
   const repositories = Object.fromEntries(
     components.map(({ name, image }) => [name, image.replace(/:[^/]*$/, "")]),
   );
@@ -151,7 +153,7 @@ async function listComponents(
 ): Promise<RunningComponent[]> {
   const pods = await listControlPlanePods(api);
   if (pods.length === 0) throw new RetryableError("the control plane's pods are being recreated");
-  const found = pods.map(({ metadata, spec }) => ({
+  const workloads = pods.map(({ metadata, spec }) => ({
     name: metadata.labels?.["k8s-app"] as string,
     pod: metadata.name,
     spec,
@@ -162,9 +164,10 @@ async function listComponents(
   const proxy =
     deploysKubeProxy(documentsIn(config)) &&
     (await api.find<DaemonSet>("/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"));
-  if (proxy) found.push({ name: "kube-proxy", pod: "kube-proxy", spec: proxy.spec.template.spec });
+  if (proxy)
+    workloads.push({ name: "kube-proxy", pod: "kube-proxy", spec: proxy.spec.template.spec });
 
-  return found.flatMap(({ name, pod, spec }) =>
+  return workloads.flatMap(({ name, pod, spec }) =>
     spec.containers
       .filter((container) => container.name === name)
       .map(({ image }) => ({ name, pod, image })),

@@ -16,8 +16,8 @@ import { verifyNode, waitForReboot } from "./verify.ts";
  * @throws {RolloutError} If any of these fails, or the node boots its previous system.
  */
 export async function upgradeTalos(context: Context, target: Target): Promise<void> {
-  const { node, found } = target;
-  if (isControlPlane(node) && mayHaveJoined(found)) {
+  const { node, observedNode } = target;
+  if (isControlPlane(node) && mayHaveJoined(observedNode)) {
     const membership = await waitFor(
       context,
       "etcd's members",
@@ -57,10 +57,10 @@ async function pullImage(context: Context, node: NodeSpec): Promise<void> {
 
 async function installAndReboot(
   context: Context,
-  { node, found }: Target,
+  { node, observedNode }: Target,
   confirm: Confirm,
 ): Promise<void> {
-  const force = context.cluster.allowQuorumLoss || !mayHaveJoined(found);
+  const force = context.cluster.allowQuorumLoss || !mayHaveJoined(observedNode);
   await persistActiveConfig(context, node);
   await confirm();
 
@@ -72,7 +72,9 @@ async function installAndReboot(
   );
   if (
     !error ||
-    (await waitFor(context, nameOf(node), () => isRebooting(context, node, found.details?.bootId)))
+    (await waitFor(context, nameOf(node), () =>
+      isRebooting(context, node, observedNode.details?.bootId),
+    ))
   )
     return;
   throw new NotAppliedError(
@@ -82,8 +84,8 @@ async function installAndReboot(
 }
 
 async function verifyUpgrade(context: Context, target: Target): Promise<void> {
-  const { node, found, isConfiguredAfterUpgrade: ignoreExtensions } = target;
-  await waitForReboot(context, node, found.details?.bootId, {
+  const { node, observedNode, isConfiguredAfterUpgrade: ignoreExtensions } = target;
+  await waitForReboot(context, node, observedNode.details?.bootId, {
     // Servers spend minutes in their firmware.
     timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
     hint: node.kexec ? undefined : "If it hangs in its firmware, set reboot: kexec in its entry.",
@@ -93,8 +95,8 @@ async function verifyUpgrade(context: Context, target: Target): Promise<void> {
   )) as [SystemState];
 
   // A node that booted its previous system is verified too, so that it is uncordoned.
-  if (mayHaveJoined(found))
-    await verifyNode(context, node, { config: found.active, ignoreExtensions });
+  if (mayHaveJoined(observedNode))
+    await verifyNode(context, node, { config: observedNode.active, ignoreExtensions });
   if (!needsImage(node, system)) return;
   throw new RolloutError(
     `${nameOf(node)} came back with its previous system: Talos ${system.talosVersion}, ` +

@@ -29,16 +29,22 @@ import {
   waitFor,
 } from "../wait.ts";
 
-type Subject = NodeRef & Partial<Pick<NodeSpec, "secretValues">>;
+type NodeToVerify = NodeRef & Partial<Pick<NodeSpec, "secretValues">>;
 
 /** What a node must satisfy to pass verification. */
 export interface Expectation extends HealthOptions {
   readonly config: string;
   /** The config that `config` replaces. A component's error may still quote its secrets. */
   readonly replaced?: string;
-  /** The IDs of settings that have to take effect, besides those in the Node's annotation. */
+  /**
+   * The IDs of the volumes, kernel modules and sysctls that have to take effect, in addition to
+   * those listed in the Node's `unverified` annotation.
+   */
   readonly effects?: readonly string[];
-  /** The failures from before the change. If given, any other ends the wait at once. */
+  /**
+   * The component failures that existed before the change. If this is set, a failure that is not in
+   * the list fails verification immediately instead of at the timeout.
+   */
   readonly knownFailures?: readonly ComponentFailure[];
   readonly timeoutSeconds?: number;
 }
@@ -81,7 +87,7 @@ export async function waitForReboot(
  */
 export async function verifyNode(
   context: Context,
-  node: Subject,
+  node: NodeToVerify,
   expected: Expectation,
 ): Promise<void> {
   context.report({ type: "phase", phase: "verifying" });
@@ -90,19 +96,19 @@ export async function verifyNode(
     const health = await attempt(assertHealthy(context, node, expected));
     if (health instanceof RetryableError) throw await explain(health);
 
-    const { api, object } = health;
-    assertKubeletCurrent(object, expected.config);
+    const { api, kubeNode } = health;
+    assertKubeletCurrent(kubeNode, expected.config);
     if (isControlPlane(node)) retryIfAny(await findControlPlaneProblems(api, context.clock.now()));
-    const effects = [...(expected.effects ?? []), ...(pendingChangeOf(object)?.effects ?? [])];
+    const effects = [...(expected.effects ?? []), ...(pendingChangeOf(kubeNode)?.effects ?? [])];
     await assertConfigEffective(context, node, { ...expected, effects });
-    await applyNodeMetadata(api, node, object, expected.config);
+    await applyNodeMetadata(api, node, kubeNode, expected.config);
 
     // The Node lists hashes of the configs that phoebe applied. Never add one here: if this hash is
     // missing, the config has drifted.
     const hash = hashProtectedSettings(expected.config);
-    const configHashes = configHashesOf(object).includes(hash) ? hash : undefined;
-    await annotate(api, object, { unverified: null, cordoned: null, configHashes });
-    reportUncordoned(context, node.hostname, object);
+    const configHashes = configHashesOf(kubeNode).includes(hash) ? hash : undefined;
+    await annotate(api, kubeNode, { unverified: null, cordoned: null, configHashes });
+    reportUncordoned(context, node.hostname, kubeNode);
   };
   await waitFor(context, `${nameOf(node)} to be healthy`, check, {
     see: "unhealthy",
@@ -110,10 +116,13 @@ export async function verifyNode(
   });
 }
 
-/** The part of `verifyNode` that needs neither Kubernetes nor a healthy node. */
+/**
+ * Waits until a config is active, and its volumes, kernel modules and sysctls have taken effect.
+ * Unlike `verifyNode`, this needs neither Kubernetes nor a healthy node.
+ */
 export function verifyConfig(
   context: Context,
-  node: Subject,
+  node: NodeToVerify,
   expected: Expectation,
 ): Promise<void> {
   const check = () => assertConfigEffective(context, node, expected);
@@ -138,8 +147,11 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
   );
 }
 
-/** Verifies a node that an earlier run left unverified, with whatever config it has. */
-export function resumeVerification(context: Context, node: Subject): Promise<void> {
+/**
+ * Verifies and uncordons a node whose change an earlier run did not finish verifying. It checks the
+ * node against its active config, which may differ from the declared one.
+ */
+export function resumeVerification(context: Context, node: NodeToVerify): Promise<void> {
   return withGates(context, { disruption: "verify", node, peers: [] }, async () => {
     const { active } = await waitFor(context, nameOf(node), () =>
       context.talos.configs(node.address),
@@ -155,11 +167,11 @@ export function resumeVerification(context: Context, node: Subject): Promise<voi
 export async function applyNodeMetadata(
   api: KubernetesClient,
   node: NodeRef,
-  object: KubernetesNode,
+  kubeNode: KubernetesNode,
   config: string,
 ) {
-  const patch = isControlPlane(node) ? undefined : nodeMetadataPatch(config, object);
-  if (patch) await patchNode(api, object, patch);
+  const patch = isControlPlane(node) ? undefined : nodeMetadataPatch(config, kubeNode);
+  if (patch) await patchNode(api, kubeNode, patch);
 }
 
 function assertKubeletCurrent({ status }: KubernetesNode, config: string): void {
@@ -173,7 +185,7 @@ function assertKubeletCurrent({ status }: KubernetesNode, config: string): void 
 
 async function assertConfigEffective(
   context: Context,
-  node: Subject,
+  node: NodeToVerify,
   { config, effects = [] }: Expectation,
 ) {
   const differences = changesBetween((await context.talos.configs(node.address)).active, config);
@@ -200,7 +212,7 @@ async function assertConfigEffective(
 const diagnosisIntervalSeconds = 5;
 
 /** Returns a function that adds the components' own errors to a failed health check. */
-function failureExplainer(context: Context, node: Subject, expected: Expectation) {
+function failureExplainer(context: Context, node: NodeToVerify, expected: Expectation) {
   const { config, replaced = config, knownFailures } = expected;
   let readAt = context.clock.now();
   let failures: readonly ComponentFailure[] = [];

@@ -25,7 +25,8 @@ export function writeChartIndex(
     const observed = apps.releases.get(releaseKeyOf(release));
     if (observed?.lifecycle !== "managed" || !observed.importable) continue;
     const { name, version } = observed.importable;
-    // The provider would record the archive's version as the one that runs, and never upgrade.
+    // Omit a chart whose declared version is not the running one. The provider would record the
+    // declared version as running, and never upgrade the release.
     if (version.replace(/^v/, "") !== release.version.replace(/^v/, "")) continue;
     const file = basename(chartPath(stack, release));
     entries[name] = [...(entries[name] ?? []), { apiVersion: "v2", name: file, version }];

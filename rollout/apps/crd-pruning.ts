@@ -49,7 +49,7 @@ export async function findPrunedFields(api: ApiReader, running: Crd, next: Crd):
   const path = `/apis/${group}/${version.name}/${names.plural}`;
   const { items } = await api.get<{ items: KubernetesObject[] }>(path);
   const examples = new Map<string, string>();
-  // Controllers write the status again.
+  // Ignore `status`: if fields are pruned from it, controllers write it again.
   for (const { status: _, ...object } of items) {
     const id = [object.metadata.namespace, object.metadata.name].filter(Boolean).join("/");
     for (const field of schemas.flatMap((schema) => unknownFields(object, schema, "")))

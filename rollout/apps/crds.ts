@@ -6,7 +6,7 @@ import type { KubernetesObject } from "../../config/app-types.ts";
 import { orUnknown, retryIfAny } from "../wait.ts";
 import { type ApiContext, type ApiReader, waitForApi } from "./api.ts";
 import { type Crd, findPrunedFields } from "./crd-pruning.ts";
-import { createIfAbsent, isDefinition, type ResourceList } from "./objects.ts";
+import { createIfAbsent, isCrd, type ResourceList } from "./objects.ts";
 import type { AppsContext, BootstrapRelease } from "./releases.ts";
 import { listRevisionsAnywhere, type ReleaseRef } from "./revisions.ts";
 
@@ -14,12 +14,18 @@ type Renderable = Omit<HelmTemplate, "kubernetesVersion" | "apiVersions">;
 
 const crdPath = (name: string) => `/apis/apiextensions.k8s.io/v1/customresourcedefinitions/${name}`;
 
-/** A ConfigMap lists a release's CRDs, so that a preview can check them without the chart. */
+/**
+ * Names the ConfigMap in which phoebe lists a release's CRDs, so that a preview can check them
+ * without downloading the chart.
+ */
 const inventoryName = ({ name }: ReleaseRef) => `phoebe-crds-${name}`;
 const inventoryPath = (release: ReleaseRef) =>
   `/api/v1/namespaces/${release.namespace}/configmaps/${inventoryName(release)}`;
 
-/** Whether a `lifecycle: crds` release lacks CRDs. Once it is installed, Flux manages them. */
+/**
+ * Whether phoebe has to create CRDs for a `lifecycle: crds` release. False once Flux has installed
+ * the release, because Flux then manages its CRDs.
+ */
 export async function needsCrds(api: ApiReader, release: ReleaseRef): Promise<boolean> {
   if ((await listRevisionsAnywhere(api, release)).length > 0) return false;
   const inventory = await api.find<{ data?: Record<string, string> }>(inventoryPath(release));
@@ -104,7 +110,7 @@ async function renderCrds(context: AppsContext, release: Renderable) {
       .filter((document) => document.includes("CustomResourceDefinition"))
       .map((text) => parse(text, { uniqueKeys: false, merge: true, prettyErrors: false }))
       .flatMap((object): KubernetesObject[] => object?.items ?? [object ?? {}])
-      .filter(isDefinition)
+      .filter(isCrd)
       .map((crd) => ({ crd, isTemplate }));
   });
 }

@@ -3,10 +3,16 @@ import { type Apps, releaseKeyOf } from "../../config/app-types.ts";
 import { isWrittenByPulumi } from "./api.ts";
 import { isOwnRevision } from "./revisions.ts";
 
-/** Deleting a namespace or a CRD also deletes its content, so that is never suggested. */
-const skipped = ["namespaces", "customresourcedefinitions", "events"];
+/**
+ * The resources for which no delete command is shown. Deleting a namespace or a CRD also deletes
+ * its content, so that is never suggested.
+ */
+const skippedResources = ["namespaces", "customresourcedefinitions", "events"];
 
-/** Returns the commands that remove apps that are no longer declared. Pulumi deletes none. */
+/**
+ * Returns `helm` and `kubectl` commands with which the user can remove the apps that are no longer
+ * declared. Pulumi itself leaves them in the cluster.
+ */
 export async function forgottenApps(
   api: { inventory(): Promise<readonly Omit<Listed, "path">[]> },
   { releases, manifests }: Pick<Apps, "releases" | "manifests">,
@@ -31,7 +37,8 @@ export async function forgottenApps(
       const isDeclared = declaredReleases.has(`${namespace}/${labels.name}`);
       return isOwn && !isDeclared ? [`helm uninstall${scope} ${labels.name}`] : [];
     }
-    if (skipped.includes(plural) || declaredObjects.has(`${kind} ${namespace}/${name}`)) return [];
+    if (skippedResources.includes(plural) || declaredObjects.has(`${kind} ${namespace}/${name}`))
+      return [];
     return isOwnObject(metadata) ? [`kubectl delete${scope} ${plural} ${name}`] : [];
   });
   return commands.sort();

@@ -9,7 +9,7 @@ export interface ResourceList {
 }
 
 /** Whether an object is a CRD. */
-export const isDefinition = ({ kind }: KubernetesObject) => kind === "CustomResourceDefinition";
+export const isCrd = ({ kind }: KubernetesObject) => kind === "CustomResourceDefinition";
 
 /** Whether an object exists in any API version: an upgrade may have removed the declared one. */
 export async function objectExists(api: ApiReader, object: KubernetesObject): Promise<boolean> {
@@ -24,7 +24,7 @@ export async function createIfAbsent(
   context: ApiContext,
   objects: readonly KubernetesObject[],
 ): Promise<number> {
-  const isFirst = (object: KubernetesObject) => isDefinition(object) || object.kind === "Namespace";
+  const isFirst = (object: KubernetesObject) => isCrd(object) || object.kind === "Namespace";
   let created = 0;
   for (const object of objects.toSorted((a, b) => Number(isFirst(b)) - Number(isFirst(a)))) {
     const what = `${object.kind} ${object.metadata.name}`;

@@ -37,7 +37,10 @@ export type ObservedRelease =
 
 /** The observed state of the declared apps. */
 export interface ObservedApps {
-  /** By `<namespace>/<release>`. A release without an entry is unknown, not absent. */
+  /**
+   * The releases by `<namespace>/<release>`. A missing entry means that the release could not be
+   * read, not that it is missing from the cluster.
+   */
   readonly releases: ReadonlyMap<string, ObservedRelease>;
   /** The identities of the objects from `flux.yaml` that do not exist. Undefined if unknown. */
   readonly missingObjects?: readonly string[];
@@ -92,14 +95,14 @@ export function absentApps(stack: DeclaredApps): ObservedApps {
     const { lifecycle } = release;
     const key = releaseKeyOf(release);
     if (lifecycle === "managed") return [key, { lifecycle }];
-    const missingObjects = objectsOf(stack, key).map(identityOf);
+    const missingObjects = objectsAfterRelease(stack, key).map(identityOf);
     return [key, { lifecycle, needsInstall: true, missingObjects }];
   });
   const missingObjects = prerequisitesOf(stack).createOnly.map(identityOf);
   return { releases: new Map(releases), missingObjects, warnings: [], refusals: [] };
 }
 
-/** Returns the releases whose install step is known to need the chart. */
+/** Returns the `bootstrap` and `crds` releases that are known to need installing. */
 export function pendingInstalls({ releases }: DeclaredApps, apps: ObservedApps): Release[] {
   return releases.filter((release) => {
     const observed = apps.releases.get(releaseKeyOf(release));
@@ -108,7 +111,7 @@ export function pendingInstalls({ releases }: DeclaredApps, apps: ObservedApps):
 }
 
 /** Returns the objects that are applied after the release `<namespace>/<name>`. */
-export function objectsOf({ manifests }: DeclaredApps, key: string) {
+export function objectsAfterRelease({ manifests }: DeclaredApps, key: string) {
   return manifests.filter(({ release }) => release === key).flatMap(({ objects }) => objects);
 }
 
@@ -135,7 +138,8 @@ function unknownRelease(release: Release, error: unknown): Observation {
 }
 
 async function observeObjects(api: ApiReader, objects: readonly KubernetesObject[]) {
-  // A broken conversion webhook must not block the run that repairs its node.
+  // Tolerate read errors: a conversion webhook may be down because of a node that this run is about
+  // to repair.
   const exists = await Promise.all(objects.map((object) => orUnknown(objectExists(api, object))));
   const missingObjects = objects.filter((_, index) => exists[index] === false).map(identityOf);
   const unknownObjects = objects.filter((_, index) => exists[index] === undefined).map(identityOf);
@@ -154,7 +158,7 @@ async function observeBootstrap(
   const key = releaseKeyOf(release);
   const [{ warnings, ...install }, objects] = await Promise.all([
     release.lifecycle === "crds" ? observeCrds(api, release) : observeInstall(api, release),
-    observeObjects(api, objectsOf(stack, key)),
+    observeObjects(api, objectsAfterRelease(stack, key)),
   ]);
   const observed = { ...install, missingObjects: objects.missingObjects };
   return { key, observed, warnings: [...warnings, ...objects.warnings], refusals: [] };

@@ -39,11 +39,11 @@ export interface AppsContext extends ApiContext {
 }
 
 /** What `waitForApi` reports that it is waiting for. */
-const subject = "Helm's release history";
+const waitDescription = "Helm's release history";
 
 /**
- * Whether a bootstrap release has no history, or none but phoebe's own unfinished install.
- * Any other release belongs to someone else, even if it has failed.
+ * Whether a bootstrap release has to be installed: it has no revisions, or only an unfinished first
+ * install by phoebe. Any other release belongs to someone else, even if it has failed.
  */
 export function needsInstall(revisions: readonly Revision[]): boolean {
   return revisions.every(
@@ -58,18 +58,21 @@ export async function installIfAbsent(
   release: BootstrapRelease,
 ): Promise<boolean> {
   const { api, helm } = context;
-  const revisions = await waitForApi(context, subject, () => listRevisionsAnywhere(api, release));
+  const revisions = await waitForApi(context, waitDescription, () =>
+    listRevisionsAnywhere(api, release),
+  );
   if (!needsInstall(revisions)) return false;
   const chart = await context.fetchChart(release.chart);
 
-  // Uninstalling would delete CRDs and volumes. Without the record, Helm adopts what exists.
+  // Delete only Helm's record of the unfinished install, because `helm uninstall` would also delete
+  // CRDs and volumes. The new install then adopts the existing objects.
   for (const revision of revisions) await deleteRevision(api, revision);
   await helm.install({ ...release, chart, labels: { [installLabel]: "true" } });
 
   // The Helm CLI cannot store a release outside its namespace, but Flux can.
   const { namespace, storageNamespace = namespace } = release;
   if (storageNamespace !== namespace) {
-    await waitForApi(context, subject, async () => {
+    await waitForApi(context, waitDescription, async () => {
       for (const revision of await listRevisions(api, release))
         await moveRevision(api, revision, storageNamespace);
     });
@@ -91,7 +94,10 @@ async function clearPendingRevisions(api: AppsApi, release: ReleaseRef): Promise
 /** A release that Pulumi's Kubernetes provider installs and upgrades. */
 type ManagedRelease = Pick<HelmInstall, "namespace" | "name" | "chart" | "values">;
 
-/** Repeats the plan's check, because the release may have been unreadable during planning. */
+/**
+ * Throws if the new values would break Cilium's pod network. The plan checks this too, but the
+ * release may have been unreadable during planning.
+ */
 function assertPodNetworkKept(release: ManagedRelease, revisions: readonly Revision[]): void {
   const deployed = revisions.find(isDeployed);
   const changes = deployed ? podNetworkChanges(decodeRevision(deployed), release.values) : [];
@@ -112,7 +118,7 @@ export async function prepareManagedRelease(
   operation: "create" | "update",
 ): Promise<void> {
   const { api } = context;
-  const revisions = await waitForApi(context, subject, () => listRevisions(api, release));
+  const revisions = await waitForApi(context, waitDescription, () => listRevisions(api, release));
   if (operation === "create" && revisions.some(isDeployed)) {
     throw new UserError(
       `${release.namespace}/${release.name} is already installed, but could not be adopted when ` +
@@ -120,6 +126,6 @@ export async function prepareManagedRelease(
     );
   }
   assertPodNetworkKept(release, revisions);
-  await waitForApi(context, subject, () => clearPendingRevisions(api, release));
+  await waitForApi(context, waitDescription, () => clearPendingRevisions(api, release));
   if (operation === "update") await upgradeCrds(context, release);
 }

@@ -39,7 +39,10 @@ interface SecretList {
 /** The Helm release label that the install step sets. */
 export const installLabel = "installed-by-phoebe";
 
-/** Whether phoebe wrote a revision. Helm copies labels on upgrade, so only the first counts. */
+/**
+ * Whether phoebe wrote a revision. The install label only proves that for revision 1, because Helm
+ * copies labels to later revisions, whoever upgrades the release.
+ */
 export function isOwnRevision(metadata: Metadata): boolean {
   const { labels = {} } = metadata;
   return isWrittenByPulumi(metadata) || (installLabel in labels && labels.version === "1");

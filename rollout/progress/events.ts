@@ -88,7 +88,10 @@ export async function trackNode<C extends Reporting, T>(
   }
 }
 
-/** An error's message if it is known to be redacted. Others may quote their input. */
+/**
+ * Returns a message that is safe to log. Only a `UserError` is known to contain no secrets, so any
+ * other error gets a generic message.
+ */
 export function safeMessageOf(error: unknown): string {
   return error instanceof UserError ? error.message : "Unexpected error. See the command's output.";
 }

@@ -74,7 +74,10 @@ function formatChange(change: CompletedChange): string {
   return change.from === change.to ? "new schematic" : `Talos ${change.from} → ${change.to}`;
 }
 
-/** The log line of an event. Waits and skips have none, because they log their own. */
+/**
+ * Returns an event's log line, if it has one. Waits and skips have none, because the code that
+ * reports them already logs them.
+ */
 export function formatEvent(event: ProgressEvent): string | undefined {
   const subject = event.hostname ?? "cluster";
   switch (event.type) {

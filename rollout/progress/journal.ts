@@ -1,4 +1,7 @@
-/** The local files of a run. Failing to read or write one never fails the run. */
+/**
+ * Stores a run's journal (its progress events and its log) in local files. Failing to read or write
+ * these files never fails the run.
+ */
 import { createHash, randomUUID } from "node:crypto";
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -40,7 +43,7 @@ export function createJournal(
   const time = new Date(run.startedAt * 1000).toISOString().replace(/[-:]|\.\d+/g, "");
   const logFile = ignoreErrors(() => {
     const file = join(cacheDir, logFolder, `${clusterName}-${time}.log`);
-    // The shared journal is always in the first of these.
+    // The log goes below `cacheDir`, but the events that steps share always go below the root.
     for (const folder of [join(root, logFolder), join(root, cacheDir, logFolder)]) {
       mkdirSync(folder, { recursive: true, mode: 0o700 });
       writeFileSync(join(folder, ".gitignore"), "*\n");
@@ -100,8 +103,9 @@ export function openSharedJournal(root: string, cluster: ClusterSettings): Journ
 }
 
 /**
- * A path in a step's inputs would make Pulumi run the step every time, so it is derived from the
- * cluster. Pulumi's lock allows one update of a stack at a time.
+ * Returns the path of the events file that the steps share. Each step derives it from the cluster's
+ * settings, because passing a per-run path as an input would make Pulumi run every step every time.
+ * Runs do not collide, because Pulumi allows one update of a stack at a time.
  */
 function sharedPath(root: string, { name, controlPlane }: ClusterSettings): string {
   const addresses = controlPlane.map(({ address }) => address).join();

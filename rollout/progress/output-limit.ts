@@ -1,6 +1,7 @@
 /**
- * The command provider passes a step's previous standard error to its next run in an environment
- * variable, and Linux refuses to start a process with one of more than 128 KiB.
+ * The limit on a step's printed output. The command provider passes a step's previous standard
+ * error to its next run in an environment variable, and Linux refuses to start a process with one
+ * of more than 128 KiB.
  */
 const maxBytes = 60 * 1024;
 

@@ -1,6 +1,7 @@
 /**
- * Publishes a run's progress on the Lease kube-system/phoebe-progress, for `phoebe status`. It is
- * separate from the lock, so that it cannot conflict with a renewal. No decision depends on it.
+ * Publishes a run's progress on the Lease kube-system/phoebe-progress, for `phoebe status`. This is
+ * not the Lease that serves as the cluster-wide lock, so that publishing cannot conflict with
+ * renewing the lock. The progress is only displayed, and never affects a rollout.
  */
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { ReadContext } from "../context.ts";
@@ -15,7 +16,7 @@ export const progressPath = `${collection}/${name}`;
 export const progressAnnotation = "phoebe.dev/progress";
 
 const intervalSeconds = 2;
-/** A report that has not been renewed for this long is not live. */
+/** A progress report that has not been updated for this long is considered stale. */
 export const staleAfterSeconds = 15;
 /** The longest that the last report may delay the end of a step. */
 const flushSeconds = 0.5;
@@ -35,7 +36,7 @@ export async function whilePublishing<T>(
   read: () => RunProgress,
   work: () => Promise<T>,
 ): Promise<T> {
-  // Adopting a cluster must not write to it.
+  // Publish nothing if no work is planned, for example when a running cluster is only adopted.
   if (!hasWork(read())) return work();
 
   const done = new AbortController();
@@ -73,7 +74,7 @@ async function keepPublishing(context: ReadContext, read: () => RunProgress, don
 async function writeLease(api: KubernetesClient, read: () => RunProgress, now: number) {
   const lease = await api.find<ProgressLease>(progressPath);
   const run = read();
-  // Of two concurrent runs the first stays visible.
+  // Do not overwrite the progress of another run that is still reporting.
   const { holderIdentity: holder, renewTime = "" } = lease?.spec ?? {};
   const isRecent = Math.abs(now - Date.parse(renewTime) / 1000) < staleAfterSeconds;
   if (holder && holder !== run.id && isRecent) return;

@@ -59,7 +59,7 @@ export async function readReport(api: KubernetesClient): Promise<Report | undefi
 }
 
 /**
- * Decides whether a report is live.
+ * Adds a report's age, and marks a running rollout as `stale` if it has stopped reporting.
  *
  * @param renewedAt - When the reader saw the report change. Without it, the two computers' clocks
  *   have to agree, and a report from the future is stale too.

@@ -11,7 +11,7 @@ import { initialProgress, stateOf } from "./state.ts";
 export interface CommandRun {
   /** What the user would run to resume, such as `phoebe reboot`. */
   readonly command: string;
-  /** The nodes that it will change. Each is done when its `trackNode` ends. */
+  /** The nodes that the command will change. Each counts as done when its `trackNode` call ends. */
   readonly hostnames: readonly string[];
   /** The command for the remaining nodes, if `command` would repeat finished work. */
   readonly resume?: (hostnames: string[]) => string;
@@ -68,7 +68,7 @@ export function withJournal<C extends Context, T>(
 
   let previous = "";
   const report = (event: ProgressEvent) => {
-    // A wait reports each of its attempts.
+    // Drop repeated events: a wait reports the same event on every retry.
     if (JSON.stringify(event) === previous) return;
     previous = JSON.stringify(event);
     journal.record({ ...event, at: context.clock.now() });

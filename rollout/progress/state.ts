@@ -70,7 +70,8 @@ export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
 
 function startsWork(event: TimedEvent): boolean {
   if (event.type === "phase") return event.phase !== "checking";
-  // `restore` and `reset` wait for the cluster before they ask for confirmation.
+  // A cluster-wide wait does not count as work, because `restore` and `reset` wait for the cluster
+  // before they ask for confirmation.
   if (event.type === "waiting") return event.hostname !== undefined;
   return event.type !== "failed";
 }

@@ -9,13 +9,13 @@ import { findUndeclaredControlPlane } from "../actions/bootstrap.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
 import { orUnknown, RolloutError, waitFor } from "../wait.ts";
-import { type OwnMachine, readAll, readOwnMachine } from "./machines.ts";
+import { type IdentifiedMachine, readFromAllNodes, readIdentifiedMachine } from "./machines.ts";
 
 /** A control plane node during a restore. */
 export interface Member {
   readonly node: NodeSpec;
   /** The machine, if it has this cluster's config. Undefined in maintenance mode. */
-  readonly machine?: OwnMachine;
+  readonly machine?: IdentifiedMachine;
   /**
    * - `empty`: it has no data, and waits for a cluster to join.
    * - `stuck`: it has no data, and etcd has stopped.
@@ -33,8 +33,8 @@ export class QuorumError extends RolloutError {}
  * @throws {QuorumError} If any member has quorum.
  */
 export function readMembers(context: Context, nodes: readonly NodeSpec[]): Promise<Member[]> {
-  return readAll(context, nodes, async (node) => {
-    const machine = await readOwnMachine(context, node);
+  return readFromAllNodes(context, nodes, async (node) => {
+    const machine = await readIdentifiedMachine(context, node);
     return { node, machine, etcd: machine ? await readEtcdState(context, node) : "empty" };
   });
 }

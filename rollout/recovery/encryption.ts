@@ -73,7 +73,7 @@ function keysIn(machineConfig: string, provider: Provider): Key[] {
       .flatMap(({ providers = [] }) => providers)
       .flatMap((entry) => entry[provider]?.keys ?? []);
   }
-  // Before contract v1.14, Talos names the keys.
+  // In configs generated for Talos before v1.14, the keys have fixed names that Talos assigns.
   const secret = valueAt(documents.get(""), "cluster", `${provider}EncryptionSecret`);
   return [{ name: provider === "secretbox" ? "key2" : "key1", secret }];
 }

@@ -1,11 +1,17 @@
-/** The last-replica check for a cluster whose Kubernetes API is gone. */
+/**
+ * Finds volume data on a node's disk through the Talos API, so that a restore does not erase a
+ * volume's last replica. It works without the Kubernetes API.
+ */
 import { posix } from "node:path";
 import pMap from "p-map";
 import type { Partition } from "../../clients/talos.ts";
 import type { ReadContext } from "../context.ts";
 import type { NodeRef } from "../declared.ts";
 
-/** The provisioners' defaults, which also cover volumes that are newer than the snapshot. */
+/**
+ * The default data directories of common storage provisioners. Checking them also finds volumes
+ * that were created after the snapshot.
+ */
 const defaultPaths = [
   "/var/lib/longhorn/replicas",
   "/var/lib/rook",

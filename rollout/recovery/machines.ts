@@ -18,7 +18,7 @@ export interface WipePlan {
     /** The disk that an installation erases. */
     readonly installDisk?: string;
   })[];
-  /** Whole sentences. */
+  /** Warnings to show before asking, as complete sentences. */
   readonly warnings: readonly string[];
   /** Warnings that a person has to judge, so that consent cannot be given in advance. */
   readonly doubts?: readonly string[];
@@ -27,8 +27,8 @@ export interface WipePlan {
 /** Rejects unless the user agrees. It may take any time, so check everything again afterwards. */
 export type AskConsent = (plan: WipePlan) => Promise<void>;
 
-/** A machine that is certainly the named node, and is not shutting down. */
-export interface OwnMachine {
+/** A machine whose CA and hostname prove that it is the expected node. It is not shutting down. */
+export interface IdentifiedMachine {
   readonly bootId: string;
   /** The active config, with secrets. */
   readonly config: string;
@@ -42,15 +42,15 @@ export interface OwnMachine {
  * @throws {RolloutError} If the machine at the address is another node, or another cluster's.
  * @throws {RetryableError} If that cannot be determined.
  */
-export async function readOwnMachine(
+export async function readIdentifiedMachine(
   context: Context,
   node: NodeRef,
-): Promise<OwnMachine | undefined> {
+): Promise<IdentifiedMachine | undefined> {
   const { talos } = context;
-  const found = await locate(context, node);
-  if (found.state === "maintenance") return undefined;
-  if (found.state === "unreachable") throw new RetryableError(found.reason);
-  if (found.state === "foreign")
+  const observedNode = await locate(context, node);
+  if (observedNode.state === "maintenance") return undefined;
+  if (observedNode.state === "unreachable") throw new RetryableError(observedNode.reason);
+  if (observedNode.state === "foreign")
     throw new RolloutError(`${nameOf(node)} was not reset: ${foreignRefusal}.`);
 
   const bootId = await talos.bootId(node.address);
@@ -60,7 +60,7 @@ export async function readOwnMachine(
     talos.partitions(node.address),
   ]);
   if (!isUp(status?.stage)) throw new RetryableError(`it is ${status?.stage}`);
-  if (hostname === node.hostname) return { bootId, config: found.active, partitions };
+  if (hostname === node.hostname) return { bootId, config: observedNode.active, partitions };
   throw new RolloutError(
     `${node.hostname} was not reset: the machine at ${node.address} is the node ${hostname}. ` +
       "Correct the address.",
@@ -73,10 +73,11 @@ export async function readOwnMachine(
  * @throws {RolloutError} If there is a machine in maintenance mode at each of its two addresses.
  */
 export async function maintenanceAddressOf(context: Context, node: NodeRef): Promise<string> {
-  const found = await locate(context, node);
-  if (found.state !== "maintenance") return node.address;
-  if (found.isAmbiguous) throw new RolloutError(`${node.hostname}: ${describeAmbiguity(node)}.`);
-  return found.address ?? node.address;
+  const observedNode = await locate(context, node);
+  if (observedNode.state !== "maintenance") return node.address;
+  if (observedNode.isAmbiguous)
+    throw new RolloutError(`${node.hostname}: ${describeAmbiguity(node)}.`);
+  return observedNode.address ?? node.address;
 }
 
 /**
@@ -92,7 +93,7 @@ export function warnIfElsewhere(node: NodeRef, address: string): string[] {
 }
 
 /** Reads from all nodes until all answer in one round. A timeout names the unreachable ones. */
-export function readAll<Node extends NodeRef, T>(
+export function readFromAllNodes<Node extends NodeRef, T>(
   context: Context,
   nodes: readonly Node[],
   read: (node: Node) => Promise<T>,
@@ -128,17 +129,21 @@ export function assertNonePaused(nodes: readonly NodeSpec[]): void {
   );
 }
 
-/** The last four can be partitions of their own since Talos 1.14. */
+/**
+ * The labels of Talos's system volumes. Since Talos 1.14, ETCD, CRI, KUBELET and LOG can be
+ * separate partitions.
+ */
 const systemLabels = ["STATE", "EPHEMERAL", "ETCD", "CRI", "KUBELET", "LOG"];
 
 /** What a reset to maintenance mode erases. Talos itself and user volumes stay. */
-export const systemPartitionsOf = ({ partitions }: Pick<OwnMachine, "partitions">) =>
+export const systemPartitionsOf = ({ partitions }: Pick<IdentifiedMachine, "partitions">) =>
   partitions.filter(({ label }) => systemLabels.includes(label));
 
 /**
  * Sends a reset until it has been accepted. The node does not leave etcd.
  *
- * @param wipe - A node that keeps its config looks the same afterwards, so it needs `bootId`.
+ * @param wipe - The partitions to erase. If the node keeps its config, also pass its current
+ *   `bootId`: a new boot ID is then the only sign that the reset has already happened.
  * @param confirm - Runs immediately before each request.
  */
 export function sendWipe(
@@ -149,7 +154,7 @@ export function sendWipe(
 ): Promise<void> {
   const { partitions, bootId } = wipe;
   return waitFor(context, `${nameOf(node)} to accept the reset`, async () => {
-    const machine = await readOwnMachine(context, node);
+    const machine = await readIdentifiedMachine(context, node);
     if (!machine || (bootId && machine.bootId !== bootId)) return;
     await confirm?.();
     context.log(`wiping ${partitions.map(({ label }) => label).join(", ")} on ${node.hostname}`);
@@ -161,7 +166,7 @@ export function sendWipe(
 /**
  * Saves one member's etcd data, even if etcd does not run. Without quorum, members may differ.
  *
- * @returns The file's path; undefined if the user skips the snapshot gate.
+ * @returns The file's path, or undefined if `PHOEBE_SKIP_GATES` includes `snapshot`.
  */
 export async function saveEtcdData(context: Context, node: NodeRef, label: string) {
   const { talos, snapshots, overrides } = context;

@@ -13,10 +13,10 @@ import { assertNoUndeclaredMembers } from "./control-plane.ts";
 import {
   type AskConsent,
   assertNonePaused,
+  type IdentifiedMachine,
   maintenanceAddressOf,
-  type OwnMachine,
-  readAll,
-  readOwnMachine,
+  readFromAllNodes,
+  readIdentifiedMachine,
   saveEtcdData,
   sendWipe,
   systemPartitionsOf,
@@ -32,13 +32,14 @@ export interface ResetRequest {
   readonly forgetCluster: () => Promise<void>;
 }
 
-type Target = OwnMachine & { readonly node: NodeSpec };
+type Target = IdentifiedMachine & { readonly node: NodeSpec };
 
 /**
  * Wipes every node into maintenance mode. Can be run again after a kill at any point.
  *
- * Pulumi's state and the snapshots keep `pulumi up` from bootstrapping a second cluster. They are
- * set aside last, when every node has been seen without its config.
+ * Pulumi's state and the etcd snapshots are what keeps `pulumi up` from bootstrapping a second
+ * cluster. So the state is cleared and the snapshots are archived last, once every node is in
+ * maintenance mode.
  */
 export async function resetCluster(context: Context, request: ResetRequest): Promise<void> {
   const { nodes } = request;
@@ -64,7 +65,8 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
     if (await waitFor(context, nameOf(node), () => hasDataToSave(context, node)))
       await saveEtcdData(context, node, "final");
   }
-  // A worker that reboots needs the control plane to issue its Talos API certificate.
+  // Wipe the workers first. A worker that reboots needs the control plane to issue its Talos API
+  // certificate.
   await wipe(
     context,
     targets.filter((target) => !controlPlane.includes(target)),
@@ -79,13 +81,13 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
 }
 
 async function findTargets(context: Context, nodes: readonly NodeSpec[]): Promise<Target[]> {
-  const found = await readAll(context, nodes, async (declared) => {
-    const machine = await readOwnMachine(context, declared);
+  const targets = await readFromAllNodes(context, nodes, async (declared) => {
+    const machine = await readIdentifiedMachine(context, declared);
     if (!machine) return [];
     const node = { ...declared, role: roleIn(machine.config) };
     return [{ ...machine, node, partitions: systemPartitionsOf(machine) }];
   });
-  return found.flat();
+  return targets.flat();
 }
 
 async function assertControlPlaneDeclared(context: Context, controlPlane: readonly Target[]) {
@@ -100,13 +102,16 @@ async function assertControlPlaneDeclared(context: Context, controlPlane: readon
 }
 
 async function findUndeclaredNodes(context: Context, nodes: readonly NodeSpec[]) {
-  const objects = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
-  return objects
-    .filter((object) => nodes.every((node) => findNode(objects, node) !== object))
+  const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+  return kubeNodes
+    .filter((kubeNode) => nodes.every((node) => findNode(kubeNodes, node) !== kubeNode))
     .map(({ metadata }) => `${metadata.name} is not declared, and keeps its config and its data.`);
 }
 
-/** Early in a boot the data directory looks empty, because its partition is not mounted yet. */
+/**
+ * Whether a node has etcd data to back up before it is wiped. Early in a boot this throws a
+ * `RetryableError`, because the data directory looks empty until its partition is mounted.
+ */
 async function hasDataToSave({ talos, overrides }: Context, { address }: NodeSpec) {
   if (overrides.skipGates.includes("snapshot")) return true;
   const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");

@@ -24,7 +24,7 @@ import {
   type AskConsent,
   assertNonePaused,
   maintenanceAddressOf,
-  readAll,
+  readFromAllNodes,
   saveEtcdData,
   sendWipe,
   warnIfElsewhere,
@@ -38,7 +38,7 @@ import type { VerifiedSnapshot } from "./snapshot-file.ts";
  */
 export interface RestoreRecord {
   readonly snapshotHash: string;
-  /** By hostname, for the nodes that answered. */
+  /** The boot IDs from before the snapshot was sent, by hostname, for the nodes that answered. */
   readonly bootIds: Readonly<Record<string, string>>;
 }
 
@@ -48,7 +48,10 @@ export interface RestoreRequest {
   readonly nodes: readonly NodeSpec[];
   readonly snapshot: VerifiedSnapshot;
   readonly askConsent: AskConsent;
-  /** Outlives the process. Without it, a half-finished restore looks like a healthy cluster. */
+  /**
+   * Stores the `RestoreRecord` between runs. Without that record, a half-finished restore looks
+   * like a healthy cluster.
+   */
   readonly journal: {
     read(): RestoreRecord | undefined;
     write(record: RestoreRecord | undefined): void;
@@ -139,10 +142,14 @@ async function prepare(context: Context, restore: Restore): Promise<PlannedMembe
   return members;
 }
 
-/** STATE is kept, so that the node comes back with its config and its address. */
+/**
+ * Selects the partition that holds a node's etcd data, if it has to be wiped. STATE is kept, so
+ * that the node comes back with its config and its address.
+ */
 function partitionsToWipe({ journal, controlPlane }: Restore, { node, machine, etcd }: Member) {
   if (!machine) return [];
-  // A second bootstrap request in the same boot would stop an etcd that is still starting.
+  // If an interrupted restore may have bootstrapped this node during its current boot, wipe it even
+  // if it looks empty. A second bootstrap request would stop an etcd that is still starting.
   const mayBeStarting =
     node === controlPlane[0] && journal.read()?.bootIds[node.hostname] === machine.bootId;
   if (etcd === "empty" && !mayBeStarting) return [];
@@ -233,7 +240,7 @@ async function emptyControlPlane(
     });
   }
   const installed = unconfigured.map(({ node }) => node);
-  await readAll(context, installed, (node) => assertInstalled(context, node));
+  await readFromAllNodes(context, installed, (node) => assertInstalled(context, node));
 }
 
 /** Returns a context that attributes events to a node, without marking the node as finished. */

@@ -35,7 +35,7 @@ const readBootId = (context: Context, node: NodeSpec) =>
  * Verifies the control plane, and reboots the workers: their kubelets and controllers have cached
  * revisions that are newer than the snapshot's, and would miss every change.
  *
- * @param bootIds - From before the snapshot was sent.
+ * @param bootIds - The nodes' boot IDs from before the snapshot was sent.
  * @see https://etcd.io/docs/v3.6/op-guide/recovery/#revision-difference
  */
 export async function resynchronizeNodes(
@@ -62,13 +62,16 @@ export async function resynchronizeNodes(
   }
 }
 
-/** Removes the cordon and pending change restored from a snapshot taken during a rollout. */
+/**
+ * Removes phoebe's cordon and `unverified` annotation from a Node. A snapshot that was taken during
+ * a rollout brings both back, although that rollout is over.
+ */
 function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): Promise<void> {
   return withApi(context, async (api) => {
-    const object = await getNode(api, node);
-    const isOfThisRestore = pendingChangeOf(object)?.inventory?.bootId === bootIds[node.hostname];
-    if (object)
-      await annotate(api, object, {
+    const kubeNode = await getNode(api, node);
+    const isOfThisRestore = pendingChangeOf(kubeNode)?.inventory?.bootId === bootIds[node.hostname];
+    if (kubeNode)
+      await annotate(api, kubeNode, {
         cordoned: null,
         unverified: isOfThisRestore ? undefined : null,
       });

@@ -82,7 +82,10 @@ function readContents(path: string) {
   }
 }
 
-/** Keeps only current values: older revisions may be encrypted with a key that was retired. */
+/**
+ * Reads the Secrets, the cluster's CA and the objects that name volume paths, by etcd key. Keeps
+ * only current values: older revisions may be encrypted with a key that was retired.
+ */
 function readRelevantObjects(database: EtcdDatabase): Map<string, Buffer> {
   const objects = new Map<string, Buffer>();
   for (const [key, value] of database.revisions()) {

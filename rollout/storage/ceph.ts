@@ -18,10 +18,14 @@ interface CephCluster extends StorageObject {
   };
 }
 
-/** Rook asks Ceph once a minute. */
+/** The age at which a Ceph status is too old to trust. Rook refreshes it once a minute. */
 const staleAfterSeconds = 300;
 
-/** @see https://docs.ceph.com/en/latest/rados/operations/health-checks/ */
+/**
+ * The Ceph health checks that delay a node's disruption.
+ *
+ * @see https://docs.ceph.com/en/latest/rados/operations/health-checks/
+ */
 const blockingChecks = ["PG_DEGRADED", "PG_AVAILABILITY", "MON_DOWN", "error"];
 const unavailableDataChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY", "error"];
 
@@ -81,8 +85,9 @@ function findProblems(object: CephCluster, now: number): StorageProblem[] {
     ];
   }
 
-  // A "stuck" problem times out early only if its message stays the same, which it does not while
-  // Ceph recovers. MON_DOWN is "healing" because Rook replaces lost monitors.
+  // Marking these problems as "stuck" does not cut a recovery short: the wait only gives up early
+  // if a message stays the same, and Ceph's messages change as it recovers. MON_DOWN is "healing"
+  // because Rook replaces lost monitors.
   const problems = Object.entries(details)
     .filter(([check, { severity }]) => blockingChecks.includes(check) || severity === "HEALTH_ERR")
     .map(

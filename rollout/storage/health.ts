@@ -15,7 +15,10 @@ import type { List, StorageProblem, StorageSystem } from "./system.ts";
 /** The supported storage systems. */
 export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNativePg];
 
-/** Exempts an object from the health check, but never from the last-replica check. */
+/**
+ * A label that exempts a storage object from the health check. It never exempts the object from the
+ * check that a wipe destroys no last replica.
+ */
 export const ignoreLabel = "phoebe.dev/ignore";
 
 /** The combined health of all installed storage systems. */
@@ -90,7 +93,7 @@ export async function describeStorageProblems(
   return result instanceof RetryableError ? [result.message] : result;
 }
 
-async function askAll(
+async function collectFromAllSystems(
   api: KubernetesClient,
   ask: (system: StorageSystem, list: List) => Promise<string[]> | undefined,
 ) {
@@ -103,12 +106,14 @@ async function askAll(
 
 /** Lists the reasons why storage would block a node's drain indefinitely. */
 export const findDrainBlockers = (api: KubernetesClient, hostname: string, pods: readonly Pod[]) =>
-  askAll(api, (system, list) => system.findDrainBlockers?.(list, hostname, pods));
+  collectFromAllSystems(api, (system, list) => system.findDrainBlockers?.(list, hostname, pods));
 
 /** Describes the data that wiping a node could destroy. Empty if there is none. */
 export function findLastReplicas(api: KubernetesClient, hostname: string): Promise<string[]> {
   const pods = (selector: string) =>
     listItems<Pod>(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);
   const nodes = () => listNodes(api);
-  return askAll(api, (system, list) => system.findLastReplicas(list, hostname, pods, nodes));
+  return collectFromAllSystems(api, (system, list) =>
+    system.findLastReplicas(list, hostname, pods, nodes),
+  );
 }

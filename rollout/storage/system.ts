@@ -16,7 +16,11 @@ export type List = <T>(plural: string) => Promise<(T & StorageObject)[]>;
 /** A reason why storage is unhealthy. */
 export interface StorageProblem {
   readonly message: string;
-  /** `healing` is waited for. `stuck` times out early. `lost` is permanent, and only reported. */
+  /**
+   * How the wait for healthy storage treats the problem. For `healing`, it waits up to the full
+   * timeout. For `stuck`, it gives up early if the message stays the same. `lost` is permanent, so
+   * it is reported but not waited for.
+   */
   readonly outlook: "healing" | "stuck" | "lost";
   /** The object that the user can label to have it ignored. */
   readonly object?: StorageObject;
@@ -34,9 +38,12 @@ export interface StorageSystem {
   readonly name: string;
   readonly group: string;
   readonly version: string;
-  /** The resource of the objects in its problems. */
+  /** The plural resource name, such as `volumes`, of the objects that its problems refer to. */
   readonly plural: string;
-  /** Identifies the selectors of its own disruption budgets, which it relaxes after a cordon. */
+  /**
+   * A substring of the selectors of this system's own PodDisruptionBudgets. They are not reported
+   * as blocking a drain, because the system relaxes them once the node is cordoned.
+   */
   readonly budgetSelector: string;
   /** @param now - Seconds since the Unix epoch. */
   readHealth(list: List, now: number): Promise<StorageHealth>;

@@ -13,8 +13,9 @@ type Problems = StorageReport["problems"];
 const retrySeconds = 2;
 
 /**
- * Returns once storage was healthy twice, a minute apart, and every polled status has been
- * refreshed: the first answer may be from before the previous node went down.
+ * Waits until two readings, by default a minute apart, show healthy storage, and every periodically
+ * updated status (such as Ceph's) has been refreshed between them. One reading is not enough,
+ * because it may date from before the previous node went down.
  *
  * @throws {TimeoutError} After the storage timeout, or five minutes without progress.
  */
