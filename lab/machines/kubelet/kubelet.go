@@ -250,12 +250,10 @@ func (k *Kubelet) nodeStatus(node *corev1.Node) corev1.NodeStatus {
 		{Type: corev1.NodeHostName, Address: k.Hostname},
 	}
 	status.Capacity = corev1.ResourceList{ // room for the pods of any real node
-		corev1.ResourceCPU: resource.MustParse("1000"),
-
+		corev1.ResourceCPU:              resource.MustParse("1000"),
 		corev1.ResourceMemory:           resource.MustParse("16Ti"),
 		corev1.ResourceEphemeralStorage: resource.MustParse("1Pi"),
-
-		corev1.ResourcePods: resource.MustParse("1000"),
+		corev1.ResourcePods:             resource.MustParse("1000"),
 	}
 	status.Capacity[Device] = resource.MustParse("1")
 
@@ -267,20 +265,14 @@ func (k *Kubelet) nodeStatus(node *corev1.Node) corev1.NodeStatus {
 
 	id := fmt.Sprintf("%x", sha256.Sum256([]byte(k.Hostname)))[:32]
 	status.NodeInfo = corev1.NodeSystemInfo{
-		MachineID: id,
-
-		SystemUUID: id,
-
-		BootID: k.BootID,
-
-		KubeletVersion: controlplane.ImageTag((*k.config.Load()).K8sKubeletConfig().Image()),
-		OSImage:        fmt.Sprintf("Talos (%s)", k.TalosVersion),
-
-		OperatingSystem: "linux",
-
-		Architecture:  k.Arch,
-		KernelVersion: "6.18.0-talos",
-
+		MachineID:               id,
+		SystemUUID:              id,
+		BootID:                  k.BootID,
+		KubeletVersion:          controlplane.ImageTag((*k.config.Load()).K8sKubeletConfig().Image()),
+		OSImage:                 fmt.Sprintf("Talos (%s)", k.TalosVersion),
+		OperatingSystem:         "linux",
+		Architecture:            k.Arch,
+		KernelVersion:           "6.18.0-talos",
 		ContainerRuntimeVersion: "containerd://2.2.0",
 	}
 

@@ -191,23 +191,17 @@ func (b *boot) serverTLS(
 // maintenanceCalls maps each method allowed in maintenance mode to the first Talos version that
 // allows it.
 var maintenanceCalls = map[string]string{
-	"/cosi.resource.State/Get": "v1",
-
-	"/cosi.resource.State/List": "v1",
-
+	"/cosi.resource.State/Get":                   "v1",
+	"/cosi.resource.State/List":                  "v1",
 	"/cosi.resource.State/Watch":                 "v1",
 	"/machine.MachineService/ApplyConfiguration": "v1",
-
-	"/storage.StorageService/BlockDeviceWipe": "v1",
-
-	"/storage.StorageService/Disks":   "v1",
-	"/machine.MachineService/Version": "v1.13",
-
-	"/machine.MachineService/ServiceList": "v1.13",
-
-	"/machine.MachineService/Dmesg":  "v1.13",
-	"/machine.MachineService/Events": "v1.13",
-	"/machine.MachineService/Logs":   "v1.13",
+	"/storage.StorageService/BlockDeviceWipe":    "v1",
+	"/storage.StorageService/Disks":              "v1",
+	"/machine.MachineService/Version":            "v1.13",
+	"/machine.MachineService/ServiceList":        "v1.13",
+	"/machine.MachineService/Dmesg":              "v1.13",
+	"/machine.MachineService/Events":             "v1.13",
+	"/machine.MachineService/Logs":               "v1.13",
 }
 
 // route sends a call to the nodes that its metadata names, as Talos's apid does.

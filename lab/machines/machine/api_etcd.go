@@ -173,26 +173,17 @@ func (s *server) EtcdStatus(
 
 			return &machine.EtcdStatusResponse{
 				Messages: []*machine.EtcdStatus{{MemberStatus: &machine.EtcdMemberStatus{
-					MemberId: member.Header.GetMemberId(),
-
-					ProtocolVersion: member.Version,
-
-					StorageVersion: member.StorageVersion,
-
-					DbSize: member.DbSize,
-
-					DbSizeInUse: member.DbSizeInUse,
-					Leader:      member.Leader,
-
-					RaftIndex: member.RaftIndex,
-
-					RaftTerm: member.RaftTerm,
-
+					MemberId:         member.Header.GetMemberId(),
+					ProtocolVersion:  member.Version,
+					StorageVersion:   member.StorageVersion,
+					DbSize:           member.DbSize,
+					DbSizeInUse:      member.DbSizeInUse,
+					Leader:           member.Leader,
+					RaftIndex:        member.RaftIndex,
+					RaftTerm:         member.RaftTerm,
 					RaftAppliedIndex: member.RaftAppliedIndex,
-
-					Errors: member.Errors,
-
-					IsLearner: member.IsLearner,
+					Errors:           member.Errors,
+					IsLearner:        member.IsLearner,
 				}}},
 			}, nil
 		},

@@ -74,26 +74,18 @@ func newBoot(m *Machine, installed installation) (*boot, error) {
 	m.mutex.Unlock()
 
 	b := &boot{
-		Machine: m,
-
-		faults: faults,
-
-		id: uuid.NewString(),
-
-		device: installed.Device,
-
-		runDir:      filepath.Join(m.disk.dir, "run"),
-		system:      m.bootMedia,
-		firstConfig: make(chan config.Provider, 1),
-
-		sequences: make(chan *sequence, 1),
-
+		Machine:          m,
+		faults:           faults,
+		id:               uuid.NewString(),
+		device:           installed.Device,
+		runDir:           filepath.Join(m.disk.dir, "run"),
+		system:           m.bootMedia,
+		firstConfig:      make(chan config.Provider, 1),
+		sequences:        make(chan *sequence, 1),
 		stage:            runtime.MachineStageBooting,
 		stopControlPlane: func() {},
-
-		stopKubelet: func() {},
-
-		modules: map[string]bool{},
+		stopKubelet:      func() {},
+		modules:          map[string]bool{},
 	}
 	if installed.Active != nil {
 		b.system = *installed.Active

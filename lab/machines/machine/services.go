@@ -55,24 +55,16 @@ func (b *boot) startServices(cfg config.Provider) error {
 
 func (b *boot) startControlPlane(cfg config.Provider) error {
 	controlPlane, err := controlplane.New(controlplane.Options{
-		Dir: filepath.Join(b.disk.ephemeral(), "lib"),
-
-		RunDir: filepath.Join(b.runDir, "controlplane"),
-
-		LogDir:   b.logDir(),
-		Hostname: b.hostname(),
-
-		Address: b.Address,
-
-		Config: cfg,
-
+		Dir:              filepath.Join(b.disk.ephemeral(), "lib"),
+		RunDir:           filepath.Join(b.runDir, "controlplane"),
+		LogDir:           b.logDir(),
+		Hostname:         b.hostname(),
+		Address:          b.Address,
+		Config:           cfg,
 		EnsureKubernetes: b.lab.options.EnsureKubernetes,
-
-		Peers: b.peers,
-
-		IsEtcdTooOld: b.isEtcdTooOld,
-
-		ConfigVersion: b.configVersion,
+		Peers:            b.peers,
+		IsEtcdTooOld:     b.isEtcdTooOld,
+		ConfigVersion:    b.configVersion,
 	})
 	if err != nil {
 		return fmt.Errorf("control plane: %w", err)
@@ -97,22 +89,15 @@ func (b *boot) components() (*controlplane.ControlPlane, *kubelet.Kubelet) {
 
 func (b *boot) startKubelet() {
 	options := kubelet.Options{
-		Hostname: strings.ToLower(b.hostname()),
-
-		Address: b.Address,
-
-		Config: b.config(),
-		BootID: b.id,
-
-		TalosVersion: b.system.Version,
-
-		Arch: b.Arch,
-
-		LogDir: b.logDir(),
-
-		NewClient:    b.kubernetesClient,
-		IsDeviceLost: func() bool { return b.bootedWithFault(faultLoseDevice) },
-
+		Hostname:       strings.ToLower(b.hostname()),
+		Address:        b.Address,
+		Config:         b.config(),
+		BootID:         b.id,
+		TalosVersion:   b.system.Version,
+		Arch:           b.Arch,
+		LogDir:         b.logDir(),
+		NewClient:      b.kubernetesClient,
+		IsDeviceLost:   func() bool { return b.bootedWithFault(faultLoseDevice) },
 		DaemonSetsFail: func() bool { return b.bootedWithFault(faultDriverFails) },
 	}
 	if controlPlane, _ := b.components(); controlPlane != nil {

@@ -264,23 +264,15 @@ func startKubelet(
 	t.Helper()
 
 	options := kubelet.Options{
-		Hostname: hostname,
-
-		Address: netip.MustParseAddr(address),
-
-		Config: cfg,
-
-		BootID: bootID,
-
-		TalosVersion: "v1.14.1",
-
-		Arch:   "amd64",
-		LogDir: t.TempDir(),
-
-		NewClient: controlPlane.NewClient,
-
-		IsDeviceLost: faultsActive.Load,
-
+		Hostname:       hostname,
+		Address:        netip.MustParseAddr(address),
+		Config:         cfg,
+		BootID:         bootID,
+		TalosVersion:   "v1.14.1",
+		Arch:           "amd64",
+		LogDir:         t.TempDir(),
+		NewClient:      controlPlane.NewClient,
+		IsDeviceLost:   faultsActive.Load,
 		DaemonSetsFail: faultsActive.Load,
 	}
 	if hostname == controlPlane.Hostname {
