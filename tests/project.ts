@@ -9,7 +9,7 @@ import { stringify } from "yaml";
 import { toPulumiConfig } from "../config/stack-config.ts";
 
 /** The settings of a stack with one control plane node and one worker. */
-export const values = {
+export const defaultSettings = {
   clusterName: "home",
   endpoint: "https://10.0.0.8:6443",
   talosVersion: "v1.14.1",
@@ -27,7 +27,7 @@ export const values = {
 
 /** Returns a valid stack file, with settings replaced or, if `undefined`, removed. */
 export function stackFile(settings: object = {}, topLevel: object = {}): string {
-  return stringify({ ...topLevel, config: toPulumiConfig({ ...values, ...settings }) });
+  return stringify({ ...topLevel, config: toPulumiConfig({ ...defaultSettings, ...settings }) });
 }
 
 const keyPair = (name: string) => `  ${name}:

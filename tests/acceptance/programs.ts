@@ -43,7 +43,8 @@ export async function runLogged(
 
   const timer = setInterval(() => console.log(formatProgress(lines)), 60_000);
   try {
-    // Passing the signal would kill it. It gets Ctrl-C from the terminal, and exits cleanly.
+    // Do not pass the abort signal, which would kill the program. The program gets Ctrl-C from the
+    // terminal, and exits cleanly.
     await runProgram(program, args, { timeout: 86_400, onLine });
   } catch (error) {
     signal.throwIfAborted();

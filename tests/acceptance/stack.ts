@@ -110,7 +110,7 @@ async function initStack(folder: string): Promise<void> {
   await runProgram("pulumi", ["stack", "init", ...flags]);
 }
 
-/** Replaces the stack file's settings, and keeps its salt. */
+/** Replaces the stack file's settings, and keeps Pulumi's `encryptionsalt`. */
 export function writeSettings(folder: string, settings: Settings): void {
   const file = `${folder}/${stackFile}`;
   const config = Object.fromEntries(
@@ -119,7 +119,10 @@ export function writeSettings(folder: string, settings: Settings): void {
   writeFileSync(file, stringify({ ...parse(readFileSync(file, "utf8")), config }));
 }
 
-/** Writes the test's patch. Since contract v1.14, each of its values has its own document. */
+/**
+ * Writes the test's machine config patch. From `talosContract` v1.14, sysctls and environment
+ * variables are separate config documents instead of keys under `machine`.
+ */
 export function writePatch(folder: string, patch: Patch, talosContract: string): void {
   const { swappiness, environment: env } = patch;
   const sysctls = { "vm.swappiness": swappiness };

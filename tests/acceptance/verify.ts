@@ -64,6 +64,7 @@ async function checkKubernetes(nodes: readonly Machine[], version: string): Prom
   return [...mismatch("Kubernetes nodes", names, hostnamesOf(nodes)), ...problems];
 }
 
+/** Checks that the ConfigMap written after the bring-up still exists, with the same content. */
 async function checkMarker(folder: string): Promise<string[]> {
   const output = "--output=jsonpath={.data.folder}";
   const value = await kubectl("get", "configmap", "acceptance", "--ignore-not-found", output);

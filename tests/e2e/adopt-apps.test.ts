@@ -1,4 +1,6 @@
-/** Behavior that depends on the quirks of the official Kubernetes plugin. */
+/**
+ * Adopting existing releases and objects, which depends on how Pulumi's Kubernetes plugin behaves.
+ */
 import { expect, test } from "vitest";
 import { Lab, nodes, step } from "./lab.ts";
 
@@ -7,7 +9,7 @@ const secretWith = (data: string) =>
 const secretFile = "apps/web/manifests/secret.yaml";
 const releaseFile = "apps/kube-system/cilium/release.yaml";
 
-test("an empty state adopts releases and objects, then makes them match the files", async () => {
+test("after a state loss, releases and objects are adopted and then updated", async () => {
   const settings = {
     endpoint: "https://10.210.0.11:6443",
     nodes: nodes("adopt", "10.210.0", 1),

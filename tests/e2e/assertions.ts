@@ -34,7 +34,10 @@ export async function expectAdoptedAfterStateLoss(lab: Lab): Promise<void> {
   await lab.expectNoChanges();
 }
 
-/** The result changes with any reboot, config change, Helm revision or recreated object. */
+/**
+ * Returns a summary of the cluster that changes with any reboot, config change, Helm revision or
+ * recreated object.
+ */
 async function fingerprintCluster(lab: Lab) {
   const machines = await lab.machines();
   const list = (kinds: string, columns: string, ...args: string[]) =>

@@ -27,7 +27,7 @@ test("a bootstrap release is installed once, and external upgrades are kept", as
   const kubectl = (...args: string[]) => lab.kubectl(...args, inNamespace);
   const branch = () => kubectl("get", "configmap/sync", "--output=jsonpath={.data.branch}");
   const readCrdUids = () => kubectl("get", "crds", "--output=jsonpath={.items[*].metadata.uid}");
-  const history = () =>
+  const revisionStatuses = () =>
     kubectl(
       "get",
       "secrets",
@@ -36,7 +36,7 @@ test("a bootstrap release is installed once, and external upgrades are kept", as
       "-o",
       "jsonpath={.items[*].metadata.labels.status}",
     );
-  const upgradeOutside = () => {
+  const upgradeWithHelm = () => {
     const chart = join(root, "lab/charts/flux2");
     const values = "--set=notificationController.create=true";
     return lab.run("helm", "upgrade", "flux2", chart, inNamespace, values);
@@ -50,7 +50,7 @@ test("a bootstrap release is installed once, and external upgrades are kept", as
     await kubectl("label", "secrets", "-l", "owner=helm", "--overwrite", "status=pending-install");
     await kubectl("delete", "configmap/sync");
     await lab.up();
-    expect([await history(), await branch(), await readCrdUids()]).toEqual([
+    expect([await revisionStatuses(), await branch(), await readCrdUids()]).toEqual([
       "deployed",
       "main",
       before,
@@ -58,13 +58,13 @@ test("a bootstrap release is installed once, and external upgrades are kept", as
     await lab.expectNoChanges();
   });
 
-  await step("up --refresh keeps an upgrade that was made outside", async () => {
-    await upgradeOutside();
+  await step("up --refresh keeps a manual helm upgrade", async () => {
+    await upgradeWithHelm();
     await kubectl("patch", "configmap/sync", '--patch={"data":{"branch":"next"}}');
     const before = await readCrdUids();
     const output = await pulumi("up", "--refresh", "--yes", "--skip-preview");
     expect(await readCrdUids()).toBe(before);
-    expect([await history(), await branch()]).toEqual(["superseded deployed", "next"]);
+    expect([await revisionStatuses(), await branch()]).toEqual(["superseded deployed", "next"]);
     expect(output).not.toMatch(/flux2\S* +(creat|updat|delet)/);
   });
 
@@ -80,14 +80,17 @@ test("a bootstrap release is installed once, and external upgrades are kept", as
   await step("as a managed release, it is adopted and follows its files", async () => {
     lab.write(`${folder}/release.yaml`, releaseFile("managed"));
     await lab.up();
-    expect([await history(), await branch()]).toEqual(["superseded superseded deployed", "main"]);
+    expect([await revisionStatuses(), await branch()]).toEqual([
+      "superseded superseded deployed",
+      "main",
+    ]);
   });
 
   await step("as a bootstrap release again, it is left alone", async () => {
-    await upgradeOutside();
-    const before = [await history(), await readCrdUids()];
+    await upgradeWithHelm();
+    const before = [await revisionStatuses(), await readCrdUids()];
     lab.write(`${folder}/release.yaml`, releaseFile("bootstrap"));
     await pulumi("up", "--refresh", "--yes", "--skip-preview");
-    expect([await history(), await readCrdUids()]).toEqual(before);
+    expect([await revisionStatuses(), await readCrdUids()]).toEqual(before);
   });
 });

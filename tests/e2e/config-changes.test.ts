@@ -50,7 +50,8 @@ test("config changes are applied, rolled back and repaired", async () => {
   await step("reverting that edit changes no node", async () => {
     lab.remove("patches/controller/etcd.yaml");
     const machines = await lab.machines();
-    // Only the repair step, which precedes the one that failed, has recorded the edit.
+    // Pulumi updates one resource, `repair`. It ran before the resource that failed, so only its
+    // inputs in the state contain the reverted edit.
     expect((await lab.up()).changes).toEqual({ updated: 1, unchanged: expect.any(Number) });
     expect(await lab.machines()).toEqual(machines);
   });
@@ -75,7 +76,8 @@ test("config changes are applied, rolled back and repaired", async () => {
     await lab.up();
     expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
     expect((await lab.spawn("phoebe", ["status"])).exitCode).toBe(0);
-    await lab.up(); // Switches back to the first API server.
+    // The first node's API server is healthy again, so phoebe switches back to it.
+    await lab.up();
   });
 
   await step("a manual change is previewed, repaired and then unchanged", async () => {

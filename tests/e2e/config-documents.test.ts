@@ -7,10 +7,10 @@ import { generateSecrets } from "../../config/generate.ts";
 import { projectRoot as root } from "../../config/paths.ts";
 import { fillConfig, renderConfigs } from "../../config/render.ts";
 import { type Cluster, parseCluster } from "../../config/schema.ts";
-import { values } from "../project.ts";
+import { defaultSettings } from "../project.ts";
 import { generateWithTalosctl, parseConfig } from "../talosctl.ts";
 
-const cluster = parseCluster(values);
+const cluster = parseCluster(defaultSettings);
 const bundle = await generateSecrets("v1.14");
 
 describe("every kind of Talos document works as a patch", async () => {

@@ -18,7 +18,7 @@ spec:
       storage: true
       schema: { openAPIV3Schema: { type: object, properties: { ${properties} } } }
 `;
-const instance = (kind: string, fields = "") =>
+const customResource = (kind: string, fields = "") =>
   `{ apiVersion: example.org/v1, kind: ${kind}, metadata: { name: one }, ${fields} }`;
 
 const helmRelease = (name: string, version: string, spec: string) => `
@@ -32,28 +32,36 @@ kind: HelmRelease
 metadata: { name: ${name} }
 spec: { chartRef: { kind: OCIRepository, name: ${name} }, ${spec} }
 `;
-const watched = (version: string) =>
+const watchedHelmRelease = (version: string) =>
   helmRelease("watched", version, `storageNamespace: flux, values: { label: v${version} }`);
-const kettle = (version: string) =>
+const kettleReleaseFile = (version: string) =>
   `{ chart: kettle, version: ${version}, repository: "https://a.example", lifecycle: managed }`;
 
-const cilium = `{ chart: cilium, version: 1.0.0, repository: "https://a.example",
+const ciliumReleaseFile = `{ chart: cilium, version: 1.0.0, repository: "https://a.example",
   lifecycle: bootstrap, cni: true }`;
 
-/** The files of each chart, by `<name>-<version>`. */
+/**
+ * The files of each chart, by `<name>-<version>`. `watcher` provides CRDs, `watched` uses one of
+ * them, and `kettle` changes its own CRD in version 2.0.0.
+ */
 const charts = {
   "watcher-1.0.0": {
     "crds/probes.yaml": crd("Probe", "label: { type: string }"),
     "templates/alarms.yaml": `{{ if .Values.alarms }}${crd("Alarm")}{{ end }}`,
-    "templates/alarm.yaml": instance("Alarm"),
+    "templates/alarm.yaml": customResource("Alarm"),
     "charts/sub/Chart.yaml": "{ apiVersion: v2, name: sub, version: 1.0.0 }",
     "charts/sub/crds/two.yaml": `${crd("Rule")}---${crd("Silence")}`,
   },
-  "watched-1.0.0": { "templates/probe.yaml": instance("Probe", 'label: "{{ .Values.label }}"') },
-  "kettle-1.0.0": { "crds/crd.yaml": crd("Kettle"), "templates/one.yaml": instance("Kettle") },
+  "watched-1.0.0": {
+    "templates/probe.yaml": customResource("Probe", 'label: "{{ .Values.label }}"'),
+  },
+  "kettle-1.0.0": {
+    "crds/crd.yaml": crd("Kettle"),
+    "templates/one.yaml": customResource("Kettle"),
+  },
   "kettle-2.0.0": {
     "crds/crd.yaml": crd("Kettle", "whistle: { type: boolean }"),
-    "templates/one.yaml": instance("Kettle", "whistle: true"),
+    "templates/one.yaml": customResource("Kettle", "whistle: true"),
   },
 };
 
@@ -69,8 +77,8 @@ const filesFor = (tree: string) => ({
   "tree/tools/namespace.yaml":
     "{ apiVersion: v1, kind: Namespace, metadata: { name: _, labels: { team: a } } }",
   "tree/tools/watcher.yaml": helmRelease("watcher", "1.0.0", "values: { alarms: true }"),
-  "tree/tools/watched.yaml": watched("1.0.0"),
-  "tree/tools/rule.yaml": instance("Rule"),
+  "tree/tools/watched.yaml": watchedHelmRelease("1.0.0"),
+  "tree/tools/rule.yaml": customResource("Rule"),
   "tree/tools/secrets/kustomization.yaml":
     "{ namespace: tools, namePrefix: git-, resources: [secret.yaml] }",
   "tree/tools/secrets/secret.yaml":
@@ -80,7 +88,7 @@ const filesFor = (tree: string) => ({
   "apps/tools/watched/release.yaml": `
     helmRelease: ${tree}/tools/watched.yaml
     manifests: [${tree}/tools/rule.yaml]`,
-  "apps/tools/kettle/release.yaml": kettle("1.0.0"),
+  "apps/tools/kettle/release.yaml": kettleReleaseFile("1.0.0"),
 });
 
 test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgraded", async () => {
@@ -90,7 +98,7 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
   });
   for (const [file, text] of Object.entries(filesFor(lab.path("tree")))) lab.write(file, text);
   for (const [id, files] of Object.entries(charts)) packChart(lab, id, files);
-  lab.write("apps/kube-system/cilium/release.yaml", cilium);
+  lab.write("apps/kube-system/cilium/release.yaml", ciliumReleaseFile);
   execaSync("tar", ["-czf", lab.path("charts/cilium-1.0.0.tgz"), "-C", "lab/charts", "cilium"]);
   await lab.configure({ chartMirror: lab.path("charts") });
   const read = (object: string, path: string) =>
@@ -107,13 +115,13 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
   });
 
   await step("a version bump is not a change, and needs no chart", async () => {
-    lab.write("tree/tools/watched.yaml", watched("2.0.0"));
+    lab.write("tree/tools/watched.yaml", watchedHelmRelease("2.0.0"));
     await lab.expectNoChanges();
   });
 
   await step("only what is missing is created again, from the current files", async () => {
     packChart(lab, "watched-2.0.0", charts["watched-1.0.0"]);
-    lab.write("apps/tools/kettle/release.yaml", kettle("2.0.0"));
+    lab.write("apps/tools/kettle/release.yaml", kettleReleaseFile("2.0.0"));
     await lab.kubectl("delete", "secrets", "--namespace=flux", "--selector=owner=helm");
     await lab.kubectl("delete", "crd/probes.example.org");
     await lab.kubectl("label", "namespace/tools", "team=b", "--overwrite");

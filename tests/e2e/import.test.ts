@@ -173,7 +173,8 @@ test("a cluster created with talosctl is adopted unchanged, then upgraded", asyn
   await lab.expectNoChanges();
 
   await step("upgrades it", async () => {
-    // The Talos plugin would drop this key.
+    // Pulumi's Talos plugin drops `enrollKeys` from a schematic, so this also checks that phoebe
+    // registers the complete schematic.
     writeFileSync(
       join(root, "stacks/hand/schematic.yaml"),
       "customization: { secureboot: { enrollKeys: force } }",

@@ -114,7 +114,8 @@ export class Lab {
   #defaultSettings(): Record<string, unknown> {
     return {
       clusterName: this.name,
-      // Most clusters were created by an older Talos. The project's stacks cover the newest one.
+      // Generate configs for an older Talos, as most existing clusters do. stacks.test.ts covers
+      // the newest config format.
       talosContract: "v1.13",
       talosVersion: "v1.14.1",
       patches: this.path("patches"),
@@ -198,7 +199,8 @@ export class Lab {
   }
 
   async #runLabCli(args: string[]): Promise<string> {
-    // The simulator exits with LAB_OWNER, so that a killed test leaves nothing running.
+    // The simulator exits when the process with the PID in LAB_OWNER does, so that a killed test
+    // leaves nothing running.
     const env = {
       LAB_OWNER: String(process.pid),
       NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
@@ -368,7 +370,10 @@ function parseChangeCounts(text: string): Record<string, number> {
 /** Returns the address at which the lab runs a declared IPv4 address. */
 export const toLoopback = (address: string) => address.replace(/^\d+/, "127");
 
-/** Declares `<name>-c1`, … from `<network>.11`, and workers `<name>-w1`, … from `<network>.21`. */
+/**
+ * Returns entries for the stack's `nodes`. Control plane nodes are named `<name>-c1` and so on,
+ * with addresses from `<network>.11`. Workers start at `<name>-w1` and `<network>.21`.
+ */
 export function nodes(name: string, network: string, controlPlane: number, workers = 0): LabNode[] {
   const nodesWithRole = (role: LabNode["role"], count: number) =>
     Array.from({ length: count }, (_, index) => ({

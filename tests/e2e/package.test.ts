@@ -77,7 +77,10 @@ class Shell {
     return this.run("npm", ...args, "--prefer-offline", "--ignore-scripts", "--no-audit");
   }
 
-  /** Returns a shell that addresses this project's lab, but runs its own folder's `index.ts`. */
+  /**
+   * Returns a shell in `cwd` with the environment of this project's lab. In it, Pulumi runs the
+   * `index.ts` in `cwd` instead of the lab's built-in program.
+   */
   async inLab(cwd = this.cwd): Promise<Shell> {
     const shell = new Shell(cwd);
     const exports = (await this.phoebe("lab", "env")).matchAll(/^export (\w+)='?(.*?)'?$/gm);
@@ -110,10 +113,10 @@ async function publishRelease(folder: string): Promise<{ tarball: string; downlo
 
   const { version } = JSON.parse(readFileSync(join(root, "dist/lab/simulator.json"), "utf8"));
   rmSync(join(root, "dist"), { recursive: true });
-  const evict = () =>
+  const deleteCachedSimulator = () =>
     rmSync(join(toolCache, `machines-${version}`), { recursive: true, force: true });
-  evict();
-  onTestFinished(evict);
+  deleteCachedSimulator();
+  onTestFinished(deleteCachedSimulator);
   return { tarball: globSync(join(folder, "*.tgz"))[0] as string, downloads };
 }
 

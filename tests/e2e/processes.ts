@@ -19,8 +19,8 @@ export async function waitForOutput(subprocess: Subprocess, pattern: RegExp): Pr
 }
 
 /**
- * Runs `pulumi up` until its output matches, then kills only the engine, as a crash would.
- * Checks that its steps exit by themselves, and unlocks the stack.
+ * Runs `pulumi up` until its output matches, then kills only the Pulumi engine, as a crash would.
+ * Checks that the rollout's child processes exit by themselves, and unlocks the stack.
  */
 export async function killUpAt(
   lab: Lab,

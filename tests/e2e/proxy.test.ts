@@ -39,7 +39,10 @@ function networkPatch(address: string): string {
   });
 }
 
-/** A machine is at its DHCP address until it has a config, and then only at its static one. */
+/**
+ * Maps an address that the proxy is asked for to a lab machine's loopback address. A machine
+ * answers at its DHCP address until it has a config, and then only at its static one.
+ */
 async function route(lab: Lab, host: string): Promise<string | undefined> {
   const machine = (await lab.machines()).find(({ name, configured }) => {
     const node = remoteNodes.find(({ hostname }) => hostname === name);
@@ -48,6 +51,7 @@ async function route(lab: Lab, host: string): Promise<string | undefined> {
   return machine?.address;
 }
 
+/** Runs `pulumi up` through the proxy, with node addresses that only the proxy can reach. */
 function upThrough(proxy: string, lab: Lab) {
   const stack = parse(lab.read("Pulumi.lab.yaml"));
   stack.config["phoebe:nodes"] = remoteNodes;

@@ -15,7 +15,8 @@ Socket.prototype.connect = new Proxy(Socket.prototype.connect, {
   },
 });
 
-// talosctl would bypass the proxy if it were given a machine's loopback address.
+// Also record the endpoint of each talosctl call, because talosctl would bypass the proxy if it
+// were given a machine's loopback address.
 subscribe("child_process", (message) => {
   const child = (message as { process: ChildProcess }).process;
   child.once("spawn", () => {

@@ -1,3 +1,6 @@
+/**
+ * Which charts a rehearsal uses: the real ones, or stand-ins (the lab's simplified substitutes).
+ */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
@@ -39,11 +42,11 @@ describe("charts", () => {
     expect(mirrored("1.0.0")).not.toEqual(repository.archives.get("1.0.0"));
   });
 
-  test("no stand-in hides a version that does not exist", async () => {
+  test("are not replaced by a stand-in if their version does not exist", async () => {
     await expect((await setUp()).provide({ version: "9.9.9" })).rejects.toThrow("9.9.9");
   });
 
-  test("no stand-in hides a wrong digest", async () => {
+  test("are not replaced by a stand-in if their digest is wrong", async () => {
     const release = { version: "1.0.0", digest: `sha256:${"0".repeat(64)}` };
     await expect((await setUp()).provide(release)).rejects.toThrow("digest");
   });

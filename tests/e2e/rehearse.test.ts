@@ -1,4 +1,4 @@
-/** `phoebe rehearse`. A lab plays the real cluster, whose CNI the stack does not manage. */
+/** Tests `phoebe rehearse`. A second lab acts as the user's real cluster. Its stack has no CNI. */
 import {
   existsSync,
   globSync,

@@ -20,26 +20,26 @@ test("a bad edit leaves the node on its previous config", async () => {
   const original = await workerConfig();
   const { boots } = await lab.machine("safe-w1");
 
-  await step("Talos rejects it at run time", async () => {
+  await step("an edit that Talos rejects needs no rollback", async () => {
     edit(configDocument("VolumeConfig", { name: "LOG", provisioning: { maxSize: "1GiB" } }));
     const output = await lab.expectUpFails(60);
     expect(output).toMatch(/rejects the config: .*"LOG" system volume cannot be changed/);
     expect(output).not.toContain("Rolling back");
   });
 
-  await step("Talos accepts it, but it has no effect", async () => {
+  await step("an edit that has no effect is rolled back", async () => {
     edit(configDocument("SysctlConfig", { params: { "vm.swapiness": "10" } }));
     expect(await lab.expectUpFails(60)).toMatch(/was rolled back.*vm\.swapiness/);
     expect(await workerConfig()).toBe(original);
   });
 
-  await step("it cuts the connection", async () => {
+  await step("an edit that cuts the connection is reverted", async () => {
     edit(configDocument("NetworkDefaultActionConfig", { ingress: "block" }));
     expect(await lab.expectUpFails(20)).toMatch(/safe-w1 .* has reverted to its previous one/);
     expect(await workerConfig()).toBe(original);
   });
 
-  await step("it cuts the connection, and the run is killed", async () => {
+  await step("that edit is reverted even if the run is killed", async () => {
     await killUpAt(lab, /trying the config on safe-w1/, { PHOEBE_NODE_TIMEOUT: "20" });
     await expect
       .poll(() => workerConfig().catch(String), { timeout: 90_000, interval: 2000 })
@@ -67,7 +67,7 @@ test("a bad edit leaves the node on its previous config", async () => {
     await lab.expectNoChanges();
   });
 
-  await step("the only API server does not start with it", async () => {
+  await step("an edit that crashes the only API server is rolled back", async () => {
     lab.write(
       "patches/controller/api.yaml",
       configDocument("KubeAPIServerConfig", { extraArgs: { "no-such-flag": "1" } }),

@@ -22,7 +22,7 @@ const bookCrd = (conversion: object) => ({
     })),
   },
 });
-/** Its Service does not exist, so calling it would reject every request. */
+/** An admission webhook whose Service does not exist. While it is active, all writes fail. */
 const webhook = {
   apiVersion: "admissionregistration.k8s.io/v1",
   kind: "ValidatingWebhookConfiguration",

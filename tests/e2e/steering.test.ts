@@ -1,4 +1,7 @@
-/** Canaries, paused nodes, `phoebe reboot` and `phoebe reset`, on one cluster. */
+/**
+ * Tests canaries (nodes that get a new Talos version first), paused nodes, `phoebe reboot` and
+ * `phoebe reset`, on one cluster.
+ */
 import { globSync } from "node:fs";
 import { expect, test } from "vitest";
 import { overlappingDowntimes } from "./assertions.ts";
@@ -16,7 +19,7 @@ test("a cluster is rebooted, upgraded in stages, reset and created again", async
   const backups = (pattern: string) => globSync(`backups/${pattern}`, { cwd: lab.folder });
   const expectReady = async () =>
     expect(Object.values(await lab.nodeStatuses())).toEqual(Array(3).fill("Ready"));
-  await step("a control plane node and two workers", () => lab.up());
+  await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
 
   await step("phoebe reboot takes one node at a time", async () => {

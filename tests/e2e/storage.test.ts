@@ -8,7 +8,10 @@ import { longhornObject, postgres, postgresCrd, SimulatedStorage } from "./stora
 
 /** How long a rebuild takes after a node returns. REBUILD_SECONDS=120 is realistic. */
 const rebuildMs = Number(process.env.REBUILD_SECONDS ?? 10) * 1000;
-/** In seconds. Storage that is degraded and not rebuilding fails after a twelfth of it. */
+/**
+ * Sets the storage timeout, in seconds. phoebe waits only a twelfth of that timeout for storage
+ * that is degraded and not rebuilding.
+ */
 const env = { PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 12) / 1000) };
 
 test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 150 }, async () => {
@@ -36,13 +39,13 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
 
   await lab.configure({ talosVersion: "v1.14.1" });
   await step("an API error does not count as healthy", async () => {
-    await storage.define(postgresCrd({ fails: false }));
+    await storage.applyCrds(postgresCrd({ fails: false }));
     await lab.apply(postgres("db", 3));
-    await storage.define(postgresCrd({ fails: true }));
+    await storage.applyCrds(postgresCrd({ fails: true }));
     expect(await expectUpBlocked()).toMatch(
       /data-c1 .* storage is degraded: .*\/clusters\S* answers \d+: .*corrupt object/,
     );
-    await storage.define(postgresCrd({ fails: false }));
+    await storage.applyCrds(postgresCrd({ fails: false }));
   });
 
   await step("a stuck volume fails the run, and the suggested label excludes it", async () => {
@@ -63,12 +66,12 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
 
   await step("a run that is killed during a drain leaves a cordon", async () => {
     await blockDrain(lab, "data-w1");
-    // This leaves data-w2 for the next run.
+    // Upgrade one worker at a time, so that data-w2 is left for the next run.
     await lab.configure({ maxUnavailableWorkers: 1 });
     await killUpAt(lab, /default\/slow allows no eviction from data-w1.*draining data-w1/s, env);
     expect(await lab.nodeStatuses()).toMatchObject({ "data-w1": "Ready, cordoned" });
 
-    // upgrade.test.ts covers taking over the lease of a killed run.
+    // Delete the killed run's Lease. upgrade.test.ts covers taking it over.
     await lab.kubectl("delete", "lease", "phoebe", "--namespace=kube-system");
     await lab.kubectl("delete", "poddisruptionbudget", "slow", "--namespace=default");
   });

@@ -118,7 +118,7 @@ export class SimulatedStorage {
   }
 
   /** Creates or updates CRDs, and waits until they are served. */
-  async define(...definitions: ReturnType<typeof crd>[]): Promise<void> {
+  async applyCrds(...definitions: ReturnType<typeof crd>[]): Promise<void> {
     await this.#lab.apply(...definitions);
     await this.#lab.kubectl(
       "wait",
@@ -131,7 +131,7 @@ export class SimulatedStorage {
   async install(name: keyof typeof storageSystems): Promise<void> {
     await this.#stopUpdates();
     const { definitions, objects, status } = storageSystems[name];
-    await this.define(...definitions);
+    await this.applyCrds(...definitions);
     await this.#lab.apply(...objects);
     const abort = new AbortController();
     const writeStatus = async (isHealthy: boolean, isRebuilding: boolean) => {
@@ -161,7 +161,9 @@ export class SimulatedStorage {
     };
   }
 
-  /** As in the real systems, a cordon prevents a rebuild. */
+  /**
+   * Derives the storage's health from the nodes. As in real systems, a cordon prevents a rebuild.
+   */
   async #readHealth(): Promise<[isHealthy: boolean, isRebuilding: boolean]> {
     const machines = await this.#lab.machines();
     const cordoned = (await listNodes(this.#kubernetes)).some(({ spec }) => spec.unschedulable);

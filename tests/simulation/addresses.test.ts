@@ -12,7 +12,7 @@ const link = (address: string) => ({
 });
 
 /** Gives a node a static address, and its machine a different DHCP lease, which is returned. */
-function makeStatic(sim: Simulation, hostname: string): string {
+function assignStaticAddress(sim: Simulation, hostname: string): string {
   const node = sim.stack.node(hostname);
   const lease = node.address.replace(/\d+$/, "1$&");
   sim.machine(hostname).dhcpAddress = lease;
@@ -24,15 +24,15 @@ function makeStatic(sim: Simulation, hostname: string): string {
 async function clusterWithNewWorker(): Promise<Simulation> {
   const sim = await smallCluster();
   sim.addNode("w2");
-  makeStatic(sim, "w2");
+  assignStaticAddress(sim, "w2");
   return sim;
 }
 
 test.each(["empty", "used"])("%s machines are installed at their DHCP addresses", async (kind) => {
   const sim = new Simulation({ controlPlane: 3, workers: 1 });
   for (const { hostname } of sim.stack.nodes) {
-    makeStatic(sim, hostname);
-    if (kind === "used") sim.makeUsed(hostname);
+    assignStaticAddress(sim, hostname);
+    if (kind === "used") sim.preinstallTalos(hostname);
   }
   expect(await previewText(sim)).toContain("the machine at 192.0.2.111");
   await converge(sim);
@@ -64,7 +64,7 @@ test("a first config that does not assign the declared address is refused", asyn
 
 test("an older Talos on the disk is refused, since it would stay at the DHCP address", async () => {
   const sim = await clusterWithNewWorker();
-  sim.makeUsed("w2", "v1.13.0");
+  sim.preinstallTalos("w2", "v1.13.0");
   expectStopped(await sim.up(), /without the static address.*talosctl -n 192.0.2.122 wipe/);
 });
 
@@ -107,7 +107,7 @@ test("another machine that waits at a new node's static address is not erased", 
 test.each(["w2", "c4"])("a new %s at its DHCP address does not halt an upgrade", async (name) => {
   const sim = await smallCluster({ controlPlane: 3 });
   sim.addNode(name);
-  makeStatic(sim, name);
+  assignStaticAddress(sim, name);
   sim.stack.talosVersion = "v1.14.2";
   await converge(sim);
 });
@@ -115,13 +115,13 @@ test.each(["w2", "c4"])("a new %s at its DHCP address does not halt an upgrade",
 test.each([
   ["its patch", "192.0.2.21"],
   ["its patch and its entry", "192.0.2.50"],
-])("moving a running node by editing %s is refused with the steps", async (_, address) => {
+])("changing a running node's address in %s is refused with instructions", async (_, address) => {
   const sim = await smallCluster();
   Object.assign(sim.stack.node("w1"), { address, patches: [link("192.0.2.50")] });
   expectStopped(await sim.up(), /from 192.0.2.21 to 192.0.2.50.*edit machineconfig/s);
 });
 
-test("the preview gives the steps for moving the only node", async () => {
+test("the preview explains how to change the address of the only node", async () => {
   const sim = await smallCluster({ workers: 0 });
   sim.stack.node("c1").address = "192.0.2.50";
   expect(await previewText(sim)).toContain("#move-a-running-node");
@@ -137,7 +137,7 @@ test.each(["c3", "w1"])(
   "%s is removed although the reset erases its static address",
   async (name) => {
     const sim = await smallCluster({ controlPlane: 3 });
-    makeStatic(sim, name);
+    assignStaticAddress(sim, name);
     await converge(sim);
 
     expect((await sim.removeNode(name, "reset")).error).toBe("");
@@ -150,7 +150,7 @@ test.each(["reset", "restore"] as const)(
   "%s warns that the machine at a silent node's maintenanceAddress may be another one",
   async (command) => {
     const sim = new Simulation({ controlPlane: 1, workers: 0 });
-    const lease = makeStatic(sim, "c1");
+    const lease = assignStaticAddress(sim, "c1");
     await converge(sim);
     sim.wipe("c1");
     sim.wait(120);
@@ -163,7 +163,7 @@ test.each(["reset", "restore"] as const)(
 
 test("restore does not erase another machine that waits at a node's static address", async () => {
   const sim = new Simulation({ controlPlane: 1, workers: 0 });
-  makeStatic(sim, "c1");
+  assignStaticAddress(sim, "c1");
   await converge(sim);
   sim.wipe("c1");
   sim.wait(120);

@@ -1,4 +1,7 @@
-/** Applying a config: dry run, try mode, verification and rollback. */
+/**
+ * Applying a config: dry run, try mode, verification and rollback. In try mode, Talos reverts a
+ * config after a timeout unless phoebe confirms it by applying it again.
+ */
 import { describe, expect, test } from "vitest";
 import { converge, disruptionsOf, expectStopped, smallCluster, throwing } from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
@@ -61,7 +64,7 @@ describe("try mode", () => {
     expect(sim.machine("c1")).toMatchObject({ active, persisted: active });
   });
 
-  test("only the live part is tried, and is confirmed before the rest is staged", async () => {
+  test("no-reboot changes are tried and confirmed before the rest is staged", async () => {
     const sim = await smallCluster();
     let tried: string | undefined;
     sim.stack.patch("network", "w1");

@@ -1,9 +1,12 @@
-/** Every cell of the gate table is needed: without it, the oracle reports a violation. */
+/**
+ * The gate table says which safety checks ("gates") precede each kind of disruption. These tests
+ * disable one cell at a time, and expect the simulation to report a safety violation.
+ */
 import { expect, onTestFinished, test } from "vitest";
 import { type Disruption, type Gate, gates, gateTable } from "../../rollout/gate-table.ts";
 import { Simulation } from "./simulation.ts";
 
-/** For each gate, a situation in which it has to hold the run back. */
+/** For each gate, creates an unsafe situation in which that gate must block the run. */
 const hazards: Partial<Record<Gate, (sim: Simulation) => void>> = {
   halt: (sim) => sim.inject("unreachable", "w1"),
   etcd: (sim) => sim.inject("etcdDown", "c5"),
@@ -29,7 +32,7 @@ const upAfter =
     return sim.up();
   };
 
-/** For each row, a run that passes through it. */
+/** For each row of the gate table, starts a run that causes that kind of disruption. */
 const triggers: Record<Exclude<Disruption, "live">, Trigger> = {
   restart: upAfter(outdateKubelet),
   reboot: upAfter((sim) => {

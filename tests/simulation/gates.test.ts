@@ -1,4 +1,7 @@
-/** What holds a disruption back, and the exceptions. */
+/**
+ * Tests the safety checks ("gates") that block a drain, restart or reboot, and their exceptions. A
+ * node is "unverified" from when phoebe changes it until it passes its health checks.
+ */
 import { describe, expect, test } from "vitest";
 import { ApiError, ClientError } from "../../clients/errors.ts";
 import { gates } from "../../rollout/gate-table.ts";
@@ -68,7 +71,7 @@ describe("without the Kubernetes API", () => {
     },
   );
 
-  test("the etcd gate holds while every API server is down", async () => {
+  test("etcd's quorum is still checked while every API server is down", async () => {
     const sim = await Simulation.running();
     for (const { hostname } of sim.stack.nodes) sim.drift(hostname, "crashApiServer");
     sim.inject("etcdDown", "c3");
@@ -192,17 +195,20 @@ describe("storage", () => {
     expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
   });
 
-  test.each([1, 2])("a 429 on read %i costs seconds, not a minute", async (failing) => {
-    const sim = await pendingReboot("longhorn");
-    const times: number[] = [];
-    rewriteApi(/volumes\?.*ignore/, (answer) => {
-      if (times.push(sim.cluster.scheduler.now) === failing) throw new ApiError(429, "slow down");
-      return answer;
-    });
-    await converge(sim);
-    expect(times).toHaveLength(3);
-    expect(Math.max(...times) - Math.min(...times)).toBeLessThan(70);
-  });
+  test.each([1, 2])(
+    "an HTTP 429 on storage check %i is retried within seconds",
+    async (failing) => {
+      const sim = await pendingReboot("longhorn");
+      const times: number[] = [];
+      rewriteApi(/volumes\?.*ignore/, (answer) => {
+        if (times.push(sim.cluster.scheduler.now) === failing) throw new ApiError(429, "slow down");
+        return answer;
+      });
+      await converge(sim);
+      expect(times).toHaveLength(3);
+      expect(Math.max(...times) - Math.min(...times)).toBeLessThan(70);
+    },
+  );
 
   test("an error never counts as healthy", async () => {
     const sim = await pendingReboot("longhorn");
@@ -259,7 +265,7 @@ describe("storage", () => {
   });
 });
 
-test("a drain names the closed budgets of the node's pods, except those of storage", async () => {
+test("a drain logs the PodDisruptionBudgets that block it, except those of storage", async () => {
   const sim = await smallCluster();
   const labels = { app: "web", "cnpg.io/cluster": "pg" };
   const budget = (name: string, matchLabels?: object) => ({
@@ -317,14 +323,14 @@ describe("skipping gates", () => {
     expectStopped(await sim.up(), runbook.storage);
   });
 
-  test("lets the edit through that restores access to the API", async () => {
+  test("allows an edit that restores access to the API", async () => {
     const sim = await smallCluster();
     sim.after("applyConfig c1 try", sim.inject("apiUnreachable"));
     sim.stack.patch("network", "c1");
     await converge(sim, { skipGates: ["lease", "halt"] });
   });
 
-  test("never skips the last replica", async () => {
+  test("never skips the last-replica check", async () => {
     const sim = await smallCluster({ storage: "longhorn" });
     sim.cluster.storage.lastReplicaOn = sim.machine("w1");
     expectStopped(await sim.removeNode("w1", "reset", { skipGates: gates }), "last replica");

@@ -1,12 +1,13 @@
 import { expect, test } from "vitest";
 import { checkScenarios } from "./generated/property.ts";
 
-// No real time limit: a run that never ends is found in virtual time.
+// This test needs no timeout, because the simulation detects an endless run in virtual time.
 test("generated scenarios keep the guarantees and converge", { timeout: 0 }, async () => {
   const counts = await checkScenarios();
   if (process.env.SIMULATION_COUNT) return;
 
-  // Scenarios in which nothing happens would pass, too.
+  // Check that the scenarios exercised the important operations. Otherwise, a generator that
+  // produces only trivial scenarios would pass.
   expect(counts["recovery: converged"]).toBeGreaterThan(900);
   for (const what of [
     "call: bootstrap",

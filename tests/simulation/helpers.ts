@@ -21,7 +21,7 @@ export const disruptionsOf = ({ changes }: RunResult) =>
 /** What a preview prints. */
 export const previewText = async (sim: Simulation) => formatPlan(await sim.preview()).join("\n");
 
-/** Runs `up`, which has to leave the nodes as declared. */
+/** Runs `pulumi up`, and asserts that it succeeds and that the nodes then match the stack. */
 export async function converge(sim: Simulation, overrides?: Parameters<Simulation["up"]>[0]) {
   const run = await sim.up(overrides);
   expect([run.outcome, run.error]).toEqual(["succeeded", ""]);
@@ -29,7 +29,7 @@ export async function converge(sim: Simulation, overrides?: Parameters<Simulatio
   return run;
 }
 
-/** The run ended with this error before it changed a machine or evicted a pod. */
+/** Asserts that a run failed with this error before it changed a machine or evicted a pod. */
 export function expectStopped({ error, changes }: RunResult, reason: RegExp | string): void {
   expect(error).toMatch(reason);
   expect(changes).toEqual([]);
@@ -59,7 +59,7 @@ export function rewriteTalos<
   onTestFinished(() => void Object.assign(prototype, { [method]: original }));
 }
 
-/** For hooks and rewrites that fail a call. */
+/** Returns a function that throws `error`, to make a simulated API call fail. */
 export const throwing = (error: Error) => (): never => {
   throw error;
 };
@@ -92,7 +92,7 @@ export async function killAtEveryCall(
 }
 
 /** Fails with the simulation's history unless the run succeeded. */
-export async function succeed(sim: Simulation, run: Promise<RunResult>): Promise<RunResult> {
+export async function expectSuccess(sim: Simulation, run: Promise<RunResult>): Promise<RunResult> {
   const result = await run;
   sim.assert(result.outcome === "succeeded", `${result.outcome}: ${result.error}`);
   return result;

@@ -69,7 +69,7 @@ describe("a reset is refused", () => {
 
 describe("a new schematic whose service waits for its config", () => {
   const serviceConfig = { apiVersion: "v1alpha1", kind: "ExtensionServiceConfig", name: "nut" };
-  const waits = ({ stage, image, active }: Machine) =>
+  const isAwaitingServiceConfig = ({ stage, image, active }: Machine) =>
     stage === "running" &&
     image.schematicId === otherSchematic &&
     active?.ofKind(serviceConfig.kind).length === 0;
@@ -79,11 +79,11 @@ describe("a new schematic whose service waits for its config", () => {
     const { machineStatusOf, servicesOf } = status;
     vi.spyOn(status, "machineStatusOf").mockImplementation((machine) => ({
       ...machineStatusOf(machine),
-      ...(waits(machine) && { stage: "booting" }),
+      ...(isAwaitingServiceConfig(machine) && { stage: "booting" }),
     }));
     vi.spyOn(status, "servicesOf").mockImplementation((machine, hasQuorum) => [
       ...servicesOf(machine, hasQuorum),
-      ...(waits(machine) ? [{ name, state: "Waiting", healthy: false }] : []),
+      ...(isAwaitingServiceConfig(machine) ? [{ name, state: "Waiting", healthy: false }] : []),
     ]);
     sim.stack.schematicId = otherSchematic;
     return sim;
@@ -95,7 +95,7 @@ describe("a new schematic whose service waits for its config", () => {
     await converge(sim);
   });
 
-  test("fails on the first node if only versions follow", async () => {
+  test("fails on the first node if the pending config changes only versions", async () => {
     const sim = await withService("ext-nut");
     sim.stack.kubernetesVersion = "v1.35.2";
     expect((await sim.up()).changes).toEqual(["drain c1", "upgrade c1"]);
@@ -123,7 +123,7 @@ test("the plan warns if a repair's config precedes the node's upgrade", async ()
   expect(await previewText(sim)).toMatch(/w1.*old Talos and schematic.*upgrade alone first/);
 });
 
-test("drift that an unreachable API hid is protected once the API is back", async () => {
+test("a manual change is not overwritten if the API was unreachable during planning", async () => {
   const sim = await smallCluster();
   sim.drift("w1", "volume");
   sim.later(60, sim.inject("apiUnreachable"));
@@ -135,7 +135,7 @@ describe("an older Talos on the disk has to be wiped", () => {
     const sim = await smallCluster();
     sim.wipe("w1");
     sim.wait(60);
-    sim.makeUsed("w1", "v1.13.3");
+    sim.preinstallTalos("w1", "v1.13.3");
     sim.stack.node("w1").generation++;
     expectStopped(await sim.up(), /too old to rejoin.*wipe disk sda/);
   });
@@ -146,12 +146,12 @@ describe("an older Talos on the disk has to be wiped", () => {
     { machine: { systemDiskEncryption: { state: { provider: "luks2", keys: [nodeId] } } } },
   ])("if system volumes are declared (%#)", async (patch) => {
     const sim = new Simulation({ controlPlane: 1, patches: [patch] });
-    sim.makeUsed("c1", "v1.13.3");
+    sim.preinstallTalos("c1", "v1.13.3");
     expectStopped(await sim.up(), /system volumes.*wipe disk sda/);
   });
 });
 
-test("the old pod's crash does not roll back the fix of an unverified node", async () => {
+test("a corrected config is not rolled back because the old pod is still crashing", async () => {
   const sim = await Simulation.running();
   sim.stack.patch("crashApiServer", "c1");
   sim.after("applyConfig c1", () => sim.kill());

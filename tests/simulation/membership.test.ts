@@ -1,4 +1,7 @@
-/** Installing, adopting and removing nodes. */
+/**
+ * Installing, adopting and removing nodes. A wiped node is reinstalled only after the user raises
+ * its `generation` in the stack file.
+ */
 import { describe, expect, test } from "vitest";
 import { identify } from "../../rollout/observe.ts";
 import {
@@ -31,19 +34,19 @@ describe("a new cluster", () => {
 
   test("needs no safety gates before it exists", async () => {
     const sim = new Simulation({ controlPlane: 2 });
-    for (const hostname of ["c1", "c2"]) sim.makeUsed(hostname, "v1.12.4");
+    for (const hostname of ["c1", "c2"]) sim.preinstallTalos(hostname, "v1.12.4");
     expect(disruptionsOf(await converge(sim)).sort()).toEqual(["upgrade c1", "upgrade c2"]);
     expect(sim.cluster.lease).toBeUndefined();
   });
 
   test.each([0, 1])("comes up on four preinstalled machines (timing %i)", async (seed) => {
     const sim = new Simulation({ workers: 1, seed });
-    for (const { hostname } of sim.stack.nodes) sim.makeUsed(hostname);
+    for (const { hostname } of sim.stack.nodes) sim.preinstallTalos(hostname);
     expect((await converge(sim)).log.join()).not.toContain("another cluster");
   });
 
   test.each([1, 2, 3])(
-    "a machine that gets its first config before call %i is not foreign",
+    "a machine that is configured just before call %i is not mistaken for another cluster's",
     async (position) => {
       const sim = new Simulation({ controlPlane: 1 });
       const machine = sim.machine("c1");

@@ -29,7 +29,7 @@ export interface RunResult {
   readonly log: string[];
   /** The requests that changed a machine or evicted pods, such as `reboot c1`. */
   readonly changes: string[];
-  /** The steps that were started. */
+  /** The names of the steps that ran. A step is one Pulumi resource, such as `c1-config`. */
   readonly steps: string[];
   seconds: number;
 }
@@ -74,7 +74,10 @@ export class Operator {
     return this.#run("preview", declared, overrides, (run) =>
       this.#spawn(run, "plan", async (context) => {
         const planned = await planRun(context, declared, "preview");
-        this.#show(run, planWithRecord(declared, planned, [...this.state.values()], run.overrides));
+        this.#recordPlan(
+          run,
+          planWithRecord(declared, planned, [...this.state.values()], run.overrides),
+        );
       }),
     );
   }
@@ -82,7 +85,7 @@ export class Operator {
   up(declared: Declared, overrides: Partial<Overrides>): Promise<RunResult> {
     return this.#run("up", declared, overrides, async (run) => {
       await this.#spawn(run, "plan", async (context) => {
-        this.#show(run, (await planRun(context, declared, "up")).plan);
+        this.#recordPlan(run, (await planRun(context, declared, "up")).plan);
       });
       if (!run.plan || run.outcome !== "succeeded") return;
 
@@ -114,7 +117,7 @@ export class Operator {
           hostname,
           how,
           peers,
-          askConsent: this.#ask(run, { removes: hostname }),
+          askConsent: this.#consentPrompt(run, { removes: hostname }),
         }),
       ),
     );
@@ -129,7 +132,7 @@ export class Operator {
     };
     return this.#run("restore", declared, overrides, (run) => {
       run.isRestore = true;
-      const askConsent = this.#ask(run, { wipes: "restore" });
+      const askConsent = this.#consentPrompt(run, { wipes: "restore" });
       return this.#spawn(run, "restore", (context) =>
         restoreCluster(context, { nodes: declared.nodes, snapshot, askConsent, journal }),
       );
@@ -144,15 +147,15 @@ export class Operator {
       this.#cluster.exists = false;
     };
     return this.#run("reset", declared, overrides, (run) => {
-      const askConsent = this.#ask(run, { wipes: "reset" });
+      const askConsent = this.#consentPrompt(run, { wipes: "reset" });
       return this.#spawn(run, "reset", (context) =>
         resetCluster(context, { nodes: declared.nodes, askConsent, forgetCluster }),
       );
     });
   }
 
-  /** Records the user's consent, without which the simulation reports a wipe as a violation. */
-  #ask(run: ActiveRun, consent: Pick<Run, "removes" | "wipes">): AskConsent {
+  /** Returns a prompt that records the user's consent. A wipe without consent is a violation. */
+  #consentPrompt(run: ActiveRun, consent: Pick<Run, "removes" | "wipes">): AskConsent {
     return async (plan) => {
       this.#oracle.onOutput(JSON.stringify(plan));
       await this.askConsent(plan);
@@ -203,7 +206,7 @@ export class Operator {
     };
   }
 
-  #show(run: ActiveRun, plan: Plan): void {
+  #recordPlan(run: ActiveRun, plan: Plan): void {
     run.plan = plan;
     this.#oracle.onOutput(JSON.stringify(plan));
     for (const line of formatPlan(plan)) this.#cluster.trace(`  plan: ${line}`);

@@ -1,4 +1,7 @@
-/** Drift, refusals and the order of a run, through each entry point. */
+/**
+ * Tests how previews and updates handle manual changes (drift), refuse unsafe edits and order their
+ * steps. A step is one Pulumi resource, such as `w1-config`.
+ */
 import { describe, expect, test } from "vitest";
 import { formatRefusals } from "../../rollout/format.ts";
 import {
@@ -38,7 +41,7 @@ describe("drift", () => {
     await converge(sim);
   });
 
-  test("a newer Talos blocks its node, and the line that the plan names unblocks it", async () => {
+  test("a manually upgraded node is blocked until the stack declares its version", async () => {
     const sim = await smallCluster();
     sim.upgradeByHand("c1", "v1.14.2");
     sim.wait(120);
@@ -55,7 +58,7 @@ describe("drift", () => {
     expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "upgrade w1"]);
   });
 
-  test("a newer Talos holds version rollouts, but no other repair", async () => {
+  test("a manually upgraded node blocks upgrades, but not repairs of other nodes", async () => {
     const sim = await smallCluster({ workers: 2 });
     sim.upgradeByHand("w1", "v1.14.3");
     sim.wait(120);
@@ -104,7 +107,7 @@ describe("drift", () => {
     await converge(sim);
   });
 
-  test("a node that matches but was never verified is verified", async () => {
+  test("the next run verifies a node if a run was killed after rebooting it", async () => {
     const sim = await smallCluster();
     sim.stack.patch("reboot", "w1");
     sim.after("reboot w1", () => sim.kill());
@@ -233,7 +236,7 @@ describe("the order of a run", () => {
     expect((await converge(sim)).changes[0]).toBe("applyConfig w1 no-reboot");
   });
 
-  test("a config is planned against the Talos version that the upgrade leaves", async () => {
+  test("a config change is planned for the Talos version after the upgrade", async () => {
     const sim = await smallCluster({ workers: 0, stack: { talosVersion: "v1.13.3" } });
     sim.stack.patch({ kind: "RegistryAuthConfig", apiVersion: "v1alpha1", name: "example.org" });
     expect((await sim.preview()).actions).toMatchObject([{ mode: "reboot" }]);
@@ -281,7 +284,7 @@ describe("the order of a run", () => {
 });
 
 describe("a paused node", () => {
-  test("is not changed by a step that runs with an earlier run's token", async () => {
+  test("is not changed by a step that an earlier run had allowed to reboot it", async () => {
     const sim = await smallCluster();
     sim.stack.patch("reboot", "w1");
     await converge(sim);

@@ -1,6 +1,7 @@
 /**
  * Defects that generated scenarios found. Some tests need no assertion, because a simulated run
  * rejects if it breaks a safety guarantee. A "used" machine has Talos on its disk, but no config.
+ * An "unverified" node was changed, and has not passed its health checks since.
  */
 import { describe, expect, test } from "vitest";
 import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";
@@ -51,7 +52,7 @@ describe("between the plan and the reboot", () => {
   test("a used machine that joins while it pulls its image is drained first", async () => {
     const sim = await smallCluster({ workers: 0 });
     sim.addNode("w1");
-    sim.makeUsed("w1");
+    sim.preinstallTalos("w1");
     const startKubelet = sim.inject("kubeletDown", "w1");
     sim.before("pullImage w1", () => {
       startKubelet();
@@ -114,7 +115,7 @@ describe("a first config", () => {
     "that halts the boot of $hostname can be corrected (used: $isUsed)",
     async ({ hostname, isUsed }) => {
       const sim = new Simulation({ controlPlane: 1, workers: 1 });
-      if (isUsed) sim.makeUsed(hostname);
+      if (isUsed) sim.preinstallTalos(hostname);
       sim.stack.patch("haltBoot", hostname);
       await sim.up();
       sim.stack.revert("haltBoot");
@@ -135,7 +136,7 @@ describe("a first config", () => {
   test("is not rolled back once a used worker has joined with it", async () => {
     const sim = await smallCluster({ workers: 0 });
     sim.addNode("w1");
-    sim.makeUsed("w1", "v1.13.0");
+    sim.preinstallTalos("w1", "v1.13.0");
     sim.stack.patch("unknownSysctl", "w1");
     expect((await sim.up()).error).toContain("It has joined the cluster");
   });
@@ -193,7 +194,7 @@ describe("a Kubernetes upgrade that was killed before kube-proxy", () => {
   });
 });
 
-describe("repairs do not wait for each other:", () => {
+describe("repairs are ordered so that they do not deadlock:", () => {
   test("a lost etcd member is reinstalled before another node restarts", async () => {
     const sim = await Simulation.running();
     sim.drift("c1", "crashApiServer");
@@ -210,12 +211,12 @@ describe("repairs do not wait for each other:", () => {
       sim.stack.node(hostname).generation++;
     }
     sim.wait(60);
-    sim.makeUsed("c3");
+    sim.preinstallTalos("c3");
     sim.before("pullImage c3", () => sim.wait(60));
     await converge(sim);
   });
 
-  test("a broken config is replaced before an upgrade that had only drained", async () => {
+  test("a broken config is replaced before resuming an upgrade killed mid-drain", async () => {
     const sim = await Simulation.running();
     sim.stack.talosVersion = "v1.14.2";
     await killUpAfter(sim, "drain c1");

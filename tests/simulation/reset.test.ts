@@ -5,9 +5,9 @@ import {
   converge,
   declineConsent,
   expectStopped,
+  expectSuccess,
   killAtEveryCall,
   smallCluster,
-  succeed,
 } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -15,7 +15,7 @@ const runningCluster = () => Simulation.running({ workers: 1 });
 
 test("after a reset, the same files create a new cluster", async () => {
   const sim = await runningCluster();
-  const { changes } = await succeed(sim, sim.reset());
+  const { changes } = await expectSuccess(sim, sim.reset());
   expect(changes).toEqual(["reset w1", "reset c1", "reset c2", "reset c3"]);
   expect((await converge(sim)).changes).toContain("bootstrap c1");
 });
@@ -23,7 +23,7 @@ test("after a reset, the same files create a new cluster", async () => {
 test("after a kill at any call, up creates nothing and reset resumes", { timeout: 0 }, async () => {
   const resume = async (sim: Simulation) => {
     expect((await sim.up()).changes).toEqual([]);
-    await succeed(sim, sim.reset());
+    await expectSuccess(sim, sim.reset());
     await converge(sim);
   };
   expect(await killAtEveryCall(runningCluster, (sim) => sim.reset(), resume)).toBeGreaterThan(50);
@@ -33,7 +33,7 @@ test.each(["reset w1", "reset c1", "reset c3"])("it resumes right after %s", asy
   const sim = await runningCluster();
   sim.after(call, () => sim.kill());
   await sim.reset();
-  expect((await succeed(sim, sim.reset())).changes).not.toContain(call);
+  expect((await expectSuccess(sim, sim.reset())).changes).not.toContain(call);
 });
 
 test.each<[string, (sim: Simulation) => unknown, string]>([
@@ -57,7 +57,7 @@ test.each<[string, (sim: Simulation) => unknown, string]>([
 test("the user can skip saving etcd's data", async () => {
   const sim = await smallCluster();
   sim.inject("snapshotFails");
-  await succeed(sim, sim.reset({ skipGates: ["snapshot"] }));
+  await expectSuccess(sim, sim.reset({ skipGates: ["snapshot"] }));
 });
 
 test("the cluster stays in Pulumi's state if a power cut prevents a wipe", async () => {
@@ -86,9 +86,9 @@ test("reset warns about an undeclared worker, and leaves it running", async () =
 test("a reset followed by a restore takes a working cluster back to a snapshot", async () => {
   const sim = await runningCluster();
   const snapshots = [...sim.cluster.snapshots];
-  await succeed(sim, sim.reset());
+  await expectSuccess(sim, sim.reset());
   sim.cluster.snapshots.push(...snapshots);
-  await succeed(sim, sim.restore());
+  await expectSuccess(sim, sim.restore());
 
   expect((await sim.up()).error).toMatch(/w1.*raise its generation/);
   sim.stack.node("w1").generation++;
@@ -104,7 +104,7 @@ test.each(["reset", "lost"] as const)("remove-node --%s needs consent", async (h
 test("a node that reboots while the prompt is open is still wiped", async () => {
   const sim = await smallCluster();
   sim.operator.askConsent = async () => sim.powerCycle("w1");
-  await succeed(sim, sim.reset());
+  await expectSuccess(sim, sim.reset());
 });
 
 test.each(["reset", "lost"] as const)(

@@ -1,14 +1,17 @@
-/** `phoebe restore`. At every wipe, the oracle checks consent, saved etcd data and volume loss. */
+/**
+ * Tests `phoebe restore`. At every wipe, the simulation checks that the user consented, that etcd's
+ * data was saved and that no volume is lost. The "survivor" is the node that still has etcd's data.
+ */
 import { describe, expect, test } from "vitest";
 import {
   converge,
   declineConsent,
   disruptionsOf,
   expectStopped,
+  expectSuccess,
   killAtEveryCall,
   rewriteTalos,
   smallCluster,
-  succeed,
   throwing,
 } from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
@@ -21,12 +24,12 @@ function loseQuorum(sim: Simulation): Simulation {
   return sim;
 }
 
-/** Only c3 still has etcd's data. */
-const lostCluster = async (setup?: Setup) =>
+/** Returns a cluster that has lost quorum: only c3 still has etcd's data. */
+const clusterWithoutQuorum = async (setup?: Setup) =>
   loseQuorum(await Simulation.running({ workers: 1, ...setup }));
 
 async function expectRestored(sim: Simulation): Promise<void> {
-  await succeed(sim, sim.restore());
+  await expectSuccess(sim, sim.restore());
   expect(sim.cluster.machines.every(({ isHealthy }) => isHealthy)).toBe(true);
   expect(sim.machine("w1").bootedAt).toBeGreaterThan(sim.machine("c1").joinedSince);
   expect((await converge(sim)).changes).toEqual([]);
@@ -34,8 +37,8 @@ async function expectRestored(sim: Simulation): Promise<void> {
 
 describe("it restores", () => {
   test("by wiping the survivor, installing the empty machines and rebooting workers", async () => {
-    const sim = await lostCluster({ storage: "ceph" });
-    expect((await succeed(sim, sim.restore())).changes).toEqual([
+    const sim = await clusterWithoutQuorum({ storage: "ceph" });
+    expect((await expectSuccess(sim, sim.restore())).changes).toEqual([
       "reset c3",
       "applyConfig c1 maintenance",
       "applyConfig c2 maintenance",
@@ -46,7 +49,7 @@ describe("it restores", () => {
   });
 
   test("after a kill at any call", { timeout: 0 }, async () => {
-    const arrange = () => lostCluster({ stack: { nodeTimeoutSeconds: 60 } });
+    const arrange = () => clusterWithoutQuorum({ stack: { nodeTimeoutSeconds: 60 } });
     const kills = await killAtEveryCall(arrange, (sim) => sim.restore(), expectRestored);
     expect(kills).toBeGreaterThan(200);
   });
@@ -54,7 +57,7 @@ describe("it restores", () => {
   test.each(["reset", "applyConfig", "bootstrap", "reboot"])(
     "although %s is not acknowledged",
     async (call) => {
-      const sim = await lostCluster();
+      const sim = await clusterWithoutQuorum();
       sim.after(call, throwing(noAnswer));
       await expectRestored(sim);
     },
@@ -79,7 +82,7 @@ describe("it restores", () => {
     sim.stack.talosVersion = "v1.14.2";
     sim.stack.patch("reboot");
     await converge(sim);
-    await succeed(sim, loseQuorum(sim).restore({ path: sim.cluster.snapshots[1]?.path }));
+    await expectSuccess(sim, loseQuorum(sim).restore({ path: sim.cluster.snapshots[1]?.path }));
 
     expect(sim.isCordoned("c1")).toBe(false);
     sim.stack.revert("reboot");
@@ -87,27 +90,27 @@ describe("it restores", () => {
   });
 
   test("etcd while a worker is unreachable, and reboots the others once it is paused", async () => {
-    const sim = await lostCluster({ workers: 2 });
+    const sim = await clusterWithoutQuorum({ workers: 2 });
     sim.inject("unreachable", "w1");
     expect((await sim.restore()).error).toMatch(/w1.*paused: true/);
     expect(sim.cluster.hasApiServer).toBe(true);
 
     sim.stack.node("w1").paused = true;
-    const run = await succeed(sim, sim.restore());
+    const run = await expectSuccess(sim, sim.restore());
     expect(disruptionsOf(run)).toEqual(["reboot w2"]);
     expect(run.log.join()).toContain("w1 is paused or down");
   });
 
   test("with a worker that reboots by itself before the restore resumes", async () => {
-    const sim = await lostCluster();
+    const sim = await clusterWithoutQuorum();
     sim.after("bootstrap", () => sim.kill());
     await sim.restore();
     sim.powerCycle("w1");
-    expect((await succeed(sim, sim.restore())).changes).toEqual([]);
+    expect((await expectSuccess(sim, sim.restore())).changes).toEqual([]);
   });
 
   test("only etcd's own partition, if it has one", async () => {
-    const sim = await lostCluster();
+    const sim = await clusterWithoutQuorum();
     const volumePaths = ["/var/lib/longhorn/replicas"];
     Object.assign(sim.machine("c3"), { hasEtcdPartition: true, volumePaths });
     await expectRestored(sim);
@@ -115,7 +118,7 @@ describe("it restores", () => {
   });
 
   test("without booting into a config that was staged by hand", async () => {
-    const sim = await lostCluster();
+    const sim = await clusterWithoutQuorum();
     sim.drift("c3", "crashEtcd", "staged");
     await expectRestored(sim);
   });
@@ -131,9 +134,9 @@ describe("it restores", () => {
     }
     sim.operator.askConsent = async ({ warnings }) =>
       expect(warnings.join()).toMatch(/c2.*Never start it from its old disk/);
-    await succeed(sim, sim.restore());
+    await expectSuccess(sim, sim.restore());
     sim.operator.askConsent = async () => {};
-    await succeed(sim, sim.removeNode("c2", "lost"));
+    await expectSuccess(sim, sim.removeNode("c2", "lost"));
   });
 });
 
@@ -172,27 +175,27 @@ describe("it changes nothing", () => {
       (sim) => Object.assign(sim.machine("c1"), { isForeign: true }),
       "another cluster",
     ],
-    ["a machine has an older Talos", (sim) => sim.makeUsed("c2", "v1.13.0"), "on its disk"],
+    ["a machine has an older Talos", (sim) => sim.preinstallTalos("c2", "v1.13.0"), "on its disk"],
     [
       "the volumes are unknown",
       () => rewriteTalos("listDirectory", throwing(noAnswer)),
       "the volumes of c3",
     ],
   ])("if quorum is lost, but %s", async (_, arrange, reason) => {
-    const sim = await lostCluster();
+    const sim = await clusterWithoutQuorum();
     arrange(sim);
     expectStopped(await sim.restore(), reason);
   });
 
-  test("if the snapshot has another key", async () => {
-    const sim = await lostCluster();
+  test("if the snapshot's Secrets are encrypted with another key", async () => {
+    const sim = await clusterWithoutQuorum();
     expectStopped(await sim.restore({ findKeyProblem: () => "another key" }), "another key");
   });
 
   test.each(["/var/lib/longhorn/replicas", "/var/mnt/local", "/var/from-snapshot"])(
     "while EPHEMERAL holds %s, until the user wipes it",
     async (path) => {
-      const sim = await lostCluster();
+      const sim = await clusterWithoutQuorum();
       sim.machine("c3").volumePaths = [path];
       expectStopped(await sim.restore({ volumePaths: ["/var/from-snapshot/"] }), path);
       expect(sim.cluster.snapshots.at(-1)?.label).toBe("rescued-c3");
@@ -210,7 +213,7 @@ describe("it changes nothing", () => {
   });
 
   test("if an interrupted restore has started etcd from another snapshot", async () => {
-    const sim = await lostCluster();
+    const sim = await clusterWithoutQuorum();
     sim.after("bootstrap", () => sim.kill());
     await sim.restore();
     expectStopped(await sim.restore({ path: "other.db" }), "has quorum");

@@ -27,7 +27,7 @@ import { Stack } from "./stack.ts";
 
 /** The size and initial settings of a simulated cluster. */
 export interface Setup {
-  /** The default is 3. */
+  /** The number of control plane nodes. The default is 3. */
   readonly controlPlane?: number;
   readonly workers?: number;
   readonly storage?: StorageKind;
@@ -219,8 +219,8 @@ export class Simulation {
     return machine;
   }
 
-  /** Puts an earlier Talos on the disk of a machine in maintenance mode. */
-  makeUsed(hostname: string, talosVersion = "v1.14.0"): void {
+  /** Puts Talos on the disk of a machine in maintenance mode, as if it had been used and reset. */
+  preinstallTalos(hostname: string, talosVersion = "v1.14.0"): void {
     const machine = this.machine(hostname);
     machine.image = { ...machine.image, talosVersion };
     machine.installed = machine.image;

@@ -19,6 +19,7 @@ export interface StackNode {
   paused: boolean;
   /** Overrides the stack's version. */
   talosVersion?: string;
+  /** Raising this number permits phoebe to reinstall a wiped node. */
   generation: number;
   patches: Patch[];
 }
@@ -61,6 +62,7 @@ export class Stack {
     this.nodes = this.nodes.filter((node) => node.hostname !== hostname);
   }
 
+  /** Returns the stack in the form that the rollout code takes, with rendered machine configs. */
   declare(): Declared {
     const { kubernetesVersion, maxUnavailableWorkers, nodeTimeoutSeconds, allowQuorumLoss } = this;
     const nodes = this.nodes.map((node) => this.#specOf(node));

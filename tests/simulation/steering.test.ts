@@ -1,12 +1,14 @@
-/** Canaries, paused nodes and `phoebe reboot`. */
+/**
+ * Tests canaries (nodes with their own, newer `talosVersion`), paused nodes and `phoebe reboot`.
+ */
 import { describe, expect, test } from "vitest";
 import {
   converge,
   disruptionsOf,
   expectStopped,
+  expectSuccess,
   previewText,
   smallCluster,
-  succeed,
 } from "./helpers.ts";
 import type { RunResult } from "./operator.ts";
 import { Simulation } from "./simulation.ts";
@@ -29,7 +31,7 @@ describe("a canary", () => {
     expect(rebootedBy(await converge(sim))).toEqual(rest);
   });
 
-  test("is not downgraded when its line is removed", async () => {
+  test("is not downgraded when its talosVersion is removed", async () => {
     const sim = await smallCluster();
     sim.stack.node("w1").talosVersion = "v1.14.2";
     await converge(sim);
@@ -37,7 +39,7 @@ describe("a canary", () => {
     expectStopped(await sim.up(), "talosVersion in this node's entry");
   });
 
-  test("whose line is removed fails a run that could not reach it while planning", async () => {
+  test("is not downgraded even if it was unreachable during planning", async () => {
     const sim = await smallCluster();
     sim.stack.node("w1").talosVersion = "v1.14.2";
     await converge(sim);
@@ -64,7 +66,7 @@ test("a control plane node cannot join with an older minor version of Talos", as
 });
 
 describe("paused", () => {
-  test("is named at once for a switched-off worker, by the preview and by up", async () => {
+  test("is suggested at once for a switched-off worker, by the preview and by up", async () => {
     const sim = await smallCluster();
     sim.inject("powerOff", "w1");
     sim.stack.patch("sysctl");
@@ -116,7 +118,7 @@ describe("reboot", () => {
     sim.stack.node("w1").paused = true;
     sim.stack.patch("sysctl");
     sim.drift("w2", "crashKubelet", "staged");
-    expect(rebootedBy(await succeed(sim, sim.reboot()))).toEqual(["c1", "c2", "c3", "w2"]);
+    expect(rebootedBy(await expectSuccess(sim, sim.reboot()))).toEqual(["c1", "c2", "c3", "w2"]);
     sim.stack.revert("sysctl");
     expect(sim.differences()).toEqual([]);
   });
@@ -147,7 +149,7 @@ describe("reboot", () => {
     const sim = await Simulation.running({ storage: "longhorn" });
     sim.after(call, () => sim.kill());
     await sim.reboot();
-    expect(rebootedBy(await succeed(sim, sim.reboot("c2")))).toEqual(["c2"]);
+    expect(rebootedBy(await expectSuccess(sim, sim.reboot("c2")))).toEqual(["c2"]);
     expect(sim.isCordoned("c1")).toBe(false);
   });
 });

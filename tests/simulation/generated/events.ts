@@ -1,4 +1,7 @@
-/** Carries out the edits and incidents of a scenario. Those that make no sense yet do nothing. */
+/**
+ * Applies a scenario's edits and incidents. One that is impossible in the current state, such as
+ * cordoning a node that has not joined, is skipped.
+ */
 import type { Machine } from "../model/machine.ts";
 import { patchConfig } from "../model/machine-config.ts";
 import type { Simulation } from "../simulation.ts";
@@ -42,7 +45,7 @@ export function applyEdit(sim: Simulation, edit: Edit): void {
       const count = cluster.machines.filter(({ hostname }) => hostname[0] === edit.prefix).length;
       if (count >= 5) break;
       const { hostname } = sim.addNode(`${edit.prefix}${count + 1}`);
-      if (edit.isUsed) sim.makeUsed(hostname);
+      if (edit.isUsed) sim.preinstallTalos(hostname);
       break;
     }
     case "revert": {
@@ -110,7 +113,8 @@ function drift(
     isStaged ? "staged" : patch === "reboot" ? "reboot" : "no-reboot",
   );
 
-  // Drift can only be told from an edit on a node that phoebe has left in a known state.
+  // phoebe must not undo this manual change without consent. That is required only if the node
+  // matched the stack after the last run: otherwise phoebe cannot distinguish it from a stack edit.
   const isProtected = !isStaged && (patch === "reboot" || patch === "volume");
   const isDeclared = sim.stack.node(machine.hostname).patches.includes(patch);
   if (isProtected && !isDeclared && sim.oracle.settled.has(machine))

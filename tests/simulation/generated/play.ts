@@ -6,7 +6,7 @@ import { applyEdit, applyIncident, nodeAt } from "./events.ts";
 import { recover } from "./recover.ts";
 import type { Interruption, Reboot, Removal, Round, Scenario } from "./scenario.ts";
 
-/** Counts what happened, to show that the scenarios reach what they are meant to. */
+/** Counts one event by name, so that a test can check which situations the scenarios covered. */
 export type Tally = (what: string) => void;
 
 /**
@@ -28,7 +28,7 @@ async function start(scenario: Scenario): Promise<Simulation> {
 
   const sim = new Simulation(setup);
   for (const [index, { hostname }] of scenario.start === "used" ? sim.stack.nodes.entries() : []) {
-    sim.makeUsed(hostname, ["v1.14.0", "v1.14.1", "v1.13.0"][(scenario.seed + index) % 3]);
+    sim.preinstallTalos(hostname, ["v1.14.0", "v1.14.1", "v1.13.0"][(scenario.seed + index) % 3]);
   }
   return sim;
 }
@@ -58,7 +58,7 @@ async function playRound(sim: Simulation, round: Round, tally: Tally): Promise<v
 }
 
 function runCommand(sim: Simulation, { command }: Round, injected: readonly string[]) {
-  if (command === "up") return up(sim, injected);
+  if (command === "up") return upAndCheck(sim, injected);
   return "reboot" in command ? reboot(sim, command) : remove(sim, command);
 }
 
@@ -91,7 +91,11 @@ function matcherFor({ counts, nth }: Interruption) {
   };
 }
 
-async function up(sim: Simulation, injected: readonly string[]) {
+/**
+ * Runs `pulumi up`, and checks that it refuses forbidden edits and succeeds only if the nodes match
+ * the stack. `injected` lists the incidents that occur during the run.
+ */
+async function upAndCheck(sim: Simulation, injected: readonly string[]) {
   const { cluster } = sim;
   const { nodes } = sim.stack.declare();
   const startedAt = cluster.scheduler.now;
@@ -116,7 +120,7 @@ async function up(sim: Simulation, injected: readonly string[]) {
     const differences = sim.oracle.findDifferences(undisturbed);
     for (const { hostname, paused } of undisturbed) {
       const { active, isBrokenByConfig } = sim.machine(hostname);
-      if (!paused && (isBrokenByConfig || active?.isIneffective) && !isOldFault(sim, hostname))
+      if (!paused && (isBrokenByConfig || active?.isIneffective) && !isKnownFault(sim, hostname))
         differences.push(`the config of ${hostname} does not work`);
     }
     sim.assert(differences.length === 0, `success: ${differences.join(", ")}`);
@@ -125,13 +129,14 @@ async function up(sim: Simulation, injected: readonly string[]) {
 }
 
 /** Whether a node's fault was caused manually or already reported, so that a run may succeed. */
-function isOldFault({ cluster }: Simulation, hostname: string): boolean {
+function isKnownFault({ cluster }: Simulation, hostname: string): boolean {
   const report = new RegExp(
     `${hostname}.*(not found|no such file|no disks matched|crash.* by hand)`,
   );
   return cluster.history.some(({ text }) => report.test(text));
 }
 
+/** Whether the stack declares a Talos downgrade, a skipped minor version or an immutable change. */
 function isForbidden(sim: Simulation): boolean {
   const { nodes, kubernetesVersion } = sim.stack.declare();
   const isDowngrade = nodes.every(({ hostname, talosVersion }) =>

@@ -34,8 +34,8 @@ export async function recover(sim: Simulation): Promise<string> {
 }
 
 /**
- * Whether recovery may need two runs. A run does only what it planned, but an outage hides what
- * other nodes need, and after a failed upgrade the plan cannot tell that the config is the cause.
+ * Whether recovery may need two runs, because the first cannot plan every repair. That happens if
+ * an API outage hides the state of other nodes, or if a bad config made an upgrade fail.
  */
 function hasUndetectableRepair({ cluster, stack }: Simulation): boolean {
   const { machines, hasApiServer } = cluster;
@@ -45,7 +45,9 @@ function hasUndetectableRepair({ cluster, stack }: Simulation): boolean {
   return broken.length > 0 && machines.length > 1;
 }
 
-/** A manual cordon keeps a drained node's replica down. */
+/**
+ * Removes the single-replica volume, and manual cordons that would keep storage from rebuilding.
+ */
 function undoManualChanges({ cluster, oracle }: Simulation): void {
   cluster.storage.lastReplicaOn = undefined;
   if (cluster.storage.kind === "none") return;
@@ -71,10 +73,10 @@ async function finishRemovals(sim: Simulation): Promise<void> {
     )
       continue;
 
-    const isFine = (other: Machine) =>
+    const allowsRemoval = (other: Machine) =>
       other === machine ||
       (other.fullyHealthySince < Infinity && other.isReachable && !other.isDrained);
-    if (isKnown(machine) && machine.isReachable && cluster.machines.every(isFine)) {
+    if (isKnown(machine) && machine.isReachable && cluster.machines.every(allowsRemoval)) {
       const { error } = await sim.removeNode(hostname, "reset");
       sim.assert(!error, `convergence of remove-node: ${error}`);
     } else {
@@ -83,7 +85,10 @@ async function finishRemovals(sim: Simulation): Promise<void> {
   }
 }
 
-/** No API server works, and Talos cannot confirm it. The gates fail closed, as they should. */
+/**
+ * Whether all API servers are down, but Talos cannot confirm that for every node. phoebe's safety
+ * checks ("gates") then block the repair on purpose, and the user has to skip them.
+ */
 function isUnconfirmedOutage({ cluster, stack }: Simulation): boolean {
   const confirms = (machine?: Machine) => machine?.active && apiServerStateOf(machine) === "down";
   const controlPlane = stack.nodes.filter(({ role }) => role === "controlplane");
@@ -94,7 +99,10 @@ function isUnconfirmedOutage({ cluster, stack }: Simulation): boolean {
   );
 }
 
-/** Does what the plan's messages ask for. */
+/**
+ * Edits the stack as phoebe's errors advise: reverts bad patches, picks valid versions, unpauses
+ * nodes, and raises the `generation` of wiped nodes, which permits reinstalling them.
+ */
 function correctStack(sim: Simulation): void {
   const { stack } = sim;
   const machines = stack.nodes.map(({ hostname }) => sim.machine(hostname));
@@ -128,7 +136,7 @@ function correctStack(sim: Simulation): void {
 const kubernetesVersionsOf = ({ active }: Machine) =>
   [active?.controlPlaneVersion, active?.kubeletVersion].flatMap((version) => version || []);
 
-/** The declared version if every node can get there, or else the newest that runs. */
+/** Returns the declared version if every node can upgrade to it, or else the newest running one. */
 function reachableVersion(declared: string, running: readonly string[]): string {
   if (
     running.every(

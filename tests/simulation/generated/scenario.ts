@@ -85,7 +85,11 @@ export interface Round {
   readonly interruptions: readonly Interruption[];
 }
 
-/** An initial cluster and the rounds to run on it. `seed` determines all timing. */
+/**
+ * An initial cluster and the rounds to run on it. `seed` determines all timing. In `start`, an
+ * "unmanaged" cluster was created without phoebe, "new" machines have empty disks, and "used"
+ * machines have Talos installed but no config.
+ */
 export interface Scenario {
   readonly controlPlane: number;
   readonly workers: number;

@@ -7,7 +7,7 @@ import { Storage, type StorageKind } from "./storage.ts";
 
 /** The injectable faults that affect the whole cluster. */
 export const clusterFaults = [
-  /** Only the operator cannot reach port 6443. */
+  /** phoebe cannot reach the Kubernetes API, but the nodes can. */
   "apiUnreachable",
   "apiUnauthorized",
   /** Some requests are lost, and so are some acknowledgements. */
@@ -36,16 +36,19 @@ export class Cluster {
   exists = false;
   members: Member[] = [];
   hasQuorum = false;
-  /** Infinite while no API server is ready. */
+  /** When the Kubernetes API last became available. `Infinity` while no API server is ready. */
   apiUpSince = Infinity;
-  /** Infinite while a member of etcd has a fault, a broken config or no data. */
+  /**
+   * Since when no etcd member has had a fault, a broken config or missing data. `Infinity` while
+   * one does.
+   */
   controlPlaneIntactSince = Infinity;
   /** Node objects by name. They are replaced, never changed. */
   readonly nodes = new Map<string, Json>();
   lease: { object: Json; holder: Process | undefined; renewedAt: number } | undefined;
   proxyVersion = "";
   readonly snapshots: { path: string; label: string; at: number; nodes?: Map<string, Json> }[] = [];
-  /** The longest time in the firmware. */
+  /** The maximum time for which a rebooting machine is down. */
   rebootSeconds = 8;
   readonly history: { at: number; text: string }[] = [];
   #lastId = 0;
@@ -176,7 +179,10 @@ export class Cluster {
     this.hasQuorum = margin > 0;
   }
 
-  /** etcd takes one learner at a time, and only while all its members are up. */
+  /**
+   * Whether a machine can join etcd, which accepts one learner at a time, and only while all its
+   * members are up.
+   */
   #canJoin(machine: Machine): boolean {
     if (machine.etcdData || !machine.isControlPlane || machine.stage !== "running") return false;
     const isUp = (member: Member) =>

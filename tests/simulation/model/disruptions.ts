@@ -8,7 +8,7 @@ import type { Process } from "./process.ts";
 /** Events this recent are not violations: they may have followed phoebe's last check. */
 const graceSeconds = 8;
 
-type Kind = "restart" | "reboot" | "rollback" | "reset";
+type DisruptionKind = "restart" | "reboot" | "rollback" | "reset";
 
 /** The last change that phoebe made to a machine. */
 interface Change {
@@ -16,7 +16,7 @@ interface Change {
   readonly hadDataDisk: boolean;
   readonly wasBroken: boolean;
   at: number;
-  kind?: Kind;
+  kind?: DisruptionKind;
   disruptedAt?: number;
 }
 
@@ -57,7 +57,10 @@ export class Disruptions {
     );
   }
 
-  /** Workers have no lease, so another run may have changed one since this run's last check. */
+  /**
+   * Whether another run changed this worker a moment ago. phoebe can change a worker without
+   * holding the cluster-wide Lease, so it cannot prevent this race.
+   */
   isRace(process: Process, machine: Machine): boolean {
     const change = this.#changes.get(machine);
     if (!change || machine.isControlPlane) return false;
@@ -79,7 +82,7 @@ export class Disruptions {
     return change;
   }
 
-  check(process: Process, machine: Machine, kind: Kind): void {
+  check(process: Process, machine: Machine, kind: DisruptionKind): void {
     if (machine.isControlPlane) this.#checkQuorum(process, machine, kind);
 
     const isOutage = machine.isControlPlane && this.isOutage;
@@ -88,11 +91,11 @@ export class Disruptions {
     change.kind = kind;
     change.disruptedAt = change.at;
     // Each reboot needs its own storage check.
-    if (kind !== "restart") process.askedStorageAt = undefined;
+    if (kind !== "restart") process.storageCheckedAt = undefined;
   }
 
-  /** The gates that need the Kubernetes API. */
-  #checkApiGates(process: Process, machine: Machine, kind: Kind): void {
+  /** Checks the gates that depend on the Kubernetes API: lease, halt, storage and drain. */
+  #checkApiGates(process: Process, machine: Machine, kind: DisruptionKind): void {
     const stopsPods = kind !== "restart";
     if (machine.isControlPlane || (stopsPods && this.#hasStorage)) this.#checkLease(process);
     if (!this.#isRecent(machine.fullyHealthySince)) this.#checkNotHalted(process, machine);
@@ -137,7 +140,7 @@ export class Disruptions {
     }
   }
 
-  /** A step that succeeds leaves the nodes that it disrupted healthy. */
+  /** Reports a process that succeeded although a node that it disrupted is still unhealthy. */
   checkVerified(process: Process): void {
     for (const [machine, change] of this.#changes) {
       if (change.process !== process) continue;
@@ -174,7 +177,7 @@ export class Disruptions {
       .filter((machine) => !this.hasRecentFault(machine));
   }
 
-  #checkQuorum(process: Process, machine: Machine, kind: Kind): void {
+  #checkQuorum(process: Process, machine: Machine, kind: DisruptionKind): void {
     const { hostname } = machine;
     // A member that is down does not contribute to quorum.
     if (!machine.etcd.value) return;
@@ -192,6 +195,7 @@ export class Disruptions {
     this.#fail(process, "lease", `${process.name} disrupts a node without holding it`);
   }
 
+  /** Reports a disruption while another node is down or broken, which must halt the rollout. */
   #checkNotHalted(process: Process, machine: Machine | undefined): void {
     // The machines of a new cluster are installed in parallel.
     if (process.run.isBringUp) return;
@@ -218,14 +222,15 @@ export class Disruptions {
   }
 
   /**
-   * phoebe checks storage before the drain, because draining degrades it. After that check, the
-   * only fault that phoebe can detect is another node's reboot.
+   * Reports a drain or reboot while storage is degraded, if phoebe could have known that. phoebe
+   * checks storage before the drain, because draining degrades it. After that check, the only fault
+   * that phoebe can detect is another node's reboot.
    */
   #checkStorage(process: Process, machine: Machine, moment: "drain" | "reboot"): void {
     const { storage, scheduler, faults } = this.#cluster;
     if (!this.#hasStorage || this.#isRecent(machine.readySince)) return;
 
-    const knownUntil = (process.askedStorageAt ?? scheduler.now) - storage.statusLagSeconds - 1;
+    const knownUntil = (process.storageCheckedAt ?? scheduler.now) - storage.statusLagSeconds - 1;
     const isNoticeable = (other: Machine) =>
       other.faultedAt < knownUntil ||
       (moment === "reboot" &&
@@ -239,7 +244,7 @@ export class Disruptions {
     }
   }
 
-  #checkDrained(process: Process, machine: Machine, kind: Kind): void {
+  #checkDrained(process: Process, machine: Machine, kind: DisruptionKind): void {
     const { machines, nodes } = this.#cluster;
     if (machine.isDrained || !nodes.has(machine.hostname)) return;
     const canAcceptPods = (other: Machine) =>

@@ -63,7 +63,7 @@ export class FakeKubernetes implements KubernetesClient {
     await this.#call(`drain ${name}`, begin, true);
 
     const isBlocked = machine.faults.has("drainBlocked");
-    await this.#process.sleep(isBlocked ? timeoutSeconds : cluster.scheduler.between(15, 40));
+    await this.#process.sleep(isBlocked ? timeoutSeconds : cluster.scheduler.randomBetween(15, 40));
     await this.#call(`drained ${name}`, () => {
       if (isBlocked)
         throw new ClientError(
@@ -123,7 +123,7 @@ export class FakeKubernetes implements KubernetesClient {
       return path.startsWith(leases) ? renewed : { items: [renewed] };
     }
     const [, , group = "", , plural = ""] = path.split(/[/?]/);
-    if (path.endsWith("ignore")) this.#process.askedStorageAt = scheduler.now;
+    if (path.endsWith("ignore")) this.#process.storageCheckedAt = scheduler.now;
     if (storage.apiGroups.includes(group)) return { items: storage.list(plural) };
     throw new Error(`The fake API server does not implement ${path}`);
   }

@@ -15,11 +15,11 @@ export const virtualIp = "192.0.2.100";
 
 /** Merge patches for the main document, or further documents if they have a `kind`. */
 export const patches = {
-  // Nothing restarts.
+  // These apply without restarting anything.
   label: { machine: { nodeLabels: { rack: "a" } } },
   sysctl: { machine: { sysctls: { "vm.swappiness": "10" } } },
   secretAnnotation: { machine: { nodeAnnotations: { note: referencedSecret } } },
-  // Live, but may restart a service or touch the network.
+  // These apply without a reboot, but may restart a service or affect the network.
   taint: { machine: { nodeTaints: { dedicated: "db:PreferNoSchedule" } } },
   kubelet: { machine: { kubelet: { extraArgs: { "max-pods": "200" } } } },
   apiServer: { cluster: { apiServer: { extraArgs: { "event-ttl": "2h" } } } },
@@ -125,7 +125,10 @@ export function baseConfig(hostname: string, role: Role, image: string, kubernet
   });
 }
 
-/** The config that an older Talos boots before its upgrade. A worker's CA keeps it from joining. */
+/**
+ * Returns the minimal config that a machine with an older Talos boots before it is upgraded. A
+ * worker gets a throwaway CA, so that it cannot join the cluster yet.
+ */
 export function configForOlderTalos(hostname: string, declared: string): string {
   const { role, machine, kubeletVersion } = parseConfig(declared);
   const base = baseConfig(hostname, role, machine.install.image, kubeletVersion);

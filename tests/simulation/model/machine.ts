@@ -47,7 +47,7 @@ export function parseInstaller(installer: string): Image {
 export class Machine {
   readonly hostname: string;
   readonly address: string;
-  /** If set, the machine is here instead of at `address` while it has no config. */
+  /** If set, the machine answers at this address instead of `address` until it has a config. */
   dhcpAddress?: string;
   readonly faults = new Set<MachineFault>();
   /** The time of the last injected fault or manual change. */
@@ -70,10 +70,10 @@ export class Machine {
   persisted: MachineConfig | undefined;
   /** The config at the last boot, which decides the settings that need a reboot. */
   booted: MachineConfig | undefined;
-  /** Talos does not report the persisted config between a boot and the next apply. */
+  /** Whether Talos reports the persisted config. It does not between a boot and the next apply. */
   reportsPersisted = false;
   pendingTry: Timer | undefined;
-  /** It has another cluster's CA. */
+  /** Whether the machine belongs to another cluster, and so has a different CA. */
   isForeign = false;
   etcdData: "own" | "foreign" | undefined;
   isBootstrapping = false;
@@ -82,7 +82,7 @@ export class Machine {
   hasEtcdPartition = false;
   /** The directories on EPHEMERAL that hold volume data. */
   volumePaths: string[] = [];
-  /** Its pods were evicted, and it has been cordoned since. */
+  /** Whether the node was drained and has not been uncordoned since. */
   isDrained = false;
 
   /** The config that Talos's controllers have acted on. */
@@ -126,7 +126,7 @@ export class Machine {
     return this.active?.role === "controlplane";
   }
 
-  /** It was told to reboot, and its services still answer. */
+  /** Whether a reboot or reset has begun. The machine's services still answer meanwhile. */
   get isShuttingDown(): boolean {
     return this.stage === "rebooting" || this.stage === "resetting";
   }
@@ -183,6 +183,7 @@ export class Machine {
     this.readySince = this.reportedReady.value ? Math.min(this.readySince, now) : Infinity;
   }
 
+  /** Updates whether a service is up, and restarts it if its part of the config has changed. */
   #run(
     name: "kubelet" | "pods",
     isUp: Lagging<boolean>,
@@ -197,7 +198,7 @@ export class Machine {
     isUp.follow(works, works ? 2 : 0);
   }
 
-  /** Takes the first config. A machine with Talos on its disk installs nothing. */
+  /** Applies the first config in maintenance mode, and installs Talos unless it is on the disk. */
   configure(config: MachineConfig): void {
     this.#enter("maintenance", 0.5, () => {
       this.active = config;
@@ -257,7 +258,7 @@ export class Machine {
     this.powerCycle();
   }
 
-  /** Stays down while a fault keeps it from booting. */
+  /** Turns the machine off and boots it again, unless an injected fault prevents the boot. */
   powerCycle(): void {
     this.#cancelTry();
     this.isBootstrapping = false;
@@ -286,12 +287,13 @@ export class Machine {
     this.pendingTry = undefined;
   }
 
+  /** Enters a boot stage, and calls `next` after a random delay of up to `seconds`. */
   #enter(stage: Stage, seconds = 0, next?: () => void): void {
     const { scheduler } = this.#cluster;
     if (this.#nextStage) this.#nextStage.action = undefined;
     if (stage !== this.stage) this.#cluster.trace(`${this.hostname} is ${stage}`);
     this.stage = stage;
-    this.#nextStage = next && scheduler.after(scheduler.between(seconds / 2, seconds), next);
+    this.#nextStage = next && scheduler.after(scheduler.randomBetween(seconds / 2, seconds), next);
     this.#cluster.reconcile();
   }
 }

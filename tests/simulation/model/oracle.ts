@@ -1,6 +1,7 @@
 /**
- * Checks the guarantees at every request that changes something. It relies on the fake cluster's
- * own state: it uses none of phoebe's code, and reads none of its annotations.
+ * The oracle checks phoebe's safety guarantees at every request that changes something. It relies
+ * on the fake cluster's own state: it uses none of phoebe's code, and reads none of its
+ * annotations.
  */
 
 import type { NodeSpec } from "../../../rollout/declared.ts";
@@ -24,12 +25,18 @@ const specOf = ({ declared }: Run, machine: Machine) =>
 export class Oracle {
   /** Each starts with the name of the broken rule, such as `etcd:`. */
   readonly violations: string[] = [];
-  /** The generation that each machine was installed with. */
+  /** Each node's `generation` setting at its installation. A reinstall needs a higher one. */
   readonly generations = new Map<Machine, number>();
   readonly manualCordons = new Set<Machine>();
-  /** Machines that the last run left as declared, so that phoebe can tell drift from an edit. */
+  /**
+   * Machines that matched the stack after the last run. Only on these can phoebe distinguish a
+   * manual change from a stack edit.
+   */
   readonly settled = new Set<Machine>();
-  /** Machines on which somebody changed a volume, or a setting that needs a reboot. */
+  /**
+   * Configs with a manual change that phoebe may undo only with consent: a change to a volume, or
+   * to a setting that needs a reboot.
+   */
   readonly protectedDrift = new Map<Machine, MachineConfig>();
   /** Configs that somebody staged by hand. */
   readonly stagedByHand = new Map<Machine, MachineConfig>();
@@ -204,12 +211,18 @@ export class Oracle {
     });
   }
 
-  /** Ignores a join in the last second, which may have followed phoebe's last check. */
+  /**
+   * Whether a machine has joined the cluster. A join in the last second does not count, because it
+   * may have followed phoebe's last check.
+   */
   #hasJoined(machine: Machine): boolean {
     return this.#cluster.scheduler.now - machine.joinedSince > 1;
   }
 
-  /** Where there is no lease, two runs can send their tries at the same instant. */
+  /**
+   * Reports a config that is sent in try mode while an earlier try is pending. Simultaneous tries
+   * by two runs are allowed, because not every change is guarded by the Lease.
+   */
   #checkSingleTry(process: Process, machine: Machine): void {
     const { now } = this.#cluster.scheduler;
     const last = this.#tries.get(machine);
@@ -244,6 +257,9 @@ export class Oracle {
     }
   }
 
+  /**
+   * Reports a config change that would break a running cluster, or undo a protected manual change.
+   */
   #checkSurvivable(
     { run }: Process,
     machine: Machine,
@@ -266,7 +282,7 @@ export class Oracle {
     }
     if (config.kubeletVersion !== active.kubeletVersion) this.#checkKubeletSkew(machine, config);
 
-    // What tells drift from an edit is stored in Kubernetes, and cannot be read during an outage.
+    // phoebe detects manual changes with a Node annotation, which it cannot read during an outage.
     if (this.#disruptions.isOutage) this.protectedDrift.delete(machine);
     const drift = this.protectedDrift.get(machine)?.specs;
     const undoesDrift =

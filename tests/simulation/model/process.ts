@@ -1,4 +1,7 @@
-/** One process of phoebe: the program, a step or a command. Its requests take virtual time. */
+/**
+ * Simulates one process of phoebe: the Pulumi program, a CLI command, or a step (the process behind
+ * one Pulumi resource, such as `c1-config`). Its requests take virtual time.
+ */
 import { ClientError } from "../../../clients/errors.ts";
 import type { Overrides } from "../../../rollout/context.ts";
 import type { Declared } from "../../../rollout/declared.ts";
@@ -6,7 +9,7 @@ import type { Cluster } from "./cluster.ts";
 
 /** What the processes of one `pulumi up`, preview or `remove-node` share. */
 export interface Run {
-  /** The operator's computer. */
+  /** The name of the simulated user who started the run. Each user has a separate computer. */
   readonly operator: string;
   readonly declared: Declared;
   readonly overrides: Overrides;
@@ -18,7 +21,7 @@ export interface Run {
   isRestore?: boolean;
   /** The names of the steps that Pulumi's state had when the run began. */
   readonly recordedSteps: ReadonlySet<string>;
-  /** It began before the cluster existed. */
+  /** Whether the run began before etcd was bootstrapped. */
   readonly isBringUp: boolean;
   readonly log: string[];
   /** The requests that changed a machine or evicted pods, such as `reboot c1`. */
@@ -38,7 +41,7 @@ export class Process {
   readonly startedAt: number;
   exitedAt: number | undefined;
   /** When it last read the health of storage. */
-  askedStorageAt: number | undefined;
+  storageCheckedAt: number | undefined;
   readonly #cluster: Cluster;
   readonly #killed = Promise.withResolvers<"killed">();
 
@@ -86,7 +89,7 @@ export class Process {
         if (error === noAnswer) this.sleep(2).then(() => reject(error));
         else if (!this.exitedAt) reject(error);
       };
-      scheduler.after(scheduler.between(0.01, 0.2), () => {
+      scheduler.after(scheduler.randomBetween(0.01, 0.2), () => {
         if (this.exitedAt) return;
         try {
           const answer = this.#deliver(call, handle, mutates);
@@ -102,7 +105,9 @@ export class Process {
     const { scheduler, faults } = this.#cluster;
     this.run.onCall("before", call, mutates);
     if (mutates) this.trace(`> ${call}`);
-    const roll = faults.has("flakyNetwork") ? scheduler.between(0, mutates ? 10 : 100) : Infinity;
+    const roll = faults.has("flakyNetwork")
+      ? scheduler.randomBetween(0, mutates ? 10 : 100)
+      : Infinity;
     if (this.exitedAt || roll < 1) throw noAnswer;
 
     const answer = handle();

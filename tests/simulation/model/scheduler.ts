@@ -9,7 +9,10 @@ export interface Timer {
 
 /** Runs timers in order, and lets all promises settle between two of them. */
 export class Scheduler {
-  /** Seconds since the Unix epoch. Far from the real time, so that `Date.now()` is noticed. */
+  /**
+   * The virtual time, in seconds since the Unix epoch. It is far from the real time, so that code
+   * which wrongly uses `Date.now()` fails its tests.
+   */
   now = 1_000_000_000;
   /** The next timer is the last element. */
   readonly #timers: Timer[] = [];
@@ -20,7 +23,7 @@ export class Scheduler {
   }
 
   /** A pseudo-random number. */
-  between(min: number, max: number): number {
+  randomBetween(min: number, max: number): number {
     this.#randomState = (Math.imul(this.#randomState, 1664525) + 1013904223) >>> 0;
     return min + (this.#randomState / 2 ** 32) * (max - min);
   }
@@ -43,14 +46,15 @@ export class Scheduler {
     this.now = end;
   }
 
-  /** Lets time pass until a promise settles. False if it has not within a day. */
+  /** Advances time until a promise settles. Returns false if it does not within a virtual day. */
   run(promise: Promise<unknown>): Promise<boolean> {
     const deadline = this.now + 86_400;
     const resolved = Promise.resolve();
     let isSettled = false;
 
     return new Promise((resolve, reject) => {
-      // A tick that a microtask queues runs after all microtasks, and needs no system call.
+      // Calling `nextTick` from a promise callback runs `tick` after all pending promise callbacks.
+      // Unlike `setImmediate`, it needs no system call.
       const queueTick = () => process.nextTick(tick);
       const tick = () => {
         if (isSettled) return;
@@ -98,7 +102,7 @@ export class Lagging<T> {
       this.value = target;
       return;
     }
-    this.#timer = this.#scheduler.after(this.#scheduler.between(seconds / 2, seconds), () => {
+    this.#timer = this.#scheduler.after(this.#scheduler.randomBetween(seconds / 2, seconds), () => {
       this.value = target;
       this.#onChange();
     });

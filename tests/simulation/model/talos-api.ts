@@ -33,11 +33,14 @@ class FakeTalosQueries implements TalosQueries {
     this.process = process;
   }
 
-  protected describe(method: string, address: string): string {
+  protected callName(method: string, address: string): string {
     return `${method} ${this.cluster.machineAt(address)?.hostname ?? address}`;
   }
 
-  /** A forwarded request reaches a machine that only the operator cannot reach. */
+  /**
+   * Returns the machine at `address`, or throws the error that a client would get. A request that
+   * is proxied `through` another node also reaches a machine that phoebe cannot reach directly.
+   */
   protected connect(address: string, through = address): Machine {
     if (through !== address) this.connect(through);
     const machine = this.cluster.machineAt(address);
@@ -54,125 +57,125 @@ class FakeTalosQueries implements TalosQueries {
     return machine;
   }
 
-  protected ask<T>(
+  protected query<T>(
     method: string,
     address: string,
     read: (machine: Machine) => T,
     through?: string,
   ) {
-    return this.process.call(this.describe(method, address), () =>
+    return this.process.call(this.callName(method, address), () =>
       read(this.connect(address, through)),
     );
   }
 
-  #askAll<T>(
+  #queryAll<T>(
     method: string,
     addresses: readonly string[],
     read: (machine: Machine) => T,
     through = addresses[0],
   ) {
-    return this.process.call(this.describe(method, addresses[0] as string), () =>
+    return this.process.call(this.callName(method, addresses[0] as string), () =>
       addresses.map((address) => read(this.connect(address, through))),
     );
   }
 
   probe(address: string) {
-    return this.ask("probe", address, () => "trusted" as const).catch((error) =>
+    return this.query("probe", address, () => "trusted" as const).catch((error) =>
       error === untrusted ? ("untrusted" as const) : ("unreachable" as const),
     );
   }
 
   systemStates(addresses: readonly string[]) {
-    return this.#askAll("systemStates", addresses, (machine) => ({
+    return this.#queryAll("systemStates", addresses, (machine) => ({
       ...machine.image,
       ...status.configsOf(machine),
     }));
   }
 
   configs(address: string) {
-    return this.ask("configs", address, status.configsOf);
+    return this.query("configs", address, status.configsOf);
   }
 
   hostname(address: string, through?: string) {
-    return this.ask("hostname", address, ({ hostname }) => hostname, through);
+    return this.query("hostname", address, ({ hostname }) => hostname, through);
   }
 
   bootId(address: string) {
-    return this.ask("bootId", address, ({ bootId }) => bootId);
+    return this.query("bootId", address, ({ bootId }) => bootId);
   }
 
   machineStatuses(addresses: readonly string[], through?: string) {
-    return this.#askAll("machineStatuses", addresses, status.machineStatusOf, through);
+    return this.#queryAll("machineStatuses", addresses, status.machineStatusOf, through);
   }
 
   services(address: string) {
-    return this.ask("services", address, (machine) =>
+    return this.query("services", address, (machine) =>
       status.servicesOf(machine, this.cluster.hasQuorum),
     );
   }
 
   platform(address: string) {
-    return this.ask("platform", address, () => "metal");
+    return this.query("platform", address, () => "metal");
   }
 
   usesSecureBoot(address: string) {
-    return this.ask("usesSecureBoot", address, () => false);
+    return this.query("usesSecureBoot", address, () => false);
   }
 
   pendingInstallation(address: string) {
-    return this.ask("pendingInstallation", address, ({ booted, faults }) =>
+    return this.query("pendingInstallation", address, ({ booted, faults }) =>
       booted ? undefined : { error: faults.has("installFails") ? "no disk matched" : undefined },
     );
   }
 
   disks(address: string) {
-    return this.ask("disks", address, ({ hasDataDisk }) => ({
+    return this.query("disks", address, ({ hasDataDisk }) => ({
       system: "/dev/sda",
       ...(hasDataDisk && { data: "/dev/sdb" }),
     }));
   }
 
   partitions(address: string) {
-    return this.ask("partitions", address, status.partitionsOf);
+    return this.query("partitions", address, status.partitionsOf);
   }
 
   listDirectory(address: string, path: string) {
-    return this.ask("listDirectory", address, (machine) => status.listDirectory(machine, path));
+    return this.query("listDirectory", address, (machine) => status.listDirectory(machine, path));
   }
 
   copyEtcdDatabase(address: string) {
-    return this.ask("copyEtcdDatabase", address, ({ etcdData }) => {
+    return this.query("copyEtcdDatabase", address, ({ etcdData }) => {
       if (!etcdData || this.cluster.faults.has("snapshotFails"))
         throw new ClientError("unavailable", "the file cannot be read");
     });
   }
 
   staticPods(address: string) {
-    return this.ask("staticPods", address, ({ rendered }) => status.staticPodsOf(rendered.value));
+    return this.query("staticPods", address, ({ rendered }) => status.staticPodsOf(rendered.value));
   }
 
   hasKubeletCertificate(address: string) {
-    return this.ask("hasKubeletCertificate", address, (machine) => machine.hasKubeletCertificate);
+    return this.query("hasKubeletCertificate", address, (machine) => machine.hasKubeletCertificate);
   }
 
   discoveredControlPlane(address: string) {
-    return this.ask("discoveredControlPlane", address, () =>
+    return this.query("discoveredControlPlane", address, () =>
       this.cluster.machines
         .filter((machine) => machine.isControlPlane && machine.stage !== "down")
         .map((machine) => ({ hostname: machine.hostname, addresses: [machine.address] })),
     );
   }
 
-  /** The directory looks empty until its partition is mounted. */
+  /** Whether etcd's data directory has content. It looks empty until its partition is mounted. */
   hasEtcdData(address: string) {
-    return this.ask("hasEtcdData", address, (machine) => {
+    return this.query("hasEtcdData", address, (machine) => {
       const isMounted = machine.runsServices || !!machine.booted?.breaks.boot;
       return isMounted && machine.etcdData !== undefined;
     });
   }
 
   etcdMembers(address: string) {
-    return this.ask("etcdMembers", address, ({ etcd }) => {
+    return this.query("etcdMembers", address, ({ etcd }) => {
       if (!etcd.value || !this.cluster.hasQuorum) throw etcdDown;
       return this.cluster.members.map(({ id, learner, machine }) => ({
         id,
@@ -195,11 +198,11 @@ class FakeTalosQueries implements TalosQueries {
         errors: "",
       };
     };
-    return this.#askAll("etcdStatuses", addresses, read, through);
+    return this.#queryAll("etcdStatuses", addresses, read, through);
   }
 
   snapshotEtcd(address: string) {
-    return this.ask("snapshotEtcd", address, ({ etcd }) => {
+    return this.query("snapshotEtcd", address, ({ etcd }) => {
       if (!etcd.value) throw etcdDown;
       if (this.cluster.faults.has("snapshotFails"))
         throw new ClientError("unavailable", "the snapshot's checksum is wrong");
@@ -207,28 +210,28 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   effects(address: string) {
-    return this.ask("effects", address, ({ rendered }) => status.effectsOf(rendered.value));
+    return this.query("effects", address, ({ rendered }) => status.effectsOf(rendered.value));
   }
 
   componentFailures(address: string) {
-    return this.ask("componentFailures", address, status.failuresOf);
+    return this.query("componentFailures", address, status.failuresOf);
   }
 
   apiServerState(address: string) {
-    return this.ask("apiServerState", address, status.apiServerStateOf).catch(
+    return this.query("apiServerState", address, status.apiServerStateOf).catch(
       () => "unknown" as const,
     );
   }
 
   maintenanceStage(address: string) {
     return this.process.call(
-      this.describe("maintenanceStage", address),
+      this.callName("maintenanceStage", address),
       () => this.connectInsecurely(address).stage,
     );
   }
 
   existingInstallation(address: string) {
-    return this.process.call(this.describe("existingInstallation", address), () => {
+    return this.process.call(this.callName("existingInstallation", address), () => {
       const { installed, etcdData } = this.connectInsecurely(address);
       const dataPartition = etcdData && "sda6";
       return installed && { ...installed, disk: "sda", dataPartition, bootable: true };
@@ -236,7 +239,7 @@ class FakeTalosQueries implements TalosQueries {
   }
 }
 
-/** Shows every change to the oracle before it takes effect. */
+/** Adds the mutating Talos calls. The oracle checks each for safety before it takes effect. */
 export class FakeTalos extends FakeTalosQueries implements TalosClient {
   readonly #oracle: Oracle;
 
@@ -257,16 +260,19 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   }
 
   #changeAt(method: string, address: string, act: (machine: Machine) => void) {
-    return this.#change(this.describe(method, address), () => this.connect(address), act);
+    return this.#change(this.callName(method, address), () => this.connect(address), act);
   }
 
-  /** Named `dryRun c1`, or with its mode, such as `applyConfig c1 staged`. */
+  /**
+   * Applies a config. Tests match this call by names such as `dryRun c1` or
+   * `applyConfig c1 staged`.
+   */
   applyConfig(address: string, text: string, options: ApplyOptions) {
     const config = parseConfig(text);
     if ("dryRun" in options && options.dryRun)
-      return this.ask("dryRun", address, () => validate(config));
+      return this.query("dryRun", address, () => validate(config));
 
-    const call = `${this.describe("applyConfig", address)} ${options.mode}`;
+    const call = `${this.callName("applyConfig", address)} ${options.mode}`;
     const connect = () =>
       options.mode === "maintenance" ? this.connectInsecurely(address) : this.connect(address);
     return this.#change(call, connect, (machine) => {
@@ -282,8 +288,8 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   }
 
   async pullImage(address: string) {
-    await this.process.sleep(this.cluster.scheduler.between(0, 10));
-    return this.ask("pullImage", address, ({ faults }) => {
+    await this.process.sleep(this.cluster.scheduler.randomBetween(0, 10));
+    return this.query("pullImage", address, ({ faults }) => {
       if (faults.has("pullFails")) throw new ClientError("unavailable", "registry unreachable");
     });
   }
@@ -338,7 +344,7 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
     });
   }
 
-  /** talosctl does this in many requests, and can be killed between any two. */
+  /** Simulates `talosctl upgrade-k8s` as several requests, so that a test can kill it partway. */
   async upgradeKubernetes(address: string, { to }: KubernetesUpgrade) {
     const { cluster } = this;
     await this.#changeAt("upgradeKubernetes", address, () =>
@@ -367,7 +373,7 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   }
 }
 
-/** Like Talos's, the error quotes the config. */
+/** Rejects an invalid config. As in Talos, the error quotes the config, including a secret. */
 function validate({ isRejected, machine }: MachineConfig): void {
   if (!isRejected) return;
   const reason = `the key "invalid" is not allowed near "${machine.token}": remove it`;

@@ -52,7 +52,7 @@ test("a preview allows no secrets command by default", async () => {
   expect(readFileSync(join(root, "out/preview.txt"), "utf8")).toBe("[]\n");
 });
 
-describe("the comment", () => {
+describe("the pull request comment", () => {
   const commentOn = (json: string) =>
     formatComment({ "preview.txt": "1 to update", "rehearsal.txt": "Passed", "plan.json": json });
 

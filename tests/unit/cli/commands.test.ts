@@ -6,12 +6,12 @@ import { formatMachine } from "../../../cli/init/format.ts";
 import { openSelectedStack } from "../../../cli/stack.ts";
 import type { Machine } from "../../../config/new-stack.ts";
 import { readStackFile } from "../../../config/stack-config.ts";
-import { stackFile, values } from "../../project.ts";
+import { defaultSettings, stackFile } from "../../project.ts";
 import { cliProject } from "./phoebe.ts";
 
 /** A fake Pulumi that prints what `pulumi config --json --show-secrets` would. */
 function pulumiWithSecrets(secrets: object) {
-  const entries = Object.entries({ ...values, ...secrets }).map(([key, value]) => [
+  const entries = Object.entries({ ...defaultSettings, ...secrets }).map(([key, value]) => [
     `phoebe:${key}`,
     { value: typeof value === "string" ? value : JSON.stringify(value), secret: key in secrets },
   ]);
@@ -43,7 +43,7 @@ describe("project-level config", () => {
 
 describe("values that only Pulumi can read", () => {
   const secure = { secure: "v1:a:b" };
-  const nodes = [{ ...values.nodes[0], address: secure, installDisk: secure }];
+  const nodes = [{ ...defaultSettings.nodes[0], address: secure, installDisk: secure }];
   const encrypted = { "Pulumi.home.yaml": stackFile({ endpoint: secure, nodes }) };
   const loggedOut = { pulumi: "echo 'error: not logged in' >&2; exit 1" };
 

@@ -41,7 +41,7 @@ test("in a lab's shell, a command sees edits before Pulumi has run", async () =>
   await expect(openSelectedStack(undefined)).rejects.toThrow('talosVersion: "edited"');
 });
 
-test("stand-in plugins stay until the official ones have been downloaded", async () => {
+test("the lab uses its substitute plugins until the official ones are downloaded", async () => {
   const root = project({ "pulumi-language-nodejs": "official".repeat(200) });
   const [pulumi, home] = [join(root, "pulumi"), join(root, "home")];
   writeScript(pulumi, [
@@ -101,7 +101,7 @@ test("progress counts each node and release once, and no component", () => {
   expect(progress.status()).toBe("[2/5] ready: waiting");
 });
 
-test("a run's summary has its reasons and changes, without Pulumi's boilerplate", () => {
+test("a run's summary has its errors and changes, without Pulumi's boilerplate", () => {
   const summary = summarizeEvents([
     finished("command:local:Command", "c1", { op: "same" }),
     finished("command:local:Command", "c2", { op: "update" }),

@@ -9,7 +9,10 @@ import { findConfigError } from "../../../clients/talos-logs.ts";
 
 type Answers = Record<string, string | object>;
 
-/** Answers with specs by resource type and ID, and with text by command. Anything else fails. */
+/**
+ * Returns a fake Talos client. `answers` maps a resource type to its specs by ID, or a talosctl
+ * command to its output. Any other request fails.
+ */
 function talosWith(answers: Answers): TalosReader {
   const answer = async (key: string) => answers[key] ?? Promise.reject(new Error(`no ${key}`));
   return {
@@ -89,7 +92,7 @@ test("reads only the requested kinds, and rejects without an answer", async () =
   await expect(readEffects(talosWith({}), address, ["volume"])).rejects.toThrow();
 });
 
-test("a ready or rebooting node costs one call", async () => {
+test("only the machine status is read from a ready or rebooting node", async () => {
   for (const machinestatus of [machine("running", true), machine("rebooting")])
     expect(await readComponentFailures(talosWith({ machinestatus }), address, "worker")).toEqual(
       [],
@@ -102,7 +105,7 @@ test("quotes a crash-looping pod's error", async () => {
   ]);
 });
 
-test("an instance lasts for one pod in one boot", async () => {
+test("a failure keeps its identity until the pod is replaced or the node reboots", async () => {
   const first = await failuresWith({});
   expect(await failuresWith(podWith(exited))).toEqual(first);
   expect(await failuresWith(podWith(exited, "11:00"))).not.toEqual(first);

@@ -1,4 +1,4 @@
-/** The arguments that talosctl gets, and how answers in its formats are read. */
+/** Tests the arguments that the client passes to talosctl, and how it parses the output. */
 
 import { describe, expect, test, vi } from "vitest";
 import { ProgramError, runProgram } from "../../../clients/process.ts";
@@ -14,8 +14,8 @@ vi.mock("../../../clients/process.ts", async (original) => ({
 const talos = new Talosctl({ ca: "ca", crt: "crt", key: "s3cr3t-key" });
 const [c1, c2] = ["192.0.2.1", "192.0.2.2"];
 
-/** Answers each command by the first prefix that matches, and otherwise with nothing. */
-function answer(answers: Record<string, string | Error> = {}): void {
+/** Mocks talosctl's output or error by command prefix. Other commands print nothing. */
+function mockTalosctl(answers: Record<string, string | Error> = {}): void {
   vi.mocked(runProgram).mockImplementation(async (_, args, options) => {
     const [, output = ""] =
       Object.entries(answers).find(([prefix]) => args.join(" ").startsWith(prefix)) ?? [];
@@ -25,7 +25,7 @@ function answer(answers: Record<string, string | Error> = {}): void {
   });
 }
 
-const failWith = (message: string) => answer({ "": new ProgramError(message) });
+const failWith = (message: string) => mockTalosctl({ "": new ProgramError(message) });
 const lastCommand = () => vi.mocked(runProgram).mock.lastCall?.[1].join(" ");
 const resources = (specs: Record<string, unknown>, node = c1) =>
   Object.entries(specs)
@@ -40,7 +40,7 @@ describe("changes", () => {
   };
 
   test("a Kubernetes upgrade prunes no manifest, and keeps kubelets and registries", async () => {
-    answer();
+    mockTalosctl();
     await talos.upgradeKubernetes(c1, { ...upgrade, onProgress() {} });
     for (const flag of [
       "--manifests-no-prune",
@@ -52,7 +52,9 @@ describe("changes", () => {
 
   test("a Kubernetes upgrade logs its progress, but no manifest", async () => {
     const onProgress = vi.fn();
-    answer({ "": "updating manifests\n < configured Secret/bootstrap-token-abc\n data:\n+  a: b" });
+    mockTalosctl({
+      "": "updating manifests\n < configured Secret/bootstrap-token-abc\n data:\n+  a: b",
+    });
     await talos.upgradeKubernetes(c1, { ...upgrade, onProgress });
     expect(onProgress.mock.calls).toEqual([["updating manifests"]]);
   });
@@ -63,7 +65,7 @@ describe("changes", () => {
     ["--timeout=60s --mode=try", { mode: "try", timeoutSeconds: 60 }],
     ["/dev/stdin --mode=no-reboot", { mode: "no-reboot" }],
   ])("a config is applied with %s, and no secret is an argument", async (flags, options) => {
-    answer({ "": "a diff with secrets" });
+    mockTalosctl({ "": "a diff with secrets" });
     expect(await talos.applyConfig(c1, "s3cr3t-config", options)).toBeUndefined();
     expect(lastCommand()).toContain(flags);
     expect(lastCommand()).not.toContain("s3cr3t");
@@ -73,7 +75,7 @@ describe("changes", () => {
   test.each([true, false])(
     "an upgrade goes through the firmware unless kexec is set (%s)",
     async (kexec) => {
-      answer();
+      mockTalosctl();
       await talos.upgrade(c1, "image", { kexec, force: false });
       expect(lastCommand()?.includes("--reboot-mode=powercycle")).toBe(!kexec);
       expect(lastCommand()).not.toContain("--force");
@@ -82,7 +84,7 @@ describe("changes", () => {
 
   test("a reset wipes only system partitions", async () => {
     const partition = { location: "/dev/sda1" };
-    answer({
+    mockTalosctl({
       get: resources({ STATE: partition, EPHEMERAL: partition, ETCD: {}, "u-data": partition }),
     });
     const partitions = systemPartitionsOf({ partitions: await talos.partitions(c1) });
@@ -132,14 +134,14 @@ describe("errors", () => {
     "existingInstallation",
     "partitions",
   ] as const)("%s fails on an empty answer", async (method) => {
-    answer();
+    mockTalosctl();
     await expect(talos[method](c1)).rejects.toMatchObject({ kind: "unavailable" });
   });
 
   test.each([
     ["pendingInstallation", "is not registered"],
     ["hasKubeletCertificate", "no such file"],
-  ] as const)("%s takes only %j for a negative answer", async (method, message) => {
+  ] as const)("%s treats the error %j as a no, and throws others", async (method, message) => {
     failWith(message);
     expect(await talos[method](c1)).toBeFalsy();
     failWith("connection refused");
@@ -147,9 +149,9 @@ describe("errors", () => {
   });
 });
 
-describe("answers", () => {
+describe("parsing output", () => {
   test("a batch is split by node, and fails if a node is missing", async () => {
-    answer({
+    mockTalosctl({
       "get machineconfig":
         resources({ v1alpha1: "b" }, c2) + resources({ persistent: "staged", v1alpha1: "a" }),
       "get extensions": resources({ 0: { metadata: { name: "schematic", version: "abc" } } }),
@@ -165,7 +167,7 @@ describe("answers", () => {
   });
 
   test("a table's cells may be empty or hold spaces", async () => {
-    answer({
+    mockTalosctl({
       "etcd members": `
 NODE        ID                 HOSTNAME   PEER URLS                CLIENT URLS              LEARNER
 192.0.2.1   aaaaaaaaaaaaaaaa   c1         https://192.0.2.1:2380   https://192.0.2.1:2379   false
@@ -188,14 +190,14 @@ NODE        MEMBER             DB SIZE   IN USE            LEADER             RA
 
   test("etcd has data if its directory has any entry", async () => {
     const list = `NODE        NAME\n${c1}   .\n`;
-    answer({ list });
+    mockTalosctl({ list });
     expect(await talos.hasEtcdData(c1)).toBe(false);
-    answer({ list: `${list}${c1}   member\n` });
+    mockTalosctl({ list: `${list}${c1}   member\n` });
     expect(await talos.hasEtcdData(c1)).toBe(true);
   });
 
   test("network volumes and optical drives are not among a node's disks", async () => {
-    answer({
+    mockTalosctl({
       get: resources({
         sda: { wwid: "a" },
         sdb: { serial: "b", bus_path: "/platform/host2/session1" },
@@ -207,7 +209,7 @@ NODE        MEMBER             DB SIZE   IN USE            LEADER             RA
   });
 
   test("a failed installation has its error", async () => {
-    answer({ get: resources({ install: { phase: "failed", error: "no disk matched" } }) });
+    mockTalosctl({ get: resources({ install: { phase: "failed", error: "no disk matched" } }) });
     expect(await talos.pendingInstallation(c1)).toEqual({ error: "no disk matched" });
   });
 
@@ -215,7 +217,7 @@ NODE        MEMBER             DB SIZE   IN USE            LEADER             RA
     ["vfat", true],
     ["", false],
   ])("a used disk with the boot filesystem %j is bootable: %s", async (name, bootable) => {
-    answer({
+    mockTalosctl({
       "get volumestatus": resources({ META: { phase: "ready" } }),
       "get version": resources({ version: { version: "v1.13.3" } }),
       "get discoveredvolumes": resources({
@@ -233,10 +235,10 @@ NODE        MEMBER             DB SIZE   IN USE            LEADER             RA
 });
 
 test("the platform comes from metadata or kernel arguments, and has no default", async () => {
-  answer({ "get platformmetadata": resources({ platformmetadata: { platform: "hcloud" } }) });
+  mockTalosctl({ "get platformmetadata": resources({ platformmetadata: { platform: "hcloud" } }) });
   expect(await talos.platform(c1)).toBe("hcloud");
-  answer({ "read /proc/cmdline": "quiet talos.platform=nocloud\n" });
+  mockTalosctl({ "read /proc/cmdline": "quiet talos.platform=nocloud\n" });
   expect(await talos.platform(c1)).toBe("nocloud");
-  answer();
+  mockTalosctl();
   await expect(talos.platform(c1)).rejects.toThrow("platform");
 });

@@ -1,4 +1,8 @@
-/** The dependencies, deletion options and secrets of the resources that the program registers. */
+/**
+ * The dependencies, deletion options and secrets of the resources that the program registers. A
+ * step is a Command resource that runs one part of the rollout. Its run token, the variable RUN,
+ * changes whenever the step has work to do, which makes Pulumi run it.
+ */
 
 import * as pulumi from "@pulumi/pulumi";
 import type {
@@ -21,7 +25,7 @@ import { absentApps, type ObservedApps } from "../../../rollout/apps/observe.ts"
 import { declare } from "../../../rollout/declare.ts";
 import type { Observed } from "../../../rollout/observe.ts";
 import { plan } from "../../../rollout/plan.ts";
-import { values } from "../../project.ts";
+import { defaultSettings } from "../../project.ts";
 
 vi.mock("../../../components/progress.ts", () => ({ followRun: () => {} }));
 
@@ -51,7 +55,7 @@ const nodes = ["c1", "c2", "c3", "w1", "w2", "w3"].map((hostname, index) => ({
   address: `10.0.0.${index + 1}`,
   installDisk: "/dev/sda",
 }));
-const planted = "a-secret-of-the-machine-config";
+const plantedSecret = "a-secret-of-the-machine-config";
 let bundle: Bundle;
 let stack: OpenedStack;
 
@@ -67,10 +71,10 @@ beforeAll(async () => {
     "test",
     false,
   );
-  listen();
+  recordRegistrations();
   bundle = await generateSecrets("v1.6");
-  const cluster = parseCluster({ ...values, nodes, maxUnavailableWorkers: 2 });
-  const patch = { file: "env.yaml", text: `machine: { env: { PLANTED: ${planted} } }` };
+  const cluster = parseCluster({ ...defaultSettings, nodes, maxUnavailableWorkers: 2 });
+  const patch = { file: "env.yaml", text: `machine: { env: { PLANTED: ${plantedSecret} } }` };
   const rendered = await renderConfigs(
     cluster,
     new Map(nodes.map(({ hostname }) => [hostname, [patch]])),
@@ -101,7 +105,12 @@ beforeAll(async () => {
       {
         release: "web/site",
         objects: [
-          { apiVersion: "v1", kind: "Secret", metadata: { name: "s" }, stringData: { a: planted } },
+          {
+            apiVersion: "v1",
+            kind: "Secret",
+            metadata: { name: "s" },
+            stringData: { a: plantedSecret },
+          },
         ],
       },
     ],
@@ -109,7 +118,7 @@ beforeAll(async () => {
     references: [],
     configs: new Map(),
     secretConfigs,
-    secretValues: [planted],
+    secretValues: [plantedSecret],
     bundle,
     warnings: [],
   };
@@ -121,7 +130,7 @@ function observedCluster(drifted?: string): Observed {
   const states = declare(stack).nodes.map(
     ({ hostname, machineConfig, talosVersion, schematicId }) => {
       const active =
-        hostname === drifted ? machineConfig.replace(planted, "by-hand") : machineConfig;
+        hostname === drifted ? machineConfig.replace(plantedSecret, "by-hand") : machineConfig;
       return [
         hostname,
         { state: "configured", talosVersion, schematicId, active, persisted: active },
@@ -148,7 +157,7 @@ async function register(
 }
 
 /** Records each resource registration, because Pulumi's mocks do not expose dependencies. */
-function listen(): void {
+function recordRegistrations(): void {
   type Callback = (error: unknown, response: RegisterResourceResponse) => void;
   const monitor = settings.getMonitor() as unknown as {
     registerResource(request: RegisterResourceRequest, callback: Callback): void;
@@ -173,7 +182,7 @@ function listen(): void {
         retainondelete = false,
       } = request.toObject();
       const urn = response.getUrn();
-      // A resource waits for its provider as well, which is named with its ID.
+      // A resource also depends on its provider, whose reference has the form `<urn>::<id>`.
       const dependencies = [...dependenciesList, provider.replace(/::[^:]*$/, "")];
       const object = request.getObject()?.toJavaScript() ?? {};
       const inputs = JSON.stringify(object, (_, value) => (value?.[signature] ? "secret" : value));
@@ -202,21 +211,21 @@ function listen(): void {
     });
 }
 
-const get = (name: string) =>
+const registrationOf = (name: string) =>
   registrations.get(name) ??
   expect.unreachable(`${name} is not among ${[...registrations.keys()].join(", ")}`);
 
 /** Whether one resource waits for another, directly or through others. */
 function waitsFor(later: string, earlier: string): boolean {
-  const byUrn = new Map([...registrations.values()].map((one) => [one.urn, one]));
+  const byUrn = new Map([...registrations.values()].map((resource) => [resource.urn, resource]));
   const seen = new Set<string>();
   const visit = (urn: string): boolean => {
-    if (urn === get(earlier).urn) return true;
+    if (urn === registrationOf(earlier).urn) return true;
     if (seen.has(urn)) return false;
     seen.add(urn);
     return byUrn.get(urn)?.dependencies.some(visit) ?? false;
   };
-  return visit(get(later).urn);
+  return visit(registrationOf(later).urn);
 }
 
 test("the Kubernetes provider waits for an API server that takes a minute to answer", async () => {
@@ -228,7 +237,7 @@ test("the Kubernetes provider waits for an API server that takes a minute to ans
   });
 
   const credentials = { ca: "", crt: "", key: "" };
-  const { kubeClientSettings } = JSON.parse(get("apps-kubernetes (provider)").inputs);
+  const { kubeClientSettings } = JSON.parse(registrationOf("apps-kubernetes (provider)").inputs);
   const connected = connectProvider({
     "kubernetes:config:kubeconfig": kubeconfigFor("home", "https://127.0.0.1:6443", credentials),
     "kubernetes:config:kubeClientSettings": kubeClientSettings,
@@ -253,7 +262,7 @@ describe("the order", () => {
       expect(waitsFor("bootstrap", `${name}-config`)).toBe(false);
   });
 
-  test("workers come after the control plane, in as many chains as are declared", () => {
+  test("workers follow the control plane, maxUnavailableWorkers at a time", () => {
     expect(waitsFor("w1-config", "c3-config")).toBe(true);
     expect(waitsFor("w2-config", "c3-config")).toBe(true);
     expect(waitsFor("w2-config", "w1-config")).toBe(false);
@@ -269,19 +278,19 @@ test("no deletion touches the cluster, and its bootstrap is protected", () => {
     if (type === "command:local:Command") expect(inputs, name).not.toMatch(/"(delete|triggers)":/);
     expect(inputs, name).not.toContain("onDestroy");
   }
-  expect(get("bootstrap").protect).toBe(true);
+  expect(registrationOf("bootstrap").protect).toBe(true);
 });
 
 test("secrets are marked wherever they go", () => {
   const holders = [...registrations]
-    .filter(([, { all }]) => all.includes(planted))
+    .filter(([, { all }]) => all.includes(plantedSecret))
     .map(([name]) => name);
   expect(holders).toEqual(expect.arrayContaining(["c1-config", "Secret/s"]));
-  for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(planted);
+  for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(plantedSecret);
 });
 
 test("a step's log is encrypted in the state", () => {
-  expect(get("c1-config").secretOutputs).toContain("stderr");
+  expect(registrationOf("c1-config").secretOutputs).toContain("stderr");
 });
 
 test("CA keys reach only the steps that configure the control plane, as secrets", () => {
@@ -294,12 +303,15 @@ test("CA keys reach only the steps that configure the control plane, as secrets"
 });
 
 describe("the run token", () => {
-  const tokenOf = (name: string) => JSON.parse(get(name).all).environment.RUN;
-  const stdinOf = (name: string) => JSON.parse(get(name).all).stdin;
+  const tokenOf = (name: string) => JSON.parse(registrationOf(name).all).environment.RUN;
+  const stdinOf = (name: string) => JSON.parse(registrationOf(name).all).stdin;
 
   test("is empty, and the only ignored input, while a step has no work", () => {
     for (const name of ["repair", "c1-talos", "kubernetes", "c1-config", "bootstrap"]) {
-      expect([tokenOf(name), get(name).ignoreChanges], name).toEqual(["", ["environment.RUN"]]);
+      expect([tokenOf(name), registrationOf(name).ignoreChanges], name).toEqual([
+        "",
+        ["environment.RUN"],
+      ]);
     }
   });
 
@@ -308,8 +320,8 @@ describe("the run token", () => {
     await register(observedCluster("w2"));
     const first = tokenOf("w2-config");
     expect(JSON.parse(first).limits).toEqual([{ hostname: "w2", impact: "reboot" }]);
-    expect(get("w2-config").ignoreChanges).toEqual([]);
-    expect(get("w2-config").inputs).not.toMatch(new RegExp(`${planted}|by-hand`));
+    expect(registrationOf("w2-config").ignoreChanges).toEqual([]);
+    expect(registrationOf("w2-config").inputs).not.toMatch(new RegExp(`${plantedSecret}|by-hand`));
     expect(stdinOf("w2-config")).toEqual(stdin);
     expect(tokenOf("w1-config")).toBe("");
 
@@ -334,19 +346,19 @@ test("a bootstrap release and its objects are steps, which a refresh cannot reve
   expect(waitsFor("ready", "kube-system/cilium-install")).toBe(true);
   expect(waitsFor("web/site-install", "kube-system/cilium-install")).toBe(true);
   expect(waitsFor("web/site-after", "web/site-install")).toBe(true);
-  expect(get("web/site-after").all).toContain(planted);
-  expect(get("web/site-after").inputs).not.toContain(planted);
+  expect(registrationOf("web/site-after").all).toContain(plantedSecret);
+  expect(registrationOf("web/site-after").inputs).not.toContain(plantedSecret);
 });
 
-test("an install step ignores its task only while the release is known to exist", async () => {
+test("an install step ignores input changes only while the release is known to exist", async () => {
   const installed = { lifecycle: "bootstrap", needsInstall: false, missingObjects: [] } as const;
   const absent = absentApps(stack);
   await register(undefined, { ...absent, releases: new Map([["web/site", installed]]) });
-  expect(get("web/site-install").ignoreChanges).toContain("stdin");
-  expect(get("kube-system/cilium-install").ignoreChanges).toEqual([]);
+  expect(registrationOf("web/site-install").ignoreChanges).toContain("stdin");
+  expect(registrationOf("kube-system/cilium-install").ignoreChanges).toEqual([]);
 
   await register(undefined, absent);
-  expect(get("web/site-install").ignoreChanges).toEqual([]);
+  expect(registrationOf("web/site-install").ignoreChanges).toEqual([]);
 });
 
 test("Flux's namespaces, then CRDs, then bootstrap Secrets precede the CNI", async () => {

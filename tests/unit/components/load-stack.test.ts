@@ -3,12 +3,12 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { packageScript } from "../../../config/paths.ts";
-import { values } from "../../project.ts";
+import { defaultSettings } from "../../project.ts";
 import { cliProject } from "../cli/phoebe.ts";
 
 test("a run that stops before its first step leaves a log with the reason", async () => {
   const { root } = cliProject({}, { helm: "", kubectl: "" });
-  const settings = { ...values, apps: [], secrets: { command: ["no-such-vault"] } };
+  const settings = { ...defaultSettings, apps: [], secrets: { command: ["no-such-vault"] } };
   const config = Object.entries(settings).map(([key, value]) => [
     `phoebe:${key}`,
     typeof value === "string" ? value : JSON.stringify(value),

@@ -138,7 +138,7 @@ test("a reference in a | block is resolved, and keeps its newline", () => {
   expect(fillManifests(manifests, values)[0]?.objects[0]?.stringData).toEqual({ a: "secret\n" });
 });
 
-describe("manifests/ takes", () => {
+describe("a manifests/ folder accepts", () => {
   const item = '{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "x" } }';
 
   test.each<[string, Record<string, string>, string]>([

@@ -6,8 +6,8 @@ import { beforeEach, expect, test, vi } from "vitest";
 import { pullChart } from "../../../clients/helm-charts.ts";
 import { chartPath, fetchChart, fetchCharts } from "../../../config/charts.ts";
 import { parseCluster } from "../../../config/schema.ts";
-import { project, values } from "../../project.ts";
-import { declare } from "../rollout/apps/fixtures.ts";
+import { defaultSettings, project } from "../../project.ts";
+import { declaredRelease } from "../rollout/apps/fixtures.ts";
 
 vi.mock("../../../clients/helm-charts.ts");
 const pull = vi.mocked(pullChart);
@@ -15,8 +15,10 @@ beforeEach(() => {
   pull.mockReset().mockImplementation(async ({ chart }) => Buffer.from(chart));
 });
 
-const cluster = parseCluster(values);
-const pinned = declare({ digest: `sha256:${createHash("sha256").update("cilium").digest("hex")}` });
+const cluster = parseCluster(defaultSettings);
+const pinned = declaredRelease({
+  digest: `sha256:${createHash("sha256").update("cilium").digest("hex")}`,
+});
 
 test("a chart is downloaded once", async () => {
   const root = project();
@@ -47,8 +49,8 @@ test("an archive from a mirror folder is verified too", async () => {
 test("rook-ceph/cluster and rook/ceph-cluster have separate archives", async () => {
   const root = project();
   const releases = [
-    declare({ namespace: "rook-ceph", name: "cluster", chart: "a" }),
-    declare({ namespace: "rook", name: "ceph-cluster", chart: "b" }),
+    declaredRelease({ namespace: "rook-ceph", name: "cluster", chart: "a" }),
+    declaredRelease({ namespace: "rook", name: "ceph-cluster", chart: "b" }),
   ];
   await fetchCharts(root, cluster, releases);
   const paths = releases.map((release) => join(root, chartPath(cluster, release)));
@@ -56,7 +58,10 @@ test("rook-ceph/cluster and rook/ceph-cluster have separate archives", async () 
 });
 
 test("fetchCharts skips the releases that Flux takes over", async () => {
-  const releases = [declare({ lifecycle: "bootstrap" }), declare({ lifecycle: "crds" })];
+  const releases = [
+    declaredRelease({ lifecycle: "bootstrap" }),
+    declaredRelease({ lifecycle: "crds" }),
+  ];
   await fetchCharts(project(), cluster, releases);
   expect(pull).not.toHaveBeenCalled();
 });

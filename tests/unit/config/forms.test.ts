@@ -1,3 +1,7 @@
+/**
+ * Many Talos settings have two forms: a legacy v1alpha1 key, and a separate document. The default
+ * form depends on the contract, which is the Talos version that configs are generated for.
+ */
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
 import { documentWith, type Form, settingNames, settings } from "../../../config/forms.ts";
@@ -5,13 +9,13 @@ import { readStack } from "../../../config/load.ts";
 import { changedPathsOf, changesBetween, documentsIn } from "../../../config/machine-config.ts";
 import { patchText } from "../../../config/patches.ts";
 import { replaceValues } from "../../../config/placeholders.ts";
-import { project, values } from "../../project.ts";
+import { defaultSettings, project } from "../../project.ts";
 
 async function render(stack: object, ...patches: string[]): Promise<string> {
   const files = patches.map((text, index) => [`patches/global/${index}.yaml`, text]);
   const { configs } = await readStack(project(Object.fromEntries(files)), "Pulumi.home.yaml", {
-    ...values,
-    nodes: values.nodes.slice(0, 1),
+    ...defaultSettings,
+    nodes: defaultSettings.nodes.slice(0, 1),
     ...stack,
   });
   return configs.get("c1") ?? "";
@@ -77,7 +81,7 @@ test.each([
   ["v1.13", 'disk.serial == "S1"', 'match: disk.serial == "S1"'],
   ["v1.14", { serial: "S1" }, "serial: S1"],
 ])("contract %s takes the installDisk %j", async (talosContract, installDisk, expected) => {
-  const nodes = [{ ...values.nodes[0], installDisk }];
+  const nodes = [{ ...defaultSettings.nodes[0], installDisk }];
   expect(await render({ talosContract, nodes })).toContain(expected);
 });
 

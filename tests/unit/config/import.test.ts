@@ -48,7 +48,7 @@ const secretsByPath: [RegExp, (bundle: Bundle, key: "crt" | "key") => string | u
 ];
 
 /** Returns talhelper's output for one of the clusters in talhelper/, with new secrets. */
-async function talhelper(name: string, lines = 0): Promise<Cluster> {
+async function talhelperFixture(name: string, lines = 0): Promise<Cluster> {
   const folder = join(import.meta.dirname, "talhelper", name);
   const bundle = await generateSecrets("v1.6");
   const withSecrets = (text: string) =>
@@ -123,12 +123,12 @@ const linesIn = (texts: Iterable<string>) =>
     .length;
 
 test.each([
-  ["template", talhelper, 118],
-  ["groups", talhelper, 67],
-  ["bonds", talhelper, 138],
-  ["older", talhelper, 79],
-  ["flannel", talhelper, 10],
-  ["overrides", talhelper, 64],
+  ["template", talhelperFixture, 118],
+  ["groups", talhelperFixture, 67],
+  ["bonds", talhelperFixture, 138],
+  ["older", talhelperFixture, 79],
+  ["flannel", talhelperFixture, 10],
+  ["overrides", talhelperFixture, 64],
   ["homelab", exampleStack, 0],
   ["phoebe", exampleStack, 0],
 ])(
@@ -149,7 +149,7 @@ test.each([
 
 describe("a secret", () => {
   test("is never tracked by git", async () => {
-    const cluster = await talhelper("bonds");
+    const cluster = await talhelperFixture("bonds");
     const auth = { username: "me", password: "hunter2" };
     const registries = JSON.stringify({ config: { "registry.example": { auth } } });
     const configs = cluster.configs.map(({ source, text }) => {
@@ -189,14 +189,14 @@ describe("a secret", () => {
   });
 
   test("of another cluster is refused", async () => {
-    const [one, other] = [await talhelper("overrides"), await talhelper("overrides")];
+    const [one, other] = [await talhelperFixture("overrides"), await talhelperFixture("overrides")];
     const configs = [...one.configs.slice(0, 2), ...other.configs.slice(2)];
     await expect(readConfigs(configs)).rejects.toThrow("belongs to another cluster");
   });
 });
 
 test("pinned images and plaintext secrets are reported", async () => {
-  const cluster = await talhelper("overrides");
+  const cluster = await talhelperFixture("overrides");
   const configs = cluster.configs.map((config, index) => ({
     ...config,
     text: config.text.replace(
@@ -218,13 +218,13 @@ test("pinned images and plaintext secrets are reported", async () => {
 });
 
 test("a cluster whose CNI Talos deploys gets a stack without apps", async () => {
-  const { root } = await importFixture(await talhelper("flannel"));
+  const { root } = await importFixture(await talhelperFixture("flannel"));
   expect(readFileSync(join(root, "Pulumi.home.yaml"), "utf8")).toContain("\n  phoebe:apps: []\n");
 });
 
 describe("a second import", () => {
   test("changes no tracked file, and keeps the user's keys and comments", async () => {
-    const cluster = await talhelper("flannel");
+    const cluster = await talhelperFixture("flannel");
     const { root } = await importFixture(cluster);
     const file = join(root, "Pulumi.home.yaml");
     writeFileSync(
@@ -241,19 +241,19 @@ describe("a second import", () => {
   });
 
   test("refuses another cluster", async () => {
-    const { root } = await importFixture(await talhelper("flannel"));
-    await expect(importFixture(await talhelper("overrides"), root)).rejects.toThrow(
+    const { root } = await importFixture(await talhelperFixture("flannel"));
+    await expect(importFixture(await talhelperFixture("overrides"), root)).rejects.toThrow(
       "Pulumi.home.yaml is the stack of another cluster",
     );
     git(root, "add", "--all");
     await expect(
-      importFixture(await talhelper("flannel"), root),
+      importFixture(await talhelperFixture("flannel"), root),
       "of the same name",
     ).rejects.toThrow("is the stack of another cluster");
   });
 
   test("without readable secrets, only the recorded cluster is accepted", async () => {
-    const { root, bundle } = await importFixture(await talhelper("flannel"));
+    const { root, bundle } = await importFixture(await talhelperFixture("flannel"));
     rmSync(join(root, "stacks/home/talsecret.yaml"));
     expect(await inspectTarget(root, "home", bundle.cluster.id)).toBe("same-cluster");
     await expect(inspectTarget(root, "home", "other")).rejects.toThrow("of another cluster");
@@ -262,7 +262,7 @@ describe("a second import", () => {
   });
 
   test("loses no file that git ignores", async () => {
-    const { root, ...found } = await importFixture(await talhelper("flannel"));
+    const { root, ...found } = await importFixture(await talhelperFixture("flannel"));
     const path = (file: string) => join(root, "stacks/home", file);
     appendFileSync(path(".gitignore"), "key.yaml\n");
     appendFileSync(path("talsecret.yaml"), "# an older key\n");
@@ -297,7 +297,7 @@ describe.each(["homelab", "phoebe"])("a cluster named like the example %s", (nam
     await expect(inspectTarget(root, name, "id")).rejects.toThrow("Pulumi.prod.yaml uses files");
   });
 
-  test("does not take the example for its own stack", async () => {
+  test("does not mistake the example for an earlier import", async () => {
     const root = projectWithExample();
     rmSync(join(root, secretsSourceOf(readStackFile(root, file)) as string));
     await expect(inspectTarget(root, name, "id")).rejects.toThrow("--stack <name>");
@@ -308,7 +308,7 @@ test("a stack file from pulumi stack init keeps its salt, and gets no default ap
   const root = newProject();
   writeFileSync(join(root, "Pulumi.home.yaml"), "encryptionsalt: v1:abc\n");
   git(root, "add", "--all");
-  await importFixture(await talhelper("flannel"), root);
+  await importFixture(await talhelperFixture("flannel"), root);
   expect(parse(readFileSync(join(root, "Pulumi.home.yaml"), "utf8"))).toMatchObject({
     encryptionsalt: "v1:abc",
     config: { "phoebe:apps": [] },
@@ -316,7 +316,7 @@ test("a stack file from pulumi stack init keeps its salt, and gets no default ap
 });
 
 test("a node that is added later inherits no hostname setting", async () => {
-  const cluster = await talhelper("overrides");
+  const cluster = await talhelperFixture("overrides");
   const configs = cluster.configs.map(({ source, text }) => ({
     source,
     text: text.replace(/^(kind: HostnameConfig)\n(?:\w+: .*\n?)*/m, "$1\nauto: stable\n"),
@@ -330,7 +330,7 @@ test("a node that is added later inherits no hostname setting", async () => {
 });
 
 test("every missing address is asked for", async () => {
-  const cluster = await talhelper("groups");
+  const cluster = await talhelperFixture("groups");
   await expect(
     importFixture({
       ...cluster,

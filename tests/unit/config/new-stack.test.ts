@@ -26,13 +26,13 @@ const disk = (id: string, other: Partial<Disk> = {}): Disk => ({
   volumes: [],
   ...other,
 });
-const holding = (name: string) => ({ volumes: [{ type: "partition", name }] });
+const withFilesystem = (name: string) => ({ volumes: [{ type: "partition", name }] });
 
 describe("the suggested install disk", () => {
   const best = (...disks: Disk[]) => rankInstallDisks(disks)[0]?.id;
 
   test.each<[string, Disk[], string | undefined]>([
-    ["is the one without data", [disk("a", holding("xfs")), disk("b", { size: 2e12 })], "b"],
+    ["is the one without data", [disk("a", withFilesystem("xfs")), disk("b", { size: 2e12 })], "b"],
     [
       "is fast",
       [disk("a", { rotational: true }), disk("b", { transport: "mmc" }), disk("c", { size: 2e12 })],
@@ -67,8 +67,8 @@ describe("the suggested install disk", () => {
   });
 });
 
-test("an expression matches the chosen disk, and no other", async () => {
-  // Few different values, so that disks have them in common.
+test("the generated disk selector matches only the chosen disk", async () => {
+  // Use few distinct values, so that disks often share a serial number, WWID or bus path.
   const text = fc.constantFrom("a", "b", "", undefined);
   const spec = fc.record({ serial: text, wwid: text, bus_path: text });
   await fc.assert(
@@ -99,13 +99,17 @@ const machine = (number: number, other: Partial<Machine> = {}): Machine => ({
   ...other,
 });
 
-test("one machine or three run the control plane, those with a fast disk first", () => {
-  const card = machine(1, { disks: [disk("mmcblk0", { transport: "mmc" })] });
+test("the suggested control plane has one or three machines, preferring fast disks", () => {
+  const sdCardMachine = machine(1, { disks: [disk("mmcblk0", { transport: "mmc" })] });
   const numbers = (...machines: Machine[]) =>
     suggestControlPlane(machines).map(({ address }) => address.at(-1));
-  expect(numbers(card, machine(2))).toEqual(["2"]);
-  expect(numbers(machine(3), card, machine(2))).toEqual(["3", "1", "2"]);
-  expect(numbers(card, machine(2), machine(3), machine(4), machine(5))).toEqual(["2", "3", "4"]);
+  expect(numbers(sdCardMachine, machine(2))).toEqual(["2"]);
+  expect(numbers(machine(3), sdCardMachine, machine(2))).toEqual(["3", "1", "2"]);
+  expect(numbers(sdCardMachine, machine(2), machine(3), machine(4), machine(5))).toEqual([
+    "2",
+    "3",
+    "4",
+  ]);
 });
 
 function generateAndRead({ nodes, vip }: Pick<NewStack, "nodes" | "vip">) {

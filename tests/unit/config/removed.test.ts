@@ -1,10 +1,11 @@
+/** Tests the detection of feature gates, flags and APIs that a Kubernetes version has removed. */
 import { expect, test } from "vitest";
 import { readStack } from "../../../config/load.ts";
 import { checkRemovedSettings, versionWarnings } from "../../../config/removed.ts";
 import { readStackFile, stackFiles } from "../../../config/stack-config.ts";
-import { project, values } from "../../project.ts";
+import { defaultSettings, project } from "../../project.ts";
 
-const gates = (settings: string) =>
+const featureGatesPatch = (settings: string) =>
   `cluster: { apiServer: { extraArgs: { feature-gates: "NodeSwap=true,${settings}" } } }`;
 const kubelet = (settings: string) => `machine: { kubelet: { ${settings} } }`;
 
@@ -12,25 +13,25 @@ test.each([
   [
     "accepts a gate before its removal",
     "v1.34.4",
-    gates("UserNamespacesPodSecurityStandards=true"),
+    featureGatesPatch("UserNamespacesPodSecurityStandards=true"),
     undefined,
   ],
   [
     "refuses a removed gate",
     "v1.35.0",
-    gates("UserNamespacesPodSecurityStandards=true"),
+    featureGatesPatch("UserNamespacesPodSecurityStandards=true"),
     /1.35 no longer accepts UserNamespacesPodSecurityStandards=true/,
   ],
   [
     "accepts a locked gate at its locked value",
     "v1.36.3",
-    gates("GitRepoVolumeDriver=false"),
+    featureGatesPatch("GitRepoVolumeDriver=false"),
     undefined,
   ],
   [
     "refuses a locked gate at the other value",
     "v1.36.3",
-    gates("GitRepoVolumeDriver=true"),
+    featureGatesPatch("GitRepoVolumeDriver=true"),
     /1.36 no longer accepts GitRepoVolumeDriver=true/,
   ],
   [
@@ -76,7 +77,7 @@ test.each([
 
 test("removed settings and APIs are reported together, each with its file", async () => {
   const root = project({
-    "patches/controller/gates.yaml": gates("SidecarContainers=true"),
+    "patches/controller/gates.yaml": featureGatesPatch("SidecarContainers=true"),
     "patches/nodes/c1/kubelet.yaml": [
       "# SidecarContainers=true is in another patch.",
       kubelet("extraArgs: { containerd: a }"),
@@ -84,7 +85,7 @@ test("removed settings and APIs are reported together, each with its file", asyn
     "apps/web/manifests/range.yaml":
       "apiVersion: networking.k8s.io/v1beta1\nkind: ServiceCIDR\nmetadata: { name: more }\n",
   });
-  const problems = await readStack(root, "Pulumi.home.yaml", values).catch(
+  const problems = await readStack(root, "Pulumi.home.yaml", defaultSettings).catch(
     (error: Error) => error.message,
   );
   expect(problems).toBe(`Kubernetes v1.37.3: 2 problems

@@ -6,13 +6,13 @@ import { fillConfig, renderConfigs } from "../../../config/render.ts";
 import { type Cluster, parseCluster } from "../../../config/schema.ts";
 import { bundleValues } from "../../../config/secrets.ts";
 import { readStackFile, stackFiles } from "../../../config/stack-config.ts";
-import { project, values } from "../../project.ts";
+import { defaultSettings, project } from "../../project.ts";
 import { generateWithTalosctl, parseConfig } from "../../talosctl.ts";
 
 const root = join(import.meta.dirname, "../../..");
 // Shared, because its RSA key takes about a second to generate.
 const bundle = await generateSecrets("v1.14");
-const cluster = parseCluster(values);
+const cluster = parseCluster(defaultSettings);
 const patches = (text: string) =>
   new Map(cluster.nodes.map(({ hostname }) => [hostname, [{ file: "patches/a.yaml", text }]]));
 
@@ -112,7 +112,7 @@ test("kernel arguments that an upgrade would lose cause a warning", async () => 
     "patches/global/install.yaml": "machine: { install: { extraKernelArgs: [net.ifnames=0] } }\n",
   };
   const read = (talosContract: string) =>
-    readStack(project(files), "Pulumi.home.yaml", { ...values, talosContract });
+    readStack(project(files), "Pulumi.home.yaml", { ...defaultSettings, talosContract });
   expect((await read("v1.11")).warnings).toEqual([
     expect.stringMatching(
       /^machine.install.extraKernelArgs of c1, w1: is lost when Talos is upgraded/,
@@ -162,7 +162,7 @@ describe("a mistake in a patch is reported with its file and a fix", () => {
     ],
   ])("%s, with contract %s", async (_, talosContract, text, message) => {
     const read = readStack(project({ "patches/controller/a.yaml": text }), "Pulumi.home.yaml", {
-      ...values,
+      ...defaultSettings,
       talosContract,
     });
     await expect(read).rejects.toThrow(/^patches\/controller\/a\.yaml: /);
@@ -187,7 +187,7 @@ test.each(["", "# a: b\n", "---\n# a: b\n", "---\n---\n# a: b\n", "{}\n", "---\n
     const { nodes } = await readStack(
       project({ "patches/global/a.yaml": text }),
       "Pulumi.home.yaml",
-      values,
+      defaultSettings,
     );
     expect(nodes[0]?.patches.map(({ file }) => file)).toEqual([
       expect.stringContaining("c1's entry"),

@@ -5,9 +5,12 @@ import { fluxFileSchema, releaseSchema } from "../../../config/app-schemas.ts";
 import { clusterWarnings } from "../../../config/cluster-checks.ts";
 import { readStack } from "../../../config/load.ts";
 import { decodeSetting, parseCluster, stackFileSchema } from "../../../config/schema.ts";
-import { project, values } from "../../project.ts";
+import { defaultSettings, project } from "../../project.ts";
 
-const [c1, w1] = values.nodes as [(typeof values.nodes)[0], (typeof values.nodes)[0]];
+const [c1, w1] = defaultSettings.nodes as [
+  (typeof defaultSettings.nodes)[0],
+  (typeof defaultSettings.nodes)[0],
+];
 
 describe("validation names the key and the fix for", () => {
   test.each<[string, object, string]>([
@@ -72,12 +75,17 @@ describe("validation names the key and the fix for", () => {
     ],
     ["a path outside", { patches: "../patches" }, "expected a path inside the project"],
   ])("%s", (_, change, message) => {
-    expect(() => parseCluster({ ...values, ...change })).toThrow(message);
+    expect(() => parseCluster({ ...defaultSettings, ...change })).toThrow(message);
   });
 
   test("several problems at once", () => {
     expect(() =>
-      parseCluster({ ...values, endpoint: "x", maxUnavailableWorkers: 0, secureBoot: "no" }),
+      parseCluster({
+        ...defaultSettings,
+        endpoint: "x",
+        maxUnavailableWorkers: 0,
+        secureBoot: "no",
+      }),
     ).toThrow(/3 problems/);
   });
 });
@@ -85,21 +93,27 @@ describe("validation names the key and the fix for", () => {
 test("settings that Pulumi passes as JSON are decoded", () => {
   expect(decodeSetting("maxUnavailableWorkers", "2")).toBe(2);
   expect(decodeSetting("secureBoot", "true")).toBe(true);
-  expect(decodeSetting("nodes", JSON.stringify(values.nodes))).toEqual(values.nodes);
+  expect(decodeSetting("nodes", JSON.stringify(defaultSettings.nodes))).toEqual(
+    defaultSettings.nodes,
+  );
   expect(decodeSetting("clusterName", "123")).toBe("123");
 });
 
 test("an even number of control plane nodes causes a warning", () => {
   const two = parseCluster({
-    ...values,
+    ...defaultSettings,
     nodes: [c1, { ...c1, hostname: "c2", address: "10.0.0.12" }, w1],
   });
   expect(clusterWarnings(two)[0]?.detail).toContain("tolerate no more failures than 1");
-  expect(clusterWarnings(parseCluster(values))).toEqual([]);
+  expect(clusterWarnings(parseCluster(defaultSettings))).toEqual([]);
 });
 
 test("an untested Talos version causes a warning", () => {
-  const newer = parseCluster({ ...values, talosVersion: "v1.99.0", kubernetesVersion: "v1.99.0" });
+  const newer = parseCluster({
+    ...defaultSettings,
+    talosVersion: "v1.99.0",
+    kubernetesVersion: "v1.99.0",
+  });
   expect(clusterWarnings(newer)[0]?.detail).toMatch(
     /^v1.99.0 is newer than v1.\d+, the newest version that phoebe is tested with/,
   );
@@ -117,7 +131,7 @@ test("the committed JSON Schemas are up to date: npm run generate:schema", () =>
 });
 
 test("a minimal stack is valid and uses none of another stack's files", async () => {
-  const { secrets, schematic, patches, apps, ...minimal } = values;
+  const { secrets, schematic, patches, apps, ...minimal } = defaultSettings;
   const root = project({
     "Pulumi.other.yaml": "config: { phoebe:secrets: talsecret.yaml }",
     "schematic.yaml": "customization: { extraKernelArgs: [quiet] }",
@@ -136,7 +150,7 @@ test.each([
   ["defaults to false with workers", [c1, w1], undefined, false],
   ["can be false without workers", [c1], false, false],
 ])("allowSchedulingOnControlPlanes %s", (_, nodes, allowSchedulingOnControlPlanes, expected) => {
-  const cluster = parseCluster({ ...values, nodes, allowSchedulingOnControlPlanes });
+  const cluster = parseCluster({ ...defaultSettings, nodes, allowSchedulingOnControlPlanes });
   expect(cluster.allowSchedulingOnControlPlanes).toBe(expected);
 });
 
@@ -144,7 +158,7 @@ test.each(["v1.13", "v1.14"])(
   "an IPv6 endpoint renders with contract %s",
   async (talosContract) => {
     const endpoint = "https://[fd00::8]:6443";
-    const settings = { ...values, endpoint, talosContract, patches: undefined };
+    const settings = { ...defaultSettings, endpoint, talosContract, patches: undefined };
     const { configs } = await readStack(project(), "Pulumi.home.yaml", settings);
     expect(configs.get("c1")).toContain(`endpoint: ${endpoint}`);
   },

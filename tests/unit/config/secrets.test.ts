@@ -8,15 +8,18 @@ import type { SecretsSource } from "../../../config/schema.ts";
 import { plainSecretsIn, referencesIn } from "../../../config/secret-references.ts";
 import { assertSecretsUnshared, openSecrets, readSecretsFile } from "../../../config/secrets.ts";
 import { replaceScalars } from "../../../config/yaml.ts";
-import { git, project, secretsFile, values } from "../../project.ts";
+import { defaultSettings, git, project, secretsFile } from "../../project.ts";
 
-const plain = await generateSecrets("v1.6");
+const plainBundle = await generateSecrets("v1.6");
 
 describe("reading secrets", () => {
   test("plaintext is accepted only if git ignores the file", async () => {
-    const root = project({ "talsecret.yaml": stringify(plain), ".gitignore": "talsecret.yaml\n" });
+    const root = project({
+      "talsecret.yaml": stringify(plainBundle),
+      ".gitignore": "talsecret.yaml\n",
+    });
     git(root, "init", "--quiet");
-    expect((await openSecrets(root, "talsecret.yaml", [])).bundle).toEqual(plain);
+    expect((await openSecrets(root, "talsecret.yaml", [])).bundle).toEqual(plainBundle);
     writeFileSync(join(root, ".gitignore"), "");
     expect(() => readSecretsFile(root, "talsecret.yaml")).toThrow(
       "holds secrets in plain text, and git does not ignore it",
@@ -35,7 +38,7 @@ describe("reading secrets", () => {
     );
     writeFileSync(join(root, "values.json"), JSON.stringify(stored));
     const opened = await openSecrets(root, "talsecret.yaml", others, "values.json");
-    expect(opened.bundle.certs.os).toEqual(plain.certs.os);
+    expect(opened.bundle.certs.os).toEqual(plainBundle.certs.os);
     expect(opened.values.get("op://vault/other/field")).toBe("more");
   });
 
@@ -48,9 +51,12 @@ describe("reading secrets", () => {
   });
 
   test("a command can print the bundle", async () => {
-    const root = project({ "talsecret.yaml": undefined, "secrets.json": JSON.stringify(plain) });
+    const root = project({
+      "talsecret.yaml": undefined,
+      "secrets.json": JSON.stringify(plainBundle),
+    });
     expect((await openSecrets(root, { command: ["cat", "secrets.json"] }, [])).bundle).toEqual(
-      plain,
+      plainBundle,
     );
     await expect(openSecrets(root, { command: ["cat", "nowhere.json"] }, [])).rejects.toThrow(
       /secrets.command: "cat": exited with 1: .*No such file/,
@@ -58,33 +64,37 @@ describe("reading secrets", () => {
   });
 
   test("a string with a space is a file name, and is never run", async () => {
-    const root = project({ "my secrets.yaml": stringify(plain) });
+    const root = project({ "my secrets.yaml": stringify(plainBundle) });
     await expect(openSecrets(root, "touch ran", [])).rejects.toThrow("there is no such file");
     expect(existsSync(join(root, "ran"))).toBe(false);
-    expect((await openSecrets(root, "my secrets.yaml", [])).bundle).toEqual(plain);
+    expect((await openSecrets(root, "my secrets.yaml", [])).bundle).toEqual(plainBundle);
   });
 
   test("a command's arguments are not interpreted by a shell", async () => {
-    const root = project({ "a; $(b)": stringify(plain) });
-    expect((await openSecrets(root, { command: ["cat", "a; $(b)"] }, [])).bundle).toEqual(plain);
+    const root = project({ "a; $(b)": stringify(plainBundle) });
+    expect((await openSecrets(root, { command: ["cat", "a; $(b)"] }, [])).bundle).toEqual(
+      plainBundle,
+    );
   });
 
   test("validation does not run the command", async () => {
     const root = project();
     await readStack(root, "Pulumi.home.yaml", {
-      ...values,
+      ...defaultSettings,
       secrets: { command: ["touch", "ran"] },
     });
     expect(existsSync(join(root, "ran"))).toBe(false);
   });
 
   test("only the allowed command runs when one is pinned", async () => {
-    const root = project({ "s.yaml": stringify(plain) });
+    const root = project({ "s.yaml": stringify(plainBundle) });
     vi.stubEnv("PHOEBE_ALLOWED_SECRETS_COMMAND", "[cat, s.yaml]");
     onTestFinished(() => void vi.unstubAllEnvs());
     await expect(openSecrets(root, { command: ["touch", "ran"] }, [])).rejects.toThrow("not run");
     expect(existsSync(join(root, "ran"))).toBe(false);
-    expect((await openSecrets(root, { command: ["cat", "s.yaml"] }, [])).bundle).toEqual(plain);
+    expect((await openSecrets(root, { command: ["cat", "s.yaml"] }, [])).bundle).toEqual(
+      plainBundle,
+    );
   });
 
   test("SOPS decrypts the bundle, patches and manifests", async () => {
@@ -95,7 +105,7 @@ describe("reading secrets", () => {
       data: { a: "aHVudGVyMw==" },
     };
     const root = project({
-      ...encrypted("talsecret.yaml", plain),
+      ...encrypted("talsecret.yaml", plainBundle),
       ...encrypted(
         "patches/global/env.yaml",
         { machine: { env: { TOKEN: "hunter2", PLAIN: "a" } } },
@@ -107,12 +117,12 @@ describe("reading secrets", () => {
     chmodSync(join(root, "bin/sops"), 0o755);
     vi.stubEnv("PATH", `${join(root, "bin")}:${process.env.PATH}`);
     onTestFinished(() => void vi.unstubAllEnvs());
-    const stack = await readStack(root, "Pulumi.home.yaml", values);
+    const stack = await readStack(root, "Pulumi.home.yaml", defaultSettings);
     expect(JSON.stringify([...stack.configs, ...stack.manifests])).not.toMatch(
       /hunter2|aHVudGVyMw/,
     );
     const { bundle, secretConfigs, manifests } = await openStack(root, stack, { charts: false });
-    expect(bundle).toEqual(plain);
+    expect(bundle).toEqual(plainBundle);
     expect(secretConfigs.get("w1")).toMatch(/TOKEN: "?hunter2"?\n/);
     expect(manifests[0]?.objects[0]?.data).toEqual({ a: "aHVudGVyMw==" });
   });
@@ -144,7 +154,7 @@ function encrypted(path: string, content: object, secrets = /./): Record<string,
 function storedValue(reference: string): string {
   const name = reference.split("/").at(-1) ?? "";
   const [group = "", part = ""] = name.split(".");
-  const { cluster, secrets, trustdinfo, certs } = plain;
+  const { cluster, secrets, trustdinfo, certs } = plainBundle;
   const single: Record<string, string | undefined> = {
     id: cluster.id,
     secret: cluster.secret,
@@ -156,8 +166,12 @@ function storedValue(reference: string): string {
   return single[name] ?? (certs as Record<string, Record<string, string>>)[group]?.[part] ?? "";
 }
 
-test("no error shows a value", () => {
-  const wrong = stringify({ ...plain, hunter2: "hunter3", trustdinfo: { token: ["hunter4"] } });
+test("errors in a secrets file do not reveal its values", () => {
+  const wrong = stringify({
+    ...plainBundle,
+    hunter2: "hunter3",
+    trustdinfo: { token: ["hunter4"] },
+  });
   const read = () => readSecretsFile(project({ "talsecret.yaml": wrong }), "talsecret.yaml");
   expect(read).toThrow(/trustdinfo.token: expected a string/);
   expect(read).not.toThrow(/hunter/);
@@ -168,8 +182,11 @@ test("no error shows a value", () => {
 
 test("a key that does not belong to its certificate is refused", async () => {
   const mixed = {
-    ...plain,
-    certs: { ...plain.certs, os: { crt: plain.certs.os.crt, key: plain.certs.etcd.key } },
+    ...plainBundle,
+    certs: {
+      ...plainBundle.certs,
+      os: { crt: plainBundle.certs.os.crt, key: plainBundle.certs.etcd.key },
+    },
   };
   const root = project({ "secrets.json": JSON.stringify(mixed) });
   await expect(openSecrets(root, { command: ["cat", "secrets.json"] }, [])).rejects.toThrow(
@@ -217,7 +234,7 @@ describe("two stacks with the same secrets are refused", () => {
       "b.yaml",
     );
     const sameRecipient = {
-      ...encrypted("talsecret.yaml", plain),
+      ...encrypted("talsecret.yaml", plainBundle),
       ...encrypted("b.yaml", await generateSecrets("v1.6")),
     };
     assertSecretsUnshared(project({ ...files, ...sameRecipient }), "Pulumi.b.yaml", "b.yaml");
@@ -235,11 +252,11 @@ test("embedded and incomplete references are refused", () => {
 
 test("a pull request is checked without the secrets file that git ignores", async () => {
   const root = project({ "talsecret.yaml": undefined, ".gitignore": "/talsecret.yaml\n" });
-  await expect(readStack(root, "Pulumi.home.yaml", values)).rejects.toThrow(
+  await expect(readStack(root, "Pulumi.home.yaml", defaultSettings)).rejects.toThrow(
     "there is no such file",
   );
   git(root, "init", "--quiet");
-  const { warnings } = await readStack(root, "Pulumi.home.yaml", values);
+  const { warnings } = await readStack(root, "Pulumi.home.yaml", defaultSettings);
   expect(warnings).toEqual([expect.stringContaining("talsecret.yaml: is not on this computer")]);
   await expect(openSecrets(root, "talsecret.yaml", [])).rejects.toThrow("there is no such file");
 });

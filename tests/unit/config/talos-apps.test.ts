@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { readStack } from "../../../config/load.ts";
-import { project, values } from "../../project.ts";
+import { defaultSettings, project } from "../../project.ts";
 
 const coredns =
   "chart: coredns\nversion: 1.0.0\nrepository: https://helm.example\nlifecycle: managed\n";
@@ -8,7 +8,7 @@ const files = {
   "apps/kube-system/cilium/values.yaml": "kubeProxyReplacement: true\n",
   "apps/kube-system/coredns/release.yaml": coredns,
 };
-const [older, newer] = [values, { ...values, talosContract: "v1.14" }];
+const [older, newer] = [defaultSettings, { ...defaultSettings, talosContract: "v1.14" }];
 const document = (kind: string, content: string) =>
   `apiVersion: v1alpha1\nkind: ${kind}\n${content}\n`;
 

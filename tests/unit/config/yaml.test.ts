@@ -35,6 +35,6 @@ test("oversized integers and duplicate keys are refused with their line", () => 
   expect(() => read("a: 1\nb: 123456789012345678\n")).toThrow(
     "line 2: is not valid YAML: this integer is too large",
   );
-  // kubectl takes the last one, Flux refuses both.
+  // For a duplicate key, kubectl uses the last value, but Flux rejects the file.
   expect(() => read("a: 1\na: 2\n")).toThrow("line 2: is not valid YAML: Map keys must be unique");
 });

@@ -7,13 +7,17 @@ import { readStack } from "../../../config/load.ts";
 import { parseCluster } from "../../../config/schema.ts";
 import { readSchematics } from "../../../config/schematic.ts";
 import { readStackFile, settingsFrom } from "../../../config/stack-config.ts";
-import { project, values } from "../../project.ts";
+import { defaultSettings, project } from "../../project.ts";
 import { codeBlocks } from "./pages.ts";
 
 const stackFile = "Pulumi.home.yaml";
 
 /** A valid stack, to which examples that show only a part are added. */
-const base = { ...values, talosContract: "v1.14", nodes: values.nodes.slice(0, 1) };
+const base = {
+  ...defaultSettings,
+  talosContract: "v1.14",
+  nodes: defaultSettings.nodes.slice(0, 1),
+};
 
 function validateStackFile(text: string) {
   const root = project({ [stackFile]: text });

@@ -5,7 +5,7 @@ import { parse } from "yaml";
 import { parseCluster } from "../../../config/schema.ts";
 import type { Bundle } from "../../../config/secrets.ts";
 import { ensureSecrets } from "../../../lab/secrets.ts";
-import { project, stackFile, values } from "../../project.ts";
+import { defaultSettings, project, stackFile } from "../../project.ts";
 import { labFolder } from "./fixtures.ts";
 
 async function createLab(snapshot?: string): Promise<{ folder: string; bundle: Bundle }> {
@@ -13,18 +13,18 @@ async function createLab(snapshot?: string): Promise<{ folder: string; bundle: B
   const secrets = join(folder, "talsecret.home.yaml");
   writeFileSync(join(folder, "lab.json"), "{}");
   writeFileSync(join(folder, "Pulumi.home.yaml"), stackFile({ secrets }));
-  const cluster = parseCluster({ ...values, secrets });
+  const cluster = parseCluster({ ...defaultSettings, secrets });
   await ensureSecrets(folder, {
     project: project(),
     stack: "home",
     cluster,
     snapshot,
-    keySettings: values,
+    keySettings: defaultSettings,
   });
   return { folder, bundle: parse(readFileSync(secrets, "utf8")) };
 }
 
-test("a lab's snapshot brings that lab's encryption key, but not its CAs", async () => {
+test("restoring another lab's snapshot copies its encryption key, but not its CAs", async () => {
   const origin = await createLab();
   const { bundle } = await createLab(join(origin.folder, "backups/home.db"));
   expect(bundle.secrets.secretboxencryptionsecret).toBe(

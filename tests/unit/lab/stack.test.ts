@@ -7,7 +7,7 @@ import { packageScript } from "../../../config/paths.ts";
 import { parseCluster } from "../../../config/schema.ts";
 import { assignMachines, type MachineSpec } from "../../../lab/hardware.ts";
 import { deriveStack } from "../../../lab/stack.ts";
-import { project, values } from "../../project.ts";
+import { defaultSettings, project } from "../../project.ts";
 import { labFolder } from "./fixtures.ts";
 
 function derive(settings: object, set: Record<string, string> = {}, folder = labFolder()) {
@@ -20,12 +20,12 @@ function derive(settings: object, set: Record<string, string> = {}, folder = lab
     machines: [],
   };
   return deriveStack(folder, lab, {
-    settings: { ...values, ...settings },
+    settings: { ...defaultSettings, ...settings },
     secrets: ["hidden.example"],
   });
 }
 
-const [c1, w1] = values.nodes;
+const [c1, w1] = defaultSettings.nodes;
 const c2 = { ...c1, hostname: "c2", address: "10.0.0.12" };
 
 describe("the lab's stack file", () => {
@@ -93,10 +93,10 @@ describe("the lab's stack file", () => {
 describe("the lab's machines", () => {
   function redeclare(stack: string, nodes: unknown[]): MachineSpec[] {
     const machines: MachineSpec[] = [];
-    assignMachines({ stack: "home", machines }, parseCluster(values), { w1: "nuc" });
+    assignMachines({ stack: "home", machines }, parseCluster(defaultSettings), { w1: "nuc" });
     assignMachines(
       { stack, machines },
-      parseCluster({ ...values, talosContract: "v1.14", nodes }),
+      parseCluster({ ...defaultSettings, talosContract: "v1.14", nodes }),
       {},
     );
     return machines;

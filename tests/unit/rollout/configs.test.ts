@@ -1,4 +1,8 @@
-/** How the rollout reads and rewrites machine configs. */
+/**
+ * How the rollout reads and rewrites machine configs. A config's "live part" has only the changes
+ * that need no reboot. "Protected" settings are those whose manual changes phoebe undoes only with
+ * consent.
+ */
 import { beforeAll, describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import { runProgram } from "../../../clients/process.ts";
@@ -15,7 +19,7 @@ import {
   keepKubernetesVersions,
 } from "../../../rollout/kubernetes-versions.ts";
 import { showChanges } from "../../../rollout/redact.ts";
-import { values } from "../../project.ts";
+import { defaultSettings } from "../../project.ts";
 import { generateWithTalosctl, parseConfig } from "../../talosctl.ts";
 
 const yaml = (...contents: object[]) => contents.map((content) => stringify(content)).join("---\n");
@@ -43,7 +47,7 @@ describe.each(["v1.13", "v1.14"])(
         cluster: { etcd: { extraArgs: { "election-timeout": "5000" } } },
       });
       active = await generateWithTalosctl(
-        parseCluster({ ...values, talosContract }),
+        parseCluster({ ...defaultSettings, talosContract }),
         "controlplane",
         [patch],
         bundle,
@@ -102,7 +106,7 @@ test.each([
   expect(needsTry([{ path: path.split("."), before: "0", after: "1" }], "v1.14.1")).toBe(expected);
 });
 
-describe("what the cluster relies on", () => {
+describe("a change to an address or volume that the cluster depends on", () => {
   const address = "192.0.2.11";
   const nodeWith = (content: object) => ({ address, machineConfig: yaml(content) }) as NodeSpec;
   const device = (content: object) => ({ machine: { network: { interfaces: [content] } } });

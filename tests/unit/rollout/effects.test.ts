@@ -1,3 +1,7 @@
+/**
+ * Tests the check that a config's volumes, kernel modules and sysctls have taken effect on a node.
+ * A `final` problem is one that waiting will not resolve.
+ */
 import { expect, test } from "vitest";
 import {
   effectKindsIn,
@@ -6,13 +10,13 @@ import {
 } from "../../../rollout/effects.ts";
 
 const volume = "{ kind: UserVolumeConfig, name: data }";
-const fields = `machine:
+const legacyConfig = `machine:
   sysctls: { net.ipv4.tcp_rmem: "1  2 3" }
   sysfs: { kernel.mm.transparent_hugepage.enabled: never }
   kernel: { modules: [{ name: nvme-tcp }] }
 ---
 ${volume}`;
-const documents = [
+const documentConfig = [
   "machine: { sysctls: { net.ipv4.tcp_rmem: overridden } }",
   '{ kind: SysctlConfig, params: { net.ipv4.tcp_rmem: "1  2 3" } }',
   "{ kind: SysfsConfig, params: { kernel.mm.transparent_hugepage.enabled: never } }",
@@ -23,32 +27,38 @@ const noDisk = { phase: "failed", error: "no disks matched selector for volume" 
 
 test("asks only for the kinds that a config has", () => {
   expect(effectKindsIn("machine: {}")).toEqual([]);
-  expect(effectKindsIn(fields)).toEqual(["volume", "module", "sysctl"]);
+  expect(effectKindsIn(legacyConfig)).toEqual(["volume", "module", "sysctl"]);
 });
 
-test.each([fields, documents])("accepts settings in effect and built-in modules (%#)", (config) => {
-  const applied = {
-    "proc.sys.net.ipv4.tcp_rmem": "1  2 3",
-    "sys.kernel.mm.transparent_hugepage.enabled": "never",
-  };
-  const status = {
-    volumes: { "u-data": { phase: "ready" } },
-    modules: { loaded: [], errors: {} },
-    sysctls: { applied, errors: {} },
-  };
-  expect(findIneffectiveSettings(config, status)).toEqual([]);
+test.each([legacyConfig, documentConfig])(
+  "accepts settings in effect and built-in modules (%#)",
+  (config) => {
+    const applied = {
+      "proc.sys.net.ipv4.tcp_rmem": "1  2 3",
+      "sys.kernel.mm.transparent_hugepage.enabled": "never",
+    };
+    const status = {
+      volumes: { "u-data": { phase: "ready" } },
+      modules: { loaded: [], errors: {} },
+      sysctls: { applied, errors: {} },
+    };
+    expect(findIneffectiveSettings(config, status)).toEqual([]);
+  },
+);
+
+test("reports no problem for settings whose status was not read", () => {
+  expect(findIneffectiveSettings(legacyConfig, {})).toEqual([]);
 });
 
-test("does not judge kinds that were not read", () => {
-  expect(findIneffectiveSettings(fields, {})).toEqual([]);
-});
-
-test("only new and changed settings are touched", () => {
-  expect(touchedEffects(fields, documents)).toEqual([]);
-  expect(touchedEffects(fields, volume)).toEqual([]);
+test("touchedEffects lists only new and changed settings", () => {
+  expect(touchedEffects(legacyConfig, documentConfig)).toEqual([]);
+  expect(touchedEffects(legacyConfig, volume)).toEqual([]);
   expect(touchedEffects("", volume)).toEqual(["volume u-data"]);
-  const edited = fields.replace("2 3", "2 4").replace("-tcp", "-tcp, parameters: [a]");
-  expect(touchedEffects(fields, edited)).toEqual(["module nvme_tcp", "sysctl net.ipv4.tcp_rmem"]);
+  const edited = legacyConfig.replace("2 3", "2 4").replace("-tcp", "-tcp, parameters: [a]");
+  expect(touchedEffects(legacyConfig, edited)).toEqual([
+    "module nvme_tcp",
+    "sysctl net.ipv4.tcp_rmem",
+  ]);
 });
 
 test("a volume that matches no disk has failed", () => {
@@ -71,7 +81,7 @@ test.each([
   ["no such device", ["nvme_tcp"], []],
 ])("judges a module by its error %j and the loaded modules %j", (error, loaded, expected) => {
   const modules = { loaded, errors: { "nvme-tcp": error } };
-  expect(findIneffectiveSettings(fields, { modules })).toMatchObject(expected);
+  expect(findIneffectiveSettings(legacyConfig, { modules })).toMatchObject(expected);
 });
 
 test.each([
@@ -79,13 +89,16 @@ test.each([
   ["net.ipv4.tcp_congestion_control", "write", "net/ipv4/tcp_congestion_control", false],
   ["net.ipv4.conf.eth0/2.forwarding", "open", "net/ipv4/conf/eth0.2/forwarding", false],
   ["net/ipv4/conf/eth0.2/forwarding", "open", "net/ipv4/conf/eth0.2/forwarding", false],
-])("quotes why %s failed, and waits if that may pass", (name, operation, path, final) => {
-  const error = `${operation} /proc/sys/${path}: no such file or directory`;
-  const sysctls = { applied: {}, errors: { [`/proc/sys/${path}`]: error } };
-  expect(findIneffectiveSettings(`machine: { sysctls: { ${name}: a } }`, { sysctls })).toEqual([
-    { id: `sysctl ${name}`, message: `sysctl ${name}: ${error}`, final },
-  ]);
-});
+])(
+  "quotes why the sysctl %s failed, and waits if the error may be temporary",
+  (name, operation, path, final) => {
+    const error = `${operation} /proc/sys/${path}: no such file or directory`;
+    const sysctls = { applied: {}, errors: { [`/proc/sys/${path}`]: error } };
+    expect(findIneffectiveSettings(`machine: { sysctls: { ${name}: a } }`, { sysctls })).toEqual([
+      { id: `sysctl ${name}`, message: `sysctl ${name}: ${error}`, final },
+    ]);
+  },
+);
 
 test("a sysctl that still has its old value is pending", () => {
   const sysctls = { applied: { "proc.sys.vm.a": "1" }, errors: {} };

@@ -1,4 +1,7 @@
-/** What the rollout takes from the operator's computer: variables, files, processes and sockets. */
+/**
+ * Tests how the rollout uses environment variables, files, processes and sockets. A gate is a
+ * safety check, and a step is the process that Pulumi starts for one part of the rollout.
+ */
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { readdirSync, statSync, writeFileSync } from "node:fs";
@@ -36,7 +39,7 @@ describe("the environment", () => {
     expect(readOverrides({})).toMatchObject({ skipGates: [], overwriteDrift: [] });
   });
 
-  test("names gates, nodes and timeouts", () => {
+  test("sets the gates to skip, the nodes to overwrite and the timeouts", () => {
     const env = {
       PHOEBE_SKIP_GATES: "etcd, drain",
       PHOEBE_OVERWRITE_DRIFT: "c1",
@@ -130,7 +133,7 @@ describe("a snapshot", () => {
     expect(readdirSync(folder)).toEqual([".gitignore"]);
   });
 
-  test("is the newest only among its own cluster's, and as old as its name says", () => {
+  test("is looked up by cluster name, and dated by the timestamp in its file name", () => {
     const names = [
       "home-20200101T000000Z-first.db",
       "home-20200201T000000Z-by-hand.db",

@@ -3,8 +3,8 @@ import { type NodeObject, nodeMetadataPatch } from "../../../rollout/node-metada
 
 const role = "node-role.kubernetes.io/storage";
 const extension = "extensions.talos.dev/iscsi-tools";
-const ours = { key: "storage", value: "true", effect: "NoSchedule" };
-const theirs = { key: "node.kubernetes.io/unschedulable", effect: "NoSchedule" };
+const declaredTaint = { key: "storage", value: "true", effect: "NoSchedule" };
+const foreignTaint = { key: "node.kubernetes.io/unschedulable", effect: "NoSchedule" };
 const empty = "machine:\n    type: worker\n";
 const declared = `version: v1alpha1
 machine:
@@ -21,7 +21,7 @@ machine:
 cluster:
     id: a
 `;
-const owned = (labels: string | null, taints: string | null) => ({
+const ownerAnnotations = (labels: string | null, taints: string | null) => ({
   "talos.dev/owned-labels": labels,
   "talos.dev/owned-taints": taints,
 });
@@ -36,52 +36,63 @@ test.each([
     `${empty}---\nkind: KubeNodeConfig\nlabels: { ${role} }\ntaints: { storage: true:NoSchedule }`,
   ],
 ])("adds and records the labels and taints of %s", (_, config) => {
-  expect(nodeMetadataPatch(config, nodeWith({ other: "x" }, [theirs]))).toEqual({
+  expect(nodeMetadataPatch(config, nodeWith({ other: "x" }, [foreignTaint]))).toEqual({
     metadata: {
       resourceVersion: "7",
       labels: { [role]: "" },
-      annotations: owned(`["${role}"]`, '["storage"]'),
+      annotations: ownerAnnotations(`["${role}"]`, '["storage"]'),
     },
-    spec: { taints: [theirs, ours] },
+    spec: { taints: [foreignTaint, declaredTaint] },
   });
 });
 
 test("a matching Node needs no patch, even before Talos has annotated it", () => {
-  expect(nodeMetadataPatch(declared, nodeWith({ [role]: "" }, [ours, theirs]))).toBeUndefined();
+  expect(
+    nodeMetadataPatch(declared, nodeWith({ [role]: "" }, [declaredTaint, foreignTaint])),
+  ).toBeUndefined();
   expect(nodeMetadataPatch(empty, { metadata: {} })).toBeUndefined();
 });
 
 test("removes only what was declared before", () => {
-  const annotations = owned(JSON.stringify([extension, role, "gone"]), '["storage"]');
-  const node = nodeWith({ [role]: "", [extension]: "v1", other: "x" }, [ours, theirs], annotations);
+  const annotations = ownerAnnotations(JSON.stringify([extension, role, "gone"]), '["storage"]');
+  const node = nodeWith(
+    { [role]: "", [extension]: "v1", other: "x" },
+    [declaredTaint, foreignTaint],
+    annotations,
+  );
   expect(nodeMetadataPatch(empty, node)).toEqual({
     metadata: {
       resourceVersion: "7",
       labels: { [role]: null },
-      annotations: owned(`["${extension}"]`, null),
+      annotations: ownerAnnotations(`["${extension}"]`, null),
     },
-    spec: { taints: [theirs] },
+    spec: { taints: [foreignTaint] },
   });
 });
 
 test("a labels-only patch omits resourceVersion, so it cannot conflict", () => {
-  expect(nodeMetadataPatch(declared, nodeWith({}, [ours]))).toEqual({
+  expect(nodeMetadataPatch(declared, nodeWith({}, [declaredTaint]))).toEqual({
     metadata: { labels: { [role]: "" }, annotations: expect.anything() },
   });
 });
 
 test.each([
   ["replaces an owned taint's effect", "NoExecute", '["storage"]', []],
-  ["keeps an unowned taint with the same key", "NoExecute", "[]", [ours]],
+  ["keeps an unowned taint with the same key", "NoExecute", "[]", [declaredTaint]],
   ["never repeats a key and effect", "NoSchedule", "[]", []],
 ])("%s", (_, effect, keys, kept) => {
   const config = `machine: { nodeTaints: { storage: ${effect} } }`;
   const taints = [...kept, { key: "storage", effect }];
-  const patch = nodeMetadataPatch(config, nodeWith({}, [ours], owned("[]", keys)));
+  const patch = nodeMetadataPatch(
+    config,
+    nodeWith({}, [declaredTaint], ownerAnnotations("[]", keys)),
+  );
   expect(patch).toHaveProperty("spec.taints", taints);
   expect(nodeMetadataPatch(config, nodeWith({}, taints))).toBeUndefined();
 });
 
 test("unreadable annotations remove nothing", () => {
-  expect(nodeMetadataPatch(empty, nodeWith({ a: "" }, [ours], owned("[a", "{}")))).toBeUndefined();
+  expect(
+    nodeMetadataPatch(empty, nodeWith({ a: "" }, [declaredTaint], ownerAnnotations("[a", "{}"))),
+  ).toBeUndefined();
 });

@@ -103,7 +103,7 @@ test.each([
   ['bad value "a\\"b"', 'bad value "(redacted)"'],
   ["cannot unmarshal `abc.d...` into int", "cannot unmarshal (redacted) into int"],
   ["needs a reboot, diff:\n- by-hand", "needs a reboot, diff: (redacted)"],
-])("an error keeps all but its secrets: %j", (message, shown) => {
+])("only the secrets in an error are redacted: %j", (message, shown) => {
   const config = 'machine: { token: abc.def, files: [{ content: "first line\\nsecond line" }] }';
   expect(redactMessage(message, [config], ['a"b'])).toBe(shown);
 });

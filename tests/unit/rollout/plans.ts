@@ -1,6 +1,6 @@
 import type { Plan } from "../../../rollout/plan-types.ts";
 
-/** A patch release of Talos. */
+/** A planned upgrade to the next patch release of Talos. */
 export const upgrade = {
   type: "upgrade",
   from: "v1.14.1",

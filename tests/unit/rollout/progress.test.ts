@@ -38,7 +38,7 @@ afterEach(() => {
 const forever = () => new Promise<never>(() => {});
 const advance = (seconds: number) => vi.advanceTimersByTimeAsync(seconds * 1000);
 
-/** A computer whose API server holds only the progress Lease. */
+/** Returns a rollout context whose fake API server stores only the progress Lease. */
 function createContext(clockOffsetSeconds = 0): Context {
   const sleep = (seconds: number, signal: AbortSignal) =>
     new Promise((resolve) => {
@@ -223,7 +223,7 @@ test("a step's output fits into the environment of its next run", () => {
 });
 
 test.each(["storage", "etcd", "lease", "api", "halted", "drain", "unreachable", "unhealthy"])(
-  "the status of a wait for %s fits into what Pulumi leaves of 100 columns",
+  "the status of a wait for %s fits into Pulumi's display on a 100-column terminal",
   (topic) => {
     const waitingFor = { topic, condition: "it", reason: "Longhorn: 1 volume is rebuilding" };
     for (const phase of ["checking", "draining", "verifying"] as const)

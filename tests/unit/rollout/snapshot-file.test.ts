@@ -27,7 +27,7 @@ function leafPage(id: number, entries: Entry[]): Buffer {
   return concat(uint32s(id, 0, 2 + (entries.length << 16), 0), ...elements, ...entries.flat());
 }
 
-/** An empty value is a deletion. */
+/** Builds an etcd (bbolt) database with these revisions. An empty value deletes its key. */
 function database(...revisions: Entry[]): Buffer {
   const inline = (entries: Entry[]) => concat(Buffer.alloc(16), leafPage(0, entries));
   const meta = concat(Buffer.alloc(16), uint32s(0xed0cdaed, 2, pageSize, 0, 2, 0, 0, 0, 0, 0, 3));
@@ -72,7 +72,7 @@ const documentWith = (name: string, key: Buffer) =>
   "apiVersion: v1alpha1\nkind: KubeEtcdEncryptionConfig\nconfig:\n  resources:\n    - " +
   `providers: [secretbox: { keys: [{ name: ${name}, secret: ${key.toString("base64")} }] }]\n`;
 
-test("a snapshot is told from a copy of the database", async () => {
+test("a snapshot has a checksum, and a copied database file has none", async () => {
   expect(await verify(database())).toMatchObject({ hasChecksum: false });
   expect(await verify(withChecksum(database()))).toMatchObject({
     hasChecksum: true,
@@ -95,7 +95,7 @@ test.each<[string, Bytes]>([
 test.each([
   ["secretbox", secretbox],
   ["aescbc", aescbc],
-])("only the right %s key fits", async (provider, encrypt) => {
+])("only the %s key that encrypted the Secrets is accepted", async (provider, encrypt) => {
   const { findKeyProblem } = await verify(database(["/registry/secrets/a/b", encrypt(ownKey)]));
   expect(findKeyProblem(configWith(provider, ownKey))).toBeUndefined();
   expect(findKeyProblem(configWith(provider, otherKey))).toContain("another key");

@@ -21,7 +21,7 @@ describe.each(Object.entries(forms))("as %s", (_, config) => {
     ]);
   });
 
-  test("a failed key sync counts against an edit, unless that key was removed", async () => {
+  test("an edit fails if Talos cannot add an encryption key that is still declared", async () => {
     const spec = {
       phase: "ready",
       encryptionFailedSyncs: ["error adding key slot 1 *keys.TPM: none"],

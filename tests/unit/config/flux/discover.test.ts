@@ -36,7 +36,7 @@ releases:
 `,
 };
 
-/** Reads back the proposed apps folder. */
+/** Generates an apps folder from a Flux repository with these files, then writes and loads it. */
 function propose(files: Files, discover = fluxApps) {
   const proposal = discover(fluxProject(files), "home");
   const written = Object.fromEntries(proposal.files.map(([path, text]) => [`talos/${path}`, text]));

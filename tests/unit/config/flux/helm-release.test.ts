@@ -13,11 +13,12 @@ import {
 
 const file = `${app}/helmrelease.yaml`;
 const kustomization = `${app}/kustomization.yaml`;
-const sync = "apps/tools/greeter/ks.yaml";
-const reference = "talos/apps/tools/greeter/release.yaml";
-const pointer = `helmRelease: ../${file}\n`;
+const fluxKustomizationPath = "apps/tools/greeter/ks.yaml";
+const releaseFilePath = "talos/apps/tools/greeter/release.yaml";
+const releaseFileText = `helmRelease: ../${file}\n`;
 
-const read = (files: Files) => readApps(fluxProject({ [reference]: pointer, ...files }), "apps");
+const read = (files: Files) =>
+  readApps(fluxProject({ [releaseFilePath]: releaseFileText, ...files }), "apps");
 const readRelease = (files: Files) => read(files).releases[0];
 const withSpec = (spec: object) => ({ [file]: helmRelease(spec) });
 const withSource = (spec: object) => ({ "apps/tools/sources.yaml": source(spec) });
@@ -101,18 +102,25 @@ describe("a variable", () => {
   const defaulted = variable("A:=1");
   const readValue = (value: string, files: Files = {}) =>
     readRelease({ ...withSpec({ values: { value } }), ...files })?.values.value;
-  const setting = (A: string) => fluxKustomization({ postBuild: { substitute: { A } } });
+  const substituting = (A: string) => fluxKustomization({ postBuild: { substitute: { A } } });
   const from = (kind: string) => ({ postBuild: { substituteFrom: [{ kind, name: "vars" }] } });
 
   test.each<[string, Files, unknown]>([
     ["its default, with YAML's type", {}, 1],
-    ["postBuild.substitute", { [sync]: setting("2") }, 2],
+    ["postBuild.substitute", { [fluxKustomizationPath]: substituting("2") }, 2],
     [
       "release.yaml first",
-      { [sync]: setting("2"), [reference]: `${pointer}substitute: { A: b }` },
+      {
+        [fluxKustomizationPath]: substituting("2"),
+        [releaseFilePath]: `${releaseFileText}substitute: { A: b }`,
+      },
       "b",
     ],
-    ["no value if Flux does not substitute", { [sync]: fluxKustomization() }, defaulted],
+    [
+      "no value if Flux does not substitute",
+      { [fluxKustomizationPath]: fluxKustomization() },
+      defaulted,
+    ],
   ])("takes %s", (_, files, expected) => {
     expect(readValue(defaulted, files)).toBe(expected);
   });
@@ -122,7 +130,7 @@ describe("a variable", () => {
     const patches = [{ target, patch: stringify({ spec: from("ConfigMap") }) }];
     const files = {
       [kustomization]: "resources: [helmrelease.yaml]",
-      [sync]: fluxKustomization(),
+      [fluxKustomizationPath]: fluxKustomization(),
       "apps/tools/kustomization.yaml": "resources: [greeter/ks.yaml]",
       "flux/apps.yaml": fluxKustomization({ path: "./apps", patches }),
       "flux/vars.yaml": configMap("vars", { A: "3" }),
@@ -131,7 +139,10 @@ describe("a variable", () => {
   });
 
   test("that differs between clusters needs the cluster's folder", () => {
-    const files = { "clusters/a/ks.yaml": setting("2"), "clusters/b/ks.yaml": setting("3") };
+    const files = {
+      "clusters/a/ks.yaml": substituting("2"),
+      "clusters/b/ks.yaml": substituting("3"),
+    };
     expect(() => readValue(defaulted, files)).toThrow("has different values");
     const selected = { ...files, "talos/apps/flux.yaml": "cluster: ../clusters/b" };
     expect(readValue(defaulted, selected)).toBe(3);
@@ -139,14 +150,14 @@ describe("a variable", () => {
 
   test("from a Secret is refused even if it has a default", () => {
     const files = {
-      [sync]: fluxKustomization(from("Secret")),
+      [fluxKustomizationPath]: fluxKustomization(from("Secret")),
       "flux/vars.yaml": configMap("vars", { A: "x" }, "Secret"),
     };
     expect(() => readValue(defaulted, files)).toThrow("comes from the Secret vars");
   });
 
   test("that a Kustomization passes on comes from its parent, or is refused", () => {
-    const files = { "flux/apps/ks.yaml": setting(variable("B")) };
+    const files = { "flux/apps/ks.yaml": substituting(variable("B")) };
     expect(() => readValue(defaulted, files)).toThrow("depends on another variable");
     const parent = fluxKustomization({ path: "flux/apps", postBuild: { substitute: { B: "4" } } });
     expect(readValue(defaulted, { ...files, "flux/root.yaml": parent })).toBe(4);
@@ -159,7 +170,7 @@ describe("a variable", () => {
     });
   const parent = "apps/tools/kustomization.yaml";
   const withVariables = {
-    [sync]: fluxKustomization(from("ConfigMap")),
+    [fluxKustomizationPath]: fluxKustomization(from("ConfigMap")),
     "apps/tools/vars.yaml": configMap("vars", { A: "3" }),
     "apps/tools/other.yaml": configMap("other", { B: "4" }),
   };
@@ -167,8 +178,12 @@ describe("a variable", () => {
 
   test.each<[string, Files, unknown]>([
     ["a patch that replaces substituteFrom", { [parent]: patchedBy(otherSource) }, 1],
-    ["a line break", { [sync]: setting("a\nb") }, "ab"],
-    ["an empty postBuild", { [sync]: fluxKustomization({ postBuild: {} }) }, defaulted],
+    ["a line break", { [fluxKustomizationPath]: substituting("a\nb") }, "ab"],
+    [
+      "an empty postBuild",
+      { [fluxKustomizationPath]: fluxKustomization({ postBuild: {} }) },
+      defaulted,
+    ],
     ...["labelSelector", "annotationSelector"].map((key): [string, Files, unknown] => [
       `a ${key} that does not match`,
       { [parent]: patchedBy({ spec: { postBuild: { substitute: { A: "5" } } } }, { [key]: "a" }) },
@@ -195,7 +210,7 @@ describe("a variable", () => {
     expect(() => readValue(defaulted, { ...withVariables, ...files })).toThrow("may be changed by");
   });
 
-  test("is not seen in two dollar signs, unless Flux substitutes", () => {
+  test("escape ($$) is unescaped only if Flux substitutes variables", () => {
     expect(readValue("pa$$word")).toBe("pa$$word");
     expect(readValue("pa$$word", withVariables)).toBe("pa$word");
   });
@@ -205,7 +220,7 @@ describe("a variable", () => {
   });
 
   test("may be unknown if only CRDs are installed", () => {
-    const files = { [reference]: `${pointer}lifecycle: crds` };
+    const files = { [releaseFilePath]: `${releaseFileText}lifecycle: crds` };
     expect(readValue(variable("A"), files)).toBe(variable("A"));
   });
 });
@@ -236,7 +251,11 @@ test.each<[string, Files, RegExp]>([
   ["a missing source", { "apps/tools/sources.yaml": undefined }, /yaml:6.*\n.*not in the repo/],
   ["two sources", { "apps/tools/b.yaml": source({ ref: { tag: "2.0.0" } }) }, /matches both/],
   ["another release name", withSpec({ targetNamespace: "tools" }), /tools\/tools-greeter/],
-  ["another namespace", { [sync]: fluxKustomization({ targetNamespace: "web" }) }, /web\/greeter/],
+  [
+    "another namespace",
+    { [fluxKustomizationPath]: fluxKustomization({ targetNamespace: "web" }) },
+    /web\/greeter/,
+  ],
   ["values from a Secret", withSpec({ valuesFrom: [{ kind: "Secret", name: "a" }] }), /Secret a/],
   ["a missing ConfigMap", withSpec({ valuesFrom: [fromConfigMap("a")] }), /ConfigMap a is not/],
   ["encrypted values", withSpec({ values: { a: "ENC[AES256_GCM,data:a]" } }), /encrypted/],
@@ -249,7 +268,7 @@ test.each<[string, Files, RegExp]>([
   [
     "a patch in a component",
     {
-      [sync]: fluxKustomization({ components: ["../shared"] }),
+      [fluxKustomizationPath]: fluxKustomization({ components: ["../shared"] }),
       "apps/tools/greeter/shared/kustomization.yaml": patching("spec: { values: {} }"),
     },
     /shared\/kustomization.yaml:3/,
@@ -272,7 +291,7 @@ test.each<[string, Files, RegExp]>([
     "an image override",
     {
       ...withSpec({ values: { initContainers: [{ image: "busybox:1" }] } }),
-      [sync]: fluxKustomization({ images: [{ name: "busybox", newTag: "2" }] }),
+      [fluxKustomizationPath]: fluxKustomization({ images: [{ name: "busybox", newTag: "2" }] }),
     },
     /spec.images/,
   ],
@@ -280,7 +299,7 @@ test.each<[string, Files, RegExp]>([
     "a patch that selects a label which kustomize adds",
     {
       [kustomization]: "{ resources: [helmrelease.yaml], labels: [{ pairs: { a: b } }] }",
-      [sync]: fluxKustomization({
+      [fluxKustomizationPath]: fluxKustomization({
         patches: [{ target: { labelSelector: "a=b" }, patch: "spec: { values: {} }" }],
       }),
     },
@@ -289,7 +308,7 @@ test.each<[string, Files, RegExp]>([
   [
     "a patched targetNamespace",
     {
-      [sync]: fluxKustomization(),
+      [fluxKustomizationPath]: fluxKustomization(),
       "apps/tools/kustomization.yaml": stringify({
         resources: ["greeter/ks.yaml"],
         patches: [{ target: { name: "sync" }, patch: "spec: { targetNamespace: web }" }],
@@ -298,8 +317,8 @@ test.each<[string, Files, RegExp]>([
     /changes/,
   ],
   ["a second set of values", { "talos/apps/tools/greeter/values.yaml": "a: 1" }, /is not used/],
-  ["a folder", { [reference]: `helmRelease: ../${app}` }, /is not a file/],
-  ["a path outside git", { [reference]: "helmRelease: ../../a.yaml" }, /outside the git/],
+  ["a folder", { [releaseFilePath]: `helmRelease: ../${app}` }, /is not a file/],
+  ["a path outside git", { [releaseFilePath]: "helmRelease: ../../a.yaml" }, /outside the git/],
 ])("%s is refused", (_, files, message) => {
   expect(() => read(files)).toThrow(message);
 });

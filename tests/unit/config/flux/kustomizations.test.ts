@@ -14,17 +14,17 @@ const file = `${app}/helmrelease.yaml`;
 const appKs = "flux/apps/ks.yaml";
 const parentKs = "flux/root/ks.yaml";
 // phoebe's release.yaml and its content, which points to the HelmRelease.
-const reference = "talos/apps/tools/greeter/release.yaml";
-const pointer = `helmRelease: ../${file}\n`;
+const releaseFilePath = "talos/apps/tools/greeter/release.yaml";
+const releaseFileText = `helmRelease: ../${file}\n`;
 const release = helmRelease({ values: { a: variable("A:=default") }, install: { crds: "Skip" } });
 
 const read = (files: Files) =>
-  readApps(fluxProject({ [reference]: pointer, [file]: release, ...files }), "apps");
+  readApps(fluxProject({ [releaseFilePath]: releaseFileText, [file]: release, ...files }), "apps");
 const readValue = (files: Files) => read(files).releases[0]?.values.a;
 const manifest = (kind: string, name: string, rest: object) =>
   stringify({ kind, metadata: { name }, ...rest });
 // These two build parts of a Flux Kustomization's spec.
-const setting = (substitute: object) => ({ postBuild: { substitute } });
+const substituting = (substitute: object) => ({ postBuild: { substitute } });
 const patching = (kind: string, patch: unknown, target = {}) => ({
   patches: [{ target: { kind, ...target }, patch: stringify(patch) }],
 });
@@ -59,7 +59,11 @@ describe("a variable from substituteFrom", () => {
     ["the missing source is earlier", from([secret, configMap]), "public"],
     ["the later Secret has other keys", otherKeys, "public"],
     ["postBuild.substitute sets it", from([configMap, secret], { A: "inline" }), "inline"],
-    ["release.yaml sets it", { [reference]: `${pointer}substitute: { A: own }` }, "own"],
+    [
+      "release.yaml sets it",
+      { [releaseFilePath]: `${releaseFileText}substitute: { A: own }` },
+      "own",
+    ],
   ])("is known if %s", (_, files, expected) => {
     expect(readValue({ ...from([configMap, secret]), ...files })).toBe(expected);
   });
@@ -73,23 +77,27 @@ describe("a variable from substituteFrom", () => {
 });
 
 describe("a variable in a Kustomization's path", () => {
-  const at = (path: string) => ({ [appKs]: fluxKustomization({ path, ...setting({ A: "set" }) }) });
+  const withPath = (path: string) => ({
+    [appKs]: fluxKustomization({ path, ...substituting({ A: "set" }) }),
+  });
 
   test.each([
     [app, "set"],
     ["elsewhere", "default"],
   ])("is evaluated to %s", (P, expected) => {
-    expect(readValue({ ...at(variable("P")), ...withParent(setting({ P })) })).toBe(expected);
+    expect(readValue({ ...withPath(variable("P")), ...withParent(substituting({ P })) })).toBe(
+      expected,
+    );
   });
 
   test.each(["P", "P:=other"])("is refused if %s is unknown", (expression) => {
     const parent = withParent({ postBuild: { substituteFrom: [secret] } });
-    const files = { ...at(`apps/${variable(expression)}/app`), ...parent };
+    const files = { ...withPath(`apps/${variable(expression)}/app`), ...parent };
     expect(() => read(files)).toThrow(/apps\/ks.yaml:6.*\n.*Write the path in full/);
   });
 
   test("is ignored if the path cannot lead to the release", () => {
-    expect(readValue(at(`apps/${variable("P")}/config`))).toBe("default");
+    expect(readValue(withPath(`apps/${variable("P")}/config`))).toBe("default");
   });
 });
 
@@ -155,9 +163,13 @@ test.each([
   ["outer", "own"],
   ["other", "own"],
 ])("a patch that targets the namespace %s results in the %s value", (namespace, expected) => {
-  const patches = patching("Kustomization", { spec: setting({ A: "patched" }) }, { namespace });
+  const patches = patching(
+    "Kustomization",
+    { spec: substituting({ A: "patched" }) },
+    { namespace },
+  );
   const files = {
-    "flux/apps/a/ks.yaml": fluxKustomization(setting({ A: "own" })),
+    "flux/apps/a/ks.yaml": fluxKustomization(substituting({ A: "own" })),
     "flux/apps/a/kustomization.yaml": "{ namespace: inner, resources: [ks.yaml] }",
     "flux/apps/kustomization.yaml": "{ namespace: outer, resources: [a] }",
   };
@@ -165,6 +177,7 @@ test.each([
 });
 
 describe("a FluxInstance's patch", () => {
+  /** Returns a FluxInstance spec whose root Kustomization patches `spec` into its children. */
   const passingDown = (spec: object, path = "flux/apps") => ({
     sync: { path },
     kustomize: patching("Kustomization", [
@@ -187,12 +200,12 @@ describe("a FluxInstance's patch", () => {
     ["flux/apps", "set"],
     ["other", variable("A:=default")],
   ])("sets variables only below its path %s", (path, expected) => {
-    const text = stringify({ instance: passingDown(setting({ A: "set" }), path) });
+    const text = stringify({ instance: passingDown(substituting({ A: "set" }), path) });
     expect(readValue(withFile(text))).toBe(expected);
   });
 
   test("is refused if a variable refers to itself", () => {
-    const text = stringify({ instance: passingDown(setting({ A: variable("A") })) });
+    const text = stringify({ instance: passingDown(substituting({ A: variable("A") })) });
     const files = { [appKs]: fluxKustomization(), [`${app}/instance.yaml`]: text };
     expect(() => read(files)).toThrow("depends on another variable");
   });

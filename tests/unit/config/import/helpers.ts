@@ -16,7 +16,7 @@ import {
 import { fillConfig } from "../../../../config/render.ts";
 import { parseCluster } from "../../../../config/schema.ts";
 import { readStackFile } from "../../../../config/stack-config.ts";
-import { git, project, values } from "../../../project.ts";
+import { defaultSettings, git, project } from "../../../project.ts";
 import { generateWithTalosctl } from "../../../talosctl.ts";
 
 /** The input of an import. */
@@ -43,7 +43,7 @@ export async function nodeConfig(
   talosContract: string,
   ...patches: object[]
 ): Promise<FoundConfig> {
-  const cluster = parseCluster({ ...values, kubernetesVersion: "v1.36.3", talosContract });
+  const cluster = parseCluster({ ...defaultSettings, kubernetesVersion: "v1.36.3", talosContract });
   const role = hostname.startsWith("c") ? "controlplane" : "worker";
   const all = [doc("HostnameConfig", { auto: "off", hostname }), ...patches];
   const text = await generateWithTalosctl(
@@ -85,7 +85,10 @@ export async function importFixture(fixture: Fixture, root = newProject()) {
 export const readImported = (root: string, overrides: object = {}) =>
   readStack(root, "Pulumi.home.yaml", { ...readStackFile(root, "Pulumi.home.yaml"), ...overrides });
 
-/** Imports a fixture, and checks the written stack: as it is, and after its next changes. */
+/**
+ * Imports a fixture, and asserts that the stack reproduces its configs. Also checks that the stack
+ * stays valid after an upgrade and with additional nodes.
+ */
 export async function expectFaithfulImport(fixture: Fixture) {
   const result = await importFixture(fixture);
   expect([...result.differences]).toEqual([]);

@@ -10,7 +10,10 @@ import { doc, expectFaithfulImport, installer, nodeConfig } from "./helpers.ts";
 
 /** A setting in both forms. This table is deliberately independent of config/forms.ts. */
 interface Setting {
-  /** The keys that contract v1.13 generates, and a pattern for the kinds that v1.14 does. */
+  /**
+   * What talosctl generates for this setting: space-separated legacy keys for Talos v1.13, and a
+   * regular expression of document kinds, without the `Config` suffix, for v1.14.
+   */
   readonly generated: [keys: string, kinds: string];
   /** A user's change, as a legacy patch and as a document. */
   readonly edit?: [legacy: object, document: object];
@@ -134,7 +137,7 @@ const clusters = fc.record({
   hostnames: fc.constantFrom(["c1"], ["c1", "w2"], ["c1", "c2"], ["c1", "w2", "w3"]),
   migrated: fc.subarray(names),
   edited: fc.subarray(names),
-  // In these the last node differs from the others.
+  // The settings for which the last node has a different form or value than the other nodes.
   otherForm: fc.subarray(names, { maxLength: 3 }),
   otherEdit: fc.subarray(names, { maxLength: 3 }),
 });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { createCrds, needsCrds, upgradeCrds } from "../../../../rollout/apps/crds.ts";
-import { byFlux, declare, fakeClients, revision } from "./fixtures.ts";
+import { byFlux, declaredRelease, fakeClients, revision } from "./fixtures.ts";
 
 const group = "/apis/apiextensions.k8s.io/v1";
 const kind = "CustomResourceDefinition";
@@ -19,7 +19,7 @@ ${crd("c")}
 # Source: app/templates/notes.yaml
 { kind: ConfigMap, metadata: { name: notes }, data: { about: ${kind} } }
 `;
-const release = { ...declare(), chart: declare(), timeoutSeconds: 9 };
+const release = { ...declaredRelease(), chart: declaredRelease(), timeoutSeconds: 9 };
 
 /** A cluster in which only the CRD "a" exists at first. */
 function setUp() {
@@ -50,7 +50,7 @@ test("missing CRDs are created, those from templates with Helm's ownership", asy
 
 test("an upgrade applies crds/, and leaves templates to Helm", async () => {
   const { context, sent } = setUp();
-  await upgradeCrds(context, declare());
+  await upgradeCrds(context, declaredRelease());
   expect(sent().map(({ metadata }) => metadata.name)).toEqual(["a", "b"]);
 });
 
@@ -92,13 +92,13 @@ function setUpNarrowing(disk: object, metadata: object = {}) {
 
 test("an upgrade that would prune a field in use is refused", async () => {
   const context = setUpNarrowing({ size: 1, zone: "east" });
-  await expect(upgradeCrds(context, declare())).rejects.toThrow("a: .disks[].zone (fast)");
+  await expect(upgradeCrds(context, declaredRelease())).rejects.toThrow("a: .disks[].zone (fast)");
   expect(context.api.request).not.toHaveBeenCalled();
 });
 
 test("an upgrade may remove a field that no object uses", async () => {
   const context = setUpNarrowing({ size: 1 });
-  await upgradeCrds(context, declare());
+  await upgradeCrds(context, declaredRelease());
   expect(context.api.request).toHaveBeenCalledOnce();
 });
 
@@ -108,6 +108,6 @@ test.each([
   { annotations: { "pulumi.com/patchFieldManager": "pulumi-phoebe" } },
 ])("an upgrade leaves a CRD with %j to its owner", async (metadata) => {
   const context = setUpNarrowing({ zone: "east" }, metadata);
-  await upgradeCrds(context, declare());
+  await upgradeCrds(context, declaredRelease());
   expect(context.api.request).not.toHaveBeenCalled();
 });

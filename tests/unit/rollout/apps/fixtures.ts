@@ -5,7 +5,7 @@ import type { Release } from "../../../../config/app-types.ts";
 import type { AppsApi } from "../../../../rollout/apps/api.ts";
 
 /** A declared release named `system/app`. */
-export const declare = (overrides: Partial<Release> = {}): Release => ({
+export const declaredRelease = (overrides: Partial<Release> = {}): Release => ({
   namespace: "system",
   name: "app",
   folder: "apps/system/app",
@@ -52,11 +52,11 @@ export function revision(
 }
 
 /** Options for a revision that phoebe's install step wrote. */
-export const byStep = { labels: { "installed-by-phoebe": "true" } };
+export const byInstallStep = { labels: { "installed-by-phoebe": "true" } };
 /** Options for a revision that Pulumi's Kubernetes provider wrote. */
 export const byProvider = { manager: "pulumi-resource-kubernetes" };
 /** Options for a revision that Flux wrote. It inherits the labels of the first revision. */
-export const byFlux = { ...byStep, manager: "helm-controller" };
+export const byFlux = { ...byInstallStep, manager: "helm-controller" };
 
 /** An error response from the Kubernetes API. */
 export const httpError = (status: number, message = "refused") => new ApiError(status, message);

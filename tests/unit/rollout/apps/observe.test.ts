@@ -11,9 +11,9 @@ import { observeApps } from "../../../../rollout/apps/observe.ts";
 import { prepareManagedRelease } from "../../../../rollout/apps/releases.ts";
 import {
   byFlux,
+  byInstallStep,
   byProvider,
-  byStep,
-  declare,
+  declaredRelease,
   fakeClients,
   httpError,
   revision,
@@ -22,7 +22,7 @@ import {
 
 const stackWith = (overrides?: Partial<Release>) => ({
   clusterName: "home",
-  releases: [declare(overrides)],
+  releases: [declaredRelease(overrides)],
   manifests: [{ release: "system/app", objects: [secret] }],
 });
 const observe = (revisions: Parameters<typeof fakeClients>[0], overrides?: Partial<Release>) =>
@@ -127,7 +127,7 @@ describe("Cilium's pod network", () => {
   test("is checked again before an update", async () => {
     const clients = fakeClients([revision(1, "deployed", { config: pool([a]) })]);
     const update = (cidrs: string[]) =>
-      prepareManagedRelease(clients, declare({ values: pool(cidrs) }), "update");
+      prepareManagedRelease(clients, declaredRelease({ values: pool(cidrs) }), "update");
     await update([a, b]);
     await expect(update([b])).rejects.toThrow("Running pods would lose their network");
   });
@@ -144,18 +144,20 @@ describe("removal is suggested", () => {
     kind: "Secret",
     metadata: { ...secret.metadata, managedFields: [byProvider], ...metadata },
   });
-  const nothing = { releases: [], manifests: [] };
-  const own = { inventory: async () => [item({}), item(revision(1, "deployed", byStep).metadata)] };
+  const emptyStack = { releases: [], manifests: [] };
+  const installedByPhoebe = {
+    inventory: async () => [item({}), item(revision(1, "deployed", byInstallStep).metadata)],
+  };
 
   test("for undeclared apps that phoebe installed", async () => {
-    expect(await forgottenApps(own, nothing)).toEqual([
+    expect(await forgottenApps(installedByPhoebe, emptyStack)).toEqual([
       "helm uninstall -n system app",
       "kubectl delete -n system secrets git",
     ]);
   });
 
   test("never for declared apps", async () => {
-    expect(await forgottenApps(own, stackWith())).toEqual([]);
+    expect(await forgottenApps(installedByPhoebe, stackWith())).toEqual([]);
   });
 
   test("never for namespaces or for what others manage", async () => {
@@ -166,6 +168,6 @@ describe("removal is suggested", () => {
       item({ labels: { "kustomize.toolkit.fluxcd.io/name": "flux-system" } }),
       item(revision(2, "deployed", byFlux).metadata),
     ];
-    expect(await forgottenApps({ inventory }, nothing)).toEqual([]);
+    expect(await forgottenApps({ inventory }, emptyStack)).toEqual([]);
   });
 });

@@ -3,9 +3,9 @@ import { prepareManagedRelease } from "../../../../rollout/apps/releases.ts";
 import { runAppTask } from "../../../../rollout/apps/step.ts";
 import {
   byFlux,
+  byInstallStep,
   byProvider,
-  byStep,
-  declare,
+  declaredRelease,
   fakeClients,
   httpError,
   revision,
@@ -19,9 +19,9 @@ const deletionOf = (number: number) => [
 ];
 
 describe("a bootstrap release", () => {
-  const task = { kind: "release", release: { ...release, chart: declare() } } as const;
+  const task = { kind: "release", release: { ...release, chart: declaredRelease() } } as const;
 
-  test("has its record moved to where Flux looks for it", async () => {
+  test("has its Helm Secret moved to Flux's storageNamespace", async () => {
     const revisions: ReturnType<typeof revision>[] = [];
     const clients = fakeClients(revisions);
     clients.helm.install.mockImplementation(() => revisions.push(revision(1, "deployed")));
@@ -35,13 +35,13 @@ describe("a bootstrap release", () => {
   test("is installed if it is absent, even if another namespace has the same name", async () => {
     const clients = fakeClients([revision(1, "deployed", { storedIn: "b", namespace: "b" })]);
     await runAppTask(clients, task);
-    expect(clients.helm.install.mock.calls).toEqual([[{ ...release, ...byStep }]]);
+    expect(clients.helm.install.mock.calls).toEqual([[{ ...release, ...byInstallStep }]]);
     expect(clients.api.request).not.toHaveBeenCalled();
   });
 
   test.each([
-    ["failed", revision(1, "failed", byStep)],
-    ["was killed", revision(1, "pending-install", byStep)],
+    ["failed", revision(1, "failed", byInstallStep)],
+    ["was killed", revision(1, "pending-install", byInstallStep)],
     ["failed while it was managed", revision(1, "failed", byProvider)],
   ])("is installed again if its install %s", async (_, first) => {
     const clients = fakeClients([first]);
@@ -51,8 +51,11 @@ describe("a bootstrap release", () => {
   });
 
   test.each([
-    ["it is deployed", [revision(1, "deployed", byStep)]],
-    ["Flux's upgrade failed", [revision(1, "failed", byStep), revision(2, "failed", byFlux)]],
+    ["it is deployed", [revision(1, "deployed", byInstallStep)]],
+    [
+      "Flux's upgrade failed",
+      [revision(1, "failed", byInstallStep), revision(2, "failed", byFlux)],
+    ],
     ["Flux is upgrading it", [revision(8, "pending-upgrade", byFlux)]],
     ["someone else's install failed", [revision(1, "failed")]],
     ["someone else is installing it", [revision(1, "pending-install")]],
