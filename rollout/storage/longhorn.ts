@@ -35,6 +35,7 @@ export const longhorn: StorageSystem = {
   group: "longhorn.io",
   version: "v1beta2",
   plural: "volumes",
+  // Identifies the PodDisruptionBudgets that Longhorn relaxes once the node is cordoned.
   budgetSelector: "longhorn.io/",
 
   async readHealth(list) {

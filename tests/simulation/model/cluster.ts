@@ -26,7 +26,10 @@ export interface Member {
   learner: boolean;
 }
 
-/** The simulated cluster, with the controllers that update its state. */
+/**
+ * The simulated cluster, with the controllers that update its state. Machine state changes with a
+ * delay: `follow(target, seconds)` sets `value` to `target` within that many seconds.
+ */
 export class Cluster {
   readonly scheduler: Scheduler;
   readonly storage: Storage;
@@ -193,6 +196,7 @@ export class Cluster {
   #reconcileNode(machine: Machine): void {
     const { hostname, kubelet, reportedReady } = machine;
     const config = machine.rendered.value;
+    // A worker that boots an older Talos has a throwaway CA, so that it cannot join yet.
     const reports = kubelet.value && config?.documents[0].cluster.ca?.crt !== "throwaway";
     reportedReady.follow(reports, reports ? 1 : 50);
     if (machine.isDrained && !this.nodes.get(hostname)?.spec.unschedulable) {
