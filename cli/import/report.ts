@@ -10,7 +10,7 @@ import { pluralize } from "../../config/strings.ts";
 export function appsNotes(name: string, flux: NewApps, ciliumRelease?: string): Problem[] {
   const notes = [...flux.notes];
   if (ciliumRelease)
-    notes.push(`declares ${ciliumRelease} as a bootstrap release, which is left as it runs`);
+    notes.push(`declares ${ciliumRelease} as a bootstrap release, installed only if missing`);
   if (notes.length === 0)
     return [
       { path: "phoebe:apps", detail: "is empty, so phoebe leaves the CNI and all apps alone" },
@@ -43,6 +43,6 @@ export function formatReport(
     ...details.map((line) => `  ${line}`),
     "",
     `${nodes}, ${pluralize(total, "difference")}: ${meaning}`,
-    `Next: phoebe validate --stack ${name}`,
+    `Next: npx phoebe validate --stack ${name}`,
   ].join("\n");
 }
