@@ -104,8 +104,11 @@ test("a cluster is installed and upgraded through a SOCKS proxy", async () => {
   expect(Object.values(await lab.nodeStatuses())).toEqual(Array(3).fill("Ready"));
   expect(readdirSync(join(lab.folder, "backups")).join()).toContain("before-talos-v1.14.2");
 
+  const dialed = new Set(lab.read("connections.log").trim().split("\n"));
+  // A DHCP address appears only if its machine got its config between two calls.
+  for (const node of remoteNodes) dialed.delete(`talosctl ${node.maintenanceAddress}`);
   // 127.0.0.1 has the proxy, Pulumi's engine and the lab's Image Factory.
-  expect(new Set(lab.read("connections.log").trim().split("\n"))).toEqual(
+  expect(dialed).toEqual(
     new Set(["socket 127.0.0.1", ...addresses.map((address) => `talosctl ${address}`)]),
   );
 });
