@@ -23,7 +23,7 @@ import { Lab, nodes, root, step } from "./lab.ts";
 import { commit, git } from "./repository.ts";
 
 const helmRelease = "kubernetes/apps/kube-system/cilium/app/helmrelease.yaml";
-const fluxTree = {
+const fluxManifests = {
   "kubernetes/apps/kube-system/namespace.yaml": `apiVersion: v1
 kind: Namespace
 metadata: { name: kube-system }
@@ -131,7 +131,7 @@ async function repack(tarball: string, version: string): Promise<string> {
 }
 
 async function createRepository(repository: string): Promise<Shell> {
-  for (const [path, text] of Object.entries({ ...fluxTree, "talos/package.json": "{}\n" })) {
+  for (const [path, text] of Object.entries({ ...fluxManifests, "talos/package.json": "{}\n" })) {
     mkdirSync(dirname(join(repository, path)), { recursive: true });
     writeFileSync(join(repository, path), text);
   }

@@ -56,7 +56,7 @@ test("a run that was killed after the first config is resumed at the static addr
   await converge(sim);
 });
 
-test("a first config that does not assign the declared address is refused", async () => {
+test("an initial config that does not assign the declared address is refused", async () => {
   const sim = await clusterWithNewWorker();
   sim.stack.node("w2").patches = [link("192.0.2.99")];
   expectStopped(await sim.up(), "it is at 192.0.2.122, and no patch assigns it 192.0.2.22");

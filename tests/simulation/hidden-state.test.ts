@@ -27,7 +27,7 @@ const stateKeys = (...keys: object[]) =>
 const nodeId = { slot: 0, nodeID: {} };
 const tpm = { slot: 1, tpm: {} };
 
-test("after a failed key sync, STATE gets its old keys back before it reboots", async () => {
+test("after a failed key sync, STATE's keys are rolled back before the node reboots", async () => {
   const sim = await smallCluster({ patches: [stateKeys(nodeId, tpm)] });
   const STATE = { phase: "ready", failedKeySyncs: ["error adding key slot 1: no TPM"] };
   rewriteTalos("effects", () => ({ volumes: { STATE } }));
@@ -170,7 +170,7 @@ test("a corrected config is not rolled back because the old pod is still crashin
   expect((await converge(sim)).changes).toEqual(["applyConfig c1 no-reboot"]);
 });
 
-test("a preview hides the value of a removed reference under a public path", async () => {
+test("a preview hides a removed secret, even in a field that is normally shown", async () => {
   const patch = { machine: { nodeLabels: { site: referencedSecret } } };
   const sim = await smallCluster({ patches: [patch] });
   sim.stack.revert(patch);

@@ -39,7 +39,7 @@ describe("a new cluster", () => {
     expect(sim.cluster.lease).toBeUndefined();
   });
 
-  test.each([0, 1])("comes up on four preinstalled machines (timing %i)", async (seed) => {
+  test.each([0, 1])("comes up on four preinstalled machines (seed %i)", async (seed) => {
     const sim = new Simulation({ workers: 1, seed });
     for (const { hostname } of sim.stack.nodes) sim.preinstallTalos(hostname);
     expect((await converge(sim)).log.join()).not.toContain("another cluster");
@@ -132,11 +132,11 @@ describe("a wiped cluster", () => {
   });
 
   test.each(["the state", "a snapshot"])(
-    "is not bootstrapped again if only %s remembers it",
-    async (memory) => {
+    "is not bootstrapped again if only %s shows that it existed",
+    async (evidence) => {
       const sim = await wipedCluster();
       for (const node of sim.stack.nodes) node.generation = 2;
-      if (memory === "a snapshot") sim.loseState();
+      if (evidence === "a snapshot") sim.loseState();
       else sim.cluster.snapshots.length = 0;
       const advice = /not bootstrapped again.*restore-a-cluster/;
       expect(await previewText(sim)).toMatch(advice);
@@ -186,7 +186,7 @@ describe("remove-node", () => {
     expectStopped(await (await smallCluster()).removeNode("w9", "reset"), "--address");
   });
 
-  test("forgets a node only once the cluster cannot reach it either", async () => {
+  test("removes a lost node only once the cluster cannot reach it either", async () => {
     const sim = await Simulation.running();
     sim.inject("unreachable", "c3");
     expectStopped(await sim.removeNode("c3", "lost"), "is not lost");

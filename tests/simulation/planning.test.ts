@@ -273,7 +273,7 @@ describe("the order of a run", () => {
     expect((await previewText(sim)).match(/^c\d/gm)).toEqual(["c2", "c3"]);
   });
 
-  test("a Kubernetes upgrade that was killed before kube-proxy is finished", async () => {
+  test("a Kubernetes upgrade killed before it updated kube-proxy is finished", async () => {
     const sim = await smallCluster();
     sim.stack.kubernetesVersion = "v1.36.0";
     sim.before("upgradeProxy", () => sim.kill());

@@ -106,7 +106,7 @@ describe("without the Kubernetes API", () => {
   });
 });
 
-describe("a first config", () => {
+describe("a node's initial config", () => {
   test.each([
     { hostname: "c1", isUsed: false },
     { hostname: "c1", isUsed: true },
@@ -166,7 +166,7 @@ test("pausing a node whose etcd is starting bootstraps no other node", async () 
   expectStopped(await sim.up(), "which is paused");
 });
 
-describe("a Kubernetes upgrade that was killed before kube-proxy", () => {
+describe("a Kubernetes upgrade that was killed before it updated kube-proxy", () => {
   test("is finished although the state is lost", async () => {
     const sim = await smallCluster();
     sim.stack.kubernetesVersion = "v1.36.0";
@@ -176,7 +176,7 @@ describe("a Kubernetes upgrade that was killed before kube-proxy", () => {
     expect(sim.cluster.proxyVersion).toBe("v1.36.0");
   });
 
-  test("is finished without a state although only a worker's kubelet is left", async () => {
+  test("is finished without Pulumi state although only a worker's kubelet is old", async () => {
     const sim = Simulation.unmanaged({ controlPlane: 1, workers: 1 });
     sim.drift("w1", kubeletImage("v1.35.0"));
     sim.wait(60);
@@ -225,7 +225,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     await converge(sim);
   });
 
-  test("a healthy node is uncordoned before an unhealthy one needs storage", async () => {
+  test("a healthy node is uncordoned before an unhealthy one waits for storage", async () => {
     const sim = await Simulation.running({ storage: "longhorn" });
     sim.stack.patch("reboot");
     await killUpAfter(sim, "reboot c2");
@@ -234,7 +234,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     await converge(sim);
   });
 
-  test("a cordoned node is repaired before an unhealthy one needs storage", async () => {
+  test("a cordoned node is repaired before an unhealthy one waits for storage", async () => {
     const sim = await Simulation.running({ storage: "longhorn" });
     sim.stack.patch("reboot");
     await killUpAfter(sim, "reboot c1");

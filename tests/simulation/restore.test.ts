@@ -77,7 +77,7 @@ describe("it restores", () => {
     await expectRestored(sim);
   });
 
-  test("a mid-rollout snapshot, without taking later edits for drift", async () => {
+  test("a mid-rollout snapshot, without mistaking later edits for drift", async () => {
     const sim = await Simulation.running({ workers: 1, storage: "ceph" });
     sim.stack.talosVersion = "v1.14.2";
     sim.stack.patch("reboot");

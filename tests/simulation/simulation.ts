@@ -250,7 +250,7 @@ export class Simulation {
     this.wait(300);
   }
 
-  /** Changes a node's config as somebody with talosctl would. `reboot` stages it and reboots. */
+  /** Simulates a manual config change with talosctl. `reboot` stages the change and reboots. */
   drift(hostname: string, patch: Patch, mode: "no-reboot" | "staged" | "reboot" = "no-reboot") {
     const machine = this.#recordEvent(hostname, `gets ${JSON.stringify(patch)} by hand (${mode})`);
     if (!machine.active) return;

@@ -1,4 +1,4 @@
-/** Static checks of the workflows, which cannot run here. */
+/** Static checks of the GitHub Actions workflows, which cannot run locally. */
 import { globSync, readFileSync } from "node:fs";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";

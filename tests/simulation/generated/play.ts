@@ -47,12 +47,13 @@ async function playRound(sim: Simulation, round: Round, tally: Tally): Promise<v
   }
 
   const result = await runCommand(sim, round, injected);
-  tallySteering(sim, result.changes, tally);
+  tallyCanariesAndPauses(sim, result.changes, tally);
   if (result.log.some((line) => line.endsWith(") has rebooted"))) tally("steering: phoebe reboot");
   tally(`run: ${result.outcome}`);
   if (result.error.includes("was rolled back")) tally("run: rolled back");
   for (const type of injected) tally(`during a run: ${type}`);
   for (const change of result.changes) tally(`call: ${change.replace(/ \w+/, "")}`);
+  // The run may have changed any node, so the record of which ones have drifted is out of date.
   sim.oracle.settled.clear();
   sim.oracle.protectedDrift.clear();
 }
@@ -62,7 +63,11 @@ function runCommand(sim: Simulation, { command }: Round, injected: readonly stri
   return "reboot" in command ? reboot(sim, command) : remove(sim, command);
 }
 
-function tallySteering({ stack }: Simulation, changes: readonly string[], tally: Tally): void {
+function tallyCanariesAndPauses(
+  { stack }: Simulation,
+  changes: readonly string[],
+  tally: Tally,
+): void {
   for (const { hostname, talosVersion, paused } of stack.nodes) {
     if (talosVersion && changes.includes(`upgrade ${hostname}`)) tally("steering: canary upgraded");
     if (paused && changes.length > 0) tally("steering: changes beside a paused node");
@@ -85,6 +90,7 @@ async function reboot(sim: Simulation, command: Reboot) {
 function matcherFor({ counts, nth }: Interruption) {
   let count = 0;
   return (call: string, mutates: boolean) => {
+    // Only Kubernetes API calls contain a slash, so any other write changes a machine.
     const isCounted =
       counts === "calls" || (mutates && (counts === "writes" || !call.includes("/")));
     return isCounted && count++ === nth;

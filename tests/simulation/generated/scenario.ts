@@ -41,21 +41,25 @@ export type Edit =
   | { type: "talos" | "kubernetes"; version: string }
   /** Sets the Talos version in a node's entry, or removes it if there is one. */
   | { type: "canary"; version: string; node: number }
+  /** Toggles a node's `paused`, or increments its `generation`, which permits a reinstall. */
   | { type: "pause" | "raiseGeneration"; node: number }
+  /** Adds a control plane node ("c") or a worker ("w"). A used machine has Talos installed. */
   | { type: "addNode"; prefix: "c" | "w"; isUsed: boolean }
-  /** `revert` goes back to the first patches and versions. */
+  /** `revert` goes back to the initial patches and versions. */
   | { type: "schematic" | "revert" };
 
-/** Something that happens to the cluster. A fault without `seconds` lasts until the recovery. */
+/** An external event. A fault without `seconds` lasts until the last round has ended. */
 export type Incident =
   | { type: "fault"; fault: MachineFault; node: number; seconds?: number }
   | { type: "clusterFault"; fault: ClusterFault; seconds?: number }
   | { type: "drift"; patch: PatchName; node: number; isStaged: boolean }
   | { type: "wipe" | "powerCut" | "upgradeByHand" | "cordon"; node: number }
+  /** Deletes Pulumi's state, or kills the running command. */
   | { type: "loseState" | "kill" }
+  /** A second user runs `pulumi up` concurrently. */
   | { type: "secondOperator"; edit?: Edit };
 
-/** An incident at the nth call of a run. */
+/** An incident at the nth Talos or Kubernetes API call of a run. */
 export interface Interruption {
   readonly moment: "before" | "after";
   /** Which calls are counted: all, those that write anything, or those that change a machine. */
@@ -73,6 +77,7 @@ export interface Reboot {
 export interface Removal {
   readonly remove: number;
   readonly how: "reset" | "lost";
+  /** Whether the node holds the last replica of a Longhorn volume. */
   readonly hasLastReplica: boolean;
 }
 

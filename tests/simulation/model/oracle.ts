@@ -29,8 +29,8 @@ export class Oracle {
   readonly generations = new Map<Machine, number>();
   readonly manualCordons = new Set<Machine>();
   /**
-   * Machines that matched the stack after the last run. Only on these can phoebe distinguish a
-   * manual change from a stack edit.
+   * Machines that are known to have matched the stack after the last run. On these, phoebe must
+   * distinguish a manual change from a stack edit.
    */
   readonly settled = new Set<Machine>();
   /**
@@ -38,7 +38,7 @@ export class Oracle {
    * to a setting that needs a reboot.
    */
   readonly protectedDrift = new Map<Machine, MachineConfig>();
-  /** Configs that somebody staged by hand. */
+  /** Configs that were staged manually. */
   readonly stagedByHand = new Map<Machine, MachineConfig>();
   readonly #cluster: Cluster;
   readonly #disruptions: Disruptions;

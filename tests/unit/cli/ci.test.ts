@@ -103,15 +103,15 @@ describe("the pull request comment", () => {
 
 describe("phoebe integrate", () => {
   async function integrate(files: Record<string, string> = {}) {
-    const top = project({ "talos/Pulumi.home.yaml": stackWith("v1.14.3"), ...files });
-    await execa("git", ["init", top]);
-    const { stdout } = await phoebe(join(top, "talos"), [
+    const gitRoot = project({ "talos/Pulumi.home.yaml": stackWith("v1.14.3"), ...files });
+    await execa("git", ["init", gitRoot]);
+    const { stdout } = await phoebe(join(gitRoot, "talos"), [
       "integrate",
       "github",
       "renovate",
       "mise",
     ]);
-    return { stdout, read: (path: string) => readFileSync(join(top, path), "utf8") };
+    return { stdout, read: (path: string) => readFileSync(join(gitRoot, path), "utf8") };
   }
 
   test("writes files for the project's folder and stack", async () => {

@@ -11,7 +11,7 @@ import { BringUpProgress } from "../../../lab/progress.ts";
 import { quote, syncScriptOf, writeScript } from "../../../lab/shell.ts";
 import { project, stackFile } from "../../project.ts";
 
-test("fault finds a machine by the hostname that the running stack gives it", () => {
+test("phoebe lab fault finds a machine by its hostname in the running stack", () => {
   const machines = [
     { name: "old", address: "10.0.0.11" },
     { name: "c1", address: "10.0.0.21" },

@@ -1,3 +1,4 @@
+/** Every project that `project` creates includes the CNI release `kube-system/cilium`. */
 import { describe, expect, test } from "vitest";
 import { readApps } from "../../../config/apps.ts";
 import { fillManifests } from "../../../config/manifests.ts";
@@ -81,7 +82,7 @@ describe("an error names the cause of", () => {
     ["a cycle", { "apps/a/b/release.yaml": release("after: [a/b]\n") }, "forms a cycle: a/b → a/b"],
     ["two CNIs", { "apps/a/b/release.yaml": release("cni: true\n") }, "a/b is already the CNI"],
     [
-      "a range",
+      "a version range",
       { "apps/a/b/release.yaml": release().replace("1.0.0", "1.x") },
       "expected one exact version",
     ],
@@ -94,12 +95,12 @@ describe("an error names the cause of", () => {
       "ConfigMap/web/x: is declared twice",
     ],
     [
-      "a reference in values",
+      "a secret reference in values",
       { "apps/kube-system/cilium/values.yaml": "password: op://vault/item/field\n" },
       "secrets are not filled in here",
     ],
     [
-      "a reference in a ConfigMap",
+      "a secret reference in a ConfigMap",
       { "apps/web/manifests/a.yaml": object("ConfigMap", "data: { a: op://vault/item/field }\n") },
       "only in data and stringData of a Secret",
     ],
@@ -128,7 +129,7 @@ test("a Secret's reference is replaced by its value", () => {
   expect(filled?.objects[0]?.stringData).toEqual({ a: "secret", b: "plain" });
 });
 
-test("a reference in a | block is resolved, and keeps its newline", () => {
+test("a secret reference in a | block is resolved, and keeps its newline", () => {
   const secret = object("Secret", "stringData:\n  a: |\n    op://a/b/c\n");
   const { manifests, references } = readApps(
     project({ "apps/a/manifests/a.yaml": secret }),

@@ -1,6 +1,10 @@
 import { expect, test } from "vitest";
 import { extensionsFor } from "../../../config/extensions.ts";
 
+/**
+ * Returns the Talos extensions that are recommended for some devices. A device ID is
+ * `cpu <vendor>`, `link <driver>` or `pci <class> <vendor>:<device> <driver>`.
+ */
 const names = (...ids: string[]) =>
   extensionsFor(ids.map((id) => ({ id, name: "its name" }))).map(({ name }) =>
     name.slice("siderolabs/".length),
@@ -39,7 +43,7 @@ test.each([
     ["intel-ice-firmware", "bnx2-bnx2x"],
   ],
   [
-    "a virtual machine without a channel for the agent",
+    "a virtual machine without a QEMU guest agent channel",
     ["cpu QEMU", "pci 0100 1af4:1001 virtio-pci"],
     [],
   ],

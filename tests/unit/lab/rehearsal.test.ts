@@ -62,6 +62,7 @@ test("a failure's report names stand-in charts and the logs, and ends with the c
   ]);
 });
 
+// Pulumi upgrades "managed" releases. Flux upgrades "bootstrap" ones, and does not run in a lab.
 test.each([
   ["bootstrap", { version: "2.0.0" }, 1],
   ["bootstrap", { values: { debug: true } }, 1],

@@ -8,9 +8,10 @@ import { packageScript } from "../../../config/paths.ts";
 test("from a subfolder of the project, only this cluster's snapshots are archived", async () => {
   const project = mkdtempSync(join(tmpdir(), "project-"));
   onTestFinished(() => rmSync(project, { recursive: true }));
-  const [own, other] = ["home-20260101T000000Z-first.db", "home-lab-20260101T000000Z-first.db"];
+  const homeSnapshot = "home-20260101T000000Z-first.db";
+  const otherSnapshot = "home-lab-20260101T000000Z-first.db";
   for (const folder of ["backups", "apps"]) mkdirSync(join(project, folder));
-  for (const file of ["Pulumi.yaml", `backups/${own}`, `backups/${other}`])
+  for (const file of ["Pulumi.yaml", `backups/${homeSnapshot}`, `backups/${otherSnapshot}`])
     writeFileSync(join(project, file), "");
 
   const cwd = join(project, "apps");
@@ -20,5 +21,5 @@ test("from a subfolder of the project, only this cluster's snapshots are archive
     console.log(connect({ name: "home", backupDir: "backups" }, {}).snapshots.archive());`,
   );
   const { stdout: archive } = await execaNode("archive.mjs", { cwd });
-  expect(readdirSync(resolve(cwd, archive))).toEqual([".gitignore", own]);
+  expect(readdirSync(resolve(cwd, archive))).toEqual([".gitignore", homeSnapshot]);
 });

@@ -167,7 +167,7 @@ describe("a change to an address or volume that the cluster depends on", () => {
     expect(warningsFor(before, after)).toEqual([]);
   });
 
-  test("a first config that moves a machine away from its address gets a warning", () => {
+  test("an initial config that moves a machine away from its address gets a warning", () => {
     expect(checkFirstAddress(nodeWith(link("192.0.2.12")), address)).toHaveProperty("warning");
     expect(checkFirstAddress(nodeWith(link(address)), address)).toEqual({});
   });

@@ -88,7 +88,7 @@ test("a command that is declined publishes nothing, and does not offer to resume
 });
 
 describe("the summary", () => {
-  test("does not call a removed node cordoned", async () => {
+  test("does not list a removed node as cordoned", async () => {
     await start(async ({ report }) => {
       report({ type: "cordon", cordoned: true });
       report({ type: "changed", change: { type: "remove" } });
@@ -96,7 +96,7 @@ describe("the summary", () => {
     expect(printed.join()).toMatch(/w1 +done .*removed\nLog/);
   });
 
-  test("resumes with the nodes that are not done, on the same stack", async () => {
+  test("suggests a command that resumes the remaining nodes, on the same stack", async () => {
     const resume = (hostnames: string[]) => `phoebe reboot ${hostnames.join(" ")}`;
     const run = { command: "phoebe reboot", hostnames: ["w1", "w2"], resume, stack: "test", root };
     await withProgress(createContext(), run, (context) => trackNode(context, "w1", async () => {}));
@@ -141,7 +141,7 @@ describe("published progress", () => {
     expect(await refresh()).toMatchObject({ state: "finished", nodes: [{ outcome: "done" }] });
   });
 
-  test.each([0, 600, -600])("is live until a kill, with a clock offset of %i s", async (offset) => {
+  test.each([0, 600, -600])("goes stale when updates stop (clock offset: %i s)", async (offset) => {
     const reports = followReports(createContext(offset));
     await start(forever);
     await refresh(reports);
@@ -214,6 +214,7 @@ describe("the watch table", () => {
   });
 });
 
+// Pulumi passes a Command's previous output in an environment variable, whose size is limited.
 test("a step's output fits into the environment of its next run", () => {
   const log = limitOutput((line) => printed.push(line));
   for (let count = 0; count < 1000; count++) log("→".repeat(400));

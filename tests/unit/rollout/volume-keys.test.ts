@@ -1,3 +1,7 @@
+/**
+ * Changes to disk encryption keys. An "effect" is a setting that Talos accepts even if it cannot
+ * apply it, such as a volume's keys. A `final` failure is one that waiting does not fix.
+ */
 import { describe, expect, test } from "vitest";
 import { readEffects, type TalosReader } from "../../../clients/talos-diagnostics.ts";
 import { findLostVolumeKeys } from "../../../rollout/dependencies.ts";

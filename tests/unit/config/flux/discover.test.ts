@@ -92,6 +92,6 @@ test("a new cluster gets default releases only for what the tree lacks", () => {
   ]);
 });
 
-test("nothing is proposed without a Flux tree", () => {
+test("nothing is proposed without Flux manifests", () => {
   expect(fluxApps(project(), "home")).toMatchObject({ files: [], notes: [] });
 });

@@ -1,4 +1,4 @@
-/** A git repository with a Flux tree in `apps/` and a project in `talos/`. */
+/** A git repository with Flux manifests in `apps/` and a project in `talos/`. */
 import { join } from "node:path";
 import { stringify } from "yaml";
 import { git, project } from "../../../project.ts";
@@ -40,13 +40,13 @@ export const variable = (expression: string) => `\${${expression}}`;
 
 /** Creates the repository, and returns the project's folder. */
 export function fluxProject(files: Files = {}): string {
-  const top = project({
+  const gitRoot = project({
     "apps/kube-system/cilium/release.yaml": undefined,
     "talos/Pulumi.yaml": "",
     "apps/tools/sources.yaml": source(),
     [`${app}/helmrelease.yaml`]: helmRelease(),
     ...files,
   });
-  git(top, "init", "--quiet");
-  return join(top, "talos");
+  git(gitRoot, "init", "--quiet");
+  return join(gitRoot, "talos");
 }

@@ -16,7 +16,7 @@ import {
 const deleted = { $patch: "delete" };
 const installedFrom = (image: string) => ({ machine: { install: { image } } });
 
-test("a mix of legacy keys and documents imports, and later workers get no VIP", async () => {
+test("a mix of legacy keys and documents imports, and added workers get no VIP", async () => {
   const patches = [
     { machine: { install: deleted, kubelet: deleted, nodeLabels: deleted } },
     { machine: { network: { interfaces: [{ interface: "eth0", vip: { ip: "10.0.0.8" } }] } } },
@@ -30,6 +30,7 @@ test("a mix of legacy keys and documents imports, and later workers get no VIP",
   const configs = await Promise.all(
     ["c1", "c2"].map((name) => nodeConfig(name, "v1.13", ...patches)),
   );
+  // This also adds a worker to the imported stack, and checks that its config has no VIP.
   const { stack } = await expectFaithfulImport({ configs });
   expect(stack).toMatchObject({ talosContract: "v1.13", allowSchedulingOnControlPlanes: true });
 });
@@ -49,7 +50,7 @@ test("authorizers keep their order", async () => {
   expect(configs.get("c1")).toMatch(/type: RBAC.*type: Node/s);
 });
 
-test("each node keeps its platform, SecureBoot and Talos version, until they change", async () => {
+test("each import records a node's current platform, SecureBoot and Talos version", async () => {
   const images = [
     installer("metal-installer-secureboot"),
     installer("nocloud-installer", "v1.13.3"),

@@ -1,3 +1,8 @@
+/**
+ * Pulumi installs and upgrades a "managed" Helm release. phoebe installs a "bootstrap" release
+ * once, and Flux then owns it. The `by…` fixtures set who wrote a Helm revision: Flux, phoebe's
+ * install step or Pulumi's Kubernetes provider.
+ */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -81,7 +86,7 @@ test("a managed release that Flux has upgraded gets a warning", async () => {
   expect(warnings.join()).toMatch(/Flux deployed version 2.0.0.*lifecycle: bootstrap/);
 });
 
-test("a release with undeclared secrets is neither imported nor quoted", async () => {
+test("a release with undeclared secrets is not imported, and they are not shown", async () => {
   const { releases, warnings } = await observe([
     revision(1, "deployed", { config: { password: "hunter2" } }),
   ]);
@@ -90,7 +95,7 @@ test("a release with undeclared secrets is neither imported nor quoted", async (
   expect(warnings.join()).not.toContain("hunter2");
 });
 
-test("the chart index lists an archive only while it has the version that runs", async () => {
+test("the repository index lists a chart only if its declared version is deployed", async () => {
   const root = mkdtempSync(join(tmpdir(), "index-"));
   onTestFinished(() => rmSync(root, { recursive: true }));
   const read = () =>
@@ -110,6 +115,7 @@ describe("Cilium's pod network", () => {
   const fromNodes = (cidr: string) => ({ ipam: { ...pool([cidr]).ipam, mode: "kubernetes" } });
   const [a, b] = ["10.42.0.0/16", "10.43.0.0/16"];
 
+  // Columns: title, deployed values, declared values, number of refusals, number of warnings.
   test.each([
     ["refuses another pod CIDR", pool([a]), pool([b]), 1, 0],
     ["refuses falling back to the default CIDR", pool([a]), {}, 1, 0],

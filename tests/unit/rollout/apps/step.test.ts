@@ -1,3 +1,8 @@
+/**
+ * Pulumi installs and upgrades a "managed" Helm release. phoebe installs a "bootstrap" release
+ * once, and Flux then owns it. The `by…` fixtures set who wrote a Helm revision: Flux, phoebe's
+ * install step or Pulumi's Kubernetes provider.
+ */
 import { describe, expect, test } from "vitest";
 import { prepareManagedRelease } from "../../../../rollout/apps/releases.ts";
 import { runAppTask } from "../../../../rollout/apps/step.ts";
@@ -135,7 +140,7 @@ describe("an object of a bootstrap release", () => {
 });
 
 describe("a managed release", () => {
-  test("loses only Pulumi's own pending revisions before an update", async () => {
+  test("has only Pulumi's own pending revisions deleted before an update", async () => {
     const clients = fakeClients([
       revision(1, "deployed", byProvider),
       revision(2, "pending-upgrade", byProvider),
