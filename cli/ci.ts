@@ -99,12 +99,12 @@ export async function preview(results: string, { stack }: StackOptions): Promise
  * Refuses symbolic links that lead out of the repository. A `values.yaml` that links to the CI
  * runner's credentials would publish them in the pull request comment.
  */
-function assertNoOutsideLinks(top: string): void {
+function assertNoOutsideLinks(gitRoot: string): void {
   const targetOf = (link: string) =>
     existsSync(link) ? realpathSync.native(link) : resolve(dirname(link), readlinkSync(link));
-  const links = listFiles(top, "--stage")
+  const links = listFiles(gitRoot, "--stage")
     .flatMap((entry) => /^120000 .*?\t(.*)$/s.exec(entry)?.[1] ?? [])
-    .filter((file) => !isInside(top, targetOf(join(top, file))));
+    .filter((file) => !isInside(gitRoot, targetOf(join(gitRoot, file))));
   if (links.length > 0)
     throw new UserError(`Remove the links to files outside the repository: ${links.join(", ")}`);
 }

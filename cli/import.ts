@@ -22,12 +22,14 @@ import { appsNotes, formatReport } from "./import/report.ts";
 interface Options {
   stack?: string;
   talosconfig?: string;
+  /** Imports only the named nodes, instead of the whole cluster. */
   only?: boolean;
   address?: Map<string, string>;
   installDisk?: Map<string, string>;
   talosVersion?: string;
   kubernetesVersion?: string;
   imageFactory?: string;
+  /** A SOPS file whose values are treated as secrets wherever they appear in the configs. */
   encrypted?: string;
 }
 

@@ -291,6 +291,7 @@ export class Talosctl implements TalosClient {
     }
   }
 
+  /** Reads the status of the node's volumes, kernel modules or sysctls. */
   effects(address: string, kinds: EffectKind[]) {
     return readEffects(this, address, kinds);
   }

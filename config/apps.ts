@@ -1,7 +1,7 @@
 /**
  * Reads the folders that `phoebe:apps` names:
  *
- *   flux.yaml                      namespaces and bootstrap Secrets from the Flux tree
+ *   flux.yaml                      namespaces and bootstrap Secrets from Flux's manifests
  *   <namespace>/namespace.yaml     labels and annotations of the namespace
  *   <namespace>/manifests/         objects that are applied before the releases
  *   <namespace>/<release>/         release.yaml and values.yaml of a Helm release
@@ -282,8 +282,12 @@ class AppsReader {
   }
 }
 
-function findPathProblem(top: string, path: string, type?: "file" | "folder"): string | undefined {
-  if (relative(top, path).startsWith("..")) return "is outside the git repository";
+function findPathProblem(
+  gitRoot: string,
+  path: string,
+  type?: "file" | "folder",
+): string | undefined {
+  if (relative(gitRoot, path).startsWith("..")) return "is outside the git repository";
   if (!existsSync(path)) return "does not exist";
   const actual = statSync(path).isDirectory() ? "folder" : "file";
   return type && type !== actual ? `is not a ${type}` : undefined;

@@ -103,10 +103,10 @@ function buildKustomization(root: string, path: string, parents: string[]): Buil
  * @throws {ConfigError} If it names a file elsewhere.
  */
 export function assertPathsInRepository(root: string, kustomization: SourceDocument): void {
-  const top = realpathSync(findRepositoryTop(resolve(root)));
+  const gitRoot = realpathSync(findRepositoryTop(resolve(root)));
   const folder = realpathSync(dirname(kustomization.path));
   for (const { key, path } of pathsIn(kustomization.content, "")) {
-    if (!isAbsolute(path) && isInside(top, resolve(folder, path))) continue;
+    if (!isAbsolute(path) && isInside(gitRoot, resolve(folder, path))) continue;
     throw fieldError(
       kustomization,
       key,

@@ -19,7 +19,7 @@ export type Settings = Record<string, unknown>;
 
 /** A stack's config as it is written in the project's files. */
 export interface StackConfig {
-  /** The stack's values over those of `Pulumi.yaml`. Encrypted ones are still `{ secure: … }`. */
+  /** The stack's values, with defaults from `Pulumi.yaml`. Secrets are still `{ secure: … }`. */
   readonly settings: Settings;
   /** Whether the stack imports a Pulumi ESC environment, which can add settings. */
   readonly hasEnvironment: boolean;

@@ -19,7 +19,7 @@ export interface MachineSpec {
 }
 
 /**
- * Adds a machine to `lab` for each new node, and powers off the machines of other stacks. As with
+ * Adds a machine for each new node, and powers off the machines of other stacks. As with
  * real hardware, a machine keeps running when its node is renamed or no longer declared.
  *
  * @param models - Hardware models for new machines, by hostname.

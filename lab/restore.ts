@@ -52,7 +52,7 @@ export function restoreSnapshot(
  * members join.
  */
 function retry<T>({ context }: LabConnection, request: () => Promise<T>): Promise<T> {
-  return waitFor(context, "the restored API server", request, { see: "api" });
+  return waitFor(context, "the restored API server", request, { helpTopic: "api" });
 }
 
 async function installControlPlane({ stack, context }: LabConnection): Promise<void> {

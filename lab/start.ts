@@ -44,7 +44,7 @@ interface StartOptions extends LabOptions {
   readonly project?: string;
   /** The stack's settings, if the caller has already read them. */
   readonly declared?: ResolvedSettings;
-  /** The settings that name the secrets for `snapshot`, if not this stack's. */
+  /** The settings of the stack that has the snapshot's encryption key. Defaults to this stack. */
   readonly keySettings?: Settings;
   /** Interrupts restoring a snapshot. */
   readonly signal?: AbortSignal;

@@ -9,7 +9,8 @@ import type { Download } from "./download.ts";
 
 /**
  * Where tools are kept: in `LAB_TOOLS`, else in the project's `.lab/tools` if the user has created
- * that folder, else in the user's cache directory. Nothing in it may refer to a project.
+ * that folder, else in the user's cache directory. Projects can share it, so its contents must not
+ * depend on any one project.
  */
 export const toolCache = resolve(
   process.env.LAB_TOOLS ||

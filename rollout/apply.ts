@@ -95,7 +95,7 @@ async function runStep(
     case "backup":
       context.report({ type: "phase", phase: "backing up" });
       await waitFor(context, "an etcd snapshot", () => takeSnapshot(context, input.label), {
-        see: "etcd",
+        helpTopic: "etcd",
       });
   }
   return record;

@@ -1,4 +1,4 @@
-/** Builds the context from real clients. */
+/** Builds a rollout's context (its clients, clock and settings) for a real cluster. */
 import { relative, resolve } from "node:path";
 import type { Credentials } from "../clients/credentials.ts";
 import { ClientError, UserError } from "../clients/errors.ts";
@@ -61,7 +61,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     clock: systemClock,
     operator: currentProcess(),
     log,
-    // `withJournal` replaces this for runs that change the cluster.
+    // Progress events are discarded here. Runs that change the cluster record them (`withJournal`).
     report: () => {},
     signal,
     // The renderer is imported on demand, because it is rarely needed and slow to load.

@@ -16,7 +16,7 @@ export interface NodeImage extends NodeRef {
   readonly talosVersion: string;
   readonly schematicId: string;
   readonly installerImage: string;
-  /** Start a new Talos without going through the firmware. */
+  /** Whether an upgrade reboots with kexec, which skips the firmware. */
   readonly kexec: boolean;
   readonly paused: boolean;
 }
@@ -33,7 +33,7 @@ export interface NodeSpec extends NodeImage {
   readonly secretValues: readonly string[];
 }
 
-/** Settings that every step needs. */
+/** Settings that every step of a rollout needs. */
 export interface ClusterSettings {
   readonly name: string;
   /** Sorted by hostname. */
@@ -55,7 +55,7 @@ export interface Declared {
   readonly expectsCni: boolean;
   /** Names of the releases and objects, so that a plan can name those that were removed. */
   readonly apps: readonly string[];
-  /** Names the patch of a node that contains a value, for messages. */
+  /** Returns the path of the first of a node's patch files that contains `value`, for messages. */
   readonly findPatch?: (hostname: string, value: string) => string | undefined;
 }
 

@@ -22,8 +22,8 @@ import { RolloutError, runbook, waitUpTo } from "./wait.ts";
 const detachTimeoutSeconds = 60;
 
 /**
- * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. Before a reboot, pods that
- * no other node could take are left running.
+ * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. Before a reboot, the drain
+ * is skipped if no other node can accept pods.
  *
  * @returns Whether the node was drained.
  * @throws {RolloutError} Names the pods that remain. The caller removes the cordon.
@@ -45,15 +45,16 @@ export async function drainNode(
   }
 
   context.report({ type: "phase", phase: "draining" });
-  const isManual = kubeNode.spec.unschedulable && !hasOurCordon(kubeNode);
+  const hasManualCordon = kubeNode.spec.unschedulable && !hasOurCordon(kubeNode);
   await withApi(context, async (api) => {
     await assertDrainable(context, api, node, kubeNode);
-    if (isManual) return;
+    if (hasManualCordon) return;
     context.report({ type: "cordon", hostname: node.hostname, cordoned: true });
     await annotate(api, kubeNode, { cordoned: "true" });
   });
   // Log the advice now: if Pulumi kills this process, it shows the output so far.
-  if (!isManual) context.log(`cordoned ${node.hostname}; if this is interrupted, run it again`);
+  if (!hasManualCordon)
+    context.log(`cordoned ${node.hostname}; if this is interrupted, run it again`);
   context.log(`draining ${kubeNode.metadata.name}`);
   await withApi(context, (api) =>
     api.drain(kubeNode.metadata.name, context.cluster.drainTimeoutSeconds).catch((error: Error) => {
@@ -72,7 +73,7 @@ export async function drainNode(
       const drained = await getNode(api, node);
       // If another run removed our cordon, kubectl drain has set a new one. Annotate it, or it
       // would be mistaken for a manual cordon.
-      if (!isManual && drained?.spec.unschedulable && !hasOurCordon(drained))
+      if (!hasManualCordon && drained?.spec.unschedulable && !hasOurCordon(drained))
         await annotate(api, drained, { cordoned: "true" });
       const attached = drained?.status.volumesAttached?.length;
       if (attached) throw new RetryableError(`${attached} still attached`);
@@ -141,6 +142,7 @@ async function findBlockingBudgets(api: KubernetesClient, pods: readonly Pod[]):
     status?.disruptionsAllowed === 0 && status.currentHealthy >= status.expectedPods;
   const applies = ({ metadata, spec: { selector } }: Budget) => {
     if (!selector || selector.matchExpressions) return false;
+    // Skip the budgets of storage operators, which relax them during a drain.
     if (
       storageSystems.some(({ budgetSelector }) => JSON.stringify(selector).includes(budgetSelector))
     )

@@ -27,6 +27,7 @@ export interface GateRequest {
   readonly node: NodeRef;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
+  /** The ID of the current `pulumi up`, if any. */
   readonly runId?: string;
   /** The version being upgraded to, such as `talos-v1.14.2`. It labels the etcd snapshot. */
   readonly newVersion?: string;
@@ -155,34 +156,34 @@ function checksFor(
   const checks: (Check | false)[] = [
     required.has("snapshot") && {
       what: "an etcd snapshot",
-      see: "etcd",
+      helpTopic: "etcd",
       run: () => ensureRecentSnapshot(context, request.newVersion ?? `removing-${node.hostname}`),
     },
     { what: nameOf(node), run: () => assertFactsUnchanged(context, request, facts) },
     required.has("last-replica") && {
       what: "the volumes' replicas",
-      see: "storage",
+      helpTopic: "storage",
       run: () => assertNoLastReplica(context, node),
     },
     required.has("halt") && {
       what: "the other nodes",
-      see: "halted",
+      helpTopic: "halted",
       hint: "To go on without a node, set paused: true in its entry.",
       run: () => assertNotHalted(context, { node: subject, peers, runId }),
     },
     facts.peerBootIds !== undefined && {
       what: "the nodes that hold replicas",
-      see: "storage",
+      helpTopic: "storage",
       run: () => assertNoPeerRebooted(context, request, facts),
     },
     required.has("lease") && {
       what: "the lease to be renewed",
-      see: "api",
+      helpTopic: "api",
       run: () => renewLease(context),
     },
     required.has("etcd") && {
       what: subject ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
-      see: "etcd",
+      helpTopic: "etcd",
       run: () => assertEtcdAllows(context, request),
     },
   ];
@@ -206,7 +207,7 @@ async function passTogether(context: Context, checks: readonly Check[]): Promise
     }
   };
   await waitFor(context, "all safety checks to pass together", round, {
-    see: "halted",
+    helpTopic: "halted",
     timeoutSeconds: 2 * context.cluster.nodeTimeoutSeconds,
   });
 }

@@ -19,6 +19,7 @@ interface Scope {
    */
   readonly node?: NodeRef;
   readonly peers: readonly NodeRef[];
+  /** The ID of the current `pulumi up`, if any. */
   readonly runId?: string;
 }
 

@@ -38,7 +38,7 @@ export function anyApiServer(context: ReadContext): Promise<KubernetesClient> {
 /** Retries `use` until it succeeds, failing over between the API servers. */
 export function withApi<T>(context: ReadContext, use: (api: KubernetesClient) => Promise<T>) {
   return waitFor(context, "the Kubernetes API", async () => use(await anyApiServer(context)), {
-    see: "api",
+    helpTopic: "api",
   });
 }
 

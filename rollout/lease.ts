@@ -74,7 +74,7 @@ async function acquire(context: Context, subject: string): Promise<void> {
     const holder = await withApi(context, tryAcquire);
     if (holder) throw new RetryableError(`it is held by ${holder}`);
   };
-  await waitFor(context, "the lease", check, { timeoutSeconds, see: "lease" });
+  await waitFor(context, "the lease", check, { timeoutSeconds, helpTopic: "lease" });
 }
 
 /**

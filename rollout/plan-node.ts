@@ -34,6 +34,7 @@ export interface PlanInputs extends Pick<Declared, "findPatch"> {
   readonly outdatedKubernetes: string | undefined;
   /** Which version upgrades are suspended for the whole cluster. */
   readonly held: Plan["held"];
+  /** The hostnames of the nodes whose manual changes the user allows phoebe to revert. */
   readonly overwriteDrift: readonly string[];
   /**
    * The generation that Pulumi recorded for this node. A reinstall is only allowed if the user

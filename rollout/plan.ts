@@ -217,7 +217,8 @@ function rankOf({ phase, type }: Action, node: NodeRef, observed: Observed): num
   // Repair broken etcd members early: reinstalls and the other repairs need a healthy etcd.
   if (details?.isEtcdDown) return 0;
   // Among the remaining repairs, unhealthy nodes go early because they block changes to other
-  // nodes, and cordoned nodes because they keep storage degraded.
+  // nodes, and cordoned nodes because they keep storage degraded. Unverified changes to volumes,
+  // kernel modules or sysctls (`effects`) may have failed, so they count as unhealthy.
   const kubeNode = nodeObjectOf(observed, node);
   const mayFail = details?.problems.length || pendingChangeOf(kubeNode)?.effects.length;
   if (hasOurCordon(kubeNode)) return mayFail ? 2 : 4;

@@ -7,7 +7,7 @@ import { attempt } from "./wait.ts";
 const maxAgeSeconds = 50 * 60;
 
 /**
- * Takes an etcd snapshot through any member that gives one, and returns its path.
+ * Takes an etcd snapshot from the first member that succeeds, and returns its path.
  *
  * @throws {RetryableError} With each member's error.
  */

@@ -1,4 +1,4 @@
-/** The step that posts the schematic on its standard input to Image Factory, and prints its ID. */
+/** Reads a schematic from standard input, posts it to Image Factory, and prints its ID. */
 import { json } from "node:stream/consumers";
 import { httpFetch } from "../clients/http.ts";
 

@@ -29,7 +29,7 @@ export interface WaitOptions {
   /** The default is the stack's `nodeTimeout`. */
   readonly timeoutSeconds?: number;
   /** The troubleshooting section to link to. The default is `unreachable`. */
-  readonly see?: keyof typeof runbook;
+  readonly helpTopic?: keyof typeof runbook;
   /** A sentence of advice for the timeout's message. */
   readonly hint?: string;
 }
@@ -56,7 +56,7 @@ export async function waitFor<T>(
 ): Promise<T> {
   const {
     timeoutSeconds = context.cluster.nodeTimeoutSeconds,
-    see = "unreachable",
+    helpTopic = "unreachable",
     hint,
   } = options;
   const start = context.clock.now();
@@ -66,6 +66,7 @@ export async function waitFor<T>(
     context.signal.throwIfAborted();
     const result = await attempt(check());
     if (!(result instanceof RetryableError)) {
+      // A "waiting" event without `wait` reports that the wait has ended.
       if (loggedAt.size > 0) context.report({ type: "waiting" });
       return result;
     }
@@ -74,13 +75,13 @@ export async function waitFor<T>(
     const cause = result.message;
     const elapsed = Math.round(context.clock.now() - start);
     if (elapsed >= timeoutSeconds) {
-      const advice = [hint, `See ${runbook[see]}.`].filter(Boolean).join(" ");
+      const advice = [hint, `See ${runbook[helpTopic]}.`].filter(Boolean).join(" ");
       throw new TimeoutError(
         `Timed out after ${elapsed} s waiting for ${what}: ${cause}. ${advice}`,
       );
     }
     const reason = cause.slice(0, 400);
-    context.report({ type: "waiting", wait: { condition: what, reason, topic: see } });
+    context.report({ type: "waiting", wait: { condition: what, reason, topic: helpTopic } });
     // Long waits log less often: Pulumi keeps a step's output, and passes it to its next run.
     if (
       elapsed - (loggedAt.get(cause) ?? -Infinity) >=

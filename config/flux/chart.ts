@@ -57,18 +57,22 @@ function findSource(
   return substituteAll(context, source);
 }
 
-function readChartSpec(context: ReleaseContext, owner: SourceDocument, spec: string): ChartRef {
-  const source = findSource(context, owner, `${spec}.sourceRef`, ["HelmRepository"]);
-  if (fieldAt(owner.content, `${spec}.valuesFiles`)) {
+function readChartSpec(context: ReleaseContext, resource: SourceDocument, spec: string): ChartRef {
+  const source = findSource(context, resource, `${spec}.sourceRef`, ["HelmRepository"]);
+  if (fieldAt(resource.content, `${spec}.valuesFiles`)) {
     const detail = `is not supported. Move those values to spec.values, ${declareInstead}`;
-    throw fieldError(owner, `${spec}.valuesFiles`, detail);
+    throw fieldError(resource, `${spec}.valuesFiles`, detail);
   }
-  const chart = stringAt(owner.content, `${spec}.chart`) ?? "";
+  const chart = stringAt(resource.content, `${spec}.chart`) ?? "";
   if (!/^\w[\w.-]*$/.test(chart))
-    throw fieldError(owner, `${spec}.chart`, "expected a name; move any path to the source's url");
+    throw fieldError(
+      resource,
+      `${spec}.chart`,
+      "expected a name; move any path to the source's url",
+    );
 
-  warnAboutSignature(context, owner, spec);
-  return { chart, version: readVersion(owner, `${spec}.version`), repository: readUrl(source) };
+  warnAboutSignature(context, resource, spec);
+  return { chart, version: readVersion(resource, `${spec}.version`), repository: readUrl(source) };
 }
 
 function readOciRepository(context: ReleaseContext, source: SourceDocument): ChartRef {
@@ -97,7 +101,11 @@ function readVersion(document: SourceDocument, field: string): string {
   throw fieldError(document, field, `write one exact version such as 1.2.3, ${declareInstead}`);
 }
 
-function warnAboutSignature({ warn }: ReleaseContext, owner: SourceDocument, spec: string): void {
-  if (fieldAt(owner.content, `${spec}.verify`))
-    warn(locate(owner, "verify:"), "the first install does not verify the chart's signature");
+function warnAboutSignature(
+  { warn }: ReleaseContext,
+  resource: SourceDocument,
+  spec: string,
+): void {
+  if (fieldAt(resource.content, `${spec}.verify`))
+    warn(locate(resource, "verify:"), "the first install does not verify the chart's signature");
 }

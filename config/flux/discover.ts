@@ -1,4 +1,4 @@
-/** Proposes an apps folder that refers to the Flux tree around a new project. */
+/** Proposes an apps folder that refers to the Flux manifests in a new project's repository. */
 
 import { existsSync } from "node:fs";
 import { dirname, relative, resolve, sep } from "node:path";
@@ -35,7 +35,7 @@ export const cniName = /(^|-)(cilium|calico|tigera-operator|flannel|kube-ovn)$/;
 const essentialNames = [cniName, /(^|-)coredns$/, /(^|-)flux(2|-operator)?$/, /flux-instance$/];
 
 /**
- * Looks for a Flux tree and its bootstrap helmfile in the git repository. Writes nothing.
+ * Looks for Flux manifests and their bootstrap helmfile in the git repository. Writes nothing.
  *
  * @param clusterName - Selects a cluster's folders in a repository that has several.
  * @returns Undefined if the repository has no HelmRelease.

@@ -54,10 +54,10 @@ export function releaseNamespacesOf(repository: Repository, document: SourceDocu
  */
 export function readHelmRelease(flux: FluxContext, path: string, declared: Declared) {
   const { repository } = flux;
-  const written = selectDocument(flux, path, declared.name);
-  assertKnownPaths(repository, written);
-  const substitution = new Substitution(flux, written);
-  const document = { ...written, content: substitution.inValue(written.content) };
+  const unsubstituted = selectDocument(flux, path, declared.name);
+  assertKnownPaths(repository, unsubstituted);
+  const substitution = new Substitution(flux, unsubstituted);
+  const document = { ...unsubstituted, content: substitution.inValue(unsubstituted.content) };
   const fields = (keys: string[]) => keys.map((key) => fieldAt(document.content, inSpec(key)));
   substitution.assertResolved([nameOf(document), fields(identityFields)]);
   assertSameRelease(flux, document, declared);
@@ -74,15 +74,15 @@ export function readHelmRelease(flux: FluxContext, path: string, declared: Decla
   const values = errors.collect(() => readValues(context));
   if (!crdsOnly) errors.collect(() => substitution.assertResolved(fields(valuesFields)));
   const specFields = [...identityFields, ...valuesFields, "kubeConfig"].map(inSpec);
-  const patchable = ["metadata.name", "metadata.namespace", ...specFields];
-  errors.collect(() => assertUnpatched(repository, written, patchable));
+  const unpatchableFields = ["metadata.name", "metadata.namespace", ...specFields];
+  errors.collect(() => assertUnpatched(repository, unsubstituted, unpatchableFields));
   errors.throwIfAny();
   if (!chart || !values) throw new Error("an unreadable HelmRelease was not reported");
 
   if (fieldAt(document.content, "spec.postRenderers"))
     flux.warn(locate(document, "postRenderers:"), "the first install does not run postRenderers");
   const storageNamespace = stringAt(document.content, "spec.storageNamespace") ?? namespace;
-  const install = readInstallOptions(repository, written, substitution);
+  const install = readInstallOptions(repository, unsubstituted, substitution);
   return { ...chart, values, storageNamespace, ...install };
 }
 
@@ -95,8 +95,8 @@ function selectDocument({ repository, file }: FluxContext, path: string, name: s
 }
 
 /**
- * Checks that the HelmRelease describes the release that phoebe's folder names. Under another name
- * or namespace, Flux would install a second release beside phoebe's.
+ * Checks that the HelmRelease matches the `<namespace>/<name>` folder of its `release.yaml`.
+ * Otherwise Flux would install a second release instead of adopting phoebe's.
  */
 function assertSameRelease(flux: FluxContext, document: SourceDocument, declared: Declared): void {
   if (fieldAt(document.content, "spec.kubeConfig"))

@@ -28,20 +28,24 @@ export function findConfigMaps(
   name: string,
   from: SourceDocument,
 ): readonly ConfigMap[] {
-  const generated = repository.search("configMapGenerator", name).flatMap((owner) =>
-    listAt(owner.content, "configMapGenerator")
+  const generated = repository.search("configMapGenerator", name).flatMap((kustomization) =>
+    listAt(kustomization.content, "configMapGenerator")
       .filter((generator) => stringAt(generator, "name") === name)
-      .map((generator) => generateConfigMap(repository.root, owner, generator)),
+      .map((generator) => generateConfigMap(repository.root, kustomization, generator)),
   );
   return repository.inCluster([...repository.find("ConfigMap", name, from), ...generated]);
 }
 
-function generateConfigMap(root: string, owner: SourceDocument, generator: unknown): ConfigMap {
-  assertPathsInRepository(root, owner);
+function generateConfigMap(
+  root: string,
+  kustomization: SourceDocument,
+  generator: unknown,
+): ConfigMap {
+  assertPathsInRepository(root, kustomization);
   const read = (location: string): SourceDocument => {
-    const path = resolve(dirname(owner.path), location);
+    const path = resolve(dirname(kustomization.path), location);
     if (!existsSync(path))
-      throw fieldError(owner, "configMapGenerator", `${location} does not exist`);
+      throw fieldError(kustomization, "configMapGenerator", `${location} does not exist`);
     const text = readFileSync(path, "utf8");
     return { path, file: relative(root, path), text, line: 1, content: text };
   };
@@ -63,13 +67,13 @@ function generateConfigMap(root: string, owner: SourceDocument, generator: unkno
   ]);
 
   const metadata = {
-    ...mappingAt(owner.content, "generatorOptions"),
+    ...mappingAt(kustomization.content, "generatorOptions"),
     ...mappingAt(generator, "options"),
     name: stringAt(generator, "name"),
-    namespace: stringAt(owner.content, "namespace") ?? stringAt(generator, "namespace"),
+    namespace: stringAt(kustomization.content, "namespace") ?? stringAt(generator, "namespace"),
   };
   const isOverlay = (stringAt(generator, "behavior") ?? "create") !== "create";
-  return { ...owner, content: { kind: "ConfigMap", metadata, data }, files, isOverlay };
+  return { ...kustomization, content: { kind: "ConfigMap", metadata, data }, files, isOverlay };
 }
 
 /** A reference from a field of one object to another object. */

@@ -15,7 +15,7 @@ export interface NewApps {
   readonly hasCni: boolean;
 }
 
-/** Returns references to the repository's Flux files. There are none without a Flux tree. */
+/** Returns references to the repository's Flux manifests, if it has any. */
 export function fluxApps(root: string, clusterName: string): NewApps {
   const proposal = discoverFlux(root, clusterName);
   const apps = formatProposal(root, proposal);

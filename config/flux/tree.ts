@@ -1,4 +1,7 @@
-/** Reads the namespaces of a Flux tree, and checks that Flux does not sync the project. */
+/**
+ * Reads namespaces from a tree of Flux manifests that has one subfolder per namespace. Also checks
+ * that Flux does not sync the Pulumi project's folder.
+ */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import { kindOf, locate, nameOf, type SourceDocument, stringAt } from "../documents.ts";
@@ -32,7 +35,7 @@ function readNamespace(repository: Repository, folder: string): SourceDocument {
     line: 1,
     content: { apiVersion: "v1", kind: "Namespace" },
   };
-  // The manifest's name is often a placeholder such as "_", which kustomize replaces.
+  // The manifest's name is often a placeholder such as "_" or "not-used", which kustomize replaces.
   const names = [stringAt(kustomization?.content, "namespace"), nameOf(manifest)];
   const name = names.find((each) => each && each !== "not-used" && namespaceName.test(each));
   return inNamespace(manifest, name ?? basename(folder));
@@ -42,8 +45,8 @@ function readNamespace(repository: Repository, folder: string): SourceDocument {
 function findNamespaceManifest(repository: Repository, folder: string) {
   const paths = new Set(readdirSync(folder).map((name) => join(folder, name)));
   for (const path of paths) {
-    const isShared = !path.startsWith(`${folder}/`);
-    const file = (isShared && findKustomization(path)) || path;
+    const isOutsideFolder = !path.startsWith(`${folder}/`);
+    const file = (isOutsideFolder && findKustomization(path)) || path;
     if (!/\.ya?ml$/.test(file) || !existsSync(file)) continue;
     const documents = repository.documentsIn(file);
     const manifest = documents.find((each) => kindOf(each) === "Namespace");
@@ -55,12 +58,14 @@ function findNamespaceManifest(repository: Repository, folder: string) {
 
 /** Warns if Flux would read the project's YAML files as manifests, which fails its build. */
 export function syncedProjectWarnings(repository: Repository): string[] {
-  const { root, top } = repository;
-  const ignoreFile = join(top, ".sourceignore");
+  const { root: projectRoot, top: gitRoot } = repository;
+  const ignoreFile = join(gitRoot, ".sourceignore");
   const isIgnored =
-    existsSync(join(root, ".sourceignore")) ||
-    (existsSync(ignoreFile) && readFileSync(ignoreFile, "utf8").includes(basename(root)));
-  const syncing = isIgnored ? [] : repository.fluxKustomizationsFor(join(root, "Pulumi.yaml"));
+    existsSync(join(projectRoot, ".sourceignore")) ||
+    (existsSync(ignoreFile) && readFileSync(ignoreFile, "utf8").includes(basename(projectRoot)));
+  const syncing = isIgnored
+    ? []
+    : repository.fluxKustomizationsFor(join(projectRoot, "Pulumi.yaml"));
   return syncing
     .filter((each) => !hasVariablePath(each))
     .map(

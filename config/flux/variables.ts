@@ -1,5 +1,6 @@
 /**
- * Flux's post-build variable substitution.
+ * Flux's post-build variable substitution. A chain is the list of kustomizations through which a
+ * file is included. An owner is the Flux Kustomization, or the patch to one, that declares a field.
  *
  * @see https://fluxcd.io/flux/components/kustomize/kustomizations/#post-build-variable-substitution
  */
@@ -24,7 +25,7 @@ export interface FluxContext {
   readonly repository: Repository;
   /** The `release.yaml` or `flux.yaml`, for messages. */
   readonly file: string;
-  /** Its `substitute` key. */
+  /** The variables in that file's `substitute` key, which override those in the repository. */
   readonly substitute: Readonly<Record<string, string>>;
   readonly warn: (location: string, message: string) => void;
 }
@@ -264,6 +265,7 @@ function readVariable(
   }
 
   const field = `data.${variable}`;
+  // Prefer the ConfigMaps that a kustomization includes.
   const configMaps = repository.withoutUnlisted(findConfigMaps(repository, name, owner));
   const overlay = configMaps.find(
     (each) => each.isOverlay && fieldAt(each.content, field) !== undefined,

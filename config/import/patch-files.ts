@@ -1,4 +1,7 @@
-/** Splits the documents of each layer (patch folder) into files, one for each topic. */
+/**
+ * Splits the documents of each layer (patch folder) into files, one for each topic. A setting's
+ * "form" is how it is written: as a legacy key of the v1alpha1 document, or as its own document.
+ */
 import { Document, isScalar, visit } from "yaml";
 import {
   defaultForm,

@@ -1,4 +1,4 @@
-/** Derives the stack file's keys from machine configs, and reports what is ambiguous. */
+/** Derives the stack file's settings from machine configs, and reports what is ambiguous. */
 import { isIP } from "node:net";
 import { normalizeAddress } from "../../clients/address.ts";
 import { UserError } from "../../clients/errors.ts";
@@ -26,7 +26,7 @@ export interface Answers {
 }
 
 /**
- * Returns the stack file's keys, except for the contract and the Image Factory.
+ * Returns the stack file's settings, except for `talosContract` and `imageFactoryUrl`.
  *
  * @param schematics - Each node's schematic file in the stack's folder, by hostname.
  * @throws {UserError} Lists everything that is ambiguous, each with the option that settles it.

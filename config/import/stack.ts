@@ -1,6 +1,9 @@
 /**
  * Turns a cluster's machine configs into a stack: the stack file gets what it has keys for, and
  * patches get the rest. The result is rendered and compared with the original configs.
+ *
+ * Cluster-wide settings come from one control plane node, the `primary`. A setting's "form" is how
+ * it is written: as a legacy key of the v1alpha1 document, or as its own document.
  */
 import { dirname } from "node:path";
 import { UserError } from "../../clients/errors.ts";
@@ -24,7 +27,7 @@ import { type Answers, stackValuesOf } from "./stack-values.ts";
 
 /** A stack that has not been written yet. */
 export interface Imported {
-  /** The keys of the stack file. */
+  /** The settings of the stack file. */
   readonly stack: Record<string, unknown>;
   /** The text of each file, by its path in the stack's folder. */
   readonly files: ReadonlyMap<string, string>;
@@ -186,7 +189,10 @@ function withInstaller(documents: Documents, image: string | undefined): Documen
   return new Map(merged.map((document) => [documentId(document), document]));
 }
 
-/** Renders the solver's attempts exactly as a preview would, until nothing differs. */
+/**
+ * Renders the solver's attempts exactly as a preview would, until nothing differs. After a failed
+ * attempt, the solver escalates: it tries a broader patch for the values that are still wrong.
+ */
 async function solve(cluster: Cluster, images: Images, solver: PatchSolver) {
   for (let round = 1; ; round++) {
     const patches = patchFiles(solver.layers(), cluster).map(parsePatch);

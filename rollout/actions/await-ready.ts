@@ -42,7 +42,7 @@ export async function awaitReadyNodes(
     "all nodes to be Ready",
     () => assertAllReady(context, nodes, expectsCni),
     {
-      see: "unhealthy",
+      helpTopic: "unhealthy",
       hint: "Check the CNI's pods: kubectl -n kube-system get pods -o wide.",
     },
   );

@@ -32,7 +32,7 @@ export async function bootstrapCluster(
     assertMembersDeclared(
       context,
       await waitFor(context, "etcd's members", () => readMembership(context, member), {
-        see: "etcd",
+        helpTopic: "etcd",
       }),
     );
   }
@@ -52,7 +52,7 @@ export async function bootstrapCluster(
     context,
     `the API server of ${nameOf(node)}`,
     () => readyApiServer(context, node.address),
-    { see: "api" },
+    { helpTopic: "api" },
   );
   context.log("the API server is ready");
 }
@@ -143,5 +143,5 @@ export async function startEtcd(
   const check = async () => {
     if (!(await holdsEtcdData(context, node))) throw new RetryableError("it has no data yet");
   };
-  await waitFor(context, `etcd on ${nameOf(node)}`, check, { see: "etcd" });
+  await waitFor(context, `etcd on ${nameOf(node)}`, check, { helpTopic: "etcd" });
 }

@@ -31,6 +31,7 @@ export interface Target {
   readonly node: NodeSpec;
   /** The node's observed state. */
   readonly observedNode: ConfiguredNode;
+  /** The observed state of the Kubernetes API. */
   readonly api: ObservedApi["state"];
   /** Whether an earlier change to the node had not passed verification. */
   readonly wasUnverified: boolean;
@@ -41,6 +42,7 @@ export interface Target {
   readonly isConfiguredAfterUpgrade?: boolean;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
+  /** The ID of the `pulumi up` that makes the change, if any. */
   readonly runId: string | undefined;
 }
 
@@ -57,6 +59,8 @@ export class NotAppliedError extends RolloutError {}
  * Passes the gates, annotates the Node as unverified, and runs `act`. `act` must end with
  * `verifyNode`, which removes the annotation. For a node that has not joined a cluster, both the
  * gates and the annotation are skipped.
+ *
+ * @param act - Must call `confirm`, which checks the gates again, before each disruptive request.
  */
 export async function changeNode(
   context: Context,
@@ -68,25 +72,25 @@ export async function changeNode(
 
   const { node, peers, runId } = target;
   const state: ChangeState = { isRecorded: false, hasBegun: false };
-  const isOffline = target.api !== "ready";
+  const isApiDown = target.api !== "ready";
   // Three kinds of change must work without the Kubernetes API: those that restart nothing, those
   // that repair an API outage, and those for which the user skips the cluster-wide lock (the
   // lease).
   const needsNoApi =
     ["live", "outage"].includes(request.disruption) ||
     context.overrides.skipGates.includes("lease");
-  if (isOffline && !needsNoApi) {
+  if (isApiDown && !needsNoApi) {
     await withApi(context, listNodes);
     throw apiIsBack();
   }
 
   const assertUnchanged = async () => {
-    const mayBeBack = isOffline && !state.hasBegun;
+    const mayBeBack = isApiDown && !state.hasBegun;
     if (mayBeBack && (await orUnknown(anyApiServer(context).then(listNodes)))) throw apiIsBack();
     await assertStillPlanned(context, target, request, state);
   };
   const run = async (confirm: Confirm) => {
-    if (!isOffline) await recordPendingChange(context, target, request, state);
+    if (!isApiDown) await recordPendingChange(context, target, request, state);
     await act(async () => {
       await confirm();
       state.hasBegun = true;
@@ -153,6 +157,11 @@ async function assertStillPlanned(
   }
 }
 
+/**
+ * Annotates the Node with this process's ID (`operatorId`) and with what to verify afterwards: the
+ * changed volumes, kernel modules and sysctls (`effects`), and the disks, resources and DaemonSet
+ * pods that must return after a reboot (`inventory`).
+ */
 async function recordPendingChange(
   context: Context,
   { node, observedNode, runId }: Target,

@@ -160,7 +160,9 @@ async function verify(
   // If the node's boot had halted, the observation could not determine whether it has joined.
   const joined =
     observedNode.details?.joined ??
-    (await waitFor(context, nameOf(node), () => hasJoined(context, node), { see: "unhealthy" }));
+    (await waitFor(context, nameOf(node), () => hasJoined(context, node), {
+      helpTopic: "unhealthy",
+    }));
   if (!joined) return verifyConfig(context, node, expected);
 
   const problems = observedNode.details?.problems ?? [];

@@ -187,7 +187,7 @@ async function checkEtcdCanGrow(
   const hint =
     "etcd cannot add a member while another is down. Bring it back online, or remove it with " +
     "phoebe remove-node <hostname> --lost.";
-  return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { see: "etcd", hint });
+  return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { helpTopic: "etcd", hint });
 }
 
 async function findRunningMember(

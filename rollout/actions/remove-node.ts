@@ -71,7 +71,7 @@ async function findKubeNode(context: Context, hostname: string) {
 
 async function findMember(context: Context, hostname: string) {
   const membership = await waitFor(context, "etcd's members", () => readMembership(context), {
-    see: "etcd",
+    helpTopic: "etcd",
   });
   return {
     ...membership,
@@ -247,6 +247,6 @@ async function removeMember(context: Context, node: NodeRef): Promise<void> {
       context.log(`removing the etcd member ${memberName(member)}`);
       await context.talos.removeEtcdMember(through, member.id);
     };
-    return waitFor(context, "etcd to remove the member", remove, { see: "etcd" });
+    return waitFor(context, "etcd to remove the member", remove, { helpTopic: "etcd" });
   });
 }

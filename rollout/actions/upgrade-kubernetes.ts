@@ -188,5 +188,7 @@ function verifyUpgrade(
     );
     await Promise.all(controlPlane.members.map(({ address }) => readyApiServer(context, address)));
   };
-  return waitFor(context, `the control plane to run Kubernetes ${version}`, check, { see: "api" });
+  return waitFor(context, `the control plane to run Kubernetes ${version}`, check, {
+    helpTopic: "api",
+  });
 }

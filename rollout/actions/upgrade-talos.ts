@@ -22,7 +22,7 @@ export async function upgradeTalos(context: Context, target: Target): Promise<vo
       context,
       "etcd's members",
       () => readMembership(context, node),
-      { see: "etcd" },
+      { helpTopic: "etcd" },
     );
     assertMembersDeclared(context, membership);
   }

@@ -111,7 +111,7 @@ export async function verifyNode(
     reportUncordoned(context, node.hostname, kubeNode);
   };
   await waitFor(context, `${nameOf(node)} to be healthy`, check, {
-    see: "unhealthy",
+    helpTopic: "unhealthy",
     timeoutSeconds: expected.timeoutSeconds,
   });
 }
@@ -127,7 +127,7 @@ export function verifyConfig(
 ): Promise<void> {
   const check = () => assertConfigEffective(context, node, expected);
   return waitFor(context, `the config of ${nameOf(node)} to take effect`, check, {
-    see: "unhealthy",
+    helpTopic: "unhealthy",
   });
 }
 

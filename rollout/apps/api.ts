@@ -1,4 +1,4 @@
-/** What the app steps need from the Kubernetes API. */
+/** Kubernetes API helpers for installing Helm releases and manifests. */
 import { ApiError, failedAs } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { Metadata } from "../../clients/kubernetes-types.ts";
@@ -7,7 +7,7 @@ import { RolloutError, type WaitContext, waitFor } from "../wait.ts";
 /** Read-only access to the Kubernetes API. */
 export type ApiReader = Pick<KubernetesClient, "get" | "find">;
 
-/** The access to the Kubernetes API that steps and hooks need. */
+/** Read and write access to the Kubernetes API. */
 export type AppsApi = Pick<KubernetesClient, "get" | "find" | "request">;
 
 /** An API client, and the clock and logger for waiting on it. */
@@ -18,7 +18,7 @@ export interface ApiContext extends WaitContext {
 /** Returns the HTTP status of a failed request, or undefined if there was no answer. */
 export const statusOf = (error: unknown) => (error instanceof ApiError ? error.status : undefined);
 
-/** Whether Pulumi or one of its steps has written to an object. */
+/** Whether Pulumi's Kubernetes provider, or a command that Pulumi ran, has written to an object. */
 export const isWrittenByPulumi = ({ managedFields = [] }: Metadata) =>
   managedFields.some(({ manager }) => manager?.startsWith("pulumi"));
 
@@ -32,5 +32,5 @@ export function waitForApi<T>(context: WaitContext, what: string, action: () => 
     if (!failedAs(error, "rejected") || statusOf(error) === 404) throw error;
     throw new RolloutError(`The request for ${what} was rejected: ${error.message}`);
   };
-  return waitFor(context, what, () => action().catch(failIfRejected), { see: "api" });
+  return waitFor(context, what, () => action().catch(failIfRejected), { helpTopic: "api" });
 }

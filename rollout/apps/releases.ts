@@ -27,7 +27,7 @@ export interface BootstrapRelease extends Omit<HelmInstall, "labels" | "chart"> 
   readonly storageNamespace?: string;
 }
 
-/** The clients that the app steps and hooks use. */
+/** The clients for installing Helm releases and manifests. */
 export interface AppsContext extends ApiContext {
   readonly helm: {
     install(release: HelmInstall): Promise<void>;

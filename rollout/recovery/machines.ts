@@ -20,11 +20,11 @@ export interface WipePlan {
   })[];
   /** Warnings to show before asking, as complete sentences. */
   readonly warnings: readonly string[];
-  /** Warnings that a person has to judge, so that consent cannot be given in advance. */
+  /** Warnings about a machine's identity. They need interactive confirmation: --yes is refused. */
   readonly doubts?: readonly string[];
 }
 
-/** Rejects unless the user agrees. It may take any time, so check everything again afterwards. */
+/** Rejects unless the user agrees. It can block indefinitely, so repeat all checks afterwards. */
 export type AskConsent = (plan: WipePlan) => Promise<void>;
 
 /** A machine whose CA and hostname prove that it is the expected node. It is not shutting down. */
@@ -81,7 +81,7 @@ export async function maintenanceAddressOf(context: Context, node: NodeRef): Pro
 }
 
 /**
- * Warns if a node is taken to be empty only because of the machine at its `maintenanceAddress`.
+ * Returns a warning if a node appears to be in maintenance mode, but only at `maintenanceAddress`.
  * DHCP may have given that address to another machine, and only the user can tell.
  */
 export function warnIfElsewhere(node: NodeRef, address: string): string[] {
@@ -179,13 +179,14 @@ export async function saveEtcdData(context: Context, node: NodeRef, label: strin
     const snapshot = talos
       .etcdStatuses([node.address], node.address)
       .then(() => talos.snapshotEtcd(node.address, file));
-    if (await attempt(snapshot)) await talos.copyEtcdDatabase(node.address, file);
+    const snapshotError = await attempt(snapshot);
+    if (snapshotError) await talos.copyEtcdDatabase(node.address, file);
   };
   const path = await waitFor(
     context,
     `a copy of the etcd data on ${nameOf(node)}`,
     () => snapshots.save(`${label}-${node.hostname}`, write),
-    { see: "etcd", hint: "To erase it without a copy, set PHOEBE_SKIP_GATES=snapshot." },
+    { helpTopic: "etcd", hint: "To erase it without a copy, set PHOEBE_SKIP_GATES=snapshot." },
   );
   context.log(`saved the etcd data of ${node.hostname} as ${path}`);
   return path;

@@ -48,6 +48,8 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
   const controlPlane = targets.filter(({ node }) => isControlPlane(node));
   await assertControlPlaneDeclared(context, controlPlane);
   const warnings = await findUndeclaredNodes(context, nodes);
+  // A machine that answers only at a `maintenanceAddress` may not be the declared node. The user
+  // must confirm these warnings interactively, even with --yes.
   const doubts: string[] = [];
   for (const node of nodes.filter(({ maintenanceAddress }) => maintenanceAddress))
     doubts.push(...warnIfElsewhere(node, await maintenanceAddressOf(context, node)));
@@ -113,6 +115,7 @@ async function findUndeclaredNodes(context: Context, nodes: readonly NodeSpec[])
  * `RetryableError`, because the data directory looks empty until its partition is mounted.
  */
 async function hasDataToSave({ talos, overrides }: Context, { address }: NodeSpec) {
+  // `saveEtcdData` then logs that the backup is skipped.
   if (overrides.skipGates.includes("snapshot")) return true;
   const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
   if (await talos.hasEtcdData(address)) return true;

@@ -63,7 +63,11 @@ interface Restore extends RestoreRequest {
   readonly controlPlane: readonly [NodeSpec, ...NodeSpec[]];
 }
 
-/** A member, and what has to be erased on it. */
+/**
+ * A control plane node, and what has to be erased on it. `machine` is undefined if the node is in
+ * maintenance mode. `etcd` is "down" if etcd is failing but has data, and "empty" if it has no data
+ * and is waiting to join a cluster.
+ */
 interface PlannedMember extends Member {
   /** Where its machine answered. The user consents to erasing that machine, and no other. */
   readonly address: string;
@@ -81,13 +85,14 @@ export async function restoreCluster(context: Context, request: RestoreRequest):
   const controlPlane = sortByHostname(request.nodes.filter(isControlPlane));
   const restore = { ...request, controlPlane: controlPlane as [NodeSpec, ...NodeSpec[]] };
   assertNonePaused(controlPlane);
-  for (const node of controlPlane) assertKeyFits(restore, node, node.machineConfig, "declared");
+  for (const node of controlPlane) assertKeysMatch(restore, node, node.machineConfig, "declared");
 
   try {
     const members = await prepare(context, restore);
     await emptyControlPlane(context, restore, members);
     await recoverEtcd(context, restore);
   } catch (error) {
+    // A `QuorumError` means that etcd has quorum, as it does if an earlier run restored it.
     if (!(error instanceof QuorumError && (await wasRecovered(context, restore)))) throw error;
     context.log("etcd already runs from this snapshot; resuming the restore");
   }
@@ -103,7 +108,8 @@ async function wasRecovered(context: Context, { journal, snapshot, controlPlane 
   return record.bootIds[first.hostname] === bootId;
 }
 
-function assertKeyFits({ snapshot }: Restore, node: NodeSpec, config: string, source: string) {
+/** Checks that the snapshot belongs to the config's cluster, by its encryption key or its CA. */
+function assertKeysMatch({ snapshot }: Restore, node: NodeSpec, config: string, source: string) {
   const problem = snapshot.findKeyProblem(config);
   if (!problem) return;
   throw new RolloutError(
@@ -119,7 +125,7 @@ async function prepare(context: Context, restore: Restore): Promise<PlannedMembe
     const { node, machine } = member;
     const address = machine ? node.address : await maintenanceAddressOf(context, node);
     members.push({ ...member, address, partitions: partitionsToWipe(restore, member) });
-    if (machine) assertKeyFits(restore, node, machine.config, "running");
+    if (machine) assertKeysMatch(restore, node, machine.config, "running");
     else await assertEmptyAndInstallable(context, { ...node, address });
   }
   await assertAllDeclared(context, restore, members);
@@ -137,6 +143,7 @@ async function prepare(context: Context, restore: Restore): Promise<PlannedMembe
       installDisk: machine ? undefined : node.installDisk,
     })),
     warnings: findWarnings(restore, members),
+    // Warnings about a machine's identity, which the user must confirm interactively.
     doubts: members.flatMap(({ node, address }) => warnIfElsewhere(node, address)),
   });
   return members;
@@ -216,8 +223,9 @@ async function emptyControlPlane(
   restore: Restore,
   members: readonly PlannedMember[],
 ): Promise<void> {
-  const assertStillLost = () => readMembers(context, restore.controlPlane);
-  const current = await assertStillLost();
+  // `readMembers` throws if etcd has regained quorum.
+  const assertNoQuorum = () => readMembers(context, restore.controlPlane);
+  const current = await assertNoQuorum();
   const changed = members.find(
     ({ machine }, index) => machine?.bootId !== current[index]?.machine?.bootId,
   );
@@ -227,7 +235,7 @@ async function emptyControlPlane(
   for (const { node, machine, partitions } of members) {
     if (!machine || partitions.length === 0) continue;
     await persistActiveConfig(context, node);
-    await sendWipe(context, node, { ...machine, partitions }, assertStillLost);
+    await sendWipe(context, node, { ...machine, partitions }, assertNoQuorum);
     await waitForReboot(reportingFor(context, node), node, machine.bootId);
   }
   const unconfigured = members.filter(({ machine }) => !machine);

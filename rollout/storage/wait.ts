@@ -7,6 +7,10 @@ import { attempt, runbook, sleep, TimeoutError } from "../wait.ts";
 import { ignoreLabel, readStorage, type StorageReport } from "./health.ts";
 import { abbreviate } from "./system.ts";
 
+/**
+ * A problem's `outlook` determines how long to wait for it: up to the full timeout if "healing",
+ * only briefly if "stuck", and not at all if "lost", which is permanent.
+ */
 type Problems = StorageReport["problems"];
 
 /** The delay before retrying a failed request, or rereading a status that is about to refresh. */
@@ -35,6 +39,7 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
     const problems = report.problems.filter(({ outlook }) => outlook !== "lost");
     if (problems.length === 0 && healthy) {
       const stale = findStale(healthy, report);
+      // A "waiting" event without `wait` reports that the wait has ended.
       if (stale.length === 0) return context.report({ type: "waiting" });
       assertProgress(stale);
       await sleep(context, retrySeconds);

@@ -109,6 +109,7 @@ func (m *Machine) setMember(record *member) {
 // isEtcdTooOld reports whether this node runs Talos before 1.14 and no other control plane node
 // does. A cluster in which every member has Talos 1.14's etcd rejects older ones.
 func (b *boot) isEtcdTooOld() bool {
+	// clusterOf lists this node first.
 	return !b.talosAtLeast("v1.14") &&
 		!slices.ContainsFunc(b.lab.clusterOf(b)[1:], func(other *boot) bool {
 			return other.isControlPlane() && !other.talosAtLeast("v1.14")
@@ -119,6 +120,7 @@ func (b *boot) isEtcdTooOld() bool {
 func (b *boot) peers() []netip.Addr {
 	var peers []netip.Addr
 
+	// Skip this node, which is listed first, and nodes that simulate dropped network traffic.
 	for _, other := range b.lab.clusterOf(b)[1:] {
 		if other.isControlPlane() && !other.hasFault(faultDrop) {
 			peers = append(peers, other.Address)

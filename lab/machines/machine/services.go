@@ -101,6 +101,7 @@ func (b *boot) startKubelet() {
 		DaemonSetsFail: func() bool { return b.bootedWithFault(faultDriverFails) },
 	}
 	if controlPlane, _ := b.components(); controlPlane != nil {
+		// Skip etcd, which is listed first and is not a static pod.
 		options.StaticPods = func() []controlplane.Status { return controlPlane.Statuses()[1:] }
 	}
 

@@ -9,7 +9,10 @@ import { decodeRevision, listRevisions, type ReleaseRef } from "../../../rollout
 import { type Change, NotReadyError, signal, type Values } from "../plugin.ts";
 import type { Cluster } from "./connect.ts";
 
-/** Returns the inputs to store: with the archive's version, and without the SDK's `compat`. */
+/**
+ * Returns the inputs for Pulumi to store. It takes the version from the chart archive, and drops
+ * `compat`, an internal flag that the @pulumi/kubernetes SDK adds to every release.
+ */
 export function checkRelease({ compat, ...inputs }: Values): Values {
   return { ...inputs, version: readChartVersion(inputs.chart) };
 }
@@ -27,7 +30,7 @@ export async function applyRelease({ api, kubeconfig }: Cluster, { inputs, befor
   const id = `${namespace}/${name}`;
   const exit = new AbortController();
   process.once("exit", () => exit.abort());
-  // Loaded late, so that previews do not pay for it.
+  // Imported lazily, to keep previews fast.
   const { helmProgram } = await import("../../tools.ts");
 
   try {
