@@ -9,8 +9,9 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
+import { assertUnpatched } from "./checks.ts";
 import { chooseTarget } from "./lookup.ts";
-import { assertUnpatched, declareInstead } from "./patches.ts";
+import { declareInstead } from "./patches.ts";
 import type { ReleaseContext } from "./values.ts";
 import { substituteAll } from "./variables.ts";
 
@@ -47,7 +48,7 @@ function findSource(
   if (!kinds.includes(kind))
     throw fieldError(from, `${field}.kind`, `use ${kinds.join(" or ")}, ${declareInstead}`);
 
-  const candidates = repository.find(kind, name, from);
+  const candidates = repository.find(kind, name, from, namespace);
   const source = chooseTarget(repository, { from, field, namespace }, candidates);
   if (!source) {
     const missing = `the ${kind} ${namespace}/${name} is not in the repository`;

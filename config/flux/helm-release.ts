@@ -17,8 +17,8 @@ import {
 import { ConfigError, ErrorCollector } from "../errors.ts";
 import { sha256 } from "../strings.ts";
 import { readChart } from "./chart.ts";
+import { assertKnownPaths, assertUnpatched } from "./checks.ts";
 import { readInstallOptions } from "./install-options.ts";
-import { assertKnownPaths, assertUnpatched } from "./patches.ts";
 import type { Repository } from "./repository.ts";
 import { readValues } from "./values.ts";
 import { type FluxContext, Substitution } from "./variables.ts";

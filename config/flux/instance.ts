@@ -17,6 +17,9 @@ export interface Kustomization extends SourceDocument {
 /** The fields of a Flux Kustomization that change the objects which it applies. */
 const buildFields = /\b(patches|postBuild|components|images|targetNamespace|name(Pre|Suf)fix)\b/;
 
+/** Matches a patch of `spec.path`. Unlike a JSON patch's own `path`, its value is relative. */
+const syncPathField = /\/spec\/path\b|\bpath"?: *["']?[\w.$]/;
+
 /** Returns the root Kustomizations of the instances whose patches may reach other objects. */
 export function rootKustomizationsIn(documents: readonly SourceDocument[]): Kustomization[] {
   const instances = documents.flatMap((document) =>
@@ -26,7 +29,9 @@ export function rootKustomizationsIn(documents: readonly SourceDocument[]): Kust
     stringAt(content, "sync.path") ? [fieldAt(content, "sync")] : [];
 
   return instances
-    .filter(({ content }) => buildFields.test(patchTextOf(content)))
+    .filter(({ content }) =>
+      [buildFields, syncPathField].some((each) => each.test(patchTextOf(content))),
+    )
     .flatMap((instance) => {
       // Helm values can be split over several files, so look for a missing `sync` in the others.
       const syncs = syncOf(instance).length > 0 ? syncOf(instance) : instances.flatMap(syncOf);

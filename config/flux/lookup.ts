@@ -27,13 +27,17 @@ export function findConfigMaps(
   repository: Repository,
   name: string,
   from: SourceDocument,
+  namespace?: string,
 ): readonly ConfigMap[] {
   const generated = repository.search("configMapGenerator", name).flatMap((kustomization) =>
     listAt(kustomization.content, "configMapGenerator")
       .filter((generator) => stringAt(generator, "name") === name)
       .map((generator) => generateConfigMap(repository.root, kustomization, generator)),
   );
-  return repository.inCluster([...repository.find("ConfigMap", name, from), ...generated]);
+  return repository.inCluster([
+    ...repository.find("ConfigMap", name, from, namespace),
+    ...generated,
+  ]);
 }
 
 function generateConfigMap(
@@ -93,10 +97,7 @@ export function chooseTarget<T extends SourceDocument>(
   { from, field, namespace }: ObjectReference,
   candidates: readonly T[],
 ): T | undefined {
-  const possible = candidates.filter((candidate) => {
-    const namespaces = repository.namespacesOf(candidate);
-    return namespaces.length === 0 || namespaces.includes(namespace);
-  });
+  const possible = candidates.filter((each) => repository.mayBeIn(namespace, each));
   const body = ({ content }: T) => fieldAt(content, "spec") ?? fieldAt(content, "data");
   const [first, ...others] = nearestTo(from.path, repository.withoutUnlisted(possible));
   const conflicting = first && others.find((other) => !isDeepStrictEqual(body(other), body(first)));

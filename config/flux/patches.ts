@@ -18,13 +18,7 @@ import {
 } from "../documents.ts";
 import { findKustomization, includedPaths } from "../kustomize.ts";
 import { parseDocuments, stringsIn, valueAt } from "../yaml.ts";
-import {
-  buildersIn,
-  type Chain,
-  hasVariablePath,
-  isFluxKustomization,
-  type Repository,
-} from "./repository.ts";
+import { buildersIn, type Chain, isFluxKustomization, type Repository } from "./repository.ts";
 
 /** The workaround that ends each error about a Flux feature that phoebe cannot evaluate. */
 export const declareInstead =
@@ -41,7 +35,7 @@ export interface Patch extends SourceDocument {
 }
 
 /** A kustomization that may change an object, and the responsible key. */
-interface Change {
+export interface Change {
   readonly owner: SourceDocument;
   readonly key: string;
 }
@@ -67,13 +61,39 @@ export function patchesFor(repository: Repository, object: SourceDocument, chain
             selects(knownTarget ?? implicitTarget(patch), object, owners.slice(0, index)),
           )
           .filter((patch) => selectsNamespace(knownTarget, patch, namespaces))
-          .flatMap((patch) =>
-            Array.isArray(patch) ? patch.flatMap(fromJsonPatch) : [{ content: patch }],
-          )
+          .flatMap(toMergePatches)
           .map((patch) => ({ ...owner, operation: undefined, isUncertain, ...patch }));
       }),
     ),
   );
+}
+
+/** Returns all patches that a kustomization declares, with their targets. */
+export function patchesIn(
+  repository: Repository,
+  owner: SourceDocument,
+): (Patch & { target: unknown })[] {
+  const entries = patchKeys.flatMap((key) => listAt(owner.content, key));
+  return entries.flatMap((entry) =>
+    readPatch(repository, owner, entry).flatMap((patch) => {
+      const target = fieldAt(entry, "target") ?? implicitTarget(patch);
+      return toMergePatches(patch).map((each) => ({
+        ...owner,
+        operation: undefined,
+        target,
+        ...each,
+      }));
+    }),
+  );
+}
+
+const toMergePatches = (patch: unknown) =>
+  Array.isArray(patch) ? patch.flatMap(fromJsonPatch) : [{ content: patch }];
+
+/** Whether a target may select an object, judging only by kind and name. */
+export function maySelect(target: unknown, object: SourceDocument): boolean {
+  const [kind, name] = ["kind", "name"].map((key) => stringAt(target, key));
+  return selects(withoutVariables({ kind, name }), object, []);
 }
 
 const withoutVariables = (target: object) =>
@@ -230,36 +250,6 @@ function meetsRequirement(labels: Record<string, unknown>, requirement: string):
   return /!|not/.test(operator) ? !isListed : isListed;
 }
 
-/**
- * Ensures that Flux sees these fields of an object as they are written in its file.
- *
- * @param fields - Dotted paths, such as `spec.values`.
- * @throws {ConfigError} At the kustomization that changes one of them.
- */
-export function assertUnpatched(
-  repository: Repository,
-  object: SourceDocument,
-  fields: readonly string[],
-): void {
-  assertKnownPaths(repository, object);
-  const change = findChange(repository, object, fields);
-  if (change) throw changeError(object, change);
-}
-
-/**
- * Checks that it is known which Flux Kustomizations apply an object.
- *
- * @throws {ConfigError} If a Flux Kustomization whose path is unknown may apply the object.
- */
-export function assertKnownPaths(repository: Repository, object: SourceDocument): void {
-  const owner = repository.chainsTo(object.path).flat().find(hasVariablePath);
-  if (!owner) return;
-  const detail =
-    `has a variable without a known value, and may lead to ${object.file}. Write the path in ` +
-    `full, set the variable in the parent Kustomization's postBuild.substitute, ${declareInstead}`;
-  throw fieldError(owner, "spec.path", detail);
-}
-
 /** Creates the error for a change to an object that cannot be evaluated. */
 export function changeError(object: SourceDocument, change: Change): Error {
   const detail =
@@ -317,19 +307,30 @@ const opaqueKeys = [
   "transformers",
 ];
 
+/** Returns the selectors of a kustomization's replacements that write to one of the fields. */
+export function replacementTargetsIn(
+  repository: Repository,
+  owner: SourceDocument,
+  fields: readonly string[],
+): unknown[] {
+  const isAffected = (path: unknown) => fields.some((field) => overlaps(String(path), field));
+  return listAt(owner.content, "replacements")
+    .flatMap((entry) => (fieldAt(entry, "path") ? readPatch(repository, owner, entry) : [entry]))
+    .flat()
+    .flatMap((replacement) => listAt(replacement, "targets"))
+    .filter((target) => listAt(target, "fieldPaths").some(isAffected))
+    .map((target) => fieldAt(target, "select"));
+}
+
 function findTransformingKey(
   repository: Repository,
   owner: SourceDocument,
   subject: { object: SourceDocument; fields: readonly string[]; owners: Chain },
 ): string | undefined {
   const { object, fields, owners } = subject;
-  const isReplaced = listAt(owner.content, "replacements")
-    .flatMap((entry) => (fieldAt(entry, "path") ? readPatch(repository, owner, entry) : [entry]))
-    .flat()
-    .flatMap((replacement) => listAt(replacement, "targets"))
-    .filter((target) => selects(fieldAt(target, "select"), object, owners))
-    .flatMap((target) => listAt(target, "fieldPaths"))
-    .some((path) => fields.some((field) => overlaps(String(path), field)));
+  const isReplaced = replacementTargetsIn(repository, owner, fields).some((target) =>
+    selects(target, object, owners),
+  );
   if (isReplaced) return "replacements";
   if (listAt(owner.content, "spec.components").join().includes("${")) return "spec.components";
 

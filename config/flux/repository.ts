@@ -43,6 +43,15 @@ export function nearestTo<T extends { path: string }>(path: string, candidates: 
   return candidates.filter((candidate) => distance(candidate) === shortest);
 }
 
+/** Returns a copy of a Flux Kustomization with another `spec.path`. */
+export function withSyncPath(document: Kustomization, path: string): Kustomization {
+  const spec = { ...mappingAt(document.content, "spec"), path };
+  return { ...document, content: Object.assign({}, document.content, { spec }) };
+}
+
+/** Returns the path by which a file is included: a kustomization file goes by its folder. */
+const includedAs = (path: string) => (isKustomizationFile(path) ? dirname(path) : path);
+
 /** Returns a folder and all folders above it. */
 function foldersFrom(folder: string): string[] {
   return dirname(folder) === folder ? [folder] : [folder, ...foldersFrom(dirname(folder))];
@@ -104,11 +113,19 @@ export class Repository {
       .flatMap(([path]) => this.documentsIn(path));
   }
 
-  /** Returns the objects of a kind and name, preferring those in the same file as `from`. */
-  find(kind: string, name: string, from: SourceDocument): readonly SourceDocument[] {
+  /**
+   * Returns the objects of a kind and name, in any namespace. It prefers those in the same file as
+   * `from`, unless they are all outside `namespace`.
+   */
+  find(
+    kind: string,
+    name: string,
+    from: SourceDocument,
+    namespace?: string,
+  ): readonly SourceDocument[] {
     const matches = (each: SourceDocument) => kindOf(each) === kind && nameOf(each) === name;
     const inSameFile = this.documentsIn(from.path).filter(matches);
-    return inSameFile.length > 0
+    return inSameFile.some((each) => !namespace || this.mayBeIn(namespace, each))
       ? inSameFile
       : this.inCluster(this.search(kind, name).filter(matches));
   }
@@ -123,10 +140,16 @@ export class Repository {
   /** Returns the documents that this cluster applies, or all of them if it applies none. */
   inCluster<T extends SourceDocument>(documents: readonly T[]): readonly T[] {
     if (!this.cluster) return documents;
-    const applied = documents.filter((document) =>
-      [document, ...this.chainsTo(document.path).flat()].some((each) => this.#isInCluster(each)),
-    );
+    const applied = documents.filter((document) => this.isApplied(document));
     return applied.length > 0 ? applied : documents;
+  }
+
+  /** Whether this cluster applies a document. Always true if no cluster is selected. */
+  isApplied(document: Kustomization): boolean {
+    if (!this.cluster) return true;
+    return [document, ...this.chainsTo(document.path).flat()].some((each) =>
+      this.#isInCluster(each),
+    );
   }
 
   /**
@@ -175,8 +198,14 @@ export class Repository {
     return [...new Set(namespaces)];
   }
 
+  /** Whether Flux creates an object in a namespace, or no file names its namespace. */
+  mayBeIn(namespace: string, document: SourceDocument): boolean {
+    const namespaces = this.namespacesOf(document);
+    return namespaces.length === 0 || namespaces.includes(namespace);
+  }
+
   #parentsOf(path: string): Kustomization[] {
-    const target = isKustomizationFile(path) ? dirname(path) : path;
+    const target = includedAs(path);
     const parents = this.#parents.get(target) ?? [
       ...this.search(basename(target)).filter(
         (each) => isKustomizationFile(each.path) && includedPaths(each).includes(target),
@@ -187,15 +216,10 @@ export class Repository {
     return parents;
   }
 
-  /** Returns the Flux Kustomizations that apply a path without a kustomization file listing it. */
-  fluxKustomizationsFor(target: string): Kustomization[] {
-    // Flux descends into subfolders until it meets a kustomization file.
-    const above = foldersFrom(dirname(target));
-    const end = above.findIndex((each) => !each.startsWith(this.top) || findKustomization(each));
-    const folders = [target, ...above.slice(0, end)];
-
+  /** All Flux Kustomizations as they are written, and those that FluxInstances generate. */
+  get fluxKustomizations(): readonly Kustomization[] {
     this.#fluxKustomizations ??= [
-      ...this.search("kustomize.toolkit.fluxcd.io/v", "sourceRef").filter(isFluxKustomization),
+      ...this.search("kustomize.toolkit.fluxcd.io/v").filter(isFluxKustomization),
       ...rootKustomizationsIn([
         ...new Set([
           ...this.search("FluxInstance"),
@@ -204,10 +228,32 @@ export class Repository {
         ]),
       ]),
     ];
-    return this.#fluxKustomizations
+    return this.#fluxKustomizations;
+  }
+
+  /** Returns the Flux Kustomizations that apply a path without a kustomization file listing it. */
+  fluxKustomizationsFor(target: string): Kustomization[] {
+    const folders = this.#foldersIncluding(target);
+    return this.fluxKustomizations
       .filter((document) => this.#maySync(document, folders))
       .flatMap((document) => this.#withResolvedPath(document))
       .filter((document) => this.#maySync(document, folders));
+  }
+
+  /** Whether a Flux Kustomization may apply a file, directly or through other kustomizations. */
+  mayLeadTo(kustomization: SourceDocument, path: string): boolean {
+    const parents = this.#findChains(path, []).flat();
+    return [path, ...parents.map((parent) => parent.path)].some((each) =>
+      this.#maySync(kustomization, this.#foldersIncluding(includedAs(each))),
+    );
+  }
+
+  /** Returns the sync paths that include a target without a kustomization file listing it. */
+  #foldersIncluding(target: string): string[] {
+    // Flux descends into subfolders until it meets a kustomization file.
+    const above = foldersFrom(dirname(target));
+    const end = above.findIndex((each) => !each.startsWith(this.top) || findKustomization(each));
+    return [target, ...above.slice(0, end)];
   }
 
   /** Returns the folder that a Flux Kustomization builds. */
@@ -238,8 +284,7 @@ export class Repository {
     this.#resolved.set(document, []);
     try {
       const path = this.#resolvePath(this, document, syncPathOf(document));
-      const spec = { ...mappingAt(document.content, "spec"), path };
-      const resolved = [{ ...document, content: Object.assign({}, document.content, { spec }) }];
+      const resolved = [withSyncPath(document, path)];
       this.#resolved.set(document, resolved);
       return resolved;
     } catch (error) {

@@ -13,8 +13,9 @@ import {
   stringAt,
 } from "../documents.ts";
 import { deepMerge, isMapping, parseYaml } from "../yaml.ts";
+import { assertUnpatched } from "./checks.ts";
 import { type ConfigMap, chooseTarget, findConfigMaps } from "./lookup.ts";
-import { assertUnpatched, declareInstead } from "./patches.ts";
+import { declareInstead } from "./patches.ts";
 import { type FluxContext, Substitution } from "./variables.ts";
 
 type Values = Record<string, unknown>;
@@ -67,7 +68,7 @@ function readReference(context: ReleaseContext, reference: unknown): Values {
 }
 
 function findValuesConfigMap({ repository, document, namespace }: ReleaseContext, name: string) {
-  const candidates = findConfigMaps(repository, name, document);
+  const candidates = findConfigMaps(repository, name, document, namespace);
   const overlay = candidates.find(({ isOverlay }) => isOverlay);
   if (overlay) {
     const detail = `is not supported. Make it a second valuesFrom entry, ${declareInstead}`;

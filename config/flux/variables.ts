@@ -4,21 +4,19 @@
  *
  * @see https://fluxcd.io/flux/components/kustomize/kustomizations/#post-build-variable-substitution
  */
-import {
-  fieldAt,
-  kindOf,
-  listAt,
-  locate,
-  mappingAt,
-  nameOf,
-  type SourceDocument,
-  stringAt,
-} from "../documents.ts";
+import { fieldAt, listAt, locate, mappingAt, type SourceDocument } from "../documents.ts";
 import { ConfigError, type Problem } from "../errors.ts";
 import { isMapping, parseYaml, stringsIn } from "../yaml.ts";
-import { findConfigMaps } from "./lookup.ts";
-import { changesField, findChange, fluxKustomizationIn, type Patch } from "./patches.ts";
-import { hasVariablePath, nearestTo, Repository } from "./repository.ts";
+import { findPathChange } from "./patched-paths.ts";
+import { changesField, fluxKustomizationIn, type Patch } from "./patches.ts";
+import { hasVariablePath, Repository } from "./repository.ts";
+import {
+  commonValueOf,
+  type Lookup,
+  lastValueIn,
+  readSource,
+  type Source,
+} from "./substitute-from.ts";
 
 /** The context for reading Flux's files for one `release.yaml` or `flux.yaml`. */
 export interface FluxContext {
@@ -30,19 +28,8 @@ export interface FluxContext {
   readonly warn: (location: string, message: string) => void;
 }
 
-/** The value of a variable, or why it cannot be known. Undefined if it is not set. */
-type Lookup = string | { readonly unknown: string } | undefined;
-
 /** A Flux Kustomization, followed by the patches that change it. */
 type Scope = readonly Patch[];
-
-/** What one `substituteFrom` entry says about a variable. */
-interface Source {
-  readonly reference: unknown;
-  readonly value: Lookup;
-  /** Whether the object in the cluster may have keys that the repository does not show. */
-  readonly isExternal: boolean;
-}
 
 const substituteFrom = "spec.postBuild.substituteFrom";
 
@@ -149,6 +136,9 @@ export class Substitution {
     const withUnknownPath = chains.flat().find(hasVariablePath);
     if (withUnknownPath)
       return { unknown: `depends on the unknown path at ${locate(withUnknownPath, "path:")}` };
+    const change = findPathChange(this.#context.repository, this.#document);
+    if (change)
+      return { unknown: `depends on the path set at ${locate(change.owner, `${change.key}:`)}` };
 
     return commonValueOf(
       this.#scopes.map((scope) => {
@@ -177,6 +167,8 @@ export class Substitution {
   }
 
   #sourcesFor(name: string, scope: Scope): Source[] {
+    const { repository } = this.#context;
+    const kustomization = scope[0] as Patch;
     // A merge patch replaces a custom resource's list instead of adding to it.
     const start = scope.findLastIndex(
       ({ content, operation }) => !operation && fieldAt(content, substituteFrom),
@@ -185,7 +177,7 @@ export class Substitution {
       .slice(Math.max(start, 0))
       .flatMap((owner) =>
         listAt(owner.content, substituteFrom).map((reference) =>
-          readSource(this.#context.repository, owner, reference, name),
+          readSource(repository, { kustomization, owner, reference }, name),
         ),
       );
   }
@@ -201,82 +193,6 @@ function removesVariables(patch: Patch, earlier: Scope): boolean {
   const [path] = patch.operation?.paths ?? [];
   if (!path || /\.(substitute\.\w+|substituteFrom\.-)$/.test(path)) return false;
   return earlier.some(({ content }) => fieldAt(content, path.replace(/\.\d.*/, "")));
-}
-
-/** Returns the value that all candidates share. If they differ, the variable is unknown. */
-function commonValueOf(values: readonly Lookup[]): Lookup {
-  const distinct = new Set(values.map((value) => JSON.stringify(value)));
-  return distinct.size > 1
-    ? {
-        unknown:
-          "has different values in the repository; if that is by cluster, set cluster in flux.yaml",
-      }
-    : values[0];
-}
-
-/**
- * Returns a variable's value from the last source that sets it. The value is unknown if that source
- * or a later one may have other keys in the cluster than in the repository.
- */
-function lastValueIn(sources: readonly Source[]): Lookup {
-  const index = sources.findLastIndex(({ value }) => value !== undefined);
-  const value = sources[index]?.value;
-  const external = sources.slice(index).find(({ isExternal }) => isExternal);
-  if (typeof value !== "string" || !external) return value;
-  const [kind, name] = ["kind", "name"].map((key) => stringAt(external.reference, key));
-  return {
-    unknown: `may be overridden by the ${kind} ${name}, whose keys are not in the repository`,
-  };
-}
-
-function readSource(
-  repository: Repository,
-  owner: SourceDocument,
-  reference: unknown,
-  variable: string,
-): Source {
-  const name = stringAt(reference, "name") ?? "";
-  const values = readVariable(repository, owner, reference, variable);
-  // A Secret in the repository may only be a placeholder until an ExternalSecret fills it.
-  const isFilled =
-    stringAt(reference, "kind") === "Secret" &&
-    repository
-      .search("ExternalSecret", name)
-      .filter((each) => kindOf(each) === "ExternalSecret")
-      .some((each) => (stringAt(each.content, "spec.target.name") ?? nameOf(each)) === name);
-  return { reference, value: commonValueOf(values), isExternal: values.length === 0 || isFilled };
-}
-
-/** Returns the variable's value in each object that a `substituteFrom` entry may refer to. */
-function readVariable(
-  repository: Repository,
-  owner: SourceDocument,
-  reference: unknown,
-  variable: string,
-): Lookup[] {
-  const name = stringAt(reference, "name") ?? "";
-  if (stringAt(reference, "kind") === "Secret") {
-    const secret = { unknown: `comes from the Secret ${name}, which phoebe does not read` };
-    return nearestTo(owner.path, repository.find("Secret", name, owner)).map(({ content }) =>
-      ["data", "stringData"].some((key) => variable in mappingAt(content, key))
-        ? secret
-        : undefined,
-    );
-  }
-
-  const field = `data.${variable}`;
-  // Prefer the ConfigMaps that a kustomization includes.
-  const configMaps = repository.withoutUnlisted(findConfigMaps(repository, name, owner));
-  const overlay = configMaps.find(
-    (each) => each.isOverlay && fieldAt(each.content, field) !== undefined,
-  );
-  return nearestTo(owner.path, configMaps).map((configMap) => {
-    const changedBy = overlay ?? findChange(repository, configMap, [field])?.owner;
-    if (changedBy) return { unknown: `may be changed by ${locate(changedBy)}` };
-    if (configMap.isOverlay) return { unknown: `may come from the base of ${locate(configMap)}` };
-    const value = fieldAt(configMap.content, field)?.toString();
-    return value?.startsWith("ENC[") ? { unknown: `is encrypted in ${configMap.file}` } : value;
-  });
 }
 
 /** Opens the repository around the project in `root`. */

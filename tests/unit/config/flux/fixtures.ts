@@ -27,11 +27,11 @@ export const source = (spec: object = {}, kind = "OCIRepository") =>
   });
 
 /** Returns the YAML of a Flux Kustomization, by default for `app`. */
-export const fluxKustomization = (spec: object = {}) =>
+export const fluxKustomization = (spec: object = {}, metadata: object = {}) =>
   stringify({
     apiVersion: "kustomize.toolkit.fluxcd.io/v1",
     kind: "Kustomization",
-    metadata: { name: "sync" },
+    metadata: { name: "sync", ...metadata },
     spec: { path: `./${app}`, sourceRef: { name: "flux-system" }, ...spec },
   });
 

@@ -76,6 +76,110 @@ describe("a variable from substituteFrom", () => {
   });
 });
 
+describe("the namespace of a substituteFrom source", () => {
+  const vars = (namespace: string, kind = "ConfigMap", data: object = { A: namespace }) =>
+    stringify({ kind, metadata: { name: "vars", namespace }, data });
+  const syncIn = (namespace?: string, kind = "ConfigMap") =>
+    fluxKustomization({ postBuild: { substituteFrom: [{ kind, name: "vars" }] } }, { namespace });
+  const near = "flux/apps/vars.yaml";
+  const files = { [appKs]: syncIn("own"), [near]: vars("other"), "far.yaml": vars("own") };
+  const listing = (rest: object) => ({
+    [appKs]: syncIn("other"),
+    "flux/apps/kustomization.yaml": stringify({ resources: ["ks.yaml"], ...rest }),
+    "flux/vars.yaml": vars("other"),
+  });
+  const move = [{ op: "replace", path: "/metadata/namespace", value: "own" }];
+
+  test.each<[string, Files]>([
+    ["another is nearer", {}],
+    ["another is in the same file", { [appKs]: `${syncIn("own")}---\n${vars("other")}` }],
+    ["kustomize sets it", listing({ namespace: "own" })],
+  ])("is the Kustomization's if %s", (_, overrides) => {
+    expect(readValue({ ...files, ...overrides })).toBe("own");
+  });
+
+  test.each<[string, Files, string]>([
+    ["only another has the source", { "far.yaml": undefined }, "but Flux reads own/vars"],
+    ["it is not written", { [appKs]: syncIn() }, "different values"],
+    ["it is a variable", { [appKs]: syncIn(variable("N")) }, "different values"],
+    ["it is patched", listing(patching("Kustomization", move)), "different values"],
+    [
+      "only its Secret has the variable",
+      {
+        [appKs]: syncIn("own", "Secret"),
+        [near]: vars("other", "Secret", {}),
+        "far.yaml": vars("own", "Secret"),
+      },
+      "comes from the Secret",
+    ],
+  ])("causes a refusal if %s", (_, overrides, reason) => {
+    expect(() => read({ ...files, ...overrides })).toThrow(
+      new RegExp(`helmrelease.yaml:10: .*${reason}.*Add substitute`),
+    );
+  });
+});
+
+describe("a Kustomization's path", () => {
+  const placeholder = {
+    [appKs]: fluxKustomization({ path: "unset", ...substituting({ A: "set" }) }),
+  };
+  const setting = (path: string) => patching("Kustomization", { spec: { path } });
+  const operation = (rest: object) => patching("Kustomization", [{ path: "/spec/path", ...rest }]);
+  const overlay = (rest: object) => ({
+    "flux/apps/kustomization.yaml": stringify({ resources: ["ks.yaml"], ...rest }),
+  });
+  const replacements = [{ targets: [{ select: { name: "sync" }, fieldPaths: ["spec.path"] }] }];
+  const instance = { sync: { path: "unset" }, kustomize: setting(app) };
+  const cluster = (path: string) => ({
+    "talos/apps/flux.yaml": `cluster: ../${path}`,
+    [`${path}/empty.yaml`]: "",
+  });
+
+  test.each<[string, Files]>([
+    ["a parent's patch", withParent(setting(app))],
+    ["a patch in this cluster", { ...withParent(setting(app)), ...cluster("flux/root") }],
+    ["a JSON patch", overlay(operation({ op: "replace", value: app }))],
+    [
+      "a patch file",
+      {
+        ...overlay({ patches: [{ path: "patch.yaml" }] }),
+        "flux/apps/patch.yaml": manifest("Kustomization", "sync", { spec: { path: app } }),
+      },
+    ],
+    ["a nested patch", withParent(patching("Kustomization", { spec: setting(app) }))],
+    ["a patch with a variable", withParent(setting(`apps/${variable("P")}`))],
+    [
+      "a patch that leads to an overlay",
+      {
+        ...withParent(setting("overlay")),
+        "overlay/kustomization.yaml": `resources: [../${file}]`,
+      },
+    ],
+    ["a copy", overlay(operation({ op: "copy", from: "/metadata/name" }))],
+    ["a replacement", overlay({ replacements })],
+    ["a FluxInstance", { "instance.yaml": stringify({ instance }) }],
+  ])("is refused if it comes from %s", (_, files) => {
+    expect(() => read({ ...placeholder, ...files })).toThrow(
+      /yaml:\d+.*\n.*changes the path of the Kustomization sync.*Write the path in/,
+    );
+  });
+
+  test.each<[string, Files]>([
+    ["leads elsewhere", withParent(setting("elsewhere"))],
+    ["is another cluster's", { ...withParent(setting(app)), ...cluster("flux/other") }],
+    ["is for another kind", withParent(patching("Terraform", { spec: { path: app } }))],
+    ["deletes the Kustomization", withParent(patching("Kustomization", { $patch: "delete" }))],
+    ["is invalid", overlay({ patches: [{ patch: "{" }] })],
+  ])("is ignored if its patch %s", (_, files) => {
+    expect(readValue({ ...placeholder, ...files })).toBe("default");
+  });
+
+  test("is followed if the sourceRef is left to a patch", () => {
+    const spec = { sourceRef: undefined, ...substituting({ A: "set" }) };
+    expect(readValue({ [appKs]: fluxKustomization(spec) })).toBe("set");
+  });
+});
+
 describe("a variable in a Kustomization's path", () => {
   const withPath = (path: string) => ({
     [appKs]: fluxKustomization({ path, ...substituting({ A: "set" }) }),
