@@ -38,3 +38,8 @@ export function subnetContains(subnet: string, address: string): boolean {
   list.addSubnet(network, Number(prefix), family);
   return list.check(address, family);
 }
+
+/** Whether a normalized address or a DNS name stands for this computer. */
+export function isLoopback(host: string): boolean {
+  return host === "localhost" || host === "::1" || subnetContains("127.0.0.0/8", host);
+}

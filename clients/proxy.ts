@@ -5,7 +5,7 @@
  * @see https://pkg.go.dev/golang.org/x/net/http/httpproxy
  */
 import { isIP } from "node:net";
-import { hostOf, subnetContains } from "./address.ts";
+import { hostOf, isLoopback, subnetContains } from "./address.ts";
 import { UserError } from "./errors.ts";
 
 /** The supported URL schemes, with their default ports. */
@@ -44,7 +44,7 @@ export function proxyFor(target: URL, env = process.env): URL | undefined {
 
 function isExempt(target: URL, noProxy: string): boolean {
   const host = hostOf(target);
-  if (host === "localhost" || host === "::1" || subnetContains("127.0.0.0/8", host)) return true;
+  if (isLoopback(host)) return true;
   return noProxy
     .split(",")
     .some((entry) => matchesEntry(entry.trim().toLowerCase(), host, portOf(target)));

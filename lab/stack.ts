@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { join, relative } from "node:path";
 import { parse, stringify } from "yaml";
+import { hostOf, isLoopback } from "../clients/address.ts";
 import { UserError } from "../clients/errors.ts";
 import { ConfigError, type Problem } from "../config/errors.ts";
 import { projectRoot } from "../config/paths.ts";
@@ -113,7 +114,7 @@ function findUnusableSettings(settings: Settings): Problem[] {
         "lab's shell cannot, or override it with --set",
     }));
   const remote = ["imageFactoryUrl", "chartMirror"]
-    .filter((key) => /:\/\/(?!127\.)/.test(String(settings[key])))
+    .filter((key) => isRemoteUrl(String(settings[key])))
     .map((path) => ({
       path,
       value: settings[path],
@@ -121,6 +122,8 @@ function findUnusableSettings(settings: Settings): Problem[] {
     }));
   return [...encrypted, ...remote];
 }
+
+const isRemoteUrl = (value: string) => value.includes("://") && !isLoopback(hostOf(value));
 
 /** Maps an address into 127.0.0.0/8. IPv4 keeps its last three octets, and IPv6 is hashed. */
 function toLoopback(address: string): string {

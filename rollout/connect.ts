@@ -1,5 +1,6 @@
 /** Builds a rollout's context (its clients, clock and settings) for a real cluster. */
 import { relative, resolve } from "node:path";
+import { hostOf } from "../clients/address.ts";
 import type { Credentials } from "../clients/credentials.ts";
 import { ClientError, UserError } from "../clients/errors.ts";
 import { apiServerUrl, Kubernetes } from "../clients/kubernetes.ts";
@@ -10,6 +11,7 @@ import { projectRoot } from "../config/paths.ts";
 import type { Context, Overrides } from "./context.ts";
 import type { ClusterSettings } from "./declared.ts";
 import { type Gate, skippableGates } from "./gate-table.ts";
+import { isOutsideLocalCopy } from "./local-copy.ts";
 import { snapshotsIn } from "./snapshot-store.ts";
 
 /** The credentials and process settings for `connect`. */
@@ -52,7 +54,8 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     talos,
     kubernetes: (address) =>
       new Kubernetes(address, connection.kubernetes ?? (() => issue(address)), signal),
-    canConnect,
+    // A local copy assumes that the original's endpoint answers.
+    canConnect: async (url) => isOutsideLocalCopy(cluster, hostOf(url)) || canConnect(url),
     // A command may run in a subfolder of the project.
     snapshots: snapshotsIn(
       relative(".", resolve(projectRoot, cluster.backupDir)) || ".",

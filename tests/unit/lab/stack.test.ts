@@ -83,6 +83,7 @@ describe("the lab's stack file", () => {
 
   test.each([
     ["chartMirror", "https://charts.example", "must be a loopback address"],
+    ["imageFactoryUrl", "https://127.example", "must be a loopback address"],
     ["drainTimeout", "{ secure: v1:abc }", "is encrypted"],
     ["nodez", "1", "did you mean"],
   ])("refuses %s=%s", (key, value, message) => {
