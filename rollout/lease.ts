@@ -6,7 +6,7 @@ import { RetryableError } from "../clients/errors.ts";
 import type { KubernetesClient } from "../clients/kubernetes.ts";
 import type { Context } from "./context.ts";
 import { anyApiServer, withApi } from "./kubernetes.ts";
-import { orUnknown, RolloutError, runbook, waitFor } from "./wait.ts";
+import { attempt, orUnknown, RolloutError, runbook, sleep, waitFor } from "./wait.ts";
 
 const collection = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 const path = `${collection}/phoebe`;
@@ -30,6 +30,30 @@ export async function withLease<T>(
   work: () => Promise<T>,
 ): Promise<T> {
   await acquire(context, subject);
+  return hold(context, work);
+}
+
+/**
+ * Like `withLease`, for work that also has to run on a broken cluster. It goes ahead without the
+ * lease if the API keeps failing, and does not queue behind another run.
+ *
+ * @param work - Should call `confirm` before it disrupts nodes.
+ * @throws {RolloutError} If a live run holds the lease.
+ */
+export async function withLeaseIfAvailable<T>(
+  context: Context,
+  subject: string,
+  work: (confirm: () => Promise<void>) => Promise<T>,
+): Promise<T> {
+  if (context.overrides.skipGates.includes("lease"))
+    context.log("skipping the lease gate, as PHOEBE_SKIP_GATES says");
+  else if (await acquireIfAvailable(context, subject))
+    return hold(context, () => work(() => assertLeaseNotTaken(context)));
+  return work(async () => {});
+}
+
+/** Renews the acquired lease while `work` runs, and then releases it. */
+async function hold<T>(context: Context, work: () => Promise<T>): Promise<T> {
   const done = new AbortController();
   const renewing = keepRenewing(context, done.signal);
   try {
@@ -42,8 +66,7 @@ export async function withLease<T>(
 }
 
 async function acquire(context: Context, subject: string): Promise<void> {
-  const { clock, operator, cluster, overrides } = context;
-  const annotations = { [descriptionKey]: `${operator.name}, working on ${subject}` };
+  const { clock, cluster, overrides } = context;
   // Clocks may differ, so expiry is measured by how long the lease is seen unchanged.
   let seen = { version: "", since: 0 };
 
@@ -54,13 +77,10 @@ async function acquire(context: Context, subject: string): Promise<void> {
     if (seen.version !== resourceVersion)
       seen = { version: resourceVersion ?? "", since: clock.now() };
 
-    const holder = lease?.spec.holderIdentity;
-    const isHeld = holder && holder !== operator.id && !operator.hasExited(holder);
-    if (isHeld && clock.now() - seen.since < durationSeconds)
-      return lease.metadata.annotations?.[descriptionKey] ?? holder;
+    const holder = otherHolderOf(context, lease);
+    if (holder && clock.now() - seen.since < durationSeconds) return holder;
 
-    const body = leaseBody(context, { resourceVersion, annotations }, operator.id);
-    await api.request(lease ? path : collection, { method: lease ? "PUT" : "POST", body });
+    await claim(context, api, lease, subject);
     return undefined;
   };
 
@@ -75,6 +95,81 @@ async function acquire(context: Context, subject: string): Promise<void> {
     if (holder) throw new RetryableError(`it is held by ${holder}`);
   };
   await waitFor(context, "the lease", check, { timeoutSeconds, helpTopic: "lease" });
+}
+
+/** Takes a free or abandoned lease. Returns false if the API keeps failing. */
+async function acquireIfAvailable(context: Context, subject: string): Promise<boolean> {
+  const tryAcquire = async () => {
+    const api = await anyApiServer(context);
+    const lease = await api.find<Lease>(path);
+    if (lease) await assertAbandoned(context, lease);
+    await claim(context, api, lease, subject);
+  };
+
+  for (let retries = 3; ; retries--) {
+    const error = await attempt(tryAcquire());
+    if (!error) return true;
+    if (retries === 0) {
+      context.log(`continuing without the lease: ${error.message}`);
+      return false;
+    }
+    await sleep(context, 5);
+  }
+}
+
+/**
+ * Waits until another run's lease has expired. An API outage does not count as expiry, because
+ * that run may be rebooting the only API server.
+ *
+ * @throws {RolloutError} As soon as the lease changes, which shows that a run is alive.
+ */
+async function assertAbandoned(context: Context, lease: Lease): Promise<void> {
+  const holder = otherHolderOf(context, lease);
+  if (!holder) return;
+
+  let since: number | undefined;
+  const check = async () => {
+    const current = await attempt(anyApiServer(context).then((api) => api.find<Lease>(path)));
+    if (current instanceof RetryableError) {
+      since = undefined;
+      throw current;
+    }
+    if (current?.metadata.resourceVersion !== lease.metadata.resourceVersion) {
+      throw new RolloutError(
+        `Another run is changing the cluster: ${holder}. Let it finish or stop it, and run this ` +
+          `again. See ${runbook.lease}.`,
+      );
+    }
+    since ??= context.clock.now();
+    if (context.clock.now() - since < durationSeconds)
+      throw new RetryableError(`it is held by ${holder}`);
+  };
+  await waitFor(context, "the lease", check, {
+    timeoutSeconds: durationSeconds + context.cluster.nodeTimeoutSeconds,
+    helpTopic: "lease",
+    hint: "If no other run is active, set PHOEBE_SKIP_GATES=lease.",
+  });
+}
+
+/** Describes the lease's holder, unless that is this process or one that has exited. */
+function otherHolderOf({ operator }: Context, lease: Lease | undefined): string | undefined {
+  const holder = lease?.spec.holderIdentity;
+  if (!holder || holder === operator.id || operator.hasExited(holder)) return undefined;
+  return lease.metadata.annotations?.[descriptionKey] ?? holder;
+}
+
+/** Makes this process the holder. Fails if the lease has changed since it was read. */
+async function claim(
+  context: Context,
+  api: KubernetesClient,
+  lease: Lease | undefined,
+  subject: string,
+): Promise<void> {
+  const { operator } = context;
+  const annotations = { [descriptionKey]: `${operator.name}, working on ${subject}` };
+  const { resourceVersion } = lease?.metadata ?? {};
+  const body = leaseBody(context, { resourceVersion, annotations }, operator.id);
+  await api.request(lease ? path : collection, { method: lease ? "PUT" : "POST", body });
 }
 
 /**
@@ -100,7 +195,7 @@ export async function renewLease(context: Context): Promise<void> {
   const lease = await api.find<Lease>(path);
   if (lease?.spec.holderIdentity !== context.operator.id) {
     throw new RolloutError(
-      "Another run has taken the lease. Run pulumi up again when it has finished. See " +
+      "Another run has taken the lease. Run this again when it has finished. See " +
         `${runbook.lease}.`,
     );
   }

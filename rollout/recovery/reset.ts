@@ -6,6 +6,7 @@ import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf, refOf } from "../declared.ts";
 import { assertMembersDeclared, readMembership } from "../etcd.ts";
 import { anyApiServer, findNode, listNodes } from "../kubernetes.ts";
+import { withLeaseIfAvailable } from "../lease.ts";
 import { locate } from "../observe.ts";
 import { trackNode } from "../progress/events.ts";
 import { orUnknown, waitFor } from "../wait.ts";
@@ -63,23 +64,36 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
     doubts,
   });
 
-  for (const { node } of controlPlane) {
-    if (await waitFor(context, nameOf(node), () => hasDataToSave(context, node)))
-      await saveEtcdData(context, node, "final");
-  }
-  // Wipe the workers first. A worker that reboots needs the control plane to issue its Talos API
-  // certificate.
-  await wipe(
-    context,
-    targets.filter((target) => !controlPlane.includes(target)),
-  );
-  await wipe(context, controlPlane);
+  if (targets.length > 0)
+    await withLeaseIfAvailable(context, "a reset", (confirm) =>
+      saveAndWipe(context, targets, confirm),
+    );
   for (const node of nodes)
     await trackNode(context, node.hostname, (tracked) => waitForMaintenance(tracked, node));
 
   await request.forgetCluster();
   const folder = context.snapshots.archive();
   if (folder) context.log(`moved the cluster's etcd snapshots to ${folder}`);
+}
+
+async function saveAndWipe(
+  context: Context,
+  targets: readonly Target[],
+  confirmLease: () => Promise<void>,
+): Promise<void> {
+  const controlPlane = targets.filter(({ node }) => isControlPlane(node));
+  const workers = targets.filter(({ node }) => !isControlPlane(node));
+  for (const { node } of controlPlane) {
+    if (await waitFor(context, nameOf(node), () => hasDataToSave(context, node)))
+      await saveEtcdData(context, node, "final");
+  }
+
+  // Wipe the workers first. A worker that reboots needs the control plane to issue its Talos API
+  // certificate.
+  for (const group of [workers, controlPlane]) {
+    await confirmLease();
+    await wipe(context, group);
+  }
 }
 
 async function findTargets(context: Context, nodes: readonly NodeSpec[]): Promise<Target[]> {

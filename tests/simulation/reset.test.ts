@@ -1,5 +1,5 @@
 /** `phoebe reset`, and the bring-up after it. */
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { removeNode } from "../../rollout/actions/remove-node.ts";
 import {
   converge,
@@ -52,6 +52,74 @@ test.each<[string, (sim: Simulation) => unknown, string]>([
   arrange(sim);
   expectStopped(await sim.reset(), reason);
   expect(sim.operator.state.has("bootstrap")).toBe(true);
+});
+
+describe("the lease", () => {
+  /** Gives the lease to a run on another computer, which does not renew it. */
+  function giveToBob({ cluster }: Simulation): void {
+    const object = {
+      metadata: { resourceVersion: cluster.nextId() },
+      spec: { holderIdentity: "bob" },
+    };
+    cluster.lease = { object, holder: undefined, renewedAt: 0 };
+  }
+
+  test("stops a reset if a rollout starts while the prompt is open", async () => {
+    const sim = await runningCluster();
+    sim.stack.patch("reboot", "c3");
+    let rollout: ReturnType<Simulation["up"]> | undefined;
+    sim.operator.askConsent = () =>
+      new Promise((resolve) => {
+        sim.before("drain c3", resolve);
+        rollout = sim.startSecondOperator();
+      });
+    expectStopped(await sim.reset(), /Another run is changing the cluster: bob.*c3/);
+    expect((await rollout)?.outcome).toBe("succeeded");
+  });
+
+  test("is taken over once a killed run's has expired", async () => {
+    const sim = await smallCluster();
+    giveToBob(sim);
+    const start = sim.cluster.scheduler.now;
+    sim.before("reset w1", () => {
+      expect(sim.cluster.scheduler.now - start).toBeGreaterThan(120);
+      expect(sim.cluster.lease?.holder).toBeDefined();
+    });
+    await expectSuccess(sim, sim.reset());
+  });
+
+  test("does not expire during an API outage", async () => {
+    const sim = await smallCluster();
+    giveToBob(sim);
+    sim.later(30, () => sim.later(130, sim.inject("apiUnreachable")));
+    sim.later(190, () => giveToBob(sim));
+    expectStopped(await sim.reset(), "Another run");
+  });
+
+  test("stops a reset that has lost it", async () => {
+    const sim = await smallCluster();
+    sim.after("snapshot", () => giveToBob(sim));
+    expectStopped(await sim.reset(), "Another run has taken the lease");
+  });
+
+  test("can be skipped", async () => {
+    const sim = await smallCluster();
+    giveToBob(sim);
+    sim.later(30, () => giveToBob(sim));
+    await expectSuccess(sim, sim.reset({ skipGates: ["lease"] }));
+  });
+
+  test.each<Parameters<Simulation["inject"]>>([
+    ["apiUnreachable"],
+    ["apiUnauthorized"],
+    ["etcdDown", "c1"],
+  ])("is not needed with the fault %s", async (...fault) => {
+    const sim = await smallCluster();
+    giveToBob(sim);
+    sim.inject(...fault);
+    sim.wait(60);
+    await expectSuccess(sim, sim.reset());
+  });
 });
 
 test("the user can skip saving etcd's data", async () => {
