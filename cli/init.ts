@@ -10,10 +10,9 @@ import { assertProjectFits } from "../config/project.ts";
 import { readSecretsFile } from "../config/secrets.ts";
 import { readStackFile, stackFiles } from "../config/stack-config.ts";
 import { isOlder, truncateToMinor } from "../config/versions.ts";
-import { labUpCommand } from "../lab/shell.ts";
 import type { Integration } from "./ci/definition.ts";
 import { discoverMachines } from "./init/discover.ts";
-import { formatMachine, formatSummary } from "./init/format.ts";
+import { formatInitSteps, formatMachine, formatSummary } from "./init/format.ts";
 import { inspectMachine } from "./init/inspect.ts";
 import { askQuestions, type InitOptions } from "./init/questions.ts";
 import { parseStackName, writeNewStack } from "./init/write.ts";
@@ -50,11 +49,7 @@ export async function init(
   const file = `Pulumi.${stack.name}.yaml`;
   const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));
   for (const warning of warnings) console.error(`Warning: ${warning}`);
-  console.log(`\n${formatSummary(stack)}\n\nNext: ${nextCommand(stack.name)}`);
-}
-
-function nextCommand(stack: string): string {
-  return labUpCommand(stack) ?? `pulumi stack init ${stack} && pulumi up`;
+  console.log(`\n${formatSummary(stack)}\n\n${formatInitSteps(stack.name)}`);
 }
 
 /**

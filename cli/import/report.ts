@@ -5,6 +5,8 @@ import type { NewApps } from "../../config/flux/new-apps.ts";
 import type { Imported } from "../../config/import/stack.ts";
 import { valuesFile } from "../../config/secrets.ts";
 import { pluralize } from "../../config/strings.ts";
+import { isLabShell } from "../../lab/shell.ts";
+import { createStackCommands, formatNextSteps } from "../next-steps.ts";
 
 /** Says which apps a new stack declares. */
 export function appsNotes(name: string, flux: NewApps, ciliumRelease?: string): Problem[] {
@@ -38,11 +40,13 @@ export function formatReport(
     total === 0
       ? "the stack reproduces the machine configs"
       : "pulumi up would change the settings listed above";
+  // A lab has its own backend.
+  const adoption = isLabShell() ? [] : [...createStackCommands(name), "pulumi preview"];
   return [
     `Wrote Pulumi.${name}.yaml and ${folder}/.`,
     ...details.map((line) => `  ${line}`),
     "",
     `${nodes}, ${pluralize(total, "difference")}: ${meaning}`,
-    `Next: npx phoebe validate --stack ${name}`,
+    formatNextSteps([`npx phoebe validate --stack ${name}`, ...adoption]),
   ].join("\n");
 }

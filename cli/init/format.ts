@@ -7,6 +7,8 @@ import {
   type Machine,
   type NewStack,
 } from "../../config/new-stack.ts";
+import { labUpCommand } from "../../lab/shell.ts";
+import { createStackCommands, formatNextSteps } from "../next-steps.ts";
 
 /** Describes a disk and its contents in one line. */
 export function formatDisk(disk: Disk): string {
@@ -65,4 +67,10 @@ export function formatSummary({ name, nodes, secrets }: NewStack): string {
   ]
     .map(wrap)
     .join("\n");
+}
+
+/** Says how to bring the new stack up. */
+export function formatInitSteps(stack: string): string {
+  const inLab = labUpCommand(stack);
+  return formatNextSteps(inLab ? [inLab] : [...createStackCommands(stack), "pulumi up"]);
 }

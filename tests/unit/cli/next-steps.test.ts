@@ -1,0 +1,20 @@
+import { expect, test } from "vitest";
+import { formatReport } from "../../../cli/import/report.ts";
+import { formatInitSteps } from "../../../cli/init/format.ts";
+import type { Imported } from "../../../config/import/stack.ts";
+
+test("init suggests logging in before creating the stack", () => {
+  expect(formatInitSteps("home")).toMatch(/pulumi login.*stack init home.*pulumi up$/s);
+});
+
+test("import suggests logging in before creating the stack", () => {
+  const imported = {
+    stack: { nodes: [] },
+    values: new Map(),
+    differences: new Map(),
+    followUps: [],
+  };
+  expect(formatReport("home", imported as unknown as Imported, [])).toMatch(
+    /phoebe validate.*pulumi login.*stack init home.*pulumi preview$/s,
+  );
+});
