@@ -19,6 +19,8 @@ export interface Progress {
   readonly activity?: Activity;
   /** The time spent in phases that have ended. */
   readonly seconds: number;
+  /** When the work on a new node began. It installs and joins between steps, outside any phase. */
+  readonly installingSince?: number;
   readonly changes: readonly CompletedChange[];
   readonly failedIn?: ProgressPhase;
   /** Whether phoebe has cordoned the node, in this run or an earlier one. */
@@ -91,6 +93,8 @@ function advance<T extends Progress>(progress: T, event: TimedEvent): T {
       return {
         ...progress,
         changes: [...progress.changes, event.change],
+        installingSince:
+          event.change.type === "install" ? event.at - seconds : progress.installingSince,
         cordoned: progress.cordoned && event.change.type !== "remove",
       };
     case "cordon":
@@ -105,8 +109,10 @@ function advance<T extends Progress>(progress: T, event: TimedEvent): T {
   }
 }
 
-/** The time spent in all phases, including the current one. */
-export function secondsSpent({ seconds, activity }: Progress, now: number): number {
+/** The time spent in all phases, including the current one, and on an installation. */
+export function secondsSpent(progress: Progress, now: number): number {
+  const { seconds, activity, outcome, installingSince } = progress;
+  if (outcome === "pending" && installingSince !== undefined) return now - installingSince;
   return seconds + (activity ? Math.max(0, now - activity.since) : 0);
 }
 

@@ -102,6 +102,14 @@ test("paused and unchanged nodes are listed, but not counted", async () => {
   );
 });
 
+test("a new node's time includes installing and joining", async () => {
+  const sim = await smallCluster();
+  sim.addNode("w2");
+  const { history, summary } = await recordUp(sim);
+  expect(history.at(-1)?.nodes[2]?.seconds).toBeGreaterThan(20);
+  expect(summary).toMatch(/w2 +done +[1-9]\w+ +installed/);
+});
+
 test("a new node is not done unless it joins", async () => {
   const sim = await smallCluster();
   sim.addNode("w2");
