@@ -6,6 +6,7 @@ import { buffer } from "node:stream/consumers";
 import { hostOf } from "../../clients/address.ts";
 import { UserError } from "../../clients/errors.ts";
 import { DatabaseError, EtcdDatabase, protobufField } from "../../clients/etcd-database.ts";
+import { pluralize } from "../../config/strings.ts";
 import { runbook } from "../wait.ts";
 import { canDecrypt, type EncryptedValue, parseEncryptedValue } from "./encryption.ts";
 
@@ -25,6 +26,8 @@ export interface VerifiedSnapshot {
 }
 
 const checksumSize = 32;
+/** Every page size is a multiple of this. */
+const sectorSize = 512;
 const secretPrefix = "/registry/secrets/";
 const caKey = "/registry/configmaps/kube-system/kube-root-ca.crt";
 
@@ -35,12 +38,15 @@ const caKey = "/registry/configmaps/kube-system/kube-root-ca.crt";
  */
 export async function verifySnapshot(path: string): Promise<VerifiedSnapshot> {
   const stats = statSync(path, { throwIfNoEntry: false });
-  if (!stats?.isFile() || stats.size <= checksumSize)
-    throw unusable(path, "the file is missing or empty");
+  if (!stats) throw unusable(path, "it does not exist");
+  if (!stats.isFile()) throw unusable(path, "it is not a file");
+  if (stats.size === 0) throw unusable(path, "it is empty");
   await assertUnpacked(path);
+  if (stats.size < sectorSize)
+    throw unusable(path, `it is too small for an etcd database (${pluralize(stats.size, "byte")})`);
 
   // etcd appends the checksum to a whole number of pages.
-  const hasChecksum = stats.size % 512 === checksumSize;
+  const hasChecksum = stats.size % sectorSize === checksumSize;
   const end = stats.size - (hasChecksum ? checksumSize : 0);
   const sha256 = createHash("sha256");
   for await (const chunk of createReadStream(path, { end: end - 1 })) sha256.update(chunk);

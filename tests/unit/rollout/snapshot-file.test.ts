@@ -81,7 +81,9 @@ test("a snapshot has a checksum, and a copied database file has none", async () 
 });
 
 test.each<[string, Bytes]>([
-  ["missing or empty", ""],
+  ["it is empty", ""],
+  ["too small for an etcd database (7 bytes)", "garbage"],
+  ["too small for an etcd database (40 bytes)", database().subarray(0, 40)],
   ["checksum is wrong", withChecksum(database()).fill(1, 1000, 1001)],
   ["truncated", database().subarray(0, 2 * pageSize)],
   ["page 2 is damaged", database().fill(0, 2 * pageSize)],
@@ -90,6 +92,13 @@ test.each<[string, Bytes]>([
   ["zstd --decompress", zstdCompressSync(database())],
 ])("an unusable file is refused: %s", async (reason, content) => {
   await expect(verify(content)).rejects.toThrow(reason);
+});
+
+test.each([
+  ["absent.db", "it does not exist"],
+  [".", "it is not a file"],
+])("the path %s is refused: %s", async (path, reason) => {
+  await expect(verifySnapshot(path)).rejects.toThrow(reason);
 });
 
 test.each([
