@@ -32,7 +32,9 @@ export async function restore(
     nodes,
     snapshot,
     askConsent: promptForConsent(stack.clusterName, consequences, options),
-    journal: journalAt(resolve(projectRoot, stack.backupDir, `${stack.clusterName}.db.restoring`)),
+    recordStore: recordStoreAt(
+      resolve(projectRoot, stack.backupDir, `${stack.clusterName}.db.restoring`),
+    ),
   };
 
   const hostnames = nodes.filter(({ paused }) => !paused).map(({ hostname }) => hostname);
@@ -50,7 +52,7 @@ export async function restore(
 }
 
 /** Keeps a restore's progress in a file, so that an interrupted run can resume. */
-function journalAt(path: string): RestoreRequest["journal"] {
+function recordStoreAt(path: string): RestoreRequest["recordStore"] {
   return {
     read: () => (existsSync(path) ? JSON.parse(readFileSync(path, "utf8")) : undefined),
     write(record) {

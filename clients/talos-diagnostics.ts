@@ -14,7 +14,7 @@ export interface TalosReader {
 }
 
 /** Settings that Talos accepts even if it cannot carry them out. "sysctl" includes sysfs. */
-export type EffectKind = "volume" | "module" | "sysctl";
+export type OsSettingKind = "volume" | "module" | "sysctl";
 
 interface VolumeStatus {
   readonly phase: string;
@@ -27,7 +27,7 @@ interface VolumeStatus {
  * What a node reports about its volumes, kernel modules and sysctls. A field is absent if the
  * caller did not ask for it.
  */
-export interface EffectStatus {
+export interface OsSettingsStatus {
   /** By volume ID, such as "u-data". */
   readonly volumes?: Readonly<Record<string, VolumeStatus>>;
   readonly modules?: {
@@ -83,11 +83,11 @@ interface PodStatus {
 }
 
 /** Reads the status of the given kinds of settings. Rejects if the node does not answer. */
-export async function readEffects(
+export async function readOsSettings(
   talos: TalosReader,
   address: string,
-  kinds: readonly EffectKind[],
-): Promise<EffectStatus> {
+  kinds: readonly OsSettingKind[],
+): Promise<OsSettingsStatus> {
   // Talos reports a failed module or sysctl only in this log.
   const log = kinds.some((kind) => kind !== "volume")
     ? await talos.call(address, ["logs", "controller-runtime", "--tail=5000"])

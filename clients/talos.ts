@@ -1,5 +1,5 @@
 /** The Talos API as the rollout uses it. `talosctl.ts` implements it. */
-import type { ComponentFailure, EffectKind, EffectStatus } from "./talos-diagnostics.ts";
+import type { ComponentFailure, OsSettingKind, OsSettingsStatus } from "./talos-diagnostics.ts";
 
 /** The ID of the schematic without any customization. */
 export const plainSchematic = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
@@ -166,7 +166,7 @@ export interface TalosQueries {
   copyEtcdDatabase(address: string, file: string): Promise<void>;
 
   /** Reads the status of the node's volumes, kernel modules or sysctls. */
-  effects(address: string, kinds: EffectKind[]): Promise<EffectStatus>;
+  osSettings(address: string, kinds: OsSettingKind[]): Promise<OsSettingsStatus>;
   componentFailures(address: string, role: "controlplane" | "worker"): Promise<ComponentFailure[]>;
   apiServerState(address: string): Promise<"running" | "down" | "unknown">;
 

@@ -19,10 +19,10 @@ import type {
   TalosClient,
 } from "./talos.ts";
 import {
-  type EffectKind,
+  type OsSettingKind,
   readApiServerState,
   readComponentFailures,
-  readEffects,
+  readOsSettings,
 } from "./talos-diagnostics.ts";
 import {
   configsIn,
@@ -292,8 +292,8 @@ export class Talosctl implements TalosClient {
   }
 
   /** Reads the status of the node's volumes, kernel modules or sysctls. */
-  effects(address: string, kinds: EffectKind[]) {
-    return readEffects(this, address, kinds);
+  osSettings(address: string, kinds: OsSettingKind[]) {
+    return readOsSettings(this, address, kinds);
   }
 
   componentFailures(address: string, role: "controlplane" | "worker") {

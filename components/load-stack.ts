@@ -13,10 +13,10 @@ import type { Bundle } from "../config/secrets.ts";
 import { settingsFrom } from "../config/stack-config.ts";
 import { pendingInstalls } from "../rollout/apps/observe.ts";
 import {
-  type PendingSurvey,
+  type PendingObservation,
   type PlannedStack,
   planStack,
-  startSurvey,
+  startObserving,
 } from "../rollout/plan-stack.ts";
 import { safeMessageOf } from "../rollout/progress/events.ts";
 import { logRefusedRun } from "./progress.ts";
@@ -72,7 +72,7 @@ export async function loadStack(): Promise<LoadedStack> {
     );
     return throwAsRunError(error);
   };
-  const { stack, survey } = await openAndSurvey(declared).catch(refuse);
+  const { stack, observation } = await openAndObserve(declared).catch(refuse);
   return {
     clusterName: stack.clusterName,
     endpoint: stack.endpoint,
@@ -83,7 +83,8 @@ export async function loadStack(): Promise<LoadedStack> {
       address,
       arch,
     })),
-    plan: (observeAgain) => planAndReport(stack, observeAgain ? undefined : survey).catch(refuse),
+    plan: (observeAgain) =>
+      planAndReport(stack, observeAgain ? undefined : observation).catch(refuse),
   };
 }
 
@@ -118,23 +119,26 @@ async function checkProgramTools(cluster: Cluster): Promise<void> {
 }
 
 /**
- * Reads the stack's secrets and completes its machine configs. To save time, the survey (the first
- * read of the cluster's state) starts as soon as the secrets are available.
+ * Reads the stack's secrets and completes its machine configs. To save time, the observation (the
+ * first read of the cluster's state) starts as soon as the secrets are available.
  */
-async function openAndSurvey(declared: Stack) {
-  let survey: PendingSurvey | undefined;
+async function openAndObserve(declared: Stack) {
+  let observation: PendingObservation | undefined;
   const onSecrets = (bundle: Bundle) => {
-    survey = startSurvey(declared, bundle, { log });
+    observation = startObserving(declared, bundle, { log });
   };
   const stack = await openStack(projectRoot, declared, { onSecrets });
   for (const warning of stack.warnings) pulumi.log.warn(warning);
-  return { stack, survey };
+  return { stack, observation };
 }
 
-async function planAndReport(stack: OpenedStack, started?: PendingSurvey): Promise<PlannedStack> {
+async function planAndReport(
+  stack: OpenedStack,
+  started?: PendingObservation,
+): Promise<PlannedStack> {
   const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
-  const survey = started ?? startSurvey(stack, stack.bundle, { log });
-  const planned = await planStack(stack, mode, survey);
+  const observation = started ?? startObserving(stack, stack.bundle, { log });
+  const planned = await planStack(stack, mode, observation);
   // A preview without refusals prints its plan later, once resource hooks have read the previous
   // run's inputs from Pulumi's state.
   if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);

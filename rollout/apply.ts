@@ -18,10 +18,10 @@ import { assertComponentsStart, resumeVerification, verifyConfig } from "./actio
 import { configHashesOf, isUnverified } from "./annotations.ts";
 import type { Context } from "./context.ts";
 import { isControlPlane, type NodeImage, type NodeSpec, nameOf } from "./declared.ts";
-import { touchedEffects } from "./effects.ts";
 import { describeOperation, formatFinding } from "./format.ts";
 import { StalePlanError } from "./gates.ts";
 import { type ConfiguredNode, nodeObjectOf, type Observed, observe } from "./observe.ts";
+import { changedOsSettings } from "./os-settings.ts";
 import { findOutdatedKubernetes } from "./plan.ts";
 import { type NodePlan, planNode, type Task } from "./plan-node.ts";
 import { exceeds, impactOf, type Phase } from "./plan-types.ts";
@@ -411,7 +411,7 @@ async function finish(
   // already been recorded.
   const isFirst = approvedImpactOf(step) === "install";
   const effects =
-    isFirst || configHashesOf(kubeNode).length === 0 ? touchedEffects("", config) : [];
+    isFirst || configHashesOf(kubeNode).length === 0 ? changedOsSettings("", config) : [];
   if (effects.length > 0)
     await verifyConfig(context, node, { config, effects: isFirst ? effects : [] });
   await recordConfig(context, node, config);

@@ -62,7 +62,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
       cluster.name,
     ),
     clock: systemClock,
-    operator: currentProcess(),
+    thisProcess: currentProcess(),
     log,
     // Progress events are discarded here. Runs that change the cluster record them (`withJournal`).
     report: () => {},

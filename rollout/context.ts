@@ -29,8 +29,8 @@ export interface SnapshotStore {
   archive(): string | undefined;
 }
 
-/** Identifies the phoebe process that is changing the cluster. Not a Kubernetes operator. */
-interface Operator {
+/** Identifies the phoebe process that is changing the cluster. */
+interface ProcessIdentity {
   /** The display name, such as `ada@laptop`. */
   readonly name: string;
   /** Unique among all processes on all computers. */
@@ -73,7 +73,7 @@ export interface ReadContext {
 /** The clients and settings needed to change a cluster. */
 export interface Context extends ReadContext {
   readonly talos: TalosClient;
-  readonly operator: Operator;
+  readonly thisProcess: ProcessIdentity;
   /** Renders a minimal config that lets an older, already installed Talos boot for its upgrade. */
   renderForOlderTalos(node: NodeRef, machineConfig: string): Promise<string>;
 }

@@ -152,9 +152,9 @@ async function assertAbandoned(context: Context, lease: Lease): Promise<void> {
 }
 
 /** Describes the lease's holder, unless that is this process or one that has exited. */
-function otherHolderOf({ operator }: Context, lease: Lease | undefined): string | undefined {
+function otherHolderOf({ thisProcess }: Context, lease: Lease | undefined): string | undefined {
   const holder = lease?.spec.holderIdentity;
-  if (!holder || holder === operator.id || operator.hasExited(holder)) return undefined;
+  if (!holder || holder === thisProcess.id || thisProcess.hasExited(holder)) return undefined;
   return lease.metadata.annotations?.[descriptionKey] ?? holder;
 }
 
@@ -165,10 +165,10 @@ async function claim(
   lease: Lease | undefined,
   subject: string,
 ): Promise<void> {
-  const { operator } = context;
-  const annotations = { [descriptionKey]: `${operator.name}, working on ${subject}` };
+  const { thisProcess } = context;
+  const annotations = { [descriptionKey]: `${thisProcess.name}, working on ${subject}` };
   const { resourceVersion } = lease?.metadata ?? {};
-  const body = leaseBody(context, { resourceVersion, annotations }, operator.id);
+  const body = leaseBody(context, { resourceVersion, annotations }, thisProcess.id);
   await api.request(lease ? path : collection, { method: lease ? "PUT" : "POST", body });
 }
 
@@ -193,7 +193,7 @@ function leaseBody({ clock }: Context, metadata: Lease["metadata"], holderIdenti
 export async function renewLease(context: Context): Promise<void> {
   const api = await anyApiServer(context);
   const lease = await api.find<Lease>(path);
-  if (lease?.spec.holderIdentity !== context.operator.id) {
+  if (lease?.spec.holderIdentity !== context.thisProcess.id) {
     throw new RolloutError(
       "Another run has taken the lease. Run this again when it has finished. See " +
         `${runbook.lease}.`,
@@ -201,7 +201,7 @@ export async function renewLease(context: Context): Promise<void> {
   }
   await api.request(path, {
     method: "PUT",
-    body: leaseBody(context, lease.metadata, context.operator.id),
+    body: leaseBody(context, lease.metadata, context.thisProcess.id),
   });
 }
 
@@ -220,7 +220,7 @@ async function release(context: Context): Promise<void> {
   const releaseThrough = async (api: KubernetesClient) => {
     const options = { isCleanup: true, timeout: 3000 };
     const { metadata, spec } = await api.request<Lease>(path, options);
-    if (spec.holderIdentity !== context.operator.id) return true;
+    if (spec.holderIdentity !== context.thisProcess.id) return true;
     await api.request(path, { ...options, method: "PUT", body: leaseBody(context, metadata, "") });
     return true;
   };

@@ -6,7 +6,6 @@ import type { Service } from "../clients/talos.ts";
 import { annotations, hasRebooted, type Inventory, pendingChangeOf } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeRef } from "./declared.ts";
-import { effectKindsIn, findIneffectiveSettings, type IneffectiveSetting } from "./effects.ts";
 import {
   anyApiServer,
   getNode,
@@ -16,6 +15,11 @@ import {
   readyApiServer,
   whyNotReady,
 } from "./kubernetes.ts";
+import {
+  findIneffectiveSettings,
+  type IneffectiveSetting,
+  osSettingKindsIn,
+} from "./os-settings.ts";
 import { retryIfAny } from "./wait.ts";
 
 /** What a health check tolerates. */
@@ -189,9 +193,9 @@ export async function readIneffectiveSettings(
   node: NodeRef,
   config: string,
 ): Promise<IneffectiveSetting[]> {
-  const kinds = effectKindsIn(config);
+  const kinds = osSettingKindsIn(config);
   return kinds.length > 0
-    ? findIneffectiveSettings(config, await talos.effects(node.address, kinds))
+    ? findIneffectiveSettings(config, await talos.osSettings(node.address, kinds))
     : [];
 }
 

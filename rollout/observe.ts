@@ -103,24 +103,27 @@ export async function observe(
   context: ReadContext,
   nodes: readonly NodeToObserve[],
 ): Promise<Observed> {
-  return addDetails(context, nodes, await survey(context, nodes));
+  return addDetails(context, nodes, await observeBasics(context, nodes));
 }
 
 /**
  * Reads the basic state of each node (reachability, version and configs) and of the Kubernetes API.
- * This "survey" is the first half of `observe`. It does not need the declared machine configs, so
- * it can run while they are being rendered.
+ * This is the first half of `observe`. It does not need the declared machine configs, so it can run
+ * while they are being rendered.
  */
-export async function survey(context: ReadContext, nodes: readonly NodeRef[]): Promise<Observed> {
+export async function observeBasics(
+  context: ReadContext,
+  nodes: readonly NodeRef[],
+): Promise<Observed> {
   const probes = new Map(nodes.map(({ address }) => [address, context.talos.probe(address)]));
   const [states, api] = await Promise.all([
-    Promise.all(probes.values()).then((results) => surveyNodes(context, nodes, results)),
+    Promise.all(probes.values()).then((results) => observeNodes(context, nodes, results)),
     observeApi(context, probes),
   ]);
   return { nodes: states, api };
 }
 
-async function surveyNodes(
+async function observeNodes(
   context: ReadContext,
   nodes: readonly NodeRef[],
   probes: readonly Probe[],
@@ -235,19 +238,19 @@ export async function areAllApiServersDown({ talos, cluster }: ReadContext): Pro
 }
 
 /**
- * Adds health and identity details to the result of `survey`, for the nodes that may need work.
- * This is the second half of `observe`.
+ * Adds health and identity details to the result of `observeBasics`, for the nodes that may need
+ * work. This is the second half of `observe`.
  */
 export async function addDetails(
   context: ReadContext,
   nodes: readonly NodeToObserve[],
-  surveyed: Observed,
+  basics: Observed,
 ): Promise<Observed> {
   const entries = await pMap(
     nodes,
     async (node): Promise<[string, ObservedNode]> => {
-      const observedNode = surveyed.nodes.get(node.hostname) as ObservedNode;
-      const kubeNode = nodeObjectOf(surveyed, node);
+      const observedNode = basics.nodes.get(node.hostname) as ObservedNode;
+      const kubeNode = nodeObjectOf(basics, node);
       if (observedNode.state === "unreachable")
         return [node.hostname, await explainUnreachable(context, node, observedNode, kubeNode)];
       if (observedNode.state !== "configured" || !needsDetails(node, observedNode, kubeNode))
@@ -265,7 +268,7 @@ export async function addDetails(
   );
   const states = new Map(entries);
 
-  const { api } = surveyed;
+  const { api } = basics;
   const controlPlane = context.cluster.controlPlane.map(
     ({ hostname }) => states.get(hostname)?.state,
   );

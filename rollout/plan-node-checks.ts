@@ -11,8 +11,8 @@ import {
 import { findMoveRefusals } from "./addresses.ts";
 import { configHashesOf } from "./annotations.ts";
 import { hashProtectedSettings, protectedChanges } from "./config-changes.ts";
+import { findLostVolumeKeys } from "./config-removals.ts";
 import type { NodeSpec } from "./declared.ts";
-import { findLostVolumeKeys } from "./dependencies.ts";
 import { staticPodComponents, versionIn } from "./kubernetes-versions.ts";
 import { type ConfiguredNode, mayHaveJoined, needsImage } from "./observe.ts";
 import type { PlanInputs } from "./plan-node.ts";

@@ -11,8 +11,8 @@ import {
 } from "./addresses.ts";
 import { generationOf, hasRebooted, isUnverified, pendingChangeOf } from "./annotations.ts";
 import { effectiveChanges, modeOf, needsTry } from "./config-changes.ts";
+import { findRemovalWarnings } from "./config-removals.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "./declared.ts";
-import { findDependencyWarnings } from "./dependencies.ts";
 import { internalAddressesOf } from "./kubernetes.ts";
 import { keepKubernetesVersions } from "./kubernetes-versions.ts";
 import { nodeMetadataPatch } from "./node-metadata.ts";
@@ -166,7 +166,7 @@ function planConfigured(
   const warnings =
     observedNode.active === node.machineConfig
       ? []
-      : findDependencyWarnings(node, observedNode.active, addresses);
+      : findRemovalWarnings(node, observedNode.active, addresses);
   const tasks = planTasks(node, observedNode, inputs);
   return { ...emptyPlan, tasks, warnings: [...warnings, ...findOrderWarnings(tasks)] };
 }

@@ -3,7 +3,14 @@
 import { isUnverified } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { type Declared, nameOf } from "./declared.ts";
-import { addDetails, isOffline, nodeObjectOf, type Observed, observe, survey } from "./observe.ts";
+import {
+  addDetails,
+  isOffline,
+  nodeObjectOf,
+  type Observed,
+  observe,
+  observeBasics,
+} from "./observe.ts";
 import { plan } from "./plan.ts";
 import { type Plan, reboots } from "./plan-types.ts";
 import { hideOldValues } from "./redact.ts";
@@ -23,13 +30,13 @@ export interface PlannedRun {
  * are likely to be booting: no work can be planned for an unreachable node, and unplanned work is
  * refused later in the run.
  *
- * @param surveyed - An observation that the caller has already started.
+ * @param basics - An observation that the caller has already started.
  */
 export async function planRun(
   context: ReadContext,
   declared: Declared,
   mode: "up" | "preview",
-  surveyed: Promise<Observed> = survey(context, declared.nodes),
+  basics: Promise<Observed> = observeBasics(context, declared.nodes),
 ): Promise<PlannedRun> {
   const hasSnapshot = context.snapshots.newest() !== undefined;
   const planFor = (observed: Observed) => ({
@@ -39,7 +46,7 @@ export async function planRun(
       plan(declared, observed, { ...context.overrides, existedBefore: hasSnapshot }),
     ),
   });
-  let run = planFor(await addDetails(context, declared.nodes, await surveyed));
+  let run = planFor(await addDetails(context, declared.nodes, await basics));
   if (mode === "preview")
     return isOffline(run.observed) ? withoutChecks(run) : addStorageProblems(context, run);
 

@@ -6,7 +6,7 @@ import { absentApps, type ObservedApps, observeApps } from "./apps/observe.ts";
 import { type Connection, connect, type RealContext } from "./connect.ts";
 import { declare, settingsOf } from "./declare.ts";
 import type { Declared } from "./declared.ts";
-import { type Observed, survey } from "./observe.ts";
+import { type Observed, observeBasics } from "./observe.ts";
 import { type PlannedRun, planRun } from "./plan-run.ts";
 import { addAppFindings } from "./plan-types.ts";
 
@@ -26,20 +26,24 @@ export function connectStack(stack: OpenedStack, options: Options = {}): RealCon
 }
 
 /**
- * A survey (the first read of the nodes and the Kubernetes API) that is running in the background,
- * with the clients that it uses.
+ * A first read of the nodes and the Kubernetes API that is running in the background, with the
+ * clients that it uses.
  */
-export interface PendingSurvey {
+export interface PendingObservation {
   readonly context: RealContext;
   readonly result: Promise<Observed>;
 }
 
 /** Starts to read the cluster. It needs the secrets, but no machine config. */
-export function startSurvey(stack: Stack, bundle: Bundle, options: Options = {}): PendingSurvey {
+export function startObserving(
+  stack: Stack,
+  bundle: Bundle,
+  options: Options = {},
+): PendingObservation {
   const talos = talosCredentials(bundle);
   const kubernetes = kubernetesCredentials(bundle);
   const context = connect(settingsOf(stack), { ...options, talos, kubernetes });
-  const result = survey(context, stack.nodes);
+  const result = observeBasics(context, stack.nodes);
   // Avoid an unhandled rejection. `planStack` awaits the result later, and reports any failure.
   result.catch(() => {});
   return { context, result };
@@ -49,9 +53,9 @@ export function startSurvey(stack: Stack, bundle: Bundle, options: Options = {})
 export async function planStack(
   stack: OpenedStack,
   mode: "up" | "preview",
-  started?: PendingSurvey,
+  started?: PendingObservation,
 ): Promise<PlannedStack> {
-  const { context, result } = started ?? startSurvey(stack, stack.bundle);
+  const { context, result } = started ?? startObserving(stack, stack.bundle);
   const declared = declare(stack);
   const { plan, observed, hasSnapshot } = await planRun(context, declared, mode, result);
   const { api } = observed;

@@ -5,8 +5,8 @@ import { usesKubeDocuments } from "../config/machine-config.ts";
 import { docLink } from "../config/paths.ts";
 import { findKubernetesUpgradeProblem, isOlder, minorOf } from "../config/versions.ts";
 import { configHashesOf, hasOurCordon, isUnverified, pendingChangeOf } from "./annotations.ts";
+import { checkVirtualIps } from "./config-removals.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "./declared.ts";
-import { checkVirtualIps } from "./dependencies.ts";
 import { controlPlaneVersionsIn, versionIn } from "./kubernetes-versions.ts";
 import {
   type ConfiguredNode,
@@ -17,8 +17,9 @@ import {
 } from "./observe.ts";
 import { type NodePlan, type PlanInputs, planNode } from "./plan-node.ts";
 import { findNewerVersions } from "./plan-node-checks.ts";
-import { describePaused, findTalosSkewRefusals } from "./plan-steering.ts";
+import { describePaused } from "./plan-paused.ts";
 import { type Action, aboutCluster, type Finding, type Plan, reboots } from "./plan-types.ts";
+import { findTalosSkewRefusals } from "./talos-skew.ts";
 import { runbook } from "./wait.ts";
 
 /** The inputs of a plan besides the declared and the observed state. */

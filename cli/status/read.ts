@@ -1,9 +1,9 @@
 /** Collects what `phoebe status` prints. */
 import type { OpenedStack } from "../../config/load.ts";
-import { forgottenApps } from "../../rollout/apps/forgotten.ts";
+import { listAppRemovalCommands } from "../../rollout/apps/removal-commands.ts";
 import type { SnapshotStore } from "../../rollout/context.ts";
 import type { NodeImage } from "../../rollout/declared.ts";
-import { planStack, startSurvey } from "../../rollout/plan-stack.ts";
+import { planStack, startObserving } from "../../rollout/plan-stack.ts";
 import {
   type RolloutStatus,
   readReport,
@@ -39,16 +39,16 @@ export function rolloutSettingsOf(
   return { declaredTalosVersion: talosVersion, paused, canary: talosVersion !== stackVersion };
 }
 
-/** Surveys the cluster (reads the state of its nodes) once, and compares it with the stack. */
+/** Reads the cluster's state once, and compares it with the stack. */
 export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> {
-  const survey = startSurvey(stack, stack.bundle);
-  const planned = await planStack(stack, "preview", survey);
-  const { context } = survey;
+  const observation = startObserving(stack, stack.bundle);
+  const planned = await planStack(stack, "preview", observation);
+  const { context } = observation;
   const { declared, observed } = planned;
   const api = observed.api.state === "ready" ? context.kubernetes(observed.api.address) : undefined;
   const [status, appRemovals] = await Promise.all([
     readStatus(context, declared, planned),
-    api ? forgottenApps(api, stack) : [],
+    api ? listAppRemovalCommands(api, stack) : [],
   ]);
   const report = api && (await orUnknown(readReport(api)));
 

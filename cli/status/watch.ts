@@ -8,8 +8,8 @@ import type { OpenedStack } from "../../config/load.ts";
 import type { ReadContext } from "../../rollout/context.ts";
 import { declare } from "../../rollout/declare.ts";
 import { anyApiServer } from "../../rollout/kubernetes.ts";
-import { survey } from "../../rollout/observe.ts";
-import { startSurvey } from "../../rollout/plan-stack.ts";
+import { observeBasics } from "../../rollout/observe.ts";
+import { startObserving } from "../../rollout/plan-stack.ts";
 import { type Report, readReport, rolloutStatusOf } from "../../rollout/progress/published.ts";
 import { overviewOf } from "../../rollout/status.ts";
 import { attempt, sleep } from "../../rollout/wait.ts";
@@ -34,7 +34,7 @@ export async function watchStack(stack: OpenedStack, json: boolean): Promise<num
 
 async function watch(stack: OpenedStack, json: boolean, signal: AbortSignal): Promise<void> {
   const { nodes } = declare(stack);
-  const { context, result } = startSurvey(stack, stack.bundle, { signal });
+  const { context, result } = startObserving(stack, stack.bundle, { signal });
   const reports = followReports(context);
   await reports.refresh();
   let observed = await result;
@@ -55,13 +55,13 @@ async function watch(stack: OpenedStack, json: boolean, signal: AbortSignal): Pr
       await sleep(context, seconds);
     }
   };
-  // Separate loops keep the table live while a rebooting node delays `survey`, which reads the
-  // state of every node.
+  // Separate loops keep the table live while a rebooting node delays `observeBasics`, which reads
+  // the state of every node.
   await Promise.all([
     repeat(intervalSeconds.draw, draw),
     repeat(intervalSeconds.progress, reports.refresh),
     repeat(intervalSeconds.nodes, async () => {
-      observed = await survey(context, nodes);
+      observed = await observeBasics(context, nodes);
     }),
   ]);
 }

@@ -6,7 +6,6 @@ import { annotate, configHashesOf, generationOf, isUnverified } from "../annotat
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, nameOf } from "../declared.ts";
-import { touchedEffects } from "../effects.ts";
 import { isMemberOf, readMembership } from "../etcd.ts";
 import {
   anyApiServer,
@@ -18,6 +17,7 @@ import {
   whyNotReady,
   withApi,
 } from "../kubernetes.ts";
+import { changedOsSettings } from "../os-settings.ts";
 import type { NodeEntry } from "../steps.ts";
 import { attempt, retryIfAny, waitFor } from "../wait.ts";
 import { assertInstalled } from "./install.ts";
@@ -97,7 +97,7 @@ async function completeFirstCheck(context: Context, node: NodeEntry): Promise<vo
   const { active } = await waitFor(context, nameOf(node), () =>
     context.talos.configs(node.address),
   );
-  const effects = touchedEffects("", active);
+  const effects = changedOsSettings("", active);
   if (effects.length > 0) await verifyConfig(context, node, { config: active, effects });
   await recordConfig(context, node, active);
 }

@@ -18,12 +18,12 @@ import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
 import { reportUncordoned } from "../drain.ts";
-import { touchedEffects } from "../effects.ts";
 import { isUp } from "../etcd.ts";
 import { type Confirm, type GateRequest, StalePlanError, withGates } from "../gates.ts";
 import { anyApiServer, getNode, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
 import { takeInventory } from "../node-health.ts";
 import { type ConfiguredNode, hasJoined, mayHaveJoined, type ObservedApi } from "../observe.ts";
+import { changedOsSettings } from "../os-settings.ts";
 import { orUnknown, RolloutError, waitFor } from "../wait.ts";
 
 /** The node to change, and its state at the time when the change was planned. */
@@ -150,7 +150,7 @@ async function assertStillPlanned(
 
   // Workers may be changed without the lease, so another run may have uncordoned this one.
   const kubeNode = state.isRecorded ? await getNode(await anyApiServer(context), node) : undefined;
-  if (kubeNode && pendingChangeOf(kubeNode)?.operatorId !== context.operator.id) {
+  if (kubeNode && pendingChangeOf(kubeNode)?.operatorId !== context.thisProcess.id) {
     throw new RolloutError(
       `Another run is working on ${nameOf(node)}. Run this again when it has finished.`,
     );
@@ -168,9 +168,11 @@ async function recordPendingChange(
   request: ChangeRequest,
   state: ChangeState,
 ) {
-  const operatorId = context.operator.id;
+  const operatorId = context.thisProcess.id;
   state.inherited = pendingChangeOf(await withApi(context, (api) => getNode(api, node)));
-  const touched = request.configs.flatMap((config) => touchedEffects(observedNode.active, config));
+  const touched = request.configs.flatMap((config) =>
+    changedOsSettings(observedNode.active, config),
+  );
 
   await withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
@@ -218,7 +220,7 @@ async function cleanUpAfterFailure(
 ) {
   await tryAnnotate(context, node, (kubeNode) => {
     const pending = pendingChangeOf(kubeNode);
-    const isOurs = pending?.operatorId === context.operator.id;
+    const isOurs = pending?.operatorId === context.thisProcess.id;
     if (state.isRecorded && !isOurs) return {};
     if (state.hasBegun && !(error instanceof NotAppliedError)) {
       return isOurs ? { unverified: JSON.stringify({ ...pending, runId: undefined }) } : {};
@@ -229,14 +231,14 @@ async function cleanUpAfterFailure(
 
 /** Returns the annotation update that undoes this run's changes to a Node's annotations. */
 function restoreEarlierChange(
-  { operator }: Context,
+  { thisProcess }: Context,
   kubeNode: KubernetesNode,
   earlier: PendingChange | undefined,
 ): AnnotationUpdate {
   if (!earlier) return { unverified: null, cordoned: null };
-  const isOurs = pendingChangeOf(kubeNode)?.operatorId === operator.id;
+  const isOurs = pendingChangeOf(kubeNode)?.operatorId === thisProcess.id;
   // The run that began the earlier change may still be relying on the cordon.
-  const isAbandoned = !earlier.runId || operator.hasExited(earlier.operatorId);
+  const isAbandoned = !earlier.runId || thisProcess.hasExited(earlier.operatorId);
   return {
     unverified: JSON.stringify(earlier),
     cordoned: isOurs && isAbandoned && !hasRebooted(kubeNode) ? null : undefined,

@@ -7,11 +7,11 @@ import { pendingChangeOf } from "../annotations.ts";
 import { effectiveChanges, hashProtectedSettings, livePartOf } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, nameOf } from "../declared.ts";
-import { keysEffectOf, touchedEffects } from "../effects.ts";
 import { type Confirm, StalePlanError, withGates } from "../gates.ts";
 import { versionIn } from "../kubernetes-versions.ts";
 import { assertLeaseNotTaken } from "../lease.ts";
 import { hasJoined, mayHaveJoined, needsImage } from "../observe.ts";
+import { changedOsSettings, encryptionKeysIdOf } from "../os-settings.ts";
 import type { ConfigMode } from "../plan-types.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../wait.ts";
 import { changeNode, type Target, tryAnnotate } from "./change.ts";
@@ -118,7 +118,7 @@ async function applyAndVerify(
     await verify(context, change, {
       config,
       replaced: observedNode.active,
-      effects: touchedEffects(observedNode.active, config),
+      effects: changedOsSettings(observedNode.active, config),
       knownFailures: mayBeCrashLooping && !previousBootId ? undefined : knownFailures,
       timeoutSeconds: context.cluster.nodeTimeoutSeconds + backOffSeconds,
     });
@@ -176,7 +176,7 @@ async function verify(
   for (const problem of problems)
     context.log(`warning: ${node.hostname}, unrelated to this change: ${problem}`);
   await tryAnnotate(context, node, (kubeNode) =>
-    pendingChangeOf(kubeNode)?.operatorId === context.operator.id ? { unverified: null } : {},
+    pendingChangeOf(kubeNode)?.operatorId === context.thisProcess.id ? { unverified: null } : {},
   );
 }
 
@@ -223,7 +223,9 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
 
   // At boot, Talos unlocks the STATE partition with the keys of the last active config, not the
   // staged one. So if those keys changed, the previous config is applied live before the reboot.
-  const restoresStateKeys = touchedEffects(config, previous).includes(keysEffectOf("STATE"));
+  const restoresStateKeys = changedOsSettings(config, previous).includes(
+    encryptionKeysIdOf("STATE"),
+  );
   if (change.mode === "reboot") {
     const request = {
       disruption: "rollback" as const,

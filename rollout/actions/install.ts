@@ -11,7 +11,6 @@ import { valueAt } from "../../config/yaml.ts";
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
-import { touchedEffects } from "../effects.ts";
 import {
   assertMembersDeclared,
   findMemberProblems,
@@ -20,6 +19,7 @@ import {
   readMembership,
 } from "../etcd.ts";
 import { identify, locate } from "../observe.ts";
+import { changedOsSettings } from "../os-settings.ts";
 import { foreignRefusal } from "../plan-node.ts";
 import type { Operation } from "../plan-types.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
@@ -71,8 +71,8 @@ export async function installNode(
     // Overwrite the Node's annotation, so that verification does not expect the old hardware.
     const unverified = JSON.stringify({
       kind: "config",
-      operatorId: context.operator.id,
-      effects: touchedEffects("", config),
+      operatorId: context.thisProcess.id,
+      effects: changedOsSettings("", config),
     });
     await tryAnnotate(context, node, () => ({
       unverified,

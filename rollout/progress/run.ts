@@ -31,7 +31,7 @@ export async function withProgress<C extends Context, T>(
 ): Promise<T> {
   const start = {
     command,
-    operator: context.operator.name,
+    operator: context.thisProcess.name,
     startedAt: context.clock.now(),
     isTentative: true,
     nodes: hostnames.map((hostname) => ({ hostname, ...initialProgress("pending") })),

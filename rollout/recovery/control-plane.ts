@@ -26,12 +26,12 @@ export interface Member {
 }
 
 /** etcd works, so there is nothing to restore. */
-export class QuorumError extends RolloutError {}
+export class EtcdHasQuorumError extends RolloutError {}
 
 /**
  * Reads the state of etcd on each control plane node.
  *
- * @throws {QuorumError} If any member has quorum.
+ * @throws {EtcdHasQuorumError} If any member has quorum.
  */
 export function readMembers(context: Context, nodes: readonly NodeSpec[]): Promise<Member[]> {
   return readFromAllNodes(context, nodes, async (node) => {
@@ -63,7 +63,7 @@ async function readEtcdState(context: Context, node: NodeRef): Promise<Member["e
   if (state === "Running") {
     // The health check is a quorum read, but it lags and flaps under load.
     const statuses = await orUnknown(talos.etcdStatuses([address], address));
-    if (statuses?.[0]?.leaderId) throw quorumError(node);
+    if (statuses?.[0]?.leaderId) throw hasQuorumError(node);
     if (etcd?.failing) return "down";
     throw new RetryableError("Talos does not report its etcd as unhealthy");
   }
@@ -76,8 +76,8 @@ async function readEtcdState(context: Context, node: NodeRef): Promise<Member["e
   throw new RetryableError(`its etcd is ${state}, and may still start`);
 }
 
-const quorumError = (node: NodeRef) =>
-  new QuorumError(
+const hasQuorumError = (node: NodeRef) =>
+  new EtcdHasQuorumError(
     `etcd on ${nameOf(node)} has quorum, and a working cluster is never restored. To repair ` +
       `one node, ` +
       `see ${docLink("guides/add-or-replace-a-node.md")}. To discard the cluster and its ` +

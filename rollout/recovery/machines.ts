@@ -21,7 +21,7 @@ export interface WipePlan {
   /** Warnings to show before asking, as complete sentences. */
   readonly warnings: readonly string[];
   /** Warnings about a machine's identity. They need interactive confirmation: --yes is refused. */
-  readonly doubts?: readonly string[];
+  readonly identityWarnings?: readonly string[];
 }
 
 /** Rejects unless the user agrees. It can block indefinitely, so repeat all checks afterwards. */

@@ -51,9 +51,9 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
   const warnings = await findUndeclaredNodes(context, nodes);
   // A machine that answers only at a `maintenanceAddress` may not be the declared node. The user
   // must confirm these warnings interactively, even with --yes.
-  const doubts: string[] = [];
+  const identityWarnings: string[] = [];
   for (const node of nodes.filter(({ maintenanceAddress }) => maintenanceAddress))
-    doubts.push(...warnIfElsewhere(node, await maintenanceAddressOf(context, node)));
+    identityWarnings.push(...warnIfElsewhere(node, await maintenanceAddressOf(context, node)));
   await request.askConsent({
     nodes: nodes.map((node) => ({
       ...refOf(node),
@@ -61,7 +61,7 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
         targets.find((target) => target.node.hostname === node.hostname)?.partitions ?? [],
     })),
     warnings,
-    doubts,
+    identityWarnings,
   });
 
   if (targets.length > 0)

@@ -14,8 +14,8 @@ import { isControlPlane, type NodeSpec, nameOf, sortByHostname } from "../declar
 import { RolloutError, runbook, waitFor } from "../wait.ts";
 import {
   assertNoUndeclaredMembers,
+  EtcdHasQuorumError,
   type Member,
-  QuorumError,
   readMembers,
   watchMembers,
 } from "./control-plane.ts";
@@ -52,7 +52,7 @@ export interface RestoreRequest {
    * Stores the `RestoreRecord` between runs. Without that record, a half-finished restore looks
    * like a healthy cluster.
    */
-  readonly journal: {
+  readonly recordStore: {
     read(): RestoreRecord | undefined;
     write(record: RestoreRecord | undefined): void;
   };
@@ -92,17 +92,18 @@ export async function restoreCluster(context: Context, request: RestoreRequest):
     await emptyControlPlane(context, restore, members);
     await recoverEtcd(context, restore);
   } catch (error) {
-    // A `QuorumError` means that etcd has quorum, as it does if an earlier run restored it.
-    if (!(error instanceof QuorumError && (await wasRecovered(context, restore)))) throw error;
+    // A `EtcdHasQuorumError` means that etcd has quorum, as it does if an earlier run restored it.
+    if (!(error instanceof EtcdHasQuorumError && (await wasRecovered(context, restore))))
+      throw error;
     context.log("etcd already runs from this snapshot; resuming the restore");
   }
-  await resynchronizeNodes(context, request.nodes, request.journal.read()?.bootIds ?? {});
-  request.journal.write(undefined);
+  await resynchronizeNodes(context, request.nodes, request.recordStore.read()?.bootIds ?? {});
+  request.recordStore.write(undefined);
 }
 
-async function wasRecovered(context: Context, { journal, snapshot, controlPlane }: Restore) {
+async function wasRecovered(context: Context, { recordStore, snapshot, controlPlane }: Restore) {
   const [first] = controlPlane;
-  const record = journal.read();
+  const record = recordStore.read();
   if (record?.snapshotHash !== snapshot.hash) return false;
   const bootId = await waitFor(context, nameOf(first), () => context.talos.bootId(first.address));
   return record.bootIds[first.hostname] === bootId;
@@ -144,7 +145,7 @@ async function prepare(context: Context, restore: Restore): Promise<PlannedMembe
     })),
     warnings: findWarnings(restore, members),
     // Warnings about a machine's identity, which the user must confirm interactively.
-    doubts: members.flatMap(({ node, address }) => warnIfElsewhere(node, address)),
+    identityWarnings: members.flatMap(({ node, address }) => warnIfElsewhere(node, address)),
   });
   return members;
 }
@@ -153,12 +154,12 @@ async function prepare(context: Context, restore: Restore): Promise<PlannedMembe
  * Selects the partition that holds a node's etcd data, if it has to be wiped. STATE is kept, so
  * that the node comes back with its config and its address.
  */
-function partitionsToWipe({ journal, controlPlane }: Restore, { node, machine, etcd }: Member) {
+function partitionsToWipe({ recordStore, controlPlane }: Restore, { node, machine, etcd }: Member) {
   if (!machine) return [];
   // If an interrupted restore may have bootstrapped this node during its current boot, wipe it even
   // if it looks empty. A second bootstrap request would stop an etcd that is still starting.
   const mayBeStarting =
-    node === controlPlane[0] && journal.read()?.bootIds[node.hostname] === machine.bootId;
+    node === controlPlane[0] && recordStore.read()?.bootIds[node.hostname] === machine.bootId;
   if (etcd === "empty" && !mayBeStarting) return [];
 
   const find = (wanted: string) => machine.partitions.find(({ label }) => label === wanted);
@@ -258,14 +259,14 @@ const reportingFor = (context: Context, { hostname }: NodeSpec): Context => ({
 });
 
 async function recoverEtcd(context: Context, restore: Restore): Promise<void> {
-  const { snapshot, controlPlane, journal } = restore;
+  const { snapshot, controlPlane, recordStore } = restore;
   const members = await readMembers(context, controlPlane);
   const unready = members.find(({ machine, etcd }) => !machine || etcd !== "empty");
   if (unready) throw new RolloutError(`${nameOf(unready.node)} was not emptied. Run this again.`);
   await assertAllDeclared(context, restore, members);
 
   const bootIds = await readBootIds(context, restore.nodes);
-  journal.write({ snapshotHash: snapshot.hash, bootIds });
+  recordStore.write({ snapshotHash: snapshot.hash, bootIds });
   const reporting = reportingFor(context, controlPlane[0]);
   await startEtcd(reporting, controlPlane[0], snapshot);
   reporting.report({ type: "changed", change: { type: "restore" } });

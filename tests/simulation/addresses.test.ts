@@ -155,7 +155,8 @@ test.each(["reset", "restore"] as const)(
     sim.wipe("c1");
     sim.wait(120);
     const shown: string[] = [];
-    sim.operator.askConsent = async ({ doubts = [] }) => void shown.push(...doubts);
+    sim.operator.askConsent = async ({ identityWarnings = [] }) =>
+      void shown.push(...identityWarnings);
     expect((await sim[command]()).error).toBeFalsy();
     expect(shown.join()).toContain(`machine in maintenance mode at ${lease}`);
   },

@@ -30,7 +30,7 @@ const tpm = { slot: 1, tpm: {} };
 test("after a failed key sync, STATE's keys are rolled back before the node reboots", async () => {
   const sim = await smallCluster({ patches: [stateKeys(nodeId, tpm)] });
   const STATE = { phase: "ready", failedKeySyncs: ["error adding key slot 1: no TPM"] };
-  rewriteTalos("effects", () => ({ volumes: { STATE } }));
+  rewriteTalos("osSettings", () => ({ volumes: { STATE } }));
   sim.stack.patch(stateKeys(tpm), "w1");
 
   const { error, changes } = await sim.up();

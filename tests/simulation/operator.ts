@@ -124,7 +124,7 @@ export class Operator {
   }
 
   restore(declared: Declared, snapshot: VerifiedSnapshot, overrides: Partial<Overrides>) {
-    const journal = {
+    const recordStore = {
       read: () => this.#restoreRecord,
       write: (record: RestoreRecord | undefined) => {
         this.#restoreRecord = record;
@@ -134,7 +134,7 @@ export class Operator {
       run.isRestore = true;
       const askConsent = this.#consentPrompt(run, { wipes: "restore" });
       return this.#spawn(run, "restore", (context) =>
-        restoreCluster(context, { nodes: declared.nodes, snapshot, askConsent, journal }),
+        restoreCluster(context, { nodes: declared.nodes, snapshot, askConsent, recordStore }),
       );
     });
   }

@@ -22,7 +22,7 @@ export function contextFor(
   return {
     cluster: run.declared.cluster,
     overrides: run.overrides,
-    operator: { name: run.operator, id: process.id, hasExited },
+    thisProcess: { name: run.operator, id: process.id, hasExited },
     talos: new FakeTalos(cluster, process, oracle),
     kubernetes: (address) => new FakeKubernetes(cluster, process, oracle, address),
     canConnect: (url) =>

@@ -209,8 +209,8 @@ class FakeTalosQueries implements TalosQueries {
     });
   }
 
-  effects(address: string) {
-    return this.query("effects", address, ({ rendered }) => status.effectsOf(rendered.value));
+  osSettings(address: string) {
+    return this.query("osSettings", address, ({ rendered }) => status.osSettingsOf(rendered.value));
   }
 
   componentFailures(address: string) {

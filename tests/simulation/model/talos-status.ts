@@ -9,7 +9,7 @@ import type {
 import type {
   ApiServerState,
   ComponentFailure,
-  EffectStatus,
+  OsSettingsStatus,
 } from "../../../clients/talos-diagnostics.ts";
 import type { Machine } from "./machine.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
@@ -105,7 +105,7 @@ export function failuresOf({
 }
 
 /** The status of a config's volumes, kernel modules and sysctls. */
-export function effectsOf(config: MachineConfig | undefined): EffectStatus {
+export function osSettingsOf(config: MachineConfig | undefined): OsSettingsStatus {
   const { "vm.unknown": unknown, ...sysctls } = config?.machine.sysctls ?? {};
   const modules: string[] = config?.machine.kernel?.modules?.map(({ name }: Json) => name) ?? [];
   const failed = { phase: "failed", error: "no disks matched selector for volume" };

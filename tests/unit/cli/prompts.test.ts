@@ -33,7 +33,7 @@ describe("confirming a wipe", () => {
 
   test("refuses --yes if a machine's identity is in doubt", async () => {
     const askConsent = promptForConsent("home", [], { yes: true });
-    const plan = { nodes: [], warnings: [], doubts: ["c1 does not answer."] };
+    const plan = { nodes: [], warnings: [], identityWarnings: ["c1 does not answer."] };
     await expect(askConsent(plan)).rejects.toThrow(/c1 does not answer.*omit --yes/s);
   });
 

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import {
   readApiServerState,
   readComponentFailures,
-  readEffects,
+  readOsSettings,
   type TalosReader,
 } from "../../../clients/talos-diagnostics.ts";
 import { findConfigError } from "../../../clients/talos-logs.ts";
@@ -72,7 +72,7 @@ test("reads statuses, and errors from the controllers' log", async () => {
       controllerLine("KernelParam", `1 error occurred:\n\t* ${error}\n\n`),
     ),
   });
-  expect(await readEffects(talos, address, ["volume", "module", "sysctl"])).toEqual({
+  expect(await readOsSettings(talos, address, ["volume", "module", "sysctl"])).toEqual({
     volumes: { "u-data": { phase: "failed", error: "no disks" } },
     modules: { loaded: ["nvme_tcp"], errors: { a: "module not found" } },
     sysctls: { applied: { "proc.sys.vm.y": "1" }, errors: { "/proc/sys/vm/x": error } },
@@ -84,12 +84,12 @@ test.each([
   ["has logged nothing", ""],
 ])("a controller that %s has no errors", async (_, text) => {
   const talos = talosWith({ "read /proc/modules": "", "logs controller-runtime": text });
-  expect((await readEffects(talos, address, ["module"])).modules?.errors).toEqual({});
+  expect((await readOsSettings(talos, address, ["module"])).modules?.errors).toEqual({});
 });
 
 test("reads only the requested kinds, and rejects without an answer", async () => {
-  expect(await readEffects(talosWith({}), address, [])).toEqual({});
-  await expect(readEffects(talosWith({}), address, ["volume"])).rejects.toThrow();
+  expect(await readOsSettings(talosWith({}), address, [])).toEqual({});
+  await expect(readOsSettings(talosWith({}), address, ["volume"])).rejects.toThrow();
 });
 
 test("only the machine status is read from a ready or rebooting node", async () => {

@@ -12,8 +12,8 @@ import { parseCluster } from "../../../config/schema.ts";
 import { type Bundle, bundleValues } from "../../../config/secrets.ts";
 import { checkFirstAddress } from "../../../rollout/addresses.ts";
 import { hashProtectedSettings, livePartOf, needsTry } from "../../../rollout/config-changes.ts";
+import { checkVirtualIps, findRemovalWarnings } from "../../../rollout/config-removals.ts";
 import type { NodeSpec } from "../../../rollout/declared.ts";
-import { checkVirtualIps, findDependencyWarnings } from "../../../rollout/dependencies.ts";
 import {
   controlPlaneVersionsIn,
   keepKubernetesVersions,
@@ -120,7 +120,7 @@ describe("a change to an address or volume that the cluster depends on", () => {
     nodeIP: { validSubnets },
   });
   const warningsFor = (before: object, after: object) =>
-    findDependencyWarnings(nodeWith(after), yaml(before), [address, "2001:db8::1"]);
+    findRemovalWarnings(nodeWith(after), yaml(before), [address, "2001:db8::1"]);
 
   test.each([
     ["a document", { kind: "Layer2VIPConfig", name: "192.0.2.100" }],

@@ -47,7 +47,7 @@ function createContext(clockOffsetSeconds = 0): Context {
     });
   return {
     cluster: { name: "home", controlPlane: [{ address: "192.0.2.1" }] },
-    operator: { name: "ada@laptop" },
+    thisProcess: { name: "ada@laptop" },
     kubernetes: () => ({ get: async () => "ok", find: async () => lease, request: write }),
     clock: { now: () => Date.now() / 1000 + clockOffsetSeconds, sleep },
     signal: new AbortController().signal,

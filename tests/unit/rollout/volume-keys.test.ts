@@ -3,9 +3,9 @@
  * apply it, such as a volume's keys. A `final` failure is one that waiting does not fix.
  */
 import { describe, expect, test } from "vitest";
-import { readEffects, type TalosReader } from "../../../clients/talos-diagnostics.ts";
-import { findLostVolumeKeys } from "../../../rollout/dependencies.ts";
-import { findIneffectiveSettings, touchedEffects } from "../../../rollout/effects.ts";
+import { readOsSettings, type TalosReader } from "../../../clients/talos-diagnostics.ts";
+import { findLostVolumeKeys } from "../../../rollout/config-removals.ts";
+import { changedOsSettings, findIneffectiveSettings } from "../../../rollout/os-settings.ts";
 
 const forms = {
   document: (keys: string) =>
@@ -31,9 +31,9 @@ describe.each(Object.entries(forms))("as %s", (_, config) => {
       encryptionFailedSyncs: ["error adding key slot 1 *keys.TPM: none"],
     };
     const talos = { get: async () => [{ metadata: { id: "STATE" }, spec }] };
-    const status = await readEffects(talos as unknown as TalosReader, "", ["volume"]);
+    const status = await readOsSettings(talos as unknown as TalosReader, "", ["volume"]);
     const both = config(`${nodeId}, ${tpm}`);
-    const [id] = touchedEffects(config(nodeId), both);
+    const [id] = changedOsSettings(config(nodeId), both);
     expect(findIneffectiveSettings(both, status)).toMatchObject([{ id, final: true }]);
     expect(findIneffectiveSettings(config(nodeId), status)).toEqual([]);
   });

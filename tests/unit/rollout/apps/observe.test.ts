@@ -11,9 +11,9 @@ import { parse } from "yaml";
 import type { Release } from "../../../../config/app-types.ts";
 import { chartFolder } from "../../../../config/charts.ts";
 import { writeChartIndex } from "../../../../rollout/apps/chart-index.ts";
-import { forgottenApps } from "../../../../rollout/apps/forgotten.ts";
 import { observeApps } from "../../../../rollout/apps/observe.ts";
 import { prepareManagedRelease } from "../../../../rollout/apps/releases.ts";
+import { listAppRemovalCommands } from "../../../../rollout/apps/removal-commands.ts";
 import {
   byFlux,
   byInstallStep,
@@ -156,14 +156,14 @@ describe("removal is suggested", () => {
   };
 
   test("for undeclared apps that phoebe installed", async () => {
-    expect(await forgottenApps(installedByPhoebe, emptyStack)).toEqual([
+    expect(await listAppRemovalCommands(installedByPhoebe, emptyStack)).toEqual([
       "helm uninstall -n system app",
       "kubectl delete -n system secrets git",
     ]);
   });
 
   test("never for declared apps", async () => {
-    expect(await forgottenApps(installedByPhoebe, stackWith())).toEqual([]);
+    expect(await listAppRemovalCommands(installedByPhoebe, stackWith())).toEqual([]);
   });
 
   test("never for namespaces or for what others manage", async () => {
@@ -174,6 +174,6 @@ describe("removal is suggested", () => {
       item({ labels: { "kustomize.toolkit.fluxcd.io/name": "flux-system" } }),
       item(revision(2, "deployed", byFlux).metadata),
     ];
-    expect(await forgottenApps({ inventory }, emptyStack)).toEqual([]);
+    expect(await listAppRemovalCommands({ inventory }, emptyStack)).toEqual([]);
   });
 });

@@ -1,44 +1,18 @@
-/** The parts of a plan that concern paused nodes and per-node Talos versions. No side effects. */
-import { isOlder, minorOf } from "../config/versions.ts";
+/** Limits how far pausing or pinning nodes may spread the control plane's Talos versions. */
+import { minorOf } from "../config/versions.ts";
 import { isControlPlane, type NodeSpec } from "./declared.ts";
-import { versionIn } from "./kubernetes-versions.ts";
 import { mayHaveJoined, nodeObjectOf, type Observed } from "./observe.ts";
-import type { NodePlan } from "./plan-node.ts";
-import type { Operation, Plan } from "./plan-types.ts";
 
 /**
  * Returns the Talos version that a cluster member runs. For an unreachable node, this is the
  * version that its kubelet reported last.
  */
-function runningTalosVersion(node: NodeSpec, observed: Observed): string | undefined {
+export function runningTalosVersion(node: NodeSpec, observed: Observed): string | undefined {
   const observedNode = observed.nodes.get(node.hostname);
   if (observedNode?.state === "configured")
     return mayHaveJoined(observedNode) ? observedNode.talosVersion : undefined;
   if (observedNode?.state !== "unreachable") return undefined;
   return /^Talos \((v.+)\)$/.exec(nodeObjectOf(observed, node)?.status.nodeInfo.osImage ?? "")?.[1];
-}
-
-/** Lists a paused node's pending operations, and what would prevent them once it is unpaused. */
-export function describePaused(
-  { node, tasks, refusals, blocked }: NodePlan & { readonly node: NodeSpec },
-  observed: Observed,
-): Plan["paused"][number] {
-  const { hostname, talosVersion: to } = node;
-  if (observed.nodes.get(hostname)?.state !== "unreachable") {
-    const missing = tasks.map(({ operation }) => operation);
-    return { hostname, missing, notes: [...refusals, ...blocked] };
-  }
-
-  const from = runningTalosVersion(node, observed);
-  const missing: Operation[] =
-    from && isOlder(from, to) ? [{ type: "upgrade", from, to, newSchematic: false }] : [];
-  const kubelet = nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
-  const declared = versionIn(node.machineConfig, "kubelet");
-  const notes =
-    kubelet && declared && isOlder(kubelet, declared)
-      ? [`pending: kubelet ${kubelet.slice(1)} → ${declared.slice(1)}`]
-      : [];
-  return { hostname, missing, notes: [...notes, "unreachable, so its config is unknown"] };
 }
 
 /**

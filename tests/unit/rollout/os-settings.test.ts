@@ -4,10 +4,10 @@
  */
 import { expect, test } from "vitest";
 import {
-  effectKindsIn,
+  changedOsSettings,
   findIneffectiveSettings,
-  touchedEffects,
-} from "../../../rollout/effects.ts";
+  osSettingKindsIn,
+} from "../../../rollout/os-settings.ts";
 
 const volume = "{ kind: UserVolumeConfig, name: data }";
 const legacyConfig = `machine:
@@ -26,8 +26,8 @@ const documentConfig = [
 const noDisk = { phase: "failed", error: "no disks matched selector for volume" };
 
 test("asks only for the kinds that a config has", () => {
-  expect(effectKindsIn("machine: {}")).toEqual([]);
-  expect(effectKindsIn(legacyConfig)).toEqual(["volume", "module", "sysctl"]);
+  expect(osSettingKindsIn("machine: {}")).toEqual([]);
+  expect(osSettingKindsIn(legacyConfig)).toEqual(["volume", "module", "sysctl"]);
 });
 
 test.each([legacyConfig, documentConfig])(
@@ -50,12 +50,12 @@ test("reports no problem for settings whose status was not read", () => {
   expect(findIneffectiveSettings(legacyConfig, {})).toEqual([]);
 });
 
-test("touchedEffects lists only new and changed settings", () => {
-  expect(touchedEffects(legacyConfig, documentConfig)).toEqual([]);
-  expect(touchedEffects(legacyConfig, volume)).toEqual([]);
-  expect(touchedEffects("", volume)).toEqual(["volume u-data"]);
+test("changedOsSettings lists only new and changed settings", () => {
+  expect(changedOsSettings(legacyConfig, documentConfig)).toEqual([]);
+  expect(changedOsSettings(legacyConfig, volume)).toEqual([]);
+  expect(changedOsSettings("", volume)).toEqual(["volume u-data"]);
   const edited = legacyConfig.replace("2 3", "2 4").replace("-tcp", "-tcp, parameters: [a]");
-  expect(touchedEffects(legacyConfig, edited)).toEqual([
+  expect(changedOsSettings(legacyConfig, edited)).toEqual([
     "module nvme_tcp",
     "sysctl net.ipv4.tcp_rmem",
   ]);

@@ -4,7 +4,7 @@
  * The code calls such settings "effects".
  */
 import { isDeepStrictEqual } from "node:util";
-import type { EffectKind, EffectStatus } from "../clients/talos-diagnostics.ts";
+import type { OsSettingKind, OsSettingsStatus } from "../clients/talos-diagnostics.ts";
 import { type Documents, documentsIn } from "../config/machine-config.ts";
 import { valueAt } from "../config/yaml.ts";
 
@@ -45,12 +45,12 @@ const parameterSources = [
 const staticParameter = /^\/proc\/sys\/(vm|kernel|user|fs|fs\/inotify|net\/(core|ipv4))\/[^/]+$/;
 
 /** The kinds of status needed to verify a config. */
-export function effectKindsIn(machineConfig: string): EffectKind[] {
+export function osSettingKindsIn(machineConfig: string): OsSettingKind[] {
   return [...new Set(settingsIn(documentsIn(machineConfig)).map(({ kind }) => kind))];
 }
 
 /** The IDs of the settings that are new or changed. */
-export function touchedEffects(beforeConfig: string, afterConfig: string): string[] {
+export function changedOsSettings(beforeConfig: string, afterConfig: string): string[] {
   const before = new Map(settingsIn(documentsIn(beforeConfig)).map(({ id, value }) => [id, value]));
   return settingsIn(documentsIn(afterConfig))
     .filter(({ id, value }) => !isDeepStrictEqual(before.get(id), value))
@@ -60,7 +60,7 @@ export function touchedEffects(beforeConfig: string, afterConfig: string): strin
 /** Lists the settings that are not in effect. Kinds that `status` lacks are skipped. */
 export function findIneffectiveSettings(
   machineConfig: string,
-  status: EffectStatus,
+  status: OsSettingsStatus,
 ): IneffectiveSetting[] {
   const documents = documentsIn(machineConfig);
   return settingsIn(documents).flatMap((setting) => {
@@ -70,7 +70,7 @@ export function findIneffectiveSettings(
   });
 }
 
-function findProblem(setting: Setting, status: EffectStatus, documents: Documents): Problem {
+function findProblem(setting: Setting, status: OsSettingsStatus, documents: Documents): Problem {
   if (setting.kind === "sysctl") return parameterProblem(setting, status);
   if (setting.kind === "module") return moduleProblem(setting, status);
   if ("slots" in setting) return keyProblem(setting, status);
@@ -83,7 +83,7 @@ function findProblem(setting: Setting, status: EffectStatus, documents: Document
  */
 function keyProblem(
   { key, slots }: Extract<Setting, { slots: unknown }>,
-  { volumes }: EffectStatus,
+  { volumes }: OsSettingsStatus,
 ): Problem {
   // STATE is opened with the previous boot's keys, so it still reports one that was just removed.
   const failures = (volumes?.[key]?.failedKeySyncs ?? []).filter((failure) => {
@@ -93,7 +93,11 @@ function keyProblem(
   return failures.length > 0 ? { reason: failures.join("; "), final: true } : undefined;
 }
 
-function volumeProblem({ key }: Setting, { volumes }: EffectStatus, documents: Documents): Problem {
+function volumeProblem(
+  { key }: Setting,
+  { volumes }: OsSettingsStatus,
+  documents: Documents,
+): Problem {
   if (!volumes) return undefined;
   const { phase, error = "" } = volumes[key] ?? { phase: "not reported yet" };
   if (phase === "ready") return undefined;
@@ -110,7 +114,7 @@ function volumeProblem({ key }: Setting, { volumes }: EffectStatus, documents: D
  * Reports a kernel module for which Talos logged a load error. Being absent from the loaded modules
  * is not enough, because built-in modules and aliases are never listed.
  */
-function moduleProblem({ key }: Setting, { modules }: EffectStatus): Problem {
+function moduleProblem({ key }: Setting, { modules }: OsSettingsStatus): Problem {
   const reason = modules?.errors[key];
   if (!reason || modules.loaded.includes(key.replaceAll("-", "_"))) return undefined;
   return { reason, final: reason.includes("module not found") };
@@ -122,7 +126,7 @@ function moduleProblem({ key }: Setting, { modules }: EffectStatus): Problem {
  */
 function parameterProblem(
   { key, value, file }: Extract<Setting, { kind: "sysctl" }>,
-  { sysctls }: EffectStatus,
+  { sysctls }: OsSettingsStatus,
 ): Problem {
   if (!sysctls || sysctls.applied[key]?.trim() === value) return undefined;
   const reason = sysctls.errors[file] ?? "Talos has not set it";
@@ -151,7 +155,7 @@ function volumesIn(documents: Documents): Setting[] {
 }
 
 /** The ID of the setting that holds a volume's encryption keys. */
-export const keysEffectOf = (volume: string) => `encryption keys of ${volume}`;
+export const encryptionKeysIdOf = (volume: string) => `encryption keys of ${volume}`;
 
 function keysIn(documents: Documents): Setting[] {
   const legacy = ["state", "ephemeral"].map((name) => ({
@@ -168,7 +172,7 @@ function keysIn(documents: Documents): Setting[] {
   return [...legacy, ...current].flatMap(({ key, value }): Setting[] => {
     if (!Array.isArray(value)) return [];
     const slots = value.map((entry) => Number(valueAt(entry, "slot") ?? 0));
-    return [{ kind: "volume", id: keysEffectOf(key), key, value, slots }];
+    return [{ kind: "volume", id: encryptionKeysIdOf(key), key, value, slots }];
   });
 }
 

@@ -13,7 +13,7 @@ const skippedResources = ["namespaces", "customresourcedefinitions", "events"];
  * Returns `helm` and `kubectl` commands with which the user can remove the apps that are no longer
  * declared. Pulumi itself leaves them in the cluster.
  */
-export async function forgottenApps(
+export async function listAppRemovalCommands(
   api: { inventory(): Promise<readonly Omit<Listed, "path">[]> },
   { releases, manifests }: Pick<Apps, "releases" | "manifests">,
 ): Promise<string[]> {

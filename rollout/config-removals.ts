@@ -110,7 +110,7 @@ export function checkVirtualIps(active: readonly string[], declared: readonly st
  *
  * @param addresses - The addresses that the node is known to have.
  */
-export function findDependencyWarnings(
+export function findRemovalWarnings(
   node: NodeSpec,
   active: string,
   addresses: readonly string[],
