@@ -17,8 +17,8 @@ import (
 
 func main() {
 	gates := feature.DefaultMutableFeatureGate
-	check(logs.AddFeatureGates(gates))
-	check(metrics.AddFeatureGates(gates))
+	panicOnError(logs.AddFeatureGates(gates))
+	panicOnError(metrics.AddFeatureGates(gates))
 
 	for gate, spec := range gates.GetAll() {
 		fmt.Printf("%s=%t\n", gate, spec.Default)
@@ -29,10 +29,10 @@ func main() {
 	}
 
 	managerOptions, err := manager.NewKubeControllerManagerOptions()
-	check(err)
+	panicOnError(err)
 
 	kubeletConfig, err := kubelet.NewKubeletConfiguration()
-	check(err)
+	panicOnError(err)
 
 	kubeletFlags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	kubelet.NewKubeletFlags().AddFlags(kubeletFlags)
@@ -54,7 +54,7 @@ func main() {
 	}
 }
 
-func check(err error) {
+func panicOnError(err error) {
 	if err != nil {
 		panic(err)
 	}

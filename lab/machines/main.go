@@ -48,7 +48,7 @@ type labConfig struct {
 	Machines []struct {
 		machine.Options
 
-		Off bool // the running stack does not declare this machine
+		Off bool // keep it powered off, because the Pulumi stack does not declare it
 	}
 }
 
@@ -271,7 +271,7 @@ func (s *simulator) backends() []endpoint.Backend {
 // builds them if necessary. Concurrent callers share one build.
 func (s *simulator) ensureKubernetes(ctx context.Context, version string) (string, error) {
 	folder := filepath.Join(s.config.Tools, "kubernetes-"+version)
-	if _, err := os.Stat(filepath.Join(folder, "kubectl")); err == nil { // installed last
+	if _, err := os.Stat(filepath.Join(folder, "kubectl")); err == nil { // kubectl is written last
 		return folder, nil
 	}
 

@@ -37,6 +37,7 @@ func (a arguments) merge(extra map[string][]string, node netip.Addr) {
 			urls := urlHost.ReplaceAllString(strings.Join(values, ","), "://"+node.String())
 			a[key] = []string{strings.Join(uniqueItems(urls), ",")}
 		case flag == "config-file" || slices.ContainsFunc(values, filepath.IsAbs):
+			// Left out: the path exists only on a real node.
 		case slices.Contains(additiveFlags, key):
 			a.add(key, values)
 		default:

@@ -26,7 +26,7 @@ func TestExtraArgsMergeWithDefaults(t *testing.T) {
 	}, args.list())
 }
 
-func TestImageTag(t *testing.T) {
+func TestImageTagIgnoresRegistryPortAndDigest(t *testing.T) {
 	for image, tag := range map[string]string{
 		"registry.k8s.io/kube-apiserver:v1.37.3":            "v1.37.3",
 		"localhost:5000/kube-apiserver:v1.37.3@sha256:0123": "v1.37.3",

@@ -22,8 +22,8 @@ type Pod struct {
 	Annotations map[string]string
 }
 
-// pod is a static pod together with the environment and files that its process needs.
-type pod struct {
+// renderedPod is a static pod together with the environment and files that its process needs.
+type renderedPod struct {
 	Pod
 
 	env []string
@@ -32,28 +32,29 @@ type pod struct {
 	certificates map[string]certificateSpec
 }
 
-// component runs one static pod.
+// component runs one static pod as a supervised local process.
 type component struct {
 	program
 
 	dir string
 	// render builds the pod from a machine config. It returns nil if the component is disabled.
-	render func(config.Config) (*pod, error)
-	pod    *pod
+	render func(config.Config) (*renderedPod, error)
+	pod    *renderedPod
 }
 
 func newComponents(c *ControlPlane) []*component {
 	apiServer := c.newComponent(
-		"kube-apiserver", &c.etcd.program, c.apiServer, c.Config.K8sAPIServerConfig().APIPort(),
-		"/readyz",
+		"kube-apiserver", &c.etcd.program, c.renderAPIServer,
+		c.Config.K8sAPIServerConfig().APIPort(), "/readyz",
 	)
 
 	return []*component{
 		apiServer,
 		c.newComponent(
-			"kube-controller-manager", &apiServer.program, c.controllerManager, 10257, "/healthz",
+			"kube-controller-manager", &apiServer.program, c.renderControllerManager,
+			10257, "/healthz",
 		),
-		c.newComponent("kube-scheduler", &apiServer.program, c.scheduler, 10259, "/readyz"),
+		c.newComponent("kube-scheduler", &apiServer.program, c.renderScheduler, 10259, "/readyz"),
 	}
 }
 
@@ -61,12 +62,14 @@ func newComponents(c *ControlPlane) []*component {
 func (c *ControlPlane) newComponent(
 	name string,
 	dependency *program,
-	render func(cfg config.Config, dir string) (*pod, error),
+	render func(cfg config.Config, dir string) (*renderedPod, error),
 	probePort int,
 	probePath string,
 ) *component {
 	created := &component{dir: filepath.Join(c.RunDir, name)}
-	created.render = func(cfg config.Config) (*pod, error) { return render(cfg, created.dir) }
+	created.render = func(cfg config.Config) (*renderedPod, error) {
+		return render(cfg, created.dir)
+	}
 	created.check = func(ctx context.Context) error {
 		return probe(
 			ctx, fmt.Sprintf("https://%s:%d%s", c.Address, probePort, probePath), created.dir,
@@ -77,9 +80,10 @@ func (c *ControlPlane) newComponent(
 	created.status = Status{Name: name, State: Preparing}
 	created.dependency = dependency
 
-	started := false
+	dependencyWasHealthy := false
 	created.prepare = func(ctx context.Context) (command, error) {
-		if started = started || dependency.currentStatus().Healthy; !started {
+		dependencyWasHealthy = dependencyWasHealthy || dependency.currentStatus().Healthy
+		if !dependencyWasHealthy {
 			return command{}, fmt.Errorf("waiting for %s", dependency.name)
 		}
 
@@ -89,7 +93,7 @@ func (c *ControlPlane) newComponent(
 	return created
 }
 
-func (c *component) desiredPod() *pod {
+func (c *component) desiredPod() *renderedPod {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 
@@ -97,7 +101,7 @@ func (c *component) desiredPod() *pod {
 }
 
 // update sets the desired pod, and restarts the process if the pod has changed.
-func (c *component) update(next *pod) {
+func (c *component) update(next *renderedPod) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 
@@ -161,8 +165,8 @@ func writeFiles(
 	return nil
 }
 
-// completePod adds the command, and the annotations that clients use to detect a changed pod.
-func (c *ControlPlane) completePod(p *pod, args arguments) *pod {
+// withCommandAndAnnotations completes a pod. Clients compare the annotations to detect a change.
+func (c *ControlPlane) withCommandAndAnnotations(p *renderedPod, args arguments) *renderedPod {
 	p.Command = append([]string{"/usr/local/bin/" + p.Name}, args.list()...)
 	content := sha256.Sum256(
 		fmt.Appendf(nil, "%q %q %q %q %v", p.Image, p.Command, p.env, p.files, p.certificates),

@@ -108,7 +108,7 @@ func (c *ControlPlane) Run(ctx context.Context) {
 
 // Update restarts the static pods that cfg changes. etcd uses cfg only at its next start.
 func (c *ControlPlane) Update(cfg config.Config) error {
-	pods := make([]*pod, len(c.components))
+	pods := make([]*renderedPod, len(c.components))
 
 	for i, component := range c.components {
 		var err error
@@ -128,9 +128,12 @@ func (c *ControlPlane) Update(cfg config.Config) error {
 
 func (c *ControlPlane) activeConfig() config.Config { return *c.config.Load() }
 
-// Statuses returns the status of etcd, followed by that of each enabled static pod.
-func (c *ControlPlane) Statuses() []Status {
-	statuses := []Status{c.etcd.currentStatus()}
+// EtcdStatus returns the status of the etcd service.
+func (c *ControlPlane) EtcdStatus() Status { return c.etcd.currentStatus() }
+
+// StaticPodStatuses returns the status of each enabled static pod.
+func (c *ControlPlane) StaticPodStatuses() []Status {
+	var statuses []Status
 
 	for _, component := range c.components {
 		if component.desiredPod() != nil {

@@ -8,7 +8,8 @@ import (
 	"sync"
 )
 
-// crashLoopThreshold allows for an etcd member that needs a few attempts to join.
+// crashLoopThreshold is the number of exits that counts as a crash loop. It allows for an etcd
+// member that needs a few attempts to join.
 const crashLoopThreshold = 5
 
 // crashes counts how often a program has exited since it was last healthy.

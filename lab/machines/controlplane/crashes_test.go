@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestExitReason(t *testing.T) {
+func TestExitReasonSkipsUsageTextAndStackTraces(t *testing.T) {
 	for want, log := range map[string]string{
 		"Error: unknown flag: --x":          "Usage:\n\nError: unknown flag: --x\n",
 		"flag provided but not defined: -x": "flag provided but not defined: -x\nUsage:\n  etcd\n",

@@ -36,12 +36,12 @@ type etcd struct {
 	*ControlPlane
 
 	dir string
-	// starting serializes the choice between bootstrapping and joining, and guards the fields
+	// startMutex serializes the choice between bootstrapping and joining, and guards the fields
 	// below.
-	starting sync.Mutex
+	startMutex sync.Mutex
 	// bootstrappedAt is the time of the first bootstrap request.
 	bootstrappedAt time.Time
-	// stopped is set if a second bootstrap request arrives before etcd has written data.
+	// stopped keeps etcd from starting. A second bootstrap request sets it if there is no data yet.
 	stopped bool
 }
 
@@ -70,7 +70,7 @@ func newEtcd(c *ControlPlane) (*etcd, error) {
 	)
 }
 
-func clientURL(address netip.Addr) string {
+func etcdClientURL(address netip.Addr) string {
 	return fmt.Sprintf("https://%s:%d", address, constants.EtcdClientPort)
 }
 
@@ -89,8 +89,8 @@ func (e *etcd) hasData() bool {
 
 // command returns etcd's command line. A node without data first joins the cluster as a learner.
 func (e *etcd) command(ctx context.Context) (command, error) {
-	e.starting.Lock()
-	defer e.starting.Unlock()
+	e.startMutex.Lock()
+	defer e.startMutex.Unlock()
 
 	cfg := e.activeConfig()
 
@@ -132,8 +132,8 @@ func (e *etcd) defaultArguments() arguments {
 		"name":                        {e.Hostname},
 		"data-dir":                    {e.dataDir()},
 		"listen-peer-urls":            {e.peerURL()},
-		"listen-client-urls":          {clientURL(e.Address)},
-		"advertise-client-urls":       {clientURL(e.Address)},
+		"listen-client-urls":          {etcdClientURL(e.Address)},
+		"advertise-client-urls":       {etcdClientURL(e.Address)},
 		"initial-advertise-peer-urls": {e.peerURL()},
 		"initial-cluster":             {e.Hostname + "=" + e.peerURL()},
 		"client-cert-auth":            {"true"},
@@ -155,8 +155,8 @@ func (e *etcd) defaultArguments() arguments {
 func (c *ControlPlane) Bootstrap(ctx context.Context, snapshot string, skipHashCheck bool) error {
 	e := c.etcd
 
-	e.starting.Lock()
-	defer e.starting.Unlock()
+	e.startMutex.Lock()
+	defer e.startMutex.Unlock()
 
 	switch {
 	case e.hasData():
@@ -223,8 +223,10 @@ func (e *etcd) client(address netip.Addr) (*clientv3.Client, error) {
 	trusted.AppendCertsFromPEM(ca)
 
 	return clientv3.New(clientv3.Config{
-		Endpoints: []string{clientURL(address)}, DialTimeout: memberTimeout, Logger: zap.NewNop(),
-		TLS: &tls.Config{RootCAs: trusted, Certificates: []tls.Certificate{pair}},
+		Endpoints:   []string{etcdClientURL(address)},
+		DialTimeout: memberTimeout,
+		Logger:      zap.NewNop(),
+		TLS:         &tls.Config{RootCAs: trusted, Certificates: []tls.Certificate{pair}},
 	})
 }
 
@@ -320,7 +322,7 @@ func (e *etcd) checkHealth(ctx context.Context) error {
 	}
 	defer client.Close()
 
-	status, err := client.Status(ctx, clientURL(e.Address))
+	status, err := client.Status(ctx, etcdClientURL(e.Address))
 	if err != nil {
 		return err
 	}

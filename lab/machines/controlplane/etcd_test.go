@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// etcd refuses a snapshot that a newer minor version wrote.
+// The lab restores real clusters' snapshots, and etcd refuses those from a newer minor version.
 func TestEtcdVersionMatchesTalos(t *testing.T) {
 	module, err := os.ReadFile("../../tools/etcd/go.mod")
 	require.NoError(t, err)

@@ -13,8 +13,8 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// apiServer renders the pod as Talos does, without auditing, aggregation or kubelet connections.
-func (c *ControlPlane) apiServer(cfg config.Config, dir string) (*pod, error) {
+// renderAPIServer follows Talos, but configures no auditing, aggregation or kubelet connections.
+func (c *ControlPlane) renderAPIServer(cfg config.Config, dir string) (*renderedPod, error) {
 	server, account := cfg.K8sAPIServerConfig(), cfg.K8sServiceAccountConfig()
 
 	admission, err := yaml.Marshal(admissionConfig(cfg))
@@ -33,7 +33,7 @@ func (c *ControlPlane) apiServer(cfg config.Config, dir string) (*pod, error) {
 	kubernetesCA, etcdCA := cfg.K8sAPIServerCAConfig().IssuingCA(), cfg.Cluster().Etcd().CA()
 	user := User{Name: "kube-apiserver"}
 
-	return c.completePod(&pod{
+	return c.withCommandAndAnnotations(&renderedPod{
 		Pod: Pod{Name: "kube-apiserver", Image: server.Image()},
 		env: environment(server.Env()),
 		files: map[string]string{
@@ -76,7 +76,7 @@ func (c *ControlPlane) apiServerArguments(cfg config.Config, dir string) argumen
 		"etcd-cafile":                      file("etcd-ca.crt"),
 		"etcd-certfile":                    file("etcd-client.crt"),
 		"etcd-keyfile":                     file("etcd-client.key"),
-		"etcd-servers":                     {clientURL(c.Address)},
+		"etcd-servers":                     {etcdClientURL(c.Address)},
 		"secure-port":                      {strconv.Itoa(server.APIPort())},
 		"service-account-issuer":           issuers,
 		"service-account-key-file":         file("service-account.pub"),
@@ -155,7 +155,9 @@ func encryptionConfig(cfg config.Config) map[string]any {
 	}
 }
 
-func (c *ControlPlane) controllerManager(cfg config.Config, dir string) (*pod, error) {
+func (c *ControlPlane) renderControllerManager(
+	cfg config.Config, dir string,
+) (*renderedPod, error) {
 	manager := cfg.K8sControllerManagerConfig()
 	if !manager.Enabled() {
 		return nil, nil // a disabled component has no pod
@@ -179,7 +181,7 @@ func (c *ControlPlane) controllerManager(cfg config.Config, dir string) (*pod, e
 
 	args.merge(manager.ExtraArgs(), c.Address)
 
-	return c.completePod(&pod{
+	return c.withCommandAndAnnotations(&renderedPod{
 		Pod:          Pod{Name: "kube-controller-manager", Image: manager.Image()},
 		env:          environment(manager.Env()),
 		files:        files,
@@ -187,7 +189,7 @@ func (c *ControlPlane) controllerManager(cfg config.Config, dir string) (*pod, e
 	}, args), nil
 }
 
-func (c *ControlPlane) scheduler(cfg config.Config, dir string) (*pod, error) {
+func (c *ControlPlane) renderScheduler(cfg config.Config, dir string) (*renderedPod, error) {
 	scheduler := cfg.K8sSchedulerConfig()
 	if !scheduler.Enabled() {
 		return nil, nil // a disabled component has no pod
@@ -212,7 +214,7 @@ func (c *ControlPlane) scheduler(cfg config.Config, dir string) (*pod, error) {
 	delete(args, "kubeconfig") // set in config.yaml instead
 	args.merge(scheduler.ExtraArgs(), c.Address)
 
-	return c.completePod(&pod{
+	return c.withCommandAndAnnotations(&renderedPod{
 		Pod:          Pod{Name: "kube-scheduler", Image: scheduler.Image()},
 		env:          environment(scheduler.Env()),
 		files:        files,

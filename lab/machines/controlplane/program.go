@@ -48,10 +48,13 @@ type Status struct {
 	Message string
 	// Pod is the static pod that the running process was started for.
 	Pod Pod
-	// PodStarted is when that pod first ran. Restarts counts the restarts since then.
-	PodStarted time.Time
-	Restarts   int
+	// PodStartedAt is when that pod first ran. Restarts counts the restarts since then.
+	PodStartedAt time.Time
+	Restarts     int
 }
+
+// PodHasStarted reports whether the static pod has run at least once since the node booted.
+func (s Status) PodHasStarted() bool { return s.Pod.Name != "" }
 
 // PodReady reports readiness as a kubelet would. Talos's API server pod has no probes, so it is
 // ready whenever it runs.
@@ -205,7 +208,7 @@ func (p *program) setProcess(c command, process *os.Process, restart context.Can
 		return
 	}
 
-	since, restarts := p.status.PodStarted, p.status.Restarts+1
+	since, restarts := p.status.PodStartedAt, p.status.Restarts+1
 	if !maps.Equal(p.status.Pod.Annotations, c.pod.Annotations) {
 		since, restarts = time.Now(), 0
 	}
@@ -217,7 +220,7 @@ func (p *program) setProcess(c command, process *os.Process, restart context.Can
 		Message: fmt.Sprintf("Started with PID %d", process.Pid),
 		Pod:     c.pod,
 	}
-	p.status.PodStarted, p.status.Restarts = since, restarts
+	p.status.PodStartedAt, p.status.Restarts = since, restarts
 	p.signalPause()
 }
 

@@ -142,7 +142,7 @@ func (s *serviceController) createCRDs(ctx context.Context) error {
 				"names":    map[string]any{"kind": kind, "plural": plural},
 			},
 		}, nil)
-		// A conflict means that it exists.
+		// A conflict means that the CRD already exists.
 		if !controlplane.HasStatusCode(err, http.StatusConflict) {
 			failures = append(failures, err)
 		}

@@ -21,7 +21,7 @@ import (
 	"phoebe.dev/lab/machines/kubelet"
 )
 
-// syncPeriod is how often routes are updated. Services are read every second period.
+// syncPeriod is how often routes are updated. Services are read half as often.
 const syncPeriod = 500 * time.Millisecond
 
 // Backend is a node to which the endpoint may forward connections.
@@ -36,7 +36,6 @@ type Backend struct {
 }
 
 func (b Backend) apiServerAddress() netip.AddrPort {
-	// Validated by the config's loader.
 	return netip.AddrPortFrom(b.Address, uint16(b.Config.K8sAPIServerConfig().APIPort()))
 }
 
@@ -106,7 +105,7 @@ func updateProxies(proxies map[netip.AddrPort]*proxy, routes routeTable) {
 	}
 
 	for address, p := range proxies {
-		p.serve(routes[address])
+		p.setServers(routes[address])
 	}
 }
 
@@ -196,7 +195,6 @@ func serviceRoutes(
 
 			for _, port := range service.Spec.Ports {
 				for _, ip := range assignedIPs(&service) {
-					// Validated by the API server.
 					address := netip.AddrPortFrom(controlplane.ToLoopback(ip), uint16(port.Port))
 					found[address] = append(found[address], readyEndpoints(slice, port.Name)...)
 				}

@@ -22,8 +22,8 @@ type proxy struct {
 	open     map[net.Conn]netip.AddrPort // the server of each client connection
 }
 
-// serve replaces the list of servers, and closes connections to those that were removed.
-func (p *proxy) serve(servers []netip.AddrPort) {
+// setServers replaces the list of servers, and closes connections to those that were removed.
+func (p *proxy) setServers(servers []netip.AddrPort) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 

@@ -122,12 +122,12 @@ func (f *Factory) Submit(text string) (id string, err error) {
 	return id, os.WriteFile(filepath.Join(f.Dir, id), canonical, 0o600)
 }
 
-var isID = regexp.MustCompile(`^[0-9a-f]{64}$`).MatchString
+var isSchematicID = regexp.MustCompile(`^[0-9a-f]{64}$`).MatchString
 
 // read returns the YAML of a stored schematic.
 func (f *Factory) read(id string) ([]byte, error) {
 	text, err := os.ReadFile(filepath.Join(f.Dir, filepath.Base(id)))
-	if !isID(id) || errors.Is(err, os.ErrNotExist) {
+	if !isSchematicID(id) || errors.Is(err, os.ErrNotExist) {
 		return nil, errors.New("schematic not found")
 	}
 
@@ -136,26 +136,27 @@ func (f *Factory) read(id string) ([]byte, error) {
 
 // installerPattern matches <host>/[<platform>-]installer[-secureboot]/<schematic ID>:<version>.
 var installerPattern = regexp.MustCompile(
-	`^([^/]+)/((?:[a-z0-9]+-)?installer(?:-secureboot)?)/([^/:]+):([^/:@]+)$`,
+	`^[^/]+/(?:[a-z0-9]+-)?installer(?:-secureboot)?/(?P<schematic>[^/:]+):(?P<version>[^/:@]+)$`,
 )
 
 // CheckPull returns an error if an installer image does not exist. Unrelated images always pass. As
 // in the real Image Factory, an unknown extension fails the pull, not the submission.
 func (f *Factory) CheckPull(ref string) error {
-	version, isPlain := strings.CutPrefix(ref, "ghcr.io/siderolabs/installer:")
+	version, isStockInstaller := strings.CutPrefix(ref, "ghcr.io/siderolabs/installer:")
 	host, _, _ := strings.Cut(ref, "/")
 	parts := installerPattern.FindStringSubmatch(ref)
 
 	switch {
-	case isPlain:
+	case isStockInstaller: // has no schematic, so only its version is checked
 	case host != f.Host:
 		return nil
 	case parts == nil:
 		return fmt.Errorf("%s: name unknown: Image Factory serves only installer images", ref)
 	default:
-		version = parts[4]
+		schematicID := parts[installerPattern.SubexpIndex("schematic")]
+		version = parts[installerPattern.SubexpIndex("version")]
 
-		text, err := f.read(parts[3])
+		text, err := f.read(schematicID)
 		if err != nil {
 			return fmt.Errorf("%s: %w: submit it to http://%s/schematics first", ref, err, f.Host)
 		}

@@ -12,6 +12,7 @@ import (
 	"phoebe.dev/lab/machines/factory"
 )
 
+// kernelArgsID is the ID of the schematic with extraKernelArgs [noapic, nolapic].
 const kernelArgsID = "9cba8e32753f91a16c1837ab8abf356af021706ef284aef07380780177d9a06c"
 
 // The expected IDs come from the real Image Factory.
@@ -50,7 +51,7 @@ func TestSchematicIDsMatchImageFactory(t *testing.T) {
 	}
 }
 
-func TestHTTPAPI(t *testing.T) {
+func TestHTTPAPIServesSchematicsAndExtensions(t *testing.T) {
 	server := httptest.NewServer((&factory.Factory{Dir: t.TempDir()}).Handler())
 	t.Cleanup(server.Close)
 

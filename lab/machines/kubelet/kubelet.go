@@ -133,7 +133,8 @@ func (k *Kubelet) Run(ctx context.Context) {
 	k.setStatus(controlplane.Finished, false, "Service finished successfully")
 }
 
-// CheckFlags fails if the kubelet cannot start. It accepts all flags except those named no-such*.
+// CheckFlags fails if the kubelet cannot start. It rejects only flags that begin with "no-such",
+// which tests use to simulate an unknown flag.
 func (k *Kubelet) CheckFlags() error {
 	for flag := range k.Config.K8sKubeletConfig().ExtraArgs() {
 		if strings.HasPrefix(flag, "no-such") {
@@ -160,7 +161,7 @@ func (k *Kubelet) sync(ctx context.Context) error {
 	k.setStatus(controlplane.Running, true, "Health check successful")
 
 	if len(nodes) == 0 {
-		err := k.client.Do(ctx, "POST", "/api/v1/nodes", k.registration(), nil)
+		err := k.client.Do(ctx, "POST", "/api/v1/nodes", k.initialNode(), nil)
 		if controlplane.HasStatusCode(err, http.StatusConflict) {
 			return nil // already registered, but not yet in the cache
 		}
@@ -229,7 +230,7 @@ func (k *Kubelet) renewLease(ctx context.Context, node *corev1.Node) error {
 func (k *Kubelet) syncNode(ctx context.Context, node *corev1.Node) error {
 	var updateErr error // does not keep the kubelet from reporting its status
 
-	if next := k.withDeclaredMetadata(node); !equality.Semantic.DeepEqual(node, next) {
+	if next := k.withConfiguredMetadata(node); !equality.Semantic.DeepEqual(node, next) {
 		updateErr = k.client.Do(ctx, "PUT", "/api/v1/nodes/"+k.Hostname, next, nil)
 	}
 
@@ -263,12 +264,13 @@ func (k *Kubelet) nodeStatus(node *corev1.Node) corev1.NodeStatus {
 
 	status.Allocatable = status.Capacity
 
+	image := (*k.config.Load()).K8sKubeletConfig().Image()
 	id := fmt.Sprintf("%x", sha256.Sum256([]byte(k.Hostname)))[:32]
 	status.NodeInfo = corev1.NodeSystemInfo{
 		MachineID:               id,
 		SystemUUID:              id,
 		BootID:                  k.BootID,
-		KubeletVersion:          controlplane.ImageTag((*k.config.Load()).K8sKubeletConfig().Image()),
+		KubeletVersion:          controlplane.ImageTag(image),
 		OSImage:                 fmt.Sprintf("Talos (%s)", k.TalosVersion),
 		OperatingSystem:         "linux",
 		Architecture:            k.Arch,

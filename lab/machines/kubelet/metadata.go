@@ -13,9 +13,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// registration is the Node that the kubelet creates. A worker registers without its declared
+// initialNode is the Node that the kubelet creates. A worker registers without its configured
 // labels, and with its taints only from Talos 1.14 on.
-func (k *Kubelet) registration() *corev1.Node {
+func (k *Kubelet) initialNode() *corev1.Node {
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: k.Hostname, Labels: map[string]string{
 		corev1.LabelHostname:      k.Hostname,
 		corev1.LabelOSStable:      "linux",
@@ -25,40 +25,41 @@ func (k *Kubelet) registration() *corev1.Node {
 	}}}
 
 	if (*k.config.Load()).Machine().Type().IsControlPlane() {
-		return k.withDeclaredMetadata(node)
+		return k.withConfiguredMetadata(node)
 	}
 
 	if semver.Compare(semver.MajorMinor(k.TalosVersion), "v1.14") >= 0 {
-		node.Spec.Taints = k.withDeclaredMetadata(node).Spec.Taints
+		node.Spec.Taints = k.withConfiguredMetadata(node).Spec.Taints
 	}
 
 	return node
 }
 
-// withDeclaredMetadata returns the Node as Talos's NodeApplyController writes it. That is a single
-// update, so one label or taint that NodeRestriction rejects blocks all the others.
-func (k *Kubelet) withDeclaredMetadata(node *corev1.Node) *corev1.Node {
+// withConfiguredMetadata returns the Node as Talos's NodeApplyController writes it. That is a
+// single update, so one label or taint that NodeRestriction rejects blocks all the others.
+func (k *Kubelet) withConfiguredMetadata(node *corev1.Node) *corev1.Node {
 	cfg := (*k.config.Load()).K8sNodeConfig()
 	next := node.DeepCopy()
 	next.Labels, next.Annotations = map[string]string{}, map[string]string{}
 	maps.Copy(next.Labels, node.Labels)
 	maps.Copy(next.Annotations, node.Annotations)
 
-	withOwned(next, constants.AnnotationOwnedLabels, func(owned map[string]bool) {
+	editOwnedKeys(next, constants.AnnotationOwnedLabels, func(owned map[string]bool) {
 		applyValues(next.Labels, cfg.Labels(), owned)
 	})
-	withOwned(next, constants.AnnotationOwnedAnnotations, func(owned map[string]bool) {
+	editOwnedKeys(next, constants.AnnotationOwnedAnnotations, func(owned map[string]bool) {
 		applyValues(next.Annotations, cfg.Annotations(), owned)
 	})
-	withOwned(next, constants.AnnotationOwnedTaints, func(owned map[string]bool) {
+	editOwnedKeys(next, constants.AnnotationOwnedTaints, func(owned map[string]bool) {
 		next.Spec.Taints = applyTaints(next.Spec.Taints, cfg.Taints(), owned)
 	})
 
 	return next
 }
 
-// withOwned lets edit change the set of keys that an annotation lists as Talos's own.
-func withOwned(node *corev1.Node, annotation string, edit func(map[string]bool)) {
+// editOwnedKeys passes edit the label, annotation or taint keys that Talos manages (owns), and
+// saves the result. Talos records those keys in the given annotation, as a JSON list.
+func editOwnedKeys(node *corev1.Node, annotation string, edit func(map[string]bool)) {
 	var keys []string
 
 	_ = json.Unmarshal([]byte(node.Annotations[annotation]), &keys) // absent at first
@@ -77,10 +78,10 @@ func withOwned(node *corev1.Node, annotation string, edit func(map[string]bool))
 	}
 }
 
-// applyValues sets the declared keys and removes owned keys that are no longer declared. It never
-// overwrites a value that Talos does not own.
-func applyValues(current, declared map[string]string, owned map[string]bool) {
-	for key, value := range declared {
+// applyValues sets the configured keys and removes owned keys that are no longer configured.
+// It never overwrites a value that Talos does not own.
+func applyValues(current, configured map[string]string, owned map[string]bool) {
+	for key, value := range configured {
 		if existing, exists := current[key]; !exists || existing == value || owned[key] {
 			current[key], owned[key] = value, true
 		}
@@ -88,19 +89,19 @@ func applyValues(current, declared map[string]string, owned map[string]bool) {
 
 	for key := range owned {
 		// A Node from a real cluster's snapshot keeps the labels of its extensions.
-		if _, ok := declared[key]; !ok && !strings.HasPrefix(key, constants.K8sExtensionPrefix) {
+		if _, ok := configured[key]; !ok && !strings.HasPrefix(key, constants.K8sExtensionPrefix) {
 			delete(current, key)
 			delete(owned, key)
 		}
 	}
 }
 
-// applyTaints is applyValues for taints, which are declared as "value:effect" by key.
+// applyTaints is applyValues for taints, which are configured as "value:effect" by key.
 func applyTaints(
-	taints []corev1.Taint, declared map[string]string, owned map[string]bool,
+	taints []corev1.Taint, configured map[string]string, owned map[string]bool,
 ) []corev1.Taint {
-	for _, key := range slices.Sorted(maps.Keys(declared)) {
-		value, text := labels.ParseTaint(declared[key])
+	for _, key := range slices.Sorted(maps.Keys(configured)) {
+		value, text := labels.ParseTaint(configured[key])
 		effect := corev1.TaintEffect(text)
 
 		var current *corev1.Taint
@@ -120,7 +121,7 @@ func applyTaints(
 	}
 
 	return slices.DeleteFunc(taints, func(taint corev1.Taint) bool {
-		if _, ok := declared[taint.Key]; ok || !owned[taint.Key] {
+		if _, ok := configured[taint.Key]; ok || !owned[taint.Key] {
 			return false
 		}
 

@@ -93,9 +93,9 @@ func (k *Kubelet) startPod(ctx context.Context, node *corev1.Node, pod *corev1.P
 		return k.updatePodStatus(ctx, pod, k.podStatus(pod, corev1.PodSucceeded, ip, false))
 	}
 
-	isDriver := owner != nil && owner.Kind == "DaemonSet" && !IsCNI(&pod.Spec)
+	isNonCNIDaemonSet := owner != nil && owner.Kind == "DaemonSet" && !IsCNI(&pod.Spec)
 
-	ready := !isDriver || k.DaemonSetsFail == nil || !k.DaemonSetsFail()
+	ready := !isNonCNIDaemonSet || k.DaemonSetsFail == nil || !k.DaemonSetsFail()
 
 	return k.updatePodStatus(ctx, pod, k.podStatus(pod, corev1.PodRunning, ip, ready))
 }
@@ -326,12 +326,13 @@ func (k *Kubelet) syncStaticPods(ctx context.Context, node *corev1.Node) error {
 		wanted, err := k.mirrorPod(status.Pod, node)
 
 		switch {
-		case err != nil || current == nil && status.Pod.Name == "":
+		case err != nil || current == nil && !status.PodHasStarted():
+			// There is nothing to mirror.
 		case current == nil:
 			err = ignoreStale(
 				k.client.Do(ctx, "POST", "/api/v1/namespaces/kube-system/pods", wanted, nil),
 			)
-		case status.Pod.Name != "" && mirrorHash(current) != mirrorHash(wanted):
+		case status.PodHasStarted() && mirrorHash(current) != mirrorHash(wanted):
 			err = k.deletePod(ctx, current)
 		default:
 			ip := controlplane.PodAddress(k.Address).String()

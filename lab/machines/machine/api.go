@@ -39,31 +39,31 @@ type server struct {
 	machine.UnimplementedMachineServiceServer
 	cluster.UnimplementedClusterServiceServer
 	storage.UnimplementedStorageServiceServer
-	*boot
+	*runningTalos
 }
 
 // serveLocally serves the API on an in-memory connection, in the role of Talos's machined. Calls
 // from the network and from other nodes are proxied to it.
-func (b *boot) serveLocally() error {
-	b.localServer = grpc.NewServer(grpc.MaxRecvMsgSize(constants.GRPCMaxMessageSize))
-	s := &server{boot: b}
+func (t *runningTalos) serveLocally() error {
+	t.localServer = grpc.NewServer(grpc.MaxRecvMsgSize(constants.GRPCMaxMessageSize))
+	s := &server{runningTalos: t}
 
-	machine.RegisterMachineServiceServer(b.localServer, s)
-	cluster.RegisterClusterServiceServer(b.localServer, s)
-	storage.RegisterStorageServiceServer(b.localServer, s)
-	cosi.RegisterStateServer(b.localServer, cosiserver.NewState(b.state))
+	machine.RegisterMachineServiceServer(t.localServer, s)
+	cluster.RegisterClusterServiceServer(t.localServer, s)
+	storage.RegisterStorageServiceServer(t.localServer, s)
+	cosi.RegisterStateServer(t.localServer, cosiserver.NewState(t.state))
 
-	if b.talosAtLeast("v1.13") { // on older nodes, talosctl falls back to MachineService
-		machine.RegisterImageServiceServer(b.localServer, imageService{boot: b})
-		machine.RegisterLifecycleServiceServer(b.localServer, lifecycleService{boot: b})
+	if t.talosAtLeast("v1.13") { // on older nodes, talosctl falls back to MachineService
+		machine.RegisterImageServiceServer(t.localServer, imageService{runningTalos: t})
+		machine.RegisterLifecycleServiceServer(t.localServer, lifecycleService{runningTalos: t})
 	}
 
 	listener := bufconn.Listen(1 << 20)
-	go func() { _ = b.localServer.Serve(listener) }() // returns when the server stops
+	go func() { _ = t.localServer.Serve(listener) }() // returns when the server stops
 
 	var err error
 
-	b.localConn, err = grpc.NewClient("passthrough:///node",
+	t.localConn, err = grpc.NewClient("passthrough:///node",
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return listener.DialContext(ctx)
@@ -76,14 +76,14 @@ func (b *boot) serveLocally() error {
 }
 
 // serveAPI listens on port 50000 while the node is reachable, in the role of Talos's apid.
-func (b *boot) serveAPI(ctx context.Context) {
+func (t *runningTalos) serveAPI(ctx context.Context) {
 	for controlplane.Sleep(ctx, pollPeriod/4) {
-		if !b.isReachable() {
+		if !t.isReachable() {
 			continue
 		}
 
 		listener, err := net.Listen(
-			"tcp", netip.AddrPortFrom(b.Address, constants.ApidPort).String(),
+			"tcp", netip.AddrPortFrom(t.Address, constants.ApidPort).String(),
 		)
 		if err != nil {
 			continue // the previous boot may still hold the port
@@ -91,17 +91,17 @@ func (b *boot) serveAPI(ctx context.Context) {
 
 		apid := grpc.NewServer(
 			grpc.Creds(credentials.NewTLS(&tls.Config{
-				GetConfigForClient: b.tlsConfig, NextProtos: []string{"h2"},
+				GetConfigForClient: t.tlsConfig, NextProtos: []string{"h2"},
 			})),
 			grpc.ForceServerCodecV2(proxy.Codec()),
 			grpc.MaxRecvMsgSize(constants.GRPCMaxMessageSize),
 			grpc.UnknownServiceHandler(
-				proxy.TransparentHandler(b.route, proxy.WithStreamedDetector(b.isServerStream)),
+				proxy.TransparentHandler(t.route, proxy.WithStreamedDetector(t.isServerStream)),
 			),
 		)
-		go func() { _ = apid.Serve(firewall{listener, b}) }() // returns when the server stops
+		go func() { _ = apid.Serve(firewall{listener, t}) }() // returns when the server stops
 
-		for controlplane.Sleep(ctx, pollPeriod/4) && b.isReachable() {
+		for controlplane.Sleep(ctx, pollPeriod/4) && t.isReachable() {
 		}
 
 		stopGracefully(apid)
@@ -117,24 +117,24 @@ func stopGracefully(s *grpc.Server) {
 }
 
 // isReachable reports whether the API can listen: it needs a network and a server certificate.
-func (b *boot) isReachable() bool {
-	return !b.hasFault(faultDrop) && (b.config() == nil || b.machineCA() != nil)
+func (t *runningTalos) isReachable() bool {
+	return !t.hasFault(faultNetworkDown) && (t.config() == nil || t.machineCA() != nil)
 }
 
 // tlsConfig issues a certificate per connection, so that it always reflects the active config. In
 // maintenance mode, it is self-signed and clients are not authenticated.
-func (b *boot) tlsConfig(*tls.ClientHelloInfo) (*tls.Config, error) {
-	cfg := b.config()
+func (t *runningTalos) tlsConfig(*tls.ClientHelloInfo) (*tls.Config, error) {
+	cfg := t.config()
 	if cfg == nil {
 		ca, err := x509.NewSelfSignedCertificateAuthority()
 		if err != nil {
 			return nil, err
 		}
 
-		return b.serverTLS(ca, nil, nil)
+		return t.serverTLS(ca, nil, nil)
 	}
 
-	issuer := b.machineCA()
+	issuer := t.machineCA()
 	if issuer == nil {
 		return nil, errors.New("no control plane node is available to sign this node's certificate")
 	}
@@ -144,7 +144,7 @@ func (b *boot) tlsConfig(*tls.ClientHelloInfo) (*tls.Config, error) {
 		return nil, err
 	}
 
-	mutual, err := b.serverTLS(ca, []string{b.hostname()}, cfg.Machine().Security().CertSANs())
+	mutual, err := t.serverTLS(ca, []string{t.hostname()}, cfg.Machine().Security().CertSANs())
 	if err != nil {
 		return nil, err
 	}
@@ -158,10 +158,10 @@ func (b *boot) tlsConfig(*tls.ClientHelloInfo) (*tls.Config, error) {
 }
 
 // serverTLS issues a certificate for the machine's address and the given names.
-func (b *boot) serverTLS(
+func (t *runningTalos) serverTLS(
 	ca *x509.CertificateAuthority, dnsNames, extraSANs []string,
 ) (*tls.Config, error) {
-	ips := []net.IP{b.Address.AsSlice()}
+	ips := []net.IP{t.Address.AsSlice()}
 
 	for _, san := range extraSANs {
 		if ip, err := netip.ParseAddr(san); err == nil {
@@ -172,7 +172,7 @@ func (b *boot) serverTLS(
 	}
 
 	pair, err := x509.NewKeyPair(ca,
-		x509.CommonName(b.Name), x509.DNSNames(dnsNames), x509.IPAddresses(ips),
+		x509.CommonName(t.Name), x509.DNSNames(dnsNames), x509.IPAddresses(ips),
 		x509.NotAfter(time.Now().Add(24*time.Hour)),
 		x509.KeyUsage(stdx509.KeyUsageDigitalSignature),
 		x509.ExtKeyUsage([]stdx509.ExtKeyUsage{stdx509.ExtKeyUsageServerAuth}),
@@ -205,44 +205,49 @@ var maintenanceCalls = map[string]string{
 }
 
 // route sends a call to the nodes that its metadata names, as Talos's apid does.
-func (b *boot) route(ctx context.Context, method string) (proxy.Mode, []proxy.Backend, error) {
+func (t *runningTalos) route(
+	ctx context.Context, method string,
+) (proxy.Mode, []proxy.Backend, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 
-	if b.config() == nil {
-		if since, ok := maintenanceCalls[method]; !ok || !b.talosAtLeast(since) {
+	if t.config() == nil {
+		if since, ok := maintenanceCalls[method]; !ok || !t.talosAtLeast(since) {
 			return 0, nil, status.Error(codes.PermissionDenied, "not authorized")
 		}
 
-		md = nil
+		md = nil // maintenance mode does not forward calls
 	}
 
 	if targets := md.Get("nodes"); len(targets) > 0 {
 		var all []proxy.Backend
 		for _, address := range targets {
-			all = append(all, target{b, address})
+			all = append(all, target{t, address})
 		}
 
 		return proxy.One2Many, all, nil
 	}
 
-	return proxy.One2One, []proxy.Backend{
-		target{b, append(md.Get("node"), b.Address.String())[0]},
-	}, nil
+	address := t.Address.String()
+	if requested := md.Get("node"); len(requested) > 0 {
+		address = requested[0]
+	}
+
+	return proxy.One2One, []proxy.Backend{target{t, address}}, nil
 }
 
 // hasAddress reports whether a call for an address is meant for this node. A machine listens on one
 // loopback address only, so machine.certSANs stands in for the other addresses of a real one.
-func (b *boot) hasAddress(address string) bool {
-	cfg := b.config()
+func (t *runningTalos) hasAddress(address string) bool {
+	cfg := t.config()
 
-	return address == b.Address.String() ||
+	return address == t.Address.String() ||
 		cfg != nil && !strings.HasPrefix(address, "127.") &&
 			slices.Contains(cfg.Machine().Security().CertSANs(), address)
 }
 
 // target is a proxy backend: the node that a call is for, as seen from the node that received it.
 type target struct {
-	from    *boot
+	from    *runningTalos
 	address string
 }
 
@@ -261,7 +266,7 @@ func (t target) GetConnection(
 	}
 
 	for _, m := range t.from.lab.Machines() {
-		other := m.currentBoot()
+		other := m.currentTalos()
 		if other == nil || !other.hasAddress(t.address) || !other.isReachable() {
 			continue
 		}
@@ -310,8 +315,8 @@ func withMetadata(response []byte, isStream bool, from *common.Metadata) ([]byte
 	}
 
 	var message []byte
-	if _, _, tag := protowire.ConsumeTag(response); tag > 0 {
-		message, _ = protowire.ConsumeBytes(response[tag:])
+	if _, _, tagLength := protowire.ConsumeTag(response); tagLength > 0 {
+		message, _ = protowire.ConsumeBytes(response[tagLength:])
 	}
 
 	return protowire.AppendBytes(
@@ -319,11 +324,11 @@ func withMetadata(response []byte, isStream bool, from *common.Metadata) ([]byte
 	), nil
 }
 
-func (b *boot) isServerStream(method string) bool {
+func (t *runningTalos) isServerStream(method string) bool {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 
 	return slices.ContainsFunc(
-		b.localServer.GetServiceInfo()[service].Methods,
+		t.localServer.GetServiceInfo()[service].Methods,
 		func(m grpc.MethodInfo) bool { return m.Name == name && m.IsServerStream },
 	)
 }

@@ -42,10 +42,10 @@ var modeDetails = map[applyMode]string{
 func (s *server) ApplyConfiguration(
 	ctx context.Context, in *machine.ApplyConfigurationRequest,
 ) (*machine.ApplyConfigurationResponse, error) {
-	s.configuring.Lock()
-	defer s.configuring.Unlock()
+	s.configMutex.Lock()
+	defer s.configMutex.Unlock()
 
-	// Up to Talos 1.13, even a dry run or a rejected config cancels the revert of a tried one.
+	// Up to Talos 1.13, even a dry run or a rejected config cancels try mode's pending revert.
 	if !s.talosAtLeast("v1.14") && in.GetMode() != modeTry {
 		s.cancelRevert()
 	}
@@ -74,7 +74,7 @@ func (s *server) ApplyConfiguration(
 		mode = modeTry
 		details += "\nThe config is applied in 'try' mode and will be automatically " +
 			"reverted back in " + timeout.String()
-		err = s.try(cfg, timeout)
+		err = s.applyInTryMode(cfg, timeout)
 	default:
 		err = s.apply(cfg, mode)
 	}
@@ -91,20 +91,20 @@ func (s *server) ApplyConfiguration(
 }
 
 // resolveMode decides whether a config is applied live, applied with a reboot, or staged.
-func (b *boot) resolveMode(cfg config.Provider, requested applyMode) (applyMode, error) {
-	current := b.config()
+func (t *runningTalos) resolveMode(cfg config.Provider, requested applyMode) (applyMode, error) {
+	current := t.config()
 
 	switch {
 	case requested == modeStaged:
 		return modeStaged, nil
 	case current == nil:
 		return modeNoReboot, nil
-	case b.talosAtLeast("v1.14") && requested == modeReboot:
+	case t.talosAtLeast("v1.14") && requested == modeReboot:
 		return 0, status.Error(
 			codes.Unimplemented,
 			"the REBOOT mode is not supported, please use AUTO or NO_REBOOT modes instead",
 		)
-	case b.talosAtLeast("v1.14"): // never reboots, and does not report which changes need a reboot
+	case t.talosAtLeast("v1.14"): // never reboots, and does not report which changes need a reboot
 		return modeNoReboot, nil
 	}
 
@@ -118,8 +118,8 @@ func (b *boot) resolveMode(cfg config.Provider, requested applyMode) (applyMode,
 	}
 }
 
-func (b *boot) dryRunSummary(cfg config.Provider, details string) (string, error) {
-	diff, err := configdiff.DiffConfigs(b.config(), cfg)
+func (t *runningTalos) dryRunSummary(cfg config.Provider, details string) (string, error) {
+	diff, err := configdiff.DiffConfigs(t.config(), cfg)
 	if err != nil {
 		return "", err
 	}
@@ -145,7 +145,7 @@ var documentKindsSince = map[string]*regexp.Regexp{
 }
 
 // checkDocumentKinds returns Talos's error for the first document too new for the running version.
-func (b *boot) checkDocumentKinds(data []byte) error {
+func (t *runningTalos) checkDocumentKinds(data []byte) error {
 	for decoder := yaml.NewDecoder(bytes.NewReader(data)); ; {
 		var (
 			document yaml.Node
@@ -160,7 +160,7 @@ func (b *boot) checkDocumentKinds(data []byte) error {
 		}
 
 		for since, kinds := range documentKindsSince {
-			if !b.talosAtLeast(since) && kinds.MatchString(head.Kind) {
+			if !t.talosAtLeast(since) && kinds.MatchString(head.Kind) {
 				return fmt.Errorf(
 					"error decoding document %s/%s/%s (line %d): %q %q: not registered",
 					head.APIVersion, head.Kind, head.Name, document.Content[0].Line, head.Kind,
@@ -171,12 +171,12 @@ func (b *boot) checkDocumentKinds(data []byte) error {
 	}
 }
 
-func (b *boot) checkKubernetesVersion(cfg config.Provider) error {
-	if b.talosAtLeast("v1.15") { // newer than the Talos library's compatibility table
+func (t *runningTalos) checkKubernetesVersion(cfg config.Provider) error {
+	if t.talosAtLeast("v1.15") { // newer than the Talos library's compatibility table
 		return nil
 	}
 
-	talos, err := compatibility.ParseTalosVersion(&machine.VersionInfo{Tag: b.system.Version})
+	talos, err := compatibility.ParseTalosVersion(&machine.VersionInfo{Tag: t.build.Version})
 	if err != nil {
 		return err
 	}
@@ -194,8 +194,10 @@ func (b *boot) checkKubernetesVersion(cfg config.Provider) error {
 }
 
 // loadConfig parses and validates a machine config, and returns it with any warnings.
-func (b *boot) loadConfig(ctx context.Context, data []byte) (config.Provider, []string, error) {
-	if err := b.checkDocumentKinds(data); err != nil {
+func (t *runningTalos) loadConfig(
+	ctx context.Context, data []byte,
+) (config.Provider, []string, error) {
+	if err := t.checkDocumentKinds(data); err != nil {
 		return nil, nil, err
 	}
 
@@ -208,43 +210,44 @@ func (b *boot) loadConfig(ctx context.Context, data []byte) (config.Provider, []
 		return nil, nil, errors.New("the machine config is not complete: did you mean to patch it?")
 	}
 
-	warnings, err := cfg.ValidateAtRuntime(ctx, b.state, metalMode{installed: b.device != ""})
+	mode := metalMode{installed: t.systemDiskPath != ""}
+	warnings, err := cfg.ValidateAtRuntime(ctx, t.state, mode)
 
-	return cfg, warnings, errors.Join(err, b.checkKubernetesVersion(cfg))
+	return cfg, warnings, errors.Join(err, t.checkKubernetesVersion(cfg))
 }
 
 // publishPersistentConfig publishes cfg as the resource that shows the next boot's config.
-func (b *boot) publishPersistentConfig(cfg config.Provider) error {
-	_, err := b.publish(configres.NewMachineConfigWithID(cfg, configres.PersistentID))
+func (t *runningTalos) publishPersistentConfig(cfg config.Provider) error {
+	_, err := t.publish(configres.NewMachineConfigWithID(cfg, configres.PersistentID))
 
 	return err
 }
 
 // apply saves a config to disk, and then activates it, reboots or leaves it staged.
-func (b *boot) apply(cfg config.Provider, mode applyMode) error {
-	b.cancelRevert()
-	b.logKernel("apply config request: mode %s", mode)
+func (t *runningTalos) apply(cfg config.Provider, mode applyMode) error {
+	t.cancelRevert()
+	t.logKernel("apply config request: mode %s", mode)
 
-	if b.config() == nil || b.device == "" {
-		return b.applyFirst(cfg, mode)
+	if t.config() == nil || t.systemDiskPath == "" {
+		return t.applyFirstConfig(cfg, mode)
 	}
 
-	if err := b.disk.setConfig(cfg); err != nil {
+	if err := t.disk.setConfig(cfg); err != nil {
 		return err
 	}
 
-	b.logLab("config applied, mode %s", mode)
+	t.logLab("config applied, mode %s", mode)
 
-	if err := b.publishPersistentConfig(cfg); err != nil {
+	if err := t.publishPersistentConfig(cfg); err != nil {
 		return err
 	}
 
 	if mode == modeNoReboot {
-		return b.applyLive(cfg)
+		return t.applyLive(cfg)
 	}
 
 	if mode == modeReboot {
-		b.requestSequence(sequence{
+		t.requestSequence(sequence{
 			name: "reboot", stage: runtime.MachineStageRebooting, kexec: true,
 		})
 	}

@@ -21,7 +21,7 @@ import (
 func (s *server) Containers(
 	_ context.Context, in *machine.ContainersRequest,
 ) (*machine.ContainersResponse, error) {
-	if s.cri().State != controlplane.Running {
+	if s.criStatus().State != controlplane.Running {
 		return nil, status.Error(codes.Unavailable,
 			"dial unix /run/containerd/containerd.sock: connect: no such file or directory")
 	}
@@ -29,7 +29,7 @@ func (s *server) Containers(
 	list := &machine.Container{}
 
 	for _, pod := range s.staticPods() {
-		if pod.Pod.Name == "" || in.GetNamespace() != constants.K8sContainerdNamespace {
+		if !pod.PodHasStarted() || in.GetNamespace() != constants.K8sContainerdNamespace {
 			continue
 		}
 
@@ -51,19 +51,19 @@ func (s *server) Containers(
 	return &machine.ContainersResponse{Messages: []*machine.Container{list}}, nil
 }
 
-func (b *boot) podID(pod controlplane.Status) string {
-	return "kube-system/" + pod.Name + "-" + strings.ToLower(b.hostname())
+func (t *runningTalos) podID(pod controlplane.Status) string {
+	return "kube-system/" + pod.Name + "-" + strings.ToLower(t.hostname())
 }
 
-// containerID stays the same across restarts, as the log does.
+// containerID stays the same across restarts, because all restarts share one log file.
 func containerID(pod controlplane.Status) string {
-	return fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, pod.Name, pod.PodStarted)))
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, pod.Name, pod.PodStartedAt)))
 }
 
-// containerLog finds the log for "namespace/pod:container", optionally followed by ":id".
-func (b *boot) containerLog(id string) (string, error) {
-	for _, pod := range b.staticPods() {
-		rest, found := strings.CutPrefix(id, b.podID(pod)+":"+pod.Name)
+// containerLogName finds the log for "namespace/pod:container", optionally followed by ":id".
+func (t *runningTalos) containerLogName(id string) (string, error) {
+	for _, pod := range t.staticPods() {
+		rest, found := strings.CutPrefix(id, t.podID(pod)+":"+pod.Name)
 		if found && strings.HasPrefix(":"+containerID(pod), rest) {
 			return pod.Name, nil
 		}
@@ -73,20 +73,20 @@ func (b *boot) containerLog(id string) (string, error) {
 }
 
 // publishStaticPodStatuses publishes the kubelet's view of static pods, which needs no API server.
-func (b *boot) publishStaticPodStatuses() error {
+func (t *runningTalos) publishStaticPodStatuses() error {
 	var all []resource.Resource
 
-	_, kubelet := b.components()
+	_, kubelet := t.controlPlaneAndKubelet()
 
-	for _, pod := range b.staticPods() {
-		if pod.Pod.Name != "" && kubelet != nil && kubelet.Status().State == controlplane.Running {
-			published := k8s.NewStaticPodStatus(k8s.NamespaceName, b.podID(pod))
+	for _, pod := range t.staticPods() {
+		if pod.PodHasStarted() && kubelet != nil && kubelet.Status().State == controlplane.Running {
+			published := k8s.NewStaticPodStatus(k8s.NamespaceName, t.podID(pod))
 			published.TypedSpec().PodStatus = podStatus(pod)
 			all = append(all, published)
 		}
 	}
 
-	return b.replaceAll(k8s.NewStaticPodStatus(k8s.NamespaceName, "").Metadata(), all)
+	return t.replaceResources(k8s.NewStaticPodStatus(k8s.NamespaceName, "").Metadata(), all)
 }
 
 // podStatus returns a static pod's Kubernetes PodStatus as unstructured data.
@@ -115,7 +115,7 @@ func podStatus(pod controlplane.Status) map[string]any {
 	}
 
 	return object{
-		"phase": "Running", "startTime": pod.PodStarted.UTC().Format(time.RFC3339),
+		"phase": "Running", "startTime": pod.PodStartedAt.UTC().Format(time.RFC3339),
 		"conditions": []any{ready}, "containerStatuses": []any{container},
 	}
 }

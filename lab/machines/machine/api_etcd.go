@@ -24,8 +24,8 @@ const etcdTimeout = 10 * time.Second
 var errNotControlPlane = status.Error(codes.Unimplemented, "only available on control plane nodes")
 
 // recoverySnapshotPath is where an uploaded snapshot is stored until the bootstrap.
-func (b *boot) recoverySnapshotPath() string {
-	return filepath.Join(b.disk.ephemeral(), "etcd.snapshot")
+func (t *runningTalos) recoverySnapshotPath() string {
+	return filepath.Join(t.disk.ephemeral(), "etcd.snapshot")
 }
 
 // EtcdRecover stores an uploaded snapshot for a later Bootstrap call.
@@ -58,7 +58,7 @@ func (s *server) EtcdRecover(stream machine.MachineService_EtcdRecoverServer) er
 func (s *server) Bootstrap(
 	ctx context.Context, in *machine.BootstrapRequest,
 ) (*machine.BootstrapResponse, error) {
-	controlPlane, _ := s.components()
+	controlPlane, _ := s.controlPlaneAndKubelet()
 	if controlPlane == nil {
 		return nil, errNotControlPlane
 	}
@@ -94,7 +94,7 @@ func withEtcdClient[T any](
 		)
 	}
 
-	controlPlane, _ := s.components()
+	controlPlane, _ := s.controlPlaneAndKubelet()
 	if controlPlane == nil {
 		return nil, errNotControlPlane
 	}

@@ -78,11 +78,7 @@ func (s *server) Events(
 	}
 }
 
-func newAny(typeURL string, value []byte) *anypb.Any {
-	return &anypb.Any{TypeUrl: typeURL, Value: value}
-}
-
-// Dmesg streams the simulated kernel log.
+// Dmesg streams the simulated kernel log, which shares a file with machined's log.
 func (s *server) Dmesg(in *machine.DmesgRequest, stream machine.MachineService_DmesgServer) error {
 	return s.sendLog("machined", -1, in.GetFollow(), stream)
 }
@@ -93,7 +89,7 @@ func (s *server) Logs(in *machine.LogsRequest, stream machine.MachineService_Log
 
 	if in.GetNamespace() == constants.K8sContainerdNamespace && name != "kubelet" {
 		var err error
-		if name, err = s.containerLog(name); err != nil {
+		if name, err = s.containerLogName(name); err != nil {
 			return err
 		}
 	}
@@ -102,10 +98,10 @@ func (s *server) Logs(in *machine.LogsRequest, stream machine.MachineService_Log
 }
 
 // sendLog streams the last lines of a log, or all of it if lines is negative.
-func (b *boot) sendLog(
+func (t *runningTalos) sendLog(
 	name string, lines int, follow bool, stream grpc.ServerStreamingServer[common.Data],
 ) error {
-	file, err := os.Open(filepath.Join(b.logDir(), filepath.Base(name)+".log"))
+	file, err := os.Open(filepath.Join(t.logDir(), filepath.Base(name)+".log"))
 	if err != nil {
 		return status.Errorf(codes.NotFound, "log %q was not registered", name)
 	}
@@ -149,8 +145,8 @@ func sendChunks(from io.Reader, stream grpc.ServerStreamingServer[common.Data]) 
 }
 
 // open opens a file or folder under the node's /var. No other part of the filesystem is simulated.
-func (b *boot) open(name string) (*os.File, error) {
-	root, err := os.OpenRoot(b.disk.ephemeral())
+func (t *runningTalos) open(name string) (*os.File, error) {
+	root, err := os.OpenRoot(t.disk.ephemeral())
 	if err == nil {
 		defer root.Close()
 
@@ -175,7 +171,7 @@ func (b *boot) open(name string) (*os.File, error) {
 // Read streams a file under /var, the boot ID, /proc/modules or a configured sysctl.
 func (s *server) Read(in *machine.ReadRequest, stream machine.MachineService_ReadServer) error {
 	if in.GetPath() == "/proc/sys/kernel/random/boot_id" {
-		return stream.Send(&common.Data{Bytes: []byte(s.id + "\n")})
+		return stream.Send(&common.Data{Bytes: []byte(s.bootID + "\n")})
 	}
 
 	if in.GetPath() == "/proc/modules" {
@@ -312,15 +308,15 @@ func (s *server) HealthCheck(
 }
 
 // clusterProblem describes the first unhealthy node, or returns "" if all are healthy.
-func (b *boot) clusterProblem() string {
-	for _, m := range b.lab.Machines() {
+func (t *runningTalos) clusterProblem() string {
+	for _, m := range t.lab.Machines() {
 		member := m.discoveryMember()
 
-		if member == nil || member.clusterID != clusterID(b.config()) {
+		if member == nil || member.clusterID != clusterID(t.config()) {
 			continue
 		}
 
-		other := m.currentBoot()
+		other := m.currentTalos()
 		if other == nil || other.config() == nil || !other.isReachable() {
 			return fmt.Sprintf("%s is unreachable", m.Address)
 		}

@@ -36,7 +36,7 @@ var errNoCRI = status.Error(
 func (s *server) Version(context.Context, *emptypb.Empty) (*machine.VersionResponse, error) {
 	return &machine.VersionResponse{Messages: []*machine.Version{{
 		Version: &machine.VersionInfo{
-			Tag: s.system.Version, GoVersion: "simulated", Os: "linux", Arch: s.Arch,
+			Tag: s.build.Version, GoVersion: "simulated", Os: "linux", Arch: s.Arch,
 		},
 		Platform: &machine.PlatformInfo{Name: "metal", Mode: "metal"},
 		Features: &machine.FeaturesInfo{Rbac: true},
@@ -56,32 +56,32 @@ func (s *server) Reboot(
 	return &machine.RebootResponse{Messages: []*machine.Reboot{{ActorId: actor}}}, nil
 }
 
-// pull simulates pulling an installer image, and returns the system that it would install.
-func (b *boot) pull(ctx context.Context, image string) (system, error) {
+// pullInstaller simulates pulling an installer image, and returns the build that it would install.
+func (t *runningTalos) pullInstaller(ctx context.Context, image string) (talosBuild, error) {
 	tagged, _, _ := strings.Cut(image, "@")
-	if err := b.checkPull(ctx, tagged); err != nil {
-		return system{}, err
+	if err := t.checkPull(ctx, tagged); err != nil {
+		return talosBuild{}, err
 	}
 
 	return parseInstallerImage(tagged)
 }
 
 // checkPull returns a NotFound error if the node cannot pull an image.
-func (b *boot) checkPull(ctx context.Context, image string) error {
+func (t *runningTalos) checkPull(ctx context.Context, image string) error {
 	var err error
 
 	name, _, _ := strings.Cut(path.Base(image), ":")
 	executables := []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"}
 
-	if slices.Contains(executables, name) { // the lab runs these, so it has to get them
-		_, err = b.lab.options.EnsureKubernetes(
+	if slices.Contains(executables, name) { // these run as real processes, so fetch them
+		_, err = t.lab.options.EnsureKubernetes(
 			ctx, "v"+strings.TrimPrefix(controlplane.ImageTag(image), "v"),
 		)
 	} else {
-		err = b.lab.options.Factory.CheckPull(image)
+		err = t.lab.options.Factory.CheckPull(image)
 	}
 
-	if b.hasFault(faultRefusePull) {
+	if t.hasFault(faultRefusePull) {
 		err = errors.New("the registry refused the request")
 	}
 
@@ -96,7 +96,7 @@ func (b *boot) checkPull(ctx context.Context, image string) error {
 func (s *server) ImagePull(
 	ctx context.Context, in *machine.ImagePullRequest,
 ) (*machine.ImagePullResponse, error) {
-	if !s.cri().Healthy {
+	if !s.criStatus().Healthy {
 		return nil, errNoCRI
 	}
 
@@ -108,7 +108,7 @@ func (s *server) ImagePull(
 // imageService implements the image API of Talos 1.13 and later.
 type imageService struct {
 	machine.UnimplementedImageServiceServer
-	*boot
+	*runningTalos
 }
 
 // Pull checks that an image can be pulled.
@@ -116,7 +116,7 @@ func (s imageService) Pull(
 	in *machine.ImageServicePullRequest,
 	stream grpc.ServerStreamingServer[machine.ImageServicePullResponse],
 ) error {
-	if !s.cri().Healthy {
+	if !s.criStatus().Healthy {
 		return errNoCRI
 	}
 
@@ -129,22 +129,22 @@ func (s imageService) Pull(
 	})
 }
 
-// upgrade simulates the installer, passing its output to report. The system that it replaces
+// upgrade simulates the installer, passing its output to report. The build that it replaces
 // becomes the only fallback.
-func (b *boot) upgrade(ctx context.Context, image string, report func(string)) error {
-	wanted, err := b.pull(ctx, image)
+func (t *runningTalos) upgrade(ctx context.Context, image string, report func(string)) error {
+	wanted, err := t.pullInstaller(ctx, image)
 	if err != nil {
 		return err
 	}
 
 	report("running Talos installer " + wanted.Version)
 
-	installed, err := b.disk.installation()
+	installed, err := t.disk.installation()
 	if err == nil {
-		err = checkUpgradePath(wanted, b.system)
+		err = checkUpgradePath(wanted, t.build)
 	}
 
-	if b.consumeFault(faultInstallerFails) {
+	if t.consumeFault(faultInstallerFails) {
 		err = errors.New(
 			"failed to copy /usr/install/vmlinuz to /boot/B/vmlinuz: no space left on device",
 		)
@@ -159,18 +159,18 @@ func (b *boot) upgrade(ctx context.Context, image string, report func(string)) e
 	}
 
 	installed.Active, installed.Previous = &wanted, installed.Active
-	b.logLab("upgraded from %s to %s", b.system.Version, wanted.Version)
+	t.logLab("upgraded from %s to %s", t.build.Version, wanted.Version)
 
-	b.Machine.mutex.Lock()
-	b.upgrades++
-	b.Machine.mutex.Unlock()
+	t.Machine.mutex.Lock()
+	t.upgrades++
+	t.Machine.mutex.Unlock()
 	report("installation of " + wanted.Version + " complete")
 
-	return b.disk.setInstallation(installed)
+	return t.disk.setInstallation(installed)
 }
 
 // checkUpgradePath fails if the wanted Talos version does not support upgrades from the host's.
-func checkUpgradePath(wanted, host system) error {
+func checkUpgradePath(wanted, host talosBuild) error {
 	next, err := compatibility.ParseTalosVersion(&machine.VersionInfo{Tag: wanted.Version})
 	current, currentErr := compatibility.ParseTalosVersion(&machine.VersionInfo{Tag: host.Version})
 
@@ -185,11 +185,11 @@ func checkUpgradePath(wanted, host system) error {
 func (s *server) Upgrade(
 	ctx context.Context, in *machine.UpgradeRequest,
 ) (*machine.UpgradeResponse, error) {
-	if s.device == "" {
+	if s.systemDiskPath == "" {
 		return nil, status.Error(codes.FailedPrecondition, "Talos is not installed")
 	}
 
-	if _, err := s.pull(ctx, in.GetImage()); err != nil {
+	if _, err := s.pullInstaller(ctx, in.GetImage()); err != nil {
 		return nil, fmt.Errorf("error validating installer image %q: %w", in.GetImage(), err)
 	}
 
@@ -218,7 +218,7 @@ func (s *server) Upgrade(
 // lifecycleService implements the upgrade API of Talos 1.13 and later.
 type lifecycleService struct {
 	machine.UnimplementedLifecycleServiceServer
-	*boot
+	*runningTalos
 }
 
 // Upgrade installs an image without rebooting, and streams the installer's output and exit code.
@@ -226,14 +226,14 @@ func (s lifecycleService) Upgrade(
 	in *machine.LifecycleServiceUpgradeRequest,
 	stream grpc.ServerStreamingServer[machine.LifecycleServiceUpgradeResponse],
 ) error {
-	if !s.installing.TryLock() {
+	if !s.installMutex.TryLock() {
 		return status.Error(
 			codes.FailedPrecondition, "another installation/upgrade is already in progress",
 		)
 	}
-	defer s.installing.Unlock()
+	defer s.installMutex.Unlock()
 
-	if s.device == "" {
+	if s.systemDiskPath == "" {
 		return status.Error(codes.FailedPrecondition, "machine is not installed")
 	}
 
@@ -280,8 +280,8 @@ func (s *server) Reset(
 			)
 		}
 
-		before := wipe
-		wipe = func() error { return errors.Join(before(), os.RemoveAll(folder)) }
+		wipeEarlier := wipe
+		wipe = func() error { return errors.Join(wipeEarlier(), os.RemoveAll(folder)) }
 	}
 
 	actor := s.requestSequence(sequence{
@@ -290,13 +290,14 @@ func (s *server) Reset(
 		powersOff: !in.GetReboot(),
 		kexec:     len(in.GetSystemPartitionsToWipe()) > 0,
 		beforeStop: func(ctx context.Context) error {
-			if controlPlane, _ := s.components(); controlPlane != nil && in.GetGraceful() {
+			controlPlane, _ := s.controlPlaneAndKubelet()
+			if controlPlane != nil && in.GetGraceful() {
 				if err := controlPlane.LeaveEtcd(ctx); err != nil {
 					return fmt.Errorf("leaving etcd: %w", err)
 				}
 			}
 
-			s.setMember(nil)
+			s.setDiscoveryMember(nil)
 
 			return nil
 		},
@@ -313,7 +314,7 @@ func (s *server) Disks(context.Context, *emptypb.Empty) (*storage.DisksResponse,
 		Model:      "Simulated",
 		Size:       64 << 30,
 		Type:       storage.Disk_SSD,
-		SystemDisk: s.device == "/dev/sda",
+		SystemDisk: s.systemDiskPath == "/dev/sda",
 	}
 
 	return &storage.DisksResponse{Messages: []*storage.Disks{{Disks: []*storage.Disk{disk}}}}, nil
@@ -359,17 +360,17 @@ func (s *server) BlockDeviceWipe(
 	}, s.publishVolumes()
 }
 
-func (b *boot) wipe(ctx context.Context, device string, dropPartition bool) error {
-	if device == filepath.Base(b.device) {
-		return b.disk.wipe()
+func (t *runningTalos) wipe(ctx context.Context, device string, dropPartition bool) error {
+	if device == filepath.Base(t.systemDiskPath) {
+		return t.disk.wipe()
 	}
 
-	partition, err := safe.StateGetByID[*block.DiscoveredVolume](ctx, b.state, device)
+	partition, err := safe.StateGetByID[*block.DiscoveredVolume](ctx, t.state, device)
 	if err != nil {
 		return status.Errorf(codes.NotFound, "blockdevice %q not found", device)
 	}
 
-	folder, ok := b.disk.partitions()[partition.TypedSpec().PartitionLabel]
+	folder, ok := t.disk.partitions()[partition.TypedSpec().PartitionLabel]
 	if !ok {
 		return status.Errorf(codes.Unimplemented, "the lab cannot wipe %q", device)
 	}

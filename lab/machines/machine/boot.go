@@ -24,17 +24,17 @@ import (
 	"phoebe.dev/lab/machines/kubelet"
 )
 
-// boot is one run of Talos on a machine, from startup to shutdown. It holds all the state that a
-// reboot loses.
-type boot struct {
+// runningTalos is one boot of Talos on a machine, from startup to shutdown. It holds all the state
+// that a reboot loses.
+type runningTalos struct {
 	*Machine
 
-	id       string
-	system   system // the running Talos, from the disk or the boot media
-	device   string // the system disk's path, or "" if Talos is not installed
-	lostDisk string // the name of the disk that the lose-disk fault has removed
-	runDir   string
-	faults   map[Fault]bool // the faults that were active at startup
+	bootID         string
+	build          talosBuild // from the disk or the boot media
+	systemDiskPath string     // the system disk's path, or "" if Talos is not installed
+	lostDisk       string     // the name of the data disk that an injected fault has removed
+	runDir         string
+	faults         map[Fault]bool // the injected faults that were active at startup
 
 	state       state.State // the resources that `talosctl get` reads
 	events      events
@@ -42,18 +42,18 @@ type boot struct {
 	localConn   *grpc.ClientConn
 
 	firstConfig chan config.Provider // receives the config that ends maintenance mode
-	sequences   chan *sequence
-	kexec       bool // the next boot skips the firmware
+	sequences   chan *sequence       // receives an install, upgrade, reboot or reset request
+	kexec       bool                 // the next boot skips the firmware
 
-	// configuring is held while a config is applied or reverted. Lock it before b.applying.
-	configuring sync.Mutex
+	// configMutex is held while a config is applied or reverted. Lock it before t.servicesMutex.
+	configMutex sync.Mutex
 	revertTimer *time.Timer // reverts a config that was applied in try mode
 	bootHalted  atomic.Bool // a boot task failed, so only the API runs
 
-	// applying is held while services are started, stopped or changed.
-	applying                      sync.Mutex
+	// servicesMutex is held while services are started, stopped or changed.
+	servicesMutex                 sync.Mutex
 	stopControlPlane, stopKubelet func()
-	isDisconnected                bool
+	isDisconnected                bool // a network outage is being simulated
 
 	mutex             sync.Mutex
 	stage             runtime.MachineStage
@@ -64,22 +64,22 @@ type boot struct {
 	servicesStartedAt time.Time
 	modules           map[string]bool // loaded kernel modules
 
-	// installing is held while the installer runs.
-	installing sync.Mutex
+	// installMutex is held while the installer runs.
+	installMutex sync.Mutex
 }
 
-func newBoot(m *Machine, installed installation) (*boot, error) {
+func newRunningTalos(m *Machine, installed installation) (*runningTalos, error) {
 	m.mutex.Lock()
 	faults := maps.Clone(m.faults)
 	m.mutex.Unlock()
 
-	b := &boot{
+	t := &runningTalos{
 		Machine:          m,
 		faults:           faults,
-		id:               uuid.NewString(),
-		device:           installed.Device,
+		bootID:           uuid.NewString(),
+		systemDiskPath:   installed.Device,
 		runDir:           filepath.Join(m.disk.dir, "run"),
-		system:           m.bootMedia,
+		build:            m.bootMedia,
 		firstConfig:      make(chan config.Provider, 1),
 		sequences:        make(chan *sequence, 1),
 		stage:            runtime.MachineStageBooting,
@@ -88,62 +88,64 @@ func newBoot(m *Machine, installed installation) (*boot, error) {
 		modules:          map[string]bool{},
 	}
 	if installed.Active != nil {
-		b.system = *installed.Active
+		t.build = *installed.Active
 	}
 
-	if err := errors.Join(os.RemoveAll(b.runDir), os.MkdirAll(b.logDir(), 0o700)); err != nil {
+	if err := errors.Join(os.RemoveAll(t.runDir), os.MkdirAll(t.logDir(), 0o700)); err != nil {
 		return nil, err
 	}
 
 	var err error
-	if b.state, err = newState(); err != nil {
+	if t.state, err = newState(); err != nil {
 		return nil, err
 	}
 
-	b.logKernel("Talos %s booting", b.system.Version)
+	t.logKernel("Talos %s booting", t.build.Version)
 
-	return b, errors.Join(b.publishMachine(), b.serveLocally())
+	return t, errors.Join(t.publishMachineResources(), t.serveLocally())
 }
 
-func (b *boot) logDir() string { return filepath.Join(b.runDir, "log") }
+func (t *runningTalos) logDir() string { return filepath.Join(t.runDir, "log") }
 
 // bootedWithFault reports whether a fault was active at startup and has not been cleared.
-func (b *boot) bootedWithFault(fault Fault) bool { return b.faults[fault] && b.hasFault(fault) }
+func (t *runningTalos) bootedWithFault(fault Fault) bool {
+	return t.faults[fault] && t.hasFault(fault)
+}
 
-// talosAtLeast reports whether the running Talos is a minor version, such as "v1.13", or newer.
-func (b *boot) talosAtLeast(minor string) bool {
-	return semver.Compare(semver.MajorMinor(b.system.Version), minor) >= 0
+// talosAtLeast reports whether the running Talos is at least the given minor version ("v1.13").
+func (t *runningTalos) talosAtLeast(minor string) bool {
+	return semver.Compare(semver.MajorMinor(t.build.Version), minor) >= 0
 }
 
 // config returns the active machine config, or nil in maintenance mode.
-func (b *boot) config() config.Provider {
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
+func (t *runningTalos) config() config.Provider {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
 
-	return b.active
+	return t.active
 }
 
-func (b *boot) hostname() string {
-	if configured := b.config().NetworkHostnameConfig(); configured != nil &&
+func (t *runningTalos) hostname() string {
+	if configured := t.config().NetworkHostnameConfig(); configured != nil &&
 		configured.Hostname() != "" {
 		name, _, _ := strings.Cut(configured.Hostname(), ".")
 
 		return name
 	}
 
-	return "talos-" + strings.ReplaceAll(b.Address.String(), ".", "-")
+	return "talos-" + strings.ReplaceAll(t.Address.String(), ".", "-")
 }
 
-func (b *boot) isControlPlane() bool {
-	cfg := b.config()
+func (t *runningTalos) isControlPlane() bool {
+	cfg := t.config()
 
 	return cfg != nil && cfg.Machine().Type().IsControlPlane()
 }
 
 // run runs Talos until a shutdown sequence completes or ctx is canceled. Without a config on disk,
 // it starts in maintenance mode.
-func (b *boot) run(ctx context.Context) error {
-	cfg, err := b.disk.config()
+func (t *runningTalos) run(ctx context.Context) error {
+	cfg, err := t.disk.config()
 	if err != nil {
 		return err
 	}
@@ -151,8 +153,8 @@ func (b *boot) run(ctx context.Context) error {
 	if cfg != nil {
 		data, err := cfg.Bytes()
 		// Talos retries forever, and never starts its API.
-		if err = errors.Join(err, b.checkDocumentKinds(data)); err != nil {
-			b.logLab("cannot load the machine config: %v", err)
+		if err = errors.Join(err, t.checkDocumentKinds(data)); err != nil {
+			t.logLab("cannot load the machine config: %v", err)
 			<-ctx.Done()
 
 			return nil
@@ -163,71 +165,71 @@ func (b *boot) run(ctx context.Context) error {
 
 	var background sync.WaitGroup
 
-	background.Go(func() { b.runStatusLoop(ctx) })
-	background.Go(func() { b.runManifestLoop(ctx) })
+	background.Go(func() { t.runStatusLoop(ctx) })
+	background.Go(func() { t.runManifestLoop(ctx) })
 
 	defer func() {
-		b.configuring.Lock()
-		b.cancelRevert()
-		b.configuring.Unlock()
-		b.stopServices()
+		t.configMutex.Lock()
+		t.cancelRevert()
+		t.configMutex.Unlock()
+		t.stopServices()
 		cancel()
 		background.Wait()
-		stopGracefully(b.localServer)
-		_ = b.localConn.Close()
+		stopGracefully(t.localServer)
+		_ = t.localConn.Close()
 	}()
 
 	if cfg == nil {
-		b.setStage(runtime.MachineStageMaintenance)
-	} else if err := b.startServices(cfg); err != nil {
+		t.setStage(runtime.MachineStageMaintenance)
+	} else if err := t.startServices(cfg); err != nil {
 		return err
 	}
 
 	// Start the API last, so that a configured node never appears to be in maintenance mode.
-	background.Go(func() { b.serveAPI(ctx) })
+	background.Go(func() { t.serveAPI(ctx) })
 
-	return b.handleRequests(ctx)
+	return t.handleRequests(ctx)
 }
 
 // handleRequests starts the services when the first config arrives, and returns after a shutdown.
-func (b *boot) handleRequests(ctx context.Context) error {
+func (t *runningTalos) handleRequests(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case cfg := <-b.firstConfig:
-			if err := b.startServices(cfg); err != nil {
+		case cfg := <-t.firstConfig:
+			if err := t.startServices(cfg); err != nil {
 				return err
 			}
-		case s := <-b.sequences:
-			return b.runSequence(ctx, s)
+		case s := <-t.sequences:
+			return t.runSequence(ctx, s)
 		}
 	}
 }
 
-func (b *boot) setStage(stage runtime.MachineStage) {
-	b.mutex.Lock()
-	b.stage = stage
-	b.mutex.Unlock()
-	b.Machine.setStage(stage.String())
+func (t *runningTalos) setStage(stage runtime.MachineStage) {
+	t.mutex.Lock()
+	t.stage = stage
+	t.mutex.Unlock()
+	t.Machine.setStage(stage.String())
 }
 
-func (b *boot) isStage(stage runtime.MachineStage) bool {
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
+func (t *runningTalos) isStage(stage runtime.MachineStage) bool {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
 
-	return b.stage == stage
+	return t.stage == stage
 }
 
 // logKernel appends a line to the log that `talosctl dmesg` shows.
-func (b *boot) logKernel(format string, args ...any) {
+func (t *runningTalos) logKernel(format string, args ...any) {
 	now, text := time.Now().Format(time.RFC3339Nano), fmt.Sprintf(format, args...)
-	b.appendLog("machined", fmt.Sprintf("user: warning: [%s]: [talos] %s", now, text))
+	t.appendLog("machined", fmt.Sprintf("user: warning: [%s]: [talos] %s", now, text))
 }
 
-func (b *boot) appendLog(name, line string) {
+func (t *runningTalos) appendLog(name, line string) {
 	file, err := os.OpenFile(
-		filepath.Join(b.logDir(), name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600,
+		filepath.Join(t.logDir(), name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600,
 	)
 	if err != nil {
 		return
@@ -238,12 +240,12 @@ func (b *boot) appendLog(name, line string) {
 }
 
 // configVersion returns the version of the Talos resource from which a static pod is rendered.
-func (b *boot) configVersion(staticPod string) string {
+func (t *runningTalos) configVersion(staticPod string) string {
 	resourceType := map[string]string{
 		k8s.APIServerID:         k8s.APIServerConfigType,
 		k8s.ControllerManagerID: k8s.ControllerManagerConfigType,
 		k8s.SchedulerID:         k8s.SchedulerConfigType,
 	}
 
-	return b.resourceVersion(k8s.ControlPlaneNamespaceName, resourceType[staticPod], staticPod)
+	return t.resourceVersion(k8s.ControlPlaneNamespaceName, resourceType[staticPod], staticPod)
 }

@@ -22,19 +22,19 @@ type member struct {
 
 // syncDiscovery registers the node with the discovery service, and publishes the cluster's members,
 // its control plane endpoints and the node's own status.
-func (b *boot) syncDiscovery() error {
+func (t *runningTalos) syncDiscovery() error {
 	self := &member{
-		clusterID: clusterID(b.config()),
-		node:      cluster.NewMember(cluster.NamespaceName, strings.ToLower(b.hostname())),
+		clusterID: clusterID(t.config()),
+		node:      cluster.NewMember(cluster.NamespaceName, strings.ToLower(t.hostname())),
 	}
 	spec := self.node.TypedSpec()
-	spec.Hostname = b.hostname()
-	spec.Addresses = []netip.Addr{b.Address}
-	spec.MachineType = b.config().Machine().Type()
-	spec.OperatingSystem = fmt.Sprintf("Talos (%s)", b.system.Version)
+	spec.Hostname = t.hostname()
+	spec.Addresses = []netip.Addr{t.Address}
+	spec.MachineType = t.config().Machine().Type()
+	spec.OperatingSystem = fmt.Sprintf("Talos (%s)", t.build.Version)
 
-	if !b.isOutOfService() {
-		b.setMember(self)
+	if !t.isInMaintenanceOrStopping() {
+		t.setDiscoveryMember(self)
 	}
 
 	var (
@@ -42,7 +42,7 @@ func (b *boot) syncDiscovery() error {
 		servers []netip.Addr
 	)
 
-	for _, m := range b.lab.Machines() {
+	for _, m := range t.lab.Machines() {
 		record := m.discoveryMember()
 
 		if record != nil && record.clusterID == self.clusterID {
@@ -59,20 +59,20 @@ func (b *boot) syncDiscovery() error {
 	)
 	endpoints.TypedSpec().Addresses = servers
 
-	_, err := b.publish(endpoints)
-	return errors.Join(err, b.publishNodeStatus(),
-		b.replaceAll(cluster.NewMember(cluster.NamespaceName, "").Metadata(), members))
+	_, err := t.publish(endpoints)
+	return errors.Join(err, t.publishNodeStatus(),
+		t.replaceResources(cluster.NewMember(cluster.NamespaceName, "").Metadata(), members))
 }
 
 // publishNodeStatus mirrors the Kubernetes Node once the kubelet has registered it.
-func (b *boot) publishNodeStatus() (err error) {
-	node := b.kubernetesNode()
+func (t *runningTalos) publishNodeStatus() (err error) {
+	node := t.kubernetesNode()
 	if node == nil {
 		return nil
 	}
 
 	// Talos treats this file as evidence that the node has joined the cluster.
-	certificate := filepath.Join(b.disk.ephemeral(), "lib/kubelet/pki/kubelet-client-current.pem")
+	certificate := filepath.Join(t.disk.ephemeral(), "lib/kubelet/pki/kubelet-client-current.pem")
 	if _, statErr := os.Stat(certificate); statErr != nil {
 		err = writeAtomically(certificate, nil)
 	}
@@ -86,7 +86,7 @@ func (b *boot) publishNodeStatus() (err error) {
 		Annotations:   node.Annotations,
 	}
 
-	_, publishErr := b.publish(status)
+	_, publishErr := t.publish(status)
 
 	return errors.Join(err, publishErr)
 }
@@ -99,7 +99,7 @@ func (m *Machine) discoveryMember() *member {
 	return m.member
 }
 
-func (m *Machine) setMember(record *member) {
+func (m *Machine) setDiscoveryMember(record *member) {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 
@@ -108,21 +108,19 @@ func (m *Machine) setMember(record *member) {
 
 // isEtcdTooOld reports whether this node runs Talos before 1.14 and no other control plane node
 // does. A cluster in which every member has Talos 1.14's etcd rejects older ones.
-func (b *boot) isEtcdTooOld() bool {
-	// clusterOf lists this node first.
-	return !b.talosAtLeast("v1.14") &&
-		!slices.ContainsFunc(b.lab.clusterOf(b)[1:], func(other *boot) bool {
+func (t *runningTalos) isEtcdTooOld() bool {
+	return !t.talosAtLeast("v1.14") &&
+		!slices.ContainsFunc(t.otherClusterNodes(), func(other *runningTalos) bool {
 			return other.isControlPlane() && !other.talosAtLeast("v1.14")
 		})
 }
 
 // peers returns the addresses of the other reachable control plane nodes.
-func (b *boot) peers() []netip.Addr {
+func (t *runningTalos) peers() []netip.Addr {
 	var peers []netip.Addr
 
-	// Skip this node, which is listed first, and nodes that simulate dropped network traffic.
-	for _, other := range b.lab.clusterOf(b)[1:] {
-		if other.isControlPlane() && !other.hasFault(faultDrop) {
+	for _, other := range t.otherClusterNodes() {
+		if other.isControlPlane() && !other.hasFault(faultNetworkDown) {
 			peers = append(peers, other.Address)
 		}
 	}

@@ -21,17 +21,17 @@ import (
 const plainInstaller = "factory.talos.dev/metal-installer/" +
 	"376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba:"
 
-// system identifies a Talos build by installer image, version and schematic ID.
-type system struct{ Image, Version, Schematic string }
+// talosBuild identifies a Talos build by installer image, version and schematic ID.
+type talosBuild struct{ Image, Version, Schematic string }
 
-func (s system) isSecureBoot() bool { return strings.Contains(s.Image, "-secureboot/") }
+func (b talosBuild) isSecureBoot() bool { return strings.Contains(b.Image, "-secureboot/") }
 
 // installation describes the Talos on a machine's disk. The zero value is an empty disk.
 type installation struct {
 	// Device is the system disk's path, such as /dev/sda.
 	Device string
 	// Active boots next, and is nil after an interrupted install. Previous is the fallback.
-	Active, Previous *system
+	Active, Previous *talosBuild
 }
 
 // disk is a machine's persistent storage, kept in a folder.
@@ -121,9 +121,9 @@ var (
 )
 
 // parseInstallerImage extracts the Talos version and schematic ID from an image reference.
-func parseInstallerImage(image string) (system, error) {
+func parseInstallerImage(image string) (talosBuild, error) {
 	tagged, _, _ := strings.Cut(image, "@")
-	found := system{Image: tagged, Version: controlplane.ImageTag(tagged)}
+	found := talosBuild{Image: tagged, Version: controlplane.ImageTag(tagged)}
 
 	if !talosVersion.MatchString(found.Version) {
 		return found, fmt.Errorf(

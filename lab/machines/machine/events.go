@@ -5,6 +5,7 @@ import (
 
 	"github.com/siderolabs/talos/pkg/machinery/api/machine"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
 )
 
 // events broadcasts Talos events to current watchers. It keeps no history.
@@ -21,7 +22,7 @@ func (e *events) publish(actor string, payload proto.Message) {
 	}
 
 	typeURL := "talos/runtime/" + string(payload.ProtoReflect().Descriptor().FullName())
-	event := &machine.Event{ActorId: actor, Data: newAny(typeURL, value)}
+	event := &machine.Event{ActorId: actor, Data: &anypb.Any{TypeUrl: typeURL, Value: value}}
 
 	e.mutex.Lock()
 	defer e.mutex.Unlock()

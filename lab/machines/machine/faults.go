@@ -13,17 +13,17 @@ type Fault string
 
 // Actions, which take effect once and immediately.
 const (
-	FaultOff   Fault = "off"
-	FaultOn    Fault = "on"
-	faultWipe  Fault = "wipe"
-	faultUsed  Fault = "used"
-	faultClear Fault = "clear"
+	FaultOff      Fault = "off"
+	FaultOn       Fault = "on"
+	faultWipe     Fault = "wipe"
+	faultUsedDisk Fault = "used"
+	faultClear    Fault = "clear"
 )
 
 // Failures, which stay active until they are cleared or, if marked "once" below, triggered.
 const (
-	faultDrop             Fault = "drop"
-	faultHang             Fault = "hang"
+	faultNetworkDown      Fault = "drop"
+	faultAPIHangs         Fault = "hang"
 	faultInterruptInstall Fault = "interrupt-install"
 	faultBootFails        Fault = "boot-fails"
 	faultColdBootFails    Fault = "cold-boot-fails"
@@ -34,7 +34,7 @@ const (
 	faultBusyVolume       Fault = "busy-volume"
 	faultLoseDisk         Fault = "lose-disk"
 	faultLoseDevice       Fault = "lose-device"
-	faultDriverFails      Fault = "driver-fails"
+	faultDaemonSetsFail   Fault = "driver-fails"
 )
 
 // FaultInfo is one line of `phoebe lab fault --list`.
@@ -48,9 +48,15 @@ var Faults = []FaultInfo{
 	{FaultOff, "power the machine off"},
 	{FaultOn, "power the machine on"},
 	{faultWipe, "power-cycle it with an empty disk"},
-	{faultUsed + "@<version>", "power-cycle it with Talos installed but no config: used@v1.13.3"},
-	{faultDrop, "the network is down: the Talos API refuses connections, etcd and Kubernetes hang"},
-	{faultHang, "new connections to the Talos API time out; etcd and Kubernetes keep running"},
+	{
+		faultUsedDisk + "@<version>",
+		"power-cycle it with Talos installed but no config: used@v1.13.3",
+	},
+	{
+		faultNetworkDown,
+		"the network is down: the Talos API refuses connections, etcd and Kubernetes hang",
+	},
+	{faultAPIHangs, "new connections to the Talos API time out; etcd and Kubernetes keep running"},
 	{faultInterruptInstall, "a power cut interrupts the next installation (once)"},
 	{faultBootFails, "the machine does not come back from a reboot"},
 	{faultColdBootFails, "the machine does not come back from a power cycle; kexec still works"},
@@ -61,7 +67,7 @@ var Faults = []FaultInfo{
 	{faultBusyVolume, "the shutdown after an upgrade fails, so Talos reverts the upgrade (once)"},
 	{faultLoseDisk, "after the next boot, a data disk is missing"},
 	{faultLoseDevice, "after the next boot, the Node has no " + kubelet.Device},
-	{faultDriverFails, "after the next boot, DaemonSet pods other than the CNI's are not ready"},
+	{faultDaemonSetsFail, "after the next boot, DaemonSet pods other than the CNI's are not ready"},
 	{faultClear, "clear all faults and power the machine on"},
 }
 
@@ -75,7 +81,7 @@ func (m *Machine) InjectFault(fault Fault) error {
 		m.powerOff()
 	case FaultOn:
 		m.powerOn()
-	case faultWipe, faultUsed:
+	case faultWipe, faultUsedDisk:
 		return m.replaceDisk(version)
 	case faultClear:
 		m.mutex.Lock()
@@ -83,8 +89,8 @@ func (m *Machine) InjectFault(fault Fault) error {
 		m.mutex.Unlock()
 		m.powerOn()
 
-		if b := m.currentBoot(); b != nil {
-			return b.publishMachine() // restores a lost disk
+		if t := m.currentTalos(); t != nil {
+			return t.publishMachineResources() // restores a lost disk
 		}
 	default:
 		if !slices.ContainsFunc(Faults, func(info FaultInfo) bool { return info.Name == fault }) {

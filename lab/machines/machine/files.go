@@ -25,11 +25,11 @@ func checkUserFiles(cfg config.Provider) error {
 	return err
 }
 
-// haltBoot leaves the node with its API only, until it is rebooted.
-func (b *boot) haltBoot(cause error) {
-	b.bootHalted.Store(true)
-	b.logLab("boot halted: %v", cause)
-	b.logKernel("task writeUserFiles (1/1): writeUserFiles failed, rebooting in 35 minutes. " +
+// haltBoot simulates a failed writeUserFiles task: only the Talos API runs until the next reboot.
+func (t *runningTalos) haltBoot(cause error) {
+	t.bootHalted.Store(true)
+	t.logLab("boot halted: %v", cause)
+	t.logKernel("task writeUserFiles (1/1): writeUserFiles failed, rebooting in 35 minutes. " +
 		"You can use talosctl apply-config or talosctl edit mc to fix the issues, error:")
-	b.logKernel("%v", cause)
+	t.logKernel("%v", cause)
 }

@@ -13,13 +13,13 @@ import (
 )
 
 // firewallAllows reports whether source may open a connection to the Talos API, given the config's
-// ingress firewall and whether a test has injected connection timeouts (faultHang).
-func (b *boot) firewallAllows(source netip.Addr) bool {
-	if b.hasFault(faultHang) {
+// ingress firewall and whether a test has injected connection timeouts (faultAPIHangs).
+func (t *runningTalos) firewallAllows(source netip.Addr) bool {
+	if t.hasFault(faultAPIHangs) {
 		return false
 	}
 
-	cfg := b.config()
+	cfg := t.config()
 	if cfg == nil {
 		return true
 	}
@@ -32,7 +32,7 @@ func (b *boot) firewallAllows(source netip.Addr) bool {
 			source,
 		)
 	}
-	blocks := cfg.NetworkRules().DefaultAction() == nethelpers.DefaultActionBlock
+	blocksByDefault := cfg.NetworkRules().DefaultAction() == nethelpers.DefaultActionBlock
 
 	for _, rule := range cfg.NetworkRules().Rules() {
 		if rule.Protocol() != nethelpers.ProtocolTCP ||
@@ -40,22 +40,23 @@ func (b *boot) firewallAllows(source netip.Addr) bool {
 			continue
 		}
 
-		// Under "block" a rule accepts its sources. Under "accept" it drops all other sources.
+		// If the default action is block, a rule admits the sources that it lists. If it is
+		// accept, a rule drops the sources that it does not list.
 		listed := slices.ContainsFunc(rule.Subnets(), hasSource) &&
 			!slices.ContainsFunc(rule.ExceptSubnets(), hasSource)
-		if listed == blocks {
+		if listed == blocksByDefault {
 			return listed
 		}
 	}
 
-	return !blocks
+	return !blocksByDefault
 }
 
-// firewall filters new connections. Established ones stay, as with connection tracking.
+// firewall filters new connections. Established ones stay open, as with connection tracking.
 type firewall struct {
 	net.Listener
 
-	node *boot
+	node *runningTalos
 }
 
 // Accept treats every client as part of the node's subnet, because all come from 127.0.0.1.

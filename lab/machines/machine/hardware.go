@@ -31,7 +31,7 @@ type Hardware struct {
 	Resources map[string]map[string]yaml.Node `yaml:"resources"`
 }
 
-// LoadHardware returns a model from hardware.yaml. An empty name selects "plain".
+// LoadHardware returns a model from hardware.yaml. An empty name selects the default, "plain".
 func LoadHardware(name string) (Hardware, error) {
 	var all map[string]Hardware
 	if err := yaml.Unmarshal(hardwareFile, &all); err != nil {
@@ -86,6 +86,9 @@ func (h Hardware) specs(resourceType string) ([]resource.Resource, error) {
 	return all, nil
 }
 
+// hasDefaultHardware reports whether the machine's options name no hardware model.
+func (m *Machine) hasDefaultHardware() bool { return m.Options.Hardware == "" }
+
 // preinstall writes Talos to a new machine's disk, if its model comes with Talos installed.
 func (m *Machine) preinstall() error {
 	if _, err := os.Stat(m.disk.dir); err == nil || m.hardware.Installed == "" {
@@ -97,9 +100,9 @@ func (m *Machine) preinstall() error {
 
 // publishHardware publishes the model's resources. Its volumes are left to publishVolumes, which
 // combines them with Talos's partitions.
-func (b *boot) publishHardware() error {
-	for resourceType := range b.hardware.Resources {
-		found, err := b.hardware.specs(resourceType)
+func (t *runningTalos) publishHardware() error {
+	for resourceType := range t.hardware.Resources {
+		found, err := t.hardware.specs(resourceType)
 		if err != nil {
 			return err
 		}
@@ -109,32 +112,32 @@ func (b *boot) publishHardware() error {
 		}
 
 		// Give each machine of the default model a unique MAC address.
-		if link, ok := found[0].(*network.LinkStatus); ok && b.Hardware == "" {
-			address := b.Address.As4()
+		if link, ok := found[0].(*network.LinkStatus); ok && t.hasDefaultHardware() {
+			address := t.Address.As4()
 			link.TypedSpec().HardwareAddr = append(nethelpers.HardwareAddr{2, 0}, address[:]...)
 			link.TypedSpec().PermanentAddr = link.TypedSpec().HardwareAddr
 		}
 
-		if err := b.replaceAll(*found[0].Metadata(), found); err != nil {
+		if err := t.replaceResources(*found[0].Metadata(), found); err != nil {
 			return err
 		}
 
 		if resourceType == "links" {
-			if err := b.publishDHCPLease(found[0].Metadata().ID()); err != nil {
+			if err := t.publishDHCPLease(found[0].Metadata().ID()); err != nil {
 				return err
 			}
 		}
 	}
 
-	return b.publishSelectedDisk()
+	return t.publishSelectedDisk()
 }
 
 // publishDHCPLease publishes what DHCP would provide: an address, and a router that serves DNS.
-func (b *boot) publishDHCPLease(link string) error {
-	prefix := netip.PrefixFrom(b.Address, 24)
+func (t *runningTalos) publishDHCPLease(link string) error {
+	prefix := netip.PrefixFrom(t.Address, 24)
 	router := prefix.Masked().Addr().Next()
 
-	address := network.NewAddressStatus(network.NamespaceName, link+"/"+b.Address.String())
+	address := network.NewAddressStatus(network.NamespaceName, link+"/"+t.Address.String())
 	address.TypedSpec().Address, address.TypedSpec().LinkName = prefix, link
 
 	route := network.NewRouteStatus(network.NamespaceName, "default")
@@ -149,7 +152,7 @@ func (b *boot) publishDHCPLease(link string) error {
 	resolvers.TypedSpec().DNSServers = []netip.Addr{router}
 
 	for _, status := range []resource.Resource{address, route, resolvers} {
-		if _, err := b.publish(status); err != nil {
+		if _, err := t.publish(status); err != nil {
 			return err
 		}
 	}
@@ -158,22 +161,23 @@ func (b *boot) publishDHCPLease(link string) error {
 }
 
 // publishSelectedDisk gives the default model a disk that matches the node's install disk selector.
-func (b *boot) publishSelectedDisk() error {
+func (t *runningTalos) publishSelectedDisk() error {
+	selector := t.Options.Disk
 	disk := block.NewDisk(block.NamespaceName, "sdb")
 	spec := disk.TypedSpec()
 	spec.DevPath, spec.Transport = "/dev/sdb", "sata"
-	spec.Serial = b.Disk["serial"]
-	spec.WWID = b.Disk["wwid"]
-	spec.BusPath = cmp.Or(b.Disk["bus_path"], b.Disk["busPath"])
-	spec.Model = b.Disk["model"]
-	spec.UUID = b.Disk["uuid"]
+	spec.Serial = selector["serial"]
+	spec.WWID = selector["wwid"]
+	spec.BusPath = cmp.Or(selector["bus_path"], selector["busPath"])
+	spec.Model = selector["model"]
+	spec.UUID = selector["uuid"]
 	spec.SetSize(64 << 30)
 
-	if b.Hardware != "" || spec.Serial+spec.WWID+spec.BusPath+spec.Model+spec.UUID == "" {
+	if !t.hasDefaultHardware() || spec.Serial+spec.WWID+spec.BusPath+spec.Model+spec.UUID == "" {
 		return nil
 	}
 
-	_, err := b.publish(disk)
+	_, err := t.publish(disk)
 
 	return err
 }

@@ -11,6 +11,8 @@ import (
 	"phoebe.dev/lab/machines/machine"
 )
 
+// The named models' serial numbers come from hardware.yaml. The default model's are
+// "<machine name>-<device>".
 func TestDisksMatchTheHardwareModel(t *testing.T) {
 	t.Parallel()
 

@@ -62,13 +62,14 @@ func addMachine(t *testing.T, machines *machine.Lab, address string) *machine.Ma
 	t.Helper()
 
 	m, err := machines.Add(machine.Options{
-		Name: address, Address: netip.MustParseAddr(address), Arch: "amd64", Talos: "v1.14.0",
+		Name: address, Address: netip.MustParseAddr(address), Arch: "amd64", Talos: bootMediaTalos,
 	})
 	require.NoError(t, err)
 
 	return m
 }
 
+// config generates a machine config with the hostname "node", patches it, and returns its YAML.
 func (l *lab) config(machineType machinetype.Type, patch func(*v1alpha1.Config)) []byte {
 	l.t.Helper()
 

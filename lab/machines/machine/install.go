@@ -12,47 +12,47 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// applyFirst handles a machine's first config. It installs Talos if the disk is empty, and
+// applyFirstConfig handles a machine's first config. It installs Talos if the disk is empty, and
 // otherwise starts the services without a reboot.
-func (b *boot) applyFirst(cfg config.Provider, mode applyMode) error {
-	installed, err := b.disk.installation()
+func (t *runningTalos) applyFirstConfig(cfg config.Provider, mode applyMode) error {
+	installed, err := t.disk.installation()
 
 	switch {
 	case err != nil || mode == modeStaged:
 		return err
-	case b.config() == nil && !b.isStage(runtime.MachineStageMaintenance):
+	case t.config() == nil && !t.isStage(runtime.MachineStageMaintenance):
 		return status.Error(codes.FailedPrecondition, "the machine is already configured")
-	case b.device == "":
-		return b.startInstall(cfg)
+	case t.systemDiskPath == "":
+		return t.startInstall(cfg)
 	case installed.Device == "":
-		b.logLab("disk wiped since boot: Talos waits for its partitions until a power cycle")
+		t.logLab("disk wiped since boot: Talos waits for its partitions until a power cycle")
 	default:
-		b.setStage(runtime.MachineStageBooting)
+		t.setStage(runtime.MachineStageBooting)
 
-		b.firstConfig <- cfg
+		t.firstConfig <- cfg
 	}
 
 	return nil
 }
 
 // startInstall requests the install sequence, which ends with a reboot.
-func (b *boot) startInstall(cfg config.Provider) error {
+func (t *runningTalos) startInstall(cfg config.Provider) error {
 	stage := runtime.MachineStageInstalling
 
-	if cfg.UnattendedInstallConfig() != nil { // Talos 1.14 installs these in the booting stage
+	if cfg.UnattendedInstallConfig() != nil { // an unattended install runs in the booting stage
 		stage = runtime.MachineStageBooting
-		_, diskErr := b.installDisk(cfg)
-		_, imageErr := b.pull(context.Background(), installerImage(cfg))
+		_, diskErr := t.installDisk(cfg)
+		_, imageErr := t.pullInstaller(context.Background(), installerImage(cfg))
 
 		if diskErr != nil || imageErr != nil {
-			return b.stallInstall(cfg, diskErr)
+			return t.stallInstall(cfg, diskErr)
 		}
 	}
 
-	b.requestSequence(sequence{
+	t.requestSequence(sequence{
 		name:      "install",
 		stage:     stage,
-		afterStop: func() error { return b.install(cfg) },
+		afterStop: func() error { return t.install(cfg) },
 		kexec:     true,
 	})
 
@@ -60,39 +60,39 @@ func (b *boot) startInstall(cfg config.Provider) error {
 }
 
 // install writes Talos and cfg to disk. If it fails, the machine returns to maintenance mode.
-func (b *boot) install(cfg config.Provider) error {
-	device, err := b.installDisk(cfg)
+func (t *runningTalos) install(cfg config.Provider) error {
+	device, err := t.installDisk(cfg)
 	if err != nil {
 		return err
 	}
 
-	wanted, err := b.pull(context.Background(), installerImage(cfg))
+	wanted, err := t.pullInstaller(context.Background(), installerImage(cfg))
 	if err != nil {
 		return err
 	}
 
-	if err := b.disk.wipe(); err != nil {
+	if err := t.disk.wipe(); err != nil {
 		return err
 	}
 
-	if b.consumeFault(faultInterruptInstall) {
-		b.logLab("power cut while formatting the disk")
+	if t.consumeFault(faultInterruptInstall) {
+		t.logLab("power cut while formatting the disk")
 
-		return b.disk.setInstallation(installation{Device: device})
+		return t.disk.setInstallation(installation{Device: device})
 	}
 
-	b.logLab("installed %s on %s", wanted.Version, device)
+	t.logLab("installed %s on %s", wanted.Version, device)
 
 	return errors.Join(
-		b.disk.setInstallation(installation{Device: device, Active: &wanted}),
-		b.disk.setConfig(cfg),
+		t.disk.setInstallation(installation{Device: device, Active: &wanted}),
+		t.disk.setConfig(cfg),
 	)
 }
 
 // stallInstall simulates an unattended install that lacks its disk or image. The machine stays in
 // the booting stage with cfg active, and accepts a corrected config.
-func (b *boot) stallInstall(cfg config.Provider, diskErr error) error {
-	_, err := b.activateConfig(cfg)
+func (t *runningTalos) stallInstall(cfg config.Provider, diskErr error) error {
+	_, err := t.activateConfig(cfg)
 
 	install := unattendedInstallStatus(runtime.UnattendedInstallPhaseInstalling)
 	if diskErr != nil {
@@ -100,10 +100,10 @@ func (b *boot) stallInstall(cfg config.Provider, diskErr error) error {
 		install.TypedSpec().Error = diskErr.Error()
 	}
 
-	_, publishErr := b.publish(install)
-	b.setStage(runtime.MachineStageBooting)
+	_, publishErr := t.publish(install)
+	t.setStage(runtime.MachineStageBooting)
 
-	return errors.Join(err, publishErr, b.publishPersistentConfig(cfg))
+	return errors.Join(err, publishErr, t.publishPersistentConfig(cfg))
 }
 
 func installerImage(cfg config.Provider) string {
@@ -115,7 +115,7 @@ func installerImage(cfg config.Provider) string {
 }
 
 // installDisk returns the device path of the disk that cfg selects for Talos.
-func (b *boot) installDisk(cfg config.Provider) (string, error) {
+func (t *runningTalos) installDisk(cfg config.Provider) (string, error) {
 	var selector *cel.Expression
 
 	if unattended := cfg.UnattendedInstallConfig(); unattended != nil {
@@ -129,7 +129,7 @@ func (b *boot) installDisk(cfg config.Provider) (string, error) {
 		selector = declared
 	}
 
-	disks, err := blockhelpers.MatchDisks(context.Background(), b.state, selector)
+	disks, err := blockhelpers.MatchDisks(context.Background(), t.state, selector)
 	if err != nil || len(disks) == 0 {
 		return "", errors.Join(err, errors.New("no disk matched the selector"))
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/resources/runtime"
 )
 
-// sysctlEntries lists some directories in full. Elsewhere the lab accepts any name, so that it
-// does not refuse a real cluster's config.
+// sysctlEntries lists every valid entry of a few /proc/sys directories. In other directories the
+// lab accepts any name, so that it does not refuse a real cluster's config.
 var sysctlEntries = map[string]string{
 	"/proc/sys/":            "abi crypto debug dev fs kernel net sunrpc user vm xen",
 	"/proc/sys/fs/inotify/": "max_queued_events max_user_instances max_user_watches",
@@ -51,8 +51,8 @@ func kernelParamExists(path string) bool {
 	return !isUnknownName(path)
 }
 
-// setKernelParams follows KernelParamSpecController: a parameter that fails has no status.
-func (b *boot) setKernelParams(cfg config.Provider) error {
+// setKernelParams mimics Talos's KernelParamSpecController: a parameter that fails has no status.
+func (t *runningTalos) setKernelParams(cfg config.Provider) error {
 	var (
 		statuses []resource.Resource
 		failures []string
@@ -75,17 +75,17 @@ func (b *boot) setKernelParams(cfg config.Provider) error {
 		}
 	}
 
-	b.logController("runtime.KernelParamSpecController", failures)
+	t.logController("runtime.KernelParamSpecController", failures)
 
-	return b.replaceAll(
+	return t.replaceResources(
 		runtime.NewKernelParamStatus(runtime.NamespaceName, "").Metadata(), statuses,
 	)
 }
 
-// loadModules follows KernelModuleSpecController, which never unloads a module.
-func (b *boot) loadModules(cfg config.Provider) {
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
+// loadModules mimics Talos's KernelModuleSpecController, which never unloads a module.
+func (t *runningTalos) loadModules(cfg config.Provider) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
 
 	var failures []string
 
@@ -95,19 +95,19 @@ func (b *boot) loadModules(cfg config.Provider) {
 				failures, fmt.Sprintf("error loading module %q: module not found", name),
 			)
 		} else {
-			b.modules[strings.ReplaceAll(name, "-", "_")] = true
+			t.modules[strings.ReplaceAll(name, "-", "_")] = true
 		}
 	}
 
-	b.logController("runtime.KernelModuleSpecController", failures)
+	t.logController("runtime.KernelModuleSpecController", failures)
 }
 
 // procModules is the content of /proc/modules.
-func (b *boot) procModules() (content []byte) {
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
+func (t *runningTalos) procModules() (content []byte) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
 
-	for _, name := range slices.Sorted(maps.Keys(b.modules)) {
+	for _, name := range slices.Sorted(maps.Keys(t.modules)) {
 		content = fmt.Appendf(content, "%s 16384 0 - Live 0x0000000000000000\n", name)
 	}
 
@@ -115,16 +115,16 @@ func (b *boot) procModules() (content []byte) {
 }
 
 // logController records one run of a controller for `talosctl logs controller-runtime`.
-func (b *boot) logController(name string, failures []string) {
+func (t *runningTalos) logController(name string, failures []string) {
 	now := time.Now().UTC().Format("2006-01-02T15:04:05.000Z")
 	fields := fmt.Sprintf(`"component": "controller-runtime", "controller": %q`, name)
-	b.appendLog("controller-runtime", fmt.Sprintf("%s DEBUG controller starting {%s}", now, fields))
+	t.appendLog("controller-runtime", fmt.Sprintf("%s DEBUG controller starting {%s}", now, fields))
 
 	if len(failures) > 0 {
 		line := fmt.Sprintf(
 			`controller failed {%s, "error": %q}`, fields, strings.Join(failures, "\n"),
 		)
-		b.appendLog("controller-runtime", now+" ERROR "+line)
-		b.logKernel("%s", line)
+		t.appendLog("controller-runtime", now+" ERROR "+line)
+		t.logKernel("%s", line)
 	}
 }

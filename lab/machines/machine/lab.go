@@ -87,7 +87,7 @@ func (l *Lab) Add(options Options) (*Machine, error) {
 
 	m := &Machine{
 		Options:   options,
-		bootMedia: system{Version: options.Talos, Schematic: schematic},
+		bootMedia: talosBuild{Version: options.Talos, Schematic: schematic},
 		hardware:  hardware,
 		lab:       l,
 		disk:      disk{filepath.Join(l.options.Dir, options.Name)},
@@ -121,18 +121,18 @@ func (l *Lab) Close() {
 	group.Wait()
 }
 
-// clusterOf returns node, followed by the other running nodes of its cluster.
-func (l *Lab) clusterOf(node *boot) []*boot {
-	cluster := []*boot{node}
+// otherClusterNodes returns the other running nodes of this node's cluster.
+func (t *runningTalos) otherClusterNodes() []*runningTalos {
+	var others []*runningTalos
 
-	for _, m := range l.Machines() {
-		if other := m.currentBoot(); other != nil && other != node &&
-			sameCluster(node.config(), other.config()) {
-			cluster = append(cluster, other)
+	for _, m := range t.lab.Machines() {
+		if other := m.currentTalos(); other != nil && other != t &&
+			sameCluster(t.config(), other.config()) {
+			others = append(others, other)
 		}
 	}
 
-	return cluster
+	return others
 }
 
 // sameCluster reports whether two configs share a cluster ID and at least one Kubernetes CA. One is
@@ -179,11 +179,11 @@ func kubernetesCAs(cfg config.Provider) [][]byte {
 
 // machineCA returns the CA that signs the node's API certificate. Only control plane nodes have its
 // key, so it returns nil for a worker while none of them is running.
-func (b *boot) machineCA() *x509.PEMEncodedCertificateAndKey {
-	cfg := b.config()
+func (t *runningTalos) machineCA() *x509.PEMEncodedCertificateAndKey {
+	cfg := t.config()
 
-	for _, m := range b.lab.Machines() {
-		other := m.currentBoot()
+	for _, m := range t.lab.Machines() {
+		other := m.currentTalos()
 		if other == nil || other.config() == nil || clusterID(other.config()) != clusterID(cfg) {
 			continue
 		}
@@ -197,9 +197,13 @@ func (b *boot) machineCA() *x509.PEMEncodedCertificateAndKey {
 	return nil
 }
 
-// apiServer returns a node of the cluster with a healthy API server, preferably this one, or nil.
-func (b *boot) apiServer() *boot {
-	for _, other := range b.lab.clusterOf(b) {
+// healthyAPIServerNode returns a node that serves Kubernetes, preferably this one, or nil.
+func (t *runningTalos) healthyAPIServerNode() *runningTalos {
+	if t.servesKubernetes() {
+		return t
+	}
+
+	for _, other := range t.otherClusterNodes() {
 		if other.servesKubernetes() {
 			return other
 		}
@@ -209,20 +213,19 @@ func (b *boot) apiServer() *boot {
 }
 
 // kubernetesClient returns a client for user that connects to any healthy API server.
-func (b *boot) kubernetesClient(user controlplane.User) (*controlplane.Client, error) {
-	server := b.apiServer()
+func (t *runningTalos) kubernetesClient(user controlplane.User) (*controlplane.Client, error) {
+	server := t.healthyAPIServerNode()
 	if server == nil {
 		return nil, errors.New("no API server is available")
 	}
 
 	return controlplane.NewClient(
 		server.config(), user, func(ctx context.Context) (net.Conn, error) {
-			server := b.apiServer()
+			server := t.healthyAPIServerNode()
 			if server == nil {
 				return nil, errors.New("no API server is available")
 			}
 
-			// Validated by the config's loader.
 			port := uint16(server.config().K8sAPIServerConfig().APIPort())
 
 			return (&net.Dialer{}).DialContext(

@@ -24,23 +24,23 @@ const (
 type Machine struct {
 	Options
 
-	bootMedia system
+	bootMedia talosBuild
 	hardware  Hardware
 	lab       *Lab
 	disk      disk
-	// powerMutex is held while the machine is powered on or off.
+	// powerMutex serializes powerOn and powerOff.
 	powerMutex sync.Mutex
 	cancel     context.CancelFunc
 	stopped    chan struct{}
 
 	mutex           sync.Mutex
-	current         *boot // nil while the machine is off, or in its firmware
+	current         *runningTalos // nil while the machine is off, or in its firmware
 	stage           string
 	faults          map[Fault]bool
 	boots, upgrades int
 	wasAvailable    bool
 	outages         []Outage
-	member          *member
+	member          *member // its record in the discovery service, if any
 }
 
 // Outage is a period in which a node was unavailable to its cluster.
@@ -127,14 +127,14 @@ func (m *Machine) run(ctx context.Context) error {
 			return err
 		}
 
-		b, err := newBoot(m, installed)
+		t, err := newRunningTalos(m, installed)
 		if err != nil {
 			return err
 		}
 
-		m.setBoot(b)
-		err = b.run(ctx)
-		m.setBoot(nil)
+		m.setCurrentTalos(t)
+		err = t.run(ctx)
+		m.setCurrentTalos(nil)
 
 		if errors.Is(err, errPoweredOff) || ctx.Err() != nil {
 			return nil
@@ -144,7 +144,7 @@ func (m *Machine) run(ctx context.Context) error {
 			return err
 		}
 
-		kexec = b.kexec
+		kexec = t.kexec
 	}
 
 	return nil
@@ -187,18 +187,18 @@ func (m *Machine) loadInstallation() (installation, error) {
 	return installed, m.disk.setInstallation(installed)
 }
 
-func (m *Machine) setBoot(b *boot) {
+func (m *Machine) setCurrentTalos(t *runningTalos) {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 
-	m.current = b
-	if b != nil {
+	m.current = t
+	if t != nil {
 		m.boots++
 	}
 }
 
-// currentBoot returns the running Talos, or nil while the machine is off or in its firmware.
-func (m *Machine) currentBoot() *boot {
+// currentTalos returns the running Talos, or nil while the machine is off or in its firmware.
+func (m *Machine) currentTalos() *runningTalos {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 
@@ -259,7 +259,7 @@ type Snapshot struct {
 // Snapshot returns the machine's current state.
 func (m *Machine) Snapshot() Snapshot {
 	m.mutex.Lock()
-	b := m.current
+	t := m.current
 	s := Snapshot{
 		Name:     m.Name,
 		Address:  m.Address.String(),
@@ -273,10 +273,10 @@ func (m *Machine) Snapshot() Snapshot {
 	cfg, err := m.disk.config()
 	s.Configured = cfg != nil && err == nil
 
-	if b != nil {
-		s.BootID, s.TalosVersion = b.id, b.system.Version
+	if t != nil {
+		s.BootID, s.TalosVersion = t.bootID, t.build.Version
 
-		if controlPlane, _ := b.components(); controlPlane != nil {
+		if controlPlane, _ := t.controlPlaneAndKubelet(); controlPlane != nil {
 			s.CrashLoop = controlPlane.CrashLoop()
 		}
 	}
@@ -287,10 +287,10 @@ func (m *Machine) Snapshot() Snapshot {
 // Backend describes the machine as a target for the cluster endpoint.
 func (m *Machine) Backend() endpoint.Backend {
 	backend := endpoint.Backend{Address: m.Address}
-	if b := m.currentBoot(); b != nil && b.config() != nil && !m.hasFault(faultDrop) {
-		backend.Config, backend.APIServing = b.config(), b.servesKubernetes()
+	if t := m.currentTalos(); t != nil && t.config() != nil && !m.hasFault(faultNetworkDown) {
+		backend.Config, backend.APIServing = t.config(), t.servesKubernetes()
 		backend.NewClient = func() (*controlplane.Client, error) {
-			return b.kubernetesClient(controlplane.Admin)
+			return t.kubernetesClient(controlplane.Admin)
 		}
 	}
 

@@ -26,9 +26,10 @@ import (
 )
 
 const (
-	oldTalos  = "v1.13.3"
-	newTalos  = "v1.14.2"
-	installer = "factory.talos.dev/metal-installer/" +
+	bootMediaTalos = "v1.14.0" // runs while the disk is empty
+	oldTalos       = "v1.13.3" // installed by a node's first config
+	newTalos       = "v1.14.2" // the upgrade target
+	installer      = "factory.talos.dev/metal-installer/" +
 		"376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba:"
 	waitTimeout  = 120 * time.Second
 	pollInterval = 50 * time.Millisecond
@@ -48,7 +49,7 @@ func TestApplyModeDependsOnTheChange(t *testing.T) {
 			FileContent: "x", FilePermissions: 0o644, FilePath: "/var/x", FileOp: "create",
 		}}
 	})
-	version := func() string {
+	apiServerConfigVersion := func() string {
 		found, err := safe.StateGetByID[*k8s.APIServerConfig](
 			t.Context(), admin.COSI, k8s.APIServerConfigID,
 		)
@@ -70,7 +71,7 @@ func TestApplyModeDependsOnTheChange(t *testing.T) {
 		mode, err := apply(live, machineapi.ApplyConfigurationRequest_AUTO, false)
 		require.NoError(t, err)
 		require.Equal(t, machineapi.ApplyConfigurationRequest_NO_REBOOT, mode)
-		require.Equal(t, "2", version(), "reapplying a config keeps the version")
+		require.Equal(t, "2", apiServerConfigVersion(), "reapplying a config keeps the version")
 	}
 
 	mode, err := apply(needsReboot, machineapi.ApplyConfigurationRequest_AUTO, true)
@@ -81,7 +82,7 @@ func TestApplyModeDependsOnTheChange(t *testing.T) {
 		Data: needsReboot, Mode: machineapi.ApplyConfigurationRequest_NO_REBOOT,
 	})
 	require.Equal(t, codes.InvalidArgument, client.StatusCode(err))
-	require.Equal(t, 2, m.Snapshot().Boots)
+	require.Equal(t, 2, m.Snapshot().Boots, "only the installation rebooted the machine")
 }
 
 func TestBootFaults(t *testing.T) {
@@ -95,7 +96,7 @@ func TestBootFaults(t *testing.T) {
 		awaitReboot(t, m, boots)
 	}
 
-	require.NoError(t, m.InjectFault("fallback"))
+	require.NoError(t, m.InjectFault("fallback")) // the next boot uses the previous Talos
 	upgrade()
 	require.Equal(t, oldTalos, m.Snapshot().TalosVersion)
 	upgrade()
@@ -119,12 +120,12 @@ func TestBootFaults(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return !slices.ContainsFunc(m.Snapshot().Outages, isOpen)
 	}, waitTimeout, pollInterval)
-	require.Len(t, m.Snapshot().Outages, 3)
+	require.Len(t, m.Snapshot().Outages, 3, "two upgrades and the failed boot")
 
 	require.NoError(t, m.InjectFault("wipe-on-boot"))
 	require.NoError(t, admin.Reboot(t.Context()))
 	awaitStage(t, m, "maintenance")
-	require.Nil(t, m.Snapshot().Outages[3].Until)
+	require.Nil(t, m.Snapshot().Outages[3].Until, "the outage from the wipe does not end")
 	require.ErrorContains(t, m.InjectFault("nonsense"), "--list")
 }
 
@@ -183,11 +184,11 @@ func TestUpgradeFaults(t *testing.T) {
 	t.Parallel()
 
 	_, m, admin := newBootstrappedNode(t, "127.201.0.7")
-	reboot := func(version string, modes ...client.RebootMode) {
+	rebootAndExpect := func(version string, modes ...client.RebootMode) {
 		boots := m.Snapshot().Boots
 
 		require.NoError(t, admin.Reboot(t.Context(), modes...))
-		require.NoError(t, admin.Reboot(t.Context(), modes...), "the second takes over the first")
+		require.NoError(t, admin.Reboot(t.Context(), modes...), "a repeated request is accepted")
 		awaitStage(t, m, "rebooting")
 
 		_, err := admin.Version(t.Context())
@@ -215,14 +216,14 @@ func TestUpgradeFaults(t *testing.T) {
 	require.ErrorContains(t, err, "another installation/upgrade is already in progress")
 	require.NoError(t, <-first)
 
-	require.NoError(t, m.InjectFault("busy-volume"))
-	reboot(oldTalos)
+	require.NoError(t, m.InjectFault("busy-volume")) // the shutdown fails and reverts the upgrade
+	rebootAndExpect(oldTalos)
 
 	_, err = runInstaller(t, admin, func() {})
 	require.NoError(t, err)
-	require.NoError(t, m.InjectFault("cold-boot-fails"))
+	require.NoError(t, m.InjectFault("cold-boot-fails")) // a kexec reboot still works
 	require.NoError(t, m.InjectFault("lose-disk"))
-	reboot(newTalos)
+	rebootAndExpect(newTalos)
 
 	disks := func() int {
 		all, err := safe.StateListAll[*block.Disk](t.Context(), admin.COSI)
@@ -230,7 +231,7 @@ func TestUpgradeFaults(t *testing.T) {
 
 		return all.Len()
 	}
-	require.Equal(t, 2, disks())
+	require.Equal(t, 2, disks(), "one of the three disks is missing")
 	require.NoError(t, admin.Reboot(t.Context(), client.WithPowerCycle))
 	require.Eventually(t, func() bool {
 		return m.Snapshot().BootID == ""
@@ -257,7 +258,7 @@ func TestDiskPersistsAcrossLabRestarts(t *testing.T) {
 
 	require.NoError(t, again.InjectFault("wipe"))
 	awaitStage(t, again, "maintenance")
-	require.Equal(t, "v1.14.0", again.Snapshot().TalosVersion, "the boot media's version")
+	require.Equal(t, bootMediaTalos, again.Snapshot().TalosVersion)
 }
 
 func TestMaintenanceModeWithTalosInstalled(t *testing.T) {
@@ -296,7 +297,7 @@ func TestMaintenanceModeWithTalosInstalled(t *testing.T) {
 	require.NoError(t, err)
 	awaitStage(t, m, "running") // etcd starts from its old data, without a bootstrap
 
-	require.NoError(t, m.InjectFault("used@v1.12.4"))
+	require.NoError(t, m.InjectFault("used@v1.12.4")) // a new disk with this Talos and no config
 	awaitStage(t, m, "maintenance")
 	require.Equal(t, "v1.12.4", m.Snapshot().TalosVersion)
 	require.NotContains(t, labels(), "EPHEMERAL")

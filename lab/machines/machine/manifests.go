@@ -91,7 +91,7 @@ func bootstrapManifests(cfg config.Provider) map[string]string {
 }
 
 // publishManifests publishes the bootstrap manifests for `talosctl get manifests`.
-func (b *boot) publishManifests(cfg config.Provider) error {
+func (t *runningTalos) publishManifests(cfg config.Provider) error {
 	var all []resource.Resource
 
 	for id, text := range bootstrapManifests(cfg) {
@@ -102,7 +102,7 @@ func (b *boot) publishManifests(cfg config.Provider) error {
 			if err := decoder.Decode(&object); errors.Is(err, io.EOF) {
 				break
 			} else if err != nil {
-				b.logKernel("manifest %s cannot be read: %v", id, err)
+				t.logKernel("manifest %s cannot be read: %v", id, err)
 
 				break
 			}
@@ -117,24 +117,24 @@ func (b *boot) publishManifests(cfg config.Provider) error {
 		all = append(all, manifest)
 	}
 
-	return b.replaceAll(k8s.NewManifest(k8s.ControlPlaneNamespaceName, "").Metadata(), all)
+	return t.replaceResources(k8s.NewManifest(k8s.ControlPlaneNamespaceName, "").Metadata(), all)
 }
 
 // runManifestLoop applies the manifests once the API server is healthy, and whenever they change.
-func (b *boot) runManifestLoop(ctx context.Context) {
+func (t *runningTalos) runManifestLoop(ctx context.Context) {
 	var applied, lastError string
 
 	for controlplane.Sleep(ctx, time.Second) {
-		manifests, err := safe.StateListAll[*k8s.Manifest](ctx, b.state)
+		manifests, err := safe.StateListAll[*k8s.Manifest](ctx, t.state)
 		wanted := fmt.Sprint(safe.ToSlice(manifests, func(m *k8s.Manifest) string {
 			return m.Metadata().String()
 		}))
 
-		if err != nil || manifests.Len() == 0 || wanted == applied || !b.servesKubernetes() {
+		if err != nil || manifests.Len() == 0 || wanted == applied || !t.servesKubernetes() {
 			continue
 		}
 
-		client, err := b.kubernetesClient(controlplane.Admin)
+		client, err := t.kubernetesClient(controlplane.Admin)
 		if err == nil {
 			err = applyManifests(ctx, client, manifests)
 			client.Close()
@@ -144,7 +144,7 @@ func (b *boot) runManifestLoop(ctx context.Context) {
 			applied = wanted
 		} else if err.Error() != lastError {
 			lastError = err.Error()
-			b.logKernel("error applying manifests: %v", err)
+			t.logKernel("error applying manifests: %v", err)
 		}
 	}
 }
@@ -257,7 +257,8 @@ func locateObject(
 		path += "/namespaces/" + namespace
 	}
 
-	// The format of `talosctl upgrade-k8s`. RBAC names may have colons, but ConfigMap keys may not.
+	// Use the same key format as `talosctl upgrade-k8s`. It replaces colons, which RBAC names may
+	// contain but ConfigMap keys may not.
 	key = strings.Join([]string{namespace, strings.ReplaceAll(name, ":", "__"), group, kind}, "_")
 
 	return path + "/" + discovery.APIResources[index].Name + "/" + name, key, nil

@@ -30,53 +30,56 @@ var partitionLayout = []partition{
 }
 
 // publishVolumes publishes the system disk, the discovered volumes and the volume statuses.
-func (b *boot) publishVolumes() error {
-	installed, err := b.disk.installation()
+func (t *runningTalos) publishVolumes() error {
+	installed, err := t.disk.installation()
 	if err != nil {
 		return err
 	}
 
-	discovered, err := b.hardware.specs("discoveredvolumes") // from the hardware model
+	discovered, err := t.hardware.specs("discoveredvolumes") // from the hardware model
 	if err != nil {
 		return err
 	}
 
 	discovered = slices.DeleteFunc(discovered, func(r resource.Resource) bool {
-		return b.lostDisk != "" && strings.HasPrefix(r.Metadata().ID(), b.lostDisk)
+		return t.lostDisk != "" && strings.HasPrefix(r.Metadata().ID(), t.lostDisk)
 	})
 
 	var systemDisks []resource.Resource
 
 	if installed.Device != "" {
 		disk := block.NewSystemDisk(block.NamespaceName, block.SystemDiskID)
-		disk.TypedSpec().DiskID, disk.TypedSpec().DevPath = filepath.Base(b.device), b.device
+		disk.TypedSpec().DiskID = filepath.Base(t.systemDiskPath)
+		disk.TypedSpec().DevPath = t.systemDiskPath
 		systemDisks = append(systemDisks, disk)
-		discovered = append(discovered, b.discoveredPartitions(installed)...)
+		discovered = append(discovered, t.discoveredPartitions(installed)...)
 	}
 
-	statuses := append(b.systemVolumeStatuses(), b.declaredVolumes()...)
+	statuses := append(t.systemVolumeStatuses(), t.configuredVolumeStatuses()...)
 
 	return errors.Join(
-		b.replaceAll(block.NewSystemDisk(block.NamespaceName, "").Metadata(), systemDisks),
-		b.replaceAll(block.NewVolumeStatus(block.NamespaceName, "").Metadata(), statuses),
-		b.replaceAll(block.NewDiscoveredVolume(block.NamespaceName, "").Metadata(), discovered),
+		t.replaceResources(block.NewSystemDisk(block.NamespaceName, "").Metadata(), systemDisks),
+		t.replaceResources(block.NewVolumeStatus(block.NamespaceName, "").Metadata(), statuses),
+		t.replaceResources(
+			block.NewDiscoveredVolume(block.NamespaceName, "").Metadata(), discovered,
+		),
 	)
 }
 
 // systemPartitions returns the system disk's partitions. STATE and EPHEMERAL may be missing.
-func (b *boot) systemPartitions() (all []partition) {
-	if b.device == "" {
+func (t *runningTalos) systemPartitions() (all []partition) {
+	if t.systemDiskPath == "" {
 		return nil
 	}
 
-	prefix := filepath.Base(b.device)
+	prefix := filepath.Base(t.systemDiskPath)
 	if strings.ContainsAny(prefix[len(prefix)-1:], "0123456789") {
 		prefix += "p" // nvme0n1p1, but sda1
 	}
 
 	for i, p := range partitionLayout {
-		folder, isData := b.disk.partitions()[p.label]
-		if _, err := os.Stat(folder); isData && err != nil {
+		folder, isStateOrEphemeral := t.disk.partitions()[p.label]
+		if _, err := os.Stat(folder); isStateOrEphemeral && err != nil {
 			continue
 		}
 
@@ -87,12 +90,12 @@ func (b *boot) systemPartitions() (all []partition) {
 	return all
 }
 
-func (b *boot) discoveredPartitions(installed installation) (all []resource.Resource) {
-	for _, p := range b.systemPartitions() {
+func (t *runningTalos) discoveredPartitions(installed installation) (all []resource.Resource) {
+	for _, p := range t.systemPartitions() {
 		volume := block.NewDiscoveredVolume(block.NamespaceName, p.name)
 		spec := volume.TypedSpec()
 		spec.DevPath, spec.Type = "/dev/"+p.name, "partition"
-		spec.Parent, spec.ParentDevPath = filepath.Base(b.device), b.device
+		spec.Parent, spec.ParentDevPath = filepath.Base(t.systemDiskPath), t.systemDiskPath
 		spec.PartitionLabel, spec.Name = p.label, p.filesystem
 
 		// An interrupted installation leaves BOOT and META unformatted.
@@ -109,20 +112,20 @@ func (b *boot) discoveredPartitions(installed installation) (all []resource.Reso
 
 // systemVolumeStatuses returns META and, on a configured node, STATE and EPHEMERAL. As in Talos,
 // META reflects the disk at boot, even if it has been wiped since.
-func (b *boot) systemVolumeStatuses() (all []resource.Resource) {
-	if b.device == "" {
+func (t *runningTalos) systemVolumeStatuses() (all []resource.Resource) {
+	if t.systemDiskPath == "" {
 		missing := block.NewVolumeStatus(block.NamespaceName, constants.MetaPartitionLabel)
 		missing.TypedSpec().Phase = block.VolumePhaseMissing
 
 		return []resource.Resource{missing}
 	}
 
-	for _, p := range b.systemPartitions() {
-		_, isData := b.disk.partitions()[p.label]
-		if isData && b.config() != nil || p.label == constants.MetaPartitionLabel {
+	for _, p := range t.systemPartitions() {
+		_, isStateOrEphemeral := t.disk.partitions()[p.label]
+		if isStateOrEphemeral && t.config() != nil || p.label == constants.MetaPartitionLabel {
 			volume := readyVolume(p.label)
 			volume.TypedSpec().Location = "/dev/" + p.name
-			volume.TypedSpec().ParentLocation = b.device
+			volume.TypedSpec().ParentLocation = t.systemDiskPath
 			all = append(all, volume)
 		}
 	}

@@ -63,20 +63,22 @@ func newState() (state.State, error) {
 
 // publish creates or updates Talos resources. An unchanged resource keeps its version, because
 // clients use versions to detect changes.
-func (b *boot) publish(all ...resource.Resource) (changed bool, err error) {
+func (t *runningTalos) publish(all ...resource.Resource) (changed bool, err error) {
 	ctx := context.Background()
 
 	for _, wanted := range all {
-		current, err := b.state.Get(ctx, wanted.Metadata())
+		current, err := t.state.Get(ctx, wanted.Metadata())
 
 		switch {
 		case state.IsNotFoundError(err):
-			err = b.state.Create(ctx, wanted)
-		case err != nil || reflect.DeepEqual(current.Spec(), wanted.Spec()):
+			err = t.state.Create(ctx, wanted)
+		case err != nil:
+			return changed, err
+		case reflect.DeepEqual(current.Spec(), wanted.Spec()):
 			continue
 		default:
 			wanted.Metadata().SetVersion(current.Metadata().Version())
-			err = b.state.Update(ctx, wanted)
+			err = t.state.Update(ctx, wanted)
 		}
 
 		if err != nil {
@@ -90,19 +92,19 @@ func (b *boot) publish(all ...resource.Resource) (changed bool, err error) {
 }
 
 // unpublish destroys a resource if it exists.
-func (b *boot) unpublish(r resource.Resource) error {
-	if err := b.state.Destroy(context.Background(), r.Metadata()); !state.IsNotFoundError(err) {
+func (t *runningTalos) unpublish(r resource.Resource) error {
+	if err := t.state.Destroy(context.Background(), r.Metadata()); !state.IsNotFoundError(err) {
 		return err
 	}
 
 	return nil
 }
 
-// replaceAll publishes the wanted resources, and destroys all others of that kind.
-func (b *boot) replaceAll(kind resource.Kind, wanted []resource.Resource) error {
+// replaceResources publishes the wanted resources, and destroys all others of that kind.
+func (t *runningTalos) replaceResources(kind resource.Kind, wanted []resource.Resource) error {
 	ctx := context.Background()
 
-	current, err := b.state.List(ctx, kind)
+	current, err := t.state.List(ctx, kind)
 	if err != nil {
 		return err
 	}
@@ -111,18 +113,18 @@ func (b *boot) replaceAll(kind resource.Kind, wanted []resource.Resource) error 
 		if !slices.ContainsFunc(wanted, func(w resource.Resource) bool {
 			return w.Metadata().ID() == r.Metadata().ID()
 		}) {
-			err = errors.Join(err, b.state.Destroy(ctx, r.Metadata()))
+			err = errors.Join(err, t.state.Destroy(ctx, r.Metadata()))
 		}
 	}
 
-	_, publishErr := b.publish(wanted...)
+	_, publishErr := t.publish(wanted...)
 
 	return errors.Join(err, publishErr)
 }
 
 // resourceVersion returns a resource's version, or "" if it does not exist.
-func (b *boot) resourceVersion(namespace, resourceType, id string) string {
-	found, err := b.state.Get(
+func (t *runningTalos) resourceVersion(namespace, resourceType, id string) string {
+	found, err := t.state.Get(
 		context.Background(),
 		resource.NewMetadata(namespace, resourceType, id, resource.VersionUndefined),
 	)
@@ -133,25 +135,25 @@ func (b *boot) resourceVersion(namespace, resourceType, id string) string {
 	return found.Metadata().Version().String()
 }
 
-// publishMachine publishes the resources that exist even without a machine config.
-func (b *boot) publishMachine() error {
+// publishMachineResources publishes the resources that exist even without a machine config.
+func (t *runningTalos) publishMachineResources() error {
 	version := runtime.NewVersion()
-	version.TypedSpec().Version = b.system.Version
+	version.TypedSpec().Version = t.build.Version
 
 	security := runtime.NewSecurityStateSpec(runtime.NamespaceName)
-	security.TypedSpec().SecureBoot = b.system.isSecureBoot()
+	security.TypedSpec().SecureBoot = t.build.isSecureBoot()
 
 	platform := runtime.NewPlatformMetadataSpec(runtime.NamespaceName, runtime.PlatformMetadataID)
 	platform.TypedSpec().Platform = "metal"
 
 	all := []resource.Resource{version, security, platform}
-	_, err := b.publish(slices.Concat(all, b.defaultDisks(), b.extensionStatuses())...)
+	_, err := t.publish(slices.Concat(all, t.defaultDisks(), t.extensionStatuses())...)
 
-	return errors.Join(err, b.publishHardware(), b.applyLoseDiskFault(), b.publishVolumes())
+	return errors.Join(err, t.publishHardware(), t.applyLoseDiskFault(), t.publishVolumes())
 }
 
 // defaultDisks returns a disk of each common type, so that configs for real machines match one.
-func (b *boot) defaultDisks() (all []resource.Resource) {
+func (t *runningTalos) defaultDisks() (all []resource.Resource) {
 	for name, transport := range map[string]string{
 		"nvme0n1": "nvme", "sda": "sata", "vda": "virtio",
 	} {
@@ -160,11 +162,11 @@ func (b *boot) defaultDisks() (all []resource.Resource) {
 		spec.DevPath = "/dev/" + name
 		spec.Transport = transport
 		spec.Model = "Simulated"
-		spec.Serial = b.Name + "-" + name
+		spec.Serial = t.Name + "-" + name
 		spec.SetSize(64 << 30)
 
 		if transport == "nvme" {
-			spec.WWID = fmt.Sprintf("eui.%016x", b.Address.As4())
+			spec.WWID = fmt.Sprintf("eui.%016x", t.Address.As4())
 		}
 
 		all = append(all, disk)
@@ -175,14 +177,14 @@ func (b *boot) defaultDisks() (all []resource.Resource) {
 
 // extensionStatuses lists the system extensions. As in Image Factory's images, the last one holds
 // the schematic ID. The lab includes the schematic's YAML only for the boot media.
-func (b *boot) extensionStatuses() (all []resource.Resource) {
-	schematic := extensions.Metadata{Name: "schematic", Version: b.system.Schematic}
-	if schematic.Version == b.bootMedia.Schematic {
-		schematic.ExtraInfo = b.hardware.Schematic
+func (t *runningTalos) extensionStatuses() (all []resource.Resource) {
+	schematic := extensions.Metadata{Name: "schematic", Version: t.build.Schematic}
+	if schematic.Version == t.bootMedia.Schematic {
+		schematic.ExtraInfo = t.hardware.Schematic
 	}
 
 	installed := append(
-		slices.Clone(b.lab.options.Factory.Extensions(b.system.Schematic, b.system.Version)),
+		slices.Clone(t.lab.options.Factory.Extensions(t.build.Schematic, t.build.Version)),
 		schematic,
 	)
 	for i, metadata := range installed {
@@ -198,43 +200,43 @@ func (b *boot) extensionStatuses() (all []resource.Resource) {
 }
 
 // applyLoseDiskFault removes one data disk if the fault is active: the last by name, ignoring USB.
-func (b *boot) applyLoseDiskFault() error {
-	disks, err := safe.StateListAll[*block.Disk](context.Background(), b.state)
-	if err != nil || !b.bootedWithFault(faultLoseDisk) {
-		b.lostDisk = ""
+func (t *runningTalos) applyLoseDiskFault() error {
+	disks, err := safe.StateListAll[*block.Disk](context.Background(), t.state)
+	if err != nil || !t.bootedWithFault(faultLoseDisk) {
+		t.lostDisk = ""
 
 		return err
 	}
 
 	for disk := range disks.All() {
-		if spec := disk.TypedSpec(); spec.DevPath != b.device && spec.Transport != "usb" {
-			b.lostDisk = max(b.lostDisk, disk.Metadata().ID())
+		if spec := disk.TypedSpec(); spec.DevPath != t.systemDiskPath && spec.Transport != "usb" {
+			t.lostDisk = max(t.lostDisk, disk.Metadata().ID())
 		}
 	}
 
-	if b.lostDisk == "" {
+	if t.lostDisk == "" {
 		return nil
 	}
 
-	return b.state.Destroy(
-		context.Background(), block.NewDisk(block.NamespaceName, b.lostDisk).Metadata(),
+	return t.state.Destroy(
+		context.Background(), block.NewDisk(block.NamespaceName, t.lostDisk).Metadata(),
 	)
 }
 
 // activateConfig makes cfg the active config and publishes the resources derived from it. It
 // reports whether the kubelet has to restart.
-func (b *boot) activateConfig(cfg config.Provider) (restartKubelet bool, err error) {
-	b.mutex.Lock()
-	changesCA := b.active != nil &&
-		!slices.EqualFunc(kubernetesCAs(b.active), kubernetesCAs(cfg), bytes.Equal)
-	b.active = cfg
-	b.mutex.Unlock()
+func (t *runningTalos) activateConfig(cfg config.Provider) (restartKubelet bool, err error) {
+	t.mutex.Lock()
+	changesCA := t.active != nil &&
+		!slices.EqualFunc(kubernetesCAs(t.active), kubernetesCAs(cfg), bytes.Equal)
+	t.active = cfg
+	t.mutex.Unlock()
 
 	hostname := network.NewHostnameStatus(network.NamespaceName, network.HostnameID)
-	hostname.TypedSpec().Hostname = b.hostname()
+	hostname.TypedSpec().Hostname = t.hostname()
 
 	nodename := k8s.NewNodename(k8s.NamespaceName, k8s.NodenameID)
-	nodename.TypedSpec().Nodename = strings.ToLower(b.hostname())
+	nodename.TypedSpec().Nodename = strings.ToLower(t.hostname())
 
 	all := []resource.Resource{
 		configres.NewMachineConfigWithID(cfg, configres.ActiveID), hostname, nodename,
@@ -244,22 +246,22 @@ func (b *boot) activateConfig(cfg config.Provider) (restartKubelet bool, err err
 		all = append(all, unattendedInstallStatus(runtime.UnattendedInstallPhaseInstalled))
 	}
 
-	if b.isControlPlane() {
+	if t.isControlPlane() {
 		all = append(all, controlPlaneResources(cfg)...)
 
-		if err := b.publishManifests(cfg); err != nil {
+		if err := t.publishManifests(cfg); err != nil {
 			return false, err
 		}
 	}
 
-	if _, err := b.publish(all...); err != nil {
+	if _, err := t.publish(all...); err != nil {
 		return false, err
 	}
 
-	restartKubelet, err = b.publish(kubeletSpec(cfg))
-	b.loadModules(cfg)
+	restartKubelet, err = t.publish(kubeletSpec(cfg))
+	t.loadModules(cfg)
 
-	return restartKubelet || changesCA, errors.Join(err, b.publishVolumes(), b.setKernelParams(cfg))
+	return restartKubelet || changesCA, errors.Join(err, t.publishVolumes(), t.setKernelParams(cfg))
 }
 
 func controlPlaneResources(cfg config.Provider) []resource.Resource {

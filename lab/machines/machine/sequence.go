@@ -30,22 +30,22 @@ type sequence struct {
 }
 
 // requestSequence starts a sequence unless one is running, and returns its events' actor ID.
-func (b *boot) requestSequence(s sequence) string {
+func (t *runningTalos) requestSequence(s sequence) string {
 	s.actor = uuid.NewString()
 
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
 
 	switch {
-	case b.shutdown == nil:
-		b.shutdown = &s
-		b.sequences <- &s
-	case s.name == "reboot" && b.shutdown.name == "reboot":
+	case t.shutdown == nil:
+		t.shutdown = &s
+		t.sequences <- &s
+	case s.name == "reboot" && t.shutdown.name == "reboot":
 		// A second reboot request replaces the first.
-		b.shutdown.actor, b.shutdown.kexec = s.actor, s.kexec
+		t.shutdown.actor, t.shutdown.kexec = s.actor, s.kexec
 	default: // as in Talos, the call succeeds and only an event reports the conflict
-		b.logLab("%s sequence not started: locked by %s", s.name, b.shutdown.name)
-		b.events.publish("", &machine.SequenceEvent{
+		t.logLab("%s sequence not started: locked by %s", s.name, t.shutdown.name)
+		t.events.publish("", &machine.SequenceEvent{
 			Sequence: s.name,
 			Error: &common.Error{
 				Code: common.Code_LOCKED, Message: "sequence not started: locked",
@@ -57,57 +57,57 @@ func (b *boot) requestSequence(s sequence) string {
 }
 
 // runSequence shuts the node down. If a step fails, Talos reverts a pending upgrade and reboots.
-func (b *boot) runSequence(ctx context.Context, s *sequence) error {
-	b.setStage(s.stage)
-	b.logKernel("%s sequence", s.name)
+func (t *runningTalos) runSequence(ctx context.Context, s *sequence) error {
+	t.setStage(s.stage)
+	t.logKernel("%s sequence", s.name)
 
 	if !controlplane.Sleep(ctx, shutdownDuration) {
 		return nil
 	}
 
-	b.setAvailable(false)
+	t.setAvailable(false)
 
-	if err := b.runSequenceSteps(ctx, s); err != nil {
-		b.logKernel("%s sequence failed: %v", s.name, err)
-		b.logLab("%s failed: %v", s.name, err)
-		b.events.publish(b.actor(), &machine.SequenceEvent{
+	if err := t.runSequenceSteps(ctx, s); err != nil {
+		t.logKernel("%s sequence failed: %v", s.name, err)
+		t.logLab("%s failed: %v", s.name, err)
+		t.events.publish(t.actor(), &machine.SequenceEvent{
 			Sequence: s.name,
 			Error: &common.Error{
 				Code: common.Code_FATAL, Message: "sequence failed: " + err.Error(),
 			},
 		})
 
-		return b.revertUpgrade()
+		return t.revertUpgrade()
 	}
 
 	if s.powersOff {
 		return errPoweredOff
 	}
 
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
 
-	b.kexec = s.kexec && !b.system.isSecureBoot()
+	t.kexec = s.kexec && !t.build.isSecureBoot()
 
 	return nil
 }
 
-func (b *boot) runSequenceSteps(ctx context.Context, s *sequence) error {
+func (t *runningTalos) runSequenceSteps(ctx context.Context, s *sequence) error {
 	if s.beforeStop != nil {
 		if err := s.beforeStop(ctx); err != nil {
 			return err
 		}
 	}
 
-	b.events.publish(b.actor(), &machine.TaskEvent{
+	t.events.publish(t.actor(), &machine.TaskEvent{
 		Task: "stopAllServices", Action: machine.TaskEvent_START,
 	})
-	b.stopServices()
+	t.stopServices()
 
-	next, err := b.disk.installation()
-	upgradePending := err == nil && next.Active != nil && *next.Active != b.system
+	next, err := t.disk.installation()
+	upgradePending := err == nil && next.Active != nil && *next.Active != t.build
 
-	if upgradePending && b.consumeFault(faultBusyVolume) {
+	if upgradePending && t.consumeFault(faultBusyVolume) {
 		return errors.New(
 			`error running phase 9 in ` + s.name +
 				` sequence: task 1/1: failed, volume "EPHEMERAL" is still in use`,
@@ -122,22 +122,22 @@ func (b *boot) runSequenceSteps(ctx context.Context, s *sequence) error {
 }
 
 // actor returns the actor ID of the running sequence.
-func (b *boot) actor() string {
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
+func (t *runningTalos) actor() string {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
 
-	return b.shutdown.actor
+	return t.shutdown.actor
 }
 
 // revertUpgrade undoes an upgrade that was installed but not yet booted.
-func (b *boot) revertUpgrade() error {
-	installed, err := b.disk.installation()
+func (t *runningTalos) revertUpgrade() error {
+	installed, err := t.disk.installation()
 	if err != nil || installed.Active == nil || installed.Previous == nil ||
-		*installed.Active == b.system {
+		*installed.Active == t.build {
 		return err
 	}
 
 	installed.Active, installed.Previous = installed.Previous, installed.Active
 
-	return b.disk.setInstallation(installed)
+	return t.disk.setInstallation(installed)
 }

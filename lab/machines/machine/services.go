@@ -18,102 +18,101 @@ import (
 )
 
 // startServices saves and activates cfg, and starts the control plane, if any, and the kubelet.
-func (b *boot) startServices(cfg config.Provider) error {
-	b.applying.Lock()
-	defer b.applying.Unlock()
+func (t *runningTalos) startServices(cfg config.Provider) error {
+	t.servicesMutex.Lock()
+	defer t.servicesMutex.Unlock()
 
 	if err := errors.Join(
-		b.disk.setConfig(cfg), b.publishPersistentConfig(cfg),
-		os.MkdirAll(b.disk.ephemeral(), 0o700),
+		t.disk.setConfig(cfg), t.publishPersistentConfig(cfg),
+		os.MkdirAll(t.disk.ephemeral(), 0o700),
 	); err != nil {
 		return err
 	}
 
 	if err := checkUserFiles(cfg); err != nil {
-		b.haltBoot(err)
+		t.haltBoot(err)
 	}
 
-	if _, err := b.activateConfig(cfg); err != nil || b.bootHalted.Load() {
+	if _, err := t.activateConfig(cfg); err != nil || t.bootHalted.Load() {
 		return err
 	}
 
-	b.mutex.Lock()
-	b.servicesStartedAt = time.Now()
-	b.mutex.Unlock()
-	b.setStage(runtime.MachineStageBooting)
+	t.mutex.Lock()
+	t.servicesStartedAt = time.Now()
+	t.mutex.Unlock()
+	t.setStage(runtime.MachineStageBooting)
 
-	if b.isControlPlane() {
-		if err := b.startControlPlane(cfg); err != nil {
+	if t.isControlPlane() {
+		if err := t.startControlPlane(cfg); err != nil {
 			return err
 		}
 	}
 
-	b.startKubelet()
+	t.startKubelet()
 
 	return nil
 }
 
-func (b *boot) startControlPlane(cfg config.Provider) error {
+func (t *runningTalos) startControlPlane(cfg config.Provider) error {
 	controlPlane, err := controlplane.New(controlplane.Options{
-		Dir:              filepath.Join(b.disk.ephemeral(), "lib"),
-		RunDir:           filepath.Join(b.runDir, "controlplane"),
-		LogDir:           b.logDir(),
-		Hostname:         b.hostname(),
-		Address:          b.Address,
+		Dir:              filepath.Join(t.disk.ephemeral(), "lib"),
+		RunDir:           filepath.Join(t.runDir, "controlplane"),
+		LogDir:           t.logDir(),
+		Hostname:         t.hostname(),
+		Address:          t.Address,
 		Config:           cfg,
-		EnsureKubernetes: b.lab.options.EnsureKubernetes,
-		Peers:            b.peers,
-		IsEtcdTooOld:     b.isEtcdTooOld,
-		ConfigVersion:    b.configVersion,
+		EnsureKubernetes: t.lab.options.EnsureKubernetes,
+		Peers:            t.peers,
+		IsEtcdTooOld:     t.isEtcdTooOld,
+		ConfigVersion:    t.configVersion,
 	})
 	if err != nil {
 		return fmt.Errorf("control plane: %w", err)
 	}
 
-	b.mutex.Lock()
-	b.controlPlane = controlPlane
-	b.mutex.Unlock()
-	b.stopControlPlane = startBackground(controlPlane.Run)
+	t.mutex.Lock()
+	t.controlPlane = controlPlane
+	t.mutex.Unlock()
+	t.stopControlPlane = startBackground(controlPlane.Run)
 
 	return nil
 }
 
-// components returns the control plane, which is nil on a worker, and the kubelet. Both are nil
-// until the services start.
-func (b *boot) components() (*controlplane.ControlPlane, *kubelet.Kubelet) {
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
+// controlPlaneAndKubelet returns nil for both until the services start. A worker's control plane
+// is always nil.
+func (t *runningTalos) controlPlaneAndKubelet() (*controlplane.ControlPlane, *kubelet.Kubelet) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
 
-	return b.controlPlane, b.kubelet
+	return t.controlPlane, t.kubelet
 }
 
-func (b *boot) startKubelet() {
+func (t *runningTalos) startKubelet() {
 	options := kubelet.Options{
-		Hostname:       strings.ToLower(b.hostname()),
-		Address:        b.Address,
-		Config:         b.config(),
-		BootID:         b.id,
-		TalosVersion:   b.system.Version,
-		Arch:           b.Arch,
-		LogDir:         b.logDir(),
-		NewClient:      b.kubernetesClient,
-		IsDeviceLost:   func() bool { return b.bootedWithFault(faultLoseDevice) },
-		DaemonSetsFail: func() bool { return b.bootedWithFault(faultDriverFails) },
+		Hostname:       strings.ToLower(t.hostname()),
+		Address:        t.Address,
+		Config:         t.config(),
+		BootID:         t.bootID,
+		TalosVersion:   t.build.Version,
+		Arch:           t.Arch,
+		LogDir:         t.logDir(),
+		NewClient:      t.kubernetesClient,
+		IsDeviceLost:   func() bool { return t.bootedWithFault(faultLoseDevice) },
+		DaemonSetsFail: func() bool { return t.bootedWithFault(faultDaemonSetsFail) },
 	}
-	if controlPlane, _ := b.components(); controlPlane != nil {
-		// Skip etcd, which is listed first and is not a static pod.
-		options.StaticPods = func() []controlplane.Status { return controlPlane.Statuses()[1:] }
+	if controlPlane, _ := t.controlPlaneAndKubelet(); controlPlane != nil {
+		options.StaticPods = controlPlane.StaticPodStatuses
 	}
 
 	nodeKubelet := kubelet.New(options)
 
-	b.mutex.Lock()
-	b.kubelet = nodeKubelet
-	b.mutex.Unlock()
+	t.mutex.Lock()
+	t.kubelet = nodeKubelet
+	t.mutex.Unlock()
 
 	stop := startBackground(nodeKubelet.Run)
 	if nodeKubelet.CheckFlags() != nil {
-		b.stopKubelet = stop
+		t.stopKubelet = stop
 
 		return
 	}
@@ -121,30 +120,30 @@ func (b *boot) startKubelet() {
 	service := v1alpha1.NewService("kubelet") // talosctl rotate-ca watches it for the restart
 	service.TypedSpec().Running, service.TypedSpec().Healthy = true, true
 
-	if _, err := b.publish(service); err != nil {
-		b.logKernel("kubelet: %v", err)
+	if _, err := t.publish(service); err != nil {
+		t.logKernel("kubelet: %v", err)
 	}
 
-	b.stopKubelet = func() {
+	t.stopKubelet = func() {
 		stop()
 
-		if err := b.unpublish(service); err != nil {
-			b.logKernel("kubelet: %v", err)
+		if err := t.unpublish(service); err != nil {
+			t.logKernel("kubelet: %v", err)
 		}
 	}
 }
 
-func (b *boot) stopServices() {
-	b.applying.Lock()
-	defer b.applying.Unlock()
+func (t *runningTalos) stopServices() {
+	t.servicesMutex.Lock()
+	defer t.servicesMutex.Unlock()
 
-	b.stopKubelet()
+	t.stopKubelet()
 
-	if controlPlane, _ := b.components(); controlPlane != nil {
+	if controlPlane, _ := t.controlPlaneAndKubelet(); controlPlane != nil {
 		controlPlane.Pause(false) // a suspended process cannot handle SIGTERM
 	}
 
-	b.stopControlPlane()
+	t.stopControlPlane()
 }
 
 // startBackground calls run in a goroutine. stop cancels it and waits for it to return.
@@ -165,16 +164,16 @@ func startBackground(run func(context.Context)) (stop func()) {
 }
 
 // applyLive activates a machine config without a reboot.
-func (b *boot) applyLive(cfg config.Provider) error {
-	b.applying.Lock()
-	defer b.applying.Unlock()
+func (t *runningTalos) applyLive(cfg config.Provider) error {
+	t.servicesMutex.Lock()
+	defer t.servicesMutex.Unlock()
 
-	restartKubelet, err := b.activateConfig(cfg)
+	restartKubelet, err := t.activateConfig(cfg)
 	if err != nil {
 		return err
 	}
 
-	controlPlane, nodeKubelet := b.components()
+	controlPlane, nodeKubelet := t.controlPlaneAndKubelet()
 	if nodeKubelet == nil { // the boot has not reached the services
 		return nil
 	}
@@ -185,9 +184,9 @@ func (b *boot) applyLive(cfg config.Provider) error {
 		}
 	}
 
-	if restartKubelet && !b.isDisconnected {
-		b.stopKubelet()
-		b.startKubelet()
+	if restartKubelet && !t.isDisconnected {
+		t.stopKubelet()
+		t.startKubelet()
 	} else {
 		nodeKubelet.Update(cfg)
 	}

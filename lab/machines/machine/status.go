@@ -27,35 +27,35 @@ const readyEventPeriod = time.Second
 const criStartDuration = 300 * time.Millisecond
 
 // runStatusLoop updates the node's status resources and emits events until ctx is canceled.
-func (b *boot) runStatusLoop(ctx context.Context) {
+func (t *runningTalos) runStatusLoop(ctx context.Context) {
 	var lastEventAt time.Time
 
 	for controlplane.Sleep(ctx, pollPeriod) {
-		b.setDisconnected(b.hasFault(faultDrop))
+		t.setDisconnected(t.hasFault(faultNetworkDown))
 
-		if b.config() != nil {
+		if t.config() != nil {
 			if err := errors.Join(
-				b.syncDiscovery(), b.syncAvailability(), b.publishServices(),
-				b.publishStaticPodStatuses(),
+				t.syncDiscovery(), t.syncAvailability(), t.publishServices(),
+				t.publishStaticPodStatuses(),
 			); err != nil {
-				b.logLab("updating the status: %v", err)
+				t.logLab("updating the status: %v", err)
 			}
 		}
 
-		unmet := b.unmetConditions()
+		unmet := t.unmetConditions()
 		status := runtime.NewMachineStatus()
 
-		b.mutex.Lock()
-		stage := b.stage
-		b.mutex.Unlock()
+		t.mutex.Lock()
+		stage := t.stage
+		t.mutex.Unlock()
 
 		status.TypedSpec().Stage = stage
 		status.TypedSpec().Status.Ready = len(unmet) == 0
 		status.TypedSpec().Status.UnmetConditions = unmet
 
-		changed, err := b.publish(status)
+		changed, err := t.publish(status)
 		if err != nil {
-			b.logLab("updating the status: %v", err)
+			t.logLab("updating the status: %v", err)
 		}
 
 		if changed ||
@@ -63,7 +63,7 @@ func (b *boot) runStatusLoop(ctx context.Context) {
 				time.Since(lastEventAt) >= readyEventPeriod {
 			lastEventAt = time.Now()
 
-			b.events.publish("", &machine.MachineStatusEvent{
+			t.events.publish("", &machine.MachineStatusEvent{
 				Stage:  machine.MachineStatusEvent_MachineStage(stage),
 				Status: &machine.MachineStatusEvent_MachineStatus{Ready: len(unmet) == 0},
 			})
@@ -73,34 +73,33 @@ func (b *boot) runStatusLoop(ctx context.Context) {
 
 // setDisconnected simulates losing or regaining the network: it suspends the control plane and
 // stops the kubelet, or resumes both.
-func (b *boot) setDisconnected(disconnected bool) {
-	b.applying.Lock()
-	defer b.applying.Unlock()
+func (t *runningTalos) setDisconnected(disconnected bool) {
+	t.servicesMutex.Lock()
+	defer t.servicesMutex.Unlock()
 
-	controlPlane, kubelet := b.components()
-	if disconnected == b.isDisconnected || kubelet == nil || b.isOutOfService() {
+	controlPlane, kubelet := t.controlPlaneAndKubelet()
+	if disconnected == t.isDisconnected || kubelet == nil || t.isInMaintenanceOrStopping() {
 		return
 	}
 
-	b.isDisconnected = disconnected
+	t.isDisconnected = disconnected
 	if controlPlane != nil {
 		controlPlane.Pause(disconnected)
 	}
 
 	if disconnected {
-		b.stopKubelet()
+		t.stopKubelet()
 	} else {
-		b.startKubelet()
+		t.startKubelet()
 	}
 }
 
-// isOutOfService reports whether the node is in maintenance mode or shutting down.
-func (b *boot) isOutOfService() bool {
-	return !b.isStage(runtime.MachineStageBooting) && !b.isStage(runtime.MachineStageRunning)
+func (t *runningTalos) isInMaintenanceOrStopping() bool {
+	return !t.isStage(runtime.MachineStageBooting) && !t.isStage(runtime.MachineStageRunning)
 }
 
 // services returns what `talosctl services` lists.
-func (b *boot) services() []controlplane.Status {
+func (t *runningTalos) services() []controlplane.Status {
 	all := []controlplane.Status{}
 	for _, name := range []string{"apid", "machined"} {
 		all = append(all, controlplane.Status{
@@ -111,16 +110,16 @@ func (b *boot) services() []controlplane.Status {
 		})
 	}
 
-	controlPlane, kubelet := b.components()
+	controlPlane, kubelet := t.controlPlaneAndKubelet()
 	if controlPlane != nil {
-		all = append(all, controlPlane.Statuses()[0])
+		all = append(all, controlPlane.EtcdStatus())
 	}
 
 	if kubelet != nil {
-		all = append(all, b.cri(), kubelet.Status())
+		all = append(all, t.criStatus(), kubelet.Status())
 	}
 
-	if b.bootHalted.Load() {
+	if t.bootHalted.Load() {
 		all = append(all, controlplane.Status{
 			Name:    "kubelet",
 			State:   controlplane.Waiting,
@@ -143,8 +142,8 @@ func (b *boot) services() []controlplane.Status {
 
 // publishServices keeps a resource for each running service. The kubelet's is published when it
 // starts instead, so that no restart is missed.
-func (b *boot) publishServices() (err error) {
-	for _, status := range b.services() {
+func (t *runningTalos) publishServices() (err error) {
+	for _, status := range t.services() {
 		service := v1alpha1.NewService(status.Name)
 		spec := service.TypedSpec()
 		spec.Running, spec.Healthy, spec.Unknown = true, status.Healthy, status.Unknown
@@ -152,22 +151,22 @@ func (b *boot) publishServices() (err error) {
 		switch {
 		case status.Name == "kubelet":
 		case status.State == controlplane.Running:
-			_, publishErr := b.publish(service)
+			_, publishErr := t.publish(service)
 			err = errors.Join(err, publishErr)
 		default:
-			err = errors.Join(err, b.unpublish(service))
+			err = errors.Join(err, t.unpublish(service))
 		}
 	}
 
 	return err
 }
 
-// cri returns the status of the container runtime, which image pulls need.
-func (b *boot) cri() controlplane.Status {
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
+// criStatus returns the status of the container runtime, which image pulls need.
+func (t *runningTalos) criStatus() controlplane.Status {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
 
-	if b.servicesStartedAt.IsZero() || time.Since(b.servicesStartedAt) < criStartDuration {
+	if t.servicesStartedAt.IsZero() || time.Since(t.servicesStartedAt) < criStartDuration {
 		return controlplane.Status{Name: "cri", State: controlplane.Preparing}
 	}
 
@@ -176,26 +175,26 @@ func (b *boot) cri() controlplane.Status {
 	}
 }
 
-func (b *boot) staticPods() []controlplane.Status {
-	controlPlane, _ := b.components()
+func (t *runningTalos) staticPods() []controlplane.Status {
+	controlPlane, _ := t.controlPlaneAndKubelet()
 	if controlPlane == nil {
 		return nil
 	}
 
-	return controlPlane.Statuses()[1:]
+	return controlPlane.StaticPodStatuses()
 }
 
 // servesKubernetes reports whether the node's API server is healthy and reachable.
-func (b *boot) servesKubernetes() bool {
-	return !b.hasFault(faultDrop) &&
-		slices.ContainsFunc(b.staticPods(), func(s controlplane.Status) bool {
+func (t *runningTalos) servesKubernetes() bool {
+	return !t.hasFault(faultNetworkDown) &&
+		slices.ContainsFunc(t.staticPods(), func(s controlplane.Status) bool {
 			return s.Name == k8s.APIServerID && s.State == controlplane.Running && s.Healthy
 		})
 }
 
 // unmetConditions lists why the node is not ready. As in Talos, unknown health counts as healthy.
-func (b *boot) unmetConditions() []runtime.UnmetCondition {
-	if b.isOutOfService() || b.config() == nil {
+func (t *runningTalos) unmetConditions() []runtime.UnmetCondition {
+	if t.isInMaintenanceOrStopping() || t.config() == nil {
 		return nil
 	}
 
@@ -211,7 +210,7 @@ func (b *boot) unmetConditions() []runtime.UnmetCondition {
 
 	var services, pods []string
 
-	for _, s := range b.services() {
+	for _, s := range t.services() {
 		if s.State != controlplane.Running {
 			services = append(services, s.Name+" not running")
 		} else if !s.Healthy && !s.Unknown {
@@ -219,8 +218,8 @@ func (b *boot) unmetConditions() []runtime.UnmetCondition {
 		}
 	}
 
-	for _, s := range b.staticPods() {
-		if s.Pod.Name != "" && !s.PodReady() {
+	for _, s := range t.staticPods() {
+		if s.PodHasStarted() && !s.PodReady() {
 			pods = append(pods, s.Name+" not ready")
 		}
 	}
@@ -228,15 +227,15 @@ func (b *boot) unmetConditions() []runtime.UnmetCondition {
 	add("services", services...)
 	add("staticPods", pods...)
 
-	if node := b.kubernetesNode(); node == nil || !nodeIsReady(node) {
-		add("nodeReady", fmt.Sprintf("node %q is not ready", strings.ToLower(b.hostname())))
+	if node := t.kubernetesNode(); node == nil || !nodeIsReady(node) {
+		add("nodeReady", fmt.Sprintf("node %q is not ready", strings.ToLower(t.hostname())))
 	}
 
 	return unmet
 }
 
-func (b *boot) kubernetesNode() *corev1.Node {
-	_, kubelet := b.components()
+func (t *runningTalos) kubernetesNode() *corev1.Node {
+	_, kubelet := t.controlPlaneAndKubelet()
 	if kubelet == nil {
 		return nil
 	}
@@ -252,36 +251,36 @@ func nodeIsReady(node *corev1.Node) bool {
 
 // syncAvailability enters the running stage once all services are healthy, and records outages.
 // While etcd is healthy, it also publishes the static pods.
-func (b *boot) syncAvailability() error {
+func (t *runningTalos) syncAvailability() error {
 	isUnhealthy := func(s controlplane.Status) bool {
 		return s.State != controlplane.Running || !s.Healthy
 	}
-	services := b.services()
+	services := t.services()
 
-	if b.isStage(runtime.MachineStageBooting) && !slices.ContainsFunc(services, isUnhealthy) {
-		b.setStage(runtime.MachineStageRunning)
+	if t.isStage(runtime.MachineStageBooting) && !slices.ContainsFunc(services, isUnhealthy) {
+		t.setStage(runtime.MachineStageRunning)
 	}
 
 	etcd := slices.IndexFunc(services, func(s controlplane.Status) bool { return s.Name == "etcd" })
 
 	switch {
-	case b.isOutOfService():
+	case t.isInMaintenanceOrStopping():
 		return nil
-	case b.hasFault(faultDrop), etcd >= 0 && services[etcd].State != controlplane.Running:
-		b.setAvailable(false)
-	case b.isStage(runtime.MachineStageRunning) && (etcd < 0 || services[etcd].Healthy):
-		b.setAvailable(true)
+	case t.hasFault(faultNetworkDown), etcd >= 0 && services[etcd].State != controlplane.Running:
+		t.setAvailable(false)
+	case t.isStage(runtime.MachineStageRunning) && (etcd < 0 || services[etcd].Healthy):
+		t.setAvailable(true)
 	}
 
 	if etcd < 0 || !services[etcd].Healthy {
 		return nil
 	}
 
-	return b.publishStaticPods()
+	return t.publishStaticPods()
 }
 
-func (b *boot) publishStaticPods() error {
-	controlPlane, _ := b.components()
+func (t *runningTalos) publishStaticPods() error {
+	controlPlane, _ := t.controlPlaneAndKubelet()
 
 	var pods []resource.Resource
 
@@ -308,5 +307,5 @@ func (b *boot) publishStaticPods() error {
 		pods = append(pods, pod)
 	}
 
-	return b.replaceAll(k8s.NewStaticPod(k8s.NamespaceName, "").Metadata(), pods)
+	return t.replaceResources(k8s.NewStaticPod(k8s.NamespaceName, "").Metadata(), pods)
 }

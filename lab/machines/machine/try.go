@@ -6,39 +6,40 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/config"
 )
 
-// try activates a config without persisting it. After the timeout the node reverts to the config
-// that was active before, even if that one was only tried too. The caller holds b.configuring.
-func (b *boot) try(cfg config.Provider, timeout time.Duration) error {
-	previous := b.config()
-	b.cancelRevert()
-	b.logKernel("apply config request: mode try")
-	b.logLab("config applied, mode %s", modeTry)
+// applyInTryMode activates a config without saving it. After the timeout the node reverts to the
+// previously active config, even if that was also applied in try mode.
+// The caller holds t.configMutex.
+func (t *runningTalos) applyInTryMode(cfg config.Provider, timeout time.Duration) error {
+	previous := t.config()
+	t.cancelRevert()
+	t.logKernel("apply config request: mode try")
+	t.logLab("config applied, mode %s", modeTry)
 
 	var timer *time.Timer
 
 	timer = time.AfterFunc(timeout, func() {
-		b.configuring.Lock()
-		defer b.configuring.Unlock()
+		t.configMutex.Lock()
+		defer t.configMutex.Unlock()
 
-		if b.revertTimer != timer || b.isOutOfService() {
+		if t.revertTimer != timer || t.isInMaintenanceOrStopping() {
 			return
 		}
 
-		b.logKernel("rolling back the configuration")
+		t.logKernel("rolling back the configuration")
 
-		if err := b.applyLive(previous); err != nil {
-			b.logKernel("config rollback failed %s", err)
+		if err := t.applyLive(previous); err != nil {
+			t.logKernel("config rollback failed %s", err)
 		}
 	})
-	b.revertTimer = timer
+	t.revertTimer = timer
 
-	return b.applyLive(cfg)
+	return t.applyLive(cfg)
 }
 
-// cancelRevert keeps a tried config active. The caller holds b.configuring.
-func (b *boot) cancelRevert() {
-	if b.revertTimer != nil {
-		b.revertTimer.Stop()
-		b.revertTimer = nil
+// cancelRevert cancels try mode's pending revert. The caller holds t.configMutex.
+func (t *runningTalos) cancelRevert() {
+	if t.revertTimer != nil {
+		t.revertTimer.Stop()
+		t.revertTimer = nil
 	}
 }

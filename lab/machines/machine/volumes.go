@@ -17,28 +17,28 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/resources/block"
 )
 
-// declaredVolumes are the statuses of the volumes in the active config. Sizes are not simulated.
-func (b *boot) declaredVolumes() (all []resource.Resource) {
-	cfg := b.config()
-	if cfg == nil || b.device == "" {
+// configuredVolumeStatuses returns a status for each volume in the config. Sizes are not simulated.
+func (t *runningTalos) configuredVolumeStatuses() (all []resource.Resource) {
+	cfg := t.config()
+	if cfg == nil || t.systemDiskPath == "" {
 		return nil
 	}
 
 	for _, volume := range cfg.UserVolumeConfigs() {
 		all = append(
-			all, b.provision(constants.UserVolumePrefix+volume.Name(), volume.Provisioning()),
+			all, t.provision(constants.UserVolumePrefix+volume.Name(), volume.Provisioning()),
 		)
 	}
 
 	for _, volume := range cfg.RawVolumeConfigs() {
 		all = append(
-			all, b.provision(constants.RawVolumePrefix+volume.Name(), volume.Provisioning()),
+			all, t.provision(constants.RawVolumePrefix+volume.Name(), volume.Provisioning()),
 		)
 	}
 
 	for _, volume := range cfg.SwapVolumeConfigs() {
 		all = append(
-			all, b.provision(constants.SwapVolumePrefix+volume.Name(), volume.Provisioning()),
+			all, t.provision(constants.SwapVolumePrefix+volume.Name(), volume.Provisioning()),
 		)
 	}
 
@@ -46,10 +46,12 @@ func (b *boot) declaredVolumes() (all []resource.Resource) {
 		all = append(all, readyVolume(constants.ExistingVolumePrefix+volume.Name()))
 	}
 
-	if b.talosAtLeast("v1.14") { // run-time validation compares a new config with these
+	if t.talosAtLeast("v1.14") {
+		// Talos's validation reads these statuses to reject a config that changes a system volume
+		// from a directory to a partition.
 		for _, name := range config.PromotableSystemVolumeNames {
 			volume, _ := cfg.Volumes().ByName(name)
-			all = append(all, b.provision(name, volume.Provisioning()))
+			all = append(all, t.provision(name, volume.Provisioning()))
 		}
 	}
 
@@ -65,8 +67,10 @@ func readyVolume(id string) *block.VolumeStatus {
 
 // provision returns a volume's status. A ready volume is left alone, because Talos uses the disk
 // selector only to create one.
-func (b *boot) provision(id string, wanted config.VolumeProvisioningConfig) resource.Resource {
-	current, err := safe.StateGetByID[*block.VolumeStatus](context.Background(), b.state, id)
+func (t *runningTalos) provision(
+	id string, wanted config.VolumeProvisioningConfig,
+) resource.Resource {
+	current, err := safe.StateGetByID[*block.VolumeStatus](context.Background(), t.state, id)
 	if err == nil && current.TypedSpec().Phase == block.VolumePhaseReady {
 		return current
 	}
@@ -79,7 +83,7 @@ func (b *boot) provision(id string, wanted config.VolumeProvisioningConfig) reso
 	}
 
 	if selector, ok := wanted.DiskSelector().Get(); ok {
-		if spec.ParentLocation, err = b.selectDisk(selector); err != nil {
+		if spec.ParentLocation, err = t.selectDisk(selector); err != nil {
 			spec.Phase, spec.ErrorMessage = block.VolumePhaseFailed, err.Error()
 		}
 	}
@@ -88,8 +92,8 @@ func (b *boot) provision(id string, wanted config.VolumeProvisioningConfig) reso
 }
 
 // selectDisk returns the path of the first disk that matches a CEL selector.
-func (b *boot) selectDisk(selector cel.Expression) (string, error) {
-	disks, err := safe.StateListAll[*block.Disk](context.Background(), b.state)
+func (t *runningTalos) selectDisk(selector cel.Expression) (string, error) {
+	disks, err := safe.StateListAll[*block.Disk](context.Background(), t.state)
 	if err != nil {
 		return "", err
 	}
@@ -100,7 +104,8 @@ func (b *boot) selectDisk(selector cel.Expression) (string, error) {
 			return "", err
 		}
 
-		variables := map[string]any{"disk": spec, "system_disk": spec.GetDevPath() == b.device}
+		isSystemDisk := spec.GetDevPath() == t.systemDiskPath
+		variables := map[string]any{"disk": spec, "system_disk": isSystemDisk}
 		if matches, err := selector.EvalBool(celenv.DiskLocator(), variables); matches ||
 			err != nil {
 			return spec.GetDevPath(), err
@@ -110,7 +115,7 @@ func (b *boot) selectDisk(selector cel.Expression) (string, error) {
 	// Real configs select data disks that the lab does not have, so assume that they exist. Tests
 	// put "no_such" in a selector to make it fail.
 	if !strings.Contains(selector.String(), "no_such") {
-		return b.device, nil
+		return t.systemDiskPath, nil
 	}
 
 	return "", errors.New("no disks matched selector for volume")

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -37,7 +38,7 @@ type Cluster struct {
 func NewCluster(t *testing.T, endpoint string) *Cluster {
 	t.Helper()
 
-	input, err := generate.NewInput("test", endpoint, kubernetesVersion[1:],
+	input, err := generate.NewInput("test", endpoint, strings.TrimPrefix(kubernetesVersion, "v"),
 		generate.WithVersionContract(config.TalosVersion1_13),
 		generate.WithInstallImage("factory.talos.dev/installer/abc:v1.14.1"))
 	require.NoError(t, err)
@@ -144,12 +145,15 @@ func kubernetesFolder(_ context.Context, version string) (string, error) {
 	return filepath.Join(os.Getenv("LAB_TOOLS"), "kubernetes-"+version), nil
 }
 
+// BootstrapEtcd starts a new etcd cluster, without restoring a snapshot.
+func (n *Node) BootstrapEtcd(ctx context.Context) error { return n.Bootstrap(ctx, "", false) }
+
 // Stop stops the node's programs and waits for them to exit.
 func (n *Node) Stop() { n.stop() }
 
 // Status returns the status of the named program, or the zero value if there is none.
 func (n *Node) Status(name string) controlplane.Status {
-	for _, status := range n.Statuses() {
+	for _, status := range append(n.StaticPodStatuses(), n.EtcdStatus()) {
 		if status.Name == name {
 			return status
 		}
@@ -200,8 +204,8 @@ func (n *Node) Client() *controlplane.Client {
 	return client
 }
 
-// CNI returns a DaemonSet that the simulated kubelet recognizes as a network plugin.
-func CNI() *appsv1.DaemonSet {
+// cniDaemonSet returns a DaemonSet that the simulated kubelet recognizes as a network plugin.
+func cniDaemonSet() *appsv1.DaemonSet {
 	d := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: "cni"}}
 	d.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"app": "cni"}}
 	d.Spec.Template.Labels = d.Spec.Selector.MatchLabels

@@ -10,23 +10,24 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const configNode, configWorker = "127.201.7.1", "127.201.7.2"
+const controlPlaneIP, workerIP = "127.201.7.1", "127.201.7.2"
 
 // TestFailingConfigs applies configs that Talos rejects, reverts or cannot carry out.
 func TestFailingConfigs(t *testing.T) {
 	l := newLab(t)
 	l.bootMedia = newTalos
-	l.talosctl("gen", "config", "test", "https://"+configNode+":6443", "-o", ".",
+	l.talosctl("gen", "config", "test", "https://"+controlPlaneIP+":6443", "-o", ".",
 		"--talos-version", "v1.13",
 		"--install-image", installer+":"+newTalos, "--kubernetes-version", newKubernetes)
-	l.talosctl("config", "endpoint", configNode)
-	l.talosctl("config", "node", configNode)
-	l.addMachine("c1", configNode, "controlplane")
-	l.addMachine("w1", configWorker, "worker")
-	l.awaitOutput("", "apply-config", "--insecure", "-n", configNode, "-f", "c1.yaml")
-	l.awaitOutput("", "apply-config", "--insecure", "-n", configWorker, "-f", "w1.yaml")
-	l.awaitOutput("", "bootstrap")
-	l.awaitOutput("w1", "-n", configWorker, "get", "nodestatus")
+	l.talosctl("config", "endpoint", controlPlaneIP)
+	l.talosctl("config", "node", controlPlaneIP)
+	// These also write the machine configs c1.yaml and w1.yaml.
+	l.addMachine("c1", controlPlaneIP, "controlplane")
+	l.addMachine("w1", workerIP, "worker")
+	l.awaitSuccess("apply-config", "--insecure", "-n", controlPlaneIP, "-f", "c1.yaml")
+	l.awaitSuccess("apply-config", "--insecure", "-n", workerIP, "-f", "w1.yaml")
+	l.awaitSuccess("bootstrap")
+	l.awaitOutput("w1", "-n", workerIP, "get", "nodestatus")
 	l.awaitOutput("c1", "get", "nodestatus")
 
 	for _, step := range []struct {
@@ -34,12 +35,12 @@ func TestFailingConfigs(t *testing.T) {
 		run  func()
 	}{
 		{"one call reads many nodes", l.batchedReads},
-		{"run-time validation", l.runtimeValidation},
-		{"try mode", l.tryMode},
-		{"firewall", l.firewall},
-		{"settings without effect", l.ineffectiveSettings},
-		{"failing components", l.failingComponents},
-		{"halted boot", l.haltedBoot},
+		{"a system volume cannot change from a directory to a partition", l.runtimeValidation},
+		{"try mode reverts unless another config is saved", l.tryMode},
+		{"try mode reverts a firewall lockout", l.firewall},
+		{"unknown disks, sysctls and modules are accepted, and then fail", l.ineffectiveSettings},
+		{"unknown flags make components crash-loop", l.failingComponents},
+		{"creating a file outside /var halts the boot", l.haltedBoot},
 	} {
 		t.Run(step.name, func(t *testing.T) { l.t = t; step.run() })
 	}
@@ -63,13 +64,14 @@ func (l *lab) batchedReads() {
 	const kinds = "versions extensions machineconfig machinestatus hostname nodestatus"
 
 	for kind := range strings.FieldsSeq(kinds) {
-		output := l.talosctl("-n", configNode+","+configWorker, "get", kind, "-o", "json")
-		require.Contains(l.t, output, `"node": "`+configNode)
-		require.Contains(l.t, output, `"node": "`+configWorker)
+		output := l.talosctl("-n", controlPlaneIP+","+workerIP, "get", kind, "-o", "json")
+		require.Contains(l.t, output, `"node": "`+controlPlaneIP)
+		require.Contains(l.t, output, `"node": "`+workerIP)
 	}
 
 	require.NotContains(
 		l.t, l.talosctl("get", "manifests", "10-kube-proxy", "-o", "yaml"), "no value",
+		"the manifest template has no unset variable",
 	)
 }
 
@@ -110,7 +112,7 @@ func (l *lab) firewall() {
 			"ingress: [{subnet: 127.201.7.0/24}]")
 	connects := func() bool {
 		connection, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Second}, "tcp",
-			configNode+":50000", &tls.Config{InsecureSkipVerify: true})
+			controlPlaneIP+":50000", &tls.Config{InsecureSkipVerify: true})
 		if err == nil {
 			_ = connection.Close()
 		}
@@ -124,6 +126,7 @@ func (l *lab) firewall() {
 	require.Eventually(l.t, connects, waitTimeout, pollInterval)
 }
 
+// The simulator treats a disk or module whose name contains "no_such" as missing.
 func (l *lab) ineffectiveSettings() {
 	volume := func(name, match string) string {
 		return document("UserVolumeConfig",
@@ -135,10 +138,10 @@ func (l *lab) ineffectiveSettings() {
 			`machine: {sysctls: {vm.swappiness: "1", vm.swapiness: "1"}}`,
 			`machine: {kernel: {modules: [{name: nvme-tcp}, {name: no_such}]}}`)...,
 	)
-	require.Equal(l.t, "ready", l.resourceSpec(configNode, "volumestatus", "u-good")["phase"])
-	require.Equal(l.t, "failed", l.resourceSpec(configNode, "volumestatus", "u-bad")["phase"])
+	require.Equal(l.t, "ready", l.resourceSpec(controlPlaneIP, "volumestatus", "u-good")["phase"])
+	require.Equal(l.t, "failed", l.resourceSpec(controlPlaneIP, "volumestatus", "u-bad")["phase"])
 	require.Equal(
-		l.t, "1", l.resourceSpec(configNode, "sysctls", "proc.sys.vm.swappiness")["current"],
+		l.t, "1", l.resourceSpec(controlPlaneIP, "sysctls", "proc.sys.vm.swappiness")["current"],
 	)
 	require.Contains(l.t, l.talosctl("read", "/proc/modules"), "nvme_tcp")
 

@@ -22,9 +22,9 @@ func TestControlPlaneLifecycle(t *testing.T) {
 	c1 := cluster.Start("c1", "127.202.1.11")
 	c2 := cluster.Start("c2", "127.202.1.12")
 
-	require.NoError(t, c1.Bootstrap(t.Context(), "", false))
+	require.NoError(t, c1.BootstrapEtcd(t.Context()))
 	c1.AwaitHealthy("etcd")
-	require.ErrorIs(t, c1.Bootstrap(t.Context(), "", false), controlplane.ErrAlreadyExists)
+	require.ErrorIs(t, c1.BootstrapEtcd(t.Context()), controlplane.ErrAlreadyExists)
 
 	c3 := cluster.Start("c3", "127.202.1.13")
 	for _, n := range []*Node{c1, c2, c3} {
@@ -33,7 +33,7 @@ func TestControlPlaneLifecycle(t *testing.T) {
 
 	before := memberIDs(t, c1)
 	require.Len(t, before, 3)
-	require.ErrorIs(t, c2.Bootstrap(t.Context(), "", false), controlplane.ErrAlreadyExists)
+	require.ErrorIs(t, c2.BootstrapEtcd(t.Context()), controlplane.ErrAlreadyExists)
 
 	t.Run("two of three keep quorum, and the third keeps its member ID", func(t *testing.T) {
 		c3.Stop()
@@ -106,10 +106,12 @@ func TestFailedProgramReportsItsExitStatus(t *testing.T) {
 			"no-such-argument": meta.NewArgValue("1", nil),
 		}
 	})
-	require.NoError(t, c1.Bootstrap(t.Context(), "", false))
+	require.NoError(t, c1.BootstrapEtcd(t.Context()))
 	c1.Await("etcd", func(s controlplane.Status) bool { return s.State == controlplane.Failed })
 	require.Contains(t, c1.Status("etcd").Message, "exit status 2")
-	require.NoError(t, c1.Bootstrap(t.Context(), "", false), "there is no data yet")
+
+	// As in Talos, a second bootstrap before etcd has data succeeds, but leaves etcd stopped.
+	require.NoError(t, c1.BootstrapEtcd(t.Context()))
 	c1.Await("etcd", func(s controlplane.Status) bool { return s.State == controlplane.Finished })
 }
 

@@ -53,25 +53,26 @@ func TestEndpointForwardsToHealthyAPIServers(t *testing.T) {
 		}}
 	}
 
+	// The lab serves each configured 10.x.y.z address at 127.x.y.z.
 	const virtualIP, loadBalancerIP = "127.202.3.9:6443", "127.202.3.8:6443"
 
 	serveEndpoint(t, backends, virtualIP, loadBalancerIP)
 
 	require.False(t, servesTLS(virtualIP), "before the bootstrap")
-	require.NoError(t, c1.Bootstrap(t.Context(), "", false))
+	require.NoError(t, c1.BootstrapEtcd(t.Context()))
 	c1.AwaitHealthy()
 	Await(t, func() bool { return servesTLS(virtualIP) })
 
 	client := c1.Client()
 	createLoadBalancer(t, client, loadBalancerIP)
 	require.False(t, servesTLS(loadBalancerIP), "without a CNI")
-	require.NoError(t, client.Do(t.Context(), "POST", daemonSets, CNI(), nil))
+	require.NoError(t, client.Do(t.Context(), "POST", daemonSetsPath, cniDaemonSet(), nil))
 	Await(t, func() bool { return servesTLS(loadBalancerIP) })
 
 	connection, err := net.Dial("tcp", loadBalancerIP)
 	require.NoError(t, err)
 	require.NoError(t, connection.SetReadDeadline(time.Now().Add(waitTimeout)))
-	require.NoError(t, client.Do(t.Context(), "DELETE", daemonSets+"/cni", nil, nil))
+	require.NoError(t, client.Do(t.Context(), "DELETE", daemonSetsPath+"/cni", nil, nil))
 	Await(t, func() bool { return !servesTLS(loadBalancerIP) }, "after the CNI was deleted")
 
 	_, err = io.ReadAll(connection)
@@ -94,7 +95,7 @@ func createLoadBalancer(t *testing.T, client *controlplane.Client, address strin
 		},
 	}
 	operator.Spec.Selector = &metav1.LabelSelector{MatchLabels: operator.Labels}
-	operator.Spec.Template = CNI().Spec.Template
+	operator.Spec.Template = cniDaemonSet().Spec.Template
 	operator.Spec.Template.Labels = operator.Labels
 
 	create("/apis/apps/v1/namespaces/kube-system/deployments", operator)

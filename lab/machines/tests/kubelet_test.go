@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	daemonSets = "/apis/apps/v1/namespaces/kube-system/daemonsets"
-	jobs       = "/apis/batch/v1/namespaces/default/jobs"
+	daemonSetsPath = "/apis/apps/v1/namespaces/kube-system/daemonsets"
+	jobsPath       = "/apis/batch/v1/namespaces/default/jobs"
 )
 
 // kubeletSuite is a cluster with one control plane node, c1, and one worker, w1.
@@ -42,7 +42,7 @@ func TestKubeletLifecycle(t *testing.T) {
 	c1 := cluster.Start("c1", "127.202.2.11")
 	c1Kubelet, _ := startKubelet(t, c1, "c1", c1.Address.String(), c1.Config, "boot 1")
 
-	require.NoError(t, c1.Bootstrap(t.Context(), "", false))
+	require.NoError(t, c1.BootstrapEtcd(t.Context()))
 	c1.AwaitHealthy()
 
 	w1Config := cluster.Config(machine.TypeWorker, func(cfg *v1alpha1.Config) {
@@ -69,13 +69,13 @@ func TestKubeletLifecycle(t *testing.T) {
 		}},
 	})
 
-	require.NoError(t, client.Do(t.Context(), "POST", daemonSets, CNI(), nil))
+	require.NoError(t, client.Do(t.Context(), "POST", daemonSetsPath, cniDaemonSet(), nil))
 
 	t.Run("a CNI makes nodes ready and lets pods start", s.testPodNetwork)
 	t.Run("a pod waits for its Secret", s.testMissingSecret)
 	t.Run("a Job completes", s.testJob)
 	t.Run("a deleted pod is replaced", s.testPodReplacement)
-	t.Run("faults remove the device and fail DaemonSet pods", s.testFaults)
+	t.Run("injected faults zero an extended resource and make DaemonSet pods unready", s.testFaults)
 	t.Run("a powered-off node becomes Unknown, and recovers", s.testPowerCut)
 	t.Run("labels and taints follow the machine config", s.testMetadata)
 }
@@ -96,7 +96,7 @@ func (s *kubeletSuite) testRegistration(t *testing.T) {
 func (s *kubeletSuite) testRestrictedLabel(t *testing.T) {
 	const role = "node-role.kubernetes.io/storage"
 
-	setRole := func(value any) {
+	setRoleAsAdmin := func(value any) {
 		patch := map[string]any{"metadata": map[string]any{"labels": map[string]any{role: value}}}
 		require.NoError(t, s.client.Do(t.Context(), "PATCH", "/api/v1/nodes/w1", patch, nil))
 	}
@@ -112,7 +112,7 @@ func (s *kubeletSuite) testRestrictedLabel(t *testing.T) {
 	}, waitTimeout, pollInterval)
 	require.Equal(t, "7", s.w1Kubelet.Node().Labels["example.org/rack"])
 
-	setRole("")
+	setRoleAsAdmin("")
 	node := awaitNode(t, s.client, "w1", func(n *corev1.Node) bool {
 		return n.Labels["example.org/rack"] == "8"
 	})
@@ -120,7 +120,7 @@ func (s *kubeletSuite) testRestrictedLabel(t *testing.T) {
 	require.Equal(t, `["example.org/slow"]`, node.Annotations["talos.dev/owned-taints"])
 
 	s.w1Kubelet.Update(s.w1Config)
-	setRole(nil)
+	setRoleAsAdmin(nil)
 }
 
 func (s *kubeletSuite) testMirrorPods(t *testing.T) {
@@ -172,11 +172,11 @@ func (s *kubeletSuite) testJob(t *testing.T) {
 		Containers:    []corev1.Container{{Name: "once", Image: "once"}},
 	}
 
-	require.NoError(t, s.client.Do(t.Context(), "POST", jobs, job, nil))
+	require.NoError(t, s.client.Do(t.Context(), "POST", jobsPath, job, nil))
 	Await(t, func() bool {
 		var found batchv1.Job
 
-		return s.client.Do(t.Context(), "GET", jobs+"/once", nil, &found) == nil &&
+		return s.client.Do(t.Context(), "GET", jobsPath+"/once", nil, &found) == nil &&
 			found.Status.Succeeded == 1
 	})
 }
@@ -193,29 +193,29 @@ func (s *kubeletSuite) testPodReplacement(t *testing.T) {
 }
 
 func (s *kubeletSuite) testFaults(t *testing.T) {
-	driver := CNI()
+	driver := cniDaemonSet()
 	driver.Name = "driver"
 	driver.Spec.Selector.MatchLabels["app"] = "driver"
-	driver.Spec.Template.Spec.Volumes = nil
-	require.NoError(t, s.client.Do(t.Context(), "POST", daemonSets, driver, nil))
+	driver.Spec.Template.Spec.Volumes = nil // without the CNI config mount, it is not a CNI
+	require.NoError(t, s.client.Do(t.Context(), "POST", daemonSetsPath, driver, nil))
 
-	isReady := func(number int32) func() bool {
+	hasReadyPods := func(number int32) func() bool {
 		return func() bool {
 			var found appsv1.DaemonSet
 
-			return s.client.Do(t.Context(), "GET", daemonSets+"/driver", nil, &found) == nil &&
+			return s.client.Do(t.Context(), "GET", daemonSetsPath+"/driver", nil, &found) == nil &&
 				found.Status.NumberReady == number
 		}
 	}
-	Await(t, isReady(2))
+	Await(t, hasReadyPods(2))
 
 	faultsActive.Store(true)
-	Await(t, isReady(0))
+	Await(t, hasReadyPods(0))
 	awaitNode(t, s.client, "w1", func(n *corev1.Node) bool {
 		return n.Status.Allocatable.Name(kubelet.Device, "").IsZero()
 	})
 	faultsActive.Store(false)
-	Await(t, isReady(2))
+	Await(t, hasReadyPods(2))
 }
 
 func (s *kubeletSuite) testPowerCut(t *testing.T) {
@@ -276,7 +276,7 @@ func startKubelet(
 		DaemonSetsFail: faultsActive.Load,
 	}
 	if hostname == controlPlane.Hostname {
-		options.StaticPods = func() []controlplane.Status { return controlPlane.Statuses()[1:] }
+		options.StaticPods = controlPlane.StaticPodStatuses
 	}
 
 	started := kubelet.New(options)

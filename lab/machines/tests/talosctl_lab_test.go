@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	schematic = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
-	installer = "factory.talos.dev/metal-installer/" + schematic
+	emptySchematicID = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
+	installer        = "factory.talos.dev/metal-installer/" + emptySchematicID
 	// Clusters start at the old versions and are upgraded from there.
 	oldTalos, newTalos, newerTalos = "v1.13.5", "v1.14.1", "v1.14.2"
 	oldKubernetes, newKubernetes   = "1.36.3", "1.37.3"
@@ -51,7 +51,8 @@ func newLab(t *testing.T) *lab {
 	return l
 }
 
-// addMachine adds a machine, and writes its config to <name>.yaml.
+// addMachine adds a machine, and writes <name>.yaml: the <role>.yaml that `talosctl gen config`
+// has generated, with the hostname set.
 func (l *lab) addMachine(name, address, role string) *machine.Machine {
 	l.t.Helper()
 
@@ -102,6 +103,12 @@ func (l *lab) talosctlFails(args ...string) string {
 	require.Error(l.t, err, "talosctl %s\n%s", strings.Join(args, " "), output)
 
 	return output
+}
+
+// awaitSuccess retries talosctl until it succeeds.
+func (l *lab) awaitSuccess(args ...string) {
+	l.t.Helper()
+	l.awaitOutput("", args...)
 }
 
 // awaitOutput retries talosctl until it succeeds and its output contains text.

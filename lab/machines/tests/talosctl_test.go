@@ -14,6 +14,7 @@ import (
 	"phoebe.dev/lab/machines/machine"
 )
 
+// The addresses of three control plane nodes and a worker.
 const (
 	c1 = "127.201.2.1"
 	c2 = "127.201.2.2"
@@ -50,6 +51,7 @@ func TestTalosctlWorkflows(t *testing.T) {
 	l.talosctl("config", "endpoint", c1, c2, c3)
 	l.talosctl("config", "node", c1)
 
+	// addMachine also writes each machine's config to <name>.yaml.
 	machines := map[string]*machine.Machine{
 		c1: l.addMachine("c1", c1, "controlplane"),
 		c2: l.addMachine("c2", c2, "controlplane"),
@@ -61,17 +63,17 @@ func TestTalosctlWorkflows(t *testing.T) {
 		name string
 		run  func(map[string]*machine.Machine)
 	}{
-		{"maintenance", l.maintenance},
-		{"bootstrap", l.bootstrap},
-		{"observation", l.observation},
-		{"etcd", l.etcd},
-		{"configuration", l.configuration},
-		{"upgrade", l.upgrade},
-		{"upgrade-k8s", l.upgradeKubernetes},
-		{"faults", l.faults},
-		{"reset", l.reset},
-		{"member removal", l.memberRemoval},
-		{"recovery", l.recovery},
+		{"installs Talos from maintenance mode", l.maintenance},
+		{"bootstraps etcd and Kubernetes", l.bootstrap},
+		{"reads services, logs, files and resources", l.readNodeState},
+		{"inspects, snapshots and defragments etcd", l.etcd},
+		{"applies live and staged config changes", l.configuration},
+		{"upgrades Talos", l.upgrade},
+		{"upgrades the Kubernetes control plane", l.upgradeKubernetes},
+		{"recovers from a network outage", l.networkOutage},
+		{"resets nodes", l.reset},
+		{"removes etcd members", l.memberRemoval},
+		{"restores etcd from a snapshot", l.recovery},
 	} {
 		if !t.Run(flow.name, func(t *testing.T) { l.t = t; flow.run(machines) }) {
 			t.FailNow()
@@ -156,11 +158,11 @@ func (l *lab) bootstrap(machines map[string]*machine.Machine) {
 	)
 }
 
-func (l *lab) observation(map[string]*machine.Machine) {
+func (l *lab) readNodeState(map[string]*machine.Machine) {
 	require.Regexp(l.t, `etcd\s+Running\s+OK`, l.talosctl("services"))
 	require.Contains(l.t, l.talosctl("dmesg"), "booting")
 	require.NotEmpty(l.t, l.talosctl("logs", "etcd", "--tail", "1"))
-	require.Contains(l.t, l.talosctl("get", "extensions"), schematic)
+	require.Contains(l.t, l.talosctl("get", "extensions"), emptySchematicID)
 	require.Equal(
 		l.t, map[string]any{"ready": true, "unmetConditions": []any{}},
 		l.resourceSpec(c1, "machinestatus", "machine")["status"],
@@ -247,7 +249,8 @@ func (l *lab) configuration(machines map[string]*machine.Machine) {
 	)
 }
 
-// upgrade tests a fallback with the legacy API, and then upgrades with the lifecycle API.
+// upgrade first uses the legacy API on a node that then boots its previous Talos again. It then
+// upgrades all nodes with the lifecycle API.
 func (l *lab) upgrade(machines map[string]*machine.Machine) {
 	require.NoError(l.t, machines[c3].InjectFault("fallback"))
 	l.talosctl("-n", c3, "upgrade", "--legacy", "-i", installer+":"+newTalos, "--timeout", "90s")
@@ -283,7 +286,7 @@ func (l *lab) upgradeKubernetes(map[string]*machine.Machine) {
 	require.Equal(l.t, []string{"v" + oldKubernetes}, versions())
 }
 
-func (l *lab) faults(machines map[string]*machine.Machine) {
+func (l *lab) networkOutage(machines map[string]*machine.Machine) {
 	require.NoError(l.t, machines[c3].InjectFault("drop"))
 	l.kubectl("wait", "--for=condition=Ready=unknown", "node/c3", "--timeout=60s")
 	l.talosctlFails("-n", c3, "version")
@@ -321,7 +324,8 @@ func (l *lab) reset(machines map[string]*machine.Machine) {
 func (l *lab) memberRemoval(machines map[string]*machine.Machine) {
 	for line := range strings.SplitSeq(l.talosctl("etcd", "members"), "\n") {
 		if strings.Contains(line, c2) {
-			l.talosctl("etcd", "remove-member", strings.Fields(line)[1])
+			memberID := strings.Fields(line)[1]
+			l.talosctl("etcd", "remove-member", memberID)
 		}
 	}
 
