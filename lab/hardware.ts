@@ -3,7 +3,7 @@ import type { Cluster, Node } from "../config/schema.ts";
 
 /** A simulated machine in `lab.json`. */
 export interface MachineSpec {
-  /** The hostname of the first node that was declared at its address. */
+  /** Unique: the hostname of its first node, followed by the address if that name was taken. */
   readonly name: string;
   readonly address: string;
   readonly arch: string;
@@ -20,7 +20,8 @@ export interface MachineSpec {
 
 /**
  * Adds a machine for each new node, and powers off the machines of other stacks. As with
- * real hardware, a machine keeps running when its node is renamed or no longer declared.
+ * real hardware, a machine keeps running when its node is renamed or no longer declared. It
+ * follows its node to a new address, unless another node is declared at the old one.
  *
  * @param models - Hardware models for new machines, by hostname.
  */
@@ -29,18 +30,25 @@ export function assignMachines(
   { nodes, talosVersion }: Cluster,
   models: Readonly<Record<string, string>>,
 ): void {
-  for (const { hostname: name, address, arch, installDisk } of nodes) {
+  const declaredAddresses = new Set(nodes.map(({ address }) => address));
+  for (const { hostname, address, arch, installDisk } of nodes) {
     const assignment = { address, stack, disk: diskPropertiesOf(installDisk), off: false };
-    const existing =
-      machines.find((machine) => machine.address === address) ??
-      machines.find((machine) => machine.name === name);
-    if (existing) Object.assign(existing, assignment);
-    else machines.push({ name, arch, talos: talosVersion, hardware: models[name], ...assignment });
+    const sameAddress = machines.find((machine) => machine.address === address);
+    const sameName = machines.find((machine) => machine.name === hostname);
+
+    if (sameAddress) {
+      Object.assign(sameAddress, assignment);
+    } else if (sameName && !declaredAddresses.has(sameName.address)) {
+      Object.assign(sameName, assignment);
+    } else {
+      const name = sameName ? `${hostname}-${address}` : hostname;
+      machines.push({ name, arch, talos: talosVersion, hardware: models[hostname], ...assignment });
+    }
   }
   for (const machine of machines) machine.off = machine.stack !== stack;
 }
 
-/** Reads a selector, or the equality tests in a CEL expression. */
+/** Returns the disk properties that a selector, or a CEL expression's equality tests, require. */
 function diskPropertiesOf(installDisk: Node["installDisk"]): MachineSpec["disk"] {
   if (typeof installDisk !== "string") return installDisk;
   const tests = [...installDisk.matchAll(/\bdisk\.(\w+) *== *(["'])(.*?)\2/g)];

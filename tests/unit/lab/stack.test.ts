@@ -110,6 +110,27 @@ describe("the lab's machines", () => {
     ]);
   });
 
+  test("follow their node to a new address", () => {
+    expect(redeclare("home", [{ ...c1, address: c2.address }])).toMatchObject([
+      { name: "c1", address: c2.address },
+      { name: "w1" },
+    ]);
+  });
+
+  test.each(["before", "after"])(
+    "stay with a renamed node whose old name goes to a new node, listed %s it",
+    (order) => {
+      const renamed = { ...c1, hostname: "renamed" };
+      const added = { ...c2, hostname: "c1" };
+      const nodes = order === "before" ? [added, renamed] : [renamed, added];
+      expect(redeclare("home", nodes)).toMatchObject([
+        { name: "c1", address: renamed.address },
+        { name: "w1" },
+        { name: `c1-${added.address}`, address: added.address },
+      ]);
+    },
+  );
+
   test("are powered off if another stack runs and does not declare them", () => {
     expect(redeclare("other", [c1]).map(({ off }) => off)).toEqual([false, true]);
   });
