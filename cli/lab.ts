@@ -65,7 +65,7 @@ export async function start(options: LabOptions): Promise<void> {
 
 async function startAndReport(folder: string, options: LabOptions): Promise<StartedLab> {
   const started = await startLab(folder, options);
-  const names = started.standIns.join(", ");
+  const names = started.standInPlugins.join(", ");
   if (names) log(`Using stand-ins for Pulumi plugins that could not be downloaded: ${names}`);
   reportEndpoint(started);
   const { restored } = started;

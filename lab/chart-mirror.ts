@@ -22,7 +22,7 @@ import { packageRoot, projectRoot } from "../config/paths.ts";
 import type { Cluster } from "../config/schema.ts";
 import type { Settings } from "../config/stack-config.ts";
 
-/** The default `chartMirror` of a project's labs. */
+/** The folder of chart archives that a project's labs share: their default `chartMirror`. */
 export const sharedMirror = ".lab/charts";
 
 const standInFolder = (chart: string) => join(packageRoot, "lab/charts", chart);
@@ -37,12 +37,12 @@ export const mirrorPath = (mirror: string, { chart, version }: Release) =>
 /** Fills the shared mirror, if the stack uses it. Charts without a stand-in are downloaded. */
 export async function packCharts(
   { apps, chartMirror }: Cluster,
-  declared: Settings,
+  userSettings: Settings,
 ): Promise<void> {
   if (chartMirror !== sharedMirror) return;
   const mirror = join(projectRoot, sharedMirror);
   for (const release of readApps(projectRoot, apps).releases) {
-    const source = String(declared.chartMirror ?? release.repository);
+    const source = String(userSettings.chartMirror ?? release.repository);
     const archive = mirrorPath(mirror, release);
     if (!hasStandIn(release.chart))
       writeAtomically(archive, await fetchArchive(projectRoot, source, release));

@@ -59,6 +59,7 @@ export async function withCni(
   }
 }
 
+/** Installs the simulated CNI, unless Talos deploys a CNI or the cluster already has one. */
 async function installIfMissing({ stack, context, node, api }: LabConnection): Promise<boolean> {
   const config = stack.configs.get(node.hostname) ?? "";
   if (config.includes(cniFolder) || bootstrapManifests(config).includes("Flannel")) return false;

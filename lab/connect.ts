@@ -18,7 +18,9 @@ export interface LabStack {
 
 /** Clients for a lab's cluster, which need not exist yet. */
 export interface LabConnection {
+  /** The stack with its secrets resolved. */
   readonly stack: OpenedStack;
+  /** The API clients and cluster settings that the functions in `rollout/` take. */
   readonly context: RealContext;
   /** The first control plane node. */
   readonly node: NodeRef;
@@ -26,7 +28,7 @@ export interface LabConnection {
   readonly api: Kubernetes;
 }
 
-/** Opens the lab's copy of a stack file, and issues credentials from its secrets. */
+/** Loads the lab's copy of a stack file, and issues credentials from its secrets. */
 export async function connectToLab(lab: LabStack, signal?: AbortSignal): Promise<LabConnection> {
   const file = `Pulumi.${lab.stack}.yaml`;
   const declared = await readStack(lab.project, file, readStackFile(lab.folder, file));

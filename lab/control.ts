@@ -103,11 +103,11 @@ export async function machinesOf(folder: string): Promise<MachineStatus[]> {
  */
 export async function failOnCrashLoop<T>(
   folder: string,
-  outer: AbortSignal | undefined,
+  callerSignal: AbortSignal | undefined,
   action: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const crash = new AbortController();
-  const signal = outer ? AbortSignal.any([outer, crash.signal]) : crash.signal;
+  const signal = callerSignal ? AbortSignal.any([callerSignal, crash.signal]) : crash.signal;
   const check = async () => {
     const machine = (await machinesOf(folder)).find(({ crashLoop }) => crashLoop);
     if (!machine?.crashLoop) return;

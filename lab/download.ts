@@ -35,7 +35,7 @@ async function get(url: string, signal?: AbortSignal): Promise<Response> {
 
 let online: Promise<boolean> | undefined;
 
-/** Whether the tools' publishers are reachable. Checks once, for at most 5 seconds. */
+/** Whether downloads are possible. It probes dl.k8s.io once, for at most 5 seconds. */
 export function isOnline(): Promise<boolean> {
   online ??= get("https://dl.k8s.io/release/stable.txt", AbortSignal.timeout(5_000)).then(
     () => true,

@@ -17,7 +17,7 @@ import { toolCache } from "./tools.ts";
 export interface LabOptions {
   readonly stack?: string;
   readonly dir?: string;
-  /** YAML values by stack setting. */
+  /** Overrides of the stack's settings: YAML text by key. */
   readonly set?: ReadonlyMap<string, string>;
   /** Models from `machines/machine/hardware.yaml` by hostname. */
   readonly hardware?: ReadonlyMap<string, string>;

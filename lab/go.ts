@@ -5,7 +5,7 @@ import { UserError } from "../clients/errors.ts";
 import { packageRoot } from "../config/paths.ts";
 import type { GoSource } from "./tools.ts";
 
-/** Use this for every Go command: other flags would compile the shared libraries again. */
+/** Use this for every Go command: different flags would miss Go's build cache. */
 export const goEnvironment = {
   GOFLAGS: "-trimpath -buildvcs=false -gcflags=all=-dwarf=false",
   // Collecting garbage only at the memory limit saves a quarter of the compile time.

@@ -6,7 +6,7 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { ProgramError, runProgram } from "../clients/process.ts";
-import { log, step } from "./log.ts";
+import { log, withStatus } from "./log.ts";
 import { writeScript } from "./shell.ts";
 
 /** The `pulumi` entry in an SDK's package.json. */
@@ -53,7 +53,8 @@ export async function installPlugins(
   const languageHost = join(dirname(pulumi), "pulumi-language-nodejs");
   if (!isOfficial(languageHost)) standIns.set("nodejs", languageHost);
 
-  // Projects share these scripts, so each finds its project's plugin through the lab's PATH.
+  // All projects share these scripts, so they cannot hold a project's path. Each lab puts its own
+  // `phoebe-lab-plugin` launcher on PATH instead.
   for (const [name, path] of standIns)
     if (!existsSync(path)) writeScript(path, [`exec phoebe-lab-plugin ${name} "$@"`]);
   return [...standIns.keys()];
@@ -74,7 +75,7 @@ async function download(pulumi: string, home: string, plugin: Plugin): Promise<v
   ];
   const env = { ...process.env, PULUMI_HOME: temporary, PULUMI_SKIP_UPDATE_CHECK: "true" };
   try {
-    await step(`Downloading the ${name} plugin`, `Downloaded the ${name} plugin`, () =>
+    await withStatus(`Downloading the ${name} plugin`, `Downloaded the ${name} plugin`, () =>
       runProgram(pulumi, args, { env, timeout: 900 }),
     );
     const target = dirname(executableOf(home, plugin));

@@ -5,7 +5,7 @@ import { UserError } from "../clients/errors.ts";
 import { ChecksumError, downloadInto, isOnline } from "./download.ts";
 import { buildInto } from "./go.ts";
 import { lock } from "./lock.ts";
-import { log, step } from "./log.ts";
+import { log, withStatus } from "./log.ts";
 import { folderOf, kubernetesVersions, type Tool, toolCache } from "./tools.ts";
 
 /** More builds at once would compile the libraries that they share several times. */
@@ -43,7 +43,7 @@ async function tryDownload(tool: Tool): Promise<void> {
     for (const file of tool.downloads) await downloadInto(folder, file);
   };
   try {
-    await step(`downloading ${tool.name}`, `downloaded ${tool.name}`, () =>
+    await withStatus(`downloading ${tool.name}`, `downloaded ${tool.name}`, () =>
       install(tool, download),
     );
   } catch (error) {
@@ -65,7 +65,7 @@ function prepareBuild(tool: Tool): () => Promise<void> {
         `supports Kubernetes ${kubernetesVersions().join(" and ")}.`,
     );
   const build = (folder: string) => buildInto(folder, source);
-  return () => step(`building ${title}`, `built ${title}`, () => install(tool, build));
+  return () => withStatus(`building ${title}`, `built ${title}`, () => install(tool, build));
 }
 
 /** Fills a temporary folder and renames it, so that a crash leaves no partial tool. */

@@ -2,7 +2,7 @@
 const { stderr } = process;
 const clearLine = stderr.isTTY ? "\r\x1b[K" : "";
 
-/** The start times of the running steps, by title. They share the terminal's last line. */
+/** The start times of the running tasks, by title. They share the terminal's last line. */
 const running = new Map<string, number>();
 
 function formatElapsed(startMs: number): string {
@@ -25,8 +25,8 @@ export function log(line: string): void {
   stderr.write(`${clearLine}${line}\n`);
 }
 
-/** Shows `title` while a slow task runs, then `doneTitle` with its duration. */
-export async function step<T>(
+/** Shows `title` while a task runs, then `doneTitle` with its duration if it was slow. */
+export async function withStatus<T>(
   title: string,
   doneTitle: string,
   task: () => Promise<T>,

@@ -10,7 +10,7 @@ const clusterSteps = {
 };
 
 /**
- * Counts the steps of a bring-up. Pulumi learns of a resource only when its dependencies exist, so
+ * Counts the steps of `pulumi up`. Pulumi learns of a resource only when its dependencies exist, so
  * the total comes from the stack: one step per node and per release, and {@link clusterSteps}.
  */
 export class BringUpProgress {

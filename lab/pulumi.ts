@@ -80,6 +80,7 @@ export function writeShellWrappers(folder: string, stack: string, cluster: Clust
   ]);
 }
 
+/** Writes a script that runs `phoebe lab sync` if the stack's files are newer than the lab's. */
 function writeSyncScript(folder: string, stack: string, { patches, apps }: Cluster): void {
   const copy = quote(labStackFile(folder, stack));
   const sources = [

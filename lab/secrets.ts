@@ -21,8 +21,8 @@ export interface SecretsRequest {
   readonly cluster: Cluster;
   /** The absolute path of an etcd snapshot whose Secrets the lab has to decrypt. */
   readonly snapshot?: string;
-  /** The real cluster's settings, which name the secrets with the snapshot's keys. */
-  readonly keySettings: Settings;
+  /** The real cluster's settings. They locate the secrets bundle that decrypts the snapshot. */
+  readonly snapshotStackSettings: Settings;
 }
 
 /**
@@ -57,7 +57,7 @@ async function readEncryptionKeys(request: SecretsRequest, snapshot: string) {
   const stackFile = `Pulumi.${request.stack}.yaml`;
   const origin = dirname(dirname(snapshot));
   const isFromLab = ["lab.json", stackFile].every((name) => existsSync(join(origin, name)));
-  const settings = isFromLab ? readStackFile(origin, stackFile) : request.keySettings;
+  const settings = isFromLab ? readStackFile(origin, stackFile) : request.snapshotStackSettings;
 
   // During a key rotation, a patch holds the second key.
   const references = readPatchFiles(request)

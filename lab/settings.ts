@@ -56,7 +56,7 @@ export async function readDeclaredSettings(
   return { settings: written, secrets: [] };
 }
 
-/** Uses the saved value of each setting that has not been edited since. */
+/** Uses the saved value of each setting that has not been edited since it was saved. */
 function applySavedValues(saved: SavedSettings, written: Settings): ResolvedSettings {
   const unchanged = Object.entries(saved.settings).filter(([key]) =>
     isDeepStrictEqual(saved.written[key], written[key]),

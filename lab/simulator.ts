@@ -4,10 +4,10 @@ import { join } from "node:path";
 import { isSourceCheckout, packageRoot } from "../config/paths.ts";
 import { buildInto } from "./go.ts";
 import { ensureTools } from "./install-tools.ts";
-import { step } from "./log.ts";
+import { withStatus } from "./log.ts";
 import { arch, programOf, type Tool } from "./tools.ts";
 
-/** The file in which the package's build describes its simulator. */
+/** The npm package's {@link SimulatorManifest}, which is written when the package is built. */
 export const simulatorManifest = "lab/simulator.json";
 
 /** `version` is a digest of the sources. Only a release has downloads, one per architecture. */
@@ -29,7 +29,7 @@ function readPackagedSimulator(): Tool {
   return { name: "machines", version, downloads: forThisComputer, source };
 }
 
-/** In the npm package the simulator is a tool like the others. A checkout builds its own. */
+/** The simulator as a tool to download or build. Undefined in a git checkout of phoebe. */
 export const packagedSimulator = isSourceCheckout ? undefined : readPackagedSimulator();
 
 /** The path of the simulator's executable. */
@@ -48,7 +48,7 @@ export async function ensureSimulator(): Promise<void> {
   const staging = `${simulatorPath}.${process.pid}`;
   mkdirSync(staging, { recursive: true });
   try {
-    await step("building the machine simulator", "built the machine simulator", () =>
+    await withStatus("building the machine simulator", "built the machine simulator", () =>
       buildInto(staging, source),
     );
     renameSync(join(staging, "machines"), simulatorPath);

@@ -44,8 +44,8 @@ const realNodeKeys = ["maintenanceAddress", "platform"];
 /**
  * Adapts a stack to the lab in `folder`. It writes nothing.
  *
- * @param resolved - From `readDeclaredSettings`. Its secrets are redacted from messages.
- * @throws {UserError} If a setting is invalid or encrypted, or points away from this computer.
+ * @param resolved - The user's decrypted settings. Their secrets are redacted from messages.
+ * @throws {UserError} If a setting is invalid or encrypted, or is a non-loopback URL.
  */
 export function deriveStack(folder: string, lab: Lab, resolved: ResolvedSettings): DerivedStack {
   const hide = (text: string) => redact(text, resolved.secrets);
@@ -95,7 +95,7 @@ function labSettings(folder: string, { stack, factory }: Lab): Settings {
     // Simulated machines report this platform, and an upgrade to another one is refused.
     platform: "metal",
     chartMirror: sharedMirror,
-    // The lab's fake charts have other digests. Real ones are verified as they enter the mirror.
+    // The lab's fake charts cannot match a pinned digest. Real ones are verified on download.
     verifyChartDigests: false,
     cacheDir: inLab("."),
     secrets: inLab(`talsecret.${stack}.yaml`),

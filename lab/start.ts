@@ -19,7 +19,7 @@ import {
   writeLab,
 } from "./folder.ts";
 import { assignMachines } from "./hardware.ts";
-import { log, step } from "./log.ts";
+import { log, withStatus } from "./log.ts";
 import { prepareTools } from "./prepare.ts";
 import { initStack, writeShellWrappers } from "./pulumi.ts";
 import type { Restored } from "./restore.ts";
@@ -32,7 +32,7 @@ export interface StartedLab extends LabStack {
   /** The stack's settings in the lab, with loopback addresses. */
   readonly cluster: Cluster;
   /** The Pulumi plugins that could not be downloaded, for which `lab/plugins` stands in. */
-  readonly standIns: readonly string[];
+  readonly standInPlugins: readonly string[];
   /** Present if it started from a snapshot. */
   readonly restored?: Restored;
   /** The declared endpoint, if a control plane node's address replaces it. */
@@ -45,7 +45,7 @@ interface StartOptions extends LabOptions {
   /** The stack's settings, if the caller has already read them. */
   readonly declared?: ResolvedSettings;
   /** The settings of the stack that has the snapshot's encryption key. Defaults to this stack. */
-  readonly keySettings?: Settings;
+  readonly snapshotStackSettings?: Settings;
   /** Interrupts restoring a snapshot. */
   readonly signal?: AbortSignal;
 }
@@ -62,10 +62,10 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   if (snapshot) await prepareForSnapshot(folder, stack, snapshot);
 
   mkdirSync(folder, { recursive: true, mode: 0o700 });
-  const standIns = await prepareTools(folder, cluster.kubernetesVersion);
+  const standInPlugins = await prepareTools(folder, cluster.kubernetesVersion);
   await packCharts(cluster, declared.settings);
-  const { keySettings = declared.settings } = options;
-  await ensureSecrets(folder, { project, stack, cluster, snapshot, keySettings });
+  const { snapshotStackSettings = declared.settings } = options;
+  await ensureSecrets(folder, { project, stack, cluster, snapshot, snapshotStackSettings });
 
   const previousStack = readLab(folder)?.stack ?? stack;
   if (previousStack !== stack) log(`Switching from the stack ${previousStack} to ${stack}`);
@@ -74,10 +74,11 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   writeLab(folder, lab);
 
   if (await isRunning(folder)) await callSimulator(folder, "POST", "/refresh");
-  else await step("Starting the machines", "Started the machines", () => startMachines(folder));
+  else
+    await withStatus("Starting the machines", "Started the machines", () => startMachines(folder));
   await initStack(folder, stack);
 
-  const started = { folder, project, stack, cluster, standIns, replacedEndpoint };
+  const started = { folder, project, stack, cluster, standInPlugins, replacedEndpoint };
   return snapshot ? { ...started, restored: await restore(started, snapshot, signal) } : started;
 }
 
@@ -111,7 +112,7 @@ async function prepareForSnapshot(folder: string, stack: string, snapshot: strin
 async function restore(lab: LabStack, snapshot: string, signal?: AbortSignal): Promise<Restored> {
   // Rarely needed, and slow to load.
   const { restoreSnapshot } = await import("./restore.ts");
-  return step("Restoring the snapshot", "Restored the snapshot", () =>
+  return withStatus("Restoring the snapshot", "Restored the snapshot", () =>
     restoreSnapshot(lab, snapshot, signal),
   );
 }
@@ -120,7 +121,7 @@ async function restore(lab: LabStack, snapshot: string, signal?: AbortSignal): P
 export async function stopMachines(folder: string): Promise<boolean> {
   if (!(await isRunning(folder))) return false;
   // The simulator answers by exiting, which fails the request.
-  await step("Stopping the machines", "Stopped the machines", () =>
+  await withStatus("Stopping the machines", "Stopped the machines", () =>
     callSimulator(folder, "POST", "/stop").catch(() => ""),
   );
   return true;

@@ -54,7 +54,7 @@ function pinnedVersion(module: string, dependency: string): string {
   return new RegExp(`${dependency} (v\\S+)`).exec(text)?.[1] ?? "";
 }
 
-function onGitHub(repository: string, version: string, file: string, checksums: string) {
+function gitHubDownloads(repository: string, version: string, file: string, checksums: string) {
   const release = `https://github.com/${repository}/releases/download/${version}`;
   return [{ url: `${release}/${file}`, checksumsUrl: `${release}/${checksums}` }];
 }
@@ -68,7 +68,7 @@ export function pulumi(): Tool {
   return {
     name: "pulumi",
     version,
-    downloads: onGitHub("pulumi/pulumi", version, archive, checksums),
+    downloads: gitHubDownloads("pulumi/pulumi", version, archive, checksums),
     source: {
       module,
       packages: { pulumi: "github.com/pulumi/pulumi/pkg/v3/cmd/pulumi" },
@@ -86,7 +86,12 @@ export function talosctl(requested?: string): Tool {
   return {
     name: "talosctl",
     version,
-    downloads: onGitHub("siderolabs/talos", version, `talosctl-linux-${arch}`, "sha256sum.txt"),
+    downloads: gitHubDownloads(
+      "siderolabs/talos",
+      version,
+      `talosctl-linux-${arch}`,
+      "sha256sum.txt",
+    ),
     source: version === pinned ? { module, packages } : undefined,
   };
 }
@@ -99,7 +104,7 @@ export function etcd(): Tool {
   return {
     name: "etcd",
     version,
-    downloads: onGitHub("etcd-io/etcd", version, archive, "SHA256SUMS"),
+    downloads: gitHubDownloads("etcd-io/etcd", version, archive, "SHA256SUMS"),
     source: {
       module,
       packages: { etcd: "go.etcd.io/etcd/server/v3", etcdutl: "go.etcd.io/etcd/etcdutl/v3" },
@@ -149,7 +154,7 @@ export function helmHelper(): Tool {
 /** The path of {@link helmHelper}. */
 export const helmProgram = () => programOf(helmHelper());
 
-/** The Helm CLI, which pulls charts and installs bootstrap releases. */
+/** The Helm CLI, which pulls charts and installs the releases that Flux later takes over. */
 export function helmCli(): Tool {
   const { version } = helmHelper();
   const url = `https://get.helm.sh/helm-${version}-linux-${arch}.tar.gz`;
@@ -170,6 +175,6 @@ export function sops(): Tool {
   // renovate: depName=getsops/sops
   const version = "v3.13.3";
   const file = `sops-${version}.linux.${arch}`;
-  const downloads = onGitHub("getsops/sops", version, file, `sops-${version}.checksums.txt`);
+  const downloads = gitHubDownloads("getsops/sops", version, file, `sops-${version}.checksums.txt`);
   return { name: "sops", version, downloads };
 }

@@ -16,14 +16,14 @@ const maxLineLength = 64 * 1024;
 
 serve({
   version: "1.2.1",
-  async apply({ urn, name, inputs, before, preview }) {
+  async apply({ urn, name, inputs, oldOutputs, preview }) {
     const unsupported = Object.keys(inputs).filter((key) => !supportedInputs.includes(key));
     if (unsupported.length > 0)
       throw new Error(`the lab's plugin does not support ${unsupported.join(", ")}`);
 
     const id = randomId(name);
     if (preview || hasUnknown(inputs)) return { id };
-    return { id, outputs: { ...inputs, ...(await runCommand(urn, inputs, before)) } };
+    return { id, outputs: { ...inputs, ...(await runCommand(urn, inputs, oldOutputs)) } };
   },
 });
 
@@ -31,8 +31,11 @@ serve({
  * Returns the command's environment. Like the official provider, it includes the previous run's
  * stdout and stderr without truncating them.
  */
-function environmentOf({ environment, addPreviousOutputInEnv = true }: Values, before?: Values) {
-  const previous = addPreviousOutputInEnv ? before : undefined;
+function environmentOf(
+  { environment, addPreviousOutputInEnv = true }: Values,
+  oldOutputs?: Values,
+) {
+  const previous = addPreviousOutputInEnv ? oldOutputs : undefined;
   return {
     ...process.env,
     ...environment,
@@ -41,12 +44,12 @@ function environmentOf({ environment, addPreviousOutputInEnv = true }: Values, b
   };
 }
 
-async function runCommand(urn: string, inputs: Values, before?: Values) {
+async function runCommand(urn: string, inputs: Values, oldOutputs?: Values) {
   const { create, update, stdin = "", logging = "stdoutAndStderr" } = inputs;
-  const command = (before && update) || create;
+  const command = (oldOutputs && update) || create;
   // On Ctrl-C the official provider gives a command no chance to clean up.
   const child = spawn("/bin/sh", ["-c", command], {
-    env: environmentOf(inputs, before),
+    env: environmentOf(inputs, oldOutputs),
     signal,
     killSignal: "SIGKILL",
   });

@@ -78,6 +78,7 @@ function argumentsOf(request: language.RunRequest): string[] {
 }
 
 function environmentOf(request: language.RunRequest): NodeJS.ProcessEnv {
+  // The SDK expects keys in the form `<namespace>:config:<name>`.
   const config = request
     .getConfigMap()
     .toObject()

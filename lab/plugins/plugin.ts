@@ -30,7 +30,7 @@ export interface Change {
   readonly name: string;
   readonly inputs: Values;
   /** The outputs in the state. Undefined for a create. */
-  readonly before?: Values;
+  readonly oldOutputs?: Values;
   readonly preview: boolean;
 }
 
@@ -86,6 +86,7 @@ export class NotReadyError extends ErrorWithMetadata {
 const toStruct = (values: Values) =>
   struct.Struct.fromJavaScript(JSON.parse(JSON.stringify(values)));
 const fromStruct = (message?: { toJavaScript(): object }): Values => message?.toJavaScript() ?? {};
+/** Extracts the type from `urn:pulumi:<stack>::<project>::<parent type>$<type>::<name>`. */
 const typeOf = (urn: string) => urn.split("::")[2]?.split("$").at(-1) ?? "";
 
 /** Whether values contain Pulumi's placeholder for what a preview does not know yet. */
@@ -126,8 +127,8 @@ export function serve(plugin: Plugin): void {
     },
     async update(request: provider.UpdateRequest) {
       const inputs = fromStruct(request.getNews());
-      const before = fromStruct(request.getOlds());
-      const { outputs = inputs } = await plugin.apply({ ...targetOf(request), inputs, before });
+      const oldOutputs = fromStruct(request.getOlds());
+      const { outputs = inputs } = await plugin.apply({ ...targetOf(request), inputs, oldOutputs });
       return new provider.UpdateResponse().setProperties(toStruct(outputs));
     },
     read: (request: provider.ReadRequest) => read(plugin, request),
@@ -184,7 +185,8 @@ let engineClient: EngineClient | undefined;
 
 /** Shows a status line beside a resource in Pulumi's progress display. */
 export function showStatus(urn: string, line: string): void {
-  engineClient ??= new EngineClient(process.argv[2] ?? "", grpc.credentials.createInsecure(), {
+  const engineAddress = process.argv[2] ?? "";
+  engineClient ??= new EngineClient(engineAddress, grpc.credentials.createInsecure(), {
     "grpc.enable_http_proxy": 0,
   });
   const request = new engine.LogRequest()

@@ -21,9 +21,9 @@ serve({
   },
   findUpdateCause: (type, outputs) =>
     type === kubeconfigType && expiresSoon(outputs) ? "kubernetesClientConfiguration" : undefined,
-  async apply({ type, inputs, before, preview }) {
-    if (type === kubeconfigType && before && !expiresSoon(before))
-      return { outputs: { ...before, ...inputs } };
+  async apply({ type, inputs, oldOutputs, preview }) {
+    if (type === kubeconfigType && oldOutputs && !expiresSoon(oldOutputs))
+      return { outputs: { ...oldOutputs, ...inputs } };
     if (preview) return {};
     if (type === kubeconfigType) return fetchKubeconfig(inputs);
     if (type === schematicType) return { id: await postSchematic(inputs.schematic) };

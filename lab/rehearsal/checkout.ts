@@ -6,7 +6,7 @@ import { UserError } from "../../clients/errors.ts";
 import { readIfPresent } from "../../config/files.ts";
 
 /** The root folders of the user's repository and of the checkout. */
-interface Trees {
+interface Roots {
   readonly repository: string;
   readonly checkout: string;
 }
@@ -24,11 +24,11 @@ export async function checkOut(project: string, commit: string, checkout: string
   const withoutHooks = ["-c", "core.hooksPath=/dev/null"];
   await git(repository, ...withoutHooks, "worktree", "add", "--detach", checkout, commit);
 
-  const trees = { repository, checkout };
+  const roots = { repository, checkout };
   const prefix = relative(repository, project);
-  await linkIgnoredFiles(trees);
+  await linkIgnoredFiles(roots);
   // In an npm workspace, the packages are above the project.
-  for (const folder of ancestorsOf(prefix)) await providePackages(trees, folder);
+  for (const folder of ancestorsOf(prefix)) await providePackages(roots, folder);
   return join(checkout, prefix);
 }
 
@@ -45,12 +45,13 @@ async function assertChangedSince(repository: string, commit: string): Promise<v
  * Links the files that git ignores into the checkout. A stack may need ignored files, such as a
  * patch with a secret in it.
  */
-async function linkIgnoredFiles({ repository, checkout }: Trees): Promise<void> {
+async function linkIgnoredFiles({ repository, checkout }: Roots): Promise<void> {
   const exclusions = ["node_modules", ".*", "backups"].map(
     (name) => `:(exclude,glob)**/${name}/**`,
   );
   const args = ["ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--"];
   const ignored = (await git(repository, ...args, ...exclusions)).split("\0");
+  // Skip Helm releases that were added after the commit: their folders would be incomplete.
   const isNewRelease = (folder: string) =>
     existsSync(join(repository, folder, "release.yaml")) && !existsSync(join(checkout, folder));
 
@@ -65,7 +66,7 @@ async function linkIgnoredFiles({ repository, checkout }: Trees): Promise<void> 
  * Links `node_modules` into the checkout. If the commit has a different lock file, it installs that
  * commit's packages instead, so that an update of phoebe is rehearsed too.
  */
-async function providePackages({ repository, checkout }: Trees, folder: string): Promise<void> {
+async function providePackages({ repository, checkout }: Roots, folder: string): Promise<void> {
   const [current, previous] = [join(repository, folder), join(checkout, folder)];
   if (!existsSync(join(current, "node_modules"))) return;
 

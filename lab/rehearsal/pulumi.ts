@@ -1,4 +1,4 @@
-/** Runs Pulumi for a rehearsal. */
+/** Runs Pulumi for a rehearsal, on a revision: the stack before or after the rehearsed change. */
 import { existsSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { UserError } from "../../clients/errors.ts";
@@ -17,7 +17,7 @@ export async function preview(revision: Revision, signal: AbortSignal): Promise<
   return JSON.parse(readFileSync(planFile, "utf8"));
 }
 
-/** Runs `pulumi up`. @throws {UserError} As soon as a step fails or a program is crash-looping. */
+/** Runs `pulumi up`. @throws {UserError} At the first error, or a control plane crash loop. */
 export function up(revision: Revision, interrupt: AbortSignal): Promise<EngineResult> {
   return failOnCrashLoop(rehearsalFolder, interrupt, (signal) => runPulumi("up", revision, signal));
 }
@@ -47,7 +47,7 @@ async function runPulumi(
   });
   signal.throwIfAborted();
   if (result.succeeded) return result;
-  // The error of a step contains its whole output, which ends with the cause.
+  // A Command resource's error is a header line, which is dropped, and then the command's output.
   const [error = ""] = result.errors;
   throw new UserError(error.replace(/^(error: )?(exit status \d+: running .*\n)?/, ""));
 }

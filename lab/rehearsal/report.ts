@@ -107,9 +107,9 @@ function formatFailure({ message, logFolder }: Failure, seconds: number): string
 }
 
 function listChanges({ plan, before, after, resources }: Success): string[] {
-  const events = after.flatMap((machine) => describeMachine(before, machine) ?? []);
-  const changes = [...Map.groupBy(events, (event) => event)].map(
-    ([event, { length }]) => `${pluralize(length, "node")} ${event}`,
+  const descriptions = after.flatMap((machine) => describeMachineChange(before, machine) ?? []);
+  const changes = [...Map.groupBy(descriptions, (text) => text)].map(
+    ([text, { length }]) => `${pluralize(length, "node")} ${text}`,
   );
 
   const reconfigured = countReconfigured(plan);
@@ -124,7 +124,10 @@ function listChanges({ plan, before, after, resources }: Success): string[] {
   return [...changes, `${others} changed`];
 }
 
-function describeMachine(before: readonly MachineStatus[], now: MachineStatus): string | undefined {
+function describeMachineChange(
+  before: readonly MachineStatus[],
+  now: MachineStatus,
+): string | undefined {
   const previous = before.find(({ name }) => name === now.name);
   if (!previous?.configured) return now.configured ? "joined" : undefined;
   if (previous.talosVersion !== now.talosVersion)
@@ -137,6 +140,7 @@ function countReconfigured({ actions }: Plan): number {
   const edits = actions.filter(
     (action) =>
       action.type === "configure" &&
+      // "version" marks an image reference that changes only because of an upgrade.
       action.changes.some(
         ({ path, effect }) => effect !== "version" && !isKubernetesImagePath(path),
       ),

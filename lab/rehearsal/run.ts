@@ -12,7 +12,7 @@ import { connectToLab, type LabConnection } from "../connect.ts";
 import { isRunning, machinesOf } from "../control.ts";
 import { labCommand, labFolder } from "../folder.ts";
 import { ensureTools } from "../install-tools.ts";
-import { step } from "../log.ts";
+import { withStatus } from "../log.ts";
 import { prepareTools } from "../prepare.ts";
 import { startLab } from "../start.ts";
 import { kubernetes } from "../tools.ts";
@@ -68,9 +68,14 @@ async function rehearse(options: RehearsalOptions, observations: Observations): 
   signal.throwIfAborted();
 
   const snapshot = await getSnapshot(options.data);
-  const keySettings = target.declared.settings;
-  const lab = await startLab(rehearsalFolder, { ...baseline, snapshot, keySettings, signal });
-  const hasSimulatedCni = await step(`Bringing up ${from}`, `Brought up ${from}`, () =>
+  const snapshotStackSettings = target.declared.settings;
+  const lab = await startLab(rehearsalFolder, {
+    ...baseline,
+    snapshot,
+    snapshotStackSettings,
+    signal,
+  });
+  const hasSimulatedCni = await withStatus(`Bringing up ${from}`, `Brought up ${from}`, () =>
     withCni(lab, signal, () => up(baseline, signal)),
   );
   observations.fidelity = {
@@ -78,17 +83,18 @@ async function rehearse(options: RehearsalOptions, observations: Observations): 
     restored: lab.restored,
     replacedEndpoint: lab.replacedEndpoint,
     hasSimulatedCni,
-    standInPlugins: lab.standIns,
+    standInPlugins: lab.standInPlugins,
   };
   observations.warnings = await collectWarnings(await connectToLab(lab, signal), target);
   const before = await machinesOf(rehearsalFolder);
 
+  // The lab is already running, so this only updates its stack file and machines.
   await startLab(rehearsalFolder, target);
-  const plan = await step("Planning the change", "Planned the change", () =>
+  const plan = await withStatus("Planning the change", "Planned the change", () =>
     preview(target, signal),
   );
   observations.plan = plan;
-  const { changes } = await step("Applying the change", "Applied the change", () =>
+  const { changes } = await withStatus("Applying the change", "Applied the change", () =>
     up(target, signal),
   );
   const after = await machinesOf(rehearsalFolder);
@@ -106,14 +112,14 @@ async function assertAddressesFree({ cluster }: Revision): Promise<void> {
   );
 }
 
-/** Gets the tools and charts, and validates the target, so that errors precede the slow start. */
+/** Gets the tools and charts, and validates the target, to fail before the slow lab start. */
 async function prepare(baseline: Revision, target: Revision): Promise<ChartUsage[]> {
   await prepareTools(rehearsalFolder, baseline.cluster.kubernetesVersion);
   await ensureTools([kubernetes(target.cluster.kubernetesVersion)]);
 
   const stackFile = `Pulumi.${target.stack}.yaml`;
   await readStack(projectRoot, stackFile, { ...target.cluster });
-  return step("Getting the charts", "Got the charts", () =>
+  return withStatus("Getting the charts", "Got the charts", () =>
     provideCharts(projectRoot, rehearsalMirror, [baseline, target].flatMap(chartsOf)),
   );
 }
@@ -121,7 +127,7 @@ async function prepare(baseline: Revision, target: Revision): Promise<ChartUsage
 async function getSnapshot(data: DataSource): Promise<string | undefined> {
   if (data.type === "none") return undefined;
   if (data.type === "file") return data.path;
-  return step("Taking an etcd snapshot", "Took an etcd snapshot", () =>
+  return withStatus("Taking an etcd snapshot", "Took an etcd snapshot", () =>
     data.takeSnapshot(join(rehearsalFolder, "source/backups")),
   );
 }

@@ -39,16 +39,16 @@ test.each(steps.flatMap(({ run }) => run ?? []))("bash parses: %s", async (run) 
 });
 
 describe("a job that holds credentials", () => {
-  const trusted = jobs.filter((job) => JSON.stringify(job).includes("secrets."));
+  const jobsWithSecrets = jobs.filter((job) => JSON.stringify(job).includes("secrets."));
 
-  test("needs approval and cannot write", () => {
-    expect(trusted.length).toBeGreaterThan(0);
-    for (const { environment, permissions } of trusted)
+  test("runs in the protected preview environment, with a read-only token", () => {
+    expect(jobsWithSecrets.length).toBeGreaterThan(0);
+    for (const { environment, permissions } of jobsWithSecrets)
       expect([environment, permissions]).toEqual(["preview", { contents: "read" }]);
   });
 
   test("restores no cache or artifact", () => {
-    for (const { steps } of trusted) {
+    for (const { steps } of jobsWithSecrets) {
       for (const { uses = "", with: inputs = {} } of steps) {
         expect(uses).not.toMatch(/actions\/(cache|download-artifact)/);
         expect(inputs, "setup-node caches by default").toSatisfy(
@@ -60,17 +60,19 @@ describe("a job that holds credentials", () => {
     }
   });
 
-  test("runs no secrets command unless the repository's settings name it", () => {
+  test("lets a stack fetch secrets only with the command in a repository variable", () => {
     const step = steps.find(({ env }) => env?.OP_SERVICE_ACCOUNT_TOKEN);
     expect(step?.env?.PHOEBE_ALLOWED_SECRETS_COMMAND).toContain("vars.PREVIEW_SECRETS_COMMAND");
   });
 
   test("runs no install scripts", () => {
-    for (const { steps } of trusted) {
+    for (const { steps } of jobsWithSecrets) {
       const installs = steps.flatMap(({ run = "" }) => run.match(/npm (ci|install).*/g) ?? []);
       expect(installs.length).toBeGreaterThan(0);
       for (const install of installs) expect(install).toMatch(/^npm ci --ignore-scripts/);
     }
+    // Node.js must come from the binary package, because the `node` package needs an install
+    // script.
     const { packages } = JSON.parse(readFileSync("package-lock.json", "utf8")) as {
       packages: Record<string, { version?: string; integrity?: string }>;
     };
@@ -82,7 +84,10 @@ describe("a job that holds credentials", () => {
 test("only the base branch's code can write comments", () => {
   const writers = jobs.filter(({ permissions }) => permissions?.["pull-requests"] === "write");
   expect(writers).not.toEqual([]);
-  for (const { steps } of writers) expect(steps[0]?.with?.ref).toContain("pull_request.base.sha");
+  for (const { steps } of writers) {
+    const [checkout] = steps;
+    expect(checkout?.with?.ref).toContain("pull_request.base.sha");
+  }
 });
 
 test("npx never fetches a package from the registry", () => {

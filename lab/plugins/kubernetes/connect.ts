@@ -1,3 +1,4 @@
+/** Connects the lab's replacement for Pulumi's Kubernetes plugin to a cluster. */
 import { hostOf } from "../../../clients/address.ts";
 import { readKubeconfig } from "../../../clients/credentials.ts";
 import { Kubernetes } from "../../../clients/kubernetes.ts";
@@ -23,7 +24,7 @@ export async function connect(settings: Readonly<Record<string, string>>): Promi
   const { server, ...credentials } = readKubeconfig(kubeconfig);
   const api = new Kubernetes(hostOf(server), credentials);
 
-  // Whatever the timeout, client-go allows ten seconds for the TLS handshake.
+  // Only tests the TLS handshake, for which client-go allows ten seconds whatever the timeout.
   await api.certificateNames();
   const { timeout = discoveryTimeoutSeconds } = JSON.parse(setting("kubeClientSettings"));
   const accept = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";

@@ -7,8 +7,8 @@ import { type Change, NotReadyError, randomId, signal, type Values } from "../pl
 const readyTimeoutMs = 600_000;
 
 /**
- * Returns `metadata.namespace` if it differs between the state and the inputs. Without a cluster,
- * the official plugin assumes that every custom resource is namespaced.
+ * Returns the path "metadata.namespace" if the namespace differs between the state and the inputs.
+ * Without a cluster, the official plugin assumes that every custom resource is namespaced.
  */
 export function diffNamespaceOffline(
   outputs: Values,
@@ -43,7 +43,7 @@ export async function applyObject(api: Kubernetes, change: Change) {
     __fieldManager: manager,
   };
   const id = namespace ? `${namespace}/${name}` : name;
-  if (annotationOf(inputs, "skipAwait") !== "true") await awaitReady(api, id, outputs);
+  if (pulumiAnnotationOf(inputs, "skipAwait") !== "true") await awaitReady(api, id, outputs);
   return { id, outputs };
 }
 
@@ -68,24 +68,24 @@ export async function readObject(
 
 const isNotFound = (error: unknown) => error instanceof ApiError && error.status === 404;
 
-const annotationOf = ({ metadata }: Values, name: string): string | undefined =>
+const pulumiAnnotationOf = ({ metadata }: Values, name: string): string | undefined =>
   metadata.annotations?.[`pulumi.com/${name}`];
 
 /**
  * Returns the field manager for server-side apply. By default each create gets a new field manager,
  * which owns none of an earlier one's fields.
  */
-const fieldManagerOf = ({ inputs, before }: Change): string =>
-  annotationOf(inputs, "patchFieldManager") ??
-  before?.__fieldManager ??
+const fieldManagerOf = ({ inputs, oldOutputs }: Change): string =>
+  pulumiAnnotationOf(inputs, "patchFieldManager") ??
+  oldOutputs?.__fieldManager ??
   randomId("pulumi-kubernetes-");
 
 async function serverSideApply(
   api: Kubernetes,
-  { inputs, before, preview }: Change,
+  { inputs, oldOutputs, preview }: Change,
   manager: string,
 ) {
-  const force = annotationOf(inputs, "patchForce") === "true" || (preview && !before);
+  const force = pulumiAnnotationOf(inputs, "patchForce") === "true" || (preview && !oldOutputs);
   const query = `fieldManager=${manager}&force=${force}${preview ? "&dryRun=All" : ""}`;
   return api.request<Values>(`${await pathOf(api, inputs)}?${query}`, {
     method: "PATCH",

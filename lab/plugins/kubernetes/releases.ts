@@ -25,7 +25,7 @@ export function diffRelease(outputs: Values, inputs: Values, ignoreChanges: read
 }
 
 /** Installs or upgrades a release. @throws {NotReadyError} If Helm recorded a failed revision. */
-export async function applyRelease({ api, kubeconfig }: Cluster, { inputs, before }: Change) {
+export async function applyRelease({ api, kubeconfig }: Cluster, { inputs, oldOutputs }: Change) {
   const { namespace, name } = inputs;
   const id = `${namespace}/${name}`;
   const exit = new AbortController();
@@ -35,7 +35,7 @@ export async function applyRelease({ api, kubeconfig }: Cluster, { inputs, befor
 
   try {
     await runProgram(helmProgram(), ["release"], {
-      inputs: [JSON.stringify({ ...inputs, update: before !== undefined }), kubeconfig],
+      inputs: [JSON.stringify({ ...inputs, update: oldOutputs !== undefined }), kubeconfig],
       timeout: 86_400,
       signal: AbortSignal.any([signal, exit.signal]),
     });

@@ -17,8 +17,8 @@ const stackWith = (version: string) => `config:\n  phoebe:talosVersion: ${versio
 
 describe("the version of talosctl", () => {
   test("is the newest of any stack or node", () => {
-    const canary = `${stackWith("v1.9.0")}  phoebe:nodes: [{ talosVersion: v1.15.0-beta.1 }]\n`;
-    const root = project({ "Pulumi.a.yaml": stackWith("v1.14.1"), "Pulumi.b.yaml": canary });
+    const newer = `${stackWith("v1.9.0")}  phoebe:nodes: [{ talosVersion: v1.15.0-beta.1 }]\n`;
+    const root = project({ "Pulumi.a.yaml": stackWith("v1.14.1"), "Pulumi.b.yaml": newer });
     expect(newestTalosVersion(root)).toBe("v1.15.0-beta.1");
   });
 
@@ -28,14 +28,14 @@ describe("the version of talosctl", () => {
   });
 });
 
-test("a failed check is recorded, and fails the job", async () => {
+test("ci check saves an invalid stack's errors, and fails", async () => {
   const root = project({ "Pulumi.a.yaml": stackWith("v1.14.1") });
   expect((await phoebe(root, ["ci", "check", "out", "--base", "HEAD"])).exitCode).toBe(1);
   expect(readFileSync(join(root, "out/validation.txt"), "utf8")).toContain("endpoint");
   expect(existsSync(join(root, "out/rendered.diff"))).toBe(false);
 });
 
-test("a preview refuses a link to a file outside the repository", async () => {
+test("ci preview refuses a symlink to a file outside the repository", async () => {
   const cwd = project();
   symlinkSync(join(project(), "talsecret.yaml"), join(cwd, "values.yaml"));
   symlinkSync("schematic.yaml", join(cwd, "inside.yaml"));
@@ -45,7 +45,7 @@ test("a preview refuses a link to a file outside the repository", async () => {
   expect(stderr).toContain("outside the repository: values.yaml");
 });
 
-test("a preview allows no secrets command by default", async () => {
+test("by default, ci preview does not let a stack run a command to fetch its secrets", async () => {
   const root = project({ pulumi: '#!/bin/sh\necho "$PHOEBE_ALLOWED_SECRETS_COMMAND"\n' });
   chmodSync(join(root, "pulumi"), 0o755);
   await phoebe(root, ["ci", "preview", "out"], { PATH: root, PHOEBE_ALLOWED_SECRETS_COMMAND: "" });
@@ -63,7 +63,7 @@ describe("the pull request comment", () => {
     );
   });
 
-  test("shows a plan's refusals", () => {
+  test("shows why a change is refused", () => {
     const plan = planWith({ refusals: [{ hostnames: ["c1"], message: "a node keeps its role" }] });
     expect(commentOn(JSON.stringify(plan))).toMatch(/Refused.*\n- c1: a node keeps its role/);
   });
@@ -73,12 +73,12 @@ describe("the pull request comment", () => {
     for (const json of ["{", "{}"]) expect(commentOn(json)).toContain("The plan cannot be read.");
   });
 
-  test("keeps a result inside its code block", () => {
+  test("keeps output with backticks inside its code block", () => {
     const comment = formatComment({ "preview.txt": "`````\n# not a heading" });
     expect(comment).toContain("````diff\n```\n# not a heading\n````\n");
   });
 
-  test.each(["+a line\n", "`"])("fits GitHub's limit with a long result of %j", (text) => {
+  test.each(["+a line\n", "`"])("fits GitHub's limit with long output of %j", (text) => {
     expect(formatComment({ "preview.txt": text.repeat(100_000) }).length).toBeLessThan(65_536);
   });
 

@@ -9,11 +9,14 @@ test("findDependents lists the user's resources that depend on the cluster", () 
   const machine = resource("proxmox:Vm", "vm");
   const cluster = { ...resource("phoebe:index:TalosCluster", "home"), dependencies: [machine.urn] };
   const child = { ...resource(`${cluster.type}$talos:Kubeconfig`, "admin"), parent: cluster.urn };
-  const provider = { ...resource("pulumi:providers:kubernetes", "own"), dependencies: [child.urn] };
+  const provider = {
+    ...resource("pulumi:providers:kubernetes", "user-provider"),
+    dependencies: [child.urn],
+  };
   const object = { ...resource("kubernetes:ConfigMap", "app"), provider: `${provider.urn}::1` };
 
   expect(findDependents([machine, cluster, child, provider, object], cluster.urn)).toEqual([
-    "own (pulumi:providers:kubernetes)",
+    "user-provider (pulumi:providers:kubernetes)",
     "app (kubernetes:ConfigMap)",
   ]);
 });

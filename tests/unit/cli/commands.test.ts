@@ -1,3 +1,7 @@
+/**
+ * `cliProject` creates a project with the two-node stack `home`, from extra files and fake tools
+ * (shell scripts). The only real tools on its PATH are talosctl and git.
+ */
 import { renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
@@ -151,7 +155,7 @@ test.each(["validate", "backup --stack home"])("%s refuses stackConfigDir", asyn
 test.each([
   ["home", "open another shell"],
   ["org/infra/test", ".lab/none/Pulumi.test.yaml"],
-])("in a lab's shell, --stack %s does not reach a real cluster", async (name, message) => {
+])("after phoebe lab env, --stack %s does not reach a real cluster", async (name, message) => {
   vi.stubEnv("PULUMI_OPTION_STACK", "test");
   vi.stubEnv("PULUMI_OPTION_CONFIG_FILE", ".lab/none/Pulumi.test.yaml");
   onTestFinished(() => void vi.unstubAllEnvs());

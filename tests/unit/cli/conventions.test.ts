@@ -10,11 +10,11 @@ import manifest from "../../../package.json" with { type: "json" };
 const runCommand = vi.hoisted(() => vi.fn());
 vi.mock("../../../cli/run-command.ts", () => ({ runCommand }));
 
-function flatten(command: PhoebeCommand, path = "phoebe"): [string, PhoebeCommand][] {
+function listCommands(command: PhoebeCommand, path = "phoebe"): [string, PhoebeCommand][] {
   const children = command.commands as PhoebeCommand[];
   return [
     [path, command],
-    ...children.flatMap((child) => flatten(child, `${path} ${child.name()}`)),
+    ...children.flatMap((child) => listCommands(child, `${path} ${child.name()}`)),
   ];
 }
 
@@ -23,7 +23,7 @@ async function parse(line: string) {
   runCommand.mockClear();
   const result = { stdout: "", stderr: "", exitCode: 0 };
   const program = createProgram();
-  for (const [, command] of flatten(program)) {
+  for (const [, command] of listCommands(program)) {
     command.exitOverride().configureOutput({
       writeOut: (text) => (result.stdout += text),
       writeErr: (text) => (result.stderr += text),
@@ -40,7 +40,9 @@ async function parse(line: string) {
 /** Commands that do not work on one particular stack. */
 const stackless = /^phoebe (secrets init|ci)\b/;
 
-describe.each(flatten(createProgram()).slice(1))("%s", (path, command) => {
+const subcommands = listCommands(createProgram()).filter(([path]) => path !== "phoebe");
+
+describe.each(subcommands)("%s", (path, command) => {
   const examples = command.examples.map((line) => /\bphoebe [^)|>#]*/.exec(line)?.[0].trim() ?? "");
   const [example] = examples;
 
@@ -75,12 +77,11 @@ describe.each(flatten(createProgram()).slice(1))("%s", (path, command) => {
     });
   });
 
-  if (
-    command
-      .createHelp()
-      .visibleCommands(command.parent ?? command)
-      .includes(command)
-  ) {
+  const isListedInHelp = command
+    .createHelp()
+    .visibleCommands(command.parent ?? command)
+    .includes(command);
+  if (isListedInHelp) {
     test("is suggested for a typo", async () => {
       const { stderr, exitCode } = await parse(`${path}x`);
       expect(stderr).toMatch(new RegExp(`Did you mean .*${command.name()}`));
@@ -126,7 +127,7 @@ test("--help loads no package except commander", async () => {
 });
 
 test.each(["20.19.0", "22.17.1", "22.18.0", "23.5.0", "24.0.0", "26.1.0"])(
-  "the start-up check agrees with engines on Node.js %s",
+  "the start-up check agrees with package.json's engines on Node.js %s",
   async (version) => {
     const pretend = preload(
       `Object.defineProperty(process.versions, "node", {value: "${version}"})`,

@@ -47,14 +47,14 @@ test.each(["10.0.0.1", vip])("from %s, every node is found at its own address", 
   expect(configs.map((config) => config.address)).toEqual(["10.0.0.1", "10.0.0.2", "fd00::3"]);
 });
 
-test("every unreachable node is named", async () => {
+test("the error lists every node that cannot be reached at its address", async () => {
   const items = [node("w4", "10.0.0.4"), node("w5", "10.0.0.2")];
   await expect(readCluster(cluster({ "/api/v1/nodes": { items } }), ["10.0.0.1"])).rejects.toThrow(
     /w4 is in the cluster.*w5 .*10.0.0.2 is c2/s,
   );
 });
 
-test("without the Kubernetes API, an import needs --only", async () => {
+test("without the Kubernetes API, node discovery must be skipped with --only", async () => {
   const reader = cluster({ "/api/v1/nodes": undefined });
   await expect(readCluster(reader, ["10.0.0.1"])).rejects.toThrow("add --only");
   expect(await readCluster(reader, ["10.0.0.1"], { only: true })).toMatchObject({
@@ -63,7 +63,7 @@ test("without the Kubernetes API, an import needs --only", async () => {
   });
 });
 
-test("tuppr's objects are named", async () => {
+test("the notes list the objects of the tuppr upgrade controller", async () => {
   const group = "tuppr.home-operations.com";
   const reader = cluster({
     [`/apis/${group}`]: { preferredVersion: { groupVersion: `${group}/v1alpha1` } },

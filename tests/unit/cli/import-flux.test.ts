@@ -5,12 +5,13 @@ import { helmRelease, source } from "../config/flux/fixtures.ts";
 import { installer, nodeConfig } from "../config/import/helpers.ts";
 import { cliProject } from "./phoebe.ts";
 
-test("an import in a Flux repository refers to the helmfile's releases", async () => {
+test("an import in a Flux repository declares the releases that its helmfile lists", async () => {
   const config = await nodeConfig("c1", "v1.13", { machine: { install: { image: installer() } } });
   const { root, run } = cliProject({
     "Pulumi.home.yaml": undefined,
     "c1.yaml": config.text,
     "bootstrap/helmfile.yaml": "releases: [{ name: greeter, namespace: tools }]",
+    // An OCIRepository with the tag 1.2.3, and a HelmRelease that uses it.
     "kubernetes/apps/tools/greeter/app.yaml": `${source()}---\n${helmRelease()}`,
   });
 

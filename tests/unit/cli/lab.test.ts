@@ -12,6 +12,7 @@ import { quote, syncScriptOf, writeScript } from "../../../lab/shell.ts";
 import { project, stackFile } from "../../project.ts";
 
 test("phoebe lab fault finds a machine by its hostname in the running stack", () => {
+  // The stack file declares c1 at 10.0.0.11 and w1 at 10.0.0.21.
   const machines = [
     { name: "old", address: "10.0.0.11" },
     { name: "c1", address: "10.0.0.21" },
@@ -29,7 +30,7 @@ test("phoebe lab fault finds a machine by its hostname in the running stack", ()
   expect(() => machineNameOf(folder, "c2")).toThrow("did you mean c1");
 });
 
-test("in a lab's shell, a command sees edits before Pulumi has run", async () => {
+test("after phoebe lab env, a command first updates the lab's copy of the stack file", async () => {
   const folder = project({
     "Pulumi.home.yaml": stackFile({ talosVersion: "stale" }),
     "edited.yaml": stackFile({ talosVersion: "edited" }),
@@ -38,24 +39,29 @@ test("in a lab's shell, a command sees edits before Pulumi has run", async () =>
   vi.stubEnv("PULUMI_OPTION_STACK", "home");
   vi.stubEnv("PULUMI_OPTION_CONFIG_FILE", join(folder, "Pulumi.home.yaml"));
   onTestFinished(() => void vi.unstubAllEnvs());
+  // Both versions are invalid, so the error shows which one was read.
   await expect(openSelectedStack(undefined)).rejects.toThrow('talosVersion: "edited"');
 });
 
 test("the lab uses its substitute plugins until the official ones are downloaded", async () => {
+  // A plugin counts as official if its file has more than 1000 bytes.
   const root = project({ "pulumi-language-nodejs": "official".repeat(200) });
   const [pulumi, home] = [join(root, "pulumi"), join(root, "home")];
+  // Fakes `pulumi plugin install resource <name> <version>`, which fails for talos.
   writeScript(pulumi, [
     '[ "$4" != talos ] || exit 1',
     'folder="$PULUMI_HOME/plugins/resource-$4-v$5"',
     'mkdir -p "$folder" && head -c 2000 /dev/zero > "$folder/pulumi-resource-$4"',
   ]);
-  expect(await installPlugins(pulumi, home, { online: false })).toEqual([
+  const installAndListSubstitutes = (options: { online: boolean }) =>
+    installPlugins(pulumi, home, options);
+  expect(await installAndListSubstitutes({ online: false })).toEqual([
     "talos",
     "kubernetes",
     "command",
   ]);
-  expect(await installPlugins(pulumi, home, { online: true })).toEqual(["talos"]);
-  expect(await installPlugins(pulumi, home, { online: false })).toEqual(["talos"]);
+  expect(await installAndListSubstitutes({ online: true })).toEqual(["talos"]);
+  expect(await installAndListSubstitutes({ online: false })).toEqual(["talos"]);
   expect(readdirSync(home)).toEqual(["plugins"]);
 });
 
@@ -81,6 +87,7 @@ function finished(type: string, name: string, { op = "create", parent = "" } = {
 const diagnostic = (fields: object) => ({ diagnosticEvent: fields }) as EngineEvent;
 
 test("progress counts each node and release once, and no component", () => {
+  // The total is 5: one node, one release, and three tasks that every cluster has.
   const progress = new BringUpProgress(["c1"], 1);
   const parent = urn("phoebe:index:HelmRelease", "cilium");
   const events = [

@@ -5,6 +5,7 @@ import { askQuestions } from "../../../cli/init/questions.ts";
 import { CancelledError } from "../../../cli/run-command.ts";
 import type { Machine, Volume } from "../../../config/new-stack.ts";
 
+/** The mocked text prompt. Answering with a symbol simulates Ctrl-C. */
 const text = vi.hoisted(() => vi.fn());
 vi.mock("@clack/prompts", () => ({
   text,
@@ -52,7 +53,7 @@ describe("confirming a wipe", () => {
 });
 
 describe("init", () => {
-  const data = [{ type: "partition", label: "photos" }];
+  const dataVolumes = [{ type: "partition", label: "photos" }];
   const machine = (address: string, volumes: Volume[] = []): Machine => ({
     address,
     network: `${address}/24`,
@@ -68,7 +69,11 @@ describe("init", () => {
 
   test("lists all missing and invalid options at once without a terminal", async () => {
     fakeStreams({ isTTY: false });
-    const machines = [machine("192.0.2.1", data), machine("192.0.2.2"), machine("192.0.2.3")];
+    const machines = [
+      machine("192.0.2.1", dataVolumes),
+      machine("192.0.2.2"),
+      machine("192.0.2.3"),
+    ];
     await expect(askQuestions(machines, { stack: "new", hostnames: "a,a,b,c" })).rejects.toThrow(
       /unique hostname.*--disk 192.0.2.1=.*--vip/s,
     );
@@ -77,7 +82,10 @@ describe("init", () => {
   test("says that the disk will be erased, and Enter does not select one with data", async () => {
     fakeStreams({ isTTY: true });
     text.mockClear().mockResolvedValueOnce(Symbol());
-    const answers = askQuestions([machine("192.0.2.1", data)], { stack: "new", hostnames: "a" });
+    const answers = askQuestions([machine("192.0.2.1", dataVolumes)], {
+      stack: "new",
+      hostnames: "a",
+    });
     await expect(answers).rejects.toThrow(CancelledError);
 
     const { message, validate } = text.mock.lastCall?.[0] ?? {};

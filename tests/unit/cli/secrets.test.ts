@@ -41,7 +41,7 @@ afterEach(() => void vi.unstubAllEnvs());
 
 const target = { vault: "home", item: "talos" };
 
-test("new secrets can be read back through the references, and are never overwritten", async () => {
+test("new secrets can be read back by op:// reference, and are never overwritten", async () => {
   const { root } = cliProject();
   const file = join(root, "new/references.yaml");
   await initSecrets(file, target);
@@ -54,7 +54,7 @@ test("new secrets can be read back through the references, and are never overwri
   expect(items).toHaveLength(1);
 });
 
-test("talhelper's SOPS file is stored decrypted", async () => {
+test("--from decrypts talhelper's SOPS file before storing it in 1Password", async () => {
   const bundle = await generateSecrets("v1.6");
   const token = "ENC[AES256_GCM,data:YQ==,iv:YQ==,tag:YQ==,type:str]";
   const { root } = cliProject(

@@ -19,13 +19,13 @@ test("a request to an API server that never answers times out", async () => {
 });
 
 test("an error quotes the API server, and only a 404 means that an object is absent", async () => {
-  const keys = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
-  const pair = await webcrypto.subtle.generateKey(keys, true, ["sign", "verify"]);
+  const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+  const pair = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
   const extensions = [
     new x509.SubjectAlternativeNameExtension([{ type: "ip", value: "127.77.0.2" }]),
   ];
   const certificate = await x509.X509CertificateGenerator.createSelfSigned(
-    { keys: pair, signingAlgorithm: keys, extensions },
+    { keys: pair, signingAlgorithm: algorithm, extensions },
     webcrypto as never,
   );
   const key = KeyObject.from(pair.privateKey).export({ format: "pem", type: "pkcs8" });
@@ -60,7 +60,7 @@ test("an error quotes the API server, and only a 404 means that an object is abs
   expect(await kubernetes.get("/cold"), "a 429 is retried").toBe("warm");
 });
 
-test("a strict inventory fails if a resource cannot be listed", async () => {
+test("listing all objects skips a resource type that fails, unless strict is set", async () => {
   const kubernetes = new Kubernetes("127.77.0.3", { ca: "", crt: "", key: "" });
   vi.spyOn(kubernetes, "request").mockImplementation(async (path) => {
     if (path === "/api/v1/pods") throw new Error("timed out");

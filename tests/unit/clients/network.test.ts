@@ -15,7 +15,8 @@ import { Talosctl } from "../../../clients/talosctl.ts";
 import { readEtcdMembers } from "../../../clients/talosctl-output.ts";
 import { listen, startHttpProxy, startSocksProxy } from "../../proxies.ts";
 
-// TCP cannot connect to multicast addresses, so only the proxy reaches these.
+// TCP cannot connect to multicast addresses, so only the proxy reaches these. It routes all but
+// `absent` to the test's server, whose certificate does not list `impostor`.
 const [ipv4, ipv6, impostor, absent] = [
   "233.252.0.1",
   "ff0e::db8:0:1",
@@ -162,6 +163,7 @@ test("a download follows a redirect through the proxy, and drops its credentials
 });
 
 test("plain HTTP is sent to an HTTP proxy without a tunnel", async () => {
+  // This proxy opens no tunnels, and answers a plain request with its URL.
   useProxy(await startHttpProxy(() => undefined));
   const url = "http://factory.invalid/schematics";
   expect(await (await httpFetch(url)).text()).toBe(url);
@@ -189,6 +191,7 @@ test("the Pulumi program connects to its engine without the proxy", async () => 
     new Client("127.0.0.1:${engine}", credentials.createInsecure())
       .waitForReady(Date.now() + 9e4);`;
 
+  // check-nodejs.mjs is preloaded into the Pulumi program, and exempts loopback from the proxy.
   const child = spawn(process.execPath, ["--import=./config/check-nodejs.mjs", "-e", program], {
     env: { https_proxy: `http://127.0.0.1:${proxy}` },
   });

@@ -31,9 +31,9 @@ const fatal = (error: string) =>
   `E0101 10:00:00.000000       1 run.go:72] "command failed" err=${JSON.stringify(error)}`;
 const machine = (stage: string, ready = false) => ({ machine: { stage, status: { ready } } });
 const running = { running: true };
-const bootId = "read /proc/sys/kernel/random/boot_id";
+const readBootIdCommand = "read /proc/sys/kernel/random/boot_id";
 const pod = "kube-system/kube-apiserver-c1";
-const podLog = `logs --kubernetes ${pod}:kube-apiserver:0123456789ab`;
+const podLogCommand = `logs --kubernetes ${pod}:kube-apiserver:0123456789ab`;
 const exited = { terminated: { exitCode: 1, containerID: "containerd://0123456789abcdef" } };
 const podWith = (state: object, startTime = "10:00") => ({
   staticpodstatuses: {
@@ -41,11 +41,12 @@ const podWith = (state: object, startTime = "10:00") => ({
     "kube-system/kube-scheduler-c1": { phase: "Pending" },
   },
 });
+/** The answers of a node whose API server is crash-looping. Tests override some of them. */
 const crashing = {
   machinestatus: machine("running"),
   services: { cri: running, etcd: running, kubelet: running },
-  [bootId]: "first\n",
-  [podLog]: log("2026-01-01T10:00:00.1Z stderr F Error: unknown flag: --x"),
+  [readBootIdCommand]: "first\n",
+  [podLogCommand]: log("2026-01-01T10:00:00.1Z stderr F Error: unknown flag: --x"),
   ...podWith({ waiting: { reason: "CrashLoopBackOff" } }),
 };
 const booting = { machinestatus: machine("booting"), services: {}, staticpodstatuses: {} };
@@ -61,7 +62,7 @@ function controllerLine(name: string, error?: string): string {
 }
 const moduleFailure = controllerLine("KernelModule", 'error loading module "a": module not found');
 
-test("reads statuses, and errors from the controllers' log", async () => {
+test("reads the status of volumes, modules and sysctls, with errors from the log", async () => {
   const error = "open /proc/sys/vm/x: no such file or directory";
   const talos = talosWith({
     volumestatuses: { "u-data": { phase: "failed", errorMessage: "no disks" } },
@@ -87,7 +88,7 @@ test.each([
   expect((await readOsSettings(talos, address, ["module"])).modules?.errors).toEqual({});
 });
 
-test("reads only the requested kinds, and rejects without an answer", async () => {
+test("reads only the requested kinds of status, and fails if one is unreadable", async () => {
   expect(await readOsSettings(talosWith({}), address, [])).toEqual({});
   await expect(readOsSettings(talosWith({}), address, ["volume"])).rejects.toThrow();
 });
@@ -105,16 +106,19 @@ test("quotes a crash-looping pod's error", async () => {
   ]);
 });
 
-test("a failure keeps its identity until the pod is replaced or the node reboots", async () => {
+test("repeated crashes count as one failure until a new pod or a reboot", async () => {
   const first = await failuresWith({});
   expect(await failuresWith(podWith(exited))).toEqual(first);
   expect(await failuresWith(podWith(exited, "11:00"))).not.toEqual(first);
-  expect(await failuresWith({ [bootId]: "second" })).not.toEqual(first);
+  expect(await failuresWith({ [readBootIdCommand]: "second" })).not.toEqual(first);
 });
 
 test.each([
   ["a pod that runs again", podWith({ running: {} })],
-  ["a refused connection", { [podLog]: log(fatal("dial tcp 127.0.0.1:7445: connection refused")) }],
+  [
+    "a refused connection",
+    { [podLogCommand]: log(fatal("dial tcp 127.0.0.1:7445: connection refused")) },
+  ],
   ["an ordinary boot", { ...booting, dmesg: "" }],
 ])("%s is not a failure", async (_, answers) => {
   expect(await failuresWith(answers)).toEqual([]);
@@ -168,9 +172,9 @@ test.each([
   ["running", "the pod status lags", containers("CONTAINER_EXITED", "CONTAINER_RUNNING")],
   ["down", "its container exited", containers("CONTAINER_EXITED")],
   ["down", "it has no container", containers()],
-  ["down", "the boot has not reached the runtime", booting],
-  ["unknown", "the runtime restarts", { services: {} }],
-  ["unknown", "the runtime does not know", containers("CONTAINER_UNKNOWN")],
+  ["down", "the boot has not reached containerd", booting],
+  ["unknown", "containerd restarts", { services: {} }],
+  ["unknown", "containerd does not know", containers("CONTAINER_UNKNOWN")],
   ["unknown", "the output is unreadable", { "containers --kubernetes": "" }],
   ["unknown", "a call fails", {}],
 ])("the API server is %s if %s", async (state, _, answers) => {

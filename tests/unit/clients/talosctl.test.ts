@@ -32,7 +32,7 @@ const resources = (specs: Record<string, unknown>, node = c1) =>
     .map(([id, spec]) => `${JSON.stringify({ metadata: { id }, node, spec }, null, 4)}\n`)
     .join("");
 
-describe("changes", () => {
+describe("commands that change a node", () => {
   const upgrade = {
     from: "v1.35.1",
     to: "v1.36.0",
@@ -93,9 +93,10 @@ describe("changes", () => {
   });
 
   test.each([
+    // "rejected" means that the request had no effect. After "unavailable", that is unknown.
     ["connection refused", "rejected"],
     ["context deadline exceeded", "unavailable"],
-  ])("a bootstrap that ends with %s is %s", async (message, kind) => {
+  ])("the bootstrap error %j is classified as %s", async (message, kind) => {
     failWith(message);
     await expect(talos.bootstrap(c1)).rejects.toMatchObject({ kind });
   });
@@ -118,7 +119,7 @@ describe("errors", () => {
     ["remote error: tls: certificate required", "untrusted"],
     ["x509: certificate has expired or is not yet valid", "certificate"],
     ["rpc error: code = FailedPrecondition desc = already in progress", "unavailable"],
-  ])("%s is %s", async (message, kind) => {
+  ])("%j is classified as %s", async (message, kind) => {
     failWith(message);
     await expect(talos.reboot(c1)).rejects.toMatchObject({ kind });
   });
@@ -150,7 +151,7 @@ describe("errors", () => {
 });
 
 describe("parsing output", () => {
-  test("a batch is split by node, and fails if a node is missing", async () => {
+  test("output for several nodes is split by node, and must cover all of them", async () => {
     mockTalosctl({
       "get machineconfig":
         resources({ v1alpha1: "b" }, c2) + resources({ persistent: "staged", v1alpha1: "a" }),
@@ -208,7 +209,7 @@ NODE        MEMBER             DB SIZE   IN USE            LEADER             RA
     expect(Object.keys(await talos.disks(c1))).toEqual(["a"]);
   });
 
-  test("a failed installation has its error", async () => {
+  test("a failed installation's error is returned", async () => {
     mockTalosctl({ get: resources({ install: { phase: "failed", error: "no disk matched" } }) });
     expect(await talos.pendingInstallation(c1)).toEqual({ error: "no disk matched" });
   });

@@ -1,7 +1,8 @@
 /**
  * The dependencies, deletion options and secrets of the resources that the program registers. A
- * step is a Command resource that runs one part of the rollout. Its run token, the variable RUN,
- * changes whenever the step has work to do, which makes Pulumi run it.
+ * step is a Command resource that runs one part of the rollout: `c1-talos` upgrades Talos on c1,
+ * and `c1-config` applies its config. Its run token, the variable RUN, changes whenever the step
+ * has work to do, which makes Pulumi run it. The tests run in order, and later ones edit `stack`.
  */
 
 import * as pulumi from "@pulumi/pulumi";
@@ -42,7 +43,7 @@ interface Registration {
   /** The inputs as JSON, with secrets masked. */
   readonly inputs: string;
   /** The inputs as JSON, including secrets. */
-  readonly all: string;
+  readonly unmaskedInputs: string;
 }
 
 /** The key by which Pulumi's wire format marks special values, such as secrets. */
@@ -205,7 +206,7 @@ function recordRegistrations(): void {
           : " (component)";
       registrations.set(name + kind, {
         ...registration,
-        all: JSON.stringify(object),
+        unmaskedInputs: JSON.stringify(object),
       });
       callback(error, response);
     });
@@ -252,12 +253,12 @@ describe("the order", () => {
     ...["kubeconfig", "apps-kubernetes (provider)", "kube-system/cilium", "web/site", "Secret/s"],
   ];
 
-  test("repairs come first, and control plane nodes are changed one at a time", () => {
+  test("unhealthy nodes are repaired first, then control plane nodes change one at a time", () => {
     for (const [index, name] of chain.slice(1).entries())
       expect(waitsFor(name, chain[index] as string), `${name} after ${chain[index]}`).toBe(true);
   });
 
-  test("the bootstrap does not wait for workers", () => {
+  test("the etcd bootstrap does not wait for workers", () => {
     for (const name of ["w1", "w2", "w3"])
       expect(waitsFor("bootstrap", `${name}-config`)).toBe(false);
   });
@@ -283,7 +284,7 @@ test("no deletion touches the cluster, and its bootstrap is protected", () => {
 
 test("secrets are marked wherever they go", () => {
   const holders = [...registrations]
-    .filter(([, { all }]) => all.includes(plantedSecret))
+    .filter(([, { unmaskedInputs }]) => unmaskedInputs.includes(plantedSecret))
     .map(([name]) => name);
   expect(holders).toEqual(expect.arrayContaining(["c1-config", "Secret/s"]));
   for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(plantedSecret);
@@ -296,15 +297,17 @@ test("a step's log is encrypted in the state", () => {
 test("CA keys reach only the steps that configure the control plane, as secrets", () => {
   const steps = [...registrations].filter(([, { type }]) => type === "command:local:Command");
   for (const [path, key] of bundleValues(bundle).filter(([path]) => path.endsWith(".key"))) {
-    const holders = steps.filter(([, { all }]) => all.includes(key)).map(([name]) => name);
+    const holders = steps
+      .filter(([, { unmaskedInputs }]) => unmaskedInputs.includes(key))
+      .map(([name]) => name);
     expect(holders.sort(), path).toEqual(["c1-config", "c2-config", "c3-config", "repair"]);
     for (const [name, { inputs }] of registrations) expect(inputs.includes(key), name).toBe(false);
   }
 });
 
 describe("the run token", () => {
-  const tokenOf = (name: string) => JSON.parse(registrationOf(name).all).environment.RUN;
-  const stdinOf = (name: string) => JSON.parse(registrationOf(name).all).stdin;
+  const tokenOf = (name: string) => JSON.parse(registrationOf(name).unmaskedInputs).environment.RUN;
+  const stdinOf = (name: string) => JSON.parse(registrationOf(name).unmaskedInputs).stdin;
 
   test("is empty, and the only ignored input, while a step has no work", () => {
     for (const name of ["repair", "c1-talos", "kubernetes", "c1-config", "bootstrap"]) {
@@ -331,10 +334,12 @@ describe("the run token", () => {
 });
 
 test("no input holds the project's absolute path", () => {
-  for (const [name, { all }] of registrations)
-    expect(all.includes(`${process.cwd()}/`), name).toBe(false);
+  for (const [name, { unmaskedInputs }] of registrations)
+    expect(unmaskedInputs.includes(`${process.cwd()}/`), name).toBe(false);
 });
 
+// Pulumi upgrades a "managed" release. A "bootstrap" release is installed once, for Flux to take
+// over. Of a "crds" release, only the CRDs are installed.
 test("a bootstrap release and its objects are steps, which a refresh cannot revert", async () => {
   const releases = stack.releases.map((each) => ({ ...each, lifecycle: "bootstrap" as const }));
   stack = { ...stack, releases };
@@ -346,7 +351,7 @@ test("a bootstrap release and its objects are steps, which a refresh cannot reve
   expect(waitsFor("ready", "kube-system/cilium-install")).toBe(true);
   expect(waitsFor("web/site-install", "kube-system/cilium-install")).toBe(true);
   expect(waitsFor("web/site-after", "web/site-install")).toBe(true);
-  expect(registrationOf("web/site-after").all).toContain(plantedSecret);
+  expect(registrationOf("web/site-after").unmaskedInputs).toContain(plantedSecret);
   expect(registrationOf("web/site-after").inputs).not.toContain(plantedSecret);
 });
 
@@ -361,7 +366,7 @@ test("an install step ignores input changes only while the release is known to e
   expect(registrationOf("web/site-install").ignoreChanges).toEqual([]);
 });
 
-test("Flux's namespaces, then CRDs, then bootstrap Secrets precede the CNI", async () => {
+test("Flux's namespaces, CRDs and Secrets are created in that order, before the CNI", async () => {
   const objects = ["Secret", "Namespace"].map((kind) => ({
     apiVersion: "v1",
     kind,

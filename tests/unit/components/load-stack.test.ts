@@ -6,7 +6,7 @@ import { packageScript } from "../../../config/paths.ts";
 import { defaultSettings } from "../../project.ts";
 import { cliProject } from "../cli/phoebe.ts";
 
-test("a run that stops before its first step leaves a log with the reason", async () => {
+test("a pulumi up that fails while loading the stack leaves a log with the reason", async () => {
   const { root } = cliProject({}, { helm: "", kubectl: "" });
   const settings = { ...defaultSettings, apps: [], secrets: { command: ["no-such-vault"] } };
   const config = Object.entries(settings).map(([key, value]) => [

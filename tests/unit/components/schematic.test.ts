@@ -6,6 +6,10 @@ import { reencodeSchematic } from "../../../lab/plugins/talos-schematic.ts";
 
 const idOf = (text: string) => parseSchematic("", text).id;
 
+/**
+ * Mocks both ways to submit a schematic: the Talos provider, which drops the keys that it does not
+ * know, and the Command that is used instead for schematics with such keys.
+ */
 function newResource({ inputs }: pulumi.runtime.MockResourceArgs) {
   if (inputs.schematic) return { id: idOf(reencodeSchematic(inputs.schematic)), state: inputs };
   return { id: "id", state: { stdout: inputs.stdin && idOf(JSON.parse(inputs.stdin).text) } };

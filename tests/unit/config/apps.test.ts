@@ -60,7 +60,7 @@ test("manifests and values are read as kubectl and Helm read them", () => {
   expect(releases[0]?.values).toEqual({ telemetry: false, mode: 256 });
 });
 
-test("a later folder adds to an earlier one", () => {
+test("a second apps folder can add manifests to a release in the first", () => {
   const root = project({ "more/kube-system/cilium/after/pool.yaml": object("Service") });
   expect(readApps(root, ["apps", "more"]).manifests).toMatchObject([
     { release: "kube-system/cilium", objects: [{ kind: "Service" }] },
@@ -114,7 +114,7 @@ describe("an error names the cause of", () => {
   });
 });
 
-test("a Secret's reference is replaced by its value", () => {
+test("a 1Password reference in a Secret is replaced by its value", () => {
   const root = project({
     "apps/web/manifests/a.yaml": object(
       "Secret",

@@ -28,7 +28,7 @@ test("snapshots are ignored in a repository that is created later", () => {
   expect(isIgnored(root, "home.db")).toBe(true);
 });
 
-test("snapshots that the guide writes by hand are ignored in any folder", () => {
+test("phoebe's .gitignore covers the backup guide's snapshot names in any folder", () => {
   const root = project({ ".gitignore": readFileSync(".gitignore", "utf8") });
   git(root, "init", "--quiet");
   const guide = readFileSync("docs/guides/back-up-and-restore.md", "utf8");

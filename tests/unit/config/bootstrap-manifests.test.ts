@@ -2,12 +2,12 @@ import { expect, test } from "vitest";
 import { bootstrapManifests, isManifestChange } from "../../../config/bootstrap-manifests.ts";
 import { changesBetween } from "../../../config/machine-config.ts";
 
-test("names the manifests that Talos deploys by default", () => {
+test("lists the manifests that Talos deploys by default", () => {
   const config = "cluster: { network: { dnsDomain: cluster.local } }";
   expect(bootstrapManifests(config)).toEqual(["Flannel", "kube-proxy", "CoreDNS"]);
 });
 
-test("names inline and external manifests, without the credentials in their URLs", () => {
+test("lists inline and external manifests, without the credentials in their URLs", () => {
   const config = `
 cluster:
   network: { cni: { name: custom, urls: ["https://me:secret@a.example/secret/cni.yaml?secret"] } }
@@ -23,7 +23,7 @@ cluster:
   ]);
 });
 
-test("names the manifest documents of Talos 1.14", () => {
+test("lists the manifest documents of Talos 1.14", () => {
   const config = [
     "{ kind: KubeProxyConfig, enabled: false }",
     "{ kind: KubeCoreDNSConfig, enabled: false }",

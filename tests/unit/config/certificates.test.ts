@@ -9,6 +9,7 @@ import {
 import { generateSecrets } from "../../../config/generate.ts";
 
 const bundle = await generateSecrets("v1.13");
+const clientAuthOid = "1.3.6.1.5.5.7.3.2";
 const day = 86_400_000;
 const read = (base64: string) => new X509Certificate(Buffer.from(base64, "base64"));
 
@@ -16,16 +17,16 @@ function expectValid({ ca, crt }: Credentials, subject: string): void {
   expect(read(crt).verify(read(ca).publicKey)).toBe(true);
   expect(read(crt).checkIssued(read(ca))).toBe(true);
   expect(read(crt).subject.split("\n")).toContain(subject);
-  expect(read(crt).keyUsage, "Talos refuses other usages").toEqual(["1.3.6.1.5.5.7.3.2"]);
+  expect(read(crt).keyUsage, "Talos refuses other usages").toEqual([clientAuthOid]);
 }
 
-test("the stack's own certificate is the same in every run", () => {
+test("the Talos client certificate that phoebe uses is the same in every run", () => {
   const credentials = talosCredentials(bundle);
   expectValid(credentials, "O=os:admin");
   expect(talosCredentials(bundle)).toEqual(credentials);
 });
 
-test("the users' certificate is renewed long before it expires", () => {
+test("the Talos client certificate for users is renewed long before it expires", () => {
   const now = Date.now();
   const first = userCredentials(bundle, now);
   expectValid(first, "O=os:admin");

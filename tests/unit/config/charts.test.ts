@@ -16,6 +16,7 @@ beforeEach(() => {
 });
 
 const cluster = parseCluster(defaultSettings);
+/** A release of the chart cilium 1.0.0. A mocked archive contains only its chart's name. */
 const pinned = declaredRelease({
   digest: `sha256:${createHash("sha256").update("cilium").digest("hex")}`,
 });

@@ -31,22 +31,28 @@ const kubeletDocument = stringify(documentWith("KubeletConfig.config.maxPods", 2
 test.each<[Form, string, string]>([
   ["document", "v1.13", "v1.14"],
   ["legacy", "v1.14", "v1.13"],
-])("the %s form on contract %s has the defaults of %s", async (form, talosContract, other) => {
-  const selectors = settingNames
-    .filter((name) => name !== "discovery" && name !== "hostname")
-    .map((name) => documentWith(settings[name][form][0], null));
-  selectors.push(documentWith("DiscoveryServiceConfig default.endpoint", "https://a.example/"));
-  const switched = await render({ talosContract }, patchText(selectors));
+])(
+  "the %s form on contract %s has the defaults of %s",
+  async (form, talosContract, otherContract) => {
+    // A patch selects a form by mentioning any one of its paths.
+    const formSelectingPatches = settingNames
+      .filter((name) => name !== "discovery" && name !== "hostname")
+      .map((name) => documentWith(settings[name][form][0], null));
+    formSelectingPatches.push(
+      documentWith("DiscoveryServiceConfig default.endpoint", "https://a.example/"),
+    );
+    const switched = await render({ talosContract }, patchText(formSelectingPatches));
 
-  const differences = changedPathsOf(
-    changesBetween(switched, await render({ talosContract: other })),
-  );
-  expect(differences.filter((path) => !/discovery/i.test(path)).sort()).toEqual([
-    "FilesystemTrimConfig",
-    "SecurityProfileConfig",
-    "VolumeConfig",
-  ]);
-});
+    const differences = changedPathsOf(
+      changesBetween(switched, await render({ talosContract: otherContract })),
+    );
+    expect(differences.filter((path) => !/discovery/i.test(path)).sort()).toEqual([
+      "FilesystemTrimConfig",
+      "SecurityProfileConfig",
+      "VolumeConfig",
+    ]);
+  },
+);
 
 test("machine.kubelet.extraMounts works with contract v1.14", async () => {
   const documents = documentsIn(await render({ talosContract: "v1.14" }, extraMounts));
@@ -67,7 +73,7 @@ test("a later patch can delete one form and write the other", async () => {
   expect(await render({}, extraMounts, deletion, kubeletDocument)).toContain("maxPods: 200");
 });
 
-test("a document that the declared Talos lacks is refused", async () => {
+test("a document kind that the declared Talos version lacks is refused", async () => {
   const older = { talosVersion: "v1.13.3", kubernetesVersion: "v1.36.3" };
   await expect(render(older, kubeletDocument)).rejects.toThrow("KubeletConfig needs Talos v1.14");
 });

@@ -1,3 +1,4 @@
+/** Tests the detection of machine config changes that would break a running cluster. */
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import { findImmutableChanges } from "../../../config/immutable.ts";
@@ -47,7 +48,7 @@ test("a CA is compared by its content, not by its encoding", () => {
   expect(findImmutableChanges(legacy, document(pem("b")))).toHaveLength(1);
 });
 
-test("a refusal names both values and the patch", () => {
+test("the message names both values and the patch file", () => {
   const [problem, ...others] = findImmutableChanges(
     documentConfig(),
     documentConfig({ pods: "10.42.0.0/16" }),
@@ -76,7 +77,7 @@ describe("changing the endpoint", () => {
     ).toEqual([]);
   });
 
-  test("before contract v1.14 requires keeping the old token issuer", () => {
+  test("in a v1alpha1 config requires keeping the old token issuer", () => {
     expect(findImmutableChanges(legacyConfig(), legacyConfig({ url }))).toEqual([
       expect.stringContaining(`service-account-issuer: "${endpoint}"`),
     ]);

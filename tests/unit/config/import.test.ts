@@ -30,7 +30,7 @@ const repository = join(import.meta.dirname, "../../..");
 
 interface Cluster extends Fixture {
   /** The number of lines in the hand-written patches. */
-  lines: number;
+  handWrittenLines: number;
 }
 
 /** The secrets that talhelper/render.sh redacts from the fixtures, and their replacements. */
@@ -48,7 +48,7 @@ const secretsByPath: [RegExp, (bundle: Bundle, key: "crt" | "key") => string | u
 ];
 
 /** Returns talhelper's output for one of the clusters in talhelper/, with new secrets. */
-async function talhelperFixture(name: string, lines = 0): Promise<Cluster> {
+async function talhelperFixture(name: string, handWrittenLines = 0): Promise<Cluster> {
   const folder = join(import.meta.dirname, "talhelper", name);
   const bundle = await generateSecrets("v1.6");
   const withSecrets = (text: string) =>
@@ -83,7 +83,7 @@ async function talhelperFixture(name: string, lines = 0): Promise<Cluster> {
     ),
     download: async (url) =>
       [...schematics, ...schematicFiles].find((text) => url.endsWith(parseSchematic("", text).id)),
-    lines,
+    handWrittenLines,
   };
 }
 
@@ -109,7 +109,7 @@ async function exampleStack(name: string): Promise<Cluster> {
     addresses: new Map(stack.nodes.map(({ hostname, address }) => [hostname, address])),
     download: async (url) =>
       stack.nodes.find(({ schematic }) => url.endsWith(schematic.id))?.schematic.text,
-    lines: linesIn(
+    handWrittenLines: countYamlLines(
       globSync(
         join(repository, name === "phoebe" ? "patches" : `stacks/${name}/patches`, "**/*.yaml"),
       ).map((file) => readFileSync(file, "utf8")),
@@ -118,10 +118,11 @@ async function exampleStack(name: string): Promise<Cluster> {
 }
 
 /** Counts YAML lines, without blank lines, comments and document separators. */
-const linesIn = (texts: Iterable<string>) =>
+const countYamlLines = (texts: Iterable<string>) =>
   [...texts].flatMap((text) => text.split("\n")).filter((line) => /^\s*[^\s#-]|^\s*- /.test(line))
     .length;
 
+// Columns: cluster, loader, hand-written lines. `exampleStack` counts those lines itself.
 test.each([
   ["template", talhelperFixture, 118],
   ["groups", talhelperFixture, 67],
@@ -132,9 +133,9 @@ test.each([
   ["homelab", exampleStack, 0],
   ["phoebe", exampleStack, 0],
 ])(
-  "%s imports faithfully, with patches no longer than the hand-written ones",
-  async (name, read, lines) => {
-    const cluster = await read(name, lines);
+  "importing %s reproduces its configs, with patches no longer than the hand-written ones",
+  async (name, read, handWrittenLines) => {
+    const cluster = await read(name, handWrittenLines);
     const { files, notes, declared, talosDeploysNetwork } = await expectFaithfulImport(cluster);
     expect(notes.filter((note) => !note.includes("installer image"))).toEqual([]);
     expect(declared.releases.map(releaseKeyOf)).toEqual(
@@ -143,7 +144,7 @@ test.each([
     const patches = [...files]
       .filter(([path]) => path.startsWith("patches/"))
       .map(([, text]) => text);
-    expect(linesIn(patches)).toBeLessThanOrEqual(cluster.lines);
+    expect(countYamlLines(patches)).toBeLessThanOrEqual(cluster.handWrittenLines);
   },
 );
 
@@ -166,6 +167,7 @@ describe("a secret", () => {
     git(root, "add", "--all");
     const tracked = git(root, "ls-files").split("\n").filter(Boolean);
     const texts = tracked.map((file) => readFileSync(join(root, file), "utf8")).join("\n");
+    // The fixture already has a WireGuard key (AAA…) and a UPS password (MONITOR…).
     expect([...values.values()].map((value) => value.split("\n")[0]).sort()).toEqual([
       "48151623",
       "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=",
@@ -189,6 +191,7 @@ describe("a secret", () => {
   });
 
   test("of another cluster is refused", async () => {
+    // Each call generates new secrets, so these are different clusters.
     const [one, other] = [await talhelperFixture("overrides"), await talhelperFixture("overrides")];
     const configs = [...one.configs.slice(0, 2), ...other.configs.slice(2)];
     await expect(readConfigs(configs)).rejects.toThrow("belongs to another cluster");
@@ -197,16 +200,17 @@ describe("a secret", () => {
 
 test("pinned images and plaintext secrets are reported", async () => {
   const cluster = await talhelperFixture("overrides");
-  const configs = cluster.configs.map((config, index) => ({
+  const configs = cluster.configs.map((config) => ({
     ...config,
     text: config.text.replace(
       "kubelet:v1.35.4",
-      index === 3 ? "kubelet:v1.35.3" : "kubelet:v1.35.4",
+      config.source === "weathercock.yaml" ? "kubelet:v1.35.3" : "kubelet:v1.35.4",
     ),
   }));
   const { notes, differences, stack } = await importFixture({
     ...cluster,
     configs,
+    // Treat an address that ends up in the stack file as a secret.
     secrets: ["10.27.0.10", "1"],
   });
   expect([...differences]).toEqual([]);
@@ -252,7 +256,7 @@ describe("a second import", () => {
     ).rejects.toThrow("is the stack of another cluster");
   });
 
-  test("without readable secrets, only the recorded cluster is accepted", async () => {
+  test("identifies the cluster by cluster-id.sha256 if the secrets are missing", async () => {
     const { root, bundle } = await importFixture(await talhelperFixture("flannel"));
     rmSync(join(root, "stacks/home/talsecret.yaml"));
     expect(await inspectTarget(root, "home", bundle.cluster.id)).toBe("same-cluster");
@@ -322,14 +326,14 @@ test("a node that is added later inherits no hostname setting", async () => {
     text: text.replace(/^(kind: HostnameConfig)\n(?:\w+: .*\n?)*/m, "$1\nauto: stable\n"),
   }));
   const { files } = await importFixture({ ...cluster, configs });
-  const naming = [...files]
+  const hostnamePatches = [...files]
     .filter(([, text]) => text.includes("HostnameConfig"))
     .map(([path]) => path);
-  expect(naming).not.toEqual([]);
-  expect(naming.filter((path) => !path.startsWith("patches/nodes/"))).toEqual([]);
+  expect(hostnamePatches).not.toEqual([]);
+  expect(hostnamePatches.filter((path) => !path.startsWith("patches/nodes/"))).toEqual([]);
 });
 
-test("every missing address is asked for", async () => {
+test("the error asks for --address for every node that lacks one", async () => {
   const cluster = await talhelperFixture("groups");
   await expect(
     importFixture({

@@ -70,7 +70,7 @@ describe("a meaningful empty value is a change", () => {
   });
 });
 
-test("a change in a named document carries the name", () => {
+test("a change in a named document includes the document's name", () => {
   const link = (mtu: number) => yaml(base, { kind: "LinkConfig", name: "eth0", mtu });
   expect(changesBetween(link(1500), link(9000))).toEqual([
     { path: ["LinkConfig", "mtu"], name: "eth0", before: 1500, after: 9000 },
@@ -111,7 +111,7 @@ describe("changes that need a reboot", () => {
     ["sysctls", { sysctls: { a: "b" } }],
     ["a kubelet", { kubelet: { image: "k:v2" } }],
     ["an installer image", { install: { image: "i" } }],
-  ])("not %s", (_, more) => {
+  ])("do not include %s", (_, more) => {
     expect(pathsNeedingReboot("v1.14.0", [base], [machine(more)])).toEqual([]);
   });
 
@@ -141,7 +141,7 @@ describe("changes that need a reboot", () => {
   });
 });
 
-test("a label restarts nothing, and a kubelet's image does", () => {
+test("a new label restarts no service, but a new kubelet image does", () => {
   const isNonDisruptive = (more: object) =>
     restartsNothing(changesBetween(yaml(base), yaml(machine(more))));
   expect(isNonDisruptive({ nodeLabels: { a: "b" } })).toBe(true);

@@ -101,11 +101,11 @@ const machine = (number: number, other: Partial<Machine> = {}): Machine => ({
 
 test("the suggested control plane has one or three machines, preferring fast disks", () => {
   const sdCardMachine = machine(1, { disks: [disk("mmcblk0", { transport: "mmc" })] });
-  const numbers = (...machines: Machine[]) =>
+  const suggestedNumbers = (...machines: Machine[]) =>
     suggestControlPlane(machines).map(({ address }) => address.at(-1));
-  expect(numbers(sdCardMachine, machine(2))).toEqual(["2"]);
-  expect(numbers(machine(3), sdCardMachine, machine(2))).toEqual(["3", "1", "2"]);
-  expect(numbers(sdCardMachine, machine(2), machine(3), machine(4), machine(5))).toEqual([
+  expect(suggestedNumbers(sdCardMachine, machine(2))).toEqual(["2"]);
+  expect(suggestedNumbers(machine(3), sdCardMachine, machine(2))).toEqual(["3", "1", "2"]);
+  expect(suggestedNumbers(sdCardMachine, machine(2), machine(3), machine(4), machine(5))).toEqual([
     "2",
     "3",
     "4",
@@ -132,7 +132,7 @@ function generateAndRead({ nodes, vip }: Pick<NewStack, "nodes" | "vip">) {
 }
 
 describe("the generated stack is valid", () => {
-  const board = machine(2, {
+  const raspberryPi = machine(2, {
     arch: "arm64",
     extensions: [],
     image: { overlay: { image: "siderolabs/sbc-raspberrypi", name: "rpi_generic" } } as object,
@@ -144,7 +144,7 @@ describe("the generated stack is valid", () => {
     ["one machine", [machine(1)], undefined],
     [
       "three machines with a virtual IP",
-      [machine(1), board, machine(3, { extensions: nvidia })],
+      [machine(1), raspberryPi, machine(3, { extensions: nvidia })],
       "10.0.0.8",
     ],
   ])("%s", async (_, machines, vip) => {
@@ -177,7 +177,7 @@ describe("static addresses", () => {
     ["10.0.0.11", machine(1), "10.0.0.11/24", "https://10.0.0.11:6443"],
     ["FD00:0::11", ipv6, "fd00::11/64", "https://[fd00::11]:6443"],
   ])(
-    "%s gets the prefix, gateway and DNS of the lease",
+    "%s gets the prefix, gateway and DNS of the DHCP lease",
     async (addresses, found, cidr, endpoint) => {
       const stack = await generateAndRead(
         await askQuestions([found], { stack: "unused", addresses }),

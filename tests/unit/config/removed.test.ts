@@ -11,31 +11,31 @@ const kubelet = (settings: string) => `machine: { kubelet: { ${settings} } }`;
 
 test.each([
   [
-    "accepts a gate before its removal",
+    "accepts a feature gate before its removal",
     "v1.34.4",
     featureGatesPatch("UserNamespacesPodSecurityStandards=true"),
     undefined,
   ],
   [
-    "refuses a removed gate",
+    "refuses a removed feature gate",
     "v1.35.0",
     featureGatesPatch("UserNamespacesPodSecurityStandards=true"),
     /1.35 no longer accepts UserNamespacesPodSecurityStandards=true/,
   ],
   [
-    "accepts a locked gate at its locked value",
+    "accepts a locked feature gate at its locked value",
     "v1.36.3",
     featureGatesPatch("GitRepoVolumeDriver=false"),
     undefined,
   ],
   [
-    "refuses a locked gate at the other value",
+    "refuses a locked feature gate at the other value",
     "v1.36.3",
     featureGatesPatch("GitRepoVolumeDriver=true"),
     /1.36 no longer accepts GitRepoVolumeDriver=true/,
   ],
   [
-    "refuses a removed gate in the kubelet's config",
+    "refuses a removed feature gate in the kubelet's config",
     "v1.37.3",
     kubelet("extraConfig: { featureGates: { SidecarContainers: true } }"),
     /SidecarContainers=true/,
@@ -64,14 +64,14 @@ test.each([
     "kind: KubeSchedulerConfig\nextraArgs: { feature-gates: [SidecarContainers=true] }",
     /kube-scheduler does/,
   ],
-])("%s", (_, version, config, refused) => {
+])("%s", (_, version, config, expectedError) => {
   const check = () =>
     checkRemovedSettings(
       version,
       new Map([["c1", config]]),
       new Map([["c1", [{ file: "patches/a.yaml", text: config }]]]),
     );
-  if (refused) expect(check).toThrow(refused);
+  if (expectedError) expect(check).toThrow(expectedError);
   else expect(check).not.toThrow();
 });
 
@@ -99,7 +99,7 @@ Kubernetes v1.37.3: one problem
 Kubernetes 1.37 removed ServiceCIDR of networking.k8s.io/v1beta1: use networking.k8s.io/v1`);
 });
 
-test("config/removed.json covers every stack: npm run generate:removed", () => {
+test("config/removed.json covers each stack's Kubernetes version: npm run generate:removed", () => {
   const root = `${import.meta.dirname}/../../..`;
   for (const file of stackFiles(root).values())
     expect(versionWarnings(String(readStackFile(root, file).kubernetesVersion)), file).toEqual([]);

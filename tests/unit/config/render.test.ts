@@ -1,3 +1,8 @@
+/**
+ * Machine configs are first rendered with placeholders such as `<name>` and op:// references, and
+ * then filled with the secrets. The contract is the Talos version that they are generated for.
+ * `defaultSettings` has the control plane node c1 and the worker w1.
+ */
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { generateSecrets } from "../../../config/generate.ts";
@@ -170,7 +175,7 @@ describe("a mistake in a patch is reported with its file and a fix", () => {
   });
 });
 
-test("a patch may exceed the size limit of an argument", async () => {
+test("a patch may exceed the size limit of a command-line argument", async () => {
   const contents = `kind: ConfigMap\n${"# 0123456789\n".repeat(20_000)}`;
   const configs = await renderConfigs(
     cluster,
@@ -189,6 +194,7 @@ test.each(["", "# a: b\n", "---\n# a: b\n", "---\n---\n# a: b\n", "{}\n", "---\n
       "Pulumi.home.yaml",
       defaultSettings,
     );
+    // Only the patch generated from the node's settings and the test project's default remain.
     expect(nodes[0]?.patches.map(({ file }) => file)).toEqual([
       expect.stringContaining("c1's entry"),
       "patches/global/time.yaml",

@@ -1,3 +1,7 @@
+/**
+ * `defaultSettings` has Talos v1.14.1, the control plane node c1 and the worker w1 (10.0.0.21). The
+ * contract is the Talos version that machine configs are generated for.
+ */
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { z } from "zod";
@@ -73,7 +77,7 @@ describe("validation names the key and the fix for", () => {
       { talosContract: "v1.15" },
       "is newer than talosVersion v1.14.1",
     ],
-    ["a path outside", { patches: "../patches" }, "expected a path inside the project"],
+    ["a path outside the project", { patches: "../patches" }, "expected a path inside the project"],
   ])("%s", (_, change, message) => {
     expect(() => parseCluster({ ...defaultSettings, ...change })).toThrow(message);
   });
@@ -141,6 +145,7 @@ test("a minimal stack is valid and uses none of another stack's files", async ()
 
   expect(stack).toMatchObject({ secrets: "stacks/home/talsecret.yaml", releases: [] });
   expect(stack.nodes[0]?.schematic.text).toBe("customization: {}\n");
+  // Every test project has a patch with this value in patches/, which this stack does not declare.
   expect(stack.configs.get("c1")).not.toContain("time.example");
   expect(stack.warnings).toContainEqual(expect.stringContaining("installs no CNI"));
 });

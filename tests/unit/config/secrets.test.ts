@@ -1,3 +1,7 @@
+/**
+ * `project` creates a talsecret.yaml with the content `secretsFile`: a Talos secrets bundle in
+ * which every value is a 1Password reference, `op://vault/item/<name>`.
+ */
 import { chmodSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -28,7 +32,7 @@ describe("reading secrets", () => {
 
   test("references in the bundle and in patches are resolved together", async () => {
     const root = project();
-    const others = [
+    const patchReferences = [
       { reference: "op://vault/other/field", file: "patches/a.yaml", where: "patches/a.yaml:1: a" },
     ];
     const stored = Object.fromEntries(
@@ -37,12 +41,12 @@ describe("reading secrets", () => {
         .concat([["op://vault/other/field", "more"]]),
     );
     writeFileSync(join(root, "values.json"), JSON.stringify(stored));
-    const opened = await openSecrets(root, "talsecret.yaml", others, "values.json");
+    const opened = await openSecrets(root, "talsecret.yaml", patchReferences, "values.json");
     expect(opened.bundle.certs.os).toEqual(plainBundle.certs.os);
     expect(opened.values.get("op://vault/other/field")).toBe("more");
   });
 
-  test("a values file must have every reference, and be ignored by git", async () => {
+  test("a local file of secret values must cover every reference, and be git-ignored", async () => {
     const root = project({ "values.json": "{}" });
     const open = () => openSecrets(root, "talsecret.yaml", [], "values.json");
     await expect(open()).rejects.toThrow("is not in values.json");
@@ -86,7 +90,7 @@ describe("reading secrets", () => {
     expect(existsSync(join(root, "ran"))).toBe(false);
   });
 
-  test("only the allowed command runs when one is pinned", async () => {
+  test("PHOEBE_ALLOWED_SECRETS_COMMAND prevents any other command from running", async () => {
     const root = project({ "s.yaml": stringify(plainBundle) });
     vi.stubEnv("PHOEBE_ALLOWED_SECRETS_COMMAND", "[cat, s.yaml]");
     onTestFinished(() => void vi.unstubAllEnvs());
@@ -112,7 +116,7 @@ describe("reading secrets", () => {
         /TOKEN/,
       ),
       ...encrypted("apps/web/manifests/a.yaml", secret, /^data/),
-      "bin/sops": '#!/bin/sh\ncat "$2.opened"\n',
+      "bin/sops": '#!/bin/sh\ncat "$2.decrypted"\n',
     });
     chmodSync(join(root, "bin/sops"), 0o755);
     vi.stubEnv("PATH", `${join(root, "bin")}:${process.env.PATH}`);
@@ -127,7 +131,7 @@ describe("reading secrets", () => {
     expect(manifests[0]?.objects[0]?.data).toEqual({ a: "aHVudGVyMw==" });
   });
 
-  test("an encrypted kind is refused", () => {
+  test("a patch whose kind field is encrypted is refused", () => {
     const patch =
       encrypted("a.yaml", { apiVersion: "v1alpha1", kind: "HostnameConfig", hostname: "a" })[
         "a.yaml"
@@ -136,10 +140,10 @@ describe("reading secrets", () => {
   });
 });
 
-/** Returns a file in the format of SOPS, and `<path>.opened` for the fake `sops` to print. */
+/** Returns a file in the format of SOPS, and `<path>.decrypted` for the fake `sops` to print. */
 function encrypted(path: string, content: object, secrets = /./): Record<string, string> {
-  const opened = stringify(content);
-  const hidden = replaceScalars(opened, ({ value, path: key, isKey }) =>
+  const plaintext = stringify(content);
+  const hidden = replaceScalars(plaintext, ({ value, path: key, isKey }) =>
     isKey || !secrets.test(key)
       ? undefined
       : `ENC[AES256_GCM,data:${Buffer.from(value).toString("base64")},iv:eA==,tag:eA==,type:str]`,
@@ -147,15 +151,15 @@ function encrypted(path: string, content: object, secrets = /./): Record<string,
   const metadata =
     "sops:\n    age:\n        - recipient: age1abcdefgh\n          enc: |\n            x\n" +
     "    mac: ENC[AES256_GCM,data:eA==,type:str]\n";
-  return { [path]: hidden + metadata, [`${path}.opened`]: opened };
+  return { [path]: hidden + metadata, [`${path}.decrypted`]: plaintext };
 }
 
-/** The value of a reference in the test's own secrets file. */
+/** Returns the value in `plainBundle` that a reference in `secretsFile` stands for. */
 function storedValue(reference: string): string {
   const name = reference.split("/").at(-1) ?? "";
   const [group = "", part = ""] = name.split(".");
   const { cluster, secrets, trustdinfo, certs } = plainBundle;
-  const single: Record<string, string | undefined> = {
+  const valuesByName: Record<string, string | undefined> = {
     id: cluster.id,
     secret: cluster.secret,
     bootstraptoken: secrets.bootstraptoken,
@@ -163,7 +167,9 @@ function storedValue(reference: string): string {
     token: trustdinfo.token,
     serviceaccount: certs.k8sserviceaccount.key,
   };
-  return single[name] ?? (certs as Record<string, Record<string, string>>)[group]?.[part] ?? "";
+  return (
+    valuesByName[name] ?? (certs as Record<string, Record<string, string>>)[group]?.[part] ?? ""
+  );
 }
 
 test("errors in a secrets file do not reveal its values", () => {
@@ -250,7 +256,7 @@ test("embedded and incomplete references are refused", () => {
   );
 });
 
-test("a pull request is checked without the secrets file that git ignores", async () => {
+test("validation only warns if a git-ignored secrets file is missing, as in CI", async () => {
   const root = project({ "talsecret.yaml": undefined, ".gitignore": "/talsecret.yaml\n" });
   await expect(readStack(root, "Pulumi.home.yaml", defaultSettings)).rejects.toThrow(
     "there is no such file",
@@ -261,6 +267,7 @@ test("a pull request is checked without the secrets file that git ignores", asyn
   await expect(openSecrets(root, "talsecret.yaml", [])).rejects.toThrow("there is no such file");
 });
 
+// The last column is the path of the plaintext secret, or undefined if there is none.
 test.each<[string, string, string | undefined]>([
   [
     "a registry's password",
@@ -315,7 +322,7 @@ test.each<[string, string, string | undefined]>([
   expect(JSON.stringify(found)).not.toContain("hunter2");
 });
 
-test("a syntax error in the imported secrets does not quote them", async () => {
+test("a syntax error in patch-secrets.json does not reveal its content", async () => {
   const root = project({ "patch-secrets.json": "[hunter2" });
   const error = await openSecrets(root, "talsecret.yaml", []).catch(String);
   expect(error).toContain("patch-secrets.json");

@@ -36,6 +36,6 @@ test("scripts/reference/annotations.ts lists exactly the keys that the code uses
   expect(namesIn(annotations)).toEqual(new Set(used));
 });
 
-test.each(skippableGates)("the troubleshooting guide explains the %s gate", (gate) => {
+test.each(skippableGates)("the troubleshooting guide explains the %s safety check", (gate) => {
   expect(read("docs/guides/troubleshoot.md")).toContain(`\n| \`${gate}\` |`);
 });

@@ -8,7 +8,7 @@ import { failOnCrashLoop, isRunning } from "../../../lab/control.ts";
 import { project } from "../../project.ts";
 
 /** Starts a fake simulator, and returns its folder, whose path is too long for a socket address. */
-async function simulate(machines: object[]): Promise<string> {
+async function startFakeSimulator(machines: object[]): Promise<string> {
   const longName = "x".repeat(120);
   const root = project({ [`${longName}/lab.json`]: "{}" });
   const server = createServer((_, response) => response.end(JSON.stringify(machines)));
@@ -19,13 +19,13 @@ async function simulate(machines: object[]): Promise<string> {
 }
 
 test("finds the simulator of a deeply nested project", async () => {
-  expect(await isRunning(await simulate([]))).toBe(true);
+  expect(await isRunning(await startFakeSimulator([]))).toBe(true);
   expect(await isRunning(project())).toBe(false);
 });
 
-test("a crash loop ends a wait with its cause", async () => {
+test("failOnCrashLoop aborts its action, and reports why the program crashes", async () => {
   const crashLoop = { program: "etcd", reason: 'version "3.8.0" is not supported' };
-  const folder = await simulate([{ name: "c1" }, { name: "c2", crashLoop }]);
+  const folder = await startFakeSimulator([{ name: "c1" }, { name: "c2", crashLoop }]);
   const wait = failOnCrashLoop(folder, undefined, (signal) => delay(600_000, "", { signal }));
   await expect(wait).rejects.toThrow(
     'etcd on c2 is crash-looping: version "3.8.0" is not supported',

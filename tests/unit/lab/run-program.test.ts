@@ -1,3 +1,7 @@
+/**
+ * A lab makes Pulumi's language host start its launcher, lab/run-program, because the user's
+ * program may create real machines. The preloaded check-nodejs.mjs exits if another script starts.
+ */
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";

@@ -19,7 +19,7 @@ async function createLab(snapshot?: string): Promise<{ folder: string; bundle: B
     stack: "home",
     cluster,
     snapshot,
-    keySettings: defaultSettings,
+    snapshotStackSettings: defaultSettings,
   });
   return { folder, bundle: parse(readFileSync(secrets, "utf8")) };
 }

@@ -11,13 +11,13 @@ afterEach(() => void vi.unstubAllEnvs());
 
 const endpoint = "https://hidden.example:6443";
 const encrypted = { secure: "v1:a:b" };
-const answer = JSON.stringify({
+const pulumiConfigOutput = JSON.stringify({
   "phoebe:endpoint": { value: endpoint, secret: true },
   "phoebe:nodeTimeout": { value: "5" },
 });
 
 /** Returns a lab's folder, and a function that writes the stack file and reads it for that lab. */
-function createLab(pulumi = `printf %s '${answer}'`) {
+function createLab(pulumi = `printf %s '${pulumiConfigOutput}'`) {
   const { root } = cliProject({}, { pulumi });
   vi.stubEnv("PATH", join(root, "bin"));
   const folder = labFolder();
@@ -36,9 +36,10 @@ test("decrypted values are kept from other users and from git", async () => {
   expect(readFileSync(join(folder, ".gitignore"), "utf8")).toBe("*\n");
 });
 
-test("a lab's shell reuses decrypted values until they are edited", async () => {
+test("after phoebe lab env, decrypted values are reused until they are edited", async () => {
   const { folder, read } = createLab();
   await read({ endpoint: encrypted, nodeTimeout: 5 });
+  // This script and variable make it look as if `phoebe lab env` had run.
   writeScript(syncScriptOf(folder), []);
   vi.stubEnv("PULUMI_OPTION_CONFIG_FILE", join(folder, "Pulumi.home.yaml"));
 
@@ -48,7 +49,7 @@ test("a lab's shell reuses decrypted values until they are edited", async () => 
   expect(await read(rotated)).toMatchObject(rotated);
 });
 
-test("without a backend, no placeholder replaces an encrypted value", async () => {
+test("a value stays encrypted if Pulumi cannot decrypt it", async () => {
   const { read } = createLab("exit 1");
   expect(await read({ endpoint: encrypted })).toMatchObject({ endpoint: encrypted });
 });

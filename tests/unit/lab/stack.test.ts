@@ -25,6 +25,7 @@ function derive(settings: object, set: Record<string, string> = {}, folder = lab
   });
 }
 
+// c1 is at 10.0.0.11, w1 at 10.0.0.21, and the endpoint at 10.0.0.8.
 const [c1, w1] = defaultSettings.nodes;
 const c2 = { ...c1, hostname: "c2", address: "10.0.0.12" };
 
@@ -92,6 +93,7 @@ describe("the lab's stack file", () => {
 });
 
 describe("the lab's machines", () => {
+  /** Assigns machines to c1 and w1 of the stack `home`, and then to `nodes` of `stack`. */
   function redeclare(stack: string, nodes: unknown[]): MachineSpec[] {
     const machines: MachineSpec[] = [];
     assignMachines({ stack: "home", machines }, parseCluster(defaultSettings), { w1: "nuc" });

@@ -38,7 +38,7 @@ test("extracts an archive", async () => {
   expect(existsSync(programOf(etcd(), "etcdutl"))).toBe(true);
 });
 
-test("downloads a Kubernetes version that no module pins", async () => {
+test("downloads a Kubernetes version that cannot be built from source", async () => {
   const { ensureTools, kubernetes, programOf } = await loadWithMirror();
   await ensureTools([kubernetes("v1.37.99")]);
   const path = programOf(kubernetes("v1.37.99"), "kube-apiserver");

@@ -31,7 +31,7 @@ beforeAll(async () => {
 });
 
 describe.each(["v1.13", "v1.14"])(
-  "a config that talosctl renders for contract %s",
+  "a config that talosctl generates for Talos %s",
   (talosContract) => {
     const document = (kind: string, content: object) =>
       `---\n${yaml({ apiVersion: "v1alpha1", kind, ...content })}`;
@@ -71,8 +71,8 @@ describe.each(["v1.13", "v1.14"])(
       expect(parseConfig(live)).toEqual(parseConfig(active + firewall + environment));
     });
 
-    test("keeps each component's running Kubernetes version in a repair", () => {
-      const old = active.replaceAll("v1.37.3", "v1.36.1");
+    test("can be rewritten to keep each component's running Kubernetes version", () => {
+      const old = active.replaceAll(defaultSettings.kubernetesVersion, "v1.36.1");
       const halfUpgraded = old.replace("kube-apiserver:v1.36.1", "kube-apiserver:v1.37.3");
       expect(controlPlaneVersionsIn([halfUpgraded])).toEqual(["v1.36.1", "v1.37.3"]);
       expect(keepKubernetesVersions(active, halfUpgraded, "v1.36.1")).toBe(halfUpgraded);
@@ -88,9 +88,13 @@ describe.each(["v1.13", "v1.14"])(
       expect(shown).not.toContain("PRIVATE KEY");
     });
 
-    test("has a hash that only protected settings change", () => {
+    test("has protected environment variables, but unprotected versions and firewall", () => {
       const hash = hashProtectedSettings(active);
-      expect(hashProtectedSettings(active.replaceAll("v1.37.3", "v1.36.1") + firewall)).toBe(hash);
+      expect(
+        hashProtectedSettings(
+          active.replaceAll(defaultSettings.kubernetesVersion, "v1.36.1") + firewall,
+        ),
+      ).toBe(hash);
       expect(hashProtectedSettings(active + environment)).not.toBe(hash);
     });
   },

@@ -77,25 +77,30 @@ test("Kubernetes credentials are issued once, and only for a listening server", 
   onTestFinished(() => void server.close());
   await once(server, "listening");
   for (let count = 0; count < 3; count++) await request();
+  // One call failed, and the result of the second was reused.
   expect(issue).toHaveBeenCalledTimes(2);
 });
 
-describe("a lease's holder", () => {
+describe("the process that holds the rollout's Lease", () => {
   const withUnusedPid = ({ id }: { id: string }) =>
     id.replace(`/${process.pid}/`, `/${spawnSync("true").pid}/`);
 
   test("with the same hostname in another PID namespace never counts as exited", () => {
-    const [own, other] = [currentProcess("a"), currentProcess("b")];
-    expect(other.name).toBe(own.name);
-    expect(own.hasExited(withUnusedPid(other))).toBe(false);
+    // The argument identifies the PID namespace.
+    const [current, other] = [currentProcess("a"), currentProcess("b")];
+    expect(other.name).toBe(current.name);
+    expect(current.hasExited(withUnusedPid(other))).toBe(false);
   });
 
   test.runIf(process.platform === "linux")(
     "in the same PID namespace has exited once its PID is gone",
     () => {
-      const [own, other] = [currentProcess(), currentProcess()];
-      expect(own.id).toMatch(/pid:\[\d+\]/);
-      expect([own.hasExited(other.id), own.hasExited(withUnusedPid(other))]).toEqual([false, true]);
+      const [current, other] = [currentProcess(), currentProcess()];
+      expect(current.id).toMatch(/pid:\[\d+\]/);
+      expect([current.hasExited(other.id), current.hasExited(withUnusedPid(other))]).toEqual([
+        false,
+        true,
+      ]);
     },
   );
 
@@ -104,7 +109,7 @@ describe("a lease's holder", () => {
   });
 });
 
-describe("a snapshot", () => {
+describe("an etcd snapshot", () => {
   test.each(["other/folder", "patches", "."])(
     "in %s is private, and ignored by git from its first byte",
     async (folder) => {
@@ -142,7 +147,7 @@ describe("a snapshot", () => {
     ];
     const folder = project(Object.fromEntries(names.map((name) => [name, ""])));
     const newest = snapshotsIn(folder, "home").newest();
-    expect(basename(newest?.path ?? "")).toBe(names[1]);
+    expect(basename(newest?.path ?? "")).toBe("home-20200201T000000Z-by-hand.db");
     expect(newest?.ageSeconds).toBeGreaterThan(3600);
     expect(snapshotsIn(folder, "lab").newest()).toBeUndefined();
     expect(snapshotsIn(join(folder, "none"), "home").newest()).toBeUndefined();
@@ -150,6 +155,7 @@ describe("a snapshot", () => {
 });
 
 describe("a step's process", () => {
+  // Keeps waiting for the cluster to be ready, because nothing listens at its address.
   const waiting: StepInput = { kind: "ready", nodes: [], expectsCni: true, apps: [] };
   const step = '"$NODE" rollout/run-step.ts';
 
@@ -174,7 +180,7 @@ describe("a step's process", () => {
     return { child, finish };
   }
 
-  test("prints its record, and nothing else, on standard output", async () => {
+  test("prints only its JSON result on standard output", async () => {
     const { finish } = start(
       { kind: "kubernetes", kubernetesVersion: "", paused: true },
       { RUN: '{"runId":"a"}' },
@@ -199,6 +205,7 @@ describe("a step's process", () => {
   });
 
   test("exits when the engine is killed, although the plugin lives on", async () => {
+    // The outer shell acts as Pulumi's engine, and the inner one as the command plugin.
     const { child, finish } = start(waiting, {}, `sh -c '${step}; true'; true`);
     await once(child.stderr, "readable");
     child.kill("SIGKILL");

@@ -1,3 +1,7 @@
+/**
+ * A cluster on loopback addresses is a lab, and may be a copy of a real cluster. It must never
+ * contact the real addresses that remain in its configs or etcd snapshot.
+ */
 import { expect, test, vi } from "vitest";
 import { canConnect } from "../../../clients/network.ts";
 import { connect } from "../../../rollout/connect.ts";

@@ -1,3 +1,7 @@
+/**
+ * Tests the patch that gives a Node the labels and taints in its machine config. A key is "owned"
+ * if Talos's annotations list it as coming from that config.
+ */
 import { expect, test } from "vitest";
 import { type NodeObject, nodeMetadataPatch } from "../../../rollout/node-metadata.ts";
 
@@ -5,8 +9,8 @@ const role = "node-role.kubernetes.io/storage";
 const extension = "extensions.talos.dev/iscsi-tools";
 const declaredTaint = { key: "storage", value: "true", effect: "NoSchedule" };
 const foreignTaint = { key: "node.kubernetes.io/unschedulable", effect: "NoSchedule" };
-const empty = "machine:\n    type: worker\n";
-const declared = `version: v1alpha1
+const emptyConfig = "machine:\n    type: worker\n";
+const declaredConfig = `version: v1alpha1
 machine:
     files:
         - content: |
@@ -29,11 +33,12 @@ const nodeWith = (labels = {}, taints: object[] = [], annotations = {}) =>
   ({ metadata: { resourceVersion: "7", labels, annotations }, spec: { taints } }) as NodeObject;
 
 test.each([
-  ["the main document", declared],
+  ["the v1alpha1 document", declaredConfig],
   ["flow style", `machine: { nodeLabels: { ${role} }, nodeTaints: { storage: true:NoSchedule } }`],
   [
     "a KubeNodeConfig",
-    `${empty}---\nkind: KubeNodeConfig\nlabels: { ${role} }\ntaints: { storage: true:NoSchedule }`,
+    `${emptyConfig}---\nkind: KubeNodeConfig\n` +
+      `labels: { ${role} }\ntaints: { storage: true:NoSchedule }`,
   ],
 ])("adds and records the labels and taints of %s", (_, config) => {
   expect(nodeMetadataPatch(config, nodeWith({ other: "x" }, [foreignTaint]))).toEqual({
@@ -48,19 +53,19 @@ test.each([
 
 test("a matching Node needs no patch, even before Talos has annotated it", () => {
   expect(
-    nodeMetadataPatch(declared, nodeWith({ [role]: "" }, [declaredTaint, foreignTaint])),
+    nodeMetadataPatch(declaredConfig, nodeWith({ [role]: "" }, [declaredTaint, foreignTaint])),
   ).toBeUndefined();
-  expect(nodeMetadataPatch(empty, { metadata: {} })).toBeUndefined();
+  expect(nodeMetadataPatch(emptyConfig, { metadata: {} })).toBeUndefined();
 });
 
-test("removes only what was declared before", () => {
+test("removes owned keys that are no longer declared, except for extension labels", () => {
   const annotations = ownerAnnotations(JSON.stringify([extension, role, "gone"]), '["storage"]');
   const node = nodeWith(
     { [role]: "", [extension]: "v1", other: "x" },
     [declaredTaint, foreignTaint],
     annotations,
   );
-  expect(nodeMetadataPatch(empty, node)).toEqual({
+  expect(nodeMetadataPatch(emptyConfig, node)).toEqual({
     metadata: {
       resourceVersion: "7",
       labels: { [role]: null },
@@ -71,7 +76,7 @@ test("removes only what was declared before", () => {
 });
 
 test("a labels-only patch omits resourceVersion, so it cannot conflict", () => {
-  expect(nodeMetadataPatch(declared, nodeWith({}, [declaredTaint]))).toEqual({
+  expect(nodeMetadataPatch(declaredConfig, nodeWith({}, [declaredTaint]))).toEqual({
     metadata: { labels: { [role]: "" }, annotations: expect.anything() },
   });
 });
@@ -80,12 +85,12 @@ test.each([
   ["replaces an owned taint's effect", "NoExecute", '["storage"]', []],
   ["keeps an unowned taint with the same key", "NoExecute", "[]", [declaredTaint]],
   ["never repeats a key and effect", "NoSchedule", "[]", []],
-])("%s", (_, effect, keys, kept) => {
+])("%s", (_, effect, ownedKeys, kept) => {
   const config = `machine: { nodeTaints: { storage: ${effect} } }`;
   const taints = [...kept, { key: "storage", effect }];
   const patch = nodeMetadataPatch(
     config,
-    nodeWith({}, [declaredTaint], ownerAnnotations("[]", keys)),
+    nodeWith({}, [declaredTaint], ownerAnnotations("[]", ownedKeys)),
   );
   expect(patch).toHaveProperty("spec.taints", taints);
   expect(nodeMetadataPatch(config, nodeWith({}, taints))).toBeUndefined();
@@ -93,6 +98,9 @@ test.each([
 
 test("unreadable annotations remove nothing", () => {
   expect(
-    nodeMetadataPatch(empty, nodeWith({ a: "" }, [declaredTaint], ownerAnnotations("[a", "{}"))),
+    nodeMetadataPatch(
+      emptyConfig,
+      nodeWith({ a: "" }, [declaredTaint], ownerAnnotations("[a", "{}")),
+    ),
   ).toBeUndefined();
 });

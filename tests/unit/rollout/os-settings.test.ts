@@ -1,6 +1,6 @@
 /**
  * Tests the check that a config's volumes, kernel modules and sysctls have taken effect on a node.
- * A `final` problem is one that waiting will not resolve.
+ * A `final` problem is one that waiting will not resolve. Any other is pending.
  */
 import { expect, test } from "vitest";
 import {
@@ -25,7 +25,7 @@ const documentConfig = [
 ].join("\n---\n");
 const noDisk = { phase: "failed", error: "no disks matched selector for volume" };
 
-test("asks only for the kinds that a config has", () => {
+test("lists only the kinds of setting that a config contains", () => {
   expect(osSettingKindsIn("machine: {}")).toEqual([]);
   expect(osSettingKindsIn(legacyConfig)).toEqual(["volume", "module", "sysctl"]);
 });
@@ -70,7 +70,11 @@ test("a volume that matches no disk has failed", () => {
 test.each([
   ["has no status", volume, {}],
   ["is retried", volume, { "u-data": { phase: "failed", error: "device is busy" } }],
-  ["awaits an array", `${volume}\n---\nkind: RAIDArrayConfig`, { "u-data": noDisk }],
+  [
+    "may be waiting for a RAID array",
+    `${volume}\n---\nkind: RAIDArrayConfig`,
+    { "u-data": noDisk },
+  ],
 ])("a volume that %s is pending", (_, config, volumes) => {
   expect(findIneffectiveSettings(config, { volumes })).toMatchObject([{ final: false }]);
 });

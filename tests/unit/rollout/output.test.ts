@@ -1,4 +1,4 @@
-/** What a plan shows, and what it hides. */
+/** What the plan in `pulumi preview` shows, and which secrets it hides. */
 import { describe, expect, test } from "vitest";
 import { formatChange, formatPlan } from "../../../rollout/format.ts";
 import { type Action, addAppFindings } from "../../../rollout/plan-types.ts";
@@ -6,6 +6,9 @@ import { redactMessage, showChanges } from "../../../rollout/redact.ts";
 import { planWith, upgrade } from "./plans.ts";
 
 describe("a plan", () => {
+  /**
+   * A config change that takes effect "now", or only reflects a "version" upgrade and is hidden.
+   */
   const configure = (hostname: string, effect: "now" | "version"): Action => ({
     type: "configure",
     hostname,
@@ -36,7 +39,7 @@ describe("a plan", () => {
     ]);
   });
 
-  test("includes what was found about the releases", () => {
+  test("includes the errors and warnings about Helm releases", () => {
     const plan = addAppFindings(planWith({}), { refusals: ["no"], warnings: ["is it right?"] });
     expect(plan.refusals).toEqual([{ hostnames: [], message: "no" }]);
     expect(formatPlan(plan)).toEqual(["Warning: is it right?"]);
@@ -44,6 +47,7 @@ describe("a plan", () => {
 });
 
 describe("a change", () => {
+  /** Formats a change for a stack whose only known secret is "from-vault". */
   const show = (path: string, before: unknown, after: unknown) =>
     showChanges([{ path: path.split("."), before, after }], ["from-vault"])
       .map(formatChange)
@@ -88,11 +92,11 @@ describe("a change", () => {
     expect(show(path, value, value)).not.toMatch(/hunter2|271828|from-vault/);
   });
 
-  test("hides an observed value that the stack has never seen", () => {
+  test("hides the value of an unknown setting that only the node has", () => {
     expect(show("FutureConfig", { note: "hunter2" }, undefined)).toContain('{"note":(redacted)}');
   });
 
-  test("hides the value that a secret replaces, even in a public setting", () => {
+  test("hides the value that a secret replaces, even in a setting that is normally shown", () => {
     expect(show("machine.nodeLabels.a", "hunter2", "from-vault")).not.toContain("hunter2");
   });
 });

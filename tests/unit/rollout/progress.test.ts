@@ -1,4 +1,7 @@
-/** A run's log, its published progress, and how `phoebe status --watch` shows that. */
+/**
+ * A rollout's log, the progress that it publishes in a Lease, and how `phoebe status --watch` shows
+ * that progress.
+ */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -18,7 +21,7 @@ import { withProgress } from "../../../rollout/progress/run.ts";
 let root: string;
 let lease: unknown;
 let printed: string[];
-const write = vi.fn(async (_path: string, { body }: RequestOptions) => {
+const writeLease = vi.fn(async (_path: string, { body }: RequestOptions) => {
   lease = body;
 });
 
@@ -26,7 +29,7 @@ beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), "progress-"));
   lease = undefined;
   printed = [];
-  write.mockReset();
+  writeLease.mockReset();
   vi.useFakeTimers();
 });
 
@@ -48,7 +51,7 @@ function createContext(clockOffsetSeconds = 0): Context {
   return {
     cluster: { name: "home", controlPlane: [{ address: "192.0.2.1" }] },
     thisProcess: { name: "ada@laptop" },
-    kubernetes: () => ({ get: async () => "ok", find: async () => lease, request: write }),
+    kubernetes: () => ({ get: async () => "ok", find: async () => lease, request: writeLease }),
     clock: { now: () => Date.now() / 1000 + clockOffsetSeconds, sleep },
     signal: new AbortController().signal,
     log: (line: string) => printed.push(line),
@@ -69,12 +72,12 @@ async function start(work: (context: Context) => Promise<unknown>, command = "ph
   return run;
 }
 
-async function refresh(reports = followReports(createContext())) {
+async function readProgress(reports = followReports(createContext())) {
   await reports.refresh();
   return reports.current().rollout;
 }
 
-test("a command that is declined publishes nothing, and does not offer to resume", async () => {
+test("a command cancelled at its prompt publishes nothing, and offers no resume", async () => {
   const declined = withProgress(
     createContext(),
     { command: "phoebe reset", hostnames: ["w1"], root },
@@ -113,7 +116,7 @@ describe("the log", () => {
     expect(readLog()).toMatch(/second\n.*Summary.*\n.*w1 +failed.*\n.*run phoebe reboot again.\n$/);
   });
 
-  test("does not quote an unexpected error, which is not redacted", async () => {
+  test("does not quote an unexpected error, which may contain secrets", async () => {
     await start(async () => JSON.parse("hunter2"));
     expect(readLog()).toContain("Unexpected error");
     expect(readLog() + JSON.stringify(lease)).not.toContain("hunter2");
@@ -131,39 +134,39 @@ describe("published progress", () => {
     ["fails", () => Promise.reject(new ClientError("unavailable", "down"))],
     ["hangs", forever],
   ])("delays a run by at most half a second if the API %s", async (_, request) => {
-    write.mockImplementation(request);
+    writeLease.mockImplementation(request);
     expect(await start(async () => "ok")).toEqual({ result: "ok" });
   });
 
   test("stays finished after the run", async () => {
     await start(async () => {});
     await advance(3600);
-    expect(await refresh()).toMatchObject({ state: "finished", nodes: [{ outcome: "done" }] });
+    expect(await readProgress()).toMatchObject({ state: "finished", nodes: [{ outcome: "done" }] });
   });
 
   test.each([0, 600, -600])("goes stale when updates stop (clock offset: %i s)", async (offset) => {
     const reports = followReports(createContext(offset));
     await start(forever);
-    await refresh(reports);
+    await readProgress(reports);
     await advance(10);
-    expect((await refresh(reports))?.state).toBe("running");
+    expect((await readProgress(reports))?.state).toBe("running");
 
-    write.mockImplementation(forever);
+    writeLease.mockImplementation(forever);
     await advance(16);
-    expect((await refresh(reports))?.state).toBe("stale");
-    expect((await refresh(followReports(createContext(offset))))?.state).toBe("stale");
+    expect((await readProgress(reports))?.state).toBe("stale");
+    expect((await readProgress(followReports(createContext(offset))))?.state).toBe("stale");
   });
 
   test("is not replaced by a concurrent run", async () => {
     await start(forever, "first");
     await start(forever, "second");
     await advance(2.1);
-    expect((await refresh())?.command).toBe("first");
+    expect((await readProgress())?.command).toBe("first");
   });
 
   test("is ignored if it is malformed", async () => {
     lease = { metadata: { annotations: { [progressAnnotation]: '{"nodes":1}' } } };
-    expect(await refresh()).toBeUndefined();
+    expect(await readProgress()).toBeUndefined();
   });
 });
 
@@ -189,7 +192,7 @@ describe("the watch table", () => {
       canary: index === 1,
     }));
     return formatScreen(
-      { clusterName: "home", nodes, rollout: await refresh(), isApiAvailable: true },
+      { clusterName: "home", nodes, rollout: await readProgress(), isApiAvailable: true },
       100,
       24,
     );
@@ -215,7 +218,7 @@ describe("the watch table", () => {
 });
 
 // Pulumi passes a Command's previous output in an environment variable, whose size is limited.
-test("a step's output fits into the environment of its next run", () => {
+test("a Command's output fits into the environment of its next run", () => {
   const log = limitOutput((line) => printed.push(line));
   for (let count = 0; count < 1000; count++) log("→".repeat(400));
   const env = { PULUMI_COMMAND_STDERR: printed.join("\n") };

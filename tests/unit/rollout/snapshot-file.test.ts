@@ -15,25 +15,35 @@ const pageSize = 4096;
 const concat = (...parts: Bytes[]) => Buffer.concat(parts.map((part) => Buffer.from(part)));
 const uint32s = (...values: number[]) => Buffer.from(Uint32Array.from(values).buffer);
 
-/** A protobuf field of less than 128 bytes. */
+/** Encodes a length-delimited protobuf field (wire type 2) of less than 128 bytes. */
 const field = (number: number, value: Bytes) =>
   value.length > 0 ? concat(Uint8Array.of(8 * number + 2, value.length), value) : "";
 
+/** Encodes etcd's `mvccpb.KeyValue` message. */
+const keyValue = ([key, value]: Entry) => concat(field(1, key), field(5, value));
+
+/** Builds a bbolt leaf page: a header, a 16-byte element per entry, then the keys and values. */
 function leafPage(id: number, entries: Entry[]): Buffer {
   const elements = entries.map(([key, value], index) => {
     const offset = 16 * (entries.length - index) + concat(...entries.slice(0, index).flat()).length;
     return uint32s(0, offset, key.length, value.length);
   });
-  return concat(uint32s(id, 0, 2 + (entries.length << 16), 0), ...elements, ...entries.flat());
+  const leafFlag = 2;
+  const header = uint32s(id, 0, leafFlag + (entries.length << 16), 0);
+  return concat(header, ...elements, ...entries.flat());
 }
 
 /** Builds an etcd (bbolt) database with these revisions. An empty value deletes its key. */
 function database(...revisions: Entry[]): Buffer {
-  const inline = (entries: Entry[]) => concat(Buffer.alloc(16), leafPage(0, entries));
-  const meta = concat(Buffer.alloc(16), uint32s(0xed0cdaed, 2, pageSize, 0, 2, 0, 0, 0, 0, 0, 3));
-  const root = leafPage(2, [
-    ["key", inline(revisions.map(([key, value]) => ["", concat(field(1, key), field(5, value))]))],
-    ["members", inline([["1", '{"name":"C1","peerURLs":["https://[2001:db8::1]:2380"]}']])],
+  const inlineBucket = (entries: Entry[]) => concat(Buffer.alloc(16), leafPage(0, entries));
+  const [magic, version, rootPageId, pageCount] = [0xed0cdaed, 2, 2, 3];
+  const meta = concat(
+    Buffer.alloc(16),
+    uint32s(magic, version, pageSize, 0, rootPageId, 0, 0, 0, 0, 0, pageCount),
+  );
+  const root = leafPage(rootPageId, [
+    ["key", inlineBucket(revisions.map((entry) => ["", keyValue(entry)]))],
+    ["members", inlineBucket([["1", '{"name":"C1","peerURLs":["https://[2001:db8::1]:2380"]}']])],
   ]);
   return concat(...[meta, meta, root].map((page) => Buffer.concat([page], pageSize)));
 }
@@ -47,7 +57,7 @@ function verify(content: Bytes) {
   return verifySnapshot(join(folder, "snapshot.db"));
 }
 
-const [ownKey, otherKey] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
+const [clusterKey, otherKey] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
 const plainSecret = Buffer.from("k8s\0".padEnd(32));
 
 function secretbox(key: Buffer): Buffer {
@@ -105,15 +115,17 @@ test.each([
   ["secretbox", secretbox],
   ["aescbc", aescbc],
 ])("only the %s key that encrypted the Secrets is accepted", async (provider, encrypt) => {
-  const { findKeyProblem } = await verify(database(["/registry/secrets/a/b", encrypt(ownKey)]));
-  expect(findKeyProblem(configWith(provider, ownKey))).toBeUndefined();
+  const { findKeyProblem } = await verify(database(["/registry/secrets/a/b", encrypt(clusterKey)]));
+  expect(findKeyProblem(configWith(provider, clusterKey))).toBeUndefined();
   expect(findKeyProblem(configWith(provider, otherKey))).toContain("another key");
 });
 
-test("a key also needs the name that Kubernetes looks it up by", async () => {
-  const { findKeyProblem } = await verify(database(["/registry/secrets/a/b", secretbox(ownKey)]));
-  expect(findKeyProblem(documentWith("key2", ownKey))).toBeUndefined();
-  expect(findKeyProblem(documentWith("key3", ownKey))).toContain("another key");
+test("the right key is refused if its name differs from the one in the Secrets", async () => {
+  const { findKeyProblem } = await verify(
+    database(["/registry/secrets/a/b", secretbox(clusterKey)]),
+  );
+  expect(findKeyProblem(documentWith("key2", clusterKey))).toBeUndefined();
+  expect(findKeyProblem(documentWith("key3", clusterKey))).toContain("another key");
 });
 
 test("a retired key matters only for Secrets that still use it", async () => {
@@ -122,11 +134,11 @@ test("a retired key matters only for Secrets that still use it", async () => {
       ["/registry/secrets/a/rewritten", secretbox(otherKey)],
       ["/registry/secrets/a/deleted", secretbox(otherKey)],
       ["/registry/secrets/a/forgotten", secretbox(otherKey)],
-      ["/registry/secrets/a/rewritten", secretbox(ownKey)],
+      ["/registry/secrets/a/rewritten", secretbox(clusterKey)],
       ["/registry/secrets/a/deleted", ""],
     ),
   );
-  expect(findKeyProblem(configWith("secretbox", ownKey))).toContain("1 of the snapshot's 2");
+  expect(findKeyProblem(configWith("secretbox", clusterKey))).toContain("1 of the snapshot's 2");
 });
 
 test("without encrypted Secrets, the CA identifies the cluster", async () => {

@@ -15,6 +15,7 @@ type Objects = Record<string, object[]>;
 const now = "2026-01-01T12:00:00Z";
 const context = { clock: { now: () => Date.parse(now) / 1000 } } as ReadContext;
 
+/** A fake API with these objects and one Ready node, w2. It records requests in `paths`. */
 function apiWith(objects: Objects, paths: string[] = []): KubernetesClient {
   const installed = storageSystems.filter(({ plural }) => plural in objects);
   const get = async (path: string) => {
@@ -97,14 +98,14 @@ describe("a reboot", () => {
     ["detached or faulted volumes", { volumes: [volume("a", "unknown"), volume("b", "faulted")] }],
     ["Ceph's clock skew", cephCheck("MON_CLOCK_SKEW")],
     ["an external Ceph", { cephclusters: [named("a", { spec: { external: { enable: true } } })] }],
-    ["a complete database", postgres(3, 3)],
+    ["a database whose instances are all ready", postgres(3, 3)],
     ["a hibernated database", postgres(3, 0, {}, { "cnpg.io/hibernation": "on" })],
   ])("does not wait for %s", async (_, objects) => {
     expect(await describeStorageProblems(context, apiWith(objects), [])).toEqual([]);
   });
 });
 
-test("a database with one instance blocks a drain, unless it has no budget", async () => {
+test("a database with one instance blocks a drain, unless its PDB is disabled", async () => {
   const blockers = (objects: Objects) => findDrainBlockers(apiWith(objects), "w1", [pod("w1")]);
   expect((await blockers(postgres(1, 1))).join()).toContain(
     "Set instances: 2, or enablePDB: false",
@@ -113,7 +114,7 @@ test("a database with one instance blocks a drain, unless it has no budget", asy
   expect(await blockers(postgres(2, 2))).toEqual([]);
 });
 
-describe("the last replica", () => {
+describe("the check whether w1 may hold the last replica of some data", () => {
   const longhorn = (...replicas: object[]) => ({ volumes: [volume("a", "unknown")], replicas });
 
   test.each<[string, boolean, Objects]>([
@@ -142,11 +143,11 @@ describe("the last replica", () => {
       { ...postgres(2, 0), pods: [pod(), pod("w2", "False")] },
     ],
     ["a database with a ready peer", false, { ...postgres(2, 2), pods: [pod("w1"), pod("w2")] }],
-  ])("may be %s: %s", async (_, expected, objects) => {
+  ])("with %s: %s", async (_, expected, objects) => {
     expect((await findLastReplicas(apiWith(objects), "w1")).length > 0).toBe(expected);
   });
 
-  test("counts although its volume is labelled to be ignored", async () => {
+  test("includes volumes labelled phoebe.dev/ignore, unlike the health check", async () => {
     const paths: string[] = [];
     await findLastReplicas(apiWith(longhorn(), paths), "w1");
     expect(paths.join()).not.toContain("ignore");

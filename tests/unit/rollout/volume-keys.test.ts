@@ -1,13 +1,13 @@
 /**
- * Changes to disk encryption keys. An "effect" is a setting that Talos accepts even if it cannot
- * apply it, such as a volume's keys. A `final` failure is one that waiting does not fix.
+ * Changes to disk encryption keys. Talos accepts a config even if it cannot apply a volume's keys,
+ * so they are checked afterwards. A `final` failure is one that waiting does not fix.
  */
 import { describe, expect, test } from "vitest";
 import { readOsSettings, type TalosReader } from "../../../clients/talos-diagnostics.ts";
 import { findLostVolumeKeys } from "../../../rollout/config-removals.ts";
 import { changedOsSettings, findIneffectiveSettings } from "../../../rollout/os-settings.ts";
 
-const forms = {
+const configFormats = {
   document: (keys: string) =>
     `{ kind: VolumeConfig, name: STATE, encryption: { keys: [${keys}] } }`,
   v1alpha1: (keys: string) => `machine: { systemDiskEncryption: { state: { keys: [${keys}] } } }`,
@@ -15,7 +15,7 @@ const forms = {
 const nodeId = "{ slot: 0, nodeID: {} }";
 const tpm = "{ slot: 1, tpm: {} }";
 
-describe.each(Object.entries(forms))("as %s", (_, config) => {
+describe.each(Object.entries(configFormats))("in the %s format", (_, config) => {
   test.each([
     [nodeId, "{ slot: 0, tpm: {} }"],
     ["{ slot: 0, static: { passphrase: a } }", "{ slot: 0, static: { passphrase: b } }"],

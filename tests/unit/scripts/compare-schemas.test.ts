@@ -42,7 +42,7 @@ const ours = () => ({
   },
 });
 
-describe("comparing our Talos schema with the official one", () => {
+describe("comparing our Pulumi schema of the Talos provider with the official one", () => {
   test("accepts a subset with different descriptions", () => {
     expect(compareSchemas(ours(), official)).toEqual([]);
   });

@@ -1,3 +1,7 @@
+/**
+ * Tests how phoebe's apps folder is generated from a Flux repository. `fluxProject` always adds the
+ * HelmRelease tools/greeter, in the folder `app`. All HelmReleases use chart version 1.2.3.
+ */
 import { expect, test } from "vitest";
 import { identityOf, releaseKeyOf } from "../../../../config/app-types.ts";
 import { readApps } from "../../../../config/apps.ts";
@@ -8,7 +12,7 @@ import { app, type Files, fluxProject, helmRelease, variable } from "./fixtures.
 const secret =
   "apiVersion: v1\nkind: Secret\nmetadata: { name: key }\nstringData: { a: op://a/b/c }";
 const cilium = { "apps/kube-system/cilium/app/hr.yaml": helmRelease({}, { name: "cilium" }) };
-const tree = {
+const repositoryFiles = {
   ...cilium,
   "apps/kube-system/cilium/pool.yaml": "{ apiVersion: a.io/v1, kind: Pool, metadata: { name: a } }",
   "apps/tools/flux/app/hr.yaml": helmRelease({}, { name: "flux" }),
@@ -43,8 +47,8 @@ function propose(files: Files, discover = fluxApps) {
   return { ...proposal, ...readApps(fluxProject({ ...files, ...written }), "apps") };
 }
 
-test("a helmfile gives the releases and their order, and no version is copied", () => {
-  const { releases, files, notes } = propose(tree);
+test("the releases and their order come from a helmfile, and versions stay in Flux's files", () => {
+  const { releases, files, notes } = propose(repositoryFiles);
   expect(releases).toMatchObject([
     { name: "monitor", lifecycle: "crds" },
     { name: "cilium", cni: true, version: "1.2.3" },
@@ -55,8 +59,9 @@ test("a helmfile gives the releases and their order, and no version is copied", 
   expect(notes).toEqual([expect.stringContaining("4 of 4")]);
 });
 
-test("namespaces, Secrets and follow-up objects are created once from the user's files", () => {
-  const { manifests, namespaces, references } = propose(tree);
+test("namespaces, Secrets and objects from helmfile hooks become create-only manifests", () => {
+  const { manifests, namespaces, references } = propose(repositoryFiles);
+  // Each row has the release that must be installed first, if any, and then the objects.
   expect(manifests.map(({ release, objects }) => [release, ...objects.map(identityOf)])).toEqual([
     [undefined, "Namespace/kube-system", "Namespace/tools"],
     [undefined, "Secret/flux-system/key"],
@@ -71,8 +76,8 @@ test("namespaces, Secrets and follow-up objects are created once from the user's
 
 test("an unreadable release is reported, and its dependents keep their order", () => {
   const broken = helmRelease({ values: { a: variable("DOMAIN") } });
-  const { releases, notes } = propose({ ...tree, [`${app}/helmrelease.yaml`]: broken });
-  expect(notes[1]).toMatch(/tools\/greeter is left out.*DOMAIN/s);
+  const { releases, notes } = propose({ ...repositoryFiles, [`${app}/helmrelease.yaml`]: broken });
+  expect(notes).toContainEqual(expect.stringMatching(/tools\/greeter is left out.*DOMAIN/s));
   expect(releases.at(-1)).toMatchObject({ name: "flux", after: ["kube-system/cilium"] });
 });
 
@@ -84,7 +89,8 @@ test("the cluster's name selects among several helmfiles", () => {
   expect(releases.map(releaseKeyOf)).toEqual(["tools/greeter"]);
 });
 
-test("a new cluster gets default releases only for what the tree lacks", () => {
+test("a new cluster gets default releases only for what the Flux repository lacks", () => {
+  // Flux takes over a "bootstrap" release after its installation. Pulumi keeps a "managed" one.
   expect(propose(cilium, appsForNewCluster).releases).toMatchObject([
     { name: "cilium", lifecycle: "bootstrap", version: "1.2.3" },
     { name: "coredns", lifecycle: "managed" },

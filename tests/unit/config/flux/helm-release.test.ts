@@ -1,3 +1,8 @@
+/**
+ * Tests reading the Flux HelmRelease that phoebe's release.yaml points to. By default, the
+ * repository has the HelmRelease tools/greeter in the folder `app`, and its OCIRepository, with the
+ * tag 1.2.3, in apps/tools/sources.yaml. `variable("A")` returns `${A}`.
+ */
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import { readApps } from "../../../../config/apps.ts";
@@ -11,16 +16,16 @@ import {
   variable,
 } from "./fixtures.ts";
 
-const file = `${app}/helmrelease.yaml`;
-const kustomization = `${app}/kustomization.yaml`;
+const helmReleasePath = `${app}/helmrelease.yaml`;
+const kustomizationPath = `${app}/kustomization.yaml`;
 const fluxKustomizationPath = "apps/tools/greeter/ks.yaml";
 const releaseFilePath = "talos/apps/tools/greeter/release.yaml";
-const releaseFileText = `helmRelease: ../${file}\n`;
+const releaseFileText = `helmRelease: ../${helmReleasePath}\n`;
 
 const read = (files: Files) =>
   readApps(fluxProject({ [releaseFilePath]: releaseFileText, ...files }), "apps");
 const readRelease = (files: Files) => read(files).releases[0];
-const withSpec = (spec: object) => ({ [file]: helmRelease(spec) });
+const withSpec = (spec: object) => ({ [helmReleasePath]: helmRelease(spec) });
 const withSource = (spec: object) => ({ "apps/tools/sources.yaml": source(spec) });
 const fromConfigMap = (name: string, more = {}) => ({ kind: "ConfigMap", name, ...more });
 const configMap = (name: string, data: object, kind = "ConfigMap") =>
@@ -72,7 +77,7 @@ test("a closer source in another namespace is not used", () => {
 test("a closer source that its kustomization does not list is not used", () => {
   const release = readRelease({
     [`${app}/old.yaml`]: source({ ref: { tag: "0.0.1" } }),
-    [kustomization]: "resources: [helmrelease.yaml]",
+    [kustomizationPath]: "resources: [helmrelease.yaml]",
   });
   expect(release?.version).toBe("1.2.3");
 });
@@ -80,30 +85,32 @@ test("a closer source that its kustomization does not list is not used", () => {
 test("valuesFrom entries merge in order, then values", () => {
   const valuesFrom = [fromConfigMap("first"), fromConfigMap("second", { valuesKey: "k" })];
   const release = readRelease({
-    [file]: `${helmRelease({ valuesFrom })}  values: { map: { c: *name } }`.replace(
+    [helmReleasePath]: `${helmRelease({ valuesFrom })}  values: { map: { c: *name } }`.replace(
       "name:",
       "name: &name",
     ),
-    [kustomization]: generator,
+    [kustomizationPath]: generator,
     [`${app}/helm/v.yaml`]: "{ map: { a: 1, b: 1, c: 1 }, list: [1, 1] }",
     "apps/tools/second.yaml": configMap("second", { k: "{ map: { b: 2, c: 2 }, list: [2] }" }),
   });
   expect(release?.values).toEqual({ map: { a: 1, b: 2, c: "greeter" }, list: [2] });
 });
 
-test("with targetNamespace, the history is stored in the HelmRelease's namespace", () => {
+test("with targetNamespace, Helm's history is stored in the HelmRelease's namespace", () => {
   const spec = { targetNamespace: "tools", releaseName: "greeter" };
-  const apps = read({ [file]: helmRelease(spec, { namespace: "flux" }) });
+  const apps = read({ [helmReleasePath]: helmRelease(spec, { namespace: "flux" }) });
   expect(apps.releases).toMatchObject([{ namespace: "tools", storageNamespace: "flux" }]);
   expect(apps.namespaces.map(({ name }) => name)).toEqual(["tools", "flux"]);
 });
 
-describe("a variable", () => {
+describe("a post-build variable", () => {
   const defaulted = variable("A:=1");
   const readValue = (value: string, files: Files = {}) =>
     readRelease({ ...withSpec({ values: { value } }), ...files })?.values.value;
   const substituting = (A: string) => fluxKustomization({ postBuild: { substitute: { A } } });
-  const from = (kind: string) => ({ postBuild: { substituteFrom: [{ kind, name: "vars" }] } });
+  const substitutingFrom = (kind: string) => ({
+    postBuild: { substituteFrom: [{ kind, name: "vars" }] },
+  });
 
   test.each<[string, Files, unknown]>([
     ["its default, with YAML's type", {}, 1],
@@ -127,9 +134,9 @@ describe("a variable", () => {
 
   test("comes from a ConfigMap that a parent Kustomization patches in", () => {
     const target = { kind: "Kustomization", labelSelector: "disabled notin (true)" };
-    const patches = [{ target, patch: stringify({ spec: from("ConfigMap") }) }];
+    const patches = [{ target, patch: stringify({ spec: substitutingFrom("ConfigMap") }) }];
     const files = {
-      [kustomization]: "resources: [helmrelease.yaml]",
+      [kustomizationPath]: "resources: [helmrelease.yaml]",
       [fluxKustomizationPath]: fluxKustomization(),
       "apps/tools/kustomization.yaml": "resources: [greeter/ks.yaml]",
       "flux/apps.yaml": fluxKustomization({ path: "./apps", patches }),
@@ -150,7 +157,7 @@ describe("a variable", () => {
 
   test("from a Secret is refused even if it has a default", () => {
     const files = {
-      [fluxKustomizationPath]: fluxKustomization(from("Secret")),
+      [fluxKustomizationPath]: fluxKustomization(substitutingFrom("Secret")),
       "flux/vars.yaml": configMap("vars", { A: "x" }, "Secret"),
     };
     expect(() => readValue(defaulted, files)).toThrow("comes from the Secret vars");
@@ -170,7 +177,7 @@ describe("a variable", () => {
     });
   const parent = "apps/tools/kustomization.yaml";
   const withVariables = {
-    [fluxKustomizationPath]: fluxKustomization(from("ConfigMap")),
+    [fluxKustomizationPath]: fluxKustomization(substitutingFrom("ConfigMap")),
     "apps/tools/vars.yaml": configMap("vars", { A: "3" }),
     "apps/tools/other.yaml": configMap("other", { B: "4" }),
   };
@@ -189,7 +196,7 @@ describe("a variable", () => {
       { [parent]: patchedBy({ spec: { postBuild: { substitute: { A: "5" } } } }, { [key]: "a" }) },
       3,
     ]),
-  ])("follows Flux in the case of %s", (_, files, expected) => {
+  ])("gets the same value as in Flux with %s", (_, files, expected) => {
     expect(readValue(defaulted, { ...withVariables, ...files })).toBe(expected);
   });
 
@@ -232,7 +239,9 @@ const patching = (patch: string) =>
   });
 
 test("a patch that leaves the chart and values alone is accepted", () => {
-  expect(read({ [kustomization]: patching("spec: { interval: 1h }") }).releases).toHaveLength(1);
+  expect(read({ [kustomizationPath]: patching("spec: { interval: 1h }") }).releases).toHaveLength(
+    1,
+  );
 });
 
 test.each<[string, Files, RegExp]>([
@@ -241,7 +250,7 @@ test.each<[string, Files, RegExp]>([
     "an unset variable in a values file",
     {
       ...withSpec({ valuesFrom: [fromConfigMap("first")] }),
-      [kustomization]: generator,
+      [kustomizationPath]: generator,
       [`${app}/helm/v.yaml`]: `---\n# ${variable("COMMENT")}\na: ${variable("A")}`,
     },
     /one problem\n.*v.yaml:3/,
@@ -250,19 +259,23 @@ test.each<[string, Files, RegExp]>([
   ["a version range", withSource({ ref: { semver: "1.x" } }), /sources.yaml:7.*\n.*exact version/],
   ["a missing source", { "apps/tools/sources.yaml": undefined }, /yaml:6.*\n.*not in the repo/],
   ["two sources", { "apps/tools/b.yaml": source({ ref: { tag: "2.0.0" } }) }, /matches both/],
-  ["another release name", withSpec({ targetNamespace: "tools" }), /tools\/tools-greeter/],
   [
-    "another namespace",
+    "a release name that differs from release.yaml's folder",
+    withSpec({ targetNamespace: "tools" }),
+    /tools\/tools-greeter/,
+  ],
+  [
+    "a namespace that differs from release.yaml's folder",
     { [fluxKustomizationPath]: fluxKustomization({ targetNamespace: "web" }) },
     /web\/greeter/,
   ],
   ["values from a Secret", withSpec({ valuesFrom: [{ kind: "Secret", name: "a" }] }), /Secret a/],
   ["a missing ConfigMap", withSpec({ valuesFrom: [fromConfigMap("a")] }), /ConfigMap a is not/],
   ["encrypted values", withSpec({ values: { a: "ENC[AES256_GCM,data:a]" } }), /encrypted/],
-  ["a merge patch", { [kustomization]: patching("spec: { values: {} }") }, /tion.yaml:3/],
+  ["a merge patch", { [kustomizationPath]: patching("spec: { values: {} }") }, /tion.yaml:3/],
   [
     "a JSON patch",
-    { [kustomization]: patching("- { op: remove, path: /spec/values/a }") },
+    { [kustomizationPath]: patching("- { op: remove, path: /spec/values/a }") },
     /changes/,
   ],
   [
@@ -279,12 +292,12 @@ test.each<[string, Files, RegExp]>([
     "- { op: move, from: /spec/values/a, path: /spec/test }",
   ].map((patch): [string, Files, RegExp] => [
     patch,
-    { [kustomization]: patching(patch) },
+    { [kustomizationPath]: patching(patch) },
     /changes/,
   ]),
   [
     "a transformer",
-    { [kustomization]: "{ resources: [helmrelease.yaml], transformers: [a.yaml] }" },
+    { [kustomizationPath]: "{ resources: [helmrelease.yaml], transformers: [a.yaml] }" },
     /transformers/,
   ],
   [
@@ -298,7 +311,7 @@ test.each<[string, Files, RegExp]>([
   [
     "a patch that selects a label which kustomize adds",
     {
-      [kustomization]: "{ resources: [helmrelease.yaml], labels: [{ pairs: { a: b } }] }",
+      [kustomizationPath]: "{ resources: [helmrelease.yaml], labels: [{ pairs: { a: b } }] }",
       [fluxKustomizationPath]: fluxKustomization({
         patches: [{ target: { labelSelector: "a=b" }, patch: "spec: { values: {} }" }],
       }),
@@ -316,8 +329,12 @@ test.each<[string, Files, RegExp]>([
     },
     /changes/,
   ],
-  ["a second set of values", { "talos/apps/tools/greeter/values.yaml": "a: 1" }, /is not used/],
-  ["a folder", { [releaseFilePath]: `helmRelease: ../${app}` }, /is not a file/],
+  [
+    "a values.yaml beside release.yaml",
+    { "talos/apps/tools/greeter/values.yaml": "a: 1" },
+    /is not used/,
+  ],
+  ["a folder as helmRelease", { [releaseFilePath]: `helmRelease: ../${app}` }, /is not a file/],
   ["a path outside git", { [releaseFilePath]: "helmRelease: ../../a.yaml" }, /outside the git/],
 ])("%s is refused", (_, files, message) => {
   expect(() => read(files)).toThrow(message);

@@ -1,3 +1,8 @@
+/**
+ * Tests how Flux Kustomizations affect a HelmRelease's values. phoebe refuses a release if it
+ * cannot tell what Flux would install. By default, `fluxKustomization` is named "sync" and applies
+ * `app`, the HelmRelease's folder. `variable("A")` returns `${A}`.
+ */
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import { readApps } from "../../../../config/apps.ts";
@@ -10,16 +15,19 @@ import {
   variable,
 } from "./fixtures.ts";
 
-const file = `${app}/helmrelease.yaml`;
+const helmReleasePath = `${app}/helmrelease.yaml`;
 const appKs = "flux/apps/ks.yaml";
 const parentKs = "flux/root/ks.yaml";
 // phoebe's release.yaml and its content, which points to the HelmRelease.
 const releaseFilePath = "talos/apps/tools/greeter/release.yaml";
-const releaseFileText = `helmRelease: ../${file}\n`;
+const releaseFileText = `helmRelease: ../${helmReleasePath}\n`;
 const release = helmRelease({ values: { a: variable("A:=default") }, install: { crds: "Skip" } });
 
 const read = (files: Files) =>
-  readApps(fluxProject({ [releaseFilePath]: releaseFileText, [file]: release, ...files }), "apps");
+  readApps(
+    fluxProject({ [releaseFilePath]: releaseFileText, [helmReleasePath]: release, ...files }),
+    "apps",
+  );
 const readValue = (files: Files) => read(files).releases[0]?.values.a;
 const manifest = (kind: string, name: string, rest: object) =>
   stringify({ kind, metadata: { name }, ...rest });
@@ -36,7 +44,7 @@ const valuesPatch = { spec: { values: { a: "patched" } } };
 
 describe("a variable from substituteFrom", () => {
   const configMap = { kind: "ConfigMap", name: "vars" };
-  const from = (substituteFrom: object[], substitute = {}) => ({
+  const substitutingFrom = (substituteFrom: object[], substitute = {}) => ({
     [appKs]: fluxKustomization({ postBuild: { substituteFrom, substitute } }),
     "vars.yaml": manifest("ConfigMap", "vars", { data: { A: "public" } }),
   });
@@ -46,30 +54,37 @@ describe("a variable from substituteFrom", () => {
 
   test.each<[string, Files]>([
     ["a later Secret is missing", {}],
-    ["a later ConfigMap is missing", from([configMap, { ...configMap, name: "other" }])],
+    [
+      "a later ConfigMap is missing",
+      substitutingFrom([configMap, { ...configMap, name: "other" }]),
+    ],
     ["an ExternalSecret fills a later Secret", { ...otherKeys, "external.yaml": external }],
-    ["it is encrypted", { ...from([configMap]), "vars.yaml": encrypted }],
+    ["it is encrypted", { ...substitutingFrom([configMap]), "vars.yaml": encrypted }],
   ])("is refused if %s", (_, files) => {
-    expect(() => read({ ...from([configMap, secret]), ...files })).toThrow(
+    expect(() => read({ ...substitutingFrom([configMap, secret]), ...files })).toThrow(
       /helmrelease.yaml:10: .*(overridden|encrypted).*substitute: \{ A:/,
     );
   });
 
   test.each<[string, Files, string]>([
-    ["the missing source is earlier", from([secret, configMap]), "public"],
+    ["the missing source is earlier", substitutingFrom([secret, configMap]), "public"],
     ["the later Secret has other keys", otherKeys, "public"],
-    ["postBuild.substitute sets it", from([configMap, secret], { A: "inline" }), "inline"],
+    [
+      "postBuild.substitute sets it",
+      substitutingFrom([configMap, secret], { A: "inline" }),
+      "inline",
+    ],
     [
       "release.yaml sets it",
       { [releaseFilePath]: `${releaseFileText}substitute: { A: own }` },
       "own",
     ],
   ])("is known if %s", (_, files, expected) => {
-    expect(readValue({ ...from([configMap, secret]), ...files })).toBe(expected);
+    expect(readValue({ ...substitutingFrom([configMap, secret]), ...files })).toBe(expected);
   });
 
   test("gets its default with a warning if the only source is missing", () => {
-    expect(read(from([secret]))).toMatchObject({
+    expect(read(substitutingFrom([secret]))).toMatchObject({
       releases: [{ values: { a: "default" } }],
       warnings: [expect.stringContaining("gets its default")],
     });
@@ -79,34 +94,38 @@ describe("a variable from substituteFrom", () => {
 describe("the namespace of a substituteFrom source", () => {
   const vars = (namespace: string, kind = "ConfigMap", data: object = { A: namespace }) =>
     stringify({ kind, metadata: { name: "vars", namespace }, data });
-  const syncIn = (namespace?: string, kind = "ConfigMap") =>
+  const kustomizationIn = (namespace?: string, kind = "ConfigMap") =>
     fluxKustomization({ postBuild: { substituteFrom: [{ kind, name: "vars" }] } }, { namespace });
   const near = "flux/apps/vars.yaml";
-  const files = { [appKs]: syncIn("own"), [near]: vars("other"), "far.yaml": vars("own") };
-  const listing = (rest: object) => ({
-    [appKs]: syncIn("other"),
+  // The Kustomization is in the namespace "own". Each ConfigMap sets A to its namespace.
+  const files = { [appKs]: kustomizationIn("own"), [near]: vars("other"), "far.yaml": vars("own") };
+  const withKustomizeFile = (rest: object) => ({
+    [appKs]: kustomizationIn("other"),
     "flux/apps/kustomization.yaml": stringify({ resources: ["ks.yaml"], ...rest }),
     "flux/vars.yaml": vars("other"),
   });
   const move = [{ op: "replace", path: "/metadata/namespace", value: "own" }];
 
   test.each<[string, Files]>([
-    ["another is nearer", {}],
-    ["another is in the same file", { [appKs]: `${syncIn("own")}---\n${vars("other")}` }],
-    ["kustomize sets it", listing({ namespace: "own" })],
+    ["another namespace's source is in a nearer folder", {}],
+    [
+      "another namespace's source is in the same file",
+      { [appKs]: `${kustomizationIn("own")}---\n${vars("other")}` },
+    ],
+    ["kustomize sets it", withKustomizeFile({ namespace: "own" })],
   ])("is the Kustomization's if %s", (_, overrides) => {
     expect(readValue({ ...files, ...overrides })).toBe("own");
   });
 
   test.each<[string, Files, string]>([
-    ["only another has the source", { "far.yaml": undefined }, "but Flux reads own/vars"],
-    ["it is not written", { [appKs]: syncIn() }, "different values"],
-    ["it is a variable", { [appKs]: syncIn(variable("N")) }, "different values"],
-    ["it is patched", listing(patching("Kustomization", move)), "different values"],
+    ["only another namespace has the source", { "far.yaml": undefined }, "but Flux reads own/vars"],
+    ["the Kustomization declares none", { [appKs]: kustomizationIn() }, "different values"],
+    ["it is a variable", { [appKs]: kustomizationIn(variable("N")) }, "different values"],
+    ["it is patched", withKustomizeFile(patching("Kustomization", move)), "different values"],
     [
       "only its Secret has the variable",
       {
-        [appKs]: syncIn("own", "Secret"),
+        [appKs]: kustomizationIn("own", "Secret"),
         [near]: vars("other", "Secret", {}),
         "far.yaml": vars("own", "Secret"),
       },
@@ -120,25 +139,29 @@ describe("the namespace of a substituteFrom source", () => {
 });
 
 describe("a Kustomization's path", () => {
-  const placeholder = {
+  const withUnsetPath = {
     [appKs]: fluxKustomization({ path: "unset", ...substituting({ A: "set" }) }),
   };
-  const setting = (path: string) => patching("Kustomization", { spec: { path } });
-  const operation = (rest: object) => patching("Kustomization", [{ path: "/spec/path", ...rest }]);
+  const patchingPath = (path: string) => patching("Kustomization", { spec: { path } });
+  const jsonPatchingPath = (rest: object) =>
+    patching("Kustomization", [{ path: "/spec/path", ...rest }]);
   const overlay = (rest: object) => ({
     "flux/apps/kustomization.yaml": stringify({ resources: ["ks.yaml"], ...rest }),
   });
   const replacements = [{ targets: [{ select: { name: "sync" }, fieldPaths: ["spec.path"] }] }];
-  const instance = { sync: { path: "unset" }, kustomize: setting(app) };
-  const cluster = (path: string) => ({
+  const instance = { sync: { path: "unset" }, kustomize: patchingPath(app) };
+  const withClusterFolder = (path: string) => ({
     "talos/apps/flux.yaml": `cluster: ../${path}`,
     [`${path}/empty.yaml`]: "",
   });
 
   test.each<[string, Files]>([
-    ["a parent's patch", withParent(setting(app))],
-    ["a patch in this cluster", { ...withParent(setting(app)), ...cluster("flux/root") }],
-    ["a JSON patch", overlay(operation({ op: "replace", value: app }))],
+    ["a parent's patch", withParent(patchingPath(app))],
+    [
+      "a patch in this cluster",
+      { ...withParent(patchingPath(app)), ...withClusterFolder("flux/root") },
+    ],
+    ["a JSON patch", overlay(jsonPatchingPath({ op: "replace", value: app }))],
     [
       "a patch file",
       {
@@ -146,32 +169,38 @@ describe("a Kustomization's path", () => {
         "flux/apps/patch.yaml": manifest("Kustomization", "sync", { spec: { path: app } }),
       },
     ],
-    ["a nested patch", withParent(patching("Kustomization", { spec: setting(app) }))],
-    ["a patch with a variable", withParent(setting(`apps/${variable("P")}`))],
+    ["a nested patch", withParent(patching("Kustomization", { spec: patchingPath(app) }))],
+    ["a patch with a variable", withParent(patchingPath(`apps/${variable("P")}`))],
     [
       "a patch that leads to an overlay",
       {
-        ...withParent(setting("overlay")),
-        "overlay/kustomization.yaml": `resources: [../${file}]`,
+        ...withParent(patchingPath("overlay")),
+        "overlay/kustomization.yaml": `resources: [../${helmReleasePath}]`,
       },
     ],
-    ["a copy", overlay(operation({ op: "copy", from: "/metadata/name" }))],
+    [
+      "a JSON patch's copy operation",
+      overlay(jsonPatchingPath({ op: "copy", from: "/metadata/name" })),
+    ],
     ["a replacement", overlay({ replacements })],
     ["a FluxInstance", { "instance.yaml": stringify({ instance }) }],
   ])("is refused if it comes from %s", (_, files) => {
-    expect(() => read({ ...placeholder, ...files })).toThrow(
+    expect(() => read({ ...withUnsetPath, ...files })).toThrow(
       /yaml:\d+.*\n.*changes the path of the Kustomization sync.*Write the path in/,
     );
   });
 
   test.each<[string, Files]>([
-    ["leads elsewhere", withParent(setting("elsewhere"))],
-    ["is another cluster's", { ...withParent(setting(app)), ...cluster("flux/other") }],
+    ["leads elsewhere", withParent(patchingPath("elsewhere"))],
+    [
+      "is another cluster's",
+      { ...withParent(patchingPath(app)), ...withClusterFolder("flux/other") },
+    ],
     ["is for another kind", withParent(patching("Terraform", { spec: { path: app } }))],
     ["deletes the Kustomization", withParent(patching("Kustomization", { $patch: "delete" }))],
     ["is invalid", overlay({ patches: [{ patch: "{" }] })],
   ])("is ignored if its patch %s", (_, files) => {
-    expect(readValue({ ...placeholder, ...files })).toBe("default");
+    expect(readValue({ ...withUnsetPath, ...files })).toBe("default");
   });
 
   test("is followed if the sourceRef is left to a patch", () => {
@@ -244,7 +273,10 @@ describe("install options", () => {
   test.each<[string, Files]>([
     ["are copied", patched([{ op: "copy", from: "/spec/upgrade", path: "/spec/install" }])],
     ["are patched with a variable", patched({ spec: { install: { crds: variable("C") } } })],
-    ["have an unknown variable", { [file]: helmRelease({ install: { crds: variable("C") } }) }],
+    [
+      "have an unknown variable",
+      { [helmReleasePath]: helmRelease({ install: { crds: variable("C") } }) },
+    ],
     ["differ between clusters", { ...patched(noHooks), "other/ks.yaml": fluxKustomization() }],
     [
       "come from a patch that the parent replaces",
@@ -261,11 +293,13 @@ describe("install options", () => {
   });
 });
 
+// A target matches an object's original namespace ("default") or its current one ("inner").
+// kustomize sets "outer" only after it has applied the patch.
 test.each([
   ["default", "patched"],
   ["inn.*", "patched"],
-  ["outer", "own"],
-  ["other", "own"],
+  ["outer", "original"],
+  ["other", "original"],
 ])("a patch that targets the namespace %s results in the %s value", (namespace, expected) => {
   const patches = patching(
     "Kustomization",
@@ -273,7 +307,7 @@ test.each([
     { namespace },
   );
   const files = {
-    "flux/apps/a/ks.yaml": fluxKustomization(substituting({ A: "own" })),
+    "flux/apps/a/ks.yaml": fluxKustomization(substituting({ A: "original" })),
     "flux/apps/a/kustomization.yaml": "{ namespace: inner, resources: [ks.yaml] }",
     "flux/apps/kustomization.yaml": "{ namespace: outer, resources: [a] }",
   };

@@ -24,6 +24,7 @@ export interface Fixture extends Partial<ImportOptions> {
   readonly configs: readonly FoundConfig[];
 }
 
+// This version's keys are quick to generate.
 const bundle = await generateSecrets("v1.6");
 
 /** Builds a machine config document of a kind. */
@@ -37,7 +38,10 @@ export const doc = (kind: string, content: object = {}) => ({
 export const installer = (repository = "metal-installer", version = "v1.14.1") =>
   `factory.talos.dev/${repository}/${plainSchematic}:${version}`;
 
-/** Generates the config of a control plane node such as `c1`, or of a worker such as `w2`. */
+/**
+ * Generates the config of a control plane node such as `c1`, or of a worker such as `w2`.
+ * `talosContract` is talosctl's `--talos-version`, which selects the config's format and defaults.
+ */
 export async function nodeConfig(
   hostname: string,
   talosContract: string,
@@ -100,7 +104,7 @@ export async function expectFaithfulImport(fixture: Fixture) {
     const changes = changedPathsOf(changesBetween(fixture.configs[index]?.text ?? "", config));
     expect(changes.filter((path) => !/install(er)?\.image$/.test(path))).toEqual([]);
   }
-  await expectUpgradeAndGrowth(result.root, stack.configs);
+  await expectValidWithUpgradeAndNewNodes(result.root, stack.configs);
   return { ...result, declared: stack };
 }
 
@@ -109,8 +113,11 @@ const addedNodes = [
   { hostname: "new-w", role: "worker", address: "10.99.0.2", installDisk: "/dev/vdz" },
 ];
 
-/** Raises both versions and adds a node of each role. Reading the stack validates each config. */
-async function expectUpgradeAndGrowth(root: string, before: ReadonlyMap<string, string>) {
+/** Upgrades Talos and Kubernetes, and adds a node of each role. Loading validates each config. */
+async function expectValidWithUpgradeAndNewNodes(
+  root: string,
+  before: ReadonlyMap<string, string>,
+) {
   const { nodes } = parseCluster(readStackFile(root, "Pulumi.home.yaml"));
   const { configs } = await readImported(root, {
     talosVersion: "v1.14.9",

@@ -8,7 +8,7 @@ import { validateConfig } from "../../../../config/generate.ts";
 import { parseConfig } from "../../../talosctl.ts";
 import { doc, expectFaithfulImport, installer, nodeConfig } from "./helpers.ts";
 
-/** A setting in both forms. This table is deliberately independent of config/forms.ts. */
+/** A setting as legacy v1alpha1 keys and as documents. Deliberately not taken from config/. */
 interface Setting {
   /**
    * What talosctl generates for this setting: space-separated legacy keys for Talos v1.13, and a
@@ -137,9 +137,9 @@ const clusters = fc.record({
   hostnames: fc.constantFrom(["c1"], ["c1", "w2"], ["c1", "c2"], ["c1", "w2", "w3"]),
   migrated: fc.subarray(names),
   edited: fc.subarray(names),
-  // The settings for which the last node has a different form or value than the other nodes.
-  otherForm: fc.subarray(names, { maxLength: 3 }),
-  otherEdit: fc.subarray(names, { maxLength: 3 }),
+  // The settings for which the last node is migrated or edited differently from the others.
+  migratedDifferently: fc.subarray(names, { maxLength: 3 }),
+  editedDifferently: fc.subarray(names, { maxLength: 3 }),
 });
 
 const toggle = (chosen: string[], toggled: string[]) =>
@@ -148,7 +148,7 @@ const toggle = (chosen: string[], toggled: string[]) =>
 const deleteKey = (path: string) =>
   path.split(".").reduceRight<object>((inner, key) => ({ [key]: inner }), { $patch: "delete" });
 
-/** Migrates a config of contract v1.13 by hand, as users do, with the documents of v1.14. */
+/** Migrates parts of a Talos v1.13 config by hand, as users do, to the documents of v1.14. */
 async function mixedConfig(hostname: string, migrated: Set<string>, edited: Set<string>) {
   // Talos refuses the other combinations.
   if (migrated.has("cluster")) migrated.add("serviceAccount");
@@ -158,7 +158,9 @@ async function mixedConfig(hostname: string, migrated: Set<string>, edited: Set<
   const patches = Object.entries(settings).flatMap(([name, setting]) => {
     const [keys, kinds] = setting.generated;
     const isEdited = edited.has(name) && (hostname.startsWith("c") || !setting.controlPlaneOnly);
-    const edits = isEdited && setting.edit ? [setting.edit[migrated.has(name) ? 1 : 0]] : [];
+    const [legacyEdit, documentEdit] = setting.edit ?? [];
+    const edit = migrated.has(name) ? documentEdit : legacyEdit;
+    const edits = isEdited && edit ? [edit] : [];
     if (!migrated.has(name)) return edits;
     const added = newest.filter(({ kind = "" }) => new RegExp(`^(${kinds})Config$`).test(kind));
     return [...keys.split(" ").filter(Boolean).map(deleteKey), ...added, ...edits];
@@ -184,8 +186,8 @@ test("generated mixtures of legacy keys and documents import faithfully", {
       const isLast = hostname === cluster.hostnames.at(-1);
       return mixedConfig(
         hostname,
-        toggle(cluster.migrated, isLast ? cluster.otherForm : []),
-        toggle(cluster.edited, isLast ? cluster.otherEdit : []),
+        toggle(cluster.migrated, isLast ? cluster.migratedDifferently : []),
+        toggle(cluster.edited, isLast ? cluster.editedDifferently : []),
       );
     });
     await expectFaithfulImport({ configs: await Promise.all(configs) });

@@ -35,7 +35,7 @@ test("a mix of legacy keys and documents imports, and added workers get no VIP",
   expect(stack).toMatchObject({ talosContract: "v1.13", allowSchedulingOnControlPlanes: true });
 });
 
-test("a patch names the cluster's encryption key by its placeholder", async () => {
+test("a generated patch has a placeholder instead of the etcd encryption key", async () => {
   const config = await nodeConfig("c1", "v1.14");
   const text = config.text.replace("name: key2", "name: renamed");
   const { files, declared } = await expectFaithfulImport({ configs: [{ ...config, text }] });
@@ -134,7 +134,7 @@ describe("an inline manifest or file", () => {
     "- --authorization-mode=Node\n- --client-key=/etc/tls.key\n",
     "# The password is read from a file\n",
     `ca.crt: ${btoa("-----BEGIN CERTIFICATE-----\nabc")}`,
-  ])("stays readable with %j", (text) => expect(containsSecret(text)).toBe(false));
+  ])("is not a secret with %j", (text) => expect(containsSecret(text)).toBe(false));
 
   test.each([
     "kind: Secret\n",

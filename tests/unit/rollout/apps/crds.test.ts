@@ -1,3 +1,7 @@
+/**
+ * `fakeClients` takes the Helm revisions of the release system/app, and API responses by path.
+ * phoebe lists the release's CRDs in a ConfigMap, so that it can check them without the chart.
+ */
 import { expect, test } from "vitest";
 import { createCrds, needsCrds, upgradeCrds } from "../../../../rollout/apps/crds.ts";
 import { byFlux, declaredRelease, fakeClients, revision } from "./fixtures.ts";
@@ -35,13 +39,16 @@ function setUp() {
   context.api.find.mockImplementation(async (path) => existing[path]);
   context.helm.hasCrdFiles.mockResolvedValue(true);
   context.helm.renderChart.mockResolvedValue(rendered);
-  return { context, sent: () => context.api.request.mock.calls.map(([, { body }]) => body) };
+  return {
+    context,
+    requestBodies: () => context.api.request.mock.calls.map(([, { body }]) => body),
+  };
 }
 
 test("missing CRDs are created, those from templates with Helm's ownership", async () => {
-  const { context, sent } = setUp();
+  const { context, requestBodies } = setUp();
   await createCrds(context, release);
-  expect(sent()).toMatchObject([
+  expect(requestBodies()).toMatchObject([
     { metadata: { name: "b" } },
     { metadata: { name: "c", annotations: { "meta.helm.sh/release-name": "app" } } },
     { kind: "ConfigMap", data: { a: "", b: "", c: "" } },
@@ -49,9 +56,9 @@ test("missing CRDs are created, those from templates with Helm's ownership", asy
 });
 
 test("an upgrade applies crds/, and leaves templates to Helm", async () => {
-  const { context, sent } = setUp();
+  const { context, requestBodies } = setUp();
   await upgradeCrds(context, declaredRelease());
-  expect(sent().map(({ metadata }) => metadata.name)).toEqual(["a", "b"]);
+  expect(requestBodies().map(({ metadata }) => metadata.name)).toEqual(["a", "b"]);
 });
 
 test("once Flux runs the release, its chart is not downloaded", async () => {
@@ -67,8 +74,8 @@ test("a deleted CRD is noticed without the chart", async () => {
   expect(await needsCrds(fakeClients([], complete).api, release)).toBe(false);
 });
 
-/** An upgrade from a CRD with `size` and `zone` to one with only `size`. */
-function setUpNarrowing(disk: object, metadata: object = {}) {
+/** An upgrade from a CRD with `size` and `zone` to one with only `size`. One object has `disk`. */
+function setUpFieldRemoval(disk: object, metadata: object = {}) {
   const define = (properties: object) => {
     const openAPIV3Schema = { properties: { disks: { items: { properties } } } };
     const versions = [{ name: "v1", served: true, storage: true, schema: { openAPIV3Schema } }];
@@ -91,13 +98,13 @@ function setUpNarrowing(disk: object, metadata: object = {}) {
 }
 
 test("an upgrade that would prune a field in use is refused", async () => {
-  const context = setUpNarrowing({ size: 1, zone: "east" });
+  const context = setUpFieldRemoval({ size: 1, zone: "east" });
   await expect(upgradeCrds(context, declaredRelease())).rejects.toThrow("a: .disks[].zone (fast)");
   expect(context.api.request).not.toHaveBeenCalled();
 });
 
 test("an upgrade may remove a field that no object uses", async () => {
-  const context = setUpNarrowing({ size: 1 });
+  const context = setUpFieldRemoval({ size: 1 });
   await upgradeCrds(context, declaredRelease());
   expect(context.api.request).toHaveBeenCalledOnce();
 });
@@ -107,7 +114,7 @@ test.each([
   { annotations: { "meta.helm.sh/release-name": "other" } },
   { annotations: { "pulumi.com/patchFieldManager": "pulumi-phoebe" } },
 ])("an upgrade leaves a CRD with %j to its owner", async (metadata) => {
-  const context = setUpNarrowing({ zone: "east" }, metadata);
+  const context = setUpFieldRemoval({ zone: "east" }, metadata);
   await upgradeCrds(context, declaredRelease());
   expect(context.api.request).not.toHaveBeenCalled();
 });

@@ -4,7 +4,7 @@ import { ApiError } from "../../../../clients/errors.ts";
 import type { Release } from "../../../../config/app-types.ts";
 import type { AppsApi } from "../../../../rollout/apps/api.ts";
 
-/** A declared release named `system/app`. */
+/** A declared Helm release named `system/app`. By default, Pulumi manages it. */
 export const declaredRelease = (overrides: Partial<Release> = {}): Release => ({
   namespace: "system",
   name: "app",
@@ -19,7 +19,7 @@ export const declaredRelease = (overrides: Partial<Release> = {}): Release => ({
   ...overrides,
 });
 
-/** A running chart with Cilium's defaults. */
+/** The chart in every Helm revision, with Cilium's default values. */
 const chart = {
   metadata: { name: "cilium", version: "2.0.0" },
   values: {
@@ -51,7 +51,7 @@ export function revision(
   };
 }
 
-/** Options for a revision that phoebe's install step wrote. */
+/** Options for a revision that phoebe wrote with the Helm CLI, for Flux to take over. */
 export const byInstallStep = { labels: { "installed-by-phoebe": "true" } };
 /** Options for a revision that Pulumi's Kubernetes provider wrote. */
 export const byProvider = { manager: "pulumi-resource-kubernetes" };
@@ -68,7 +68,7 @@ export const secret = {
   metadata: { name: "git", namespace: "system" },
 };
 
-/** Clients for a cluster that has these revisions, and these answers by path. */
+/** Clients for a cluster that has these Helm revisions, and these API responses by path. */
 export function fakeClients(
   revisions: readonly ReturnType<typeof revision>[] = [],
   answers: Record<string, object> = {},

@@ -1,7 +1,7 @@
 /**
  * Pulumi installs and upgrades a "managed" Helm release. phoebe installs a "bootstrap" release
  * once, and Flux then owns it. The `by…` fixtures set who wrote a Helm revision: Flux, phoebe's
- * install step or Pulumi's Kubernetes provider.
+ * install step or Pulumi's Kubernetes provider. Every revision has version 2.0.0 of Cilium's chart.
  */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

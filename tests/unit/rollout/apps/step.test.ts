@@ -47,7 +47,7 @@ describe("a bootstrap release", () => {
   test.each([
     ["failed", revision(1, "failed", byInstallStep)],
     ["was killed", revision(1, "pending-install", byInstallStep)],
-    ["failed while it was managed", revision(1, "failed", byProvider)],
+    ["by Pulumi's provider failed", revision(1, "failed", byProvider)],
   ])("is installed again if its install %s", async (_, first) => {
     const clients = fakeClients([first]);
     await runAppTask(clients, task);
