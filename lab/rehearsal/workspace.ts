@@ -8,6 +8,7 @@ import { UserError } from "../../clients/errors.ts";
 import { ensurePrivateFolder, removeWorktree } from "../../config/git.ts";
 import { projectRoot } from "../../config/paths.ts";
 import { tryLock } from "../lock.ts";
+import { killOrphans, markDescendants } from "./orphans.ts";
 
 /** The folder of the rehearsal's lab. */
 export const rehearsalFolder = join(projectRoot, ".lab/rehearsal");
@@ -27,7 +28,8 @@ export async function withWorkspace<T>(action: () => Promise<T>): Promise<T> {
   const unlock = await tryLock(lockName);
   if (!unlock) throw new UserError("Another rehearsal is running in this project.");
   try {
-    await removeWorkspace();
+    await removeLeftovers();
+    markDescendants(rehearsalFolder);
     rmSync(logFolder, { recursive: true, force: true });
     ensurePrivateFolder(rehearsalFolder);
     return await action();
@@ -38,11 +40,19 @@ export async function withWorkspace<T>(action: () => Promise<T>): Promise<T> {
 
 /** Deletes what a killed rehearsal left behind. A running rehearsal is not affected. */
 export async function removeAbandonedRehearsal(): Promise<void> {
-  if (process.platform !== "linux" || ![rehearsalFolder, checkoutFolder].some(existsSync)) return;
+  if (process.platform !== "linux" || !hasFiles()) return;
   const unlock = await tryLock(lockName);
   if (!unlock) return;
-  await removeWorkspace().finally(unlock);
+  await removeLeftovers().finally(unlock);
   console.error("Deleted the cluster data that an interrupted rehearsal left behind.");
+}
+
+const hasFiles = () => [rehearsalFolder, checkoutFolder].some(existsSync);
+
+async function removeLeftovers(): Promise<void> {
+  // A surviving Pulumi or etcd process would create its files again after they were deleted.
+  if (hasFiles()) await killOrphans(rehearsalFolder);
+  await removeWorkspace();
 }
 
 async function removeWorkspace(): Promise<void> {

@@ -55,6 +55,7 @@ export const variables: Record<string, Record<string, string>> = {
     PHOEBE_EXEC_CREDENTIAL: "Passes Kubernetes credentials to Helm",
     PULUMI_LANGUAGE_NODEJS_RUN_PATH: "Makes Pulumi start the lab's program",
     LAB_OWNER: "The ID of a process whose exit stops the simulated machines",
+    LAB_REHEARSAL: "Marks the processes of a rehearsal, so that they can be stopped after a crash",
     LAB_SYNCED: "Tells the lab's `pulumi` wrapper that the lab already matches the stack file",
   },
 };

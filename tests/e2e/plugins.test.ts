@@ -119,7 +119,7 @@ test("the plugins handle commands, objects and releases as phoebe expects", asyn
       "--namespace=plug",
       "--patch",
       '{"data":{"a":"foreign"}}',
-      "--field-manager=somebody",
+      "--field-manager=other-tool",
     );
     expect(await up(configMap({ a: "2" }))).toMatch(/conflict/);
     expect(await dataOf("map", "a")).toBe("foreign");

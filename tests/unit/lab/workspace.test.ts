@@ -1,0 +1,63 @@
+import { once } from "node:events";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import { expect, onTestFinished, test } from "vitest";
+import { packageScript } from "../../../config/paths.ts";
+import { git, project } from "../../project.ts";
+
+/** Runs a script in a project, with the exports of the workspace module as `workspace`. */
+function runScript(root: string, script: string) {
+  const header = `import * as workspace from "${packageScript("lab/rehearsal/workspace.ts")}";`;
+  const args = ["--input-type=module", "--eval", header + script];
+  return execa(process.execPath, args, { cwd: root, reject: false });
+}
+
+/** Starts a rehearsal whose child process keeps running if the rehearsal is killed. */
+async function startRehearsal() {
+  const root = project();
+  git(root, "init");
+  const rehearsal = runScript(
+    root,
+    `import { execSync } from "node:child_process";
+    await workspace.withWorkspace(async () => {
+      execSync("echo $$; exec sleep 60", { stdio: "inherit" });
+    });`,
+  );
+  const childPid = Number((await once(rehearsal.stdout, "data"))[0]);
+  const isChildRunning = () => existsSync(`/proc/${childPid}/cwd`);
+  onTestFinished(async () => {
+    if (isChildRunning()) process.kill(childPid);
+    await rehearsal;
+  });
+  return {
+    isChildRunning,
+    hasFiles: () => existsSync(join(root, ".lab/rehearsal")),
+    run: (script: string) => runScript(root, script),
+    kill: () => rehearsal.kill("SIGKILL"),
+  };
+}
+
+const isLinux = process.platform === "linux";
+const nextCommand = "await workspace.removeAbandonedRehearsal();";
+
+test.runIf(isLinux).each([
+  ["command", nextCommand],
+  ["rehearsal", "await workspace.withWorkspace(async () => {});"],
+])("the next %s removes a killed rehearsal's processes and files", async (_, script) => {
+  const rehearsal = await startRehearsal();
+  rehearsal.kill();
+  await rehearsal.run(script);
+
+  expect(rehearsal.isChildRunning()).toBe(false);
+  expect(rehearsal.hasFiles()).toBe(false);
+});
+
+test.runIf(isLinux)("cleanup leaves a running rehearsal alone, in any project", async () => {
+  const [running, killed] = await Promise.all([startRehearsal(), startRehearsal()]);
+  killed.kill();
+  await Promise.all([running.run(nextCommand), killed.run(nextCommand)]);
+
+  expect(running.isChildRunning()).toBe(true);
+  expect(running.hasFiles()).toBe(true);
+});
