@@ -3,6 +3,7 @@ import { Command } from "@pulumi/command/local/command.js";
 import * as pulumi from "@pulumi/pulumi";
 import type { AppTask } from "../rollout/apps/step.ts";
 import { runTriggerOptions, stepCommands } from "./step-command.ts";
+import { omitUnsetProperties } from "./unset-properties.ts";
 
 /** The arguments of {@link AppStep}. */
 export interface AppStepArgs {
@@ -36,7 +37,7 @@ export class AppStep extends Command {
     super(
       name,
       { create: stepCommands.app, stdin, environment, addPreviousOutputInEnv: false },
-      { ...opts, ...run },
+      { ...opts, ...run, transformations: [omitUnsetProperties()] },
     );
   }
 }

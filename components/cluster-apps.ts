@@ -18,6 +18,7 @@ import { AppStep } from "./app-step.ts";
 import { Component } from "./component.ts";
 import { HelmRelease } from "./helm-release.ts";
 import { KubernetesObjects } from "./kubernetes-objects.ts";
+import { omitUnsetProperties } from "./unset-properties.ts";
 
 /** The arguments of {@link ClusterApps}. */
 export interface ClusterAppsArgs {
@@ -66,9 +67,7 @@ export class ClusterApps extends Component {
         enableSecretMutable: true,
         enableConfigMapMutable: true,
         helmReleaseSettings: helmRepositories(stack),
-      },
-      this.child,
-    );
+      }, { ...this.child, transformations: [omitUnsetProperties()] });
   }
 
   #createPrerequisites(name: string): pulumi.Resource[] {

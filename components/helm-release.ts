@@ -7,6 +7,7 @@ import type { ObservedRelease } from "../rollout/apps/observe.ts";
 import { prepareManagedRelease } from "../rollout/apps/releases.ts";
 import { AppStep } from "./app-step.ts";
 import { Component } from "./component.ts";
+import { omitUnsetProperties } from "./unset-properties.ts";
 
 /** The arguments of {@link HelmRelease}. */
 export interface HelmReleaseArgs {
@@ -70,6 +71,7 @@ export class HelmRelease extends Component {
       {
         ...this.child,
         retainOnDelete: true,
+transformations: [omitUnsetProperties()],
         import: isImportable ? releaseKeyOf(release) : undefined,
         hooks: pulumi.runtime.isDryRun() ? undefined : createHooks(resourceName, args),
       },

@@ -8,6 +8,7 @@ import type { RecordedStep } from "../rollout/recorded.ts";
 import type { StepRequest } from "../rollout/run-step.ts";
 import { onlyRunsPlannedWork, type Step, stepsOf } from "../rollout/steps.ts";
 import { runTriggerOptions, stepCommands } from "./step-command.ts";
+import { omitUnsetProperties } from "./unset-properties.ts";
 
 /** The arguments of {@link StepGraph}. */
 export interface StepGraphArgs {
@@ -81,6 +82,7 @@ export class StepGraph {
       ...run,
       ignoreChanges: [...run.ignoreChanges, ...ignoreChanges],
       hooks: { beforeCreate: this.#hooks, beforeUpdate: this.#hooks },
+transformations: [omitUnsetProperties("stdout")],
     });
     this.#commands.set(stepName, resource);
     return resource;
