@@ -24,6 +24,7 @@ export function labVariables(folder: string, stack: string): Record<string, stri
   return {
     PATH: [...new Set(path)].join(":"),
     LAB_TOOLS: toolCache,
+    PHOEBE_PROBE_SUBNET: "127.0.0.0/8",
     PULUMI_HOME: pulumiHome,
     PULUMI_LANGUAGE_NODEJS_RUN_PATH: packageScript("lab/run-program.ts"),
     // metadata=skip: a kill while Pulumi writes a metadata file could leave the state unreadable.

@@ -1,6 +1,6 @@
 /** Builds a rollout's context (its clients, clock and settings) for a real cluster. */
 import { relative, resolve } from "node:path";
-import { hostOf } from "../clients/address.ts";
+import { subnetContains } from "../clients/address.ts";
 import type { Credentials } from "../clients/credentials.ts";
 import { ClientError, UserError } from "../clients/errors.ts";
 import { apiServerUrl, Kubernetes } from "../clients/kubernetes.ts";
@@ -11,7 +11,6 @@ import { projectRoot } from "../config/paths.ts";
 import type { Context, Overrides } from "./context.ts";
 import type { ClusterSettings } from "./declared.ts";
 import { type Gate, skippableGates } from "./gate-table.ts";
-import { isOutsideLocalCopy } from "./local-copy.ts";
 import { snapshotsIn } from "./snapshot-store.ts";
 
 /** The credentials and process settings for `connect`. */
@@ -54,8 +53,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     talos,
     kubernetes: (address) =>
       new Kubernetes(address, connection.kubernetes ?? (() => issue(address)), signal),
-    // A local copy assumes that the original's endpoint answers.
-    canConnect: async (url) => isOutsideLocalCopy(cluster, hostOf(url)) || canConnect(url),
+    canConnect,
     // A command may run in a subfolder of the project.
     snapshots: snapshotsIn(
       relative(".", resolve(projectRoot, cluster.backupDir)) || ".",
@@ -92,7 +90,7 @@ function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credent
  * Reads the user's overrides for this run from environment variables.
  *
  * @throws {UserError} If `PHOEBE_SKIP_GATES` names something other than a skippable safety check
- *   (gate), or the timeout is invalid.
+ *   (gate), or another variable is invalid.
  */
 export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
   const list = (value = "") => value.split(/[\s,]+/).filter(Boolean);
@@ -107,7 +105,17 @@ export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
     skipGates,
     overwriteDrift: list(env.PHOEBE_OVERWRITE_DRIFT),
     storageTimeoutSeconds: readSeconds(env, "PHOEBE_STORAGE_TIMEOUT", 3600),
+    probeSubnet: readSubnet(env, "PHOEBE_PROBE_SUBNET"),
   };
+}
+
+function readSubnet(env: NodeJS.ProcessEnv, name: string): string | undefined {
+  const value = env[name];
+  if (!value) return undefined;
+  const [network = ""] = value.split("/");
+  if (!subnetContains(value, network))
+    throw new UserError(`${name} must be a subnet such as 127.0.0.0/8, not "${value}".`);
+  return value;
 }
 
 function readSeconds(env: NodeJS.ProcessEnv, name: string, fallback: number): number {

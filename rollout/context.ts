@@ -49,6 +49,8 @@ export interface Overrides {
    */
   readonly overwriteDrift: readonly string[];
   readonly storageTimeoutSeconds: number;
+  /** A CIDR. New endpoints and undeclared etcd members outside it are not probed. */
+  readonly probeSubnet?: string;
 }
 
 /** The clients and settings needed to observe a cluster. Its Talos client is read-only. */

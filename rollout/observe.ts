@@ -1,6 +1,7 @@
 /** Reads the state of a cluster. It changes nothing, waits for nothing, and is bounded in time. */
 
 import pMap from "p-map";
+import { hostOf } from "../clients/address.ts";
 import { ClientError, failedAs, RetryableError } from "../clients/errors.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import type { Probe, SystemState } from "../clients/talos.ts";
@@ -11,6 +12,7 @@ import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "./declared.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
 import { findNode, hasRegistered, listNodes, readyApiServer, whyNotReady } from "./kubernetes.ts";
+import { mayProbe } from "./probe-subnet.ts";
 import { attempt, orUnknown } from "./wait.ts";
 
 /** How many nodes are queried at a time where a call cannot be batched. */
@@ -414,5 +416,6 @@ function probeNewEndpoint(
   { active }: SystemState,
 ) {
   const endpoint = machineConfig && endpointIn(machineConfig);
-  return endpoint && endpoint !== endpointIn(active) ? context.canConnect(endpoint) : undefined;
+  if (!endpoint || endpoint === endpointIn(active)) return undefined;
+  return mayProbe(context.overrides, hostOf(endpoint)) ? context.canConnect(endpoint) : undefined;
 }

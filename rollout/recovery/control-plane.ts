@@ -8,7 +8,7 @@ import { docLink } from "../../config/paths.ts";
 import { findUndeclaredControlPlane } from "../actions/bootstrap.ts";
 import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
-import { isOutsideLocalCopy } from "../local-copy.ts";
+import { mayProbe } from "../probe-subnet.ts";
 import { orUnknown, RolloutError, waitFor } from "../wait.ts";
 import { type IdentifiedMachine, readFromAllNodes, readIdentifiedMachine } from "./machines.ts";
 
@@ -99,7 +99,7 @@ export async function assertNoUndeclaredMembers(
     findUndeclaredControlPlane(context, configured),
   );
   for (const suspect of suspects) {
-    if (isOutsideLocalCopy(context.cluster, suspect.address)) continue;
+    if (!mayProbe(context.overrides, suspect.address)) continue;
     if ((await context.talos.probe(suspect.address)) === "trusted") alive.push(nameOf(suspect));
   }
   if (alive.length === 0) return;

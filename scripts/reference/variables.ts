@@ -8,6 +8,9 @@ export const variables: Record<string, Record<string, string>> = {
       "[Safety checks to skip](../guides/troubleshoot.md#skip-a-safety-check), separated by commas",
     PHOEBE_OVERWRITE_DRIFT:
       "Hostnames whose [manual changes](../guides/drift.md) may be reverted, separated by commas",
+    PHOEBE_PROBE_SUBNET:
+      "A CIDR outside of which new endpoints and undeclared etcd members are not checked. " +
+      "The lab sets it, to keep away from the real cluster",
     PHOEBE_PLAN_FILE: "A file to which `pulumi preview` and `pulumi up` write the plan as JSON",
     PHOEBE_NODE_TIMEOUT: "Overrides `phoebe:nodeTimeout`, in seconds",
     PHOEBE_STORAGE_TIMEOUT:
