@@ -28,7 +28,7 @@ export interface ClusterAppsArgs {
   readonly clusterId: pulumi.Input<string>;
   /** An administrator's kubeconfig that names a control plane node. */
   readonly kubeconfig: pulumi.Input<string>;
-  /** The result of `observeApps`. */
+  /** The state of the declared releases and objects in the cluster. */
   readonly observed: ObservedApps;
   /** The steps that configure the nodes. Every release except the CNI waits for them. */
   readonly nodeSteps: readonly pulumi.Resource[];
@@ -67,7 +67,9 @@ export class ClusterApps extends Component {
         enableSecretMutable: true,
         enableConfigMapMutable: true,
         helmReleaseSettings: helmRepositories(stack),
-      }, { ...this.child, transformations: [omitUnsetProperties()] });
+      },
+      { ...this.childOptions, transformations: [omitUnsetProperties()] },
+    );
   }
 
   #createPrerequisites(name: string): pulumi.Resource[] {
@@ -105,7 +107,7 @@ export class ClusterApps extends Component {
     const identities = objects.map(identityOf);
     const hasWork = observed.missingObjects?.some((missing) => identities.includes(missing));
     const task = { kind: "objects", objects } as const;
-    const dependsOn = after.length > 0 ? [...after] : this.child.dependsOn;
+    const dependsOn = after.length > 0 ? [...after] : this.childOptions.dependsOn;
     return [new AppStep(name, { task, kubeconfig, hasWork }, { parent: this, dependsOn })];
   }
 

@@ -6,7 +6,7 @@ import * as pulumi from "@pulumi/pulumi";
  */
 export abstract class Component extends pulumi.ComponentResource {
   /** The options for its children. */
-  protected readonly child: pulumi.CustomResourceOptions;
+  protected readonly childOptions: pulumi.CustomResourceOptions;
 
   constructor(
     type: string,
@@ -14,6 +14,6 @@ export abstract class Component extends pulumi.ComponentResource {
     { dependsOn, provider, ...options }: pulumi.ComponentResourceOptions = {},
   ) {
     super(`phoebe:index:${type}`, name, {}, options);
-    this.child = { parent: this, dependsOn, provider };
+    this.childOptions = { parent: this, dependsOn, provider };
   }
 }

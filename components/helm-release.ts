@@ -55,7 +55,7 @@ export class HelmRelease extends Component {
     new AppStep(
       `${resourceName}-install`,
       { task: { kind, release }, kubeconfig, hasWork },
-      { parent: this, dependsOn: this.child.dependsOn },
+      { parent: this, dependsOn: this.childOptions.dependsOn },
     );
   }
 
@@ -69,9 +69,9 @@ export class HelmRelease extends Component {
       resourceName,
       { namespace, name, chart, version, values, timeout },
       {
-        ...this.child,
+        ...this.childOptions,
         retainOnDelete: true,
-transformations: [omitUnsetProperties()],
+        transformations: [omitUnsetProperties()],
         import: isImportable ? releaseKeyOf(release) : undefined,
         hooks: pulumi.runtime.isDryRun() ? undefined : createHooks(resourceName, args),
       },

@@ -61,7 +61,7 @@ export class Kubeconfig extends Component {
       name,
       { node, endpoint: node, clientConfiguration },
       // The provider keeps a certificate until it is about to expire, even after a CA rotation.
-      { ...this.child, replaceOnChanges: ["clientConfiguration"], hooks: { beforeCreate } },
+      { ...this.childOptions, replaceOnChanges: ["clientConfiguration"], hooks: { beforeCreate } },
     );
     const fromNode = kubernetesClientConfiguration.apply((issued) => ({
       ca: issued.caCertificate,

@@ -21,11 +21,11 @@ export class KubernetesObjects extends Component {
     const { objects, wait = false } = args;
     const definitions = objects
       .filter(isCrd)
-      .map((object) => new ApiObject(annotate(object, true), this.child));
+      .map((object) => new ApiObject(annotate(object, true), this.childOptions));
 
-    const dependsOn = definitions.length > 0 ? definitions : this.child.dependsOn;
+    const dependsOn = definitions.length > 0 ? definitions : this.childOptions.dependsOn;
     for (const object of objects.filter((each) => !isCrd(each)))
-      new ApiObject(annotate(object, wait), { ...this.child, dependsOn });
+      new ApiObject(annotate(object, wait), { ...this.childOptions, dependsOn });
     this.registerOutputs();
   }
 }

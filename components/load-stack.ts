@@ -1,26 +1,12 @@
-/** What the program does before it registers the cluster: load, observe and plan. */
+/** The start of the Pulumi program. It imports little, so that Pulumi's plugins can start early. */
 
+import { Provider as CommandProvider } from "@pulumi/command/provider.js";
 import * as pulumi from "@pulumi/pulumi";
+import * as talos from "@pulumiverse/talos";
 import { UserError } from "../clients/errors.ts";
-import { findTool } from "../clients/tools.ts";
-import { prefetchCharts } from "../config/charts.ts";
-import { checkTools, toolsToOpen } from "../config/check-tools.ts";
-import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
-import { declaredTalosVersions } from "../config/node-versions.ts";
-import { projectRoot } from "../config/paths.ts";
 import { type Cluster, isSettingKey, parseCluster } from "../config/schema.ts";
-import type { Bundle } from "../config/secrets.ts";
-import { settingsFrom } from "../config/stack-config.ts";
-import { pendingInstalls } from "../rollout/apps/observe.ts";
-import {
-  type PendingObservation,
-  type PlannedStack,
-  planStack,
-  startObserving,
-} from "../rollout/plan-stack.ts";
-import { safeMessageOf } from "../rollout/progress/events.ts";
-import { logRefusedRun } from "./progress.ts";
-import { reportPlan } from "./report.ts";
+import { type Settings, settingsFrom } from "../config/stack-config.ts";
+import type { PlannedStack } from "../rollout/plan-stack.ts";
 
 /** The stack's keys have this prefix, whatever the project is called. */
 const prefix = "phoebe:";
@@ -48,6 +34,12 @@ export interface LoadedStack {
   /** The entries of `phoebe:nodes`. */
   readonly nodes: readonly ClusterNode[];
   /**
+   * The Pulumi providers for the cluster's Talos and command resources.
+   *
+   * @internal
+   */
+  readonly providers: readonly pulumi.ProviderResource[];
+  /**
    * Compares the stack with the cluster, without changing the cluster.
    *
    * @param observeAgain - Discards what was observed while the stack was loading.
@@ -63,28 +55,30 @@ export interface LoadedStack {
  *
  * @throws {pulumi.RunError} If a file is invalid or the secrets cannot be read.
  */
-export async function loadStack(): Promise<LoadedStack> {
-  const declared = await readSelectedStack().catch(throwAsRunError);
-  const refuse = (error: unknown) => {
-    logRefusedRun(
-      declared,
-      error instanceof pulumi.RunError ? error.message : safeMessageOf(error),
-    );
-    return throwAsRunError(error);
-  };
-  const { stack, observation } = await openAndObserve(declared).catch(refuse);
+export function loadStack(): Promise<LoadedStack> {
+  return loadSelectedStack().catch(throwAsRunError);
+}
+
+async function loadSelectedStack(): Promise<LoadedStack> {
+  const settings = readSettings();
+  const cluster = parseCluster(settings);
+  const providers = await startProviders(cluster);
+
+  // Most of phoebe's code loads here, while the providers' plugins are starting.
+  const { createPlanner } = await import("./planner.ts");
+  const plan = await createPlanner(settings, cluster);
   return {
-    clusterName: stack.clusterName,
-    endpoint: stack.endpoint,
-    imageFactoryUrl: stack.imageFactoryUrl,
-    nodes: stack.nodes.map(({ hostname, role, address, arch }) => ({
+    clusterName: cluster.clusterName,
+    endpoint: cluster.endpoint,
+    imageFactoryUrl: cluster.imageFactoryUrl,
+    nodes: cluster.nodes.map(({ hostname, role, address, arch }) => ({
       hostname,
       role,
       address,
       arch,
     })),
-    plan: (observeAgain) =>
-      planAndReport(stack, observeAgain ? undefined : observation).catch(refuse),
+    providers,
+    plan: (observeAgain) => plan(observeAgain).catch(throwAsRunError),
   };
 }
 
@@ -93,57 +87,23 @@ function throwAsRunError(error: unknown): never {
   throw error instanceof UserError ? new pulumi.RunError(error.message) : error;
 }
 
-const log = (line: string) => void pulumi.log.info(line, undefined, undefined, true);
-
-async function readSelectedStack(): Promise<Stack> {
+function readSettings(): Settings {
   const config = pulumi.runtime.allConfig();
   const projectPrefix = `${pulumi.getProject()}:`;
   for (const key of projectPrefix === prefix ? [] : Object.keys(config)) {
     if (!key.startsWith(projectPrefix) || !isSettingKey(key.slice(projectPrefix.length))) continue;
     pulumi.log.warn(`${key} is ignored. Cluster settings start with "${prefix}" in every project.`);
   }
-
-  const settings = settingsFrom(config);
-  await checkProgramTools(parseCluster(settings));
-  return readStack(projectRoot, `Pulumi.${pulumi.getStack()}.yaml`, settings);
+  return settingsFrom(config);
 }
 
-async function checkProgramTools(cluster: Cluster): Promise<void> {
-  const isPreview = pulumi.runtime.isDryRun();
-  const tools = toolsToOpen(projectRoot, cluster);
-  if (cluster.apps.length > 0) tools.push("helm");
-  if (!isPreview) tools.push("kubectl");
-  // A preview changes nothing, so it skips the slow version checks if all tools are installed.
-  if (!isPreview || !tools.every(findTool))
-    await checkTools(tools, declaredTalosVersions(cluster).at(-1));
-}
-
-/**
- * Reads the stack's secrets and completes its machine configs. To save time, the observation (the
- * first read of the cluster's state) starts as soon as the secrets are available.
- */
-async function openAndObserve(declared: Stack) {
-  let observation: PendingObservation | undefined;
-  const onSecrets = (bundle: Bundle) => {
-    observation = startObserving(declared, bundle, { log });
-  };
-  const stack = await openStack(projectRoot, declared, { onSecrets });
-  for (const warning of stack.warnings) pulumi.log.warn(warning);
-  return { stack, observation };
-}
-
-async function planAndReport(
-  stack: OpenedStack,
-  started?: PendingObservation,
-): Promise<PlannedStack> {
-  const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
-  const observation = started ?? startObserving(stack, stack.bundle, { log });
-  const planned = await planStack(stack, mode, observation);
-  // A preview without refusals prints its plan later, once resource hooks have read the previous
-  // run's inputs from Pulumi's state.
-  if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);
-  // Find out about a missing chart before any machine is installed.
-  if (planned.plan.isNewCluster)
-    await prefetchCharts(projectRoot, stack, pendingInstalls(stack, planned.apps));
-  return planned;
+/** Registers the providers, without waiting for their plugins. Neither contacts a machine yet. */
+async function startProviders({ imageFactoryUrl }: Cluster): Promise<pulumi.ProviderResource[]> {
+  const providers = [
+    new talos.Provider("phoebe", { imageFactoryUrl }),
+    new CommandProvider("phoebe"),
+  ];
+  // Loading modules blocks the event loop. A round trip to the engine sends the requests first.
+  await pulumi.log.debug("Starting the Talos and command providers");
+  return providers;
 }

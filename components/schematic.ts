@@ -38,13 +38,13 @@ export class Schematic extends Component {
 
   #submit(name: string, { schematic: { text }, imageFactoryUrl }: SchematicArgs) {
     if (!keysUnknownToPlugin.test(text))
-      return new talos.imagefactory.Schematic(name, { schematic: text }, this.child).id;
+      return new talos.imagefactory.Schematic(name, { schematic: text }, this.childOptions).id;
 
     const stdin = JSON.stringify({ imageFactoryUrl, text });
     return new Command(
       name,
       { create: stepCommands.schematic, stdin, logging: "stderr" },
-      this.child,
+      this.childOptions,
     ).stdout;
   }
 }

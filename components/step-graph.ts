@@ -82,7 +82,7 @@ export class StepGraph {
       ...run,
       ignoreChanges: [...run.ignoreChanges, ...ignoreChanges],
       hooks: { beforeCreate: this.#hooks, beforeUpdate: this.#hooks },
-transformations: [omitUnsetProperties("stdout")],
+      transformations: [omitUnsetProperties("stdout")],
     });
     this.#commands.set(stepName, resource);
     return resource;

@@ -1,8 +1,6 @@
-import { Provider as CommandProvider } from "@pulumi/command/provider.js";
 import * as pulumi from "@pulumi/pulumi";
-import * as talos from "@pulumiverse/talos";
 import type { PlannedStack } from "../rollout/plan-stack.ts";
-import { ClusterGraph } from "./cluster-graph.ts";
+import type { ClusterGraph } from "./cluster-graph.ts";
 import type { LoadedStack } from "./load-stack.ts";
 
 /** The arguments of a {@link TalosCluster}. */
@@ -34,13 +32,9 @@ export class TalosCluster extends pulumi.ComponentResource {
   readonly #graph: Promise<ClusterGraph>;
 
   constructor(name: string, { stack }: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
-    // Register the providers first, so that their plugins start while the cluster is being read.
-    const providers = [
-      new talos.Provider("phoebe", { imageFactoryUrl: stack.imageFactoryUrl }),
-      new CommandProvider("phoebe"),
-    ];
+    const providers = [...stack.providers];
     super("phoebe:index:TalosCluster", name, {}, pulumi.mergeOptions(opts, { providers }));
-    this.#graph = this.#plan(stack, opts).then((planned) => new ClusterGraph(name, planned, this));
+    this.#graph = this.#createGraph(name, this.#plan(stack, opts));
     this.kubeconfig = pulumi.secret(this.#graph.then(({ kubeconfig }) => kubeconfig));
     this.talosconfig = pulumi.secret(this.#graph.then(({ talosconfig }) => talosconfig));
     this.etcdSnapshot = pulumi.output(this.#graph.then(({ etcdSnapshot }) => etcdSnapshot));
@@ -52,6 +46,12 @@ export class TalosCluster extends pulumi.ComponentResource {
     await Promise.resolve();
     await this.#graph;
     this.registerOutputs({ kubeconfig: this.kubeconfig, talosconfig: this.talosconfig });
+  }
+
+  async #createGraph(name: string, planning: Promise<PlannedStack>): Promise<ClusterGraph> {
+    // A static import would delay `loadStack`. This one runs while the cluster is being read.
+    const [planned, { ClusterGraph }] = await Promise.all([planning, import("./cluster-graph.ts")]);
+    return new ClusterGraph(name, planned, this);
   }
 
   async #plan(stack: LoadedStack, opts?: pulumi.ComponentResourceOptions): Promise<PlannedStack> {

@@ -149,7 +149,8 @@ async function register(
   registrations.clear();
   const declared = declare(stack);
   const planned = { stack, declared, observed, apps, plan: plan(declared, observed) };
-  new TalosCluster("home", { stack: { ...stack, plan: async () => planned } });
+  new TalosCluster("home", { stack: { ...stack, providers: [], plan: async () => planned } });
+  await vi.dynamicImportSettled();
   let seen = -1;
   while (seen !== registrations.size) {
     seen = registrations.size;

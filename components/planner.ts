@@ -1,0 +1,88 @@
+/** What the program does before it registers the cluster: load, observe and plan. */
+
+import * as pulumi from "@pulumi/pulumi";
+import { findTool } from "../clients/tools.ts";
+import { prefetchCharts } from "../config/charts.ts";
+import { checkTools, toolsToOpen } from "../config/check-tools.ts";
+import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
+import { declaredTalosVersions } from "../config/node-versions.ts";
+import { projectRoot } from "../config/paths.ts";
+import type { Cluster } from "../config/schema.ts";
+import type { Bundle } from "../config/secrets.ts";
+import type { Settings } from "../config/stack-config.ts";
+import { pendingInstalls } from "../rollout/apps/observe.ts";
+import {
+  type PendingObservation,
+  type PlannedStack,
+  planStack,
+  startObserving,
+} from "../rollout/plan-stack.ts";
+import { safeMessageOf } from "../rollout/progress/events.ts";
+import { reportPlan } from "./report.ts";
+
+/**
+ * Reads the selected stack's files and secrets, and starts to observe the cluster.
+ *
+ * @param settings - The stack's configuration values, of which `cluster` is the validated form.
+ * @returns A function that compares the stack with the cluster, optionally observing it again.
+ * @throws {UserError} If a tool is missing, a file is invalid or the secrets cannot be read.
+ */
+export async function createPlanner(settings: Settings, cluster: Cluster) {
+  await checkProgramTools(cluster);
+  const declared = await readStack(projectRoot, `Pulumi.${pulumi.getStack()}.yaml`, settings);
+  const logAndRethrow = async (error: unknown): Promise<never> => {
+    const { logRefusedRun } = await import("./progress.ts");
+    logRefusedRun(
+      declared,
+      error instanceof pulumi.RunError ? error.message : safeMessageOf(error),
+    );
+    throw error;
+  };
+
+  const { stack, observation } = await openAndObserve(declared).catch(logAndRethrow);
+  return (observeAgain: boolean) =>
+    planAndReport(stack, observeAgain ? undefined : observation).catch(logAndRethrow);
+}
+
+/** Shows a status message, which Pulumi does not repeat in its final diagnostics. */
+const log = (line: string) => void pulumi.log.info(line, undefined, undefined, true);
+
+async function checkProgramTools(cluster: Cluster): Promise<void> {
+  const isPreview = pulumi.runtime.isDryRun();
+  const tools = toolsToOpen(projectRoot, cluster);
+  if (cluster.apps.length > 0) tools.push("helm");
+  if (!isPreview) tools.push("kubectl");
+  // A preview changes nothing, so it skips the slow version checks if all tools are installed.
+  if (!isPreview || !tools.every(findTool))
+    await checkTools(tools, declaredTalosVersions(cluster).at(-1));
+}
+
+/**
+ * Reads the stack's secrets and completes its machine configs. To save time, the first read of the
+ * cluster starts as soon as the secrets are available.
+ */
+async function openAndObserve(declared: Stack) {
+  let observation: PendingObservation | undefined;
+  const onSecrets = (bundle: Bundle) => {
+    observation = startObserving(declared, bundle, { log });
+  };
+  const stack = await openStack(projectRoot, declared, { onSecrets });
+  for (const warning of stack.warnings) pulumi.log.warn(warning);
+  return { stack, observation };
+}
+
+async function planAndReport(
+  stack: OpenedStack,
+  started?: PendingObservation,
+): Promise<PlannedStack> {
+  const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
+  const observation = started ?? startObserving(stack, stack.bundle, { log });
+  const planned = await planStack(stack, mode, observation);
+  // A preview without refusals prints its plan later, once resource hooks have read the previous
+  // run's inputs from Pulumi's state.
+  if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);
+  // Find out about a missing chart before any machine is installed.
+  if (planned.plan.isNewCluster)
+    await prefetchCharts(projectRoot, stack, pendingInstalls(stack, planned.apps));
+  return planned;
+}
