@@ -26,7 +26,9 @@ export async function ensureTools(tools: readonly Tool[]): Promise<void> {
   try {
     await pMap(tools.filter(isMissing), tryDownload);
     const builds = tools.filter(isMissing).map(prepareBuild);
-    await pMap(builds, (build) => build(), { concurrency: concurrentBuilds });
+    await pMap(builds, (build, index) => build(`${index + 1} of ${builds.length}`), {
+      concurrency: concurrentBuilds,
+    });
   } finally {
     release();
   }
@@ -53,10 +55,11 @@ async function tryDownload(tool: Tool): Promise<void> {
 }
 
 /**
- * Returns a function that builds a tool. It throws immediately if the tool cannot be built, so that
- * the user does not first wait minutes for other builds.
+ * Returns a function that builds a tool, and shows its position in the queue, such as "2 of 6".
+ * It throws immediately if the tool cannot be built, so that the user does not first wait minutes
+ * for other builds.
  */
-function prepareBuild(tool: Tool): () => Promise<void> {
+function prepareBuild(tool: Tool): (position: string) => Promise<void> {
   const { source } = tool;
   const title = `${tool.name} ${tool.version}`;
   if (!source)
@@ -65,7 +68,8 @@ function prepareBuild(tool: Tool): () => Promise<void> {
         `supports Kubernetes ${kubernetesVersions().join(" and ")}.`,
     );
   const build = (folder: string) => buildInto(folder, source);
-  return () => withStatus(`building ${title}`, `built ${title}`, () => install(tool, build));
+  return (position) =>
+    withStatus(`building ${title} (${position})`, `built ${title}`, () => install(tool, build));
 }
 
 /** Fills a temporary folder and renames it, so that a crash leaves no partial tool. */

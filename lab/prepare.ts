@@ -65,8 +65,8 @@ function announceSetup(
 /** Describes the one-time setup. Returns no lines if there is nothing to download or build. */
 function formatSetup(downloads: readonly string[], builds: readonly string[]): string[] {
   if (downloads.length + builds.length === 0) return [];
-  // Builds take about 2 minutes each on 2 cores with an empty Go cache.
-  const minutes = Math.ceil(downloads.length * 0.3 + builds.length * 2);
+  // On 2 cores with an empty Go cache, all seven builds together took 16 minutes.
+  const minutes = Math.ceil(downloads.length * 0.3 + builds.length * 2.3);
   return [
     `One-time setup, roughly ${minutes} min. The tools are kept in ${toolCache}.`,
     ...downloads.map((name) => `  download ${name}`),
