@@ -62,19 +62,35 @@ async function runScript(lab: Lab, stack: OpenedStack): Promise<void> {
   }
 }
 
+/** `pulumi up` also waits for this, because a control plane is not redundant before. */
+async function awaitAllApiServers(lab: Lab, stack: OpenedStack): Promise<void> {
+  for (const { address } of stack.nodes.filter(({ role }) => role === "controlplane")) {
+    const args = ["get", "--raw", "/readyz", "--server", `https://${address}:6443`];
+    await poll(async () => (await lab.spawn("kubectl", args)).exitCode === 0);
+  }
+}
+
 test("bring-up from bare machines to Flux", async () => {
   const phoebe: number[] = [];
   const script: number[] = [];
+  const scriptWithWait: number[] = [];
   // Helm polls every two seconds, which makes a single sample unreliable.
   for (let round = 0; round < 3; round++) {
     const lab = await startFourMachines();
     phoebe.push(await measureSeconds(() => lab.up()));
     const stack = await prepareScript(lab);
-    script.push(await measureSeconds(() => runScript(lab, stack)));
+    const seconds = await measureSeconds(() => runScript(lab, stack));
+    script.push(seconds);
+    scriptWithWait.push(seconds + (await measureSeconds(() => awaitAllApiServers(lab, stack))));
   }
   report("4 bare machines to Flux, pulumi up", `${median(phoebe).toFixed(1)} s`);
   report("4 bare machines to Flux, talosctl and Helm", `${median(script).toFixed(1)} s`);
   report("  ratio (target: 1.40)", (median(phoebe) / median(script)).toFixed(2));
+  report(
+    "the same script, until all API servers are ready",
+    `${median(scriptWithWait).toFixed(1)} s`,
+  );
+  report("  ratio", (median(phoebe) / median(scriptWithWait)).toFixed(2));
 });
 
 /** The baseline. It reboots through the firmware, as an upgrade does. */
