@@ -119,6 +119,16 @@ describe("drift", () => {
   });
 });
 
+test("a new endpoint outside PHOEBE_PROBE_SUBNET is not checked", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch({ cluster: { controlPlane: { endpoint: "https://192.0.2.9:6443" } } }, "c1");
+  const refusalsWith = async (probeSubnet: string) =>
+    JSON.stringify((await sim.preview({ probeSubnet })).refusals);
+
+  expect(await refusalsWith("192.0.2.0/24")).toContain("is unreachable");
+  expect(await refusalsWith("127.0.0.0/8")).not.toContain("is unreachable");
+});
+
 describe("preview and up refuse alike, before any upgrade", () => {
   const set = (fields: Partial<Stack>) => (sim: Simulation) => Object.assign(sim.stack, fields);
   const edit =
