@@ -29,9 +29,14 @@ export class ConfigError extends UserError {
 
 function formatProblem({ path, value, detail }: Problem): string {
   if (value === undefined) return `  ${path}: ${detail}`;
-  const json = JSON.stringify(value);
-  const shown = json.length > maxValueLength ? `${json.slice(0, maxValueLength)}…` : json;
-  return `  ${path}: ${shown}: ${detail}`;
+  return `  ${path}: ${truncateJson(JSON.stringify(value))}: ${detail}`;
+}
+
+/** Never cuts inside a string, because redaction would not recognize a part of a secret. */
+function truncateJson(json: string): string {
+  if (json.length <= maxValueLength) return json;
+  const upToUnclosedString = /^([^"]|"([^"\\]|\\.)*")*/;
+  return `${upToUnclosedString.exec(json.slice(0, maxValueLength))?.[0]}…`;
 }
 
 /**

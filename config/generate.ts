@@ -4,6 +4,7 @@ import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
 import { parseWith } from "./errors.ts";
 import { formsGuide } from "./patch-checks.ts";
+import { redactTalosError } from "./redact.ts";
 import type { Cluster, Role } from "./schema.ts";
 import { type Bundle, bundleSchema } from "./secrets.ts";
 import { parseYaml } from "./yaml.ts";
@@ -63,9 +64,7 @@ export async function validateConfig(
       inputs: [config],
     });
   } catch (error) {
-    const reason = secrets
-      .reduce((message, secret) => message.replaceAll(secret, "…"), (error as Error).message)
-      .replace(/\s+/g, " ");
+    const reason = redactTalosError((error as Error).message, secrets).replace(/\s+/g, " ");
     throw new UserError(withAdvice(`talosctl validate refuses the machine config: ${reason}`));
   }
 }

@@ -3,6 +3,7 @@ import type { Client, ResolveReferenceError } from "@1password/sdk";
 import { UserError } from "../clients/errors.ts";
 import { httpFetch } from "../clients/http.ts";
 import { hasProxy } from "../clients/proxy.ts";
+import { replaceSecrets } from "./redact.ts";
 
 /** For each secret reference: its value, or why it could not be resolved. */
 export type Answers = ReadonlyMap<string, { value: string } | { problem: string }>;
@@ -73,11 +74,9 @@ export async function callSdk<T>(call: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {
-    const [reason = ""] = String((error as Error).message ?? error).split("\n", 1);
-    const token = process.env.OP_SERVICE_ACCOUNT_TOKEN;
-    throw new UserError(
-      `The 1Password request failed: ${token ? reason.replaceAll(token, "…") : reason}`,
-    );
+    const token = process.env.OP_SERVICE_ACCOUNT_TOKEN ?? "";
+    const [reason] = replaceSecrets(String((error as Error).message ?? error), [token]).split("\n");
+    throw new UserError(`The 1Password request failed: ${reason}`);
   } finally {
     globalThis.fetch = originalFetch;
   }

@@ -4,6 +4,7 @@ import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
 import { formatKeyPath } from "./errors.ts";
 import { projectRoot } from "./paths.ts";
+import { replaceSecrets } from "./redact.ts";
 import { readStackConfig, type Settings, type StackConfig, settingsFrom } from "./stack-config.ts";
 import { isMapping, stringsIn } from "./yaml.ts";
 
@@ -106,14 +107,8 @@ function withoutEncrypted(settings: Settings): Settings {
 
 /** Replaces secrets, and the hosts of those that are URLs, with `[secret]`. */
 export function redact(text: string, secrets: readonly string[]): string {
-  const forms = secrets.flatMap((secret) => [
-    secret,
-    JSON.stringify(secret).slice(1, -1),
-    URL.parse(secret)?.hostname ?? "",
-  ]);
+  const hosts = secrets.map((secret) => URL.parse(secret)?.hostname ?? "");
   // Like Pulumi, skip values so short that they would match everywhere.
-  return forms
-    .filter((form) => form.length >= 3)
-    .sort((a, b) => b.length - a.length)
-    .reduce((result, form) => result.replaceAll(form, "[secret]"), text);
+  const values = [...secrets, ...hosts].filter(({ length }) => length >= 3);
+  return replaceSecrets(text, values, "[secret]");
 }

@@ -5,11 +5,10 @@
  */
 import { isManifestChange } from "../config/bootstrap-manifests.ts";
 import { type Change, contentsIn, isForInstallation } from "../config/machine-config.ts";
+import { redacted, redactTalosError } from "../config/redact.ts";
 import { isMapping, stringsIn } from "../config/yaml.ts";
 import { isKubernetesImagePath } from "./kubernetes-versions.ts";
 import type { Operation, Plan, ShownChange } from "./plan-types.ts";
-
-const redacted = "(redacted)";
 
 /** Combines patterns into one that matches if any of them does. */
 const anyOf = (patterns: readonly RegExp[], flags = "") =>
@@ -142,16 +141,6 @@ export function redactMessage(
   const secrets = [
     ...secretValues,
     ...suspectedSecrets.map((text) => text.trim()).filter(({ length }) => length >= 6),
-  ]
-    .flatMap((secret) => [secret, JSON.stringify(secret).slice(1, -1), secret.replace(/\s+/g, " ")])
-    .filter(Boolean)
-    .sort((a, b) => b.length - a.length);
-  return (
-    secrets
-      .reduce((text, secret) => text.replaceAll(secret, redacted), message)
-      // The YAML decoder quotes the first characters of a value.
-      .replace(/`[^`]*\.\.\.`/g, redacted)
-      // Up to Talos 1.13, refusing a live change comes with a diff of the configs.
-      .replace(/\bdiff:[\s\S]*/i, `diff: ${redacted}`)
-  );
+  ];
+  return redactTalosError(message, secrets);
 }
