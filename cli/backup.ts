@@ -8,5 +8,6 @@ import { openSelectedStack } from "./stack.ts";
 export async function backup(options: StackOptions): Promise<void> {
   const stack = await openSelectedStack(options.stack);
   const context = connectStack(stack, { signal: abortOnSignals() });
+  // The label becomes part of the snapshot's file name.
   console.log(await takeSnapshot(context, "by-hand"));
 }

@@ -13,7 +13,7 @@ import { execa } from "execa";
 import pMap from "p-map";
 import semver from "semver";
 import { UserError } from "../clients/errors.ts";
-import { findRepositoryTop, isInside, listFiles, locateInRepository } from "../config/git.ts";
+import { findGitRoot, isInside, listFiles, locateInRepository } from "../config/git.ts";
 import { packageScript, projectRoot } from "../config/paths.ts";
 import { readStackFile, stackFiles } from "../config/stack-config.ts";
 import { downloadInto } from "../lab/download.ts";
@@ -57,19 +57,19 @@ export async function installTools(folder: string): Promise<void> {
 
 /** Runs the checks that need no credentials, and stops at the first that fails. */
 export async function check(
-  results: string,
-  { base, rehearse }: { base: string; rehearse?: string },
+  resultsFolder: string,
+  { base, rehearse: stack }: { base: string; rehearse?: string },
 ): Promise<number> {
   const checks: [ResultFile, string[]][] = [
     ["validation.txt", ["validate"]],
     ["rendered.diff", ["render", "--diff", base]],
   ];
-  if (rehearse)
-    checks.push(["rehearsal.txt", ["rehearse", "--stack", rehearse, "--no-data", "--from", base]]);
+  if (stack)
+    checks.push(["rehearsal.txt", ["rehearse", "--stack", stack, "--no-data", "--from", base]]);
 
-  for (const [file] of checks) rmSync(join(results, file), { force: true });
+  for (const [file] of checks) rmSync(join(resultsFolder, file), { force: true });
   for (const [file, args] of checks) {
-    const passed = await runAndRecord(results, file, process.execPath, [
+    const passed = await runAndRecord(resultsFolder, file, process.execPath, [
       packageScript("cli/main.ts"),
       ...args,
     ]);
@@ -82,16 +82,16 @@ export async function check(
  * Runs `pulumi preview`. The stack's secrets command runs only if `PHOEBE_ALLOWED_SECRETS_COMMAND`
  * names it, because a pull request can edit that command.
  */
-export async function preview(results: string, { stack }: StackOptions): Promise<number> {
-  assertNoOutsideLinks(findRepositoryTop(projectRoot));
+export async function preview(resultsFolder: string, { stack }: StackOptions): Promise<number> {
+  assertNoOutsideLinks(findGitRoot(projectRoot));
   const env = {
-    PHOEBE_PLAN_FILE: resolve(results, "plan.json"),
+    PHOEBE_PLAN_FILE: resolve(resultsFolder, "plan.json"),
     PHOEBE_ALLOWED_SECRETS_COMMAND: process.env.PHOEBE_ALLOWED_SECRETS_COMMAND || "[]",
   };
   rmSync(env.PHOEBE_PLAN_FILE, { force: true });
   const args = ["preview", "--diff", "--non-interactive", "--color=never"];
   if (stack) args.push(`--stack=${stack}`);
-  const passed = await runAndRecord(results, "preview.txt", "pulumi", args, env);
+  const passed = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, env);
   return passed ? exitCodes.success : exitCodes.error;
 }
 
@@ -102,6 +102,7 @@ export async function preview(results: string, { stack }: StackOptions): Promise
 function assertNoOutsideLinks(gitRoot: string): void {
   const targetOf = (link: string) =>
     existsSync(link) ? realpathSync.native(link) : resolve(dirname(link), readlinkSync(link));
+  // Each entry is `<mode> <hash> <stage>\t<path>`, and a symbolic link has the mode 120000.
   const links = listFiles(gitRoot, "--stage")
     .flatMap((entry) => /^120000 .*?\t(.*)$/s.exec(entry)?.[1] ?? [])
     .filter((file) => !isInside(gitRoot, targetOf(join(gitRoot, file))));
@@ -111,13 +112,13 @@ function assertNoOutsideLinks(gitRoot: string): void {
 
 /** Runs a program, shows its output and saves it as a result. Returns whether it succeeded. */
 async function runAndRecord(
-  results: string,
+  resultsFolder: string,
   file: ResultFile,
   program: string,
   args: readonly string[],
   env: Record<string, string> = {},
 ): Promise<boolean> {
-  mkdirSync(results, { recursive: true });
+  mkdirSync(resultsFolder, { recursive: true });
   const child = execa(program, args, {
     cwd: projectRoot,
     env,
@@ -128,17 +129,20 @@ async function runAndRecord(
   child.all.pipe(process.stdout, { end: false });
   const { all, failed, code } = await child;
   if (code === "ENOENT") throw new UserError(`${program} is not installed, or not on the PATH.`);
-  writeFileSync(join(results, file), `${all}\n`);
+  writeFileSync(join(resultsFolder, file), `${all}\n`);
   return !failed;
 }
 
 /** Prints the results as Markdown, or posts them on a GitHub pull request. */
-export async function comment(results: string, options: { pullRequest?: string }): Promise<void> {
+export async function comment(
+  resultsFolder: string,
+  options: { pullRequest?: string },
+): Promise<void> {
   const { GITHUB_REPOSITORY: repository, GITHUB_RUN_ID: run, GITHUB_TOKEN: token } = process.env;
   const { GITHUB_SERVER_URL: server, GITHUB_API_URL: api = "https://api.github.com" } = process.env;
   const contents = sections
-    .filter(({ file }) => existsSync(join(results, file)))
-    .map(({ file }) => [file, readFileSync(join(results, file), "utf8")]);
+    .filter(({ file }) => existsSync(join(resultsFolder, file)))
+    .map(({ file }) => [file, readFileSync(join(resultsFolder, file), "utf8")]);
   const runUrl = run && `${server}/${repository}/actions/runs/${run}`;
   const text = formatComment(Object.fromEntries(contents), runUrl);
   if (!options.pullRequest) return console.log(text);

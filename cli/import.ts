@@ -62,11 +62,11 @@ export async function importCluster(sources: string[], options: Options): Promis
   const isNew = target === "new";
   const flux = isNew ? fluxApps(projectRoot, name) : undefined;
   const needsCni = isNew && !imported.talosDeploysNetwork && !flux?.hasCni;
-  const release = needsCni ? findings.ciliumRelease : undefined;
+  const ciliumRelease = needsCni ? findings.ciliumRelease : undefined;
   const files = new Map([...imported.files, ...(flux?.files ?? [])]);
-  writeStack(projectRoot, name, { ...imported, files }, target, release);
+  writeStack(projectRoot, name, { ...imported, files }, target, ciliumRelease);
 
-  const notes = [...findings.notes, ...(flux ? appsNotes(name, flux, release) : [])];
+  const notes = [...findings.notes, ...(flux ? appsNotes(name, flux, ciliumRelease) : [])];
   console.log(formatReport(name, imported, notes));
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }

@@ -49,7 +49,7 @@ export async function integrate(
 const readTemplate = (path: string) => readFileSync(join(packageRoot, path), "utf8");
 
 function generateWorkflow(stack: string): GeneratedFile {
-  const { top, prefix } = locateInRepository(projectRoot);
+  const { gitRoot, prefix } = locateInRepository(projectRoot);
   const name = ["phoebe", ...prefix.split("/").filter(Boolean)].join("-");
   const file = `.github/workflows/${name}.yaml`;
 
@@ -60,7 +60,7 @@ function generateWorkflow(stack: string): GeneratedFile {
     workflow.set("on", workflow.createNode({ pull_request: { paths: [`${prefix}**`, file] } }));
     workflow.setIn(["defaults", "run", "working-directory"], prefix);
   }
-  return { path: join(top, file), text: workflow.toString({ lineWidth: 0 }) };
+  return { path: join(gitRoot, file), text: workflow.toString({ lineWidth: 0 }) };
 }
 
 /**
@@ -68,8 +68,9 @@ function generateWorkflow(stack: string): GeneratedFile {
  * that its own file stays unchanged.
  */
 function generateRenovateRules(): GeneratedFile {
-  const { top, prefix } = locateInRepository(projectRoot);
+  const { gitRoot, prefix } = locateInRepository(projectRoot);
   const template = JSON.parse(readTemplate(".github/renovate.json"));
+  // Rules that start with "Lab:" update phoebe's own test tools.
   const isForUsers = (rule: { description: string }) => !rule.description.startsWith("Lab:");
   const rules = {
     $schema: template.$schema,
@@ -78,9 +79,11 @@ function generateRenovateRules(): GeneratedFile {
   };
   const text = `${JSON.stringify(rules, undefined, 2)}\n`;
 
-  const [existing] = globSync(["{.,.github,.gitlab}/renovate.json*", ".renovaterc*"], { cwd: top });
-  if (!existing || readFileSync(join(top, existing), "utf8") === text)
-    return { path: join(top, existing ?? "renovate.json"), text };
+  const [existing] = globSync(["{.,.github,.gitlab}/renovate.json*", ".renovaterc*"], {
+    cwd: gitRoot,
+  });
+  if (!existing || readFileSync(join(gitRoot, existing), "utf8") === text)
+    return { path: join(gitRoot, existing ?? "renovate.json"), text };
   const preset = `local>OWNER/REPOSITORY${prefix ? `//${prefix}` : ":"}renovate-preset`;
   const nextStep = `Add "${preset}" to "extends" in ${existing}.`;
   return { path: join(projectRoot, "renovate-preset.json"), text, nextStep };

@@ -53,14 +53,18 @@ export async function start(options: LabOptions): Promise<void> {
   const { stack, cluster } = await withLabLock(folder, () => startAndReport(folder, options));
   console.log(`\n${formatShellHint(folder, stack)}`);
 
-  const waiting = (await machinesOf(folder))
+  const maintenanceAddresses = (await machinesOf(folder))
     .filter(({ configured, stage }) => !configured && stage !== "off")
     .map(({ address }) => address);
-  if (waiting.length === 0) return;
+  if (maintenanceAddresses.length === 0) return;
+  // With three or more machines, `phoebe init` needs a virtual IP. Suggest the endpoint's address.
   const { hostname } = new URL(cluster.endpoint);
-  const vip = waiting.length > 2 && !waiting.includes(hostname) ? ["--vip", hostname] : [];
+  const vip =
+    maintenanceAddresses.length > 2 && !maintenanceAddresses.includes(hostname)
+      ? ["--vip", hostname]
+      : [];
   console.log("Then, to write your own stack for the new machines:");
-  console.log(`  phoebe init ${[...waiting, ...vip].join(" ")}`);
+  console.log(`  phoebe init ${[...maintenanceAddresses, ...vip].join(" ")}`);
 }
 
 async function startAndReport(folder: string, options: LabOptions): Promise<StartedLab> {
@@ -109,7 +113,7 @@ export async function sync(options: LabOptions): Promise<void> {
   });
 }
 
-/** Gets the lab's tools, or only one version of Kubernetes. */
+/** Downloads or builds the lab's tools, or only one version of Kubernetes. */
 export async function build(
   kubernetesVersion: string | undefined,
   options: LabOptions & { readonly all?: boolean },

@@ -9,10 +9,12 @@ import { exitCodes } from "./exit-codes.ts";
 import { openSelectedStack, selectedStack } from "./stack.ts";
 
 interface RehearseOptions extends StackOptions {
+  /** The commit that the cluster runs now. */
   readonly from: string;
-  /** False with `--no-data`. */
+  /** False with `--no-data`, which starts from an empty cluster instead of an etcd snapshot. */
   readonly data: boolean;
   readonly snapshot?: string;
+  /** Stack settings to override in the copy. */
   readonly set?: ReadonlyMap<string, string>;
 }
 
@@ -20,19 +22,22 @@ interface RehearseOptions extends StackOptions {
 export async function rehearse(options: RehearseOptions): Promise<number> {
   // The lab downloads or builds all other tools itself.
   await checkTools(["git"]);
-  const name = options.stack ?? (await selectedStack());
+  const qualifiedName = options.stack ?? (await selectedStack());
   // The name may be qualified, as in org/project/home.
-  const stack = name.replace(/^.*\//, "");
+  const stack = qualifiedName.replace(/^.*\//, "");
   const signal = abortOnSignals();
-  const data = chooseData({ ...options, stack: name }, signal);
-  const report = await runRehearsal({ ...options, stack, qualifiedName: name, data, signal });
+  const data = chooseEtcdData({ ...options, stack: qualifiedName }, signal);
+  const report = await runRehearsal({ ...options, stack, qualifiedName, data, signal });
 
   console.log(formatReport(report));
   if (signal.aborted) return Number(process.exitCode);
   return report.outcome.type === "success" ? exitCodes.success : exitCodes.error;
 }
 
-function chooseData({ stack, snapshot, data }: RehearseOptions, signal: AbortSignal): DataSource {
+function chooseEtcdData(
+  { stack, snapshot, data }: RehearseOptions,
+  signal: AbortSignal,
+): DataSource {
   if (snapshot) return { type: "file", path: snapshot };
   if (!data) return { type: "none" };
   return {

@@ -2,7 +2,7 @@
 import { relative, resolve } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { findTool, type ToolName } from "../clients/tools.ts";
-import { checkTools, toolsToOpen } from "../config/check-tools.ts";
+import { checkTools, toolsToLoadStack } from "../config/check-tools.ts";
 import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
 import { declaredTalosVersions } from "../config/node-versions.ts";
 import { projectRoot } from "../config/paths.ts";
@@ -96,7 +96,7 @@ export async function openSelectedStack(
   try {
     const cluster = parseCluster(settings);
     await checkTools(
-      [...toolsToOpen(projectRoot, cluster), ...tools],
+      [...toolsToLoadStack(projectRoot, cluster), ...tools],
       declaredTalosVersions(cluster).at(-1),
     );
     const declared = await readStack(projectRoot, stack.file, settings);
@@ -109,12 +109,13 @@ export async function openSelectedStack(
 /** A validated stack. Text that is derived from it may be published only after `redact`. */
 interface OfflineStack {
   readonly stack: Stack;
+  /** The decrypted values of the stack's Pulumi config. */
   readonly secrets: readonly string[];
   /** Set if placeholders stand in for values that Pulumi could not read. */
   readonly warning: string | undefined;
 }
 
-/** Loads a stack without the cluster's secrets. It also works without a Pulumi backend. */
+/** Loads a stack without its Talos secrets bundle. It also works without a Pulumi backend. */
 export async function readStackOffline(ref: StackRef): Promise<OfflineStack> {
   const { settings, secrets, warning: reason } = await resolveSettings(ref);
   const warning = reason && `Using defaults or placeholders, because ${reason}`;

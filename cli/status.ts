@@ -1,4 +1,4 @@
-/** `phoebe status`: node health, the plan and the current rollout. It changes nothing. */
+/** `phoebe status`: node health, pending changes and the current rollout. It changes nothing. */
 import { exitCodes } from "./exit-codes.ts";
 import { openSelectedStack } from "./stack.ts";
 import { formatStatus } from "./status/format.ts";

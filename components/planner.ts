@@ -3,7 +3,7 @@
 import * as pulumi from "@pulumi/pulumi";
 import { findTool } from "../clients/tools.ts";
 import { prefetchCharts } from "../config/charts.ts";
-import { checkTools, toolsToOpen } from "../config/check-tools.ts";
+import { checkTools, toolsToLoadStack } from "../config/check-tools.ts";
 import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
 import { declaredTalosVersions } from "../config/node-versions.ts";
 import { projectRoot } from "../config/paths.ts";
@@ -49,7 +49,7 @@ const log = (line: string) => void pulumi.log.info(line, undefined, undefined, t
 
 async function checkProgramTools(cluster: Cluster): Promise<void> {
   const isPreview = pulumi.runtime.isDryRun();
-  const tools = toolsToOpen(projectRoot, cluster);
+  const tools = toolsToLoadStack(projectRoot, cluster);
   if (cluster.apps.length > 0) tools.push("helm");
   if (!isPreview) tools.push("kubectl");
   // A preview changes nothing, so it skips the slow version checks if all tools are installed.

@@ -21,7 +21,7 @@ const substitute = z
   .default({})
   .describe("Values for Flux's post-build variables that cannot be read from the repository");
 
-const installation = {
+const installKeys = {
   cni: z
     .boolean()
     .default(false)
@@ -39,7 +39,7 @@ const installation = {
     .describe("Seconds that an install or upgrade may take. Defaults to the HelmRelease's, or 300"),
 };
 
-const installOnce =
+const installOnceDescription =
   "`bootstrap`: installed if absent, then left to Flux. `crds`: only missing CRDs are created";
 
 /** A `release.yaml` that names its chart. */
@@ -65,8 +65,8 @@ export const chartReleaseSchema = z.strictObject({
     .describe("The SHA-256 of the chart archive (not of an OCI manifest). A mismatch is an error"),
   lifecycle: z
     .enum(["managed", "bootstrap", "crds"])
-    .describe(`\`managed\`: changes are rolled out. ${installOnce}`),
-  ...installation,
+    .describe(`\`managed\`: changes are rolled out. ${installOnceDescription}`),
+  ...installKeys,
 });
 
 /** A `release.yaml` that points at a Flux HelmRelease. */
@@ -74,15 +74,15 @@ export const fluxReleaseSchema = z.strictObject({
   helmRelease: path.describe(
     "The HelmRelease file that has the chart, version and values, relative to Pulumi.yaml",
   ),
-  lifecycle: z.enum(["bootstrap", "crds"]).default("bootstrap").describe(installOnce),
+  lifecycle: z.enum(["bootstrap", "crds"]).default("bootstrap").describe(installOnceDescription),
   manifests: manifests.describe(
     "Files, folders or kustomizations whose objects are created, if absent, after the release",
   ),
   substitute,
-  ...installation,
+  ...installKeys,
 });
 
-/** Either form of `release.yaml`. */
+/** A `release.yaml` with either a chart or a HelmRelease. */
 export const releaseSchema = z.union([chartReleaseSchema, fluxReleaseSchema]);
 
 /** `flux.yaml`, at the top of an apps folder. */

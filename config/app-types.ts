@@ -10,6 +10,10 @@ export interface Release extends ChartRef {
   /** The folder of its `release.yaml`, relative to the project. */
   folder: string;
   values: Record<string, unknown>;
+  /**
+   * `managed`: Pulumi installs and upgrades it. `bootstrap`: installed if absent, then left to
+   * Flux. `crds`: only its missing CRDs are created.
+   */
   lifecycle: "managed" | "bootstrap" | "crds";
   /** Whether it provides the pod network. */
   cni: boolean;

@@ -82,7 +82,7 @@ class AppsReader {
   }
 
   read(folders: readonly string[]): void {
-    // The `cluster` of any flux.yaml applies to the releases of every folder.
+    // Read every flux.yaml first: its `cluster` key selects the Flux manifests for all folders.
     for (const folder of folders)
       this.#errors.collect(() => this.#readFluxFile(join(folder, "flux.yaml")));
     for (const folder of folders) this.#readFolder(folder);
@@ -124,6 +124,7 @@ class AppsReader {
 
   #readNamespaceFile(file: string, name: string): void {
     const { metadata } = parseWith(namespaceSchema, this.#readPlainYaml(file), file);
+    // Flux repositories often write "_" as a placeholder, which kustomize replaces.
     if (metadata?.name !== undefined && ![name, "_"].includes(metadata.name)) {
       const detail = `differs from the folder's name, ${name}`;
       throw new ConfigError(file, [{ path: "metadata.name", value: metadata.name, detail }]);
@@ -185,7 +186,7 @@ class AppsReader {
     const context = this.#createFluxContext(file, declared);
     const placement = { namespace: "default", createOnly: true };
     if (declared.cluster)
-      this.#repository.cluster = this.#resolve(file, "cluster", declared.cluster, "folder");
+      this.#repository.clusterFolder = this.#resolve(file, "cluster", declared.cluster, "folder");
     if (declared.namespaces) {
       const tree = this.#resolve(file, "namespaces", declared.namespaces, "folder");
       const namespaces = readNamespaceTree(this.#repository, tree);
@@ -271,7 +272,7 @@ class AppsReader {
 
   #resolve(file: string, key: string, value: string, type?: "file" | "folder"): string {
     const path = resolve(this.#root, value);
-    const problem = findPathProblem(this.#repository.top, path, type);
+    const problem = findPathProblem(this.#repository.gitRoot, path, type);
     if (!problem) return path;
     const detail = `${problem}. Paths are relative to the folder of Pulumi.yaml`;
     throw new ConfigError(file, [{ path: key, value, detail }]);

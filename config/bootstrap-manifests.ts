@@ -29,7 +29,8 @@ const manifestPaths = [
  */
 export function bootstrapManifests(machineConfig: string): string[] {
   const documents = documentsIn(machineConfig);
-  const cluster = valueAt(documents.get(""), "cluster");
+  const v1alpha1 = documents.get(""); // the only document without a kind
+  const cluster = valueAt(v1alpha1, "cluster");
   const listAt = (...keys: string[]) => [valueAt(cluster, ...keys) ?? []].flat();
   const hasCustomCni = valueAt(cluster, "network", "cni", "name") === "custom";
   const manifestDocuments = [...documents.values()].filter((document) =>

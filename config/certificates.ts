@@ -21,7 +21,7 @@ const ed25519Header = Buffer.from("302e020100300506032b657004220420", "hex");
 
 /**
  * Returns the stack's Talos API credentials, valid as long as the CA. They must be the same in
- * every run, because they are an input of the Pulumi resources that run the rollout's steps.
+ * every run, because they are an input of Pulumi resources, which would otherwise show a diff.
  */
 export function talosCredentials({ certs: { os } }: Bundle): Credentials {
   const { from, until } = validityOf(os);

@@ -15,7 +15,7 @@ const versionRequirements: Partial<Record<ToolName, { minimum: string; args: str
 };
 
 /** Lists the tools that are needed to load a stack with its secrets. */
-export function toolsToOpen(root: string, { secrets }: Cluster): ToolName[] {
+export function toolsToLoadStack(root: string, { secrets }: Cluster): ToolName[] {
   const path = typeof secrets === "string" ? resolve(root, secrets) : "";
   const isFile = statSync(path, { throwIfNoEntry: false })?.isFile();
   return isFile && /^sops:/m.test(readFileSync(path, "utf8")) ? ["talosctl", "sops"] : ["talosctl"];
@@ -49,14 +49,16 @@ function readVersionOutput(path: string, args: readonly string[]): Promise<strin
   return output;
 }
 
-async function findProblem(name: ToolName, declared?: string): Promise<string | undefined> {
+async function findProblem(name: ToolName, declaredVersion?: string): Promise<string | undefined> {
   const path = findTool(name);
   if (!path) return notInstalled(name);
   const tool = versionRequirements[name];
   if (!tool) return undefined;
 
   const minimum =
-    declared && isOlderMinor(tool.minimum, declared) ? truncateToMinor(declared) : tool.minimum;
+    declaredVersion && isOlderMinor(tool.minimum, declaredVersion)
+      ? truncateToMinor(declaredVersion)
+      : tool.minimum;
   try {
     // A development build may print no version. It is accepted.
     const [version] = /v\d+\.\d+\.\d+/.exec(await readVersionOutput(path, tool.args)) ?? [];

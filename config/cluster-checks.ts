@@ -29,8 +29,8 @@ function* checkUniqueness({ nodes }: Cluster): Generator<Problem> {
 }
 
 /**
- * Reports each `maintenanceAddress` that is already in use. With a shared address, one machine
- * could be installed with the config of another node.
+ * Reports each `maintenanceAddress` (a machine's IP before installation) that is already in use.
+ * With a shared address, one machine could be installed with the config of another node.
  */
 function* checkMaintenanceAddresses({ nodes }: Cluster): Generator<Problem> {
   for (const [index, { maintenanceAddress: value }] of nodes.entries()) {
@@ -70,6 +70,7 @@ function* checkVersions(cluster: Cluster): Generator<Problem> {
     const detail = findNodeVersionProblem(cluster, node);
     if (detail) yield { path: `nodes[${index}].talosVersion`, value: node.talosVersion, detail };
   }
+  // `talosContract` is the Talos minor version that machine configs are generated for.
   if (minorOf(talosContract) > minorOf(talosVersion)) {
     const detail =
       `is newer than talosVersion ${talosVersion}; ` +
@@ -81,16 +82,16 @@ function* checkVersions(cluster: Cluster): Generator<Problem> {
 /** Returns warnings about settings that are valid, but probably unintended. */
 export function clusterWarnings(cluster: Cluster): Problem[] {
   const { nodes, talosVersion, allowSchedulingOnControlPlanes } = cluster;
-  const members = nodes.filter(({ role }) => role === "controlplane").length;
+  const etcdMembers = nodes.filter(({ role }) => role === "controlplane").length;
   const warnings: Problem[] = [];
 
-  if (members % 2 === 0) {
+  if (etcdMembers % 2 === 0) {
     const detail =
-      `${members} control plane nodes tolerate no more failures than ${members - 1}: ` +
-      `declare ${members - 1} or ${members + 1}`;
+      `${etcdMembers} control plane nodes tolerate no more failures than ${etcdMembers - 1}: ` +
+      `declare ${etcdMembers - 1} or ${etcdMembers + 1}`;
     warnings.push({ path: "nodes", detail });
   }
-  if (members === nodes.length && !allowSchedulingOnControlPlanes) {
+  if (etcdMembers === nodes.length && !allowSchedulingOnControlPlanes) {
     const detail =
       "is false and there are no workers, so only pods that tolerate the control plane taint run";
     warnings.push({ path: "allowSchedulingOnControlPlanes", detail });

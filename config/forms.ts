@@ -140,7 +140,7 @@ const table = {
 export type SettingName = keyof typeof table;
 
 /** The paths of both forms, by setting. */
-export const settings: Readonly<Record<SettingName, Setting>> = table;
+export const settingPaths: Readonly<Record<SettingName, Setting>> = table;
 
 /** The names of all settings that have two forms. */
 export const settingNames = Object.keys(table) as SettingName[];
@@ -152,29 +152,29 @@ export type Forms = Readonly<Partial<Record<SettingName, Form>>>;
 export const contractWithForm = { legacy: "v1.13", document: "v1.14" } as const;
 
 /** Returns the first Talos minor version that has a setting's document. */
-export const documentSince = (name: SettingName) => settings[name].since ?? "v1.14";
+export const documentSince = (name: SettingName) => settingPaths[name].since ?? "v1.14";
 
 /** Returns the form that talosctl generates for a contract or Talos version. */
 export const defaultForm = (name: SettingName, version: string): Form =>
   minorOf(version) < minorOf(documentSince(name)) ? "legacy" : "document";
 
 /** Lists the settings of a node role whose chosen form differs from the contract's default. */
-export const switchedSettings = (forms: Forms, contract: string, role: string) =>
+export const settingsInNonDefaultForm = (forms: Forms, contract: string, role: string) =>
   settingNames.filter(
     (name) =>
       forms[name] !== undefined &&
       forms[name] !== defaultForm(name, contract) &&
-      (role === "controlplane" || !settings[name].controlPlaneOnly),
+      (role === "controlplane" || !settingPaths[name].controlPlaneOnly),
   );
 
 /** Returns the keys, or the documents as `kind` or `kind name`, that talosctl generates. */
 export const generatedPaths = (name: SettingName, form: Form) =>
-  settings[name].generated?.[form] ?? [settings[name][form][0]];
+  settingPaths[name].generated?.[form] ?? [settingPaths[name][form][0]];
 
 /** Whether a dotted path is part of a setting, in either form. */
 export function isPartOf(name: SettingName, path: string): boolean {
   return (["legacy", "document"] as const)
-    .flatMap((form) => [...settings[name][form], ...generatedPaths(name, form)])
+    .flatMap((form) => [...settingPaths[name][form], ...generatedPaths(name, form)])
     .some((part) => path === part || path.startsWith(`${part}.`) || path.startsWith(`${part} `));
 }
 
@@ -214,12 +214,12 @@ export interface Usage {
 
 const selectors = settingNames.flatMap((name) =>
   (["legacy", "document"] as const).flatMap((form) =>
-    settings[name][form].map((path) => ({ name, form, path })),
+    settingPaths[name][form].map((path) => ({ name, form, path })),
   ),
 );
 
 /** Lists the settings that documents use. A key without a value counts: it selects the form. */
-export function usagesIn(documents: Iterable<unknown>): Usage[] {
+export function settingUsagesIn(documents: Iterable<unknown>): Usage[] {
   return [...documents].flatMap((document) =>
     selectors.flatMap((selector) => {
       const value = valueInDocument(document, selector.path);

@@ -3,7 +3,7 @@
 import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
 import { parseWith } from "./errors.ts";
-import { formsGuide } from "./patch-checks.ts";
+import { legacyKeysGuide } from "./patch-checks.ts";
 import { redactTalosError } from "./redact.ts";
 import type { Cluster, Role } from "./schema.ts";
 import { type Bundle, bundleSchema } from "./secrets.ts";
@@ -83,7 +83,7 @@ const adviceByError: readonly [RegExp, string][] = [
     /admission control plugin config is already/,
     "Delete cluster.apiServer.admissionControl with $patch: delete",
   ],
-  [/(already|both) .*v1alpha1/, `Use either the legacy key or the document: ${formsGuide}`],
+  [/(already|both) .*v1alpha1/, `Use either the legacy key or the document: ${legacyKeysGuide}`],
 ];
 
 function withAdvice(message: string): string {
@@ -98,7 +98,7 @@ async function runGenSecrets(flag: string, inputs: string[] = []): Promise<unkno
   return parseYaml("talosctl gen secrets", text, { secret: true });
 }
 
-/** Generates a new secrets bundle. */
+/** Generates a new secrets bundle for a Talos minor version, such as `v1.14`. */
 export async function generateSecrets(talosContract: string): Promise<Bundle> {
   const secrets = await runGenSecrets(`--talos-version=${talosContract}`);
   return parseWith(bundleSchema, secrets, "talosctl gen secrets", { secret: true });

@@ -62,19 +62,19 @@ export function removeWorktree(root: string, path: string): void {
 }
 
 /**
- * Returns the repository's top folder, and a folder's path in it: "" or a path that ends in "/".
+ * Returns the repository's root, and a folder's path in it: "" or a path that ends in "/".
  *
  * @throws {UserError} Outside a git repository.
  */
-export function locateInRepository(folder: string): { top: string; prefix: string } {
+export function locateInRepository(folder: string): { gitRoot: string; prefix: string } {
   const { status, stdout } = runGit(folder, "rev-parse", "--show-toplevel", "--show-prefix");
   if (status !== 0) throw new UserError(`${folder} is not in a git repository. Run git init.`);
-  const [top = "", prefix = ""] = stdout.split("\n");
-  return { top, prefix };
+  const [gitRoot = "", prefix = ""] = stdout.split("\n");
+  return { gitRoot, prefix };
 }
 
-/** Returns the top of the git repository around an absolute path, or that path if there is none. */
-export function findRepositoryTop(start: string): string {
+/** Returns the root of the git repository around an absolute path, or else that path. */
+export function findGitRoot(start: string): string {
   for (let folder = start; ; folder = dirname(folder)) {
     if (existsSync(join(folder, ".git"))) return folder;
     if (folder === dirname(folder)) return start;

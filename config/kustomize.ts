@@ -13,7 +13,7 @@ import {
   stringAt,
 } from "./documents.ts";
 import { ErrorCollector } from "./errors.ts";
-import { findRepositoryTop, isInside } from "./git.ts";
+import { findGitRoot, isInside } from "./git.ts";
 import { isMapping, parseDocuments } from "./yaml.ts";
 
 /** The result of reading manifests. */
@@ -25,6 +25,7 @@ export interface Build {
 
 const kustomizationFiles = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 const includeKeys = ["resources", "bases", "components"];
+/** The keys that are evaluated here, without running kustomize. */
 const simpleKeys = ["apiVersion", "kind", "metadata", "namespace", ...includeKeys];
 
 /** The keys, at any depth, whose strings are paths. kustomize ignores the case of keys. */
@@ -103,7 +104,7 @@ function buildKustomization(root: string, path: string, parents: string[]): Buil
  * @throws {ConfigError} If it names a file elsewhere.
  */
 export function assertPathsInRepository(root: string, kustomization: SourceDocument): void {
-  const gitRoot = realpathSync(findRepositoryTop(resolve(root)));
+  const gitRoot = realpathSync(findGitRoot(resolve(root)));
   const folder = realpathSync(dirname(kustomization.path));
   for (const { key, path } of pathsIn(kustomization.content, "")) {
     if (!isAbsolute(path) && isInside(gitRoot, resolve(folder, path))) continue;

@@ -16,7 +16,7 @@ import { checkRemovedApis, checkRemovedSettings, versionWarnings } from "./remov
 import { fillConfig, renderConfigs } from "./render.ts";
 import { type Cluster, type Node, parseCluster } from "./schema.ts";
 import { extensionWarnings, installerImage, readSchematics, type Schematic } from "./schematic.ts";
-import { plainSecretsIn, referencesIn, type Values } from "./secret-references.ts";
+import { plainSecretsIn, referencesIn, type SecretsByReference } from "./secret-references.ts";
 import { assertSecretsUnshared, type Bundle, openSecrets, readSecretsFile } from "./secrets.ts";
 import { checkTalosApps } from "./talos-apps.ts";
 import { minorOf } from "./versions.ts";
@@ -41,7 +41,7 @@ export interface OpenedStack extends Stack {
   bundle: Bundle;
   /** The machine configs with secrets, by hostname. */
   secretConfigs: ReadonlyMap<string, string>;
-  /** The values of the references in patches, for redaction. */
+  /** The values of the 1Password and SOPS references in patches, for redaction. */
   secretValues: readonly string[];
 }
 
@@ -144,8 +144,8 @@ function checkSecretsFile(
 }
 
 /**
- * Warns of `machine.install.extraKernelArgs`, which a Talos upgrade loses. With a `talosContract`
- * of v1.12 or later, Talos rejects the key itself, so no warning is needed.
+ * Warns of `machine.install.extraKernelArgs`, which a Talos upgrade loses. In configs generated for
+ * v1.12 or later (`talosContract`), Talos rejects the key itself, so no warning is needed.
  */
 function kernelArgumentWarnings(
   { talosContract }: Cluster,
@@ -165,7 +165,7 @@ function kernelArgumentWarnings(
 export interface OpenOptions {
   /** Whether to fetch the charts and check the extensions. The default is true. */
   readonly charts?: boolean;
-  /** Called as soon as the secrets are known, so that the cluster can be observed meanwhile. */
+  /** Called as soon as the secrets are known, so that the cluster can be queried meanwhile. */
   readonly onSecrets?: (bundle: Bundle) => void;
 }
 
@@ -199,7 +199,11 @@ export async function openStack(
 }
 
 /** Returns the machine configs with their secrets, by hostname. */
-async function fillConfigs({ nodes, configs, platform }: Stack, bundle: Bundle, values: Values) {
+async function fillConfigs(
+  { nodes, configs, platform }: Stack,
+  bundle: Bundle,
+  values: SecretsByReference,
+) {
   const fill = async (node: DeclaredNode): Promise<[string, string]> => {
     // Yield to the event loop, so that pending requests to the cluster do not time out.
     await setImmediate();
@@ -224,11 +228,12 @@ function searchPatches<T>(
   patches: ReadonlyMap<string, readonly Patch[]>,
   find: (file: string, text: string) => T[],
 ): T[] {
-  // Skip the patch that phoebe generates (the only one with `forms`): it holds no secrets.
+  // Skip the patch that phoebe generates from the stack file: it holds no secrets.
+  const isGenerated = (patch: Patch) => patch.forms !== undefined;
   const files = new Map(
     [...patches.values()]
       .flat()
-      .filter(({ forms }) => !forms)
+      .filter((patch) => !isGenerated(patch))
       .map(({ file, text }) => [file, text]),
   );
   return [...files].flatMap(([file, text]) => find(file, text));

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import { type Document, parseAllDocuments, visit } from "yaml";
 import { type Difference, diffTrees } from "./diff.ts";
 import { withoutUnsetFields } from "./empty-values.ts";
-import table from "./live-changes.json" with { type: "json" };
+import liveChanges from "./live-changes.json" with { type: "json" };
 import type { Role } from "./schema.ts";
 import { minorOf } from "./versions.ts";
 import { isMapping, valueAt } from "./yaml.ts";
@@ -57,7 +57,7 @@ function memoize<Key, Value>(compute: (key: Key) => Value): (key: Key) => Value 
 }
 
 /** Parses and normalizes a machine config. The result is cached, so callers must not modify it. */
-export const documentsIn = memoize((config: string) => normalizeDocuments(contentsIn(config)));
+export const documentsIn = memoize((config: string) => normalizeDocuments(rawDocumentsIn(config)));
 
 const normalizeLegacy = memoize((content: unknown) => withoutUnsetFields(content));
 
@@ -69,7 +69,7 @@ export function normalizeDocuments(documents: Documents): Documents {
 }
 
 /** Parses a machine config's documents as they are written. Callers must not modify them. */
-export function contentsIn(config: string): Documents {
+export function rawDocumentsIn(config: string): Documents {
   // Nodes have most documents in common, so each distinct one is parsed only once.
   const documents = config.split(/(?<=\n)---\n/).flatMap(parseChunk);
   return new Map(documents.filter(isMapping).map((content) => [documentId(content), content]));
@@ -146,7 +146,7 @@ interface RebootRule {
  */
 export function changesNeedingReboot(changes: readonly Change[], talosVersion: string): Change[] {
   const acceptsEveryChange = minorOf(talosVersion) >= minorOf("v1.14");
-  const rules = (table.readAtBoot.rules as readonly RebootRule[]).filter(
+  const rules = (liveChanges.readAtBoot.rules as readonly RebootRule[]).filter(
     ({ until }) => !until || minorOf(talosVersion) <= minorOf(until),
   );
   return changes.filter((change) => {
@@ -159,7 +159,7 @@ export function changesNeedingReboot(changes: readonly Change[], talosVersion: s
     return (
       !isDocument &&
       !acceptsEveryChange &&
-      !table.appliedLive.paths.some((pattern) => covers(pattern, path))
+      !liveChanges.appliedLive.paths.some((pattern) => covers(pattern, path))
     );
   });
 }
@@ -171,7 +171,7 @@ export const isForInstallation = ({ path }: Change) =>
 /** Whether the changes neither restart a service nor touch the network. */
 export function restartsNothing(changes: readonly Change[]): boolean {
   return changes.every(({ path }) =>
-    table.nonDisruptive.paths.some((pattern) => covers(pattern, path)),
+    liveChanges.nonDisruptive.paths.some((pattern) => covers(pattern, path)),
   );
 }
 

@@ -3,7 +3,7 @@
 import { UserError } from "../clients/errors.ts";
 import type { KubernetesObject, Manifests } from "./app-types.ts";
 import { fieldError, type SourceDocument, stringAt } from "./documents.ts";
-import { isReference, type Values } from "./secret-references.ts";
+import { isReference, type SecretsByReference } from "./secret-references.ts";
 import { matchesAny } from "./strings.ts";
 import { isMapping } from "./yaml.ts";
 
@@ -60,14 +60,17 @@ function assertReferencesAreInSecret(document: SourceDocument, object: Kubernete
 }
 
 /** Replaces the `op://` and SOPS references in Secrets with their values. */
-export function fillManifests(manifests: readonly Manifests[], values: Values): Manifests[] {
+export function fillManifests(
+  manifests: readonly Manifests[],
+  values: SecretsByReference,
+): Manifests[] {
   return manifests.map((group) => ({
     ...group,
     objects: group.objects.map((object) => fillObject(object, values)),
   }));
 }
 
-function fillObject(object: KubernetesObject, values: Values): KubernetesObject {
+function fillObject(object: KubernetesObject, values: SecretsByReference): KubernetesObject {
   const filled = { ...object };
   for (const field of ["data", "stringData"] as const) {
     const entries = object[field];
@@ -81,7 +84,12 @@ function fillObject(object: KubernetesObject, values: Values): KubernetesObject 
   return filled;
 }
 
-function resolveReference(written: string, values: Values, field: string, where: string): string {
+function resolveReference(
+  written: string,
+  values: SecretsByReference,
+  field: string,
+  where: string,
+): string {
   const reference = written.trimEnd();
   const value = values.get(reference);
   if (value === undefined)

@@ -129,6 +129,7 @@ export interface NewStack {
   readonly vip: string | undefined;
   readonly versions: {
     readonly talosVersion: string;
+    /** The Talos minor version that machine configs are generated for. */
     readonly talosContract: string;
     readonly kubernetesVersion: string;
   };
@@ -148,14 +149,15 @@ export function generateStackFiles(stack: NewStack): {
   stackFile: string;
   files: Map<string, string>;
 } {
-  const isShared = new Set(stack.nodes.map(({ machine }) => schematicFor(machine))).size === 1;
+  const sharesSchematic =
+    new Set(stack.nodes.map(({ machine }) => schematicFor(machine))).size === 1;
   const schematics = stack.nodes.map(
     ({ hostname, machine }): FileEntry => [
-      isShared ? "schematic.yaml" : `schematics/${hostname}.yaml`,
+      sharesSchematic ? "schematic.yaml" : `schematics/${hostname}.yaml`,
       schematicFor(machine),
     ],
   );
-  const settings = settingsOf(stack, isShared);
+  const settings = settingsOf(stack, sharesSchematic);
   parseCluster(settings);
   return {
     stackFile: formatStackFile(settings, stack),

@@ -1,4 +1,4 @@
-/** Per-node Talos versions: a canary runs a newer one than the rest of the cluster. */
+/** Per-node Talos versions, which let a node be upgraded before the rest of the cluster. */
 import type { Problem } from "./errors.ts";
 import { findIncompatibility, isOlder, minorOf, newestTalos, sortVersions } from "./versions.ts";
 
@@ -8,6 +8,7 @@ interface NodeVersion {
 
 interface ClusterVersions {
   readonly talosVersion: string;
+  /** The Talos minor version that machine configs are generated for. */
   readonly talosContract: string;
   readonly kubernetesVersion: string;
   readonly nodes: readonly NodeVersion[];

@@ -6,7 +6,7 @@ import { hasProxy } from "../clients/proxy.ts";
 import { replaceSecrets } from "./redact.ts";
 
 /** For each secret reference: its value, or why it could not be resolved. */
-export type Answers = ReadonlyMap<string, { value: string } | { problem: string }>;
+export type ReferenceResults = ReadonlyMap<string, { value: string } | { problem: string }>;
 
 /**
  * Signs in with a service account token, or through the 1Password desktop app.
@@ -29,16 +29,16 @@ export async function connect(environment: NodeJS.ProcessEnv = process.env): Pro
 }
 
 /** Resolves `op://` references in one call, because 1Password limits the requests per day. */
-export async function readReferences(references: string[]): Promise<Answers> {
+export async function readReferences(references: string[]): Promise<ReferenceResults> {
   const client = await connect();
   const { individualResponses } = await callSdk(() => client.secrets.resolveAll(references));
-  const answers = new Map<string, { value: string } | { problem: string }>();
+  const results = new Map<string, { value: string } | { problem: string }>();
   for (const reference of references) {
     const { content, error } = individualResponses[reference] ?? {};
     const problem = content ? "its value is empty in 1Password" : reasonOf(error);
-    answers.set(reference, content?.secret ? { value: content.secret } : { problem });
+    results.set(reference, content?.secret ? { value: content.secret } : { problem });
   }
-  return answers;
+  return results;
 }
 
 const reasons: Partial<Record<ResolveReferenceError["type"], string>> = {

@@ -1,7 +1,7 @@
 /** Finds mistakes in a node's patches that talosctl would accept, or would not explain. */
 
 import { apiServerPort } from "../clients/credentials.ts";
-import { defaultForm, documentSince, settings, type Usage, valueInDocument } from "./forms.ts";
+import { defaultForm, documentSince, settingPaths, type Usage, valueInDocument } from "./forms.ts";
 import { docLink } from "./paths.ts";
 import type { Node } from "./schema.ts";
 import { isMapping } from "./yaml.ts";
@@ -16,7 +16,7 @@ interface PatchFile {
   readonly documents: readonly unknown[];
 }
 
-/** What replaces the legacy keys that were renamed or removed in the documents. */
+/** What to use instead of legacy v1alpha1 keys that Talos's newer documents renamed or dropped. */
 const replacements: Readonly<Record<string, string>> = {
   "machine.kubelet.extraMounts":
     "a UserVolumeConfig, which the kubelet sees at /var/mnt/<name> (KubeletConfig has no mounts)",
@@ -49,29 +49,31 @@ const replacements: Readonly<Record<string, string>> = {
 };
 
 /** The guide to a setting's two forms: a legacy v1alpha1 key, or a document of its own. */
-export const formsGuide = docLink("guides/edit-the-machine-config.md#legacy-keys-and-documents");
+export const legacyKeysGuide = docLink(
+  "guides/edit-the-machine-config.md#legacy-keys-and-documents",
+);
 
 /**
  * Reports settings that are written both as a legacy v1alpha1 key and as a separate document, and
  * documents that the node's Talos version does not support.
  */
 export function findFormProblems(usages: readonly FileUsage[], talosVersion: string): string[] {
-  const remaining = usages.filter(
+  const notDeleted = usages.filter(
     ({ path }, index) =>
       !usages
         .slice(index)
         .some((later) => later.isDeletion && `${path}.`.startsWith(`${later.path}.`)),
   );
-  return remaining.flatMap((usage) => {
+  return notDeleted.flatMap((usage) => {
     const { name, form, file, path } = usage;
     if (form === "document") {
       if (defaultForm(name, talosVersion) === "document") return [];
       return (
         `${file}: ${path} needs Talos ${documentSince(name)}, but talosVersion is ` +
-        `${talosVersion}. Use ${settings[name].legacy[0]}, or upgrade Talos first`
+        `${talosVersion}. Use ${settingPaths[name].legacy[0]}, or upgrade Talos first`
       );
     }
-    const document = remaining.find((other) => other.name === name && other.form === "document");
+    const document = notDeleted.find((other) => other.name === name && other.form === "document");
     return document ? describeConflict(usage, document) : [];
   });
 }
@@ -79,11 +81,11 @@ export function findFormProblems(usages: readonly FileUsage[], talosVersion: str
 function describeConflict({ name, file, path, value }: FileUsage, document: FileUsage): string {
   const keys = isMapping(value) ? Object.keys(value).map((key) => `${path}.${key}`) : [];
   const advice = (path in replacements || keys.length === 0 ? [path] : keys).map(
-    (key) => `${key} with ${replacements[key] ?? settings[name].document[0]}`,
+    (key) => `${key} with ${replacements[key] ?? settingPaths[name].document[0]}`,
   );
   return (
     `${file}: Talos refuses ${path} beside ${document.path} (${document.file}). Replace ` +
-    `${advice.join(", and ")}. Or use only the legacy form of this setting: ${formsGuide}`
+    `${advice.join(", and ")}. Or use only the legacy form of this setting: ${legacyKeysGuide}`
   );
 }
 

@@ -1,4 +1,8 @@
-/** Reads the user's Talos patches, and derives each node's base patch from the stack file. */
+/**
+ * Reads the user's Talos patches, and derives each node's base patch from the stack file. A
+ * setting's "form" is how it is written: as a legacy v1alpha1 key, or as its own document. A
+ * "layer" is a folder of patches, such as `global`.
+ */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { UserError } from "../clients/errors.ts";
@@ -12,7 +16,7 @@ import {
   formsOf,
   mergeDocuments,
   type SettingName,
-  usagesIn,
+  settingUsagesIn,
   valueInDocument,
 } from "./forms.ts";
 import { type FileUsage, findFormProblems, findIdentityProblems } from "./patch-checks.ts";
@@ -39,7 +43,7 @@ export interface ParsedPatch extends Patch {
 export const controlPlaneTaint = "node-role.kubernetes.io/control-plane";
 
 /** Returns the folders of a node's patches, in merge order. */
-export const layersOf = ({ role, hostname }: Pick<Node, "role" | "hostname">) => [
+export const patchFoldersOf = ({ role, hostname }: Pick<Node, "role" | "hostname">) => [
   "global",
   role === "controlplane" ? "controller" : "worker",
   `nodes/${hostname}`,
@@ -66,7 +70,9 @@ export function readPatches(
   const byFolder = Map.groupBy(parsed, ({ file }) => dirname(file));
 
   const patches = cluster.nodes.map((node): [string, Patch[]] => {
-    const layered = layersOf(node).flatMap((layer) => byFolder.get(join(folder, layer)) ?? []);
+    const layered = patchFoldersOf(node).flatMap(
+      (layer) => byFolder.get(join(folder, layer)) ?? [],
+    );
     const image = installerImages.get(node.hostname) ?? "";
     return [
       node.hostname,
@@ -88,7 +94,7 @@ function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): stri
   const files = readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
     .filter((file) => /\.(ya?ml|json)$/.test(file))
     .sort();
-  const layers = [...new Set([...nodes.flatMap(layersOf), "worker"])];
+  const layers = [...new Set([...nodes.flatMap(patchFoldersOf), "worker"])];
 
   const problems = files.flatMap((file): Problem[] => {
     const [path, layer] = [join(folder, file), dirname(file)];
@@ -113,7 +119,7 @@ export function parsePatch({ file, text }: Patch): ParsedPatch {
     file,
     text,
     documents,
-    usages: usagesIn(documents).map((usage) => ({ ...usage, file })),
+    usages: settingUsagesIn(documents).map((usage) => ({ ...usage, file })),
   };
 }
 
@@ -183,7 +189,7 @@ function installDiskUsages({ hostname, installDisk }: Node): FileUsage[] {
   if (isDevice(installDisk)) return [];
   const path = typeof installDisk === "string" ? "UnattendedInstallConfig" : "machine.install";
   const file = `the installDisk of ${hostname}`;
-  return usagesIn([documentWith(path, {})]).map((usage) => ({ ...usage, file }));
+  return settingUsagesIn([documentWith(path, {})]).map((usage) => ({ ...usage, file }));
 }
 
 const isDevice = (disk: unknown) => typeof disk === "string" && disk.startsWith("/dev/");

@@ -2,7 +2,8 @@ import { type Release, releaseKeyOf } from "./app-types.ts";
 import { ConfigError, didYouMean, type Problem } from "./errors.ts";
 
 /**
- * Sorts releases into install order: CRDs, the CNI, then the others, each after its `after` list.
+ * Sorts releases into install order: CRD-only releases, the CNI, then the others. Each comes after
+ * the dependencies in its `after` list.
  *
  * @throws {ConfigError} For an unknown release, a cycle or a second CNI.
  */

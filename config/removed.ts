@@ -13,7 +13,7 @@ import { minorOf } from "./versions.ts";
  */
 const removedByMinor: Record<string, Record<string, string | null>> = table;
 
-/** Returns the minor version that removed an entry, if `kubernetesVersion` is affected. */
+/** Returns the minor version, up to `kubernetesVersion`, that removed a gate, flag or API. */
 const removedIn = (name: string, kubernetesVersion: string) =>
   Object.keys(removedByMinor).find(
     (minor) =>

@@ -18,7 +18,7 @@ import {
   type Form,
   type Forms,
   generatedPaths,
-  switchedSettings,
+  settingsInNonDefaultForm,
 } from "./forms.ts";
 import {
   extractSecrets,
@@ -27,7 +27,7 @@ import {
   generateSecrets,
   validateConfig,
 } from "./generate.ts";
-import { contentsIn, type Documents, endpointIn, settingAt } from "./machine-config.ts";
+import { type Documents, endpointIn, rawDocumentsIn, settingAt } from "./machine-config.ts";
 import { type Patch, patchText } from "./patches.ts";
 import { packageScript, projectRoot } from "./paths.ts";
 import {
@@ -38,7 +38,7 @@ import {
   secretsByPlaceholder,
 } from "./placeholders.ts";
 import type { Cluster, Node } from "./schema.ts";
-import { isReference, type Values } from "./secret-references.ts";
+import { isReference, type SecretsByReference } from "./secret-references.ts";
 import { type Bundle, bundleValues } from "./secrets.ts";
 import { sha256 } from "./strings.ts";
 import { minorOf } from "./versions.ts";
@@ -63,9 +63,10 @@ export async function renderConfigs(
   const renderNode = async (node: Node) => {
     const options = { ...cluster, ...node };
     const nodePatches = patches.get(node.hostname) ?? [];
-    const formPatches = await switchForms(options, nodePatches[0]?.forms ?? {});
+    const [stackFilePatch] = nodePatches;
+    const defaultsPatches = await convertDefaults(options, stackFilePatch?.forms ?? {});
     const validateFor = validate ? options.platform : undefined;
-    return renderCached({ ...options, validateFor }, [...formPatches, ...nodePatches]);
+    return renderCached({ ...options, validateFor }, [...defaultsPatches, ...nodePatches]);
   };
 
   const errors = new ErrorCollector();
@@ -80,13 +81,17 @@ export async function renderConfigs(
 
 /** Returns what talosctl generates without any patch. */
 export const renderDefaults = async (options: RenderOptions): Promise<Documents> =>
-  contentsIn(await renderCached(options, []));
+  rawDocumentsIn(await renderCached(options, []));
 
-/** Returns a patch that moves Talos's defaults to the legacy keys or documents in `forms`. */
-async function switchForms(options: RenderOptions, forms: Forms): Promise<Patch[]> {
+/**
+ * Returns a patch that rewrites Talos's defaults in the "form" in which the user's patches have
+ * each setting: as a legacy v1alpha1 key, or as its own document. Talos refuses a setting that is
+ * in both. The default form depends on `talosContract`, the version that configs are generated for.
+ */
+async function convertDefaults(options: RenderOptions, forms: Forms): Promise<Patch[]> {
   const documents: object[] = [];
   const defaults: Partial<Record<Form, Documents>> = {};
-  for (const name of switchedSettings(forms, options.talosContract, options.role)) {
+  for (const name of settingsInNonDefaultForm(forms, options.talosContract, options.role)) {
     const [from, to] = [defaultForm(name, options.talosContract), forms[name] as Form];
     documents.push(...generatedPaths(name, from).map((path) => documentWith(path, deletion)));
     // A cluster that names its own discovery service must not also register with the public one.
@@ -213,7 +218,7 @@ export async function fillConfig(
   { hostname, role, platform = "metal" }: Pick<Node, "hostname" | "role" | "platform">,
   rendered: string,
   bundle: Bundle,
-  values: Values,
+  values: SecretsByReference,
 ): Promise<string> {
   const secrets = secretsByPlaceholder(bundle);
   const used = new Set<string>();

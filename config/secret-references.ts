@@ -14,7 +14,7 @@ export interface Reference {
 }
 
 /** Plaintext secrets, keyed by their references. */
-export type Values = ReadonlyMap<string, string>;
+export type SecretsByReference = ReadonlyMap<string, string>;
 
 /** Whether a value was encrypted by SOPS. */
 export const isEncrypted = (value: unknown): value is string =>

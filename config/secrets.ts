@@ -7,42 +7,48 @@ import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
 import { ConfigError, type Problem, parseWith } from "./errors.ts";
 import { canBeCommitted } from "./git.ts";
-import type { Answers } from "./onepassword.ts";
+import type { ReferenceResults } from "./onepassword.ts";
 import { decodeSetting, type SecretsSource, secretsSourceOf } from "./schema.ts";
 import {
   isEncrypted,
   isReference,
   type Reference,
   referencesIn,
-  type Values,
+  type SecretsByReference,
   withoutSopsMetadata,
 } from "./secret-references.ts";
 import { runSecretsCommand } from "./secrets-command.ts";
 import { stackFiles } from "./stack-config.ts";
 import { parseDocuments, parseYaml, replaceScalars, scalarsIn, valueAt } from "./yaml.ts";
 
-const field = z.string({ error: "expected a string" }).trim().min(1, { error: "is empty" });
-const keyPair = z.strictObject({ crt: field, key: field }, { error: "expected crt and key" });
+const requiredString = z
+  .string({ error: "expected a string" })
+  .trim()
+  .min(1, { error: "is empty" });
+const keyPair = z.strictObject(
+  { crt: requiredString, key: requiredString },
+  { error: "expected crt and key" },
+);
 
 /** The format of `talosctl gen secrets`. Each value may be a reference. */
 export const bundleSchema = z.strictObject({
-  cluster: z.strictObject({ id: field, secret: field }),
+  cluster: z.strictObject({ id: requiredString, secret: requiredString }),
   secrets: z
     .strictObject({
-      bootstraptoken: field,
-      secretboxencryptionsecret: field.optional(),
-      aescbcencryptionsecret: field.optional(),
+      bootstraptoken: requiredString,
+      secretboxencryptionsecret: requiredString.optional(),
+      aescbcencryptionsecret: requiredString.optional(),
     })
     .refine((keys) => keys.secretboxencryptionsecret ?? keys.aescbcencryptionsecret, {
       path: ["secretboxencryptionsecret"],
       error: "expected the encryption key for Kubernetes Secrets",
     }),
-  trustdinfo: z.strictObject({ token: field }),
+  trustdinfo: z.strictObject({ token: requiredString }),
   certs: z.strictObject({
     etcd: keyPair,
     k8s: keyPair,
     k8saggregator: keyPair,
-    k8sserviceaccount: z.strictObject({ key: field }),
+    k8sserviceaccount: z.strictObject({ key: requiredString }),
     os: keyPair,
   }),
 });
@@ -149,7 +155,7 @@ export async function openSecrets(
   source: SecretsSource,
   extraReferences: readonly Reference[],
   secretValuesFile?: string,
-): Promise<{ bundle: Bundle; values: Values }> {
+): Promise<{ bundle: Bundle; values: SecretsByReference }> {
   const { file, text } =
     typeof source === "string"
       ? readSecretsFile(root, source)
@@ -175,7 +181,7 @@ export async function readBundleFile(path: string): Promise<Bundle> {
   return parseBundle(path, text, await resolveReferences(".", referencesIn(path, text), new Map()));
 }
 
-function parseBundle(file: string, text: string, values: Values): Bundle {
+function parseBundle(file: string, text: string, values: SecretsByReference): Bundle {
   const parse = (yaml: string) => parseYaml(file, yaml, { secret: true });
   const resolved = parse(replaceScalars(text, ({ value }) => values.get(value)));
   // The file may be a single reference to a field that holds the entire bundle.
@@ -191,30 +197,34 @@ function parseBundle(file: string, text: string, values: Values): Bundle {
 }
 
 /** The file in which `phoebe import` stores the secrets that it extracts from patches. */
-export const valuesFile = "patch-secrets.json";
+export const patchSecretsFile = "patch-secrets.json";
 
-/** Looks for `valuesFile` next to the secrets file, and then next to the patches directory. */
+/** Looks for `patchSecretsFile` next to the secrets file, then next to the patches directory. */
 function readImportedValues(
   root: string,
   secretsFile: string,
   references: readonly Reference[],
-): Values {
+): SecretsByReference {
   const patchParents = references.flatMap(({ file }) => /^(.+)\/patches\//.exec(file)?.[1] ?? []);
   const path = [dirname(secretsFile), ...patchParents]
-    .map((folder) => join(root, folder, valuesFile))
+    .map((folder) => join(root, folder, patchSecretsFile))
     .find(existsSync);
   return path ? parseValuesFile(path) : new Map();
 }
 
 /** Reads a JSON file of secrets with the YAML parser, because JSON.parse quotes input in errors. */
-function parseValuesFile(path: string): Values {
+function parseValuesFile(path: string): SecretsByReference {
   const content = parseYaml(path, readFileSync(path, "utf8"), { secret: true });
   const schema = z.record(z.string(), z.string());
   return new Map(Object.entries(parseWith(schema, content, path, { secret: true })));
 }
 
 /** Takes every value from one file, so that no secret store is queried. */
-function readValuesFile(root: string, file: string, references: readonly Reference[]): Values {
+function readValuesFile(
+  root: string,
+  file: string,
+  references: readonly Reference[],
+): SecretsByReference {
   const path = resolve(root, file);
   if (!existsSync(path) || canBeCommitted(root, path))
     throw new UserError(`phoebe:secretValuesFile: ${file} must exist, and git must ignore it.`);
@@ -235,8 +245,8 @@ function readValuesFile(root: string, file: string, references: readonly Referen
 async function resolveReferences(
   root: string,
   references: readonly Reference[],
-  known: Values,
-): Promise<Values> {
+  known: SecretsByReference,
+): Promise<SecretsByReference> {
   const values = new Map(known);
   for (const { reference, file } of references) {
     if (!isEncrypted(reference) || values.has(reference)) continue;
@@ -248,16 +258,16 @@ async function resolveReferences(
   const requests = [...new Set(pending.map(({ reference }) => reference))].filter(
     (reference) => !isEncrypted(reference),
   );
-  const answers: Answers =
+  const results: ReferenceResults =
     requests.length > 0
       ? await (await import("./onepassword.ts")).readReferences(requests)
       : new Map();
 
   const problems: Problem[] = [];
   for (const { reference, where } of pending) {
-    const answer = answers.get(reference) ?? { problem: "could not be resolved" };
-    if ("value" in answer) values.set(reference, answer.value);
-    else problems.push({ path: where, value: reference, detail: answer.problem });
+    const result = results.get(reference) ?? { problem: "could not be resolved" };
+    if ("value" in result) values.set(reference, result.value);
+    else problems.push({ path: where, value: reference, detail: result.problem });
   }
   if (problems.length > 0) throw new ConfigError("secrets", problems);
   return values;

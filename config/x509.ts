@@ -77,12 +77,13 @@ function buildUnsigned(
 }
 
 function buildName({ organization, commonName }: CertificateRequest["subject"]): asn1.Name {
+  const oids = { organization: "2.5.4.10", commonName: "2.5.4.3" };
   const attribute = (type: string, utf8String: string) =>
     new asn1.RelativeDistinguishedName([
       new asn1.AttributeTypeAndValue({ type, value: new asn1.AttributeValue({ utf8String }) }),
     ]);
-  const name = new asn1.Name([attribute("2.5.4.10", organization)]);
-  if (commonName) name.push(attribute("2.5.4.3", commonName));
+  const name = new asn1.Name([attribute(oids.organization, organization)]);
+  if (commonName) name.push(attribute(oids.commonName, commonName));
   return name;
 }
 

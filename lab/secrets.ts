@@ -31,8 +31,10 @@ export interface SecretsRequest {
  */
 export async function ensureSecrets(folder: string, request: SecretsRequest): Promise<void> {
   const { project, cluster, snapshot } = request;
-  const valuesFile = join(folder, "values.json");
-  const values = existsSync(valuesFile) ? JSON.parse(readFileSync(valuesFile, "utf8")) : {};
+  const patchSecretsFile = join(folder, "values.json");
+  const values = existsSync(patchSecretsFile)
+    ? JSON.parse(readFileSync(patchSecretsFile, "utf8"))
+    : {};
 
   const bundleFile = typeof cluster.secrets === "string" && resolve(project, cluster.secrets);
   if (bundleFile && !existsSync(bundleFile)) {
@@ -46,7 +48,7 @@ export async function ensureSecrets(folder: string, request: SecretsRequest): Pr
   // 32 bytes in base64 are valid both as a password and as a WireGuard key.
   for (const reference of listReferences(request))
     values[reference] ??= randomBytes(32).toString("base64");
-  writeSecret(valuesFile, JSON.stringify(values, undefined, 2));
+  writeSecret(patchSecretsFile, JSON.stringify(values, undefined, 2));
 }
 
 /**

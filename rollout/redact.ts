@@ -4,7 +4,7 @@
  * are hidden unless they are known to be safe.
  */
 import { isManifestChange } from "../config/bootstrap-manifests.ts";
-import { type Change, contentsIn, isForInstallation } from "../config/machine-config.ts";
+import { type Change, isForInstallation, rawDocumentsIn } from "../config/machine-config.ts";
 import { redacted, redactTalosError } from "../config/redact.ts";
 import { isMapping, stringsIn } from "../config/yaml.ts";
 import { isKubernetesImagePath } from "./kubernetes-versions.ts";
@@ -135,7 +135,7 @@ export function redactMessage(
       suspectedSecrets.push(text, ...text.split("\n"));
     return true;
   };
-  for (const config of configs) mask([...contentsIn(config).values()], "", collect);
+  for (const config of configs) mask([...rawDocumentsIn(config).values()], "", collect);
 
   // Replacing very short values that only look secret would garble the message.
   const secrets = [

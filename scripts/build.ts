@@ -2,8 +2,8 @@
  * Builds `dist/`, the content of the npm package. npm runs this for `npm pack` and when it installs
  * phoebe from git. Node.js does not run TypeScript under `node_modules`, so the code is compiled.
  *
- * For a release, `RELEASE_DIR` holds the simulator's `machines-linux-<arch>` executables, and
- * `RELEASE_URL` is where they will be published. The package then pins their checksums.
+ * For a release, `RELEASE_DIR` holds the Talos machine simulator (`machines-linux-<arch>`), and
+ * `RELEASE_URL` is where those files will be published. The package then pins their checksums.
  */
 import { createHash } from "node:crypto";
 import { cpSync, globSync, readFileSync, rmSync, writeFileSync } from "node:fs";

@@ -26,7 +26,7 @@ async function record(): Promise<RecordedLine[]> {
     console.log(text);
     lines.push({ text, seconds: performance.now() / 1000 });
   }
-  return lines.slice(1);
+  return lines.slice(1); // without the blank line before the first command
 }
 
 if (existsSync(".lab/lab.json")) throw new Error("Delete the lab first: npm run lab -- reset");

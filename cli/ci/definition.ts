@@ -29,7 +29,7 @@ export function defineIntegrate(program: PhoebeCommand): void {
 }
 
 const load = () => import("../ci.ts");
-const results = ["<results>", "the folder of result files"] as const;
+const resultsArgument = ["<results>", "the folder of result files"] as const;
 
 /** Adds `ci` and its subcommands to the program. */
 export function defineCi(program: PhoebeCommand): void {
@@ -47,20 +47,20 @@ export function defineCi(program: PhoebeCommand): void {
     .runs(async () => (await load()).installTools);
   ci.command("check")
     .description("validate the stacks and compare their machine configs, without credentials")
-    .argument(...results)
+    .argument(...resultsArgument)
     .requiredOption("--base <commit>", "the commit that the pull request is based on")
     .option("--rehearse <stack>", "also rehearse this stack's change in a lab")
     .example("phoebe ci check /tmp/results --base main --rehearse home")
     .runs(async () => (await load()).check);
   ci.command("preview")
     .description("run pulumi preview, which needs the state and the cluster's secrets")
-    .argument(...results)
+    .argument(...resultsArgument)
     .stackOption()
     .example("phoebe ci preview /tmp/results --stack home")
     .runs(async () => (await load()).preview);
   ci.command("comment")
     .description("print the results as Markdown")
-    .argument(...results)
+    .argument(...resultsArgument)
     .option("--pull-request <number>", "post them on GitHub instead, using GITHUB_TOKEN")
     .example("phoebe ci comment /tmp/results")
     .runs(async () => (await load()).comment);

@@ -1,4 +1,7 @@
-/** Finds every node of a running cluster, and detects tuppr and a Helm release of Cilium. */
+/**
+ * Finds every node of a running cluster, and detects Cilium's Helm release and the tuppr upgrade
+ * controller.
+ */
 
 import { isIP } from "node:net";
 import pMap from "p-map";
@@ -70,8 +73,9 @@ export async function readCluster(
   const controlPlane = listedNodes.find(({ text }) => roleIn(text) === "controlplane");
   if (!controlPlane) throw new UserError("Include the address of a control plane node.");
   if (only) {
-    const shared = listedNodes.find((node) => !hasStableAddress(node));
-    if (shared) throw new UserError(`Use ${shared.hostname}'s own IP, not ${shared.address}.`);
+    const unstable = listedNodes.find((node) => !hasStableAddress(node));
+    if (unstable)
+      throw new UserError(`Use ${unstable.hostname}'s own IP, not ${unstable.address}.`);
     return toFindings(listedNodes, [uncheckedNote]);
   }
 

@@ -2,8 +2,8 @@
 
 import type { Problem } from "../../config/errors.ts";
 import type { NewApps } from "../../config/flux/new-apps.ts";
-import type { Imported } from "../../config/import/stack.ts";
-import { valuesFile } from "../../config/secrets.ts";
+import type { ImportedStack } from "../../config/import/stack.ts";
+import { patchSecretsFile } from "../../config/secrets.ts";
 import { pluralize } from "../../config/strings.ts";
 import { isLabShell } from "../../lab/shell.ts";
 import { createStackCommands, formatNextSteps } from "../next-steps.ts";
@@ -23,30 +23,30 @@ export function appsNotes(name: string, flux: NewApps, ciliumRelease?: string): 
 /** Formats what was written, what the user should check, and the result of the comparison. */
 export function formatReport(
   name: string,
-  { stack, values, differences, followUps }: Imported,
+  { stack, values: patchSecrets, differences, followUps }: ImportedStack,
   notes: readonly Problem[],
 ): string {
   const folder = `stacks/${name}`;
   const details = [
     ...[...followUps, ...notes].map(({ path, detail }) => `${path}: ${detail}`),
-    ...[...values.keys()].map(
-      (reference) => `${reference}: a secret, kept out of git in ${folder}/${valuesFile}`,
+    ...[...patchSecrets.keys()].map(
+      (reference) => `${reference}: a secret, kept out of git in ${folder}/${patchSecretsFile}`,
     ),
     ...[...differences].map(([hostname, paths]) => `${hostname}: differs in ${paths.join(", ")}`),
   ];
   const nodes = pluralize((stack.nodes as unknown[]).length, "node");
-  const total = new Set([...differences.values()].flat()).size;
+  const differenceCount = new Set([...differences.values()].flat()).size;
   const meaning =
-    total === 0
+    differenceCount === 0
       ? "the stack reproduces the machine configs"
       : "pulumi up would change the settings listed above";
-  // A lab has its own backend.
-  const adoption = isLabShell() ? [] : [...createStackCommands(name), "pulumi preview"];
+  // A shell that points at the lab (the simulated cluster) already has a Pulumi backend.
+  const pulumiCommands = isLabShell() ? [] : [...createStackCommands(name), "pulumi preview"];
   return [
     `Wrote Pulumi.${name}.yaml and ${folder}/.`,
     ...details.map((line) => `  ${line}`),
     "",
-    `${nodes}, ${pluralize(total, "difference")}: ${meaning}`,
-    formatNextSteps([`npx phoebe validate --stack ${name}`, ...adoption]),
+    `${nodes}, ${pluralize(differenceCount, "difference")}: ${meaning}`,
+    formatNextSteps([`npx phoebe validate --stack ${name}`, ...pulumiCommands]),
   ].join("\n");
 }

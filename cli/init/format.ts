@@ -69,8 +69,8 @@ export function formatSummary({ name, nodes, secrets }: NewStack): string {
     .join("\n");
 }
 
-/** Says how to bring the new stack up. */
+/** Says how to bring the new stack up: with Pulumi, or with `phoebe lab` on simulated machines. */
 export function formatInitSteps(stack: string): string {
-  const inLab = labUpCommand(stack);
-  return formatNextSteps(inLab ? [inLab] : [...createStackCommands(stack), "pulumi up"]);
+  const labCommand = labUpCommand(stack);
+  return formatNextSteps(labCommand ? [labCommand] : [...createStackCommands(stack), "pulumi up"]);
 }

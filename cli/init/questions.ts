@@ -42,6 +42,8 @@ export async function askQuestions(
   for (const address of options.disk?.keys() ?? []) findMachine(machines, address, "--disk");
 
   const interview = new Interview();
+  // A missing or invalid answer is undefined. The fallbacks only let the later questions be checked
+  // too, before `finish` throws.
   const name = (await interview.ask(nameQuestion(options))) ?? "home";
   const controlPlane = (await interview.ask(controlPlaneQuestion(machines, options))) ?? [];
   const hostnames = await interview.ask(hostnamesQuestion(machines, name, options));

@@ -43,7 +43,7 @@ export function formatRollout(rollout: RolloutStatus): string {
   return `${command} by ${operator}: ${formatCount(nodes)}, ${endings[state]}`;
 }
 
-/** For example `Ready, canary`. */
+/** For example `Ready, canary`. A canary declares its own Talos version. */
 export function formatNodeState(node: RolloutSettings & Pick<Node, "kubernetes">): string {
   const parts = [node.kubernetes, node.paused && "paused", node.canary && "canary"];
   return parts.filter(Boolean).join(", ");
@@ -79,7 +79,7 @@ function colorOf({ state, config, kubernetes, problems, paused }: Node) {
 
 function formatAge(seconds: number): string {
   const relative = new Intl.RelativeTimeFormat("en");
-  if (seconds < 7200) return relative.format(-Math.round(seconds / 60), "minute");
-  if (seconds < 172_800) return relative.format(-Math.round(seconds / 3600), "hour");
+  if (seconds < 2 * 3600) return relative.format(-Math.round(seconds / 60), "minute");
+  if (seconds < 2 * 86_400) return relative.format(-Math.round(seconds / 3600), "hour");
   return relative.format(-Math.round(seconds / 86_400), "day");
 }

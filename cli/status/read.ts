@@ -15,6 +15,7 @@ import { orUnknown } from "../../rollout/wait.ts";
 /** What the stack file says about a node's part in a rollout. */
 export interface RolloutSettings {
   readonly declaredTalosVersion: string;
+  /** Whether rollouts skip the node. */
   readonly paused: boolean;
   /** Whether its entry declares another Talos version than the stack. */
   readonly canary: boolean;
@@ -54,6 +55,7 @@ export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> 
 
   let { verdict } = status;
   if (verdict === "as declared" && appRemovals.length > 0) verdict = "different";
+  // A release is missing from `planned.apps` if its state could not be read.
   if (api && planned.apps.releases.size < stack.releases.length) verdict = "unknown";
   return {
     clusterName: stack.clusterName,

@@ -59,18 +59,18 @@ function rowsOf({ nodes, rollout }: WatchFrame): { cells: string[]; progress?: P
   const reported = new Map(rollout?.nodes.map((node) => [node.hostname, node]));
   // The rollout may report nodes that this stack file lacks: a node that is being removed, or one
   // that is declared only on the computer that runs the rollout.
-  const others: [string, Progress][] = [...reported].filter(([name]) =>
+  const extraRows: [string, Progress][] = [...reported].filter(([name]) =>
     nodes.every(({ hostname }) => hostname !== name),
   );
   if (rollout?.cluster.activity || rollout?.cluster.outcome === "failed")
-    others.push(["(cluster)", rollout.cluster]);
+    extraRows.push(["(cluster)", rollout.cluster]);
 
   return [
     ...nodes.map((node) => ({
       cells: [node.hostname, formatTalos(node), node.kubeletVersion ?? "-", formatNodeState(node)],
       progress: reported.get(node.hostname),
     })),
-    ...others.map(([name, progress]) => ({ cells: [name, "-", "-", "-"], progress })),
+    ...extraRows.map(([name, progress]) => ({ cells: [name, "-", "-", "-"], progress })),
   ];
 }
 
@@ -94,12 +94,15 @@ export function formatScreen(frame: WatchFrame, columns: number, height: number)
     height / 3,
   );
 
-  const room = Math.max(2, height - header.length - footer.length);
+  const availableRows = Math.max(2, height - header.length - footer.length);
   const activeFirst = rows.toSorted((a, b) => Number(b.isActive) - Number(a.isActive));
   const shown =
-    rows.length <= room
+    rows.length <= availableRows
       ? rows
-      : [...activeFirst.slice(0, room - 1), { text: `… and ${rows.length - room + 1} more` }];
+      : [
+          ...activeFirst.slice(0, availableRows - 1),
+          { text: `… and ${rows.length - availableRows + 1} more` },
+        ];
   return [...header, ...shown.map(({ text }) => text), ...footer].map((line) =>
     line.length > columns ? `${line.slice(0, columns - 1)}…` : line,
   );

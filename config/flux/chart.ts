@@ -11,11 +11,11 @@ import {
 } from "../documents.ts";
 import { assertUnpatched } from "./checks.ts";
 import { chooseTarget } from "./lookup.ts";
-import { declareInstead } from "./patches.ts";
+import { declareChartHint } from "./patches.ts";
 import type { ReleaseContext } from "./values.ts";
 import { substituteAll } from "./variables.ts";
 
-const sourceFields = ["url", "ref", "chart", "version", "sourceRef", "valuesFiles"].map(
+const unpatchableFields = ["url", "ref", "chart", "version", "sourceRef", "valuesFiles"].map(
   (key) => `spec.${key}`,
 );
 
@@ -46,34 +46,42 @@ function findSource(
     (key) => stringAt(from.content, `${field}.${key}`),
   );
   if (!kinds.includes(kind))
-    throw fieldError(from, `${field}.kind`, `use ${kinds.join(" or ")}, ${declareInstead}`);
+    throw fieldError(from, `${field}.kind`, `use ${kinds.join(" or ")}, ${declareChartHint}`);
 
   const candidates = repository.find(kind, name, from, namespace);
   const source = chooseTarget(repository, { from, field, namespace }, candidates);
   if (!source) {
     const missing = `the ${kind} ${namespace}/${name} is not in the repository`;
-    throw fieldError(from, field, `${missing}. Add its manifest, ${declareInstead}`);
+    throw fieldError(from, field, `${missing}. Add its manifest, ${declareChartHint}`);
   }
-  assertUnpatched(repository, source, sourceFields);
+  assertUnpatched(repository, source, unpatchableFields);
   return substituteAll(context, source);
 }
 
-function readChartSpec(context: ReleaseContext, resource: SourceDocument, spec: string): ChartRef {
-  const source = findSource(context, resource, `${spec}.sourceRef`, ["HelmRepository"]);
-  if (fieldAt(resource.content, `${spec}.valuesFiles`)) {
-    const detail = `is not supported. Move those values to spec.values, ${declareInstead}`;
-    throw fieldError(resource, `${spec}.valuesFiles`, detail);
+function readChartSpec(
+  context: ReleaseContext,
+  resource: SourceDocument,
+  specPath: string,
+): ChartRef {
+  const source = findSource(context, resource, `${specPath}.sourceRef`, ["HelmRepository"]);
+  if (fieldAt(resource.content, `${specPath}.valuesFiles`)) {
+    const detail = `is not supported. Move those values to spec.values, ${declareChartHint}`;
+    throw fieldError(resource, `${specPath}.valuesFiles`, detail);
   }
-  const chart = stringAt(resource.content, `${spec}.chart`) ?? "";
+  const chart = stringAt(resource.content, `${specPath}.chart`) ?? "";
   if (!/^\w[\w.-]*$/.test(chart))
     throw fieldError(
       resource,
-      `${spec}.chart`,
+      `${specPath}.chart`,
       "expected a name; move any path to the source's url",
     );
 
-  warnAboutSignature(context, resource, spec);
-  return { chart, version: readVersion(resource, `${spec}.version`), repository: readUrl(source) };
+  warnAboutSignature(context, resource, specPath);
+  return {
+    chart,
+    version: readVersion(resource, `${specPath}.version`),
+    repository: readUrl(source),
+  };
 }
 
 function readOciRepository(context: ReleaseContext, source: SourceDocument): ChartRef {
@@ -99,14 +107,14 @@ function readVersion(document: SourceDocument, field: string): string {
   // An OCI tag may end with a digest, and has "_" where the version has "+".
   const version = (stringAt(document.content, field) ?? "").replace(/@.*/, "").replace("_", "+");
   if (exactVersion.test(version)) return version;
-  throw fieldError(document, field, `write one exact version such as 1.2.3, ${declareInstead}`);
+  throw fieldError(document, field, `write one exact version such as 1.2.3, ${declareChartHint}`);
 }
 
 function warnAboutSignature(
   { warn }: ReleaseContext,
   resource: SourceDocument,
-  spec: string,
+  specPath: string,
 ): void {
-  if (fieldAt(resource.content, `${spec}.verify`))
+  if (fieldAt(resource.content, `${specPath}.verify`))
     warn(locate(resource, "verify:"), "the first install does not verify the chart's signature");
 }

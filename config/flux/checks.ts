@@ -1,7 +1,7 @@
 /** Refuses objects that Flux may apply differently from how they are written. */
 import { fieldError, nameOf, type SourceDocument } from "../documents.ts";
 import { findPathChange } from "./patched-paths.ts";
-import { changeError, declareInstead, findChange } from "./patches.ts";
+import { changeError, declareChartHint, findChange } from "./patches.ts";
 import { hasVariablePath, type Repository } from "./repository.ts";
 
 /**
@@ -27,20 +27,22 @@ export function assertUnpatched(
  */
 export function assertKnownPaths(repository: Repository, object: SourceDocument): void {
   assertNoPatchedPath(repository, object);
-  const owner = repository.chainsTo(object.path).flat().find(hasVariablePath);
-  if (!owner) return;
+  // Search all kustomizations that include the file, directly or indirectly.
+  const unresolved = repository.chainsTo(object.path).flat().find(hasVariablePath);
+  if (!unresolved) return;
   const detail =
     `has a variable without a known value, and may lead to ${object.file}. Write the path in ` +
-    `full, set the variable in the parent Kustomization's postBuild.substitute, ${declareInstead}`;
-  throw fieldError(owner, "spec.path", detail);
+    "full, set the variable in the parent Kustomization's postBuild.substitute, " +
+    declareChartHint;
+  throw fieldError(unresolved, "spec.path", detail);
 }
 
 function assertNoPatchedPath(repository: Repository, object: SourceDocument): void {
   const change = findPathChange(repository, object);
   if (!change) return;
-  const { owner, key, kustomization } = change;
+  const { owner: changedBy, key, kustomization } = change;
   const detail =
     `changes the path of the Kustomization ${nameOf(kustomization)}, which may then lead to ` +
-    `${object.file}. Write the path in ${kustomization.file} instead, ${declareInstead}`;
-  throw fieldError(owner, key, detail);
+    `${object.file}. Write the path in ${kustomization.file} instead, ${declareChartHint}`;
+  throw fieldError(changedBy, key, detail);
 }

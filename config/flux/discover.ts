@@ -40,15 +40,15 @@ const essentialNames = [cniName, /(^|-)coredns$/, /(^|-)flux(2|-operator)?$/, /f
  * @param clusterName - Selects a cluster's folders in a repository that has several.
  * @returns Undefined if the repository has no HelmRelease.
  */
-export function discoverFlux(root: string, clusterName: string): FluxProposal | undefined {
-  const repository = openRepository(root);
+export function discoverFlux(projectRoot: string, clusterName: string): FluxProposal | undefined {
+  const repository = openRepository(projectRoot);
   const helmReleases = repository
     .search("helm.toolkit.fluxcd.io/", "chart")
     .filter((each) => kindOf(each) === "HelmRelease");
   if (helmReleases.length === 0) return undefined;
   const folder = `/clusters/${clusterName}/`;
   const path = [...repository.texts.keys()].find((each) => each.includes(folder));
-  repository.cluster = path?.slice(0, path.lastIndexOf(folder) + folder.length - 1);
+  repository.clusterFolder = path?.slice(0, path.lastIndexOf(folder) + folder.length - 1);
   return new Discovery(repository, helmReleases, clusterName).propose();
 }
 
@@ -59,7 +59,7 @@ class Discovery {
   readonly #clusterName: string;
   readonly #omissions: string[] = [];
   /** For each HelmRelease that was read, the folder above its namespace's folder. */
-  readonly #trees: string[] = [];
+  readonly #namespaceParents: string[] = [];
 
   constructor(repository: Repository, helmReleases: SourceDocument[], clusterName: string) {
     this.#repository = repository;
@@ -68,7 +68,7 @@ class Discovery {
   }
 
   propose(): FluxProposal {
-    const folder = this.#attempt("The helmfile", () => this.#findBootstrapFolder());
+    const folder = this.#tryOrOmit("The helmfile", () => this.#findBootstrapFolder());
     const listed = folder ? this.#readHelmfiles(folder) : [];
     const entries = new Map(
       (listed.length > 0 ? listed : this.#findEssentialReleases())
@@ -79,43 +79,48 @@ class Discovery {
 
     const releases = new Map<string, Record<string, unknown>>();
     for (const [key, entry] of entries) {
-      const near = folder ?? this.#repository.root;
-      const release = this.#attempt(key, () => this.#proposeRelease(entry, near));
+      const near = folder ?? this.#repository.projectRoot;
+      const release = this.#tryOrOmit(key, () => this.#proposeRelease(entry, near));
       if (release) releases.set(key, release);
     }
     for (const [key, release] of releases)
       release.after = nonEmpty(needsOf(key, entries, releases));
 
     const manifests = nonEmpty(folder ? this.#findSecrets(folder) : []);
-    const cluster = this.#repository.cluster && this.#relativePath(this.#repository.cluster);
+    const cluster =
+      this.#repository.clusterFolder && this.#relativePath(this.#repository.clusterFolder);
     const flux = { cluster, namespaces: this.#findNamespaceTree(), manifests };
     const found = [...entries.values()].map(({ name }) => name);
     return { releases, flux, found, omissions: this.#omissions };
   }
 
+  /** Returns the folder that has one subfolder per namespace, such as `kubernetes/apps`. */
   #findNamespaceTree(): string | undefined {
-    const tree = mostCommon(this.#trees);
+    const tree = mostCommon(this.#namespaceParents);
     if (!tree) return undefined;
-    return this.#attempt(`The namespace tree ${tree}`, () => {
-      const namespaces = readNamespaceTree(this.#repository, resolve(this.#repository.root, tree));
+    return this.#tryOrOmit(`The namespace tree ${tree}`, () => {
+      const namespaces = readNamespaceTree(
+        this.#repository,
+        resolve(this.#repository.projectRoot, tree),
+      );
       for (const each of namespaces) substituteAll(this.#createContext("flux.yaml"), each);
       return tree;
     });
   }
 
   #findBootstrapFolder(): string | undefined {
-    const { texts, top, root } = this.#repository;
+    const { texts, gitRoot, projectRoot } = this.#repository;
     const foldersOf = (isWanted: (file: string, text: string) => boolean) =>
       [...texts]
-        .filter(([path, text]) => isWanted(path.slice(top.length), text))
-        .map(([path]) => path.slice(top.length))
-        .map((file) => top + (/^.*\/bootstrap(?=\/)/.exec(file)?.[0] ?? dirname(file)));
+        .filter(([path, text]) => isWanted(path.slice(gitRoot.length), text))
+        .map(([path]) => path.slice(gitRoot.length))
+        .map((file) => gitRoot + (/^.*\/bootstrap(?=\/)/.exec(file)?.[0] ?? dirname(file)));
 
     const withHelmfile = foldersOf(isHelmfile);
     const folders =
       withHelmfile.length > 0 ? withHelmfile : foldersOf((file) => file.includes("/bootstrap/"));
     const candidates = [...new Set(folders)].map((path) => ({ path }));
-    return this.#choose(candidates, root)?.path;
+    return this.#choose(candidates, projectRoot)?.path;
   }
 
   #readHelmfiles(folder: string): BootstrapEntry[] {
@@ -123,7 +128,7 @@ class Discovery {
       .filter(([path, text]) => isHelmfile(path, text))
       .flatMap(
         ([path, text]) =>
-          this.#attempt(this.#relativePath(path), () => parseHelmfile(path, text)) ?? [],
+          this.#tryOrOmit(this.#relativePath(path), () => parseHelmfile(path, text)) ?? [],
       );
   }
 
@@ -138,7 +143,7 @@ class Discovery {
     });
     return found.map((each, index) => ({
       ...each,
-      needs: found.slice(0, index).slice(-1).map(releaseKeyOf),
+      needs: found.slice(0, index).slice(-1).map(releaseKeyOf), // the previous release, if any
     }));
   }
 
@@ -162,9 +167,10 @@ class Discovery {
 
     const context = this.#createContext(`${releaseKeyOf(entry)}/release.yaml`);
     readHelmRelease(context, document.path, { ...entry, lifecycle });
+    // Matches `…/apps/<namespace>/…` and `…/apps/<subfolder>/<namespace>/…`.
     const [, tree] =
       new RegExp(`^(.*?\\bapps(/[^/]+)??)/${entry.namespace}/.+/`).exec(document.file) ?? [];
-    if (tree) this.#trees.push(tree);
+    if (tree) this.#namespaceParents.push(tree);
 
     const manifests = entry.manifests
       .filter((path) => this.#readManifests(context, path))
@@ -190,8 +196,8 @@ class Discovery {
     const paths = this.#filesIn(folder)
       .filter(([, text]) => /^kind: Secret\b/m.test(text))
       .map(([path]) => {
-        const [chain = []] = this.#repository.chainsTo(path);
-        const outermost = chain.findLast((each) => each.path.startsWith(folder + sep));
+        const [includedBy = []] = this.#repository.chainsTo(path);
+        const outermost = includedBy.findLast((each) => each.path.startsWith(folder + sep));
         return outermost ? dirname(outermost.path) : path;
       });
 
@@ -207,11 +213,11 @@ class Discovery {
   }
 
   #readManifests(context: FluxContext, path: string): readonly SourceDocument[] | undefined {
-    return this.#attempt(this.#relativePath(path), () => {
+    return this.#tryOrOmit(this.#relativePath(path), () => {
       if (!existsSync(path)) throw new UserError("it does not exist.");
       if (/\{[{%]/.test(this.#repository.texts.get(path) ?? "") && !/\.ya?ml$/.test(path))
         throw new UserError("it is a template. Write plain YAML with op:// or SOPS values.");
-      const { objects, sources } = buildManifests(this.#repository.root, path);
+      const { objects, sources } = buildManifests(this.#repository.projectRoot, path);
       for (const { file, text } of sources) referencesIn(file, text);
       for (const document of objects) toObject(substituteAll(context, document), "default");
       return objects;
@@ -221,7 +227,7 @@ class Discovery {
   /** Picks a candidate: preferably with the cluster's name in its path, then closest to `near`. */
   #choose<T extends { path: string }>(candidates: readonly T[], near: string): T | undefined {
     const named = candidates.filter(({ path }) =>
-      relative(this.#repository.top, path).split(sep).includes(this.#clusterName),
+      relative(this.#repository.gitRoot, path).split(sep).includes(this.#clusterName),
     );
     const best = nearestTo(near, named.length > 0 ? named : candidates);
     if (best.length <= 1) return best[0];
@@ -231,7 +237,7 @@ class Discovery {
   }
 
   /** Records a UserError as an omission instead of throwing it. */
-  #attempt<T>(subject: string, action: () => T): T | undefined {
+  #tryOrOmit<T>(subject: string, action: () => T): T | undefined {
     try {
       return action();
     } catch (error) {
@@ -252,7 +258,7 @@ class Discovery {
   }
 
   #relativePath(path: string): string {
-    return relative(this.#repository.root, path);
+    return relative(this.#repository.projectRoot, path);
   }
 }
 

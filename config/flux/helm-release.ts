@@ -23,6 +23,7 @@ import type { Repository } from "./repository.ts";
 import { readValues } from "./values.ts";
 import { type FluxContext, Substitution } from "./variables.ts";
 
+/** What phoebe's `<namespace>/<name>/release.yaml` says about the release. */
 type Declared = Pick<Release, "namespace" | "name" | "lifecycle">;
 
 /** The fields that decide what is installed, and under which name. */
@@ -63,9 +64,9 @@ export function readHelmRelease(flux: FluxContext, path: string, declared: Decla
   assertSameRelease(flux, document, declared);
 
   const namespaces = repository.namespacesOf(document);
-  const [namespace = declared.namespace] = namespaces.includes(declared.namespace)
-    ? []
-    : namespaces;
+  const namespace = namespaces.includes(declared.namespace)
+    ? declared.namespace
+    : (namespaces[0] ?? declared.namespace);
   const crdsOnly = declared.lifecycle === "crds";
   const context = { ...flux, document, namespace, crdsOnly };
 
@@ -87,7 +88,9 @@ export function readHelmRelease(flux: FluxContext, path: string, declared: Decla
 }
 
 function selectDocument({ repository, file }: FluxContext, path: string, name: string) {
-  const all = readDocuments(repository.root, path).filter((each) => kindOf(each) === "HelmRelease");
+  const all = readDocuments(repository.projectRoot, path).filter(
+    (each) => kindOf(each) === "HelmRelease",
+  );
   const document = all.length === 1 ? all[0] : all.find((each) => releaseNameOf(each) === name);
   if (document) return document;
   const detail = `that file has no HelmRelease for the release ${name}`;

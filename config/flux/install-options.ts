@@ -5,7 +5,7 @@ import { fieldAt, fieldError, type SourceDocument } from "../documents.ts";
 import {
   changeError,
   changesField,
-  declareInstead,
+  declareChartHint,
   findTransformer,
   patchesFor,
 } from "./patches.ts";
@@ -17,25 +17,26 @@ type InstallOptions = Pick<Release, "timeout" | "options">;
 /**
  * Returns the options after patches and substitution. The timeout is in seconds.
  *
- * @param written - The HelmRelease as it is in its file.
+ * @param helmRelease - The HelmRelease as it is in its file.
  * @throws {ConfigError} If an option cannot be evaluated, or differs between clusters.
  */
 export function readInstallOptions(
   repository: Repository,
-  written: SourceDocument,
+  helmRelease: SourceDocument,
   substitution: Substitution,
 ): InstallOptions {
-  const results = repository.chainsTo(written.path).map((chain) => {
-    const patches = patchesFor(repository, written, chain);
+  // Each chain of kustomizations that includes the file may patch it differently.
+  const results = repository.chainsTo(helmRelease.path).map((chain) => {
+    const patches = patchesFor(repository, helmRelease, chain);
     return toInstallOptions((field) => {
-      const transformer = findTransformer(repository, written, [field], chain);
-      if (transformer) throw changeError(written, transformer);
+      const transformer = findTransformer(repository, helmRelease, [field], chain);
+      if (transformer) throw changeError(helmRelease, transformer);
 
       const patch = patches.findLast((each) => changesField(each, field));
-      const value = fieldAt((patch ?? written).content, field);
+      const value = fieldAt((patch ?? helmRelease).content, field);
       // Refuse a variable in a patch: any of the enclosing Flux Kustomizations could substitute it.
       if (patch && (patch.isUncertain || String(value).includes("${")))
-        throw changeError(written, { owner: patch, key: "patches" });
+        throw changeError(helmRelease, { owner: patch, key: "patches" });
 
       const substituted = substitution.inValue(value);
       substitution.assertResolved(substituted);
@@ -45,8 +46,8 @@ export function readInstallOptions(
 
   const options = results[0]?.options;
   if (!options || results.some((each) => !isDeepStrictEqual(each.options, options))) {
-    const detail = `is patched in different ways. Set cluster in flux.yaml, ${declareInstead}`;
-    throw fieldError(written, "spec.install", detail);
+    const detail = `is patched in different ways. Set cluster in flux.yaml, ${declareChartHint}`;
+    throw fieldError(helmRelease, "spec.install", detail);
   }
   return { options, timeout: Math.max(...results.map(({ timeout = 0 }) => timeout)) || undefined };
 }

@@ -11,7 +11,7 @@ import {
   stringAt,
 } from "../documents.ts";
 import { assertPathsInRepository } from "../kustomize.ts";
-import { declareInstead } from "./patches.ts";
+import { declareChartHint } from "./patches.ts";
 import { nearestTo, type Repository } from "./repository.ts";
 
 /** A ConfigMap from a manifest or from a `configMapGenerator`. */
@@ -32,7 +32,7 @@ export function findConfigMaps(
   const generated = repository.search("configMapGenerator", name).flatMap((kustomization) =>
     listAt(kustomization.content, "configMapGenerator")
       .filter((generator) => stringAt(generator, "name") === name)
-      .map((generator) => generateConfigMap(repository.root, kustomization, generator)),
+      .map((generator) => generateConfigMap(repository.projectRoot, kustomization, generator)),
   );
   return repository.inCluster([
     ...repository.find("ConfigMap", name, from, namespace),
@@ -99,9 +99,9 @@ export function chooseTarget<T extends SourceDocument>(
 ): T | undefined {
   const possible = candidates.filter((each) => repository.mayBeIn(namespace, each));
   const body = ({ content }: T) => fieldAt(content, "spec") ?? fieldAt(content, "data");
-  const [first, ...others] = nearestTo(from.path, repository.withoutUnlisted(possible));
+  const [first, ...others] = nearestTo(from.path, repository.preferIncluded(possible));
   const conflicting = first && others.find((other) => !isDeepStrictEqual(body(other), body(first)));
   if (!conflicting) return first;
   const problem = `matches both ${first.file} and ${conflicting.file}`;
-  throw fieldError(from, field, `${problem}. Set cluster in flux.yaml, ${declareInstead}`);
+  throw fieldError(from, field, `${problem}. Set cluster in flux.yaml, ${declareChartHint}`);
 }

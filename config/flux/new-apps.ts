@@ -39,6 +39,7 @@ export function appsForNewCluster(root: string, clusterName: string): NewApps {
     .filter(([, pattern]) => !proposal.found.some((name) => pattern.test(name)))
     .map(([key]) => key);
   const isDeclared = (key: string) => missing.includes(key) || proposal.releases.has(key);
+  // Drop a default release's `after` dependency if the stack will not have that release.
   const files = missing
     .flatMap((key) => starterApps(root, `apps/${key}/**/*.yaml`))
     .map(([path, text]): [string, string] => [

@@ -1,6 +1,7 @@
 /**
- * Finds the patches and replacements that change a Flux Kustomization's `spec.path`. Chains follow
- * paths as they are written, so they lack such a Kustomization, with its patches and variables.
+ * Finds the patches and replacements that change a Flux Kustomization's `spec.path`. `Repository`
+ * follows paths only as they are written, so it would miss that such a Kustomization applies a
+ * file. An owner is the kustomization that declares the patch or replacement.
  */
 import { UserError } from "../../clients/errors.ts";
 import { type SourceDocument, stringAt } from "../documents.ts";
@@ -28,7 +29,7 @@ interface Assignment {
   readonly path: string;
 }
 
-const field = "spec.path";
+const pathField = "spec.path";
 
 /** Stands for a path that is copied from elsewhere. Like any variable, it matches every folder. */
 const unknownPath = `\${unknown}`;
@@ -40,15 +41,15 @@ export function findPathChange(
   repository: Repository,
   object: SourceDocument,
 ): PathChange | undefined {
-  const all = cache.get(repository) ?? readPathChanges(repository);
-  cache.set(repository, all);
+  const allChanges = cache.get(repository) ?? readPathChanges(repository);
+  cache.set(repository, allChanges);
 
-  const applied = new Set(all.filter(({ owner }) => repository.isApplied(owner)));
+  const applied = new Set(allChanges.filter(({ owner }) => repository.isApplied(owner)));
   for (const change of applied) {
     const leadsTo = ({ path }: SourceDocument) => repository.mayLeadTo(change.kustomization, path);
     if (leadsTo(object)) return change;
     // The new path may bring further changes into the cluster.
-    for (const next of all.filter(({ owner }) => leadsTo(owner))) applied.add(next);
+    for (const next of allChanges.filter(({ owner }) => leadsTo(owner))) applied.add(next);
   }
   return undefined;
 }
@@ -70,7 +71,7 @@ function readPathChanges(repository: Repository): PathChange[] {
 
 function assignmentsIn(repository: Repository, owner: SourceDocument): Assignment[] {
   try {
-    const replaced = replacementTargetsIn(repository, owner, [field]).map((target) => ({
+    const replaced = replacementTargetsIn(repository, owner, [pathField]).map((target) => ({
       key: "replacements",
       target,
       path: unknownPath,
@@ -88,8 +89,8 @@ function patchedPathsIn(repository: Repository, owner: SourceDocument): Assignme
   return patchesIn(repository, owner).flatMap((patch) => {
     const { content, target, isUncertain } = patch;
     const nested = assignmentsIn(repository, patch);
-    if (!changesField(patch, field) || stringAt(content, "$patch") === "delete") return nested;
-    const path = isUncertain ? unknownPath : (stringAt(content, field) ?? "./");
+    if (!changesField(patch, pathField) || stringAt(content, "$patch") === "delete") return nested;
+    const path = isUncertain ? unknownPath : (stringAt(content, pathField) ?? "./");
     return [{ key: "patches", target, path }, ...nested];
   });
 }

@@ -18,10 +18,15 @@ import {
 } from "../documents.ts";
 import { findKustomization, includedPaths } from "../kustomize.ts";
 import { parseDocuments, stringsIn, valueAt } from "../yaml.ts";
-import { buildersIn, type Chain, isFluxKustomization, type Repository } from "./repository.ts";
+import {
+  type Chain,
+  isFluxKustomization,
+  type Repository,
+  upToFluxKustomization,
+} from "./repository.ts";
 
 /** The workaround that ends each error about a Flux feature that phoebe cannot evaluate. */
-export const declareInstead =
+export const declareChartHint =
   "or replace helmRelease in release.yaml with chart, version, repository and a values.yaml";
 
 const patchKeys = ["patches", "spec.patches", "patchesStrategicMerge", "patchesJson6902"];
@@ -112,14 +117,17 @@ function namespacesBefore(
 ): string[] {
   // Flux merges its settings into the kustomization file at its path, so they are one layer.
   const flux = owners.find(isFluxKustomization);
-  const isTop = ({ path }: SourceDocument) => flux && dirname(path) === repository.folderOf(flux);
+  const isAtSyncPath = ({ path }: SourceDocument) =>
+    flux && dirname(path) === repository.folderOf(flux);
   const namespaces = owners
     .slice(0, owners.indexOf(owner))
-    .filter((each) => !isTop(each))
+    .filter((each) => !isAtSyncPath(each))
     .flatMap(({ content }) => stringAt(content, "namespace") ?? []);
 
   // kustomize applies only `patchesJson6902` after the `namespace` of the same kustomization.
-  const override = isTop(owner) ? stringAt(flux?.content, "spec.targetNamespace") : undefined;
+  const override = isAtSyncPath(owner)
+    ? stringAt(flux?.content, "spec.targetNamespace")
+    : undefined;
   const layerNamespace = override ?? stringAt(owner.content, "namespace");
   if (layerNamespace && key === "patchesJson6902") namespaces.push(layerNamespace);
   return [stringAt(object.content, "metadata.namespace") ?? "default", ...namespaces];
@@ -172,9 +180,9 @@ function transformersIn(repository: Repository, chain: Chain): readonly Patch[] 
     return path ? repository.documentsIn(path).flatMap(withComponents) : [];
   };
 
-  const files = buildersIn(chain).filter((each) => !isFluxKustomization(each));
+  const files = upToFluxKustomization(chain).filter((each) => !isFluxKustomization(each));
   const flux = fluxKustomizationIn(repository, chain);
-  const base = resolve(repository.top, stringAt(flux[0]?.content, "spec.path") ?? "");
+  const base = resolve(repository.gitRoot, stringAt(flux[0]?.content, "spec.path") ?? "");
   const fluxComponents = flux
     .flatMap(({ content }) => listAt(content, "spec.components"))
     .map((entry) => resolve(base, String(entry)));
@@ -220,7 +228,7 @@ function fromJsonPatch(entry: unknown): Pick<Patch, "content" | "operation" | "i
 function selects(target: unknown, object: SourceDocument, earlier: Chain): boolean {
   const matches = (key: string, value = "") =>
     new RegExp(`^(${stringAt(target, key) ?? ".*"})$`).test(value);
-  const meets = (key: string, sources: readonly object[]) =>
+  const matchesSelector = (key: string, sources: readonly object[]) =>
     (stringAt(target, key)?.split(/,(?![^(]*\))/) ?? []).every((requirement) =>
       meetsRequirement(Object.assign({}, ...sources), requirement),
     );
@@ -234,8 +242,11 @@ function selects(target: unknown, object: SourceDocument, earlier: Chain): boole
   return (
     matches("kind", kindOf(object)) &&
     matches("name", nameOf(object)) &&
-    meets("labelSelector", [mappingAt(object.content, "metadata.labels"), ...labels]) &&
-    meets("annotationSelector", [mappingAt(object.content, "metadata.annotations"), ...annotations])
+    matchesSelector("labelSelector", [mappingAt(object.content, "metadata.labels"), ...labels]) &&
+    matchesSelector("annotationSelector", [
+      mappingAt(object.content, "metadata.annotations"),
+      ...annotations,
+    ])
   );
 }
 
@@ -254,7 +265,7 @@ function meetsRequirement(labels: Record<string, unknown>, requirement: string):
 export function changeError(object: SourceDocument, change: Change): Error {
   const detail =
     `changes the ${kindOf(object)} ${nameOf(object)}, and phoebe does not evaluate that. ` +
-    `Move the change to ${object.file}, ${declareInstead}`;
+    `Move the change to ${object.file}, ${declareChartHint}`;
   return fieldError(change.owner, change.key, detail);
 }
 

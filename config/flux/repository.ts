@@ -10,7 +10,7 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
-import { findRepositoryTop, listFiles } from "../git.ts";
+import { findGitRoot, listFiles } from "../git.ts";
 import { findKustomization, includedPaths, isKustomizationFile } from "../kustomize.ts";
 import { type Kustomization, rootKustomizationsIn } from "./instance.ts";
 
@@ -18,7 +18,7 @@ import { type Kustomization, rootKustomizationsIn } from "./instance.ts";
 export type Chain = readonly Kustomization[];
 
 /** Substitutes the variables in a Flux Kustomization's path. Unknown ones stay as written. */
-type PathResolver = (repository: Repository, owner: SourceDocument, path: string) => string;
+type PathResolver = (repository: Repository, kustomization: SourceDocument, path: string) => string;
 
 const syncPathOf = ({ content }: SourceDocument) => stringAt(content, "spec.path") ?? "";
 
@@ -33,7 +33,7 @@ export const isFluxKustomization = ({ content }: SourceDocument) =>
   stringAt(content, "apiVersion")?.startsWith("kustomize.toolkit.fluxcd.io/") === true;
 
 /** Returns the part of a chain that builds the file: up to the first Flux Kustomization. */
-export const buildersIn = (chain: Chain): Chain =>
+export const upToFluxKustomization = (chain: Chain): Chain =>
   chain.slice(0, chain.findIndex(isFluxKustomization) + 1 || undefined);
 
 /** Returns the candidates that share the most leading folders with a path. */
@@ -60,11 +60,11 @@ function foldersFrom(folder: string): string[] {
 /** The YAML files around a project. Paths are absolute. Files are read and parsed on demand. */
 export class Repository {
   /** The folder of `Pulumi.yaml`. */
-  readonly root: string;
-  /** The top of the git repository, or the project if there is none. */
-  readonly top: string;
+  readonly projectRoot: string;
+  /** The root of the git repository, or the project if there is none. */
+  readonly gitRoot: string;
   /** The folder that Flux syncs for this cluster, if the repository has several. */
-  cluster: string | undefined;
+  clusterFolder: string | undefined;
   #texts: Map<string, string> | undefined;
   #fluxKustomizations: Kustomization[] | undefined;
   readonly #documents = new Map<string, SourceDocument[]>();
@@ -72,10 +72,10 @@ export class Repository {
   readonly #resolvePath: PathResolver;
   readonly #resolved = new Map<Kustomization, Kustomization[]>();
 
-  constructor(root: string, resolvePath: PathResolver) {
+  constructor(projectRoot: string, resolvePath: PathResolver) {
     this.#resolvePath = resolvePath;
-    this.root = resolve(root);
-    this.top = findRepositoryTop(this.root);
+    this.projectRoot = resolve(projectRoot);
+    this.gitRoot = findGitRoot(this.projectRoot);
   }
 
   /** The text of every YAML file and template that is neither ignored nor hidden, by path. */
@@ -85,12 +85,12 @@ export class Repository {
   }
 
   #listPaths(): string[] {
-    const files = existsSync(join(this.top, ".git"))
-      ? listFiles(this.top, "--cached", "--others", "--exclude-standard", "*.yaml*", "*.yml*")
-      : globSync("**/*.{yaml,yml}*", { cwd: this.top, exclude: ["**/node_modules"] });
+    const files = existsSync(join(this.gitRoot, ".git"))
+      ? listFiles(this.gitRoot, "--cached", "--others", "--exclude-standard", "*.yaml*", "*.yml*")
+      : globSync("**/*.{yaml,yml}*", { cwd: this.gitRoot, exclude: ["**/node_modules"] });
     return files
       .filter((file) => !/(^|\/)(\.|node_modules\/)/.test(file))
-      .map((file) => join(this.top, file))
+      .map((file) => join(this.gitRoot, file))
       .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile())
       .sort();
   }
@@ -98,7 +98,8 @@ export class Repository {
   /** Returns a file's documents, or none if it is not valid YAML, such as a Helm template. */
   documentsIn(path: string): SourceDocument[] {
     try {
-      if (!this.#documents.has(path)) this.#documents.set(path, readDocuments(this.root, path));
+      if (!this.#documents.has(path))
+        this.#documents.set(path, readDocuments(this.projectRoot, path));
     } catch (error) {
       if (!(error instanceof UserError)) throw error;
       this.#documents.set(path, []);
@@ -139,14 +140,14 @@ export class Repository {
 
   /** Returns the documents that this cluster applies, or all of them if it applies none. */
   inCluster<T extends SourceDocument>(documents: readonly T[]): readonly T[] {
-    if (!this.cluster) return documents;
+    if (!this.clusterFolder) return documents;
     const applied = documents.filter((document) => this.isApplied(document));
     return applied.length > 0 ? applied : documents;
   }
 
   /** Whether this cluster applies a document. Always true if no cluster is selected. */
   isApplied(document: Kustomization): boolean {
-    if (!this.cluster) return true;
+    if (!this.clusterFolder) return true;
     return [document, ...this.chainsTo(document.path).flat()].some((each) =>
       this.#isInCluster(each),
     );
@@ -156,7 +157,7 @@ export class Repository {
    * Drops the documents whose folder has a kustomization file, but which nothing includes. If that
    * would leave none, it returns all of them.
    */
-  withoutUnlisted<T extends SourceDocument>(documents: readonly T[]): readonly T[] {
+  preferIncluded<T extends SourceDocument>(documents: readonly T[]): readonly T[] {
     const listed = documents.filter(
       ({ path }) =>
         isKustomizationFile(path) ||
@@ -168,7 +169,7 @@ export class Repository {
 
   #isInCluster(document: Kustomization): boolean {
     const path = document.generator ? this.folderOf(document) + sep : document.path;
-    return this.cluster !== undefined && path.startsWith(this.cluster + sep);
+    return this.clusterFolder !== undefined && path.startsWith(this.clusterFolder + sep);
   }
 
   #findChains(path: string, visited: readonly string[]): Chain[] {
@@ -184,7 +185,7 @@ export class Repository {
   /** Returns the namespaces in which Flux creates an object. Empty if no file names one. */
   namespacesOf(document: SourceDocument): string[] {
     const namespaces = this.chainsTo(document.path).flatMap((chain) => {
-      const overrides = buildersIn(chain).flatMap(
+      const overrides = upToFluxKustomization(chain).flatMap(
         ({ content }) =>
           stringAt(content, "spec.targetNamespace") ?? stringAt(content, "namespace") ?? [],
       );
@@ -252,13 +253,15 @@ export class Repository {
   #foldersIncluding(target: string): string[] {
     // Flux descends into subfolders until it meets a kustomization file.
     const above = foldersFrom(dirname(target));
-    const end = above.findIndex((each) => !each.startsWith(this.top) || findKustomization(each));
+    const end = above.findIndex(
+      (each) => !each.startsWith(this.gitRoot) || findKustomization(each),
+    );
     return [target, ...above.slice(0, end)];
   }
 
   /** Returns the folder that a Flux Kustomization builds. */
   folderOf(document: SourceDocument): string {
-    return resolve(join(this.top, syncPathOf(document)));
+    return resolve(join(this.gitRoot, syncPathOf(document)));
   }
 
   /** Whether a Flux Kustomization may build one of the folders. Path variables match anything. */
@@ -269,9 +272,10 @@ export class Repository {
       return folders.some((each) => (each + sep).startsWith(prefix) && each.endsWith(suffix));
     }
     // The path "./" fits any repository, so it counts only if its source is flux-system.
-    const isOwnSource =
-      folder !== this.top || stringAt(document.content, "spec.sourceRef.name") === "flux-system";
-    return isOwnSource && folders.includes(folder);
+    const isThisRepository =
+      folder !== this.gitRoot ||
+      stringAt(document.content, "spec.sourceRef.name") === "flux-system";
+    return isThisRepository && folders.includes(folder);
   }
 
   #withResolvedPath(document: Kustomization): Kustomization[] {

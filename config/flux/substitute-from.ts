@@ -64,12 +64,14 @@ export function readSource(repository: Repository, entry: Entry, variable: strin
   const { kustomization, reference } = entry;
   const namespaces = knownNamespacesOf(repository, kustomization) ?? [undefined];
   const values = namespaces.map((each) => readVariable(repository, entry, each, variable));
-  const isExternal = values.some(({ length }) => length === 0) || isFilled(repository, reference);
+  const isExternal =
+    values.some(({ length }) => length === 0) || isExternalSecretTarget(repository, reference);
   return { reference, value: commonValueOf(values.flat()), isExternal };
 }
 
 /** Returns an object's namespaces, unless they are missing, patched or set by a variable. */
 function knownNamespacesOf(repository: Repository, object: Kustomization): string[] | undefined {
+  // A Kustomization that a FluxInstance generates is not in any file that kustomize builds.
   if (object.generator) return [String(fieldAt(object.content, "metadata.namespace"))];
   const namespaces = repository.namespacesOf(object);
   if (namespaces.length === 0 || namespaces.join().includes("${")) return undefined;
@@ -77,7 +79,7 @@ function knownNamespacesOf(repository: Repository, object: Kustomization): strin
 }
 
 /** Whether an ExternalSecret fills a Secret. The one in the repository is then a placeholder. */
-function isFilled(repository: Repository, reference: unknown): boolean {
+function isExternalSecretTarget(repository: Repository, reference: unknown): boolean {
   if (stringAt(reference, "kind") !== "Secret") return false;
   const name = stringAt(reference, "name") ?? "";
   return repository
@@ -98,7 +100,7 @@ function readVariable(
   // Prefer the ConfigMaps that a kustomization includes.
   const candidates = isSecret
     ? repository.find("Secret", name, owner, namespace)
-    : repository.withoutUnlisted(findConfigMaps(repository, name, owner, namespace));
+    : repository.preferIncluded(findConfigMaps(repository, name, owner, namespace));
   const read = (object: SourceDocument) =>
     isSecret
       ? readSecret(object, variable)

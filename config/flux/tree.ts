@@ -30,7 +30,7 @@ function readNamespace(repository: Repository, folder: string): SourceDocument {
   const [kustomization] = path ? repository.documentsIn(path) : [];
   const manifest = findNamespaceManifest(repository, folder) ?? {
     path: folder,
-    file: relative(repository.root, folder),
+    file: relative(repository.projectRoot, folder),
     text: "",
     line: 1,
     content: { apiVersion: "v1", kind: "Namespace" },
@@ -58,7 +58,7 @@ function findNamespaceManifest(repository: Repository, folder: string) {
 
 /** Warns if Flux would read the project's YAML files as manifests, which fails its build. */
 export function syncedProjectWarnings(repository: Repository): string[] {
-  const { root: projectRoot, top: gitRoot } = repository;
+  const { projectRoot, gitRoot } = repository;
   const ignoreFile = join(gitRoot, ".sourceignore");
   const isIgnored =
     existsSync(join(projectRoot, ".sourceignore")) ||

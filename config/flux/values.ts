@@ -15,7 +15,7 @@ import {
 import { deepMerge, isMapping, parseYaml } from "../yaml.ts";
 import { assertUnpatched } from "./checks.ts";
 import { type ConfigMap, chooseTarget, findConfigMaps } from "./lookup.ts";
-import { declareInstead } from "./patches.ts";
+import { declareChartHint } from "./patches.ts";
 import { type FluxContext, Substitution } from "./variables.ts";
 
 type Values = Record<string, unknown>;
@@ -29,18 +29,20 @@ export interface ReleaseContext extends FluxContext {
   readonly crdsOnly: boolean;
 }
 
-const field = "spec.valuesFrom";
+const valuesFromField = "spec.valuesFrom";
 
 /** Merges the `valuesFrom` entries in order, then `values`. */
 export function readValues(context: ReleaseContext): Values {
   const { document } = context;
   const values = [
-    ...listAt(document.content, field).map((reference) => readReference(context, reference)),
+    ...listAt(document.content, valuesFromField).map((reference) =>
+      readReference(context, reference),
+    ),
     mappingAt(document.content, "spec.values"),
   ].reduce(deepMerge, {});
 
   if (!context.crdsOnly && JSON.stringify(values).includes("ENC[AES256_GCM,")) {
-    const detail = `has encrypted values. Have the chart read a Secret, ${declareInstead}`;
+    const detail = `has encrypted values. Have the chart read a Secret, ${declareChartHint}`;
     throw fieldError(document, "spec", detail);
   }
   return values;
@@ -50,12 +52,16 @@ function readReference(context: ReleaseContext, reference: unknown): Values {
   const { document, crdsOnly } = context;
   const [kind, name = ""] = [stringAt(reference, "kind"), stringAt(reference, "name")];
   const refuse = (reason: string) =>
-    fieldError(document, field, `${reason}. Move its values to spec.values, ${declareInstead}`);
+    fieldError(
+      document,
+      valuesFromField,
+      `${reason}. Move its values to spec.values, ${declareChartHint}`,
+    );
 
   if (kind !== "ConfigMap") {
     if (crdsOnly) return {};
     const detail = `phoebe does not read the ${kind} ${name}. Have the chart read it`;
-    throw fieldError(document, field, `${detail}, ${declareInstead}`);
+    throw fieldError(document, valuesFromField, `${detail}, ${declareChartHint}`);
   }
   if (fieldAt(reference, "targetPath")) throw refuse(`targetPath of ${name} is not supported`);
 
@@ -71,10 +77,14 @@ function findValuesConfigMap({ repository, document, namespace }: ReleaseContext
   const candidates = findConfigMaps(repository, name, document, namespace);
   const overlay = candidates.find(({ isOverlay }) => isOverlay);
   if (overlay) {
-    const detail = `is not supported. Make it a second valuesFrom entry, ${declareInstead}`;
+    const detail = `is not supported. Make it a second valuesFrom entry, ${declareChartHint}`;
     throw fieldError(overlay, "configMapGenerator.behavior", detail);
   }
-  const configMap = chooseTarget(repository, { from: document, field, namespace }, candidates);
+  const configMap = chooseTarget(
+    repository,
+    { from: document, field: valuesFromField, namespace },
+    candidates,
+  );
   if (configMap) assertUnpatched(repository, configMap, ["data"]);
   return configMap;
 }
@@ -83,7 +93,7 @@ function parseValues(context: ReleaseContext, configMap: ConfigMap, key = "value
   const written = mappingAt(configMap.content, "data")[key];
   if (typeof written !== "string") {
     const detail = `the ConfigMap in ${configMap.file} has no key ${key}. Correct valuesKey`;
-    throw fieldError(context.document, field, detail);
+    throw fieldError(context.document, valuesFromField, detail);
   }
   const source = configMap.files?.get(key) ?? configMap;
   const substitution = new Substitution(context, configMap);

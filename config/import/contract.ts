@@ -1,6 +1,6 @@
 /** Infers `talosContract`: the Talos version whose defaults a machine config was generated with. */
 import { diffTrees } from "../diff.ts";
-import { contractWithForm, type Form, isPartOf, switchedSettings } from "../forms.ts";
+import { contractWithForm, type Form, isPartOf, settingsInNonDefaultForm } from "../forms.ts";
 import { renderDefaults } from "../render.ts";
 import type { Cluster } from "../schema.ts";
 import type { SourceNode } from "./read.ts";
@@ -19,20 +19,21 @@ export async function findContract(
     return differences.map(({ path }) => path.filter(Boolean).join("."));
   };
 
+  // Counts the differing paths. A setting has two forms: a legacy v1alpha1 key, or a separate
+  // document. If the node uses the form that this contract does not generate, that counts once, and
+  // its values are compared with the defaults of a contract that does.
   const distanceTo = async (contract: string) => {
-    const switched = switchedSettings(forms, contract, role);
+    const inOtherForm = settingsInNonDefaultForm(forms, contract, role);
     const paths = new Set(
       (await differingPaths(contract)).filter(
-        (path) => !switched.some((name) => isPartOf(name, path)),
+        (path) => !inOtherForm.some((name) => isPartOf(name, path)),
       ),
     );
-    // A setting can be a legacy v1alpha1 key or a separate document. If the node uses the form that
-    // this contract does not generate, compare it with a contract that does.
-    for (const name of switched) {
+    for (const name of inOtherForm) {
       const others = await differingPaths(contractWithForm[forms[name] as Form]);
       for (const path of others) if (isPartOf(name, path)) paths.add(path);
     }
-    return paths.size + switched.length;
+    return paths.size + inOtherForm.length;
   };
 
   let best = { contract: "", distance: Number.POSITIVE_INFINITY };

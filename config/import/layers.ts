@@ -17,7 +17,7 @@ import {
   settingNames,
 } from "../forms.ts";
 import { type Documents, normalizeDocuments } from "../machine-config.ts";
-import { layersOf } from "../patches.ts";
+import { patchFoldersOf } from "../patches.ts";
 import type { Node } from "../schema.ts";
 import { isMapping } from "../yaml.ts";
 import { commonValue, isForControlPlane, isHardware, isNodeIdentity } from "./sharing.ts";
@@ -26,6 +26,7 @@ import { commonValue, isForControlPlane, isHardware, isNodeIdentity } from "./sh
 export interface ComparedNode extends Pick<Node, "hostname" | "role"> {
   readonly wanted: Documents;
   readonly base: Documents;
+  /** Whether the node has a setting as a legacy v1alpha1 key or as a separate document. */
   readonly formOf: (name: SettingName) => Form;
 }
 
@@ -38,7 +39,10 @@ export interface Layer {
   readonly documents: readonly object[];
 }
 
-/** A document's ID and the keys that lead to a value, joined by newlines: keys may have dots. */
+/**
+ * A document's ID and the keys that lead to a value, joined by newlines because keys may have dots.
+ * The v1alpha1 document's ID is empty, so its paths start with a newline.
+ */
 type Path = string;
 
 /** A config's leaves. A list is one leaf. */
@@ -64,7 +68,7 @@ const isWithin = (path: Path, outer: Path) => path === outer || path.startsWith(
 const isOutermost = (path: Path) => path.split("\n").length <= (path.startsWith("\n") ? 3 : 1);
 
 /** Formats a path as `machine.kubelet.image` or `LinkConfig eth0.mtu`. */
-export const dotted = (path: Path) => path.trimStart().replaceAll("\n", ".");
+export const toDottedPath = (path: Path) => path.trimStart().replaceAll("\n", ".");
 
 /** Searches for patches: call `layers`, render them, and `escalate` the `differences`. */
 export class PatchSolver {
@@ -99,9 +103,9 @@ export class PatchSolver {
       current: this.#leavesOf(node.base),
       target: this.#leavesOf(node.wanted),
     }));
-    const folders = new Set(["global", "controller", "worker", ...nodes.flatMap(layersOf)]);
+    const folders = new Set(["global", "controller", "worker", ...nodes.flatMap(patchFoldersOf)]);
     return [...folders].map((folder) => {
-      const members = nodes.filter((node) => layersOf(node).includes(folder));
+      const members = nodes.filter((node) => patchFoldersOf(node).includes(folder));
       const edits = this.#applyLayer(folder, members);
       this.#edits.set(folder, edits);
       return { folder, members, ...this.#toDocuments(folder, edits) };
@@ -150,7 +154,7 @@ export class PatchSolver {
   }
 
   #lastEditOf(node: ComparedNode, path: Path): { folder?: string; path: Path } {
-    const edits = layersOf(node).flatMap((folder) =>
+    const edits = patchFoldersOf(node).flatMap((folder) =>
       [...(this.#edits.get(folder)?.keys() ?? [])].map((edited) => ({ folder, path: edited })),
     );
     return (
@@ -199,7 +203,7 @@ export class PatchSolver {
     value: unknown,
   ): boolean {
     if (folder.startsWith("nodes/")) return true;
-    const name = dotted(path);
+    const name = toDottedPath(path);
     if (isNodeIdentity(name, value) || (members.length === 1 && isHardware(name, value)))
       return false;
     // A shared deletion of this section would also delete the hostname of a node added later.
@@ -215,7 +219,7 @@ export class PatchSolver {
   #suitsFutureWorker(path: Path, { before, value }: Edit): boolean {
     if (!this.#futureWorker) return true;
     const hasSameDefault = equal(this.#leavesOf(this.#futureWorker).get(path), before[0]);
-    return hasSameDefault && !isForControlPlane(dotted(path), value);
+    return hasSameDefault && !isForControlPlane(toDottedPath(path), value);
   }
 
   #toDocuments(folder: string, edits: ReadonlyMap<Path, Edit>) {

@@ -9,13 +9,13 @@ import {
   formsOf,
   mergeDocuments,
   settingNames,
-  settings,
-  usagesIn,
+  settingPaths,
+  settingUsagesIn,
   valueInDocument,
 } from "../forms.ts";
 import { kubernetesImagePaths, versionOfImage } from "../kubernetes-images.ts";
 import { documentId } from "../machine-config.ts";
-import { layersOf, type Patch } from "../patches.ts";
+import { type Patch, patchFoldersOf } from "../patches.ts";
 import { kubernetesVersionPlaceholder } from "../placeholders.ts";
 import type { Cluster } from "../schema.ts";
 import type { ComparedNode, Layer } from "./layers.ts";
@@ -71,17 +71,19 @@ function formSelectors(
 ): object[] {
   const [first] = members;
   if (!first) return [];
-  const selected = formsOf(usagesIn(layersOf(first).flatMap((layer) => written.get(layer) ?? [])));
+  const selected = formsOf(
+    settingUsagesIn(patchFoldersOf(first).flatMap((layer) => written.get(layer) ?? [])),
+  );
   const isControlPlaneLayer = folder !== "global" && first.role === "controlplane";
 
   return settingNames.flatMap((name) => {
     const form = first.formOf(name);
     const isShared = members.every(({ formOf }: ComparedNode) => formOf(name) === form);
     if (!isShared || form === (selected[name] ?? defaultForm(name, contract))) return [];
-    if (settings[name].controlPlaneOnly && !isControlPlaneLayer) return [];
+    if (settingPaths[name].controlPlaneOnly && !isControlPlaneLayer) return [];
     // This document has no defaults, so a later layer writes it in full.
     if (name === "discovery" && form === "document") return [];
-    return documentWith(settings[name][form][0], null);
+    return documentWith(settingPaths[name][form][0], null);
   });
 }
 

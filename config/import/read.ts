@@ -5,9 +5,9 @@ import { stringify } from "yaml";
 import { UserError } from "../../clients/errors.ts";
 import { runProgram } from "../../clients/process.ts";
 import { parseWith } from "../errors.ts";
-import { type Forms, formsOf, usagesIn } from "../forms.ts";
+import { type Forms, formsOf, settingUsagesIn } from "../forms.ts";
 import { extractSecrets } from "../generate.ts";
-import { contentsIn, type Documents, roleIn, settingAt } from "../machine-config.ts";
+import { type Documents, rawDocumentsIn, roleIn, settingAt } from "../machine-config.ts";
 import { shortName } from "../patch-checks.ts";
 import { placeholdersBySecret, replaceValues } from "../placeholders.ts";
 import type { Node, Role } from "../schema.ts";
@@ -39,6 +39,7 @@ export interface SourceNode extends FoundConfig {
   readonly role: Role;
   /** Its config, with placeholders for the cluster's secrets. */
   readonly documents: Documents;
+  /** Whether it has each setting as a legacy v1alpha1 key or as a separate document. */
   readonly forms: Forms;
 }
 
@@ -104,13 +105,13 @@ async function normalize(found: FoundConfig): Promise<FoundConfig> {
 
 function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): SourceNode {
   const placeholders = placeholdersBySecret(bundle);
-  const documents = contentsIn(replaceValues(found.text, (value) => placeholders.get(value)));
+  const documents = rawDocumentsIn(replaceValues(found.text, (value) => placeholders.get(value)));
   if (settingAt(documents, ["machine.token"]) !== "<trustdinfo.token>")
     throw new UserError(`${found.source} belongs to another cluster: its secrets differ.`);
 
   const hostname =
     found.hostname ?? settingAt(documents, ["HostnameConfig.hostname", "machine.network.hostname"]);
-  const usages = usagesIn(documents.values()).filter(({ value }) => value !== null);
+  const usages = settingUsagesIn(documents.values()).filter(({ value }) => value !== null);
   return {
     ...found,
     hostname: shortName(String(hostname ?? basename(found.source))),

@@ -1,4 +1,4 @@
-/** Finds the secrets in machine configs that are not in the bundle, such as registry passwords. */
+/** Finds secrets in machine configs beyond the Talos secrets bundle, such as registry passwords. */
 import type { Documents } from "../machine-config.ts";
 import { isPlaceholder } from "../placeholders.ts";
 import { matchesAny } from "../strings.ts";
@@ -61,7 +61,10 @@ export function containsSecret(text: string): boolean {
 
 const portOrAddress = /^(\d{1,5}|[\d.:/]*[.:/][\d.:/]*)$/;
 
-/** Replaces secrets with references. Equal values share one, so nodes can still share a patch. */
+/**
+ * Replaces secrets with 1Password-style `op://` references. Equal values get the same reference, so
+ * that nodes can still share a patch.
+ */
 export class SecretExtractor {
   /** The secrets found so far, by reference. */
   readonly values = new Map<string, string>();

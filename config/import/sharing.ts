@@ -27,7 +27,7 @@ const controlPlanePaths = [
   /node-role\.kubernetes\.io\/(control-plane|master)/,
 ];
 
-/** Whether a value, which is undefined for a deletion, must stay in a node's own layer. */
+/** Whether a value, which is undefined for a deletion, must stay in a node's own patch folder. */
 export const isNodeIdentity = (path: string, value: unknown) =>
   matchesAny(entryPaths, path) || (path === "HostnameConfig.auto" && value !== undefined);
 

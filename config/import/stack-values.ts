@@ -16,7 +16,7 @@ import { mainSchematic, talosImageOf } from "./images.ts";
 import { clusterNameOf, type Source, type SourceNode } from "./read.ts";
 
 /** Command-line options that supply what the machine configs leave open. */
-export interface Answers {
+export interface SettingOptions {
   /** By hostname. */
   readonly addresses?: ReadonlyMap<string, string>;
   /** By hostname. */
@@ -35,12 +35,12 @@ export function stackValuesOf(
   name: string,
   source: Source,
   schematics: ReadonlyMap<string, string>,
-  answers: Answers,
+  options: SettingOptions,
 ) {
-  const { nodes, primary } = source;
+  const { nodes, primary: controlPlane } = source;
   const { kubernetesVersion, entries } = deriveNodeEntries(
     nodes,
-    answers,
+    options,
     (hostname) => `stacks/${name}/${schematics.get(hostname)}`,
   );
 
@@ -53,14 +53,14 @@ export function stackValuesOf(
   };
   return {
     clusterName: clusterNameOf(source) || name,
-    endpoint: endpointOf(primary.documents),
+    endpoint: endpointOf(controlPlane.documents),
     talosVersion,
     kubernetesVersion,
     nodes: entries.map((entry) =>
       withoutDefaults(entry, { ...image, talosVersion, arch: "amd64" }),
     ),
     // Always explicit, because its default changes with the first worker.
-    allowSchedulingOnControlPlanes: isSchedulable(primary.documents),
+    allowSchedulingOnControlPlanes: isSchedulable(controlPlane.documents),
     secrets: `stacks/${name}/talsecret.yaml`,
     patches: `stacks/${name}/patches`,
     ...withoutDefaults(image, { platform: "metal", secureBoot: false }),
@@ -73,19 +73,19 @@ export function stackValuesOf(
  */
 function deriveNodeEntries(
   nodes: readonly SourceNode[],
-  answers: Answers,
+  options: SettingOptions,
   schematicOf: (hostname: string) => string,
 ) {
   const errors = new ErrorCollector();
-  errors.collect(() => checkHostnames(nodes, answers));
-  const kubernetesVersion = errors.collect(() => kubernetesVersionOf(nodes, answers));
+  errors.collect(() => checkHostnames(nodes, options));
+  const kubernetesVersion = errors.collect(() => kubernetesVersionOf(nodes, options));
   const entries = nodes.map((node) => ({
     hostname: node.hostname,
     role: node.role,
-    address: errors.collect(() => addressOf(node, answers)),
-    installDisk: errors.collect(() => installDiskOf(node, answers)),
+    address: errors.collect(() => addressOf(node, options)),
+    installDisk: errors.collect(() => installDiskOf(node, options)),
     arch: node.arch ?? "amd64",
-    talosVersion: errors.collect(() => talosVersionOf(node, kubernetesVersion, answers)) ?? "",
+    talosVersion: errors.collect(() => talosVersionOf(node, kubernetesVersion, options)) ?? "",
     platform: talosImageOf(node).platform,
     secureBoot: talosImageOf(node).secureBoot,
     schematic: schematicOf(node.hostname),
@@ -97,7 +97,10 @@ function deriveNodeEntries(
 const withoutDefaults = (values: object, defaults: Record<string, unknown>): object =>
   Object.fromEntries(Object.entries(values).filter(([key, value]) => value !== defaults[key]));
 
-function checkHostnames(nodes: readonly SourceNode[], { addresses, installDisks }: Answers): void {
+function checkHostnames(
+  nodes: readonly SourceNode[],
+  { addresses, installDisks }: SettingOptions,
+): void {
   const byHostname = Map.groupBy(nodes, ({ hostname }) => hostname);
   const duplicates = [...byHostname]
     .filter(([, group]) => group.length > 1)
@@ -130,8 +133,8 @@ function isSchedulable(documents: Documents): boolean {
   return settingAt(documents, paths) === true;
 }
 
-function kubernetesVersionOf(nodes: readonly SourceNode[], answers: Answers): string {
-  if (answers.kubernetesVersion) return answers.kubernetesVersion;
+function kubernetesVersionOf(nodes: readonly SourceNode[], options: SettingOptions): string {
+  if (options.kubernetesVersion) return options.kubernetesVersion;
   const paths = [...kubernetesImagePaths["kube-apiserver"], ...kubernetesImagePaths.kubelet];
   const versions = new Set(
     nodes
@@ -149,15 +152,16 @@ function kubernetesVersionOf(nodes: readonly SourceNode[], answers: Answers): st
 function talosVersionOf(
   node: SourceNode,
   kubernetesVersion: string | undefined,
-  answers: Answers,
+  options: SettingOptions,
 ): string {
-  const known = node.talosVersion ?? answers.talosVersion;
+  const known = node.talosVersion ?? options.talosVersion;
   if (known) return known;
 
   const fix = "Add --talos-version <version>";
   const { talosVersion: tag } = talosImageOf(node);
   if (!tag) throw new UserError(`${node.hostname}: its config names no Talos version. ${fix}`);
-  // An upgrade does not update the installer image in the config.
+  // An upgrade does not update the installer image in the config. The tag is stale if that Talos
+  // version does not support the Kubernetes version, or one of the config's document kinds.
   const isStale =
     (kubernetesVersion && findIncompatibility(tag, kubernetesVersion)) ||
     settingNames.some(
@@ -169,7 +173,7 @@ function talosVersionOf(
   );
 }
 
-function addressOf(node: SourceNode, { addresses }: Answers): string {
+function addressOf(node: SourceNode, { addresses }: SettingOptions): string {
   const { hostname, source, text } = node;
   const known = addresses?.get(hostname) ?? node.address;
   if (known) return normalizeAddress(known);
@@ -191,7 +195,7 @@ function addressOf(node: SourceNode, { addresses }: Answers): string {
 
 function installDiskOf(
   { hostname, documents, systemDisk }: SourceNode,
-  { installDisks }: Answers,
+  { installDisks }: SettingOptions,
 ): unknown {
   const configured = settingAt(documents, [
     "machine.install.diskSelector",

@@ -9,8 +9,8 @@ import { dirname } from "node:path";
 import { UserError } from "../../clients/errors.ts";
 import type { Problem } from "../errors.ts";
 import { defaultForm, documentWith, type Forms, mergeDocuments } from "../forms.ts";
-import { contentsIn, type Documents, documentId, settingAt } from "../machine-config.ts";
-import { basePatch, layersOf, type Patch, parsePatch, withBasePatch } from "../patches.ts";
+import { type Documents, documentId, rawDocumentsIn, settingAt } from "../machine-config.ts";
+import { basePatch, type Patch, parsePatch, patchFoldersOf, withBasePatch } from "../patches.ts";
 import { renderConfigs } from "../render.ts";
 import { type Cluster, type Node, officialFactory, parseCluster } from "../schema.ts";
 import { installerImage } from "../schematic.ts";
@@ -18,15 +18,15 @@ import { type Bundle, bundleValues, isPublicValue } from "../secrets.ts";
 import { deploysCni, deploysKubeProxy } from "../talos-apps.ts";
 import { findContract } from "./contract.ts";
 import { type Download, findImageFactory, findSchematics, talosImageOf } from "./images.ts";
-import { type ComparedNode, dotted, PatchSolver } from "./layers.ts";
+import { type ComparedNode, PatchSolver, toDottedPath } from "./layers.ts";
 import { nodeNotes, plaintextNotes } from "./notes.ts";
 import { patchFiles } from "./patch-files.ts";
 import type { Source, SourceNode } from "./read.ts";
 import { SecretExtractor } from "./secrets.ts";
-import { type Answers, stackValuesOf } from "./stack-values.ts";
+import { type SettingOptions, stackValuesOf } from "./stack-values.ts";
 
 /** A stack that has not been written yet. */
-export interface Imported {
+export interface ImportedStack {
   /** The settings of the stack file. */
   readonly stack: Record<string, unknown>;
   /** The text of each file, by its path in the stack's folder. */
@@ -43,7 +43,7 @@ export interface Imported {
 }
 
 /** The user's options, and the function that downloads schematics. */
-export interface ImportOptions extends Answers {
+export interface ImportOptions extends SettingOptions {
   readonly imageFactoryUrl?: string;
   /** Values that are secret wherever they appear. */
   readonly secrets?: readonly string[];
@@ -68,7 +68,7 @@ export async function importStack(
   name: string,
   source: Source,
   options: ImportOptions,
-): Promise<Imported> {
+): Promise<ImportedStack> {
   const { nodes, primary, bundle } = source;
   const { stack, schematics } = await declareStack(name, source, options);
   const cluster = parseCluster(stack);
@@ -81,12 +81,12 @@ export async function importStack(
 
   const files = new Map(schematics.files);
   for (const { file, text } of patches) files.set(`patches/${file}`, text);
-  const tracked = new Map([[`Pulumi.${name}.yaml`, JSON.stringify(stack)]]);
-  for (const [path, text] of files) tracked.set(`stacks/${name}/${path}`, text);
+  const filesToCommit = new Map([[`Pulumi.${name}.yaml`, JSON.stringify(stack)]]);
+  for (const [path, text] of files) filesToCommit.set(`stacks/${name}/${path}`, text);
   const followUps = [
     ...schematics.missing.map((note) => ({ ...note, path: `stacks/${name}/${note.path}` })),
     ...nodeNotes(cluster, nodes, images),
-    ...plaintextNotes(tracked, secrets),
+    ...plaintextNotes(filesToCommit, secrets),
   ];
   const talosDeploysNetwork = deploysCni(primary.documents) || deploysKubeProxy(primary.documents);
   return {
@@ -121,7 +121,8 @@ async function declareStack(name: string, source: Source, options: ImportOptions
     ...stackValuesOf(name, source, schematics.paths, options),
     ...(imageFactoryUrl !== officialFactory && { imageFactoryUrl }),
   };
-  // Parsing first reports a malformed option before talosctl gets it.
+  // Infer the Talos version whose defaults the configs have. "v1.0" is a placeholder, so that
+  // parsing can report a malformed option before talosctl gets it.
   const talosContract = await findContract(
     parseCluster({ ...values, talosContract: "v1.0" }),
     primary,
@@ -139,7 +140,7 @@ const privateValuesOf = (bundle: Bundle) =>
 async function renderNodes(cluster: Cluster, patchesOf: (node: Node) => Patch[]) {
   const patches = new Map(cluster.nodes.map((node) => [node.hostname, patchesOf(node)]));
   const configs = await renderConfigs(cluster, patches, { validate: false });
-  return new Map([...configs].map(([hostname, config]) => [hostname, contentsIn(config)]));
+  return new Map([...configs].map(([hostname, config]) => [hostname, rawDocumentsIn(config)]));
 }
 
 async function createSolver(
@@ -197,7 +198,7 @@ async function solve(cluster: Cluster, images: Images, solver: PatchSolver) {
   for (let round = 1; ; round++) {
     const patches = patchFiles(solver.layers(), cluster).map(parsePatch);
     const rendered = await renderNodes(cluster, (node) => {
-      const layered = patches.filter(({ file }) => layersOf(node).includes(dirname(file)));
+      const layered = patches.filter(({ file }) => patchFoldersOf(node).includes(dirname(file)));
       return withBasePatch(cluster, node, images.get(node.hostname) ?? "", layered);
     }).catch((error) => {
       if (!(error instanceof UserError)) throw error;
@@ -209,7 +210,7 @@ async function solve(cluster: Cluster, images: Images, solver: PatchSolver) {
     const remaining = solver.differences(rendered);
     if (remaining.size === 0 || round >= maxRounds) {
       const differences = new Map(
-        [...remaining].map(([hostname, paths]) => [hostname, paths.map(dotted)]),
+        [...remaining].map(([hostname, paths]) => [hostname, paths.map(toDottedPath)]),
       );
       return { patches, differences };
     }

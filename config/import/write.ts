@@ -17,11 +17,11 @@ import { addIgnorePatterns, listFiles, matchesIndex } from "../git.ts";
 import { schemaComment, starterApps, writeProject } from "../project.ts";
 import type { Node } from "../schema.ts";
 import { isReference } from "../secret-references.ts";
-import { valuesFile } from "../secrets.ts";
+import { patchSecretsFile } from "../secrets.ts";
 import { readStackFile } from "../stack-config.ts";
 import { sha256 } from "../strings.ts";
 import { parseYaml, valueAt } from "../yaml.ts";
-import type { Imported } from "./stack.ts";
+import type { ImportedStack } from "./stack.ts";
 import { identityFile, type Target } from "./target.ts";
 
 /** Keys to delete from an existing stack file if the import omits them, meaning "the default". */
@@ -34,21 +34,21 @@ const regeneratedFolders = ["patches", "schematics"];
  * Writes an imported stack. It replaces only files that git can restore.
  *
  * @param target - Whether the stack is new, or already belongs to this cluster.
- * @param release - Cilium's `namespace/name`, if the stack is to declare it with default values.
+ * @param ciliumRelease - Cilium's `namespace/name`, to declare it with default values.
  */
 export function writeStack(
   root: string,
   name: string,
-  imported: Imported,
+  imported: ImportedStack,
   target: Target,
-  release?: string,
+  ciliumRelease?: string,
 ): void {
   const [stackFile, folder] = [`Pulumi.${name}.yaml`, `stacks/${name}`];
   const previous = target === "same-cluster" ? readStackFile(root, stackFile) : {};
   const secrets = secretFiles(root, folder, imported, previous.secrets);
   const files = new Map([
     ...imported.files,
-    ...(release ? ciliumFiles(root, release) : []),
+    ...(ciliumRelease ? ciliumFiles(root, ciliumRelease) : []),
     [identityFile, `${sha256(imported.bundle.cluster.id)}\n`],
   ]);
   const inFolder = (file: string) => `${folder}/${file}`;
@@ -61,7 +61,7 @@ export function writeStack(
   const path = (file: string) => join(root, folder, file);
   for (const part of regeneratedFolders) rmSync(path(part), { recursive: true, force: true });
   mkdirSync(path("patches"), { recursive: true });
-  addIgnorePatterns(path("."), [`/${secretsFile}`, `/${valuesFile}`, "/*.bak"]);
+  addIgnorePatterns(path("."), [`/${secretsFile}`, `/${patchSecretsFile}`, "/*.bak"]);
   for (const [file, text] of secrets) writeSecret(path(file), text);
   for (const [file, text] of files) writeAtomically(path(file), text);
 
@@ -74,7 +74,7 @@ export function writeStack(
 function secretFiles(
   root: string,
   folder: string,
-  { stack, bundle, values }: Imported,
+  { stack, bundle, values: patchSecrets }: ImportedStack,
   declaredSource: unknown,
 ): Map<string, string> {
   const path = join(root, folder, secretsFile);
@@ -82,7 +82,8 @@ function secretFiles(
     ? parseYaml(path, readFileSync(path, "utf8"), { secret: true })
     : undefined;
   const id = isReference(existing) ? existing : valueAt(existing, "cluster", "id");
-  // The caller has already checked that an existing stack belongs to this cluster.
+  // A 1Password or SOPS reference cannot be compared with the ID. For an existing stack, the
+  // caller has already checked that it belongs to this cluster.
   const isVerifiedReference = isReference(id) && declaredSource !== undefined;
   if (id !== undefined && id !== bundle.cluster.id && !isVerifiedReference)
     throw new UserError(
@@ -94,8 +95,11 @@ function secretFiles(
   // Do not write plaintext again if the user has moved the secrets, for example to 1Password.
   if ((declaredSource ?? stack.secrets) === stack.secrets && !isVerifiedReference)
     files.set(secretsFile, stringify(bundle));
-  if (values.size > 0)
-    files.set(valuesFile, `${JSON.stringify(Object.fromEntries(values), undefined, 2)}\n`);
+  if (patchSecrets.size > 0)
+    files.set(
+      patchSecretsFile,
+      `${JSON.stringify(Object.fromEntries(patchSecrets), undefined, 2)}\n`,
+    );
   return files;
 }
 
@@ -166,10 +170,10 @@ function assertUntracked(root: string, path: string): void {
 }
 
 /** Declares Cilium with `lifecycle: bootstrap`, which never changes an installed release. */
-const ciliumFiles = (root: string, release: string) =>
+const ciliumFiles = (root: string, ciliumRelease: string) =>
   starterApps(root, "apps/kube-system/cilium/{release,values}.yaml").map(
     ([path, text]): [path: string, text: string] => [
-      path.replace("kube-system/cilium", release),
+      path.replace("kube-system/cilium", ciliumRelease),
       text.replace("lifecycle: managed", "lifecycle: bootstrap"),
     ],
   );

@@ -28,8 +28,10 @@ export function documentKeys(schema: JsonSchema, path = ""): string[] {
   const pathOf = (key: string) => (path ? `${path}.${key}` : key);
   const rows = properties.map(([key, value]) => {
     if (!value.description) throw new Error(`${pathOf(key)} needs .describe() in its schema`);
-    const fallback = schema.required?.includes(key) ? "**required**" : formatDefault(value.default);
-    return [code(key), formatType(value), fallback, sentence(value.description)];
+    const defaultCell = schema.required?.includes(key)
+      ? "**required**"
+      : formatDefault(value.default);
+    return [code(key), formatType(value), defaultCell, sentence(value.description)];
   });
   return [
     path && `### ${code(path)}`,

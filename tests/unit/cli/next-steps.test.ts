@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { formatReport } from "../../../cli/import/report.ts";
 import { formatInitSteps } from "../../../cli/init/format.ts";
-import type { Imported } from "../../../config/import/stack.ts";
+import type { ImportedStack } from "../../../config/import/stack.ts";
 
 test("init suggests logging in before creating the stack", () => {
   expect(formatInitSteps("home")).toMatch(/pulumi login.*stack init home.*pulumi up$/s);
@@ -14,7 +14,7 @@ test("import suggests logging in before creating the stack", () => {
     differences: new Map(),
     followUps: [],
   };
-  expect(formatReport("home", imported as unknown as Imported, [])).toMatch(
+  expect(formatReport("home", imported as unknown as ImportedStack, [])).toMatch(
     /phoebe validate.*pulumi login.*stack init home.*pulumi preview$/s,
   );
 });

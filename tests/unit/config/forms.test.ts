@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
-import { documentWith, type Form, settingNames, settings } from "../../../config/forms.ts";
+import { documentWith, type Form, settingNames, settingPaths } from "../../../config/forms.ts";
 import { readStack } from "../../../config/load.ts";
 import { changedPathsOf, changesBetween, documentsIn } from "../../../config/machine-config.ts";
 import { patchText } from "../../../config/patches.ts";
@@ -37,7 +37,7 @@ test.each<[Form, string, string]>([
     // A patch selects a form by mentioning any one of its paths.
     const formSelectingPatches = settingNames
       .filter((name) => name !== "discovery" && name !== "hostname")
-      .map((name) => documentWith(settings[name][form][0], null));
+      .map((name) => documentWith(settingPaths[name][form][0], null));
     formSelectingPatches.push(
       documentWith("DiscoveryServiceConfig default.endpoint", "https://a.example/"),
     );
