@@ -9,6 +9,7 @@ test("generated scenarios keep the guarantees and converge", { timeout: 0 }, asy
   // Check that the scenarios exercised the important operations. Otherwise, a generator that
   // produces only trivial scenarios would pass.
   expect(counts["recovery: converged"]).toBeGreaterThan(900);
+  expect(counts["protected drift: before round 2"]).toBeGreaterThan(0);
   for (const what of [
     "call: bootstrap",
     "call: reset",

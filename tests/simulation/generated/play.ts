@@ -16,7 +16,8 @@ export type Tally = (what: string) => void;
  */
 export async function play(scenario: Scenario, tally: Tally = () => {}): Promise<void> {
   const sim = await start(scenario);
-  for (const round of scenario.rounds) await playRound(sim, round, tally);
+  for (const [index, round] of scenario.rounds.entries())
+    await playRound(sim, round, index + 1, tally);
   tally(`recovery: ${await recover(sim)}`);
 }
 
@@ -33,10 +34,11 @@ async function start(scenario: Scenario): Promise<Simulation> {
   return sim;
 }
 
-async function playRound(sim: Simulation, round: Round, tally: Tally): Promise<void> {
+async function playRound(sim: Simulation, round: Round, number: number, tally: Tally) {
   for (const edit of round.edits) applyEdit(sim, edit);
   for (const incident of round.incidents) applyIncident(sim, incident);
   sim.wait(round.waitSeconds);
+  if (sim.oracle.protectedDrift.size > 0) tally(`protected drift: before round ${number}`);
 
   const injected: string[] = [];
   for (const interruption of round.interruptions) {
@@ -53,9 +55,21 @@ async function playRound(sim: Simulation, round: Round, tally: Tally): Promise<v
   if (result.error.includes("was rolled back")) tally("run: rolled back");
   for (const type of injected) tally(`during a run: ${type}`);
   for (const change of result.changes) tally(`call: ${change.replace(/ \w+/, "")}`);
-  // The run may have changed any node, so the record of which ones have drifted is out of date.
-  sim.oracle.settled.clear();
-  sim.oracle.protectedDrift.clear();
+  const hasConverged = round.command === "up" && result.outcome === "succeeded" && !injected.length;
+  resetDriftTracking(sim, hasConverged);
+}
+
+/** Records the machines on which the next run must tell a manual change from a stack edit. */
+function resetDriftTracking(sim: Simulation, hasConverged: boolean): void {
+  const { settled, protectedDrift } = sim.oracle;
+  settled.clear();
+  protectedDrift.clear();
+  if (!hasConverged) return;
+  for (const node of sim.stack.declare().nodes) {
+    const machine = sim.machine(node.hostname);
+    const matchesStack = machine.active?.text === node.machineConfig;
+    if (matchesStack && !node.paused && machine.isReachable) settled.add(machine);
+  }
 }
 
 function runCommand(sim: Simulation, { command }: Round, injected: readonly string[]) {
