@@ -13,7 +13,7 @@ export const defaultSettings = {
   clusterName: "home",
   endpoint: "https://10.0.0.8:6443",
   talosVersion: "v1.14.1",
-  talosContract: "v1.13",
+  talosContract: "v1.13", // The Talos version whose config format is generated.
   kubernetesVersion: "v1.37.3",
   nodes: [
     { hostname: "c1", role: "controlplane", address: "10.0.0.11", installDisk: "/dev/sda" },

@@ -40,9 +40,12 @@ export async function startSocksProxy(route: Router, credentials?: string): Prom
       return (await once(client, "data"))[0] as Buffer;
     };
     await once(client, "data");
+    // Version 5, and the method: 2 is username and password, 0 is no authentication.
     let message = await exchange(5, credentials ? 2 : 0);
+    // Version 1 of the login exchange (RFC 1929), and its status: 0 is success.
     if (credentials) message = await exchange(1, readLogin(message) === credentials ? 0 : 1);
 
+    // Reply "succeeded", with the bound address 0.0.0.0:0.
     client.pause().write(Buffer.from([5, 0, 0, 1, 0, 0, 0, 0, 0, 0]));
     forward(client, await route(readHost(message)), message.readUInt16BE(message.length - 2));
   };
@@ -52,11 +55,13 @@ export async function startSocksProxy(route: Router, credentials?: string): Prom
   return `socks5://127.0.0.1:${await listen(server)}`;
 }
 
+/** Parses a login message: version, username length, username, password length, password. */
 function readLogin(message: Buffer): string {
   const userEnd = 2 + message.readUInt8(1);
   return `${message.subarray(2, userEnd)}:${message.subarray(userEnd + 1)}`;
 }
 
+/** Parses a CONNECT request. Byte 3 is the address type, and the last two bytes are the port. */
 function readHost(request: Buffer): string {
   const isName = request[3] === 3;
   return String(

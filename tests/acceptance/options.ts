@@ -39,7 +39,7 @@ export const command = new Command("npm run acceptance --")
   .option("--continue", "resume the last run after its last passed step");
 
 /**
- * Returns the lab stack's versions and a long timeout, overridden by the values of `--set`.
+ * Returns the versions in Pulumi.lab.yaml and a long timeout, overridden by the values of `--set`.
  *
  * @throws {UserError} If a value is malformed, or sets a key that the test generates.
  */

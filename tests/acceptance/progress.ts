@@ -1,4 +1,4 @@
-/** Records a run's progress, so that `--continue` can resume it. */
+/** Records which steps of the acceptance test have passed, so that `--continue` can resume it. */
 import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { UserError } from "../../clients/errors.ts";
 import type { Machine } from "./machines.ts";

@@ -1,4 +1,7 @@
-/** The test's own stack. Its files, secrets and Pulumi state are all in the run's folder. */
+/**
+ * The acceptance test's throwaway stack. Each run keeps its files, secrets and Pulumi state in one
+ * folder.
+ */
 import { randomUUID } from "node:crypto";
 import {
   appendFileSync,

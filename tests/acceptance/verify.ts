@@ -18,7 +18,7 @@ const sortedList = (names: readonly string[]) => names.toSorted().join(", ");
 const hostnamesOf = (nodes: readonly Machine[]) => sortedList(nodes.map((node) => node.hostname));
 
 /**
- * Checks the outcome of a step, and returns the boot IDs by hostname.
+ * Checks the cluster after one step of the acceptance test, and returns the boot IDs by hostname.
  *
  * @throws {RetryableError} Lists every difference.
  */

@@ -96,7 +96,7 @@ async function peakMegabytes(lab: Lab): Promise<number> {
 async function previewClusterOf(nodeCount: number) {
   const lab = await Lab.start(`bench-${nodeCount}`, {
     endpoint: "https://10.161.0.11:6443",
-    nodes: nodes("bench", "10.161.0", 1, nodeCount - 1),
+    nodes: nodes("bench", "10.161.0", { controlPlane: 1, workers: nodeCount - 1 }),
     allowSchedulingOnControlPlanes: true,
   });
   await lab.up();

@@ -15,7 +15,7 @@ const server = `https://${firstNode}:6443`;
 function startFourMachines(): Promise<Lab> {
   const settings = {
     endpoint: "https://10.162.0.8:6443",
-    nodes: nodes("bench", "10.162.0", 3, 1),
+    nodes: nodes("bench", "10.162.0", { controlPlane: 3, workers: 1 }),
     apps: "apps",
   };
   return Lab.start("bench", settings, { files: virtualIpPatch("10.162.0.8") });

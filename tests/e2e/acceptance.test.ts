@@ -7,7 +7,7 @@ import { Lab, nodes, root, step, toLoopback } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
 
 test("the acceptance test passes after an interruption", async () => {
-  const machines = nodes("acc", "10.170.0", 1, 1);
+  const machines = nodes("acc", "10.170.0", { controlPlane: 1, workers: 1 });
   const lab = await Lab.start("acceptance", {
     endpoint: "https://10.170.0.11:6443",
     nodes: machines,
@@ -32,6 +32,7 @@ test("the acceptance test passes after an interruption", async () => {
   const spawnAcceptance = (...flags: string[]) =>
     lab.spawn("node", ["tests/acceptance/run.ts", ...args, ...flags]);
 
+  // The lab's machines have several disks, so a run without --disk fails.
   const { exitCode, all } = await spawnAcceptance();
   expect([exitCode, all]).toEqual([
     1,

@@ -9,10 +9,10 @@ const secretWith = (data: string) =>
 const secretFile = "apps/web/manifests/secret.yaml";
 const releaseFile = "apps/kube-system/cilium/release.yaml";
 
-test("after a state loss, releases and objects are adopted and then updated", async () => {
+test("without Pulumi's state, Helm releases and objects are adopted and then updated", async () => {
   const settings = {
     endpoint: "https://10.210.0.11:6443",
-    nodes: nodes("adopt", "10.210.0", 1),
+    nodes: nodes("adopt", "10.210.0", { controlPlane: 1 }),
   };
   const files = {
     [secretFile]: secretWith("kept: op://lab/web/kept, removed: op://lab/web/removed"),
@@ -34,7 +34,7 @@ test("after a state loss, releases and objects are adopted and then updated", as
     const release = lab.read(`files/${releaseFile}`);
     lab.write(releaseFile, release.replace(/^version: \S+/m, "version: 1.99.0"));
     lab.write(secretFile, secretWith("kept: op://lab/web/kept"));
-    await lab.configure({});
+    await lab.configure({}); // Makes the lab provide the new chart version.
     await lab.up();
 
     expect

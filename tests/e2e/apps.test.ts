@@ -1,7 +1,11 @@
-/** Objects and releases are updated in place, and are retained when their files are deleted. */
+/**
+ * Kubernetes objects and Helm releases are updated in place, and are retained when their files are
+ * deleted. Objects in a release's `after/` folder are applied after that release.
+ */
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { exitCodes } from "../../cli/exit-codes.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
 
@@ -18,7 +22,7 @@ const autoscaler = (apiVersion: string) =>
 test("manifests and releases are updated, retained and adopted", async () => {
   const settings = {
     endpoint: "https://10.132.0.11:6443",
-    nodes: nodes("apps", "10.132.0", 1),
+    nodes: nodes("apps", "10.132.0", { controlPlane: 1 }),
   };
   const files = {
     "apps/web/manifests/map.yaml": manifest("ConfigMap", "map", "data: { a: '1' }\n"),
@@ -95,7 +99,7 @@ test("manifests and releases are updated, retained and adopted", async () => {
     expect(await uids()).toEqual(before);
     const status = await lab.spawn("phoebe", ["status"]);
     expect([status.exitCode, status.all]).toEqual([
-      2,
+      exitCodes.different,
       expect.stringContaining("any data it holds: kubectl delete -n web configmaps map"),
     ]);
     expect(status.all).not.toContain("cilium");
@@ -152,7 +156,7 @@ test("manifests and releases are updated, retained and adopted", async () => {
 
   await step("a lost state and an unreachable API cause no reinstallation", async () => {
     const before = await helmRevisions();
-    await lab.fault("apps-c1", "drop");
+    await lab.fault("apps-c1", "drop"); // Takes the node's network down.
     await lab.deleteState();
     const run = lab.spawnUp();
     await waitForOutput(run, /waiting for .*apps-c1/);

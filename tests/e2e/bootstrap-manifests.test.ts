@@ -15,13 +15,13 @@ function inlineNamespaces(...names: string[]): string {
 test("a Kubernetes upgrade keeps the objects of a removed inline manifest", async () => {
   const settings = {
     endpoint: "https://10.163.0.11:6443",
-    nodes: nodes("inline", "10.163.0", 1, 0),
+    nodes: nodes("inline", "10.163.0", { controlPlane: 1, workers: 0 }),
     kubernetesVersion: "v1.36.3",
   };
   const lab = await Lab.start("bootstrap-manifests", settings);
-  const phase = () => lab.kubectl("get", "namespace/moved", "--output=jsonpath={.status.phase}");
-  lab.write(patchFile, inlineNamespaces("kept", "moved"));
-  await step("one node with two inline manifests", () => lab.up());
+  const phase = () => lab.kubectl("get", "namespace/removed", "--output=jsonpath={.status.phase}");
+  lab.write(patchFile, inlineNamespaces("kept", "removed"));
+  await step("brings up one node with two inline manifests", () => lab.up());
   await lab.writeCredentials();
   await expect.poll(phase, { timeout: 60_000 }).toBe("Active");
 

@@ -1,4 +1,7 @@
-/** A release with `lifecycle: bootstrap` is installed if it is absent, and never changed. */
+/**
+ * A Helm release with `lifecycle: bootstrap` is installed if it is absent, and never changed. With
+ * `lifecycle: managed`, Pulumi keeps it in sync with its files.
+ */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -14,7 +17,7 @@ const releaseFile = (lifecycle: string) =>
 test("a bootstrap release is installed once, and external upgrades are kept", async () => {
   const settings = {
     endpoint: "https://10.177.0.11:6443",
-    nodes: nodes("once", "10.177.0", 1),
+    nodes: nodes("once", "10.177.0", { controlPlane: 1 }),
   };
   const files = {
     [`${folder}/release.yaml`]: releaseFile("bootstrap"),
@@ -71,7 +74,7 @@ test("a bootstrap release is installed once, and external upgrades are kept", as
   await step("a preview without access to the cluster shows no changes", async () => {
     // Changed values do not count, because the release is only installed once.
     lab.write(`${folder}/values.yaml`, "notificationController: { create: false }\nnote: new\n");
-    await lab.fault("once-c1", "drop");
+    await lab.fault("once-c1", "drop"); // Takes the node's network down.
     await pulumi("preview", "--expect-no-changes");
     await lab.fault("once-c1", "clear");
     await expect.poll(() => kubectl("get", "--raw=/readyz"), { timeout: 120_000 }).toBe("ok");

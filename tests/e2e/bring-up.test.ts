@@ -22,7 +22,7 @@ test("bare machines become a cluster with Flux, and no secret leaks", async () =
   };
   const settings = {
     endpoint: "https://10.102.0.8:6443",
-    nodes: nodes("first", "10.102.0", 3, 1),
+    nodes: nodes("first", "10.102.0", { controlPlane: 3, workers: 1 }),
     apps: ["apps", ".lab/tests/bring-up/files/more"],
   };
   const lab = await Lab.start("bring-up", settings, { files });
@@ -34,7 +34,7 @@ test("bare machines become a cluster with Flux, and no secret leaks", async () =
   const text = await step("phoebe lab brings up the cluster", () => lab.command()).finally(() =>
     clearInterval(sampler),
   );
-  expect(text).toContain("[10/10] ");
+  expect(text).toContain("[10/10] "); // The last line of the progress display.
   expect(text).not.toContain("command:local:Command");
   await lab.writeCredentials();
   expect(await lab.nodeStatuses()).toEqual({
@@ -50,7 +50,7 @@ test("bare machines become a cluster with Flux, and no secret leaks", async () =
     "--selector=owner=helm,status=deployed",
     "--output=name",
   );
-  expect(releases.trim().split("\n")).toHaveLength(3);
+  expect(releases.trim().split("\n")).toHaveLength(3); // Cilium, CoreDNS and Flux.
   expect(readdirSync(join(lab.folder, "backups")), "the first up ends with a backup").toEqual([
     expect.stringMatching(/-first\.db$/),
   ]);
@@ -73,6 +73,7 @@ test("bare machines become a cluster with Flux, and no secret leaks", async () =
         .map((file) => readFileSync(file, "utf8"))
         .join("\n"),
     };
+    // Check that the sampler saw the rollout's child processes.
     expect(printed.arguments).toContain("rollout/");
     for (const [place, content] of Object.entries(printed)) {
       for (const [name, secret] of secrets)

@@ -82,6 +82,6 @@ test("a private registry works after helm registry login, by tag and by digest",
   await expect(download(`oci://${host}/charts`)).rejects.toThrow("run helm registry login");
   await execa("helm", ["registry", "login", host, "--plain-http", ...login]);
   expect(await download(`oci://${host}/charts`)).toEqual(archive);
-  files["1.0.0"] = "{}";
+  files["1.0.0"] = "{}"; // Break the tag, so that only the digest works.
   expect(await download(`oci://${host}/charts`, { manifestDigest })).toEqual(archive);
 });

@@ -1,10 +1,14 @@
 /** Config changes on a running cluster. One that breaks a node never reaches the next node. */
 import { expect, test } from "vitest";
+import { exitCodes } from "../../cli/exit-codes.ts";
 import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 import { killUpAt } from "./processes.ts";
 
 test("config changes are applied, rolled back and repaired", async () => {
-  const settings = { endpoint: "https://10.130.0.8:6443", nodes: nodes("conf", "10.130.0", 3, 1) };
+  const settings = {
+    endpoint: "https://10.130.0.8:6443",
+    nodes: nodes("conf", "10.130.0", { controlPlane: 3, workers: 1 }),
+  };
   const lab = await Lab.start("config-changes", settings, { files: virtualIpPatch("10.130.0.8") });
   await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
@@ -42,16 +46,16 @@ test("config changes are applied, rolled back and repaired", async () => {
       /conf-c1 .* failed verification with its new config \(cluster\.etcd\.extraArgs/,
     );
     expect(output).toMatch(/was rolled back.*etcd failed: .*no-such-argument/);
-    const others = (await boots()).slice(1);
-    expect(others).toEqual(before.slice(1));
+    const bootsExceptC1 = (await boots()).slice(1);
+    expect(bootsExceptC1).toEqual(before.slice(1));
     expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
   });
 
   await step("reverting that edit changes no node", async () => {
     lab.remove("patches/controller/etcd.yaml");
     const machines = await lab.machines();
-    // Pulumi updates one resource, `repair`. It ran before the resource that failed, so only its
-    // inputs in the state contain the reverted edit.
+    // Only the resource that repairs unhealthy nodes is updated. It ran before the failure, so
+    // Pulumi stored the bad edit in its inputs.
     expect((await lab.up()).changes).toEqual({ updated: 1, unchanged: expect.any(Number) });
     expect(await lab.machines()).toEqual(machines);
   });
@@ -91,7 +95,7 @@ test("config changes are applied, rolled back and repaired", async () => {
     );
     const status = await lab.spawn("phoebe", ["status"]);
     expect([status.exitCode, status.all]).toEqual([
-      2,
+      exitCodes.different,
       expect.stringContaining("machine.sysctls.vm.swappiness"),
     ]);
     for (const args of [["preview"], ["up", "--yes"]]) {

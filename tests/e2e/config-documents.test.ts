@@ -43,7 +43,7 @@ describe("every kind of Talos document works as a patch", async () => {
     }
   }
   const [node] = cluster.nodes as [Cluster["nodes"][0]];
-  const newest = { ...cluster, talosContract: "v1.14", nodes: [node] };
+  const newestFormatCluster = { ...cluster, talosContract: "v1.14", nodes: [node] };
 
   const secretKinds = [
     "DiscoveryIdentityConfig",
@@ -56,7 +56,7 @@ describe("every kind of Talos document works as a patch", async () => {
       file: kind,
       text: examples.get(kind)?.find((text) => /key|secret/i.test(text)) ?? "",
     };
-    const rendered = await renderConfigs(newest, new Map([[node.hostname, [patch]]]));
+    const rendered = await renderConfigs(newestFormatCluster, new Map([[node.hostname, [patch]]]));
     await expect(
       fillConfig(node, rendered.get(node.hostname) ?? "", bundle, new Map()),
     ).rejects.toThrow("does not use");
@@ -70,13 +70,14 @@ describe("every kind of Talos document works as a patch", async () => {
     const problems: string[] = [];
     for (const text of examples.get(kind) ?? []) {
       const patch = { file: kind, text };
-      const rendered = await renderConfigs(newest, new Map([[node.hostname, [patch]]])).catch(
-        (error: Error) => void problems.push(error.message),
-      );
+      const rendered = await renderConfigs(
+        newestFormatCluster,
+        new Map([[node.hostname, [patch]]]),
+      ).catch((error: Error) => void problems.push(error.message));
       if (!rendered) continue;
       const config = await fillConfig(node, rendered.get(node.hostname) ?? "", bundle, new Map());
       expect(parseConfig(config)).toEqual(
-        parseConfig(await generateWithTalosctl(newest, node.role, [text], bundle)),
+        parseConfig(await generateWithTalosctl(newestFormatCluster, node.role, [text], bundle)),
       );
       expect(config).toContain(`kind: ${kind}`);
       return;

@@ -15,7 +15,10 @@ async function expectRefused(lab: Lab, reason: RegExp): Promise<void> {
 }
 
 test("unsafe edits are refused, and a new endpoint keeps existing tokens valid", async () => {
-  const settings = { endpoint: "https://10.120.0.8:6443", nodes: nodes("edit", "10.120.0", 1, 1) };
+  const settings = {
+    endpoint: "https://10.120.0.8:6443",
+    nodes: nodes("edit", "10.120.0", { controlPlane: 1, workers: 1 }),
+  };
   const lab = await Lab.start("edits", settings, { files: virtualIpPatch("10.120.0.8") });
   await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
@@ -43,6 +46,7 @@ test("unsafe edits are refused, and a new endpoint keeps existing tokens valid",
 
   await step("refuses a new endpoint that would invalidate tokens", async () => {
     await lab.configure({ endpoint: "https://10.120.0.11:6443" });
+    // The lab runs each declared 10.x address at 127.x.
     await expectRefused(lab, /tokens of all pods were issued by https:\/\/127\.120\.0\.8:6443/);
   });
 
@@ -77,7 +81,7 @@ test("unsafe edits are refused, and a new endpoint keeps existing tokens valid",
 test("the encryption key for Secrets can be rotated", async () => {
   const settings = {
     endpoint: "https://10.121.1.11:6443",
-    nodes: nodes("key", "10.121.1", 1),
+    nodes: nodes("key", "10.121.1", { controlPlane: 1 }),
     talosContract: "v1.14",
   };
   const lab = await Lab.start("key", settings);
@@ -103,17 +107,17 @@ test("the encryption key for Secrets can be rotated", async () => {
       stringify({ apiVersion: "v1alpha1", kind: "KubeEtcdEncryptionConfig", config }),
     );
   };
-  const replaceBundleKey = () =>
+  const putNewKeyInSecretsFile = () =>
     writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(oldKey, newKey));
 
-  replaceBundleKey();
+  putNewKeyInSecretsFile();
   expect(await lab.expectUpFails()).toMatch(/Secrets are encrypted with a key/);
   writeFileSync(secretsFile, readFileSync(secretsFile, "utf8").replace(newKey, oldKey));
 
   // Add the new key, swap the keys, re-encrypt all Secrets and remove the old key.
   setSecondKey(newKey);
   await lab.up();
-  replaceBundleKey();
+  putNewKeyInSecretsFile();
   setSecondKey(oldKey);
   await lab.up();
   lab.write(
@@ -129,7 +133,7 @@ test("the encryption key for Secrets can be rotated", async () => {
 });
 
 test("a control plane node with a worker's config can be removed and added again", async () => {
-  const declared = nodes("role", "10.122.0", 3, 1);
+  const declared = nodes("role", "10.122.0", { controlPlane: 3, workers: 1 });
   const lab = await Lab.start("role", { endpoint: "https://10.122.0.11:6443", nodes: declared });
   await lab.up();
   await lab.writeCredentials();

@@ -7,7 +7,7 @@ import { Lab, nodes, step } from "./lab.ts";
 test("a stack without apps comes up, and can be adopted", async () => {
   const lab = await Lab.start("external-cni", {
     endpoint: "https://10.151.0.11:6443",
-    nodes: nodes("own", "10.151.0", 1, 1),
+    nodes: nodes("own", "10.151.0", { controlPlane: 1, workers: 1 }),
     apps: [],
   });
   await step("pulumi up does not wait for an undeclared CNI", async () => {

@@ -6,7 +6,10 @@ import { overlappingDowntimes } from "./assertions.ts";
 import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 
 test("an upgrade resumes after a failed pull and a lost disk", async () => {
-  const settings = { endpoint: "https://10.127.0.8:6443", nodes: nodes("fault", "10.127.0", 3) };
+  const settings = {
+    endpoint: "https://10.127.0.8:6443",
+    nodes: nodes("fault", "10.127.0", { controlPlane: 3 }),
+  };
   const lab = await Lab.start("faults", settings, { files: virtualIpPatch("10.127.0.8") });
   await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
@@ -53,7 +56,7 @@ test("an upgrade resumes after a failed pull and a lost disk", async () => {
 test("an interrupted installation is detected, and the suggested command fixes it", async () => {
   const lab = await Lab.start("interrupted", {
     endpoint: "https://10.128.0.11:6443",
-    nodes: nodes("half", "10.128.0", 1),
+    nodes: nodes("half", "10.128.0", { controlPlane: 1 }),
   });
   await lab.fault("half-c1", "interrupt-install");
   const output = await lab.expectUpFails(40);
@@ -63,12 +66,14 @@ test("an interrupted installation is detected, and the suggested command fixes i
   await lab.run("talosctl", ...command.split(" "));
   await lab.power("half-c1", "off");
   await lab.power("half-c1", "on");
-  await lab.configure({ nodes: [{ ...nodes("half", "10.128.0", 1)[0], generation: 2 }] });
+  await lab.configure({
+    nodes: [{ ...nodes("half", "10.128.0", { controlPlane: 1 })[0], generation: 2 }],
+  });
   await lab.up();
 });
 
 test("a wrong install disk is reported, and can be corrected", async () => {
-  const [node] = nodes("wrong", "10.129.0", 1);
+  const [node] = nodes("wrong", "10.129.0", { controlPlane: 1 });
   const lab = await Lab.start("wrong-disk", {
     endpoint: "https://10.129.0.11:6443",
     talosContract: "v1.14",

@@ -1,4 +1,8 @@
-/** Apps that are read from Flux's files, and the CRDs of charts. */
+/**
+ * Apps that are read from Flux's manifests, and the CRDs of charts. A release's `lifecycle` is
+ * `managed` (Pulumi upgrades it), `crds` (only its CRDs are installed) or `bootstrap` (installed
+ * only if absent, which is the default for a HelmRelease).
+ */
 import { join } from "node:path";
 import { execaSync } from "execa";
 import { expect, test } from "vitest";
@@ -73,30 +77,32 @@ function packChart(lab: Lab, id: string, files: Record<string, string>): void {
   execaSync("tar", ["-czf", `${id}.tgz`, id], { cwd: join(root, lab.path("charts")) });
 }
 
-const filesFor = (tree: string) => ({
-  "tree/tools/namespace.yaml":
+const filesFor = (fluxDir: string) => ({
+  "flux/tools/namespace.yaml":
     "{ apiVersion: v1, kind: Namespace, metadata: { name: _, labels: { team: a } } }",
-  "tree/tools/watcher.yaml": helmRelease("watcher", "1.0.0", "values: { alarms: true }"),
-  "tree/tools/watched.yaml": watchedHelmRelease("1.0.0"),
-  "tree/tools/rule.yaml": customResource("Rule"),
-  "tree/tools/secrets/kustomization.yaml":
+  "flux/tools/watcher.yaml": helmRelease("watcher", "1.0.0", "values: { alarms: true }"),
+  "flux/tools/watched.yaml": watchedHelmRelease("1.0.0"),
+  "flux/tools/rule.yaml": customResource("Rule"),
+  "flux/tools/secrets/kustomization.yaml":
     "{ namespace: tools, namePrefix: git-, resources: [secret.yaml] }",
-  "tree/tools/secrets/secret.yaml":
+  "flux/tools/secrets/secret.yaml":
     "apiVersion: v1\nkind: Secret\nmetadata: { name: key }\nstringData:\n  a: |\n    op://a/b/c\n",
-  "apps/flux.yaml": `{ namespaces: ${tree}, manifests: [${tree}/tools/secrets] }`,
-  "apps/tools/watcher/release.yaml": `{ helmRelease: ${tree}/tools/watcher.yaml, lifecycle: crds }`,
+  "apps/flux.yaml": `{ namespaces: ${fluxDir}, manifests: [${fluxDir}/tools/secrets] }`,
+  "apps/tools/watcher/release.yaml": `
+    helmRelease: ${fluxDir}/tools/watcher.yaml
+    lifecycle: crds`,
   "apps/tools/watched/release.yaml": `
-    helmRelease: ${tree}/tools/watched.yaml
-    manifests: [${tree}/tools/rule.yaml]`,
+    helmRelease: ${fluxDir}/tools/watched.yaml
+    manifests: [${fluxDir}/tools/rule.yaml]`,
   "apps/tools/kettle/release.yaml": kettleReleaseFile("1.0.0"),
 });
 
 test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgraded", async () => {
   const lab = await Lab.start("flux", {
     endpoint: "https://10.190.0.11:6443",
-    nodes: nodes("flux", "10.190.0", 1),
+    nodes: nodes("flux", "10.190.0", { controlPlane: 1 }),
   });
-  for (const [file, text] of Object.entries(filesFor(lab.path("tree")))) lab.write(file, text);
+  for (const [file, text] of Object.entries(filesFor(lab.path("flux")))) lab.write(file, text);
   for (const [id, files] of Object.entries(charts)) packChart(lab, id, files);
   lab.write("apps/kube-system/cilium/release.yaml", ciliumReleaseFile);
   execaSync("tar", ["-czf", lab.path("charts/cilium-1.0.0.tgz"), "-C", "lab/charts", "cilium"]);
@@ -104,18 +110,19 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
   const read = (object: string, path: string) =>
     lab.kubectl("get", object, "--namespace=tools", `--output=jsonpath={${path}}`);
 
-  await step("namespaces, Secrets, CRDs, releases and follow-up objects are created", async () => {
+  await step("namespaces, Secrets, CRDs, releases and custom resources are created", async () => {
     await lab.up();
     await lab.writeCredentials();
     expect(await read("namespace/tools", ".metadata.labels.team")).toBe("a");
+    // The lab replaces the op:// reference with a long random value.
     expect(atob(await read("secret/git-key", ".data.a"))).toMatch(/^[^:]{40,}\n$/);
     expect(await read("probe/one", ".label")).toBe("v1.0.0");
     expect(await read("rules,alarms,silences", ".items[*].kind")).toBe("Rule");
     expect(await lab.run("helm", "list", "--short", "--namespace=flux")).toBe("watched");
   });
 
-  await step("a version bump is not a change, and needs no chart", async () => {
-    lab.write("tree/tools/watched.yaml", watchedHelmRelease("2.0.0"));
+  await step("a version bump in a HelmRelease changes nothing, and needs no chart", async () => {
+    lab.write("flux/tools/watched.yaml", watchedHelmRelease("2.0.0"));
     await lab.expectNoChanges();
   });
 

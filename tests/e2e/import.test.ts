@@ -6,7 +6,7 @@ import { readStack, type Stack } from "../../config/load.ts";
 import { readStackFile } from "../../config/stack-config.ts";
 import { Lab, type LabNode, nodes, root, step, toLoopback } from "./lab.ts";
 
-const declared = nodes("hand", "10.150.0", 3, 2);
+const declared = nodes("hand", "10.150.0", { controlPlane: 3, workers: 2 });
 const allReady = Object.fromEntries(declared.map(({ hostname }) => [hostname, "Ready"]));
 
 function patchesFor({ hostname, role, address, installDisk }: LabNode, image?: string): object[] {
@@ -117,6 +117,7 @@ test("a cluster created with talosctl is adopted unchanged, then upgraded", asyn
     await bootstrapWithTalosctl(lab);
   });
 
+  // Leave out the last node, hand-w2: phoebe replaces the default installer image in its config.
   const configs = () =>
     Promise.all(
       declared

@@ -1,4 +1,7 @@
-/** `phoebe init` inspects three different machines, and writes a stack that comes up. */
+/**
+ * `phoebe init` inspects three different machines, and writes a working stack named "table". The
+ * disk serials and devices come from the lab's hardware profiles: a NUC, a Ryzen PC and a Pi.
+ */
 import { existsSync, readFileSync, rmSync, statSync, watch } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";

@@ -1,4 +1,7 @@
-/** A lab leaves no processes behind, however it ends, and can be started again. */
+/**
+ * A lab (a cluster of simulated machines) leaves no processes behind, however it ends, and can be
+ * started again.
+ */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
@@ -12,7 +15,7 @@ const expectNoProcesses = (lab: Lab) =>
 test("a killed lab leaves no processes and keeps its cluster", async () => {
   const lab = await Lab.start("life", {
     endpoint: "https://10.155.0.11:6443",
-    nodes: nodes("life", "10.155.0", 1),
+    nodes: nodes("life", "10.155.0", { controlPlane: 1 }),
   });
 
   await step("killing phoebe lab stops Pulumi", async () => {

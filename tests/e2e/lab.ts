@@ -1,4 +1,4 @@
-/** A lab for one test, with its own machines, files and Pulumi state. */
+/** A lab for one test: simulated Talos machines, with their own stack files and Pulumi state. */
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { execa, type Options, type ResultPromise } from "execa";
@@ -20,6 +20,7 @@ export interface LabNode {
   readonly role: "controlplane" | "worker";
   readonly address: string;
   readonly installDisk: string;
+  /** Raising this number permits phoebe to reinstall a wiped node. */
   readonly generation?: number;
 }
 
@@ -374,7 +375,7 @@ export const toLoopback = (address: string) => address.replace(/^\d+/, "127");
  * Returns entries for the stack's `nodes`. Control plane nodes are named `<name>-c1` and so on,
  * with addresses from `<network>.11`. Workers start at `<name>-w1` and `<network>.21`.
  */
-export function nodes(name: string, network: string, controlPlane: number, workers = 0): LabNode[] {
+export function nodes(name: string, network: string, { controlPlane = 1, workers = 0 }): LabNode[] {
   const nodesWithRole = (role: LabNode["role"], count: number) =>
     Array.from({ length: count }, (_, index) => ({
       hostname: `${name}-${role === "worker" ? "w" : "c"}${index + 1}`,

@@ -2,6 +2,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Lab, nodes, root, step } from "./lab.ts";
 
+/** A Pulumi program in which powering on a lab machine stands in for creating a VM. */
 const program = (lab: Lab) => `import { local } from "@pulumi/command";
 import { loadStack, TalosCluster } from "${root}/components/index.ts";
 
@@ -11,14 +12,14 @@ const machines = stack.nodes.map(({ hostname }) => {
   return new local.Command(\`machine-\${hostname}\`, { create }, { protect: true });
 });
 const cluster = new TalosCluster("cluster", { stack }, { dependsOn: machines });
-// It fails unless the cluster's last step, the first snapshot, has run.
+// This fails if it runs too early: the snapshot is the last thing that the cluster creates.
 new local.Command("after", { create: "ls ${lab.folder}/backups/*" }, { dependsOn: cluster });
 
 export const { kubeconfig, talosconfig } = cluster;
 `;
 
 test("a cluster waits for the machines that the same program creates", async () => {
-  const allNodes = nodes("vm", "10.153.0", 1, 1);
+  const allNodes = nodes("vm", "10.153.0", { controlPlane: 1, workers: 1 });
   const lab = await Lab.start("machine-resources", {
     endpoint: "https://10.153.0.11:6443",
     allowSchedulingOnControlPlanes: true,
@@ -41,7 +42,7 @@ test("a cluster waits for the machines that the same program creates", async () 
     await lab.expectNoChanges();
   });
 
-  await step("a refusal is printed once, and deletes nothing", async () => {
+  await step("a refused edit is reported once, and deletes nothing", async () => {
     const subnets = "cluster: { network: { serviceSubnets: [10.200.0.0/16] } }\n";
     lab.write("patches/global/subnets.yaml", subnets);
     const output = await lab.expectUpFails();

@@ -1,8 +1,9 @@
 /** Adding and removing nodes. Only `phoebe remove-node` wipes one, never a Pulumi deletion. */
 import { expect, test } from "vitest";
+import { exitCodes } from "../../cli/exit-codes.ts";
 import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 
-const [c1, c2, c3, c4, w1] = nodes("node", "10.110.0", 4, 1);
+const [c1, c2, c3, c4, w1] = nodes("node", "10.110.0", { controlPlane: 4, workers: 1 });
 const ready = (...names: string[]) => Object.fromEntries(names.map((name) => [name, "Ready"]));
 const removeNode = (lab: Lab, ...args: string[]) =>
   lab.spawn("phoebe", ["remove-node", "--yes", ...args]);
@@ -39,7 +40,7 @@ test("nodes are removed and replaced", async () => {
     expect(await lab.nodeStatuses()).toMatchObject(ready("node-w1"));
     const status = await lab.spawn("phoebe", ["status"]);
     expect([status.exitCode, status.all]).toEqual([
-      2,
+      exitCodes.different,
       expect.stringContaining("node-w1 is in the cluster and not declared"),
     ]);
   });
@@ -74,7 +75,10 @@ test("nodes are removed and replaced", async () => {
 });
 
 test("a second stack with the same secrets stops when it finds the first one's etcd", async () => {
-  const [first, second] = [nodes("one", "10.111.0", 1), nodes("two", "10.112.0", 1)];
+  const [first, second] = [
+    nodes("one", "10.111.0", { controlPlane: 1 }),
+    nodes("two", "10.112.0", { controlPlane: 1 }),
+  ];
 
   const lab = await Lab.start("twins", {
     endpoint: "https://10.111.0.11:6443",

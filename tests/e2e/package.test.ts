@@ -46,7 +46,7 @@ spec:
     kubeProxyReplacement: true
     k8sServiceHost: 127.0.0.1
     k8sServicePort: 7445
-    cluster: { name: written-once }
+    cluster: { name: only-in-helmrelease }
 `,
 };
 
@@ -95,7 +95,7 @@ class Shell {
   }
 }
 
-/** Packs a release whose simulator is served from this process. `downloads` lists the requests. */
+/** Packs phoebe, and serves the lab's machine simulator binary. `downloads` lists the requests. */
 async function publishRelease(folder: string): Promise<{ tarball: string; downloads: string[] }> {
   const simulator = join(folder, `machines-linux-${arch}`);
   cpSync(simulatorPath, simulator);
@@ -150,7 +150,7 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
 
   const hardware = await Lab.start("package", {
     endpoint: "https://10.185.0.11:6443",
-    nodes: nodes("home", "10.185.0", 1),
+    nodes: nodes("home", "10.185.0", { controlPlane: 1 }),
   });
   const { tarball, downloads } = await step("pack", () => publishRelease(folder));
   await step("install", () => shell.npm("install", tarball));
@@ -172,7 +172,9 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
     ]);
     expect(files).not.toContain("stacks/home/talsecret.yaml");
     expect(await git(repository, "ls-files", ".github")).toContain("phoebe-talos.yaml");
-    expect(await git(repository, "grep", "-lE", "1\\.20\\.71|written-once")).toBe(helmRelease);
+    expect(await git(repository, "grep", "-lE", "1\\.20\\.71|only-in-helmrelease")).toBe(
+      helmRelease,
+    );
   });
 
   await step("the program type-checks against the declarations", () =>
@@ -188,7 +190,7 @@ test("the package runs a cluster from a subfolder of a Flux repository", async (
   const lab = await shell.inLab();
   const helm = (...args: string[]) => lab.run("helm", "--namespace=kube-system", ...args);
   expect(await helm("list")).toContain("cilium-1.20.71");
-  expect(await helm("get", "values", "cilium")).toContain("written-once");
+  expect(await helm("get", "values", "cilium")).toContain("only-in-helmrelease");
 
   await step("pulumi up upgrades Talos", async () => {
     setTalosVersion("v1.14.2");

@@ -1,4 +1,7 @@
-/** Plugin behavior that phoebe relies on. Uses the official plugins if they can be downloaded. */
+/**
+ * The behavior of Pulumi's command and Kubernetes plugins that phoebe relies on. It tests the
+ * official plugins if they can be downloaded, or else the lab's substitutes.
+ */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -64,7 +67,7 @@ const release = (values: object, timeout = 0) =>
 test("the plugins handle commands, objects and releases as phoebe expects", async () => {
   const lab = await Lab.start("plugins", {
     endpoint: "https://10.154.0.11:6443",
-    nodes: nodes("plug", "10.154.0", 1),
+    nodes: nodes("plug", "10.154.0", { controlPlane: 1 }),
   });
   await lab.up();
   await lab.writeCredentials();
@@ -92,6 +95,7 @@ test("the plugins handle commands, objects and releases as phoebe expects", asyn
   };
   const pulumi = async (...args: string[]) =>
     lab.spawn("pulumi", [...args, "--non-interactive", "--color=never"], options);
+  /** Runs `pulumi up` with these resources, and returns "<exit code>: <output>". */
   const up = async (resources: string) => {
     writeFileSync(join(folder, "index.ts"), program(resources));
     const { exitCode, all } = await pulumi("up", "--yes", "--skip-preview");

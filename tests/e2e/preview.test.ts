@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { configDocument } from "./fixtures.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
 
-const [c1, w1] = nodes("plan", "10.140.0", 1, 1);
+const [c1, w1] = nodes("plan", "10.140.0", { controlPlane: 1, workers: 1 });
 
 /** Counts the boots and upgrades that a plan announces for a node. */
 function countPlanned(plan: string, hostname: string) {
@@ -87,7 +87,7 @@ test("an untested Talos version is installed with a warning", async () => {
   };
   const lab = await Lab.start("newer", {
     endpoint: "https://10.141.0.11:6443",
-    nodes: nodes("newer", "10.141.0", 1),
+    nodes: nodes("newer", "10.141.0", { controlPlane: 1 }),
     ...newer,
   });
   // phoebe refuses a talosctl that is older than Talos, so fake its version.

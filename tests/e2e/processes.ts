@@ -32,7 +32,10 @@ export async function killUpAt(
   run.kill("SIGKILL");
   await run;
   await expect
-    .poll(() => findLabProcesses(lab, "rollout/"), { timeout: 10_000, message: "orphaned steps" })
+    .poll(() => findLabProcesses(lab, "rollout/"), {
+      timeout: 10_000,
+      message: "orphaned processes",
+    })
     .toEqual([]);
   await lab.run("pulumi", "cancel", "--yes");
 }

@@ -5,7 +5,7 @@ import { workload } from "./fixtures.ts";
 import { Lab, type LabNode, nodes, step, virtualIpPatch } from "./lab.ts";
 
 test("nodes reboot one at a time, and a failed reboot stops the rollout", async () => {
-  const declared = nodes("boot", "10.114.0", 3, 1);
+  const declared = nodes("boot", "10.114.0", { controlPlane: 3, workers: 1 });
   const lab = await Lab.start(
     "reboot",
     { endpoint: "https://10.114.0.8:6443", nodes: declared },
@@ -14,7 +14,7 @@ test("nodes reboot one at a time, and a failed reboot stops the rollout", async 
   await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
 
-  await step("concurrent reboots are serialized by the lease", async () => {
+  await step("concurrent reboots are serialized by the cluster-wide Lease", async () => {
     const results = await Promise.all(
       ["boot-c1", "boot-c2"].map((name) => lab.spawn("phoebe", ["reboot", name])),
     );
@@ -42,7 +42,7 @@ test("nodes reboot one at a time, and a failed reboot stops the rollout", async 
     ["lose-disk", /boot-c1 .* since it rebooted it lacks the disk \/dev\/\w+ \(Simulated/],
     ["driver-fails", /boot-c1 .* since it rebooted it lacks a ready pod of default\/driver/],
   ] as const) {
-    await step(`${fault} fails verification`, async () => {
+    await step(`the fault ${fault} fails the checks after the reboot`, async () => {
       await lab.fault("boot-c1", fault);
       // A fault takes effect at boot. Only the first run reboots the node, to upgrade it.
       if ((await upgraded()).length > 0) {

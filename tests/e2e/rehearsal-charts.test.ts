@@ -1,5 +1,6 @@
 /**
- * Which charts a rehearsal uses: the real ones, or stand-ins (the lab's simplified substitutes).
+ * `phoebe rehearse` tries a change on a simulated copy of a cluster. This tests which charts it
+ * uses: the real ones, or stand-ins (simplified substitutes that ship with phoebe).
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";

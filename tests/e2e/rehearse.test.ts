@@ -1,4 +1,7 @@
-/** Tests `phoebe rehearse`. A second lab acts as the user's real cluster. Its stack has no CNI. */
+/**
+ * Tests `phoebe rehearse`, which tries uncommitted changes on a lab (a simulated cluster). A second
+ * lab acts as the user's real cluster. Its stack has no CNI.
+ */
 import {
   existsSync,
   globSync,
@@ -149,7 +152,10 @@ async function rehearseFailure(project: Project): Promise<void> {
 
 test("rehearses an upgrade, reports a failure and leaves no data behind", async () => {
   const project = new Project(await copyRepository());
-  const machines = { endpoint: "https://10.157.0.11:6443", nodes: nodes("home", "10.157.0", 1, 1) };
+  const machines = {
+    endpoint: "https://10.157.0.11:6443",
+    nodes: nodes("home", "10.157.0", { controlPlane: 1, workers: 1 }),
+  };
   const lab = await Lab.start("rehearse", machines, { project: project.root });
 
   await step("brings up a stack with a DNS endpoint, kube-proxy and no CNI", async () => {

@@ -18,12 +18,15 @@ export async function commit(folder: string): Promise<void> {
   await git(folder, "commit", "--quiet", "--message=change");
 }
 
-/** Commits this working tree to a new repository, which shares its packages and simulator. */
+/**
+ * Copies this working tree to a new repository, and returns its path. The copy shares node_modules
+ * and the compiled machine simulator.
+ */
 export async function copyRepository(): Promise<string> {
   const copy = mkdtempSync(join(tmpdir(), "repository-"));
   onTestFinished(() => rmSync(copy, { recursive: true, force: true }));
   const files = await git(root, "ls-files", "--cached", "--others", "--exclude-standard");
-  // The simulator is rebuilt if its sources look newer.
+  // Keep the timestamps, because the simulator is rebuilt if its sources look newer.
   for (const file of files.split("\n").filter((file) => existsSync(join(root, file))))
     cpSync(join(root, file), join(copy, file), { preserveTimestamps: true });
   await git(copy, "init", "--quiet", "--initial-branch=main");

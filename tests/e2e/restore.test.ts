@@ -9,7 +9,7 @@ import { waitForOutput } from "./processes.ts";
 test("a cluster that has lost quorum is restored with its data", async () => {
   const lab = await Lab.start("restore", {
     endpoint: "https://10.145.0.13:6443",
-    nodes: nodes("rest", "10.145.0", 3, 1),
+    nodes: nodes("rest", "10.145.0", { controlPlane: 3, workers: 1 }),
     nodeTimeout: 120,
   });
   await step("brings up the cluster", () => lab.up());
@@ -39,7 +39,7 @@ test("a cluster that has lost quorum is restored with its data", async () => {
     await lab.kubectl("create", "configmap", "later");
   });
 
-  await step("two disks are lost, and the third has a local volume", async () => {
+  await step("after two disks are lost, restore refuses to erase a local volume", async () => {
     for (const name of ["rest-c1", "rest-c2"]) await lab.power(name, "wipe");
     const photo = join(lab.folder, "machines/rest-c3/ephemeral/photos/1.jpg");
     mkdirSync(dirname(photo));
@@ -48,7 +48,7 @@ test("a cluster that has lost quorum is restored with its data", async () => {
     rmSync(photo);
   });
 
-  await step("the remaining data was saved, and is usable", async () => {
+  await step("the surviving node's etcd data was saved, and is usable", async () => {
     const folder = join(lab.folder, "backups");
     const rescued = readdirSync(folder).find((name) => name.endsWith("rescued-rest-c3.db"));
     expect((await verifySnapshot(join(folder, `${rescued}`))).members).toHaveLength(3);

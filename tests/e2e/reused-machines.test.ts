@@ -1,10 +1,13 @@
-/** Machines that belonged to another cluster become nodes of this one. */
+/**
+ * Machines that belonged to another cluster become nodes of this one. The lab fault
+ * `used@<version>` gives a machine that version of Talos on its disk, without a config.
+ */
 import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 
-const [c1, c2, c3, c4, c5, c6, w1] = nodes("used", "10.113.0", 6, 1);
+const [c1, c2, c3, c4, c5, c6, w1] = nodes("used", "10.113.0", { controlPlane: 6, workers: 1 });
 
 test("machines with an old Talos version, schematic or data can be reused", async () => {
   const settings = {

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { Lab, nodes, step, toLoopback } from "./lab.ts";
 
 test("the stack adopts CAs that talosctl has rotated", async () => {
-  const [controlPlane, worker] = nodes("rotate", "10.159.0", 1, 1);
+  const [controlPlane, worker] = nodes("rotate", "10.159.0", { controlPlane: 1, workers: 1 });
   if (!controlPlane || !worker) throw new Error("unreachable");
   const lab = await Lab.start("rotate-ca", {
     endpoint: "https://10.159.0.11:6443",

@@ -7,7 +7,7 @@ import { killUpAt } from "./processes.ts";
 test("a bad edit leaves the node on its previous config", async () => {
   const settings = {
     endpoint: "https://10.171.0.11:6443",
-    nodes: nodes("safe", "10.171.0", 1, 1),
+    nodes: nodes("safe", "10.171.0", { controlPlane: 1, workers: 1 }),
     talosContract: "v1.14",
   };
   const lab = await Lab.start("safe-config", settings);
@@ -27,7 +27,7 @@ test("a bad edit leaves the node on its previous config", async () => {
     expect(output).not.toContain("Rolling back");
   });
 
-  await step("an edit that has no effect is rolled back", async () => {
+  await step("a misspelled sysctl, which has no effect, is rolled back", async () => {
     edit(configDocument("SysctlConfig", { params: { "vm.swapiness": "10" } }));
     expect(await lab.expectUpFails(60)).toMatch(/was rolled back.*vm\.swapiness/);
     expect(await workerConfig()).toBe(original);
@@ -47,7 +47,7 @@ test("a bad edit leaves the node on its previous config", async () => {
     expect(await lab.machine("safe-w1")).toMatchObject({ boots });
   });
 
-  await step("a harmless network edit, a reboot, and a worker's role and taint", async () => {
+  await step("a valid edit of network, environment, labels and taints is applied", async () => {
     edit(
       configDocument("ResolverConfig", { nameservers: [{ address: "127.0.0.53" }] }),
       configDocument("EnvironmentConfig", { variables: { A: "b" } }),

@@ -42,7 +42,7 @@ const webhook = {
 test("a snapshot is restored in a lab of another clone", async () => {
   const settings = {
     endpoint: "https://10.156.0.11:6443",
-    nodes: nodes("snap", "10.156.0", 1, 1),
+    nodes: nodes("snap", "10.156.0", { controlPlane: 1, workers: 1 }),
   };
   const source = await Lab.start("snapshot", settings);
   await source.up();
@@ -86,10 +86,14 @@ test("a snapshot is restored in a lab of another clone", async () => {
   await source.stop();
 
   const checkout = await copyRepository();
-  const [file, key, otherKey] = ["kept.db", ".lab/own.yaml", ".lab/other.yaml"] as const;
+  const [file, rightSecrets, wrongSecrets] = [
+    "kept.db",
+    ".lab/own.yaml",
+    ".lab/other.yaml",
+  ] as const;
   writeFileSync(join(checkout, file), "no snapshot");
-  cpSync(join(source.folder, "talsecret.lab.yaml"), join(checkout, key));
-  await source.run("talosctl", "gen", "secrets", "--output-file", join(checkout, otherKey));
+  cpSync(join(source.folder, "talsecret.lab.yaml"), join(checkout, rightSecrets));
+  await source.run("talosctl", "gen", "secrets", "--output-file", join(checkout, wrongSecrets));
   const restoreWith = (secrets: string) =>
     Lab.start(
       "restored",
@@ -97,15 +101,15 @@ test("a snapshot is restored in a lab of another clone", async () => {
       { snapshot: join(checkout, file), project: checkout },
     );
   await step("refuses a damaged file", () =>
-    expect(restoreWith(key)).rejects.toThrow(/kept\.db cannot be restored/),
+    expect(restoreWith(rightSecrets)).rejects.toThrow(/kept\.db cannot be restored/),
   );
   cpSync(snapshot, join(checkout, file));
   await step("refuses another cluster's encryption key", () =>
-    expect(restoreWith(otherKey)).rejects.toThrow(/encrypted with another key/),
+    expect(restoreWith(wrongSecrets)).rejects.toThrow(/encrypted with another key/),
   );
   // A database file copied from a node has no checksum at its end.
   writeFileSync(join(checkout, file), readFileSync(snapshot).subarray(0, -32));
-  const lab = await step("restores a database file", () => restoreWith(key));
+  const lab = await step("restores a database file", () => restoreWith(rightSecrets));
   await step("adopts the cluster", async () => {
     await lab.up();
     await lab.writeCredentials();
@@ -127,5 +131,5 @@ test("a snapshot is restored in a lab of another clone", async () => {
       "--namespace=default",
       "--output=jsonpath={.data.a}",
     ),
-  ).toBe("Yg==");
+  ).toBe(btoa("b"));
 });

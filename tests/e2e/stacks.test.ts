@@ -29,11 +29,11 @@ async function expectPatches(lab: Lab, folder: string, address: string): Promise
   }
 }
 
-test("the stack phoebe runs one node behind a Cilium load balancer", async () => {
+test("Pulumi.phoebe.yaml runs one node behind a Cilium load balancer", async () => {
   const { talosVersion, kubernetesVersion } = readStackFile(root, "Pulumi.phoebe.yaml");
   const older = { talosVersion: "v1.13.3", kubernetesVersion: "v1.36.3" };
   const lab = await Lab.start("phoebe", older, { stack: "phoebe" });
-  await step("phoebe comes up on older versions", () => lab.up());
+  await step("it comes up on older versions", () => lab.up());
   await lab.writeCredentials();
   const client = new TrafficClient(lab.read("kubeconfig.phoebe"));
   await client.start();
@@ -44,6 +44,7 @@ test("the stack phoebe runs one node behind a Cilium load balancer", async () =>
   expect(client.acknowledged.length).toBeGreaterThan(10);
   expect(await lab.machine("phoebe-k-ctrl-01")).toMatchObject({ talosVersion, upgrades: 1 });
   await lab.writeCredentials();
+  // The stack's node is at 10.60.0.10 and its endpoint at 10.80.0.8. The lab maps 10.x to 127.x.
   await expectPatches(lab, "patches", "10.60.0.10");
   expect(lab.read("kubeconfig.phoebe")).toContain("https://127.80.0.8:6443");
   await lab.kubectl("--server=https://127.60.0.10:6443", "get", "servicemonitors");
@@ -63,7 +64,7 @@ test("the stack phoebe runs one node behind a Cilium load balancer", async () =>
   await step("adopts the cluster after the state is lost", () => expectAdoptedAfterStateLoss(lab));
 });
 
-test("the stack homelab runs three control plane nodes of two architectures", async () => {
+test("Pulumi.homelab.yaml runs three control plane nodes of two architectures", async () => {
   const lab = await Lab.start("homelab", {}, { stack: "homelab" });
   await step("homelab comes up", () => lab.up());
   await lab.writeCredentials();

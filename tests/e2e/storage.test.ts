@@ -15,7 +15,7 @@ const rebuildMs = Number(process.env.REBUILD_SECONDS ?? 10) * 1000;
 const env = { PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 12) / 1000) };
 
 test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 150 }, async () => {
-  const declared = nodes("data", "10.116.0", 1, 2);
+  const declared = nodes("data", "10.116.0", { controlPlane: 1, workers: 2 });
   const versions = { talosVersion: "v1.14.0", talosContract: "v1.14" };
   const lab = await Lab.start("storage", {
     endpoint: "https://10.116.0.11:6443",
@@ -101,7 +101,7 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
     });
   }
 
-  await step("the storage gate can be skipped", async () => {
+  await step("PHOEBE_SKIP_GATES skips the storage check", async () => {
     const { exitCode, all } = await removeWorker({ PHOEBE_SKIP_GATES: "storage" });
     expect(all).toContain("skipping the storage gate for data-w2");
     expect(exitCode, all).toBe(0);

@@ -40,7 +40,7 @@ export function postgresCrd({ fails }: { fails: boolean }): ReturnType<typeof cr
   return crd("postgresql.cnpg.io", "v1", "Cluster", { versions, conversion });
 }
 
-/** The Longhorn CRDs that the storage gate reads. */
+/** The Longhorn CRDs that phoebe's storage health check reads. */
 export const longhornCrds = ["Volume", "Engine", "Replica", "Setting"].map((kind) =>
   crd("longhorn.io", "v1beta2", kind),
 );
@@ -74,6 +74,7 @@ const storageSystems = {
     status: (isHealthy: boolean, isRebuilding: boolean) => ({
       "longhorn.io/v1beta2/%/volumes/media": { robustness: isHealthy ? "healthy" : "degraded" },
       "longhorn.io/v1beta2/%/engines/media-e-0": {
+        // Longhorn marks a rebuilding replica as write-only (WO).
         replicaModeMap: { one: "RW", other: isRebuilding ? "WO" : null },
       },
     }),

@@ -29,7 +29,7 @@ const killPoints = [
 test("an upgrade resumes after each kill, and loses no acknowledged write", async () => {
   const settings = {
     endpoint: "https://10.121.0.8:6443",
-    nodes: nodes("up", "10.121.0", 3, 1),
+    nodes: nodes("up", "10.121.0", { controlPlane: 3, workers: 1 }),
     ...older,
   };
   const lab = await Lab.start("upgrade", settings, { files: virtualIpPatch("10.121.0.8") });

@@ -7,7 +7,7 @@ import { Lab, nodes, root, step, toLoopback } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
 import { SimulatedStorage } from "./storage.ts";
 
-/** Scales the storage waits: healthy storage passes after 5 s, and stuck storage fails at 25 s. */
+/** Makes phoebe check storage every 5 s, and give up after 25 s without a rebuild. */
 const env = { PHOEBE_STORAGE_TIMEOUT: "300" };
 
 const readLog = (output: string) =>
@@ -16,7 +16,7 @@ const readLog = (output: string) =>
 test("a rollout is visible while it runs, after Ctrl-C and after a failure", async () => {
   const lab = await Lab.start("watch", {
     endpoint: "https://10.180.0.11:6443",
-    nodes: nodes("watch", "10.180.0", 1, 2),
+    nodes: nodes("watch", "10.180.0", { controlPlane: 1, workers: 2 }),
   });
   await step("a bring-up ends with a summary", async () => {
     expect((await lab.up()).text).toMatch(
@@ -48,7 +48,7 @@ test("a rollout is visible while it runs, after Ctrl-C and after a failure", asy
     storage.isRebuildPaused = false;
   });
 
-  await step("Ctrl-C names the cordoned node, and the progress goes stale", async () => {
+  await step("after Ctrl-C, the cordoned node is named and --watch shows stale data", async () => {
     await waitForOutput(run, /installing Talos v1.14.2 on watch-w1/);
     const isStale = waitForOutput(
       watcher,

@@ -1,4 +1,7 @@
-/** Machines that have one address from DHCP, and another from their config. */
+/**
+ * Machines that have one address from DHCP (`maintenanceAddress`), and a static one from their
+ * config. Static addresses start at 192.0.2.11 for c1 and 192.0.2.21 for w1. DHCP's are 100 higher.
+ */
 import { expect, test } from "vitest";
 import { converge, expectStopped, previewText, smallCluster } from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
@@ -28,18 +31,21 @@ async function clusterWithNewWorker(): Promise<Simulation> {
   return sim;
 }
 
-test.each(["empty", "used"])("%s machines are installed at their DHCP addresses", async (kind) => {
-  const sim = new Simulation({ controlPlane: 3, workers: 1 });
-  for (const { hostname } of sim.stack.nodes) {
-    assignStaticAddress(sim, hostname);
-    if (kind === "used") sim.preinstallTalos(hostname);
-  }
-  expect(await previewText(sim)).toContain("the machine at 192.0.2.111");
-  await converge(sim);
+test.each(["empty", "preinstalled"])(
+  "%s machines are installed at their DHCP addresses",
+  async (kind) => {
+    const sim = new Simulation({ controlPlane: 3, workers: 1 });
+    for (const { hostname } of sim.stack.nodes) {
+      assignStaticAddress(sim, hostname);
+      if (kind === "preinstalled") sim.preinstallTalos(hostname);
+    }
+    expect(await previewText(sim)).toContain("the machine at 192.0.2.111");
+    await converge(sim);
 
-  for (const node of sim.stack.nodes) node.maintenanceAddress = undefined;
-  expect((await converge(sim)).changes).toEqual([]);
-});
+    for (const node of sim.stack.nodes) node.maintenanceAddress = undefined;
+    expect((await converge(sim)).changes).toEqual([]);
+  },
+);
 
 test("installation continues if the machine moves before acknowledging its config", async () => {
   const sim = await clusterWithNewWorker();
@@ -83,7 +89,7 @@ test("a machine that inherits an unreachable node's DHCP lease is not erased", a
   sim.addNode("w3").dhcpAddress = "192.0.2.122";
   sim.stack.remove("w3");
   sim.inject("unreachable", "w2");
-  sim.loseState();
+  sim.losePulumiState();
   expectStopped(await sim.up(), /it was installed before.*192.0.2.122 may be another one/);
 });
 
@@ -92,7 +98,7 @@ test("reinstalling at a maintenanceAddress warns that it may erase another machi
   await converge(sim);
   sim.wipe("w2");
   sim.wait(120);
-  sim.stack.node("w2").generation = 2;
+  sim.stack.node("w2").generation = 2; // Permits the reinstall.
   expect(JSON.stringify((await sim.preview()).warnings)).toContain("may be another one");
   await converge(sim);
 });
@@ -147,7 +153,7 @@ test.each(["c3", "w1"])(
 );
 
 test.each(["reset", "restore"] as const)(
-  "%s warns that the machine at a silent node's maintenanceAddress may be another one",
+  "%s warns that the machine at an unreachable node's maintenanceAddress may be another one",
   async (command) => {
     const sim = new Simulation({ controlPlane: 1, workers: 0 });
     const lease = assignStaticAddress(sim, "c1");
@@ -155,8 +161,7 @@ test.each(["reset", "restore"] as const)(
     sim.wipe("c1");
     sim.wait(120);
     const shown: string[] = [];
-    sim.operator.askConsent = async ({ identityWarnings = [] }) =>
-      void shown.push(...identityWarnings);
+    sim.user.askConsent = async ({ identityWarnings = [] }) => void shown.push(...identityWarnings);
     expect((await sim[command]()).error).toBeFalsy();
     expect(shown.join()).toContain(`machine in maintenance mode at ${lease}`);
   },

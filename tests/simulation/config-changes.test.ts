@@ -41,7 +41,7 @@ describe("try mode", () => {
     expect(changes.slice(-2)).toEqual(["applyConfig w1 try", "applyConfig w1 no-reboot"]);
   });
 
-  test.each([["lockOut"], ["lockOut", "reboot"]] as const)(
+  test.each([["lockOut"], ["lockOut", "needsReboot"]] as const)(
     "an edit that cuts the connection leaves the old config (%#)",
     async (...patches) => {
       const sim = await smallCluster();
@@ -60,7 +60,7 @@ describe("try mode", () => {
     sim.stack.patch("lockOut");
     sim.after("applyConfig c1 try", () => sim.kill());
     expect((await sim.up()).outcome).toBe("killed");
-    sim.wait(61);
+    sim.wait(61); // Past the timeout of try mode.
     expect(sim.machine("c1")).toMatchObject({ active, persisted: active });
   });
 
@@ -68,13 +68,13 @@ describe("try mode", () => {
     const sim = await smallCluster();
     let tried: string | undefined;
     sim.stack.patch("network", "w1");
-    sim.stack.patch("reboot", "w1");
+    sim.stack.patch("needsReboot", "w1");
     sim.after("applyConfig w1 try", () => {
       tried = sim.machine("w1").active?.text;
     });
     const { changes } = await converge(sim);
     expect(tried).toContain("NetworkRuleConfig");
-    expect(tried).not.toContain("GRPC_GO");
+    expect(tried).not.toContain("GRPC_GO"); // The variable that `needsReboot` sets.
     expect(changes.slice(-4)).toEqual([
       "applyConfig w1 try",
       "applyConfig w1 no-reboot",
@@ -109,7 +109,7 @@ describe("try mode", () => {
 
 test("a reboot whose acknowledgement is lost is not repeated", async () => {
   const sim = await smallCluster();
-  sim.stack.patch("reboot", "w1");
+  sim.stack.patch("needsReboot", "w1");
   sim.after("reboot w1", throwing(noAnswer));
   expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "reboot w1"]);
 });
@@ -137,7 +137,7 @@ describe("a rollback", () => {
     sim.stack.patch("crashApiServer");
     sim.before(
       (call) => call.startsWith("applyConfig") && pods.value?.breaks.apiServer === true,
-      () => sim.later(300, sim.inject("kubeletDown", "c1")),
+      () => sim.injectFor(300, "kubeletDown", "c1"),
     );
     const { error, seconds } = await sim.up();
     expect(error).toContain("was rolled back");
@@ -146,7 +146,7 @@ describe("a rollback", () => {
 
   test("does not reboot if etcd would lose quorum, and leaves the node cordoned", async () => {
     const sim = await Simulation.running();
-    sim.stack.patch("reboot");
+    sim.stack.patch("needsReboot");
     sim.stack.patch("crashKubelet");
     sim.after("reboot c1", () => sim.inject("etcdDown", "c2"));
     const run = await sim.up();
@@ -169,7 +169,7 @@ describe.each([
   ["unmatchedVolume", "no disks matched selector"],
   ["unknownModule", "module not found"],
   ["unknownSysctl", "no such file or directory"],
-] as const)("a setting without effect (%s)", (patch, cause) => {
+] as const)("a setting that Talos accepts but cannot put into effect (%s)", (patch, cause) => {
   test("fails the edit that adds it, also after a kill", async () => {
     const sim = await smallCluster();
     sim.stack.patch(patch, "w1");

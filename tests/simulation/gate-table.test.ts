@@ -6,8 +6,9 @@ import { expect, onTestFinished, test } from "vitest";
 import { type Disruption, type Gate, gates, gateTable } from "../../rollout/gate-table.ts";
 import { Simulation } from "./simulation.ts";
 
-/** For each gate, creates an unsafe situation in which that gate must block the run. */
+/** Unsafe situations that a gate must block. The lease, drain and snapshot gates need none. */
 const hazards: Partial<Record<Gate, (sim: Simulation) => void>> = {
+  // The rollout must halt while another node is down.
   halt: (sim) => sim.inject("unreachable", "w1"),
   etcd: (sim) => sim.inject("etcdDown", "c5"),
   storage: (sim) => sim.inject("replicaFailed", "w1"),
@@ -37,10 +38,11 @@ const triggers: Record<Exclude<Disruption, "live">, Trigger> = {
   restart: upAfter(outdateKubelet),
   reboot: upAfter((sim) => {
     outdateKubelet(sim);
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
   }),
   upgrade: upAfter(({ stack }) => Object.assign(stack, { talosVersion: "v1.14.2" })),
   kubernetes: upAfter(({ stack }) => Object.assign(stack, { kubernetesVersion: "v1.36.0" })),
+  // A config change while every API server is down.
   outage: upAfter((sim) => {
     outdateKubelet(sim);
     for (const hostname of ["c1", "c2", "c3", "c4", "c5"]) sim.drift(hostname, "crashApiServer");
@@ -51,6 +53,7 @@ const triggers: Record<Exclude<Disruption, "live">, Trigger> = {
     sim.wait(120);
     return sim.removeNode("c1", "reset");
   },
+  // The workers' reboots after `phoebe restore`.
   resync: (sim, injectFault) => {
     for (const hostname of ["c1", "c2", "c3"]) sim.wipe(hostname);
     // Inject the hazard into w1 after its reboot, so that it has to block the reboot of w2.
@@ -58,32 +61,36 @@ const triggers: Record<Exclude<Disruption, "live">, Trigger> = {
       () => sim.cluster.history.at(-1)?.text.endsWith(") has rebooted") === true,
       () => {
         injectFault();
+        // Backdate the fault, because the simulation excuses phoebe for missing a recent one.
         sim.machine("w1").faultedAt = 0;
       },
     );
     return sim.restore();
   },
+  // Removing the etcd member of a lost machine.
   forget: (sim) => {
     sim.inject("powerOff", "c1");
     sim.wait(120);
     return sim.removeNode("c1", "lost");
   },
   rollback: (sim, injectFault) => {
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
     sim.stack.patch("crashKubelet", "c1");
     sim.after("reboot c1", injectFault);
     return sim.up();
   },
+  // A second run checks and uncordons the node that the first is draining.
   verify: (sim) => {
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
     sim.after("drain c1", () => {
-      sim.stack.revert("reboot");
-      sim.startSecondOperator();
+      sim.stack.revert("needsReboot");
+      sim.startConcurrentUp();
     });
     return sim.up();
   },
 };
 
+// In the table, "-" means that a gate does not apply.
 const cells = Object.entries(triggers).flatMap(([row, trigger]) => {
   const rules = gateTable[row as Disruption];
   return gates.filter((gate) => rules[gate] !== "-").map((gate) => ({ row, gate, rules, trigger }));

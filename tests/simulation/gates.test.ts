@@ -1,6 +1,7 @@
 /**
  * Tests the safety checks ("gates") that block a drain, restart or reboot, and their exceptions. A
- * node is "unverified" from when phoebe changes it until it passes its health checks.
+ * node is "unverified" from when phoebe changes it until it passes its health checks. The lease
+ * is the cluster-wide lock. `smallCluster` has the control plane node c1 and the worker w1.
  */
 import { describe, expect, test } from "vitest";
 import { ApiError, ClientError } from "../../clients/errors.ts";
@@ -20,10 +21,10 @@ import { targetedUp } from "./targeted-up.ts";
 
 describe("without the Kubernetes API", () => {
   test.each([
-    ["reboot", "apiUnreachable"],
-    ["reboot", "apiUnauthorized"],
+    ["needsReboot", "apiUnreachable"],
+    ["needsReboot", "apiUnauthorized"],
     ["apiServer", "apiUnreachable"],
-  ] as const)("a control plane node gets no %s edit on %s", async (patch, fault) => {
+  ] as const)("a control plane node does not get the patch %s during %s", async (patch, fault) => {
     const sim = await smallCluster();
     sim.stack.patch(patch, "c1");
     sim.inject(fault);
@@ -32,7 +33,7 @@ describe("without the Kubernetes API", () => {
 
   test("a refused connection does not prove that the API servers are down", async () => {
     const sim = await smallCluster();
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
     rewriteApi(/./, throwing(new ClientError("unavailable", "connection refused")));
     expectStopped(await sim.up(), "connection refused");
   });
@@ -42,7 +43,7 @@ describe("without the Kubernetes API", () => {
     sim.inject("kubeletDown", "w1");
     sim.inject("apiUnreachable");
     sim.wait(120);
-    sim.stack.patch("reboot", "w1");
+    sim.stack.patch("needsReboot", "w1");
     expectStopped(await sim.up(), runbook.api);
   });
 
@@ -89,7 +90,7 @@ describe("the lease", () => {
   ] as const)("is held to reboot %s with storage %s: %s", async (hostname, storage, expected) => {
     const sim = await smallCluster({ storage });
     let isHeld: boolean | undefined;
-    sim.stack.patch("reboot", hostname);
+    sim.stack.patch("needsReboot", hostname);
     sim.before("reboot", () => {
       isHeld = sim.cluster.lease?.holder !== undefined;
     });
@@ -99,8 +100,8 @@ describe("the lease", () => {
 
   test("makes a second run wait, which then does not repeat the reboot", async () => {
     const sim = await smallCluster({ storage: "longhorn" });
-    sim.stack.patch("reboot", "w1");
-    const second = sim.startSecondOperator();
+    sim.stack.patch("needsReboot", "w1");
+    const second = sim.startConcurrentUp();
     const runs = [await sim.up(), await second];
     expect(runs.map(({ error }) => error)).toEqual(["", ""]);
     expect(runs.flatMap(disruptionsOf)).toEqual(["drain w1", "reboot w1"]);
@@ -111,8 +112,8 @@ describe("the lease", () => {
     sim.stack.patch("apiServer");
     sim.after("POST /apis/coordination", () => sim.kill());
     await sim.up();
-    const second = sim.startSecondOperator();
-    await sim.preview();
+    const second = sim.startConcurrentUp();
+    await sim.preview(); // Virtual time only passes while a foreground command runs.
     const { outcome, seconds } = await second;
     expect(outcome).toBe("succeeded");
     expect(seconds).toSatisfy((value: number) => value > 120 && value < 180);
@@ -120,7 +121,7 @@ describe("the lease", () => {
 
   test("stops a run that has lost it", async () => {
     const sim = await smallCluster();
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
     sim.after("drain c1", () =>
       Object.assign(sim.cluster.lease?.object.spec, { holderIdentity: "bob" }),
     );
@@ -133,14 +134,14 @@ describe("the lease", () => {
 describe("etcd", () => {
   test("is checked before the drain", async () => {
     const sim = await Simulation.running();
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
     sim.inject("etcdDown", "c2");
     expectStopped(await sim.up(), /quorum without c1: c2/);
   });
 
   test("is checked again right before the reboot", async () => {
     const sim = await Simulation.running();
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
     sim.after("applyConfig c1 staged", () => sim.inject("etcdDown", "c2"));
     expect(disruptionsOf(await sim.up())).toEqual(["drain c1"]);
     expect(sim.isCordoned("c1")).toBe(false);
@@ -150,14 +151,14 @@ describe("etcd", () => {
   test("lets a node reboot whose own member is down", async () => {
     const sim = await Simulation.running({ controlPlane: 5 });
     sim.inject("etcdDown", "c5");
-    sim.after("reboot c1", sim.inject("etcdDown", "c1"));
-    sim.stack.patch("reboot", "c1");
+    sim.injectUntil("reboot c1", "etcdDown", "c1");
+    sim.stack.patch("needsReboot", "c1");
     await converge(sim);
   });
 
   test("loses the quorum of two members only with allowQuorumLoss", async () => {
     const sim = await Simulation.running({ controlPlane: 2 });
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
     expectStopped(await sim.up(), "allowQuorumLoss");
     sim.stack.allowQuorumLoss = true;
     await converge(sim);
@@ -167,7 +168,7 @@ describe("etcd", () => {
 describe("storage", () => {
   async function pendingReboot(storage: "ceph" | "longhorn") {
     const sim = await smallCluster({ storage });
-    sim.stack.patch("reboot", "w1");
+    sim.stack.patch("needsReboot", "w1");
     return sim;
   }
 
@@ -184,7 +185,7 @@ describe("storage", () => {
 
   test("a Ceph status from before the previous node returned does not count", async () => {
     const sim = await smallCluster({ workers: 2, storage: "ceph" });
-    sim.stack.patch("reboot", "w1", "w2");
+    sim.stack.patch("needsReboot", "w1", "w2");
     sim.before("reboot w1", () => {
       const items = sim.cluster.storage.list("cephclusters");
       Object.assign(items[0].status.ceph, { health: "HEALTH_OK", details: {} });
@@ -200,6 +201,7 @@ describe("storage", () => {
     async (failing) => {
       const sim = await pendingReboot("longhorn");
       const times: number[] = [];
+      // The health check lists the volumes that lack the label phoebe.dev/ignore.
       rewriteApi(/volumes\?.*ignore/, (answer) => {
         if (times.push(sim.cluster.scheduler.now) === failing) throw new ApiError(429, "slow down");
         return answer;
@@ -227,14 +229,15 @@ describe("storage", () => {
   test("a long rebuild is waited for", async () => {
     const sim = await pendingReboot("longhorn");
     sim.cluster.storage.rebuildSeconds = 2000;
-    sim.inject("replicaFailed", "c1")();
+    const startRebuild = sim.inject("replicaFailed", "c1");
+    startRebuild();
     expect((await converge(sim)).seconds).toBeGreaterThan(1000);
   });
 
   test("a node reported as NotReady reboots without storage check or drain", async () => {
     const sim = await pendingReboot("longhorn");
     sim.inject("storageError");
-    sim.after("reboot w1", sim.inject("kubeletDown", "w1"));
+    sim.injectUntil("reboot w1", "kubeletDown", "w1");
     sim.wait(120);
     expect(disruptionsOf(await converge(sim))).toEqual(["reboot w1"]);
   });
@@ -242,7 +245,7 @@ describe("storage", () => {
   test("the only node reboots without storage check or drain", async () => {
     const sim = await smallCluster({ workers: 0, storage: "longhorn" });
     sim.inject("storageError");
-    sim.stack.patch("reboot");
+    sim.stack.patch("needsReboot");
     expect(disruptionsOf(await converge(sim))).toEqual(["reboot c1"]);
   });
 
@@ -257,7 +260,7 @@ describe("storage", () => {
   test("a resumed run removes its own cordon, and no manual one", async () => {
     const sim = await smallCluster({ workers: 2, storage: "longhorn" });
     sim.cordonByHand("w2");
-    sim.stack.patch("reboot", "w1", "w2");
+    sim.stack.patch("needsReboot", "w1", "w2");
     sim.after("drained w1", () => sim.kill());
     await sim.up();
     await converge(sim);
@@ -281,7 +284,7 @@ test("a drain logs the PodDisruptionBudgets that block it, except those of stora
   ];
   rewriteApi(/budgets/, () => ({ items }));
   rewriteApi(/nodeName%3Dw1/, () => ({ items: [{ metadata: { namespace: "ns", labels } }] }));
-  sim.stack.patch("reboot", "w1");
+  sim.stack.patch("needsReboot", "w1");
   expect((await converge(sim)).log.join().match(/budget \S+/g)).toEqual(["budget ns/web"]);
 });
 
@@ -289,7 +292,7 @@ describe("a halted rollout", () => {
   test("disrupts no healthy node while another is unreachable, until that is paused", async () => {
     const sim = await smallCluster();
     sim.inject("powerOff", "w1");
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
     expectStopped(await sim.up(), /w1 .* is unreachable.*paused: true/);
     sim.stack.node("w1").paused = true;
     await converge(sim);
@@ -301,7 +304,7 @@ describe("a halted rollout", () => {
     sim.stack.talosVersion = "v1.14.2";
     expect((await sim.up()).error).toContain("lacks the disk /dev/sdb");
 
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
     expectStopped(await sim.up(), "lacks the disk /dev/sdb");
     expectStopped(await targetedUp(sim, "c1"), runbook.halted);
     expect(sim.isCordoned("w1")).toBe(true);
@@ -314,18 +317,18 @@ describe("skipping gates", () => {
   test("skips a named gate for one run, and says so", async () => {
     const sim = await smallCluster({ storage: "longhorn" });
     sim.inject("storageError");
-    sim.stack.patch("reboot", "w1");
+    sim.stack.patch("needsReboot", "w1");
     const run = await converge(sim, { skipGates: ["storage"] });
     expect(run.log.join()).toMatch(/skipping the storage gate for w1.*PHOEBE_SKIP_GATES/);
     expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
 
-    sim.stack.revert("reboot");
+    sim.stack.revert("needsReboot");
     expectStopped(await sim.up(), runbook.storage);
   });
 
   test("allows an edit that restores access to the API", async () => {
     const sim = await smallCluster();
-    sim.after("applyConfig c1 try", sim.inject("apiUnreachable"));
+    sim.injectUntil("applyConfig c1 try", "apiUnreachable");
     sim.stack.patch("network", "c1");
     await converge(sim, { skipGates: ["lease", "halt"] });
   });
@@ -337,7 +340,7 @@ describe("skipping gates", () => {
   });
 });
 
-describe("every wait ends with its cause and a runbook section", () => {
+describe("every failed wait names its cause and a troubleshooting section", () => {
   const holdLease = (sim: Simulation) => {
     sim.cluster.lease = { object: {}, holder: undefined, renewedAt: 0 };
     rewriteApi(/leases\/phoebe/, () => ({
@@ -347,7 +350,8 @@ describe("every wait ends with its cause and a runbook section", () => {
   };
   const rebuildForever = (sim: Simulation) => {
     sim.cluster.storage.rebuildSeconds = 1e7;
-    sim.inject("replicaFailed", "w1")();
+    const startRebuild = sim.inject("replicaFailed", "w1");
+    startRebuild();
   };
   const loseCpu = (sim: Simulation) =>
     sim.cluster.patchNode("c1", { status: { allocatable: { cpu: "0" } } });

@@ -1,3 +1,7 @@
+/**
+ * Runs 1000 random sequences of edits, faults and commands on simulated clusters. Each must keep
+ * the safety guarantees in docs/architecture.md and, if it can recover, end up matching its stack.
+ */
 import { expect, test } from "vitest";
 import { checkScenarios } from "./generated/property.ts";
 
@@ -17,10 +21,10 @@ test("generated scenarios keep the guarantees and converge", { timeout: 0 }, asy
     "call: applyConfig try",
     "run: rolled back",
     "run: killed",
-    "steering: canary upgraded",
-    "steering: changes beside a paused node",
-    "steering: phoebe reboot",
-    "during a run: secondOperator",
+    "feature: canary upgraded",
+    "feature: changes beside a paused node",
+    "feature: phoebe reboot",
+    "during a run: concurrentUp",
   ]) {
     expect(counts[what], what).toBeGreaterThan(20);
   }

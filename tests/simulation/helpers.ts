@@ -1,4 +1,4 @@
-/** Assertions and situations that the named tests share. */
+/** Assertions and fixtures for the hand-written simulation tests. */
 import { expect, onTestFinished } from "vitest";
 import { UserError } from "../../clients/errors.ts";
 import type { RequestOptions } from "../../clients/kubernetes.ts";
@@ -7,10 +7,10 @@ import { formatPlan } from "../../rollout/format.ts";
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
 import type { Json } from "./model/machine-config.ts";
 import { FakeTalos } from "./model/talos-api.ts";
-import type { RunResult } from "./operator.ts";
 import { type Setup, Simulation } from "./simulation.ts";
+import type { RunResult } from "./user.ts";
 
-/** A running cluster of c1 and w1, unless the setup says otherwise. */
+/** A running cluster. By default, it has the control plane node c1 and the worker w1. */
 export const smallCluster = (setup?: Setup) =>
   Simulation.running({ controlPlane: 1, workers: 1, ...setup });
 
@@ -65,9 +65,9 @@ export const throwing = (error: Error) => (): never => {
 };
 
 /**
- * Kills a command after its first call, then on a fresh cluster after its second, and so on until
- * it finishes first. A kill before a call leaves the same state as one after the previous call,
- * except for local files, so calls that change something get both.
+ * Kills a command after its first API call, then on a fresh cluster after its second, and so on.
+ * It is also killed before each mutating call, because it may have written local files since the
+ * previous call. `check` runs after each kill.
  *
  * @returns The number of kills.
  */
@@ -99,6 +99,6 @@ export async function expectSuccess(sim: Simulation, run: Promise<RunResult>): P
 }
 
 /** Makes the user decline every confirmation prompt. */
-export function declineConsent({ operator }: Simulation): void {
-  operator.askConsent = throwing(new UserError("declined"));
+export function declineConsent({ user }: Simulation): void {
+  user.askConsent = throwing(new UserError("declined"));
 }

@@ -67,7 +67,7 @@ describe("a reset is refused", () => {
   });
 });
 
-describe("a new schematic whose service waits for its config", () => {
+describe("a new schematic whose extension service waits for its config", () => {
   const serviceConfig = { apiVersion: "v1alpha1", kind: "ExtensionServiceConfig", name: "nut" };
   const isAwaitingServiceConfig = ({ stage, image, active }: Machine) =>
     stage === "running" &&
@@ -114,7 +114,7 @@ describe("a new schematic whose service waits for its config", () => {
   });
 });
 
-test("the plan warns if a repair's config precedes the node's upgrade", async () => {
+test("the plan warns if an unhealthy node gets its config before its upgrade", async () => {
   const sim = await smallCluster();
   sim.stack.schematicId = otherSchematic;
   sim.stack.patch("kubelet");
@@ -126,7 +126,7 @@ test("the plan warns if a repair's config precedes the node's upgrade", async ()
 test("a manual change is not overwritten if the API was unreachable during planning", async () => {
   const sim = await smallCluster();
   sim.drift("w1", "volume");
-  sim.later(60, sim.inject("apiUnreachable"));
+  sim.injectFor(60, "apiUnreachable");
   expectStopped(await sim.up(), "changed outside phoebe");
 });
 
@@ -136,7 +136,7 @@ describe("an older Talos on the disk has to be wiped", () => {
     sim.wipe("w1");
     sim.wait(60);
     sim.preinstallTalos("w1", "v1.13.3");
-    sim.stack.node("w1").generation++;
+    sim.stack.node("w1").generation++; // Permits the reinstall.
     expectStopped(await sim.up(), /too old to rejoin.*wipe disk sda/);
   });
 

@@ -1,7 +1,8 @@
+/** The basic life of a simulated cluster. By default, its control plane nodes are c1, c2 and c3. */
 import { expect, test } from "vitest";
 import { Simulation } from "./simulation.ts";
 
-test("a new cluster comes up, and the next run starts no step", async () => {
+test("a new cluster comes up, and the next run has nothing to do", async () => {
   const sim = new Simulation({ workers: 2 });
   expect(await sim.up()).toMatchObject({ outcome: "succeeded", error: "" });
   expect(sim.differences()).toEqual([]);
@@ -12,7 +13,7 @@ test("Talos, Kubernetes and the configs change in one run", async () => {
   const sim = await Simulation.running({ workers: 2, storage: "ceph" });
   sim.stack.talosVersion = "v1.14.2";
   sim.stack.kubernetesVersion = "v1.36.0";
-  sim.stack.patch("reboot");
+  sim.stack.patch("needsReboot");
   sim.stack.patch("network");
   expect(await sim.up()).toMatchObject({ outcome: "succeeded", error: "" });
   expect(sim.differences()).toEqual([]);

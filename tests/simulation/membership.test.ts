@@ -32,7 +32,7 @@ describe("a new cluster", () => {
     await converge(sim);
   });
 
-  test("needs no safety gates before it exists", async () => {
+  test("upgrades preinstalled machines without a drain or the cluster-wide lock", async () => {
     const sim = new Simulation({ controlPlane: 2 });
     for (const hostname of ["c1", "c2"]) sim.preinstallTalos(hostname, "v1.12.4");
     expect(disruptionsOf(await converge(sim)).sort()).toEqual(["upgrade c1", "upgrade c2"]);
@@ -88,15 +88,15 @@ test("an empty state adopts a matching cluster without changing it", async () =>
   expect((await converge(sim)).changes).toEqual([]);
 });
 
-describe("a known node in maintenance mode", () => {
-  test.each(["the state", "its Node"])(
+describe("a previously installed node in maintenance mode", () => {
+  test.each(["Pulumi's state", "its Node"])(
     "is reinstalled once per generation, even without %s",
     async (lost) => {
       const sim = await smallCluster();
       for (const generation of [2, 3]) {
         sim.wipe("w1");
         sim.wait(120);
-        if (lost === "the state") sim.loseState();
+        if (lost === "Pulumi's state") sim.losePulumiState();
         else sim.cluster.nodes.delete("w1");
         const advice = `generation in the stack file to ${generation}`;
         expect(await previewText(sim)).toContain(advice);
@@ -109,7 +109,7 @@ describe("a known node in maintenance mode", () => {
 
   test("halts the run if it got there by a reboot", async () => {
     const sim = await smallCluster();
-    sim.stack.patch("reboot");
+    sim.stack.patch("needsReboot");
     sim.after("reboot c1", () => sim.wipe("c1"));
     const { error, changes } = await sim.up();
     expect(error).toContain("came back in maintenance mode");
@@ -131,12 +131,12 @@ describe("a wiped cluster", () => {
     expectStopped(await sim.up(), "it was installed before");
   });
 
-  test.each(["the state", "a snapshot"])(
+  test.each(["Pulumi's state", "a snapshot"])(
     "is not bootstrapped again if only %s shows that it existed",
     async (evidence) => {
       const sim = await wipedCluster();
       for (const node of sim.stack.nodes) node.generation = 2;
-      if (evidence === "a snapshot") sim.loseState();
+      if (evidence === "a snapshot") sim.losePulumiState();
       else sim.cluster.snapshots.length = 0;
       const advice = /not bootstrapped again.*restore-a-cluster/;
       expect(await previewText(sim)).toMatch(advice);
@@ -164,6 +164,7 @@ describe("remove-node", () => {
       if (state !== "Ready") sim.inject("kubeletDown", "w1");
       sim.wait(120);
       if (state === "unregistered") sim.after("hostname w1", () => sim.cluster.nodes.delete("w1"));
+      // "single" is the name of the simulated volume that has only one replica.
       expectStopped(await sim.removeNode("w1", "reset"), "last replica of single");
     },
   );

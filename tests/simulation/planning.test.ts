@@ -1,6 +1,7 @@
 /**
  * Tests how previews and updates handle manual changes (drift), refuse unsafe edits and order their
- * steps. A step is one Pulumi resource, such as `w1-config`.
+ * steps. A step is one Pulumi resource, such as `w1-config`. Clusters start at Talos v1.14.1 and
+ * Kubernetes v1.35.1. `smallCluster` has the control plane node c1 and the worker w1.
  */
 import { describe, expect, test } from "vitest";
 import { formatRefusals } from "../../rollout/format.ts";
@@ -33,7 +34,7 @@ describe("drift", () => {
 
   test("shows neither declared secrets nor those added by hand", async () => {
     const sim = await smallCluster();
-    sim.drift("w1", "foreignSecret");
+    sim.drift("w1", "undeclaredSecret");
     sim.stack.patch("secretAnnotation", "w1");
     const text = await previewText(sim);
     expect(text).toContain("extraArgs.note: (redacted) → (unset)");
@@ -41,14 +42,14 @@ describe("drift", () => {
     await converge(sim);
   });
 
-  test("a manually upgraded node is blocked until the stack declares its version", async () => {
+  test("a manually upgraded node fails runs until the stack declares its version", async () => {
     const sim = await smallCluster();
     sim.upgradeByHand("c1", "v1.14.2");
     sim.wait(120);
     const advice = /c1: .*set phoebe:talosVersion to v1.14.2/;
     expect(await previewText(sim)).toMatch(advice);
     expectStopped(await sim.up(), advice);
-    // The node's own steps skip it. Only the `ready` step fails the run.
+    // The node's steps only log the advice. The cluster's final readiness check fails the run.
     const targeted = await targetedUp(sim, "c1");
     expect(targeted.changes).toEqual([]);
     expect(targeted.log.join("\n")).toMatch(advice);
@@ -81,7 +82,7 @@ describe("drift", () => {
     ["a volume", "volume"],
     ["a key", { cluster: { secret: "s3cr3t-by-hand" } }],
     ["a CA", { machine: { acceptedCAs: [{ crt: "other" }] } }],
-    ["what needs a reboot", "reboot"],
+    ["a setting that needs a reboot", "needsReboot"],
   ])("a manual change to %s is undone only with consent by node name", async (_, patch) => {
     const sim = await smallCluster();
     sim.drift("w1", patch);
@@ -100,16 +101,16 @@ describe("drift", () => {
 
   test("an edit that was killed half way and then reverted needs no consent", async () => {
     const sim = await smallCluster();
-    sim.stack.patch("reboot", "w1");
+    sim.stack.patch("needsReboot", "w1");
     sim.after("reboot w1", () => sim.kill());
     await sim.up();
-    sim.stack.revert("reboot");
+    sim.stack.revert("needsReboot");
     await converge(sim);
   });
 
   test("the next run verifies a node if a run was killed after rebooting it", async () => {
     const sim = await smallCluster();
-    sim.stack.patch("reboot", "w1");
+    sim.stack.patch("needsReboot", "w1");
     sim.after("reboot w1", () => sim.kill());
     await sim.up();
     sim.wait(120);
@@ -188,7 +189,7 @@ test("a config change does not depend on the platform", async () => {
   await converge(sim);
 });
 
-test("a refusal is named once, with all of its nodes", async () => {
+test("a refused edit is reported once, with all of its nodes", async () => {
   const sim = await smallCluster();
   sim.stack.patch("podSubnet");
   expect((await sim.preview()).refusals).toMatchObject([{ hostnames: ["c1", "w1"] }]);
@@ -228,16 +229,16 @@ describe("an update that targets one node", () => {
 });
 
 describe("the order of a run", () => {
-  test("a reinstall precedes version steps", async () => {
+  test("a reinstall precedes upgrades", async () => {
     const sim = await Simulation.running();
     sim.wipe("c3");
     sim.wait(120);
-    sim.stack.node("c3").generation = 2;
+    sim.stack.node("c3").generation = 2; // Permits a reinstall.
     Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });
     expect((await converge(sim)).changes[0]).toBe("applyConfig c3 maintenance");
   });
 
-  test("an unhealthy node's config precedes version steps and healthy nodes", async () => {
+  test("an unhealthy node's config precedes upgrades and changes to healthy nodes", async () => {
     const sim = await smallCluster();
     sim.drift("w1", "crashKubelet");
     sim.wait(120);
@@ -255,7 +256,7 @@ describe("the order of a run", () => {
     expect(disruptionsOf(await converge(sim))).toEqual(["upgrade c1"]);
   });
 
-  test("a step stops if its node needs more than the run planned", async () => {
+  test("a step stops if its node needs a more disruptive change than was planned", async () => {
     const sim = await smallCluster();
     sim.stack.patch("sysctl");
     sim.after("applyConfig c1", () => sim.drift("w1", "kubelet"));
@@ -289,16 +290,16 @@ describe("the order of a run", () => {
     sim.before("upgradeProxy", () => sim.kill());
     await sim.up();
     await converge(sim);
-    expect(sim.cluster.proxyVersion).toBe("v1.36.0");
+    expect(sim.cluster.kubeProxyVersion).toBe("v1.36.0");
   });
 });
 
 describe("a paused node", () => {
   test("is not changed by a step that an earlier run had allowed to reboot it", async () => {
     const sim = await smallCluster();
-    sim.stack.patch("reboot", "w1");
+    sim.stack.patch("needsReboot", "w1");
     await converge(sim);
-    sim.stack.revert("reboot");
+    sim.stack.revert("needsReboot");
     sim.stack.node("w1").paused = true;
     expect(await previewText(sim)).toMatch(/w1 +paused; pending: config: reboots/);
     expect(await converge(sim)).toMatchObject({
@@ -341,7 +342,7 @@ describe("a preview without access to the cluster", () => {
   test("plans the same actions as one with access", async () => {
     const sim = await offlineCluster();
     Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });
-    sim.stack.patch("reboot");
+    sim.stack.patch("needsReboot");
     const { actions, kubernetesUpgrade } = await sim.preview();
     sim.heal();
     expect(await sim.preview()).toMatchObject({
@@ -364,7 +365,7 @@ describe("a preview without access to the cluster", () => {
 
   test("names new, reinstalled and removed nodes", async () => {
     const sim = await offlineCluster();
-    sim.stack.node("c1").generation = 2;
+    sim.stack.node("c1").generation = 2; // Permits a reinstall.
     sim.stack.remove("w1");
     sim.addNode("w2");
     sim.inject("unreachable", "w2");

@@ -10,6 +10,9 @@ import { stepsOf } from "../../rollout/steps.ts";
 import { smallCluster } from "./helpers.ts";
 import type { Setup, Simulation } from "./simulation.ts";
 
+const nodeIn = (progress: RunProgress | undefined, hostname: string) =>
+  progress?.nodes.find((node) => node.hostname === hostname);
+
 /** Simulates `pulumi up`, and returns the progress after each event. */
 async function recordUp(sim: Simulation) {
   const declared = sim.stack.declare();
@@ -29,6 +32,7 @@ async function recordUp(sim: Simulation) {
     });
     const report = (event: ProgressEvent) =>
       history.push(applyEvent(latest(), { ...event, at: context.clock.now() }));
+    // A step is one Pulumi resource. Its approval says what the plan allows it to do, if anything.
     for (const { input, approval } of stepsOf(declared, planned.plan, id))
       if (approval) await applyStep({ ...context, report }, input, approval, undefined);
   });
@@ -39,6 +43,7 @@ async function recordUp(sim: Simulation) {
   };
 }
 
+/** Returns a cluster of c1, w1 and w2 on Talos v1.14.1, whose stack declares v1.14.2. */
 async function beforeUpgrade(setup?: Setup): Promise<Simulation> {
   const sim = await smallCluster({ workers: 2, ...setup });
   sim.stack.talosVersion = "v1.14.2";
@@ -47,7 +52,9 @@ async function beforeUpgrade(setup?: Setup): Promise<Simulation> {
 
 test("an upgrade reports each phase, and a rising count of finished nodes", async () => {
   const { history, state, summary } = await recordUp(await beforeUpgrade());
-  const phases = new Set(history.flatMap(({ nodes }) => nodes[1]?.activity?.phase ?? []));
+  const phases = new Set(
+    history.flatMap((progress) => nodeIn(progress, "w1")?.activity?.phase ?? []),
+  );
   expect([...phases].join()).toBe("checking,pulling,draining,upgrading,rebooting,verifying");
 
   const counts = history.map(({ nodes }) => formatCount(nodes));
@@ -60,7 +67,7 @@ test("an upgrade reports each phase, and a rising count of finished nodes", asyn
 test("a wait for storage is reported until the drain begins", async () => {
   const { history } = await recordUp(await beforeUpgrade({ storage: "longhorn" }));
   const waits = history
-    .flatMap(({ nodes }) => nodes[2]?.activity ?? [])
+    .flatMap((progress) => nodeIn(progress, "w2")?.activity ?? [])
     .filter(({ waitingFor }) => waitingFor?.topic === "storage");
   expect(waits[0]?.waitingFor?.reason).toContain("Longhorn");
   expect(new Set(waits.map(({ phase }) => phase))).toEqual(new Set(["checking"]));
@@ -78,7 +85,7 @@ test.each(["the cordon", "drain w1", "upgrade w1"])(
     );
 
     const resumed = await recordUp(sim);
-    expect(resumed.history[0]?.nodes[1]?.cordoned).toBe(true);
+    expect(nodeIn(resumed.history[0], "w1")?.cordoned).toBe(true);
     expect(resumed.state).toBe("finished");
     expect(resumed.summary).not.toContain("cordoned");
   },
@@ -106,7 +113,7 @@ test("a new node's time includes installing and joining", async () => {
   const sim = await smallCluster();
   sim.addNode("w2");
   const { history, summary } = await recordUp(sim);
-  expect(history.at(-1)?.nodes[2]?.seconds).toBeGreaterThan(20);
+  expect(nodeIn(history.at(-1), "w2")?.seconds).toBeGreaterThan(20);
   expect(summary).toMatch(/w2 +done +[1-9]\w+ +installed/);
 });
 

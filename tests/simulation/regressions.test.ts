@@ -1,7 +1,8 @@
 /**
  * Defects that generated scenarios found. Some tests need no assertion, because a simulated run
  * rejects if it breaks a safety guarantee. A "used" machine has Talos on its disk, but no config.
- * An "unverified" node was changed, and has not passed its health checks since.
+ * An "unverified" node was changed, and has not passed its health checks since. An "outage" means
+ * that every API server is down. Raising a node's `generation` permits reinstalling it.
  */
 import { describe, expect, test } from "vitest";
 import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";
@@ -17,14 +18,14 @@ async function killUpAfter(sim: Simulation, call: string): Promise<void> {
 describe("between the plan and the reboot", () => {
   test("storage is checked again if another node rebooted during the drain", async () => {
     const sim = await smallCluster({ workers: 2, storage: "longhorn" });
-    sim.stack.patch("reboot", "w1");
+    sim.stack.patch("needsReboot", "w1");
     sim.after("drain w1", () => sim.powerCycle("w2"));
     expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "drain w1", "reboot w1"]);
   });
 
   test("a node that was uncordoned after its drain is drained again", async () => {
     const sim = await smallCluster();
-    sim.stack.patch("reboot", "w1");
+    sim.stack.patch("needsReboot", "w1");
     sim.after("drained w1", () => sim.cluster.patchNode("w1", { spec: { unschedulable: null } }));
     expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "drain w1", "reboot w1"]);
   });
@@ -35,7 +36,7 @@ describe("between the plan and the reboot", () => {
       metadata: { annotations: { "phoebe.dev/cordoned": null } },
       spec: { unschedulable: null },
     };
-    sim.stack.patch("reboot", "w1");
+    sim.stack.patch("needsReboot", "w1");
     sim.before("drain w1", () => sim.cluster.patchNode("w1", uncordon));
     await converge(sim);
     expect(sim.isCordoned("w1")).toBe(false);
@@ -65,9 +66,9 @@ describe("between the plan and the reboot", () => {
 describe("without the Kubernetes API", () => {
   test("an API server that is starting after a boot is not an outage", async () => {
     const sim = await smallCluster();
-    sim.stack.patch("reboot", "c1");
+    sim.stack.patch("needsReboot", "c1");
     sim.powerCycle("c1");
-    sim.later(20, sim.inject("kubeletDown", "c1"));
+    sim.injectFor(20, "kubeletDown", "c1");
     sim.stack.nodeTimeoutSeconds = 150;
     expect(disruptionsOf(await converge(sim))).toEqual(["drain c1", "reboot c1"]);
   });
@@ -100,7 +101,7 @@ describe("without the Kubernetes API", () => {
     const sim = await smallCluster();
     sim.wipe("w1");
     sim.wait(60);
-    sim.loseState();
+    sim.losePulumiState();
     sim.inject("apiUnauthorized");
     expectStopped(await sim.up(), "whether it was installed before");
   });
@@ -171,18 +172,18 @@ describe("a Kubernetes upgrade that was killed before it updated kube-proxy", ()
     const sim = await smallCluster();
     sim.stack.kubernetesVersion = "v1.36.0";
     await killUpAfter(sim, "upgradeComponents c1");
-    sim.loseState();
+    sim.losePulumiState();
     await converge(sim);
-    expect(sim.cluster.proxyVersion).toBe("v1.36.0");
+    expect(sim.cluster.kubeProxyVersion).toBe("v1.36.0");
   });
 
   test("is finished without Pulumi state although only a worker's kubelet is old", async () => {
     const sim = Simulation.unmanaged({ controlPlane: 1, workers: 1 });
     sim.drift("w1", kubeletImage("v1.35.0"));
     sim.wait(60);
-    sim.cluster.proxyVersion = "v1.35.0";
+    sim.cluster.kubeProxyVersion = "v1.35.0";
     await converge(sim);
-    expect(sim.cluster.proxyVersion).toBe("v1.35.1");
+    expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");
   });
 
   test("waits while a control plane node is paused", async () => {
@@ -227,7 +228,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
 
   test("a healthy node is uncordoned before an unhealthy one waits for storage", async () => {
     const sim = await Simulation.running({ storage: "longhorn" });
-    sim.stack.patch("reboot");
+    sim.stack.patch("needsReboot");
     await killUpAfter(sim, "reboot c2");
     sim.drift("c3", "crashApiServer");
     sim.wait(60);
@@ -236,7 +237,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
 
   test("a cordoned node is repaired before an unhealthy one waits for storage", async () => {
     const sim = await Simulation.running({ storage: "longhorn" });
-    sim.stack.patch("reboot");
+    sim.stack.patch("needsReboot");
     await killUpAfter(sim, "reboot c1");
     sim.stack.patch("etcd");
     sim.drift("c2", "crashApiServer");
@@ -257,7 +258,7 @@ describe("repairs are ordered so that they do not deadlock:", () => {
 
   test("of two unverified nodes, the cordoned one comes first", async () => {
     const sim = await Simulation.running({ storage: "longhorn" });
-    sim.stack.patch("reboot", "c3");
+    sim.stack.patch("needsReboot", "c3");
     await killUpAfter(sim, "reboot c3");
     sim.cluster.patchNode("c2", { metadata: { annotations: { "phoebe.dev/unverified": "{}" } } });
     sim.stack.patch("etcd", "c2", "c3");

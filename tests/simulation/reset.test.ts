@@ -1,4 +1,7 @@
-/** `phoebe reset`, and the bring-up after it. */
+/**
+ * Tests `phoebe reset`, which wipes all nodes, and creating a cluster afterwards. Pulumi's state
+ * records that a cluster exists with the resource `bootstrap`.
+ */
 import { describe, expect, test } from "vitest";
 import { removeNode } from "../../rollout/actions/remove-node.ts";
 import {
@@ -11,6 +14,7 @@ import {
 } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
 
+/** A cluster of the control plane nodes c1, c2 and c3, and the worker w1. */
 const runningCluster = () => Simulation.running({ workers: 1 });
 
 test("after a reset, the same files create a new cluster", async () => {
@@ -29,7 +33,7 @@ test("after a kill at any call, up creates nothing and reset resumes", { timeout
   expect(await killAtEveryCall(runningCluster, (sim) => sim.reset(), resume)).toBeGreaterThan(50);
 });
 
-test.each(["reset w1", "reset c1", "reset c3"])("it resumes right after %s", async (call) => {
+test.each(["reset w1", "reset c1", "reset c3"])("reset resumes right after %s", async (call) => {
   const sim = await runningCluster();
   sim.after(call, () => sim.kill());
   await sim.reset();
@@ -51,12 +55,12 @@ test.each<[string, (sim: Simulation) => unknown, string]>([
   const sim = await runningCluster();
   arrange(sim);
   expectStopped(await sim.reset(), reason);
-  expect(sim.operator.state.has("bootstrap")).toBe(true);
+  expect(sim.user.state.has("bootstrap")).toBe(true);
 });
 
-describe("the lease", () => {
+describe("the lease (the cluster-wide lock)", () => {
   /** Gives the lease to a run on another computer, which does not renew it. */
-  function giveToBob({ cluster }: Simulation): void {
+  function giveLeaseToOtherRun({ cluster }: Simulation): void {
     const object = {
       metadata: { resourceVersion: cluster.nextId() },
       spec: { holderIdentity: "bob" },
@@ -66,20 +70,20 @@ describe("the lease", () => {
 
   test("stops a reset if a rollout starts while the prompt is open", async () => {
     const sim = await runningCluster();
-    sim.stack.patch("reboot", "c3");
+    sim.stack.patch("needsReboot", "c3");
     let rollout: ReturnType<Simulation["up"]> | undefined;
-    sim.operator.askConsent = () =>
+    sim.user.askConsent = () =>
       new Promise((resolve) => {
         sim.before("drain c3", resolve);
-        rollout = sim.startSecondOperator();
+        rollout = sim.startConcurrentUp();
       });
     expectStopped(await sim.reset(), /Another run is changing the cluster: bob.*c3/);
     expect((await rollout)?.outcome).toBe("succeeded");
   });
 
-  test("is taken over once a killed run's has expired", async () => {
+  test("of a killed run is taken over once it has expired", async () => {
     const sim = await smallCluster();
-    giveToBob(sim);
+    giveLeaseToOtherRun(sim);
     const start = sim.cluster.scheduler.now;
     sim.before("reset w1", () => {
       expect(sim.cluster.scheduler.now - start).toBeGreaterThan(120);
@@ -90,22 +94,22 @@ describe("the lease", () => {
 
   test("does not expire during an API outage", async () => {
     const sim = await smallCluster();
-    giveToBob(sim);
-    sim.later(30, () => sim.later(130, sim.inject("apiUnreachable")));
-    sim.later(190, () => giveToBob(sim));
+    giveLeaseToOtherRun(sim);
+    sim.later(30, () => sim.injectFor(130, "apiUnreachable"));
+    sim.later(190, () => giveLeaseToOtherRun(sim));
     expectStopped(await sim.reset(), "Another run");
   });
 
   test("stops a reset that has lost it", async () => {
     const sim = await smallCluster();
-    sim.after("snapshot", () => giveToBob(sim));
+    sim.after("snapshot", () => giveLeaseToOtherRun(sim));
     expectStopped(await sim.reset(), "Another run has taken the lease");
   });
 
   test("can be skipped", async () => {
     const sim = await smallCluster();
-    giveToBob(sim);
-    sim.later(30, () => giveToBob(sim));
+    giveLeaseToOtherRun(sim);
+    sim.later(30, () => giveLeaseToOtherRun(sim));
     await expectSuccess(sim, sim.reset({ skipGates: ["lease"] }));
   });
 
@@ -115,7 +119,7 @@ describe("the lease", () => {
     ["etcdDown", "c1"],
   ])("is not needed with the fault %s", async (...fault) => {
     const sim = await smallCluster();
-    giveToBob(sim);
+    giveLeaseToOtherRun(sim);
     sim.inject(...fault);
     sim.wait(60);
     await expectSuccess(sim, sim.reset());
@@ -132,7 +136,7 @@ test("the cluster stays in Pulumi's state if a power cut prevents a wipe", async
   const sim = await runningCluster();
   sim.after("reset c3", () => sim.powerCycle("c3"));
   expect((await sim.reset()).error).toMatch(/c3.* to enter maintenance mode/);
-  expect(sim.operator.state.has("bootstrap")).toBe(true);
+  expect(sim.user.state.has("bootstrap")).toBe(true);
 });
 
 test("reset needs consent even if the disks are already empty", async () => {
@@ -146,8 +150,7 @@ test("reset needs consent even if the disks are already empty", async () => {
 test("reset warns about an undeclared worker, and leaves it running", async () => {
   const sim = await smallCluster();
   sim.stack.remove("w1");
-  sim.operator.askConsent = async ({ warnings }) =>
-    expect(warnings[0]).toMatch("w1 is not declared");
+  sim.user.askConsent = async ({ warnings }) => expect(warnings[0]).toMatch("w1 is not declared");
   expect((await sim.reset()).changes).toEqual(["reset c1"]);
 });
 
@@ -159,7 +162,7 @@ test("a reset followed by a restore takes a working cluster back to a snapshot",
   await expectSuccess(sim, sim.restore());
 
   expect((await sim.up()).error).toMatch(/w1.*raise its generation/);
-  sim.stack.node("w1").generation++;
+  sim.stack.node("w1").generation++; // Permits the reinstall.
   await converge(sim);
 });
 
@@ -171,7 +174,7 @@ test.each(["reset", "lost"] as const)("remove-node --%s needs consent", async (h
 
 test("a node that reboots while the prompt is open is still wiped", async () => {
   const sim = await smallCluster();
-  sim.operator.askConsent = async () => sim.powerCycle("w1");
+  sim.user.askConsent = async () => sim.powerCycle("w1");
   await expectSuccess(sim, sim.reset());
 });
 

@@ -35,7 +35,7 @@ async function expectRestored(sim: Simulation): Promise<void> {
   expect((await converge(sim)).changes).toEqual([]);
 }
 
-describe("it restores", () => {
+describe("restore succeeds", () => {
   test("by wiping the survivor, installing the empty machines and rebooting workers", async () => {
     const sim = await clusterWithoutQuorum({ storage: "ceph" });
     expect((await expectSuccess(sim, sim.restore())).changes).toEqual([
@@ -63,33 +63,34 @@ describe("it restores", () => {
     },
   );
 
-  test("a single member whose etcd does not start, after copying its database", async () => {
+  test("for a single member whose etcd does not start, after copying its database", async () => {
     const sim = await smallCluster();
-    sim.after("reset c1", sim.inject("etcdDown", "c1"));
+    sim.injectUntil("reset c1", "etcdDown", "c1");
     await expectRestored(sim);
   });
 
-  test("a node that pulumi up has already reinstalled", async () => {
+  test("on a node that pulumi up has already reinstalled", async () => {
     const sim = await smallCluster();
     sim.wipe("c1");
-    sim.stack.node("c1").generation++;
+    sim.stack.node("c1").generation++; // Permits the reinstall.
     expect((await sim.up()).error).toContain("phoebe restore backups/0-first.db");
     await expectRestored(sim);
   });
 
-  test("a mid-rollout snapshot, without mistaking later edits for drift", async () => {
+  test("from a mid-rollout snapshot, without mistaking later edits for drift", async () => {
     const sim = await Simulation.running({ workers: 1, storage: "ceph" });
     sim.stack.talosVersion = "v1.14.2";
-    sim.stack.patch("reboot");
+    sim.stack.patch("needsReboot");
     await converge(sim);
+    // Snapshot 0 is from the first run, and snapshot 1 from the upgrade.
     await expectSuccess(sim, loseQuorum(sim).restore({ path: sim.cluster.snapshots[1]?.path }));
 
     expect(sim.isCordoned("c1")).toBe(false);
-    sim.stack.revert("reboot");
+    sim.stack.revert("needsReboot");
     await converge(sim);
   });
 
-  test("etcd while a worker is unreachable, and reboots the others once it is paused", async () => {
+  test("once an unreachable worker is paused, and reboots the other workers", async () => {
     const sim = await clusterWithoutQuorum({ workers: 2 });
     sim.inject("unreachable", "w1");
     expect((await sim.restore()).error).toMatch(/w1.*paused: true/);
@@ -109,7 +110,7 @@ describe("it restores", () => {
     expect((await expectSuccess(sim, sim.restore())).changes).toEqual([]);
   });
 
-  test("only etcd's own partition, if it has one", async () => {
+  test("by wiping only etcd's partition, if there is one", async () => {
     const sim = await clusterWithoutQuorum();
     const volumePaths = ["/var/lib/longhorn/replicas"];
     Object.assign(sim.machine("c3"), { hasEtcdPartition: true, volumePaths });
@@ -123,7 +124,7 @@ describe("it restores", () => {
     await expectRestored(sim);
   });
 
-  test("onto the survivor, once the dead members are no longer declared", async () => {
+  test("on the survivor alone, once the dead members are no longer declared", async () => {
     const sim = await Simulation.running();
     for (const hostname of ["c2", "c3"]) sim.inject("powerOff", hostname);
     expectStopped(await sim.restore(), /c2.*c3.*may still have the cluster's data/);
@@ -132,15 +133,15 @@ describe("it restores", () => {
       sim.wipe(hostname);
       sim.stack.remove(hostname);
     }
-    sim.operator.askConsent = async ({ warnings }) =>
+    sim.user.askConsent = async ({ warnings }) =>
       expect(warnings.join()).toMatch(/c2.*Never start it from its old disk/);
     await expectSuccess(sim, sim.restore());
-    sim.operator.askConsent = async () => {};
+    sim.user.askConsent = async () => {};
     await expectSuccess(sim, sim.removeNode("c2", "lost"));
   });
 });
 
-describe("it changes nothing", () => {
+describe("restore changes nothing", () => {
   test.each<[string, (sim: Simulation) => unknown, string]>([
     ["only the API is unreachable", (sim) => sim.inject("apiUnreachable"), "has quorum"],
     ["one member is down", (sim) => sim.inject("etcdDown", "c1"), "has quorum"],
@@ -208,7 +209,7 @@ describe("it changes nothing", () => {
   test("if quorum returns while the prompt is open", async () => {
     const sim = await Simulation.running();
     for (const hostname of ["c1", "c2"]) sim.inject("etcdDown", hostname);
-    sim.operator.askConsent = async () => sim.heal();
+    sim.user.askConsent = async () => sim.heal();
     expectStopped(await sim.restore(), "has quorum");
   });
 

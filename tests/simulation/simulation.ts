@@ -3,12 +3,12 @@
  *
  * ```ts
  * const sim = await Simulation.running({ controlPlane: 3, workers: 1 });
- * sim.stack.patch("reboot");
+ * sim.stack.patch("needsReboot");
  * sim.after("drain c1", () => sim.inject("etcdDown", "c2"));
  * const { outcome, error, changes } = await sim.up();
  * ```
  *
- * Nodes are named c1, c2, … and w1, w2, …. An operator is a simulated user with a Pulumi state.
+ * Control plane nodes are named c1, c2, … and workers w1, w2, ….
  * The oracle checks the safety guarantees, such as etcd's quorum, and a run that breaks one
  * rejects. To see what happened, print `sim.history()`.
  */
@@ -22,8 +22,8 @@ import { type Json, type Patch, parseConfig, patchConfig } from "./model/machine
 import { Oracle } from "./model/oracle.ts";
 import { Scheduler } from "./model/scheduler.ts";
 import type { StorageKind } from "./model/storage.ts";
-import { Operator, type RunResult } from "./operator.ts";
 import { Stack } from "./stack.ts";
+import { type RunResult, SimulatedUser } from "./user.ts";
 
 /** The size and initial settings of a simulated cluster. */
 export interface Setup {
@@ -58,7 +58,7 @@ export class Simulation {
   readonly stack = new Stack();
   readonly cluster: Cluster;
   readonly oracle: Oracle;
-  readonly operator: Operator;
+  readonly user: SimulatedUser;
   #hooks: Hook[] = [];
   readonly #background: Promise<unknown>[] = [];
 
@@ -66,7 +66,7 @@ export class Simulation {
   constructor({ controlPlane = 3, workers = 0, storage = "none", seed = 0, ...setup }: Setup = {}) {
     this.cluster = new Cluster(new Scheduler(seed), storage);
     this.oracle = new Oracle(this.cluster);
-    this.operator = this.#newOperator("ada");
+    this.user = this.#newUser("ada");
     Object.assign(this.stack, setup.stack);
     for (let index = 1; index <= controlPlane; index++) this.addNode(`c${index}`);
     for (let index = 1; index <= workers; index++) this.addNode(`w${index}`);
@@ -93,24 +93,24 @@ export class Simulation {
     const sim = Simulation.unmanaged(setup);
     const { outcome, changes } = await sim.up();
     sim.assert(outcome === "succeeded" && changes.length === 0, "adoption: it changes or fails");
-    for (const machine of sim.cluster.machines) sim.oracle.settled.add(machine);
+    for (const machine of sim.cluster.machines) sim.oracle.matchedAfterLastRun.add(machine);
     sim.wait(7200);
     sim.cluster.history.length = 0;
     return sim;
   }
 
   up(overrides: Partial<Overrides> = {}): Promise<RunResult> {
-    return this.#finish(this.operator.up(this.stack.declare(), overrides));
+    return this.#finish(this.user.up(this.stack.declare(), overrides));
   }
 
   async preview(overrides: Partial<Overrides> = {}): Promise<Plan> {
-    const { plan } = await this.#finish(this.operator.preview(this.stack.declare(), overrides));
+    const { plan } = await this.#finish(this.user.preview(this.stack.declare(), overrides));
     return plan as Plan;
   }
 
   /** Runs any other entry point, such as `status`, as one process. */
   command(work: (context: Context) => Promise<void>): Promise<RunResult> {
-    return this.#finish(this.operator.command(this.stack.declare(), work));
+    return this.#finish(this.user.command(this.stack.declare(), work));
   }
 
   /** Runs `phoebe reboot` for the named nodes, or for all. */
@@ -132,26 +132,26 @@ export class Simulation {
       findKeyProblem: () => undefined,
       ...snapshot,
     };
-    return this.#finish(this.operator.restore(this.stack.declare(), verified, overrides));
+    return this.#finish(this.user.restore(this.stack.declare(), verified, overrides));
   }
 
   reset(overrides: Partial<Overrides> = {}): Promise<RunResult> {
-    return this.#finish(this.operator.reset(this.stack.declare(), overrides));
+    return this.#finish(this.user.reset(this.stack.declare(), overrides));
   }
 
   /** Takes the node out of the stack, and runs `remove-node`. */
   removeNode(hostname: string, how: "reset" | "lost", overrides: Partial<Overrides> = {}) {
     this.stack.remove(hostname);
-    return this.#finish(this.operator.removeNode(this.stack.declare(), hostname, how, overrides));
+    return this.#finish(this.user.removeNode(this.stack.declare(), hostname, how, overrides));
   }
 
   /**
    * Starts `up` on another computer, with the stack as it is now and a copy of the state. It
    * proceeds alongside the current or next run, so await that run first.
    */
-  startSecondOperator(overrides: Partial<Overrides> = {}): Promise<RunResult> {
-    const second = this.#newOperator("bob");
-    second.state = new Map(this.operator.state);
+  startConcurrentUp(overrides: Partial<Overrides> = {}): Promise<RunResult> {
+    const second = this.#newUser("bob");
+    second.state = new Map(this.user.state);
     const run = second.up(this.stack.declare(), overrides);
     this.#background.push(run);
     return run;
@@ -177,14 +177,14 @@ export class Simulation {
     this.cluster.scheduler.advance(seconds);
   }
 
-  /** Kills the first operator's run. Call it from `before`, `after` or `later`. */
+  /** Kills the run of `user`, not a concurrent one. Call it from `before`, `after` or `later`. */
   kill(): void {
-    this.operator.kill();
+    this.user.kill();
   }
 
-  loseState(): void {
+  losePulumiState(): void {
     this.cluster.trace("* the state is lost");
-    this.operator.state.clear();
+    this.user.state.clear();
   }
 
   machine(hostname: string): Machine {
@@ -237,6 +237,16 @@ export class Simulation {
     };
     set(true);
     return () => set(false);
+  }
+
+  /** Starts a fault that ends after `seconds`. */
+  injectFor(seconds: number, ...fault: Parameters<Simulation["inject"]>): void {
+    this.later(seconds, this.inject(...fault));
+  }
+
+  /** Starts a fault that ends after the next run's first matching call. */
+  injectUntil(matcher: CallMatcher, ...fault: Parameters<Simulation["inject"]>): void {
+    this.after(matcher, this.inject(...fault));
   }
 
   /** Ends all faults, and lets the cluster settle. */
@@ -306,8 +316,8 @@ export class Simulation {
     return machine;
   }
 
-  #newOperator(name: string): Operator {
-    return new Operator(name, this.cluster, this.oracle, (moment, call, mutates) => {
+  #newUser(name: string): SimulatedUser {
+    return new SimulatedUser(name, this.cluster, this.oracle, (moment, call, mutates) => {
       for (const hook of this.#hooks) {
         const { matcher } = hook;
         if (hook.moment !== moment) continue;

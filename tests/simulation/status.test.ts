@@ -1,8 +1,12 @@
+/**
+ * Tests `phoebe status`. Its verdict is "as declared" if the cluster is healthy and matches the
+ * stack, or else "different" or "unknown". `smallCluster` has the nodes c1 and w1, in that order.
+ */
 import { expect, test } from "vitest";
 import { planRun } from "../../rollout/plan-run.ts";
 import { type ClusterStatus, readStatus } from "../../rollout/status.ts";
 import { rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
-import { referencedSecret } from "./model/machine-config.ts";
+import { referencedSecret, secretMarker } from "./model/machine-config.ts";
 import { timestamp } from "./model/storage.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -13,7 +17,7 @@ async function statusOf(sim: Simulation): Promise<ClusterStatus> {
     status = await readStatus(context, declared, await planRun(context, declared, "preview"));
   });
   expect(changes).toEqual([]);
-  expect(JSON.stringify(status)).not.toContain("s3cr3t");
+  expect(JSON.stringify(status)).not.toContain(secretMarker);
   return status ?? expect.unreachable(error);
 }
 
@@ -29,7 +33,7 @@ test("a paused node that is powered off does not affect the verdict", async () =
 
 test("status reports the same plan as the preview", async () => {
   const sim = await smallCluster();
-  sim.drift("w1", "foreignSecret");
+  sim.drift("w1", "undeclaredSecret");
   sim.wait(60);
   const { verdict, nodes, plan } = await statusOf(sim);
   expect([verdict, nodes[1]?.config]).toEqual(["different", "differs"]);
@@ -41,18 +45,21 @@ test.each([
   ["kube-controller-manager", "False", 5, "different"],
   ["kube-apiserver", "True", 5, "different"],
   ["kube-apiserver", "True", 120, "as declared"],
-])("a restarted %s with Ready=%s for %i s is %s", async (name, ready, age, verdict) => {
-  const sim = await smallCluster();
-  const state = { running: { startedAt: timestamp(sim.cluster.scheduler.now - age) } };
-  const status = {
-    conditions: [{ type: "Ready", status: ready }],
-    containerStatuses: [{ restartCount: 4, state }],
-  };
-  rewriteApi(/k8s-app/, () => ({
-    items: [{ metadata: { name, labels: { "k8s-app": name } }, status }],
-  }));
-  expect((await statusOf(sim)).verdict).toBe(verdict);
-});
+])(
+  "a restarted %s with Ready=%s for %i s gives the verdict %s",
+  async (name, ready, age, verdict) => {
+    const sim = await smallCluster();
+    const state = { running: { startedAt: timestamp(sim.cluster.scheduler.now - age) } };
+    const status = {
+      conditions: [{ type: "Ready", status: ready }],
+      containerStatuses: [{ restartCount: 4, state }],
+    };
+    rewriteApi(/k8s-app/, () => ({
+      items: [{ metadata: { name, labels: { "k8s-app": name } }, status }],
+    }));
+    expect((await statusOf(sim)).verdict).toBe(verdict);
+  },
+);
 
 test.each(["nodeLabels", "sysctls", "sysfs"])(
   "a secret that was removed from %s stays redacted after Pulumi's state is lost",
@@ -62,7 +69,7 @@ test.each(["nodeLabels", "sysctls", "sysfs"])(
     sim.stack.revert(patch);
     sim.stack.patch({ machine: { [setting]: { a: "plain" } } }, "w1");
     sim.stack.node("w2").paused = true;
-    sim.loseState();
+    sim.losePulumiState();
 
     for (const plan of [(await statusOf(sim)).plan, await sim.preview()]) {
       expect(plan.actions).toHaveLength(2);

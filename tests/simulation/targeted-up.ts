@@ -3,7 +3,10 @@ import { planRun } from "../../rollout/plan-run.ts";
 import { stepsOf } from "../../rollout/steps.ts";
 import type { Simulation } from "./simulation.ts";
 
-/** Runs one node's steps without those that they depend on, as `pulumi up --target` does. */
+/**
+ * Simulates `pulumi up --target`: applies one node's Pulumi resources ("steps") without their
+ * dependencies. A step's `approval` says what the plan allows it to do.
+ */
 export function targetedUp(sim: Simulation, hostname: string) {
   return sim.command(async (context) => {
     const declared = sim.stack.declare();

@@ -1,6 +1,6 @@
 /**
- * Applies a scenario's edits and incidents. One that is impossible in the current state, such as
- * cordoning a node that has not joined, is skipped.
+ * Applies a generated test scenario's stack edits and incidents to the simulation. One that is
+ * impossible in the current state, such as cordoning a node that has not joined, is skipped.
  */
 import type { Machine } from "../model/machine.ts";
 import { patchConfig } from "../model/machine-config.ts";
@@ -39,9 +39,11 @@ export function applyEdit(sim: Simulation, edit: Edit): void {
       nodeAt(sim, edit.node).paused = !nodeAt(sim, edit.node).paused;
       break;
     case "raiseGeneration":
+      // A higher `generation` permits phoebe to reinstall the node after a wipe.
       nodeAt(sim, edit.node).generation++;
       break;
     case "addNode": {
+      // Hostnames are c1 to c5 for the control plane, and w1 to w5 for workers.
       const count = cluster.machines.filter(({ hostname }) => hostname[0] === edit.prefix).length;
       if (count >= 5) break;
       const { hostname } = sim.addNode(`${edit.prefix}${count + 1}`);
@@ -75,15 +77,15 @@ export function applyIncident(sim: Simulation, incident: Incident): void {
     case "wipe":
       sim.wipe(hostname);
       break;
-    case "loseState":
-      sim.loseState();
+    case "losePulumiState":
+      sim.losePulumiState();
       break;
     case "kill":
       sim.kill();
       break;
-    case "secondOperator":
+    case "concurrentUp":
       if (incident.edit) applyEdit(sim, incident.edit);
-      sim.startSecondOperator();
+      sim.startConcurrentUp();
       break;
     default:
       if (sim.machine(hostname).isHealthy && sim.nodeObject(hostname))
@@ -95,6 +97,7 @@ function changeByHand(sim: Simulation, machine: Machine, incident: Incident): vo
   const { hostname, image } = machine;
   if (incident.type === "drift") drift(sim, machine, incident);
   if (incident.type === "cordon" && !sim.isCordoned(hostname)) sim.cordonByHand(hostname);
+  // Patch release 3 is newer than any that a scenario declares for the same minor version.
   if (incident.type === "upgradeByHand")
     sim.upgradeByHand(hostname, image.talosVersion.replace(/\d+$/, "3"));
 }
@@ -110,13 +113,14 @@ function drift(
   sim.drift(
     machine.hostname,
     patch,
-    isStaged ? "staged" : patch === "reboot" ? "reboot" : "no-reboot",
+    isStaged ? "staged" : patch === "needsReboot" ? "reboot" : "no-reboot",
   );
 
-  // phoebe must not undo this manual change without consent. That is required only if the node
-  // matched the stack after the last run: otherwise phoebe cannot distinguish it from a stack edit.
-  const isProtected = !isStaged && (patch === "reboot" || patch === "volume");
+  // Undoing this change would reboot the node or touch a volume, so the oracle (the simulation's
+  // safety checker) requires the user's consent. That applies only if the node matched the stack
+  // after the last run: otherwise phoebe cannot distinguish the change from a stack edit.
+  const isProtected = !isStaged && (patch === "needsReboot" || patch === "volume");
   const isDeclared = sim.stack.node(machine.hostname).patches.includes(patch);
-  if (isProtected && !isDeclared && sim.oracle.settled.has(machine))
+  if (isProtected && !isDeclared && sim.oracle.matchedAfterLastRun.has(machine))
     sim.oracle.protectedDrift.set(machine, config);
 }

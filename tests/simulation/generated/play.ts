@@ -1,4 +1,8 @@
-/** Plays a scenario, and checks the guarantees that are about whole runs. */
+/**
+ * Plays a generated scenario against the simulated cluster, and checks each command's outcome. A
+ * scenario has rounds: stack edits and incidents (faults or manual changes), then one command.
+ * "Protected drift" is a manual change that phoebe may undo only with the user's consent.
+ */
 import { parseConfig } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";
 import { Simulation } from "../simulation.ts";
@@ -28,6 +32,7 @@ async function start(scenario: Scenario): Promise<Simulation> {
   if (scenario.start === "unmanaged") return Simulation.unmanaged(setup);
 
   const sim = new Simulation(setup);
+  // "Used" machines already have some version of Talos on their disks.
   for (const [index, { hostname }] of scenario.start === "used" ? sim.stack.nodes.entries() : []) {
     sim.preinstallTalos(hostname, ["v1.14.0", "v1.14.1", "v1.13.0"][(scenario.seed + index) % 3]);
   }
@@ -50,7 +55,7 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
 
   const result = await runCommand(sim, round, injected);
   tallyCanariesAndPauses(sim, result.changes, tally);
-  if (result.log.some((line) => line.endsWith(") has rebooted"))) tally("steering: phoebe reboot");
+  if (result.log.some((line) => line.endsWith(") has rebooted"))) tally("feature: phoebe reboot");
   tally(`run: ${result.outcome}`);
   if (result.error.includes("was rolled back")) tally("run: rolled back");
   for (const type of injected) tally(`during a run: ${type}`);
@@ -61,14 +66,14 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
 
 /** Records the machines on which the next run must tell a manual change from a stack edit. */
 function resetDriftTracking(sim: Simulation, hasConverged: boolean): void {
-  const { settled, protectedDrift } = sim.oracle;
-  settled.clear();
+  const { matchedAfterLastRun, protectedDrift } = sim.oracle;
+  matchedAfterLastRun.clear();
   protectedDrift.clear();
   if (!hasConverged) return;
   for (const node of sim.stack.declare().nodes) {
     const machine = sim.machine(node.hostname);
     const matchesStack = machine.active?.text === node.machineConfig;
-    if (matchesStack && !node.paused && machine.isReachable) settled.add(machine);
+    if (matchesStack && !node.paused && machine.isReachable) matchedAfterLastRun.add(machine);
   }
 }
 
@@ -83,8 +88,8 @@ function tallyCanariesAndPauses(
   tally: Tally,
 ): void {
   for (const { hostname, talosVersion, paused } of stack.nodes) {
-    if (talosVersion && changes.includes(`upgrade ${hostname}`)) tally("steering: canary upgraded");
-    if (paused && changes.length > 0) tally("steering: changes beside a paused node");
+    if (talosVersion && changes.includes(`upgrade ${hostname}`)) tally("feature: canary upgraded");
+    if (paused && changes.length > 0) tally("feature: changes beside a paused node");
   }
 }
 
@@ -101,6 +106,7 @@ async function reboot(sim: Simulation, command: Reboot) {
   return result;
 }
 
+/** Returns a predicate that selects the API call at which an interruption occurs. */
 function matcherFor({ counts, nth }: Interruption) {
   let count = 0;
   return (call: string, mutates: boolean) => {
@@ -133,7 +139,7 @@ async function upAndCheck(sim: Simulation, injected: readonly string[]) {
   if (mustRefuse && injected.length === 0) {
     sim.assert(result.outcome === "refused", "forbidden: the edit is not refused");
   }
-  if (result.outcome === "succeeded" && !injected.includes("secondOperator")) {
+  if (result.outcome === "succeeded" && !injected.includes("concurrentUp")) {
     const undisturbed = reachable.filter(
       ({ hostname }) => sim.machine(hostname).faultedAt < startedAt,
     );

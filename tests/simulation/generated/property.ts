@@ -1,5 +1,6 @@
 /**
- * Plays generated scenarios. For a long run, which is faster outside vitest:
+ * A fast-check property test: runs random scenarios of edits, faults and commands on simulated
+ * clusters. Long runs are faster outside vitest:
  *
  *     SIMULATION_SEED=7 SIMULATION_COUNT=100000 node tests/simulation/generated/property.ts
  */
@@ -10,8 +11,9 @@ import { scenarios } from "./scenario.ts";
 /**
  * Returns how often each kind of call, incident and outcome occurred.
  *
- * @throws With a shrunk scenario, its seed and its path; the cause is its history. To replay it,
- *   set SIMULATION_SEED, SIMULATION_PATH and SIMULATION_COUNT=1.
+ * @throws If a scenario fails. The error has the shrunk scenario and fast-check's seed and path,
+ *   and its `cause` has the event log. To replay it, set SIMULATION_SEED, SIMULATION_PATH and
+ *   SIMULATION_COUNT=1.
  */
 export async function checkScenarios(): Promise<Record<string, number>> {
   const { SIMULATION_SEED = "1", SIMULATION_COUNT = "1000", SIMULATION_PATH } = process.env;

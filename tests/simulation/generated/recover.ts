@@ -1,4 +1,7 @@
-/** The end of every scenario: the faults end, the user corrects the files, and `up` converges. */
+/**
+ * The last phase of a generated test scenario: all faults end, the simulated user corrects the
+ * stack, and `pulumi up` must then make the cluster match it.
+ */
 
 import { skippableGates } from "../../../rollout/gate-table.ts";
 import { installerOf, type Machine } from "../model/machine.ts";
@@ -63,20 +66,20 @@ function undoManualChanges({ cluster, oracle }: Simulation): void {
  */
 async function finishRemovals(sim: Simulation): Promise<void> {
   const { cluster, stack } = sim;
-  const isKnown = (machine: Machine) =>
+  const isInCluster = (machine: Machine) =>
     cluster.nodes.has(machine.hostname) || cluster.memberOf(machine);
   for (const machine of cluster.machines) {
     const { hostname } = machine;
     if (
       stack.nodes.some((node) => node.hostname === hostname) ||
-      !(isKnown(machine) || machine.active)
+      !(isInCluster(machine) || machine.active)
     )
       continue;
 
     const allowsRemoval = (other: Machine) =>
       other === machine ||
       (other.fullyHealthySince < Infinity && other.isReachable && !other.isDrained);
-    if (isKnown(machine) && machine.isReachable && cluster.machines.every(allowsRemoval)) {
+    if (isInCluster(machine) && machine.isReachable && cluster.machines.every(allowsRemoval)) {
       const { error } = await sim.removeNode(hostname, "reset");
       sim.assert(!error, `convergence of remove-node: ${error}`);
     } else {
@@ -184,7 +187,7 @@ async function assertConverged(sim: Simulation): Promise<void> {
     if (sim.isCordoned(hostname) && !oracle.manualCordons.has(machine))
       problems.push(`${hostname} is cordoned`);
   }
-  if (cluster.proxyVersion !== stack.kubernetesVersion) problems.push("kube-proxy is outdated");
+  if (cluster.kubeProxyVersion !== stack.kubernetesVersion) problems.push("kube-proxy is outdated");
   sim.assert(problems.length === 0, `convergence: ${problems.join(", ")}`);
 
   const { outcome, steps } = await sim.up();

@@ -1,4 +1,4 @@
-/** Scenarios as plain data, and their generator. */
+/** Random test scenarios for the simulated cluster: their types and their fast-check generator. */
 import * as fc from "fast-check";
 import { type ClusterFault, clusterFaults } from "../model/cluster.ts";
 import { type MachineFault, machineFaults } from "../model/machine.ts";
@@ -7,7 +7,7 @@ import type { StorageKind } from "../model/storage.ts";
 
 /** Patches that a healthy cluster accepts. */
 const goodPatches: PatchName[] = [
-  "reboot",
+  "needsReboot",
   "kubelet",
   "apiServer",
   "network",
@@ -55,9 +55,9 @@ export type Incident =
   | { type: "drift"; patch: PatchName; node: number; isStaged: boolean }
   | { type: "wipe" | "powerCut" | "upgradeByHand" | "cordon"; node: number }
   /** Deletes Pulumi's state, or kills the running command. */
-  | { type: "loseState" | "kill" }
+  | { type: "losePulumiState" | "kill" }
   /** A second user runs `pulumi up` concurrently. */
-  | { type: "secondOperator"; edit?: Edit };
+  | { type: "concurrentUp"; edit?: Edit };
 
 /** An incident at the nth Talos or Kubernetes API call of a run. */
 export interface Interruption {
@@ -76,6 +76,7 @@ export interface Reboot {
 /** `phoebe remove-node` for the node at the index `remove`. */
 export interface Removal {
   readonly remove: number;
+  /** `reset` wipes a running node. `lost` removes a node whose machine is gone. */
   readonly how: "reset" | "lost";
   /** Whether the node holds the last replica of a Longhorn volume. */
   readonly hasLastReplica: boolean;
@@ -120,8 +121,9 @@ const seconds = pick(undefined, 5, 30, 200);
 const patchOf = (names: PatchName[]) =>
   record({ type: pick("patch"), patch: pick(...names), node: fc.oneof(node, pick("all")) });
 
+// Clusters start at Talos v1.14.1 and Kubernetes v1.35.1. The last choice has forbidden edits.
 const edit = weighted<Edit>(
-  [3, patchOf(["reboot"])],
+  [3, patchOf(["needsReboot"])],
   [6, patchOf(goodPatches)],
   [5, patchOf(badPatches)],
   [3, record({ type: pick("talos"), version: pick("v1.14.2", "v1.15.0") })],
@@ -147,12 +149,18 @@ const fault = weighted<Incident>(
   [1, record({ type: pick("powerCut", "wipe"), node })],
 );
 
-const driftPatch = pick<PatchName>("label", "foreignSecret", "reboot", "volume", "crashApiServer");
+const driftPatch = pick<PatchName>(
+  "label",
+  "undeclaredSecret",
+  "needsReboot",
+  "volume",
+  "crashApiServer",
+);
 const betweenRuns = weighted<Incident>(
   [8, fault],
   [3, record({ type: pick("drift"), patch: driftPatch, node, isStaged: fc.boolean() })],
   [3, record({ type: pick("wipe", "upgradeByHand", "cordon"), node })],
-  [1, record({ type: pick("loseState") })],
+  [1, record({ type: pick("losePulumiState") })],
 );
 
 const duringRun = weighted<Incident>(
@@ -163,12 +171,12 @@ const duringRun = weighted<Incident>(
     1,
     record({
       type: pick("drift"),
-      patch: pick<PatchName>("label", "foreignSecret"),
+      patch: pick<PatchName>("label", "undeclaredSecret"),
       node,
       isStaged: fc.boolean(),
     }),
   ],
-  [3, record({ type: pick("secondOperator"), edit: fc.oneof(pick(undefined), edit) })],
+  [3, record({ type: pick("concurrentUp"), edit: fc.oneof(pick(undefined), edit) })],
 );
 
 const interruptionAt = (counts: Interruption["counts"], max: number) =>

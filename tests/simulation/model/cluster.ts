@@ -46,10 +46,11 @@ export class Cluster {
    * one does.
    */
   controlPlaneIntactSince = Infinity;
-  /** Node objects by name. They are replaced, never changed. */
+  /** Node objects by name. Updates replace an object, so that snapshots can share it. */
   readonly nodes = new Map<string, Json>();
+  /** The Lease that phoebe uses as a cluster-wide lock. */
   lease: { object: Json; holder: Process | undefined; renewedAt: number } | undefined;
-  proxyVersion = "";
+  kubeProxyVersion = "";
   readonly snapshots: { path: string; label: string; at: number; nodes?: Map<string, Json> }[] = [];
   /** The maximum time for which a rebooting machine is down. */
   rebootSeconds = 8;
@@ -87,7 +88,7 @@ export class Cluster {
     // Talos removes a former member with the same hostname.
     this.removeMember(machine);
     this.members.push({ id: this.nextId().padStart(16, "a"), machine, learner });
-    machine.etcdData = "own";
+    machine.etcdData = "thisCluster";
     machine.joinedSince = this.scheduler.now;
   }
 
@@ -104,7 +105,7 @@ export class Cluster {
     this.nodes.clear();
     for (const [name, node] of restored) this.nodes.set(name, node);
     this.lease = undefined;
-    this.proxyVersion = machine.active?.controlPlaneVersion ?? "";
+    this.kubeProxyVersion = machine.active?.controlPlaneVersion ?? "";
     this.addMember(machine, false);
     this.reconcile();
   }
@@ -160,7 +161,7 @@ export class Cluster {
   #reconcileEtcd(): void {
     for (const machine of this.machines) {
       if (machine.mayJoinEtcd.value && this.#canJoin(machine)) this.addMember(machine, true);
-      const hasData = machine.etcdData === "own" && !!this.memberOf(machine);
+      const hasData = machine.etcdData === "thisCluster" && !!this.memberOf(machine);
       const works = hasData && machine.runsServices && !machine.etcdCrashes;
       machine.etcd.follow(works, works ? 2 : 0);
     }
@@ -174,12 +175,12 @@ export class Cluster {
   }
 
   #countVotes(): void {
-    let margin = 0;
+    let upMinusDown = 0;
     for (const member of this.members) {
       if (member.machine.etcd.value && this.hasQuorum) member.learner = false;
-      if (!member.learner) margin += member.machine.etcd.value ? 1 : -1;
+      if (!member.learner) upMinusDown += member.machine.etcd.value ? 1 : -1;
     }
-    this.hasQuorum = margin > 0;
+    this.hasQuorum = upMinusDown > 0;
   }
 
   /**
@@ -196,13 +197,13 @@ export class Cluster {
   #reconcileNode(machine: Machine): void {
     const { hostname, kubelet, reportedReady } = machine;
     const config = machine.rendered.value;
-    // A worker that boots an older Talos has a throwaway CA, so that it cannot join yet.
-    const reports = kubelet.value && config?.documents[0].cluster.ca?.crt !== "throwaway";
-    reportedReady.follow(reports, reports ? 1 : 50);
+    // phoebe gives a new worker a throwaway CA to keep it from joining before it is upgraded.
+    const postsStatus = kubelet.value && config?.documents[0].cluster.ca?.crt !== "throwaway";
+    reportedReady.follow(postsStatus, postsStatus ? 1 : 50);
     if (machine.isDrained && !this.nodes.get(hostname)?.spec.unschedulable) {
       machine.isDrained = false;
     }
-    if (!reports || !config) return;
+    if (!postsStatus || !config) return;
 
     if (!machine.hasKubeletCertificate && !machine.isControlPlane)
       machine.joinedSince = this.scheduler.now;

@@ -11,7 +11,12 @@ import { FakeTalos } from "./talos-api.ts";
 /** Simulated kills act like SIGKILL, so the abort signal never fires. */
 const neverAborted = new AbortController().signal;
 
-/** Creates a rollout context whose clients, clock and snapshots are simulated. */
+/**
+ * Creates a rollout context whose clients, clock and snapshots are simulated.
+ *
+ * @param oracle - Checks every change for safety, and all output for secrets.
+ * @param hasExited - Whether the process with this ID is known to have exited.
+ */
 export function contextFor(
   cluster: Cluster,
   process: Process,

@@ -8,6 +8,7 @@ import type { Process } from "./process.ts";
 /** Events this recent are not violations: they may have followed phoebe's last check. */
 const graceSeconds = 8;
 
+/** `restart` restarts services without a reboot. `rollback` reboots into the previous config. */
 type DisruptionKind = "restart" | "reboot" | "rollback" | "reset";
 
 /** The last change that phoebe made to a machine. */
@@ -82,6 +83,7 @@ export class Disruptions {
     return change;
   }
 
+  /** Records a disruption, and reports each gate that should have blocked it. */
   check(process: Process, machine: Machine, kind: DisruptionKind): void {
     if (machine.isControlPlane) this.#checkQuorum(process, machine, kind);
 
@@ -94,7 +96,7 @@ export class Disruptions {
     if (kind !== "restart") process.storageCheckedAt = undefined;
   }
 
-  /** Checks the gates that depend on the Kubernetes API: lease, halt, storage and drain. */
+  /** Checks what needs the Kubernetes API: the Lease, other nodes' health, storage and drain. */
   #checkApiGates(process: Process, machine: Machine, kind: DisruptionKind): void {
     const stopsPods = kind !== "restart";
     if (machine.isControlPlane || (stopsPods && this.#hasStorage)) this.#checkLease(process);

@@ -13,11 +13,14 @@ const refused = new ClientError("unavailable", "connection refused");
 const notFound = new ApiError(404, "not found");
 const conflict = new ApiError(409, "the object has been modified");
 const serviceAddress = "172.17.0.1";
-const namespaces = "/apis/coordination.k8s.io/v1/namespaces";
-const leases = `${namespaces}/kube-system/leases`;
+const leaseApiPrefix = "/apis/coordination.k8s.io/v1/namespaces";
+const leases = `${leaseApiPrefix}/kube-system/leases`;
 const nodePrefix = "/api/v1/nodes/";
 
-/** Calls are named by method and path, such as `PATCH /api/v1/nodes/c1`, or `drain c1`. */
+/**
+ * A fake Kubernetes client. It passes each write to the oracle, which checks it for safety. Tests
+ * match its calls by names such as `PATCH /api/v1/nodes/c1` or `drain c1`.
+ */
 export class FakeKubernetes implements KubernetesClient {
   readonly #cluster: Cluster;
   readonly #process: Process;
@@ -93,7 +96,7 @@ export class FakeKubernetes implements KubernetesClient {
   }
 
   #read(path: string): Json {
-    const { nodes, storage, lease, scheduler, proxyVersion } = this.#cluster;
+    const { nodes, storage, lease, scheduler, kubeProxyVersion } = this.#cluster;
     switch (path) {
       case "/readyz":
         return "ok";
@@ -106,7 +109,7 @@ export class FakeKubernetes implements KubernetesClient {
       case "/apis/apps/v1/daemonsets":
         return { items: [daemonSet({ volumes: [{ hostPath: { path: "/etc/cni/net.d" } }] })] };
       case "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy":
-        return daemonSet({ containers: [container("kube-proxy", proxyVersion)] });
+        return daemonSet({ containers: [container("kube-proxy", kubeProxyVersion)] });
       case "/api/v1/namespaces/default/services/kubernetes":
         return { spec: { clusterIP: serviceAddress } };
     }
@@ -118,11 +121,12 @@ export class FakeKubernetes implements KubernetesClient {
       if (!lease) throw notFound;
       return lease.object;
     }
-    if (path.startsWith(namespaces)) {
+    if (path.startsWith(leaseApiPrefix)) {
       const renewed = { spec: { renewTime: timestamp(scheduler.now) } };
       return path.startsWith(leases) ? renewed : { items: [renewed] };
     }
     const [, , group = "", , plural = ""] = path.split(/[/?]/);
+    // phoebe's storage health check is recognized by its label selector, `!phoebe.dev/ignore`.
     if (path.endsWith("ignore")) this.#process.storageCheckedAt = scheduler.now;
     if (storage.apiGroups.includes(group)) return { items: storage.list(plural) };
     throw new Error(`The fake API server does not implement ${path}`);

@@ -26,7 +26,7 @@ export const patches = {
   network: firewallRule("kubelet", 10250),
   volume: userVolume("data", "!system_disk"),
   // These need a reboot.
-  reboot: { machine: { env: { GRPC_GO_LOG_SEVERITY_LEVEL: "info" } } },
+  needsReboot: { machine: { env: { GRPC_GO_LOG_SEVERITY_LEVEL: "info" } } },
   etcd: { cluster: { etcd: { extraArgs: { "election-timeout": "5000" } } } },
   // Talos rejects these.
   rejected: { machine: { kubelet: { extraArgs: { invalid: "true" } } } },
@@ -46,7 +46,7 @@ export const patches = {
   serviceAccountKey: { cluster: { serviceAccount: { key: `${secretMarker}-other-key` } } },
   removeVirtualIp: { machine: { network: { interfaces: [{ interface: "eth0", dhcp: true }] } } },
   // For drift: a secret that the stack has never seen.
-  foreignSecret: { machine: { kubelet: { extraArgs: { note: `${secretMarker}-by-hand` } } } },
+  undeclaredSecret: { machine: { kubelet: { extraArgs: { note: `${secretMarker}-by-hand` } } } },
 } satisfies Record<string, object>;
 
 /** The name of a predefined patch. */
@@ -184,6 +184,7 @@ const tagOf = (image: string | undefined) => image?.split(":")[1] ?? "";
 export class MachineConfig {
   readonly text: string;
   readonly documents: Json[];
+  /** Caches the result of applying each predefined patch to this config. */
   readonly patched = new Map<PatchName, MachineConfig>();
   readonly machine: Json;
   readonly role: Role;
@@ -191,8 +192,10 @@ export class MachineConfig {
   readonly controlPlaneVersion: string;
   /** The serialized settings of each part of a node, for detecting which parts an edit affects. */
   readonly specs: Record<"kubelet" | "pods" | "network" | "boot" | "volumes" | "immutable", string>;
+  /** What this config breaks on a node. `access` is phoebe's access to the Talos API. */
   readonly breaks: Record<"apiServer" | "kubelet" | "etcd" | "boot" | "access", boolean>;
   readonly isRejected: boolean;
+  /** Whether it has a sysctl, kernel module or volume that Talos accepts but cannot set up. */
   readonly isIneffective: boolean;
   readonly hasVirtualIp: boolean;
 

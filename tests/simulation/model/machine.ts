@@ -66,16 +66,20 @@ export class Machine {
   image: Image;
   /** The Talos image on the disk. */
   installed: Image | undefined;
+  /** The config in use. Undefined in maintenance mode. */
   active: MachineConfig | undefined;
+  /** The config on the disk, which the next boot uses. */
   persisted: MachineConfig | undefined;
   /** The config at the last boot, which decides the settings that need a reboot. */
   booted: MachineConfig | undefined;
   /** Whether Talos reports the persisted config. It does not between a boot and the next apply. */
   reportsPersisted = false;
+  /** The timer that reverts a config applied in try mode. */
   pendingTry: Timer | undefined;
   /** Whether the machine belongs to another cluster, and so has a different CA. */
   isForeign = false;
-  etcdData: "own" | "foreign" | undefined;
+  /** Which cluster's etcd data is on the disk, if any. */
+  etcdData: "thisCluster" | "otherCluster" | undefined;
   isBootstrapping = false;
   hasKubeletCertificate = false;
   hasDataDisk = true;
@@ -85,10 +89,13 @@ export class Machine {
   /** Whether the node was drained and has not been uncordoned since. */
   isDrained = false;
 
+  // A `Lagging` value changes with a delay: `follow(target, seconds)` sets it within that time.
+
   /** The config that Talos's controllers have acted on. */
   readonly rendered: Lagging<MachineConfig | undefined>;
   /** The config from which the kubelet last started the static pods. */
   readonly pods: Lagging<MachineConfig | undefined>;
+  /** Whether etcd is up. The next two say the same of the kubelet and the API server. */
   readonly etcd: Lagging<boolean>;
   readonly kubelet: Lagging<boolean>;
   readonly apiServer: Lagging<boolean>;
@@ -96,6 +103,7 @@ export class Machine {
   readonly reportedReady: Lagging<boolean>;
   readonly mayJoinEtcd: Lagging<boolean>;
   readonly replicaSynced: Lagging<boolean>;
+  /** Counts the restarts of the kubelet and of the static pods. */
   readonly starts = { kubelet: 0, pods: 0 };
 
   readonly #cluster: Cluster;
@@ -162,14 +170,14 @@ export class Machine {
 
     const config = this.rendered.value;
     const kubeletWorks = !!config && !config.breaks.kubelet && !this.faults.has("kubeletDown");
-    this.#run("kubelet", this.kubelet, config, kubeletWorks);
+    this.#reconcileService("kubelet", this.kubelet, config, kubeletWorks);
 
     // Static pods outlive the kubelet, but only the kubelet replaces them.
     if (!runsServices) this.pods.follow(undefined, 0);
     else if (this.kubelet.value && this.isControlPlane) this.pods.follow(config, 4);
     const pods = this.pods.value;
     const apiServerWorks = !!pods && !pods.breaks.apiServer && this.etcd.value && hasQuorum;
-    this.#run("pods", this.apiServer, pods, apiServerWorks);
+    this.#reconcileService("pods", this.apiServer, pods, apiServerWorks);
     this.#trackHealth();
   }
 
@@ -184,7 +192,7 @@ export class Machine {
   }
 
   /** Updates whether a service is up, and restarts it if its part of the config has changed. */
-  #run(
+  #reconcileService(
     name: "kubelet" | "pods",
     isUp: Lagging<boolean>,
     config: MachineConfig | undefined,

@@ -32,7 +32,7 @@ export class Oracle {
    * Machines that are known to have matched the stack after the last run. On these, phoebe must
    * distinguish a manual change from a stack edit.
    */
-  readonly settled = new Set<Machine>();
+  readonly matchedAfterLastRun = new Set<Machine>();
   /**
    * Configs with a manual change that phoebe may undo only with consent: a change to a volume, or
    * to a setting that needs a reboot.
@@ -66,7 +66,7 @@ export class Oracle {
     if (isKnown && generation <= (this.generations.get(machine) ?? 0)) {
       this.report(`consent: ${hostname} is reinstalled without a higher generation`);
     }
-    if (machine.etcdData === "foreign" && config.role === "controlplane") {
+    if (machine.etcdData === "otherCluster" && config.role === "controlplane") {
       this.report(`bootstrap: ${hostname} starts with another cluster's etcd data`);
     }
     this.#checkKubeletSkew(machine, config);
@@ -86,7 +86,7 @@ export class Oracle {
 
     const isRollback = this.#disruptions.isRollback(process, machine, config);
     if (!isRollback && !this.#disruptions.isRace(process, machine))
-      this.#checkSurvivable(process, machine, active, config);
+      this.#checkConfigChange(process, machine, active, config);
     if (isRollback) return;
     this.#disruptions.noteChange(process, machine);
     if (mode === "staged") return;
@@ -161,9 +161,10 @@ export class Oracle {
     const { machines, snapshots } = this.#cluster;
     this.#checkManaged(process, machine);
     const holder = machines.find(
-      (other) => other !== machine && (other.etcdData === "own" || other.isBootstrapping),
+      (other) => other !== machine && (other.etcdData === "thisCluster" || other.isBootstrapping),
     );
     if (holder) this.report(`bootstrap: ${holder.hostname} has the first cluster's data`);
+    // Snapshots, or a `bootstrap` resource in Pulumi's state, show that a cluster has existed.
     if (!snapshot && (snapshots.length > 0 || process.run.recordedSteps.has("bootstrap"))) {
       this.report("bootstrap: a cluster that is known to have existed starts empty");
     }
@@ -190,7 +191,7 @@ export class Oracle {
     if (isLive && holder !== process) this.report(`lease: stolen from ${holder.id}`);
   }
 
-  onStepSuccess(process: Process): void {
+  onProcessSuccess(process: Process): void {
     this.#disruptions.checkVerified(process);
   }
 
@@ -232,22 +233,25 @@ export class Oracle {
   }
 
   #checkMayWrite({ name }: Process): void {
+    // The process "plan" is the Pulumi program, which also runs in previews.
     if (name === "plan") this.report("read-only: evaluating the program changes the cluster");
   }
 
+  /** Reports a change to a paused or undeclared node. Returns the node's declaration. */
   #checkManaged(process: Process, machine: Machine): NodeSpec | undefined {
     this.#checkMayWrite(process);
     const spec = specOf(process.run, machine);
-    if (spec?.paused !== false && process.run.removes !== machine.hostname) {
+    if (spec?.paused !== false && process.run.confirmedRemoval !== machine.hostname) {
       this.report(`paused: ${machine.hostname} is changed although it is paused or not declared`);
     }
     return spec;
   }
 
   #checkRemovalRequested({ run }: Process, { hostname }: Machine): void {
-    if (run.removes !== hostname) this.report(`consent: ${hostname} is removed unasked`);
+    if (run.confirmedRemoval !== hostname) this.report(`consent: ${hostname} is removed unasked`);
   }
 
+  /** Reports a reboot that would activate a manually staged config. */
   #checkNextBoot(process: Process, machine: Machine): void {
     this.#checkManaged(process, machine);
     this.#disruptions.lastWriters.set(machine, process);
@@ -260,7 +264,7 @@ export class Oracle {
   /**
    * Reports a config change that would break a running cluster, or undo a protected manual change.
    */
-  #checkSurvivable(
+  #checkConfigChange(
     { run }: Process,
     machine: Machine,
     active: MachineConfig,

@@ -14,9 +14,9 @@ export interface Run {
   readonly declared: Declared;
   readonly overrides: Overrides;
   /** The hostname whose removal the user has confirmed. */
-  removes?: string;
+  confirmedRemoval?: string;
   /** The command whose wipes the user has confirmed. */
-  wipes?: "restore" | "reset";
+  confirmedWipe?: "restore" | "reset";
   /** The run is `phoebe restore`, which reboots workers without a drain. */
   isRestore?: boolean;
   /** The names of the steps that Pulumi's state had when the run began. */
@@ -105,6 +105,7 @@ export class Process {
     const { scheduler, faults } = this.#cluster;
     this.run.onCall("before", call, mutates);
     if (mutates) this.trace(`> ${call}`);
+    // A flaky network loses the request if the roll is below 1, or the response if it is below 2.
     const roll = faults.has("flakyNetwork")
       ? scheduler.randomBetween(0, mutates ? 10 : 100)
       : Infinity;

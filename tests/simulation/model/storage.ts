@@ -1,4 +1,4 @@
-/** Replicated storage, with one replica on every node. */
+/** Simulated Longhorn or Ceph storage: one volume with a replica on every node. */
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
@@ -81,6 +81,7 @@ export class Storage {
         ];
       case "engines": {
         const rebuilds = this.degraded.some((m) => m.isHealthy && !m.isDrained && !m.faults.size);
+        // Longhorn marks a rebuilding replica as write-only (WO).
         const status = { replicaModeMap: { replica: rebuilds ? "WO" : "RW" } };
         return [resource("shared-e", { spec: { volumeName: "shared" }, status })];
       }

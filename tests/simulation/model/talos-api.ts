@@ -23,7 +23,7 @@ import * as status from "./talos-status.ts";
 const untrusted = new ClientError("untrusted", "tls: certificate signed by unknown authority");
 const etcdDown = new ClientError("unavailable", "etcd is not running");
 
-/** Calls are named by method and hostname, such as `bootId c1`. */
+/** The read-only Talos calls. Tests match them by method and hostname, such as `bootId c1`. */
 class FakeTalosQueries implements TalosQueries {
   protected readonly cluster: Cluster;
   protected readonly process: Process;
@@ -368,7 +368,7 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
       }
     }
     await this.#changeAt("upgradeProxy", address, () => {
-      cluster.proxyVersion = to;
+      cluster.kubeProxyVersion = to;
     });
   }
 }

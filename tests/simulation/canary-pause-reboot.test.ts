@@ -1,5 +1,6 @@
 /**
- * Tests canaries (nodes with their own, newer `talosVersion`), paused nodes and `phoebe reboot`.
+ * Tests canaries (nodes with their own, newer `talosVersion`), paused nodes (which phoebe does not
+ * change) and `phoebe reboot`. Clusters start at Talos v1.14.1 and Kubernetes v1.35.1.
  */
 import { describe, expect, test } from "vitest";
 import {
@@ -10,8 +11,8 @@ import {
   previewText,
   smallCluster,
 } from "./helpers.ts";
-import type { RunResult } from "./operator.ts";
 import { Simulation } from "./simulation.ts";
+import type { RunResult } from "./user.ts";
 
 /** The nodes that a run rebooted or upgraded, in order. */
 const rebootedBy = (run: RunResult) =>
@@ -44,7 +45,7 @@ describe("a canary", () => {
     sim.stack.node("w1").talosVersion = "v1.14.2";
     await converge(sim);
     sim.stack.node("w1").talosVersion = undefined;
-    sim.later(60, sim.inject("unreachable", "w1"));
+    sim.injectFor(60, "unreachable", "w1");
     expectStopped(await sim.up(), "newer than the declared");
   });
 
@@ -65,7 +66,7 @@ test("a control plane node cannot join with an older minor version of Talos", as
   expectStopped(await sim.up(), "c2 cannot join etcd");
 });
 
-describe("paused", () => {
+describe("pausing a node", () => {
   test("is suggested at once for a switched-off worker, by the preview and by up", async () => {
     const sim = await smallCluster();
     sim.inject("powerOff", "w1");
@@ -94,7 +95,7 @@ describe("paused", () => {
   test("makes an offline preview say that it cannot tell what the node missed", async () => {
     const sim = await smallCluster();
     sim.stack.node("w1").paused = true;
-    sim.stack.patch("reboot");
+    sim.stack.patch("needsReboot");
     await converge(sim);
 
     sim.stack.node("w1").paused = false;
@@ -112,7 +113,7 @@ describe("paused", () => {
   });
 });
 
-describe("reboot", () => {
+describe("phoebe reboot", () => {
   test("reboots all unpaused nodes, and applies no edit or staged config", async () => {
     const sim = await Simulation.running({ workers: 2, storage: "longhorn" });
     sim.stack.node("w1").paused = true;
@@ -132,7 +133,7 @@ describe("reboot", () => {
     expectStopped(await sim.reboot("c1", hostname), reason);
   });
 
-  test("does not treat a control plane node as the worker that it is declared as", async () => {
+  test("refuses a control plane node that is declared as a worker", async () => {
     const sim = await Simulation.running();
     sim.stack.node("c3").role = "worker";
     expectStopped(await sim.reboot("c3"), "its role is not the declared one");

@@ -1,4 +1,8 @@
-/** A simulated user of phoebe: a computer, a Pulumi state, and a model of Pulumi's engine. */
+/**
+ * A simulated user of phoebe: a computer, a Pulumi state, and a model of Pulumi's engine. A step is
+ * one Pulumi resource, such as `c1-config`. Its approval says what the plan allows it to do. The
+ * oracle collects violations of phoebe's safety guarantees.
+ */
 
 import { isDeepStrictEqual } from "node:util";
 import { UserError } from "../../clients/errors.ts";
@@ -23,13 +27,13 @@ import { Process, type Run } from "./model/process.ts";
 /** The outcome of one command. `seconds` is its duration in virtual time. */
 export interface RunResult {
   outcome: "succeeded" | "refused" | "failed" | "killed";
-  /** The refusals, or the errors of the failed steps. */
+  /** Why the plan was refused, or the errors of the failed steps. */
   error: string;
   plan: Plan | undefined;
   readonly log: string[];
   /** The requests that changed a machine or evicted pods, such as `reboot c1`. */
   readonly changes: string[];
-  /** The names of the steps that ran. A step is one Pulumi resource, such as `c1-config`. */
+  /** The names of the steps that ran. */
   readonly steps: string[];
   seconds: number;
 }
@@ -45,7 +49,7 @@ type ActiveRun = Run & RunResult;
  * Runs phoebe's commands. Its methods need a running scheduler. Tests use them through
  * `Simulation`.
  */
-export class Operator {
+export class SimulatedUser {
   /** Pulumi's state, by step name. */
   state = new Map<string, StoredStep>();
   /** The user's answer to a confirmation prompt. */
@@ -117,7 +121,7 @@ export class Operator {
           hostname,
           how,
           peers,
-          askConsent: this.#consentPrompt(run, { removes: hostname }),
+          askConsent: this.#consentPrompt(run, { confirmedRemoval: hostname }),
         }),
       ),
     );
@@ -132,7 +136,7 @@ export class Operator {
     };
     return this.#run("restore", declared, overrides, (run) => {
       run.isRestore = true;
-      const askConsent = this.#consentPrompt(run, { wipes: "restore" });
+      const askConsent = this.#consentPrompt(run, { confirmedWipe: "restore" });
       return this.#spawn(run, "restore", (context) =>
         restoreCluster(context, { nodes: declared.nodes, snapshot, askConsent, recordStore }),
       );
@@ -147,7 +151,7 @@ export class Operator {
       this.#cluster.exists = false;
     };
     return this.#run("reset", declared, overrides, (run) => {
-      const askConsent = this.#consentPrompt(run, { wipes: "reset" });
+      const askConsent = this.#consentPrompt(run, { confirmedWipe: "reset" });
       return this.#spawn(run, "reset", (context) =>
         resetCluster(context, { nodes: declared.nodes, askConsent, forgetCluster }),
       );
@@ -155,7 +159,10 @@ export class Operator {
   }
 
   /** Returns a prompt that records the user's consent. A wipe without consent is a violation. */
-  #consentPrompt(run: ActiveRun, consent: Pick<Run, "removes" | "wipes">): AskConsent {
+  #consentPrompt(
+    run: ActiveRun,
+    consent: Pick<Run, "confirmedRemoval" | "confirmedWipe">,
+  ): AskConsent {
     return async (plan) => {
       this.#oracle.onOutput(JSON.stringify(plan));
       await this.askConsent(plan);
@@ -217,17 +224,20 @@ export class Operator {
 
   async #runStep(
     run: ActiveRun,
-    { name, input, approval: fresh, skipCreate }: Step,
+    { name, input, approval: newApproval, skipCreate }: Step,
   ): Promise<void> {
     if (run.outcome !== "succeeded") return;
     const { cluster } = run.declared;
     const stored = this.state.get(name);
-    if (stored && !fresh && isDeepStrictEqual([stored.input, stored.cluster], [input, cluster]))
+    if (
+      stored &&
+      !newApproval &&
+      isDeepStrictEqual([stored.input, stored.cluster], [input, cluster])
+    )
       return;
 
-    // An approval says what the plan allows this step to do. Without a new one,
-    // Pulumi passes the stored one (`ignoreChanges`).
-    const approval = fresh ?? stored?.approval;
+    // Without a new approval, Pulumi passes the stored one (`ignoreChanges`).
+    const approval = newApproval ?? stored?.approval;
     if (!stored && skipCreate) return void this.state.set(name, { input, cluster, approval });
 
     run.steps.push(name);
@@ -247,7 +257,7 @@ export class Operator {
     try {
       const result = await process.execute(process.sleep(0.3).then(() => work(context)));
       if (result === "killed") run.outcome = "killed";
-      else this.#oracle.onStepSuccess(process);
+      else this.#oracle.onProcessSuccess(process);
     } catch (error) {
       const { message, stack } = error as Error;
       if (!(error instanceof UserError)) this.#oracle.report(`crash: ${stack}`);
