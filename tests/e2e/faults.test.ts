@@ -82,6 +82,7 @@ test("a wrong install disk is reported, and can be corrected", async () => {
   expect(await lab.expectUpFails(15)).toMatch(
     /wrong-c1 .*it cannot install Talos: no disk matched the selector/,
   );
+  expect((await lab.machine("wrong-c1")).stage).toBe("booting");
   await lab.configure({ nodes: [node] });
   await lab.up();
 });

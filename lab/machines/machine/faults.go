@@ -76,6 +76,11 @@ func (m *Machine) InjectFault(fault Fault) error {
 	m.logLab("fault: %s", fault)
 
 	kind, version, _ := strings.Cut(string(fault), "@")
+	if (Fault(kind) == faultUsedDisk) != (version != "") {
+		return fmt.Errorf("invalid fault %q: used needs a version, as in used@v1.13.3, "+
+			"and other faults take none", fault)
+	}
+
 	switch Fault(kind) {
 	case FaultOff:
 		m.powerOff()

@@ -297,6 +297,7 @@ func TestMaintenanceModeWithTalosInstalled(t *testing.T) {
 	require.NoError(t, err)
 	awaitStage(t, m, "running") // etcd starts from its old data, without a bootstrap
 
+	require.ErrorContains(t, m.InjectFault("used"), "needs a version")
 	require.NoError(t, m.InjectFault("used@v1.12.4")) // a new disk with this Talos and no config
 	awaitStage(t, m, "maintenance")
 	require.Equal(t, "v1.12.4", m.Snapshot().TalosVersion)

@@ -255,9 +255,13 @@ func (t *runningTalos) syncAvailability() error {
 	isUnhealthy := func(s controlplane.Status) bool {
 		return s.State != controlplane.Running || !s.Healthy
 	}
-	services := t.services()
 
-	if t.isStage(runtime.MachineStageBooting) && !slices.ContainsFunc(services, isUnhealthy) {
+	// Without a kubelet, such as during a stalled installation, not all services are listed yet.
+	_, kubelet := t.controlPlaneAndKubelet()
+	services := t.services()
+	hasBooted := kubelet != nil && !slices.ContainsFunc(services, isUnhealthy)
+
+	if t.isStage(runtime.MachineStageBooting) && hasBooted {
 		t.setStage(runtime.MachineStageRunning)
 	}
 
