@@ -1,5 +1,5 @@
 /**
- * Reads etcd's database file, which may have several gigabytes, one page at a time.
+ * Reads etcd's database file, one page at a time, because it may be several gigabytes.
  *
  * @see https://github.com/etcd-io/bbolt/tree/main/internal/common (meta.go, page.go, bucket.go)
  */
@@ -14,6 +14,16 @@ const magic = 0xed0cdaed;
 /** The size of a page header, of an element header and of a bucket header, in bytes. */
 const headerSize = 16;
 const pageTypes = { branch: 1, leaf: 2 };
+/** The byte offsets of the fields in bbolt's structures. */
+const offsets = {
+  meta: { pageSize: 8, rootPage: 16, pageCount: 40, transactionId: 48 },
+  page: { type: 8, elementCount: 10, overflowPages: 12 },
+  branch: { childPage: 8 },
+  leaf: { keyStart: 4, keySize: 8, valueSize: 12 },
+};
+const metaSize = 64;
+/** The field numbers in etcd's `KeyValue` protobuf message. */
+const keyValueFields = { key: 1, value: 5 };
 
 /** An open database. Its methods throw a `DatabaseError` or a `RangeError` if it is damaged. */
 export class EtcdDatabase {
@@ -44,7 +54,10 @@ export class EtcdDatabase {
   /** Every revision of every key, oldest first. A deletion has no value. */
   *revisions(): Iterable<readonly [key: string, value: Buffer | undefined]> {
     for (const [, keyValue] of this.bucket("key")) {
-      yield [String(protobufField(keyValue, 1)), protobufField(keyValue, 5)];
+      yield [
+        String(protobufField(keyValue, keyValueFields.key)),
+        protobufField(keyValue, keyValueFields.value),
+      ];
     }
   }
 
@@ -53,39 +66,46 @@ export class EtcdDatabase {
    * one with the higher transaction ID is current.
    */
   #rootPage(): Buffer {
-    const first = this.#read(headerSize, 64);
+    const first = this.#read(headerSize, metaSize);
     if (first.readUInt32LE() !== magic) throw new DatabaseError("it is not an etcd database");
-    this.#pageSize = first.readUInt32LE(8);
-    const second = this.#read(this.#pageSize + headerSize, 64);
-    const meta = second.readBigUInt64LE(48) > first.readBigUInt64LE(48) ? second : first;
+    this.#pageSize = first.readUInt32LE(offsets.meta.pageSize);
+    const second = this.#read(this.#pageSize + headerSize, metaSize);
+    const meta =
+      second.readBigUInt64LE(offsets.meta.transactionId) >
+      first.readBigUInt64LE(offsets.meta.transactionId)
+        ? second
+        : first;
 
-    const pageCount = Number(meta.readBigUInt64LE(40));
+    const pageCount = Number(meta.readBigUInt64LE(offsets.meta.pageCount));
     if (pageCount * this.#pageSize > this.#size) throw new DatabaseError("it is truncated");
-    return this.#page(meta.readBigUInt64LE(16));
+    return this.#page(meta.readBigUInt64LE(offsets.meta.rootPage));
   }
 
   #page(id: bigint): Buffer {
     const position = Number(id) * this.#pageSize;
     const header = this.#read(position, headerSize);
     if (header.readBigUInt64LE() !== id) throw new DatabaseError(`page ${id} is damaged`);
-    const overflowPages = header.readUInt32LE(12);
+    const overflowPages = header.readUInt32LE(offsets.page.overflowPages);
     return this.#read(position, (1 + overflowPages) * this.#pageSize);
   }
 
   *#entries(page: Buffer): Iterable<Entry> {
-    const [type, count] = [page.readUInt16LE(8), page.readUInt16LE(10)];
+    const [type, count] = [
+      page.readUInt16LE(offsets.page.type),
+      page.readUInt16LE(offsets.page.elementCount),
+    ];
     if (type !== pageTypes.branch && type !== pageTypes.leaf)
       throw new DatabaseError("a page has an unexpected type");
 
     for (let index = 1; index <= count; index++) {
       const element = page.subarray(index * headerSize);
       if (type === pageTypes.branch) {
-        yield* this.#entries(this.#page(element.readBigUInt64LE(8)));
+        yield* this.#entries(this.#page(element.readBigUInt64LE(offsets.branch.childPage)));
         continue;
       }
-      const keyStart = element.readUInt32LE(4);
-      const valueStart = keyStart + element.readUInt32LE(8);
-      const valueEnd = valueStart + element.readUInt32LE(12);
+      const keyStart = element.readUInt32LE(offsets.leaf.keyStart);
+      const valueStart = keyStart + element.readUInt32LE(offsets.leaf.keySize);
+      const valueEnd = valueStart + element.readUInt32LE(offsets.leaf.valueSize);
       yield [element.subarray(keyStart, valueStart), element.subarray(valueStart, valueEnd)];
     }
   }
@@ -114,6 +134,7 @@ export function protobufField(message: Buffer, ...[wanted, ...rest]: number[]): 
 
   while (offset < message.length) {
     const [tag, length] = [readVarint(), readVarint()];
+    // Wire type 0 is a varint. `length` was then its value, and there is nothing more to skip.
     if (tag % 8 === 0) continue;
     if (tag >> 3 === wanted)
       return protobufField(message.subarray(offset, offset + length), ...rest);

@@ -1,4 +1,7 @@
-/** The Helm commands that work on charts. They use the user's logins, and no cluster. */
+/**
+ * The Helm commands that work on charts. They use the user's registry and repository logins, and do
+ * not contact a cluster.
+ */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -26,7 +29,7 @@ export interface HelmTemplate {
   readonly apiVersions: readonly string[];
 }
 
-const timeout = 300;
+const timeoutSeconds = 300;
 
 /** Downloads a chart archive, and checks that Helm can load it. */
 export async function pullChart(address: ChartAddress): Promise<Buffer> {
@@ -36,7 +39,9 @@ export async function pullChart(address: ChartAddress): Promise<Buffer> {
       ? registryArguments(address)
       : await repositoryArguments(address, folder);
     const destination = mkdtempSync(join(folder, "archive-"));
-    await runProgram("helm", ["pull", ...source, `--destination=${destination}`], { timeout });
+    await runProgram("helm", ["pull", ...source, `--destination=${destination}`], {
+      timeout: timeoutSeconds,
+    });
 
     const archive = join(destination, readdirSync(destination)[0] ?? "");
     await runProgram("helm", ["show", "chart", archive]);
@@ -69,7 +74,7 @@ async function repositoryArguments(address: ChartAddress, folder: string) {
   if (!added)
     return [chart, `--repo=${repository}`, `--repository-config=${folder}/none.yaml`, ...common];
 
-  await runProgram("helm", ["repo", "update", added.name, cache], { timeout });
+  await runProgram("helm", ["repo", "update", added.name, cache], { timeout: timeoutSeconds });
   return [`${added.name}/${chart}`, ...common];
 }
 
@@ -100,6 +105,6 @@ export function renderChart(release: HelmTemplate): Promise<string> {
   const inputs = [JSON.stringify(release.values)];
   return runProgram("helm", ["template", release.name, release.chart, ...flags], {
     inputs,
-    timeout,
+    timeout: timeoutSeconds,
   });
 }

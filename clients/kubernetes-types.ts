@@ -64,7 +64,7 @@ export interface Metadata {
 }
 
 /** An object's metadata, with its kind and the API path of its collection. */
-export interface Listed {
+export interface ListedObject {
   readonly path: string;
   readonly plural: string;
   readonly kind: string;

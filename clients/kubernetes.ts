@@ -5,7 +5,7 @@ import { hostPort, normalizeAddress } from "./address.ts";
 import { apiServerPort, type Credentials, kubeconfigFor } from "./credentials.ts";
 import { ApiError, ClientError } from "./errors.ts";
 import { type HttpRequest, sendRequest } from "./http.ts";
-import type { Listed, Metadata } from "./kubernetes-types.ts";
+import type { ListedObject, Metadata } from "./kubernetes-types.ts";
 import { inspectTls, tlsOptionsOf } from "./network.ts";
 import { ProgramError, runProgram } from "./process.ts";
 
@@ -23,7 +23,8 @@ export interface RequestOptions {
 }
 
 /**
- * One API server. Every method rejects with a `ClientError`; an `ApiError` if the server answered.
+ * A client for one API server. Failures are `ClientError`s, or the subclass `ApiError` if the
+ * server answered.
  */
 export interface KubernetesClient {
   /** Returns the parsed JSON, or the text of any other response. */
@@ -36,7 +37,7 @@ export interface KubernetesClient {
   /**
    * Evicts a node's pods, respecting PodDisruptionBudgets.
    *
-   * @throws {ClientError} `rejected` names the pods that remain, and why.
+   * @throws {ClientError} Of the kind `rejected` if pods remain. It names them, and says why.
    */
   drain(nodeName: string, timeoutSeconds: number): Promise<void>;
 }
@@ -117,6 +118,7 @@ export class Kubernetes implements KubernetesClient {
     const options = {
       timeout: timeoutSeconds + 30,
       signal: this.#signal,
+      // Standard input, and /dev/fd/3.
       inputs: ["", kubeconfig],
     };
     await runProgram("kubectl", args, options).catch((error) => {
@@ -125,10 +127,10 @@ export class Kubernetes implements KubernetesClient {
   }
 
   /**
-   * The metadata of every object that can be listed. Unavailable API groups are skipped, and so
-   * are resources whose list fails, unless `strict` is set.
+   * The metadata of every object that can be listed. Unavailable API groups are always skipped. A
+   * resource that fails to list is skipped too, or throws if `strict` is set.
    */
-  async inventory({ strict = false } = {}): Promise<Listed[]> {
+  async inventory({ strict = false } = {}): Promise<ListedObject[]> {
     const { groups } = await this.get<{ groups: { preferredVersion: { groupVersion: string } }[] }>(
       "/apis",
     );
@@ -138,7 +140,7 @@ export class Kubernetes implements KubernetesClient {
     ).flat();
   }
 
-  async #listGroup(groupPath: string, strict: boolean): Promise<Listed[]> {
+  async #listGroup(groupPath: string, strict: boolean): Promise<ListedObject[]> {
     type Discovery = { resources: { name: string; kind: string; verbs: string[] }[] };
     type List = { items: { metadata: Metadata }[] | null };
     const accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";

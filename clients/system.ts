@@ -27,7 +27,7 @@ export function currentProcess(scope = readPidScope() ?? randomUUID()) {
     id: `${scope}/${process.pid}/${randomUUID()}`,
     hasExited(id: string): boolean {
       const [otherScope, pid] = id.split("/");
-      return otherScope === scope && !exists(Number(pid));
+      return otherScope === scope && !isRunning(Number(pid));
     },
   };
 }
@@ -50,7 +50,7 @@ function userName(): string {
   }
 }
 
-function exists(pid: number): boolean {
+function isRunning(pid: number): boolean {
   try {
     return process.kill(pid, 0);
   } catch (error) {

@@ -133,7 +133,8 @@ async function readSysctls(talos: TalosReader, address: string, log: string) {
 
 /**
  * Lists the components that certainly cannot start with their config. An empty list does not mean
- * that the node is healthy. A ready node costs one call. Rejects if the node does not answer.
+ * that the node is healthy. For a ready node, this makes only one request. Rejects if the node does
+ * not answer.
  */
 export async function readComponentFailures(
   talos: TalosReader,

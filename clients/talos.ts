@@ -116,8 +116,8 @@ export interface KubernetesUpgrade {
 }
 
 /**
- * Requests that change nothing. Each uses a new connection, is bounded in time and rejects with a
- * `ClientError`. `through` is a control plane node that forwards the request.
+ * Requests that change nothing. Each uses a new connection, has a timeout, and on failure rejects
+ * with a `ClientError`. `through` is the address of a control plane node that forwards the request.
  */
 export interface TalosQueries {
   /** A TLS handshake of at most two seconds: is the certificate from our CA? Never rejects. */
@@ -167,6 +167,7 @@ export interface TalosQueries {
 
   /** Reads the status of the node's volumes, kernel modules or sysctls. */
   osSettings(address: string, kinds: OsSettingKind[]): Promise<OsSettingsStatus>;
+  /** Lists the components, such as the kubelet or etcd, that cannot start with their config. */
   componentFailures(address: string, role: "controlplane" | "worker"): Promise<ComponentFailure[]>;
   apiServerState(address: string): Promise<"running" | "down" | "unknown">;
 
@@ -181,7 +182,10 @@ export interface TalosQueries {
 
 /** Adds the requests that change a node. They return once Talos has acknowledged them. */
 export interface TalosClient extends TalosQueries {
-  /** @throws {ClientError} `rejected` for an invalid config. The message may quote secrets. */
+  /**
+   * @throws {ClientError} Of the kind `rejected` for an invalid config. The message may quote
+   * secrets.
+   */
   applyConfig(address: string, config: string, options: ApplyOptions): Promise<void>;
   pullImage(address: string, image: string): Promise<void>;
   /** Installs and reboots. `force` skips the etcd check of Talos 1.12 and older. */
@@ -189,7 +193,7 @@ export interface TalosClient extends TalosQueries {
   reboot(address: string): Promise<void>;
   /** Wipes partitions, and reboots. */
   reset(address: string, options: ResetOptions): Promise<void>;
-  /** @throws {ClientError} `rejected` if etcd was certainly not started. */
+  /** @throws {ClientError} Of the kind `rejected` if etcd was certainly not started. */
   bootstrap(address: string, recoverFrom?: SnapshotFile): Promise<void>;
   removeEtcdMember(address: string, memberId: string): Promise<void>;
   /**

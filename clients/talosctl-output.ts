@@ -111,6 +111,7 @@ export function toClientError(output: string): ClientError {
 }
 
 function kindOf(output: string): FailureKind {
+  // "unavailable" means temporary: the request can succeed once the other operation has ended.
   if (/already in progress/.test(output)) return "unavailable";
   if (/code = (InvalidArgument|FailedPrecondition)/.test(output)) return "rejected";
   if (/unknown (certificate )?authority|certificate required|bad certificate/.test(output))
@@ -172,13 +173,13 @@ export function readInstallation(
   };
 }
 
-type Selector = <T extends { node: string }>(answers: readonly T[]) => T[];
+type NodeFilter = <T extends { node: string }>(answers: readonly T[]) => T[];
 
 /**
  * Builds one result per address from the output of a call to several nodes. `build` receives a
  * filter that keeps only the current node's entries.
  */
-export function perNode<R>(addresses: readonly string[], build: (forNode: Selector) => R): R[] {
+export function perNode<R>(addresses: readonly string[], build: (forNode: NodeFilter) => R): R[] {
   return addresses.map((address) =>
     build((answers) => answers.filter(({ node }) => addresses.length === 1 || node === address)),
   );

@@ -43,7 +43,7 @@ import {
 } from "./talosctl-output.ts";
 
 const talosPort = 50000;
-const hour = 3600;
+const hourInSeconds = 3600;
 
 /** Returns the URL of a machine's Talos API. */
 export const talosApiUrl = (address: string) => `https://${hostPort(address, talosPort)}`;
@@ -271,6 +271,7 @@ export class Talosctl implements TalosClient {
       } = required(forNode(rows)[0], "etcd status").row;
       return {
         memberId: MEMBER,
+        // An ID of all zeros means that there is no leader.
         leaderId: /[1-9a-f]/.test(LEADER) ? LEADER : undefined,
         errors: ERRORS,
       };
@@ -278,13 +279,15 @@ export class Talosctl implements TalosClient {
   }
 
   async snapshotEtcd(address: string, file: string) {
-    await this.call(address, ["etcd", "snapshot", file], { timeout: hour / 2 });
+    await this.call(address, ["etcd", "snapshot", file], { timeout: hourInSeconds / 2 });
   }
 
   async copyEtcdDatabase(address: string, file: string) {
     const folder = mkdtempSync(`${file}.`);
     try {
-      await this.call(address, ["copy", "/var/lib/etcd/member/snap/db", folder], { timeout: hour });
+      await this.call(address, ["copy", "/var/lib/etcd/member/snap/db", folder], {
+        timeout: hourInSeconds,
+      });
       renameSync(`${folder}/db`, file);
     } finally {
       rmSync(folder, { recursive: true, force: true });
@@ -336,14 +339,16 @@ export class Talosctl implements TalosClient {
   }
 
   async pullImage(address: string, image: string) {
-    await this.call(address, ["image", "pull", "--namespace", "system", image], { timeout: hour });
+    await this.call(address, ["image", "pull", "--namespace", "system", image], {
+      timeout: hourInSeconds,
+    });
   }
 
   async upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }) {
     const args = ["upgrade", "--image", image, "--drain=false", "--wait=false"];
     if (!how.kexec) args.push("--reboot-mode=powercycle");
     if (how.force) args.push("--force");
-    await this.call(address, args, { timeout: hour });
+    await this.call(address, args, { timeout: hourInSeconds });
   }
 
   async reboot(address: string) {
@@ -362,8 +367,9 @@ export class Talosctl implements TalosClient {
     const args = snapshot
       ? [`--recover-from=${snapshot.path}`, `--recover-skip-hash-check=${!snapshot.hasChecksum}`]
       : [];
-    const options = { timeout: snapshot && hour };
+    const options = { timeout: snapshot && hourInSeconds };
     await this.call(address, ["bootstrap", ...args], options).catch((error: Error) => {
+      // "rejected" tells the caller that etcd was not started, so that a retry is safe.
       throw /connection refused/.test(error.message)
         ? new ClientError("rejected", error.message)
         : error;
@@ -393,11 +399,11 @@ export class Talosctl implements TalosClient {
         ([component, repository]) => `--${component.replace("kube-", "")}-image=${repository}`,
       ),
     ];
-    // Between its progress lines it prints manifests, which may hold Secrets.
+    // Between its progress lines, talosctl prints manifests, which may hold Secrets.
     const onLine = (line: string) => {
       if (/^( ?[<>] |[a-z])/.test(line) && !/secret|token/i.test(line)) onProgress(line.trim());
     };
-    await this.call(address, args, { timeout: 4 * hour, onLine });
+    await this.call(address, args, { timeout: 4 * hourInSeconds, onLine });
   }
 }
 

@@ -1,4 +1,4 @@
-/** The external programs that phoebe runs: where they are, their versions, how to install them. */
+/** The external programs that phoebe runs: where they are, and how to install them. */
 import { accessSync, constants } from "node:fs";
 import { delimiter, join } from "node:path";
 

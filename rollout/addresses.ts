@@ -61,7 +61,10 @@ export function checkFirstAddress(
   return { warning };
 }
 
-/** Refuses a config that replaces the address at which a running node is reached. */
+/**
+ * Returns an error message if the declared config replaces the address at which a running node is
+ * reached.
+ */
 export function findMoveRefusals({ machineConfig, address }: NodeSpec, active: string): string[] {
   if (staticAddressesIn(machineConfig).includes(address)) return [];
   const before = staticAddressesIn(active);

@@ -67,6 +67,10 @@ export function pendingChangeOf(node: KubernetesNode | undefined): PendingChange
   }
 }
 
+/** The IDs of the volumes, kernel modules and sysctls that a Node's unverified change affects. */
+export const unverifiedOsSettingsOf = (node: KubernetesNode | undefined) =>
+  pendingChangeOf(node)?.effects ?? [];
+
 /** Whether phoebe, rather than a user, has cordoned a Node. */
 export const hasOurCordon = (node: KubernetesNode | undefined) =>
   read(node, "cordoned") !== undefined;

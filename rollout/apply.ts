@@ -49,7 +49,7 @@ export function applyStep(
   previous: StepRecord | undefined,
 ): Promise<StepRecord> {
   const run = (tracked: Context) => runStep(tracked, input, passedApproval, previous);
-  // A repair tracks each of its nodes separately.
+  // The `repair` step fixes all unhealthy nodes, and reports the progress of each separately.
   if (input.kind === "repair") return run(context);
   return trackNode(context, "node" in input ? input.node.hostname : undefined, run, input.kind);
 }
@@ -60,6 +60,7 @@ async function runStep(
   passedApproval: Approval | undefined,
   previous: StepRecord | undefined,
 ): Promise<StepRecord> {
+  // Ignore an approval that this step has already used.
   const approval = passedApproval?.runId === previous?.runId ? undefined : passedApproval;
   const record = { runId: passedApproval?.runId };
 
@@ -123,7 +124,7 @@ interface Round extends NodePlan {
   readonly awaitsKubernetesUpgrade: boolean;
 }
 
-/** The highest impact that the run's plan approved for the step's node. */
+/** The most disruptive kind of change, such as `reboot`, that the plan allows on this node. */
 const approvedImpactOf = ({ approval, node }: NodeStep) =>
   approval?.limits.find(({ hostname }) => hostname === node.hostname)?.impact;
 
@@ -175,7 +176,7 @@ async function reconcileNode(context: Context, step: NodeStep): Promise<"done" |
     });
     if (outcome === "installing") return "done";
     if (outcome === "done" && round.tasks.length === 1)
-      return finish(context, step, round, task.config);
+      return recordFinalConfig(context, step, round, task.config);
   }
   throw new RolloutError(`${nameOf(step.node)} keeps changing. Is another tool managing it?`);
 }
@@ -184,7 +185,7 @@ async function finishUnchanged(context: Context, step: NodeStep, round: Round): 
   const { node, observed } = round;
   if (step.kind === "config" && isControlPlane(node) && nodeObjectOf(observed, node))
     await assertComponentsStart(context, node);
-  return finish(context, step, round, node.machineConfig);
+  return recordFinalConfig(context, step, round, node.machineConfig);
 }
 
 async function planRound(context: Context, step: NodeStep): Promise<Round> {
@@ -214,9 +215,10 @@ async function planRound(context: Context, step: NodeStep): Promise<Round> {
           "only Kubernetes can tell whether it was installed before, and no API server is ready",
         );
       // A booting machine gives incomplete answers for a few seconds, so retry briefly. After that,
-      // assume that it has joined, and let the gates decide whether the task needs the API.
-      const isEarly = context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
-      if (isEarly && observedNode?.state === "configured")
+      // assume that it has joined, and let the safety checks decide whether the task needs the API.
+      const inGracePeriod =
+        context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
+      if (inGracePeriod && observedNode?.state === "configured")
         assertObservationComplete(observedNode, round);
       return round;
     },
@@ -245,9 +247,9 @@ function mayHaveBeenInstalled(
   { node, observed, tasks }: Round,
 ): boolean {
   if (tasks.length === 0 || step.recordedGeneration || observed.api.state === "ready") return false;
-  // An unreachable control plane node may belong to an existing cluster. Another control plane node
-  // assumes so only if there is a snapshot. Otherwise a new cluster's nodes would wait for each
-  // other.
+  // An unreachable control plane node may belong to an existing cluster. When installing a worker,
+  // always assume so. When installing a control plane node, assume so only if there is an etcd
+  // snapshot, or a new cluster's nodes would wait for each other.
   const unreachableMayBeMember = node.role === "worker" || context.snapshots.newest() !== undefined;
   return [...observed.nodes.values()].some((peer) =>
     peer.state === "configured"
@@ -259,6 +261,7 @@ function mayHaveBeenInstalled(
 function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
   const observedNode = observed.nodes.get(step.node.hostname);
   const machineConfig = observedNode?.state === "configured" ? observedNode.active : "";
+  // The `talos` step lacks these fields. With the active config, no config change is planned.
   const node: NodeSpec = {
     machineConfig,
     generation: 0,
@@ -268,6 +271,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
   };
 
   const { kubernetesVersion, recordedGeneration } = step;
+  // Which version upgrades the original plan suspended for the whole cluster.
   const held = step.approval?.held ?? { talos: false, kubernetes: false };
   const outdatedKubernetes =
     kubernetesVersion &&
@@ -280,7 +284,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
     overwriteDrift: context.overrides.overwriteDrift,
   });
 
-  const tasks = plan.tasks.filter((task) => belongsTo(step, task));
+  const tasks = plan.tasks.filter((task) => isTaskOfStep(step, task));
   // The config step handles machines in maintenance mode.
   const blocked =
     step.kind === "talos" && observedNode?.state === "maintenance" && !approvedImpactOf(step)
@@ -296,7 +300,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
   };
 }
 
-function belongsTo(step: NodeStep, { operation, phase }: Task): boolean {
+function isTaskOfStep(step: NodeStep, { operation, phase }: Task): boolean {
   if (step.kind === "talos") return operation.type === "upgrade";
   return step.kind === "config" || phase === "repair";
 }
@@ -306,7 +310,8 @@ function belongsTo(step: NodeStep, { operation, phase }: Task): boolean {
  * the node blocked (in need of a decision by the user). The `ready` step fails the run for such
  * nodes later.
  *
- * @throws {RolloutError} If the node is refused, is newly blocked, or needs unplanned work.
+ * @throws {RolloutError} If the declared change is unsafe (a refusal), or the node is newly blocked
+ *   or needs unplanned work.
  */
 function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
   const limit = approvedImpactOf(step);
@@ -398,7 +403,7 @@ function targetOf({ approval }: NodeStep, { node, observed }: Round): Target {
   };
 }
 
-async function finish(
+async function recordFinalConfig(
   context: Context,
   step: NodeStep,
   { node, observed }: Round,
@@ -409,11 +414,11 @@ async function finish(
 
   // Verify a new node's config here, because the `ready` step skips nodes whose config hash has
   // already been recorded.
-  const isFirst = approvedImpactOf(step) === "install";
-  const effects =
-    isFirst || configHashesOf(kubeNode).length === 0 ? changedOsSettings("", config) : [];
-  if (effects.length > 0)
-    await verifyConfig(context, node, { config, effects: isFirst ? effects : [] });
+  const wasJustInstalled = approvedImpactOf(step) === "install";
+  const osSettings =
+    wasJustInstalled || configHashesOf(kubeNode).length === 0 ? changedOsSettings("", config) : [];
+  if (osSettings.length > 0)
+    await verifyConfig(context, node, { config, osSettings: wasJustInstalled ? osSettings : [] });
   await recordConfig(context, node, config);
   return "done";
 }

@@ -35,8 +35,8 @@ function canCutConnection(change: Change): boolean {
 
 /** Whether the part of an edit that applies without a reboot needs Talos's try mode first. */
 export function needsTry(changes: readonly Change[], talosVersion: string): boolean {
-  const deferred = changesNeedingReboot(changes, talosVersion);
-  return changes.some((change) => !deferred.includes(change) && canCutConnection(change));
+  const needingReboot = changesNeedingReboot(changes, talosVersion);
+  return changes.some((change) => !needingReboot.includes(change) && canCutConnection(change));
 }
 
 /** The target config, with the changes that need a reboot left out. */
@@ -44,13 +44,15 @@ export function livePartOf(active: string, target: string, talosVersion: string)
   const [before, result] = [parseByName(active), parseByName(target)];
 
   for (const { path, name } of changesNeedingReboot(changesBetween(active, target), talosVersion)) {
-    const isDocument = /^[A-Z]/.test(path[0] as string);
-    const id = isDocument ? documentId(path[0], name) : "";
+    // A path starts with a document's kind, or with `machine` or `cluster` in the v1alpha1
+    // document.
+    const isSeparateDocument = /^[A-Z]/.test(path[0] as string);
+    const id = isSeparateDocument ? documentId(path[0], name) : "";
     const [source, destination] = [before.get(id), result.get(id)];
     // Half of a setting may be invalid, so whole documents and sections are kept as they were.
     const section = path.slice(0, 2);
     if (!source) result.delete(id);
-    else if (isDocument) result.set(id, source);
+    else if (isSeparateDocument) result.set(id, source);
     else if (source.hasIn(section)) destination?.setIn(section, source.getIn(section, true));
     else destination?.deleteIn(section);
   }
@@ -83,10 +85,10 @@ const volumesAndKeys = [
  * If someone has changed these by hand, phoebe reverts them only with the user's consent.
  */
 export function protectedChanges(changes: readonly Change[], talosVersion: string): Change[] {
-  const deferred = changesNeedingReboot(changes, talosVersion);
+  const needingReboot = changesNeedingReboot(changes, talosVersion);
   return changes.filter(
     (change) =>
-      deferred.includes(change) ||
+      needingReboot.includes(change) ||
       volumesAndKeys.some((pattern) => pattern.test(change.path.join("."))),
   );
 }
@@ -97,8 +99,10 @@ export function protectedChanges(changes: readonly Change[], talosVersion: strin
  * tokens are among the settings, so the hash does not help in guessing a weak secret.
  */
 export function hashProtectedSettings(config: string): string {
-  // The hash must not depend on the node's version. Talos 1.13 has the most reboot-only settings.
+  // Comparing with an empty config lists every setting. The hash must not depend on the node's
+  // version. Talos 1.13 has the most reboot-only settings.
   const settings = protectedChanges(changesBetween(config, ""), "v1.13.0");
+  // Sort the keys, so that their order in the YAML does not affect the hash.
   const sortKeys = (_: string, value: unknown) =>
     isMapping(value) ? Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)) : value;
   const lines = settings.map(({ path, name, before }) =>

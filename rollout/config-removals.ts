@@ -41,8 +41,8 @@ function volumeKeysIn(config: string): Map<string, unknown[]> {
 }
 
 /**
- * Returns a refusal for each encrypted volume whose keys would all be replaced. Talos needs one
- * unchanged key to open a volume, before it can replace the others.
+ * Returns a refusal (an error that prevents the run) for each encrypted volume whose keys would all
+ * be replaced. Talos needs one unchanged key to open a volume, before it can replace the others.
  */
 export function findLostVolumeKeys(active: string, declared: string): string[] {
   const declaredKeys = volumeKeysIn(declared);

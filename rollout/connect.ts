@@ -42,7 +42,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     log = console.error,
   } = connection;
   const talos = new Talosctl(connection.talos, signal);
-  const issue = credentialIssuer(talos);
+  const issueCredentials = credentialIssuer(talos);
 
   return {
     cluster: {
@@ -52,7 +52,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
     overrides: readOverrides(env),
     talos,
     kubernetes: (address) =>
-      new Kubernetes(address, connection.kubernetes ?? (() => issue(address)), signal),
+      new Kubernetes(address, connection.kubernetes ?? (() => issueCredentials(address)), signal),
     canConnect,
     // A command may run in a subfolder of the project.
     snapshots: snapshotsIn(

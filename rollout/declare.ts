@@ -1,4 +1,4 @@
-/** Turns a loaded stack into the rollout's input. The subprocesses of a run do not import this. */
+/** Converts a loaded stack into the desired state that a rollout works with, as plain data. */
 
 import { identityOf, releaseKeyOf } from "../config/app-types.ts";
 import type { DeclaredNode, OpenedStack, Stack } from "../config/load.ts";
@@ -15,7 +15,7 @@ import {
   sortByHostname,
 } from "./declared.ts";
 
-/** The settings of a stack. They need no secrets. */
+/** Extracts the cluster-wide settings. This works before the stack's secrets have been read. */
 export function settingsOf(stack: Stack): ClusterSettings {
   return {
     name: stack.clusterName,
@@ -42,7 +42,8 @@ export function declare(stack: OpenedStack): Declared {
         .find((node) => node.hostname === hostname)
         ?.patches.find(({ text }) => text.includes(value))?.file,
     maxUnavailableWorkers: stack.maxUnavailableWorkers,
-    // Releases need a pod network, so a stack that installs any must get a CNI from somewhere.
+    // Releases need a pod network, so a stack that installs any must get a CNI from somewhere. A
+    // `crds` release installs only its CRDs, and runs no pods.
     expectsCni:
       stack.releases.some(({ lifecycle }) => lifecycle !== "crds") || nodes.some(hasTalosCni),
     apps: [

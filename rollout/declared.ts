@@ -18,6 +18,7 @@ export interface NodeImage extends NodeRef {
   readonly installerImage: string;
   /** Whether an upgrade reboots with kexec, which skips the firmware. */
   readonly kexec: boolean;
+  /** Whether the user has excluded the node from all changes. */
   readonly paused: boolean;
 }
 
@@ -33,7 +34,7 @@ export interface NodeSpec extends NodeImage {
   readonly secretValues: readonly string[];
 }
 
-/** Settings that every step of a rollout needs. */
+/** Settings that apply to the whole cluster. */
 export interface ClusterSettings {
   readonly name: string;
   /** Sorted by hostname. */
@@ -73,6 +74,6 @@ export const refOf = ({ hostname, address, maintenanceAddress, role }: NodeRef):
 /** For messages: `c1 (10.60.0.10)`. */
 export const nameOf = ({ hostname, address }: Omit<NodeRef, "role">) => `${hostname} (${address})`;
 
-/** Returns a sorted copy, so that reordering the stack file does not change a step's input. */
+/** Returns a sorted copy, so that reordering the stack file does not show as a change in Pulumi. */
 export const sortByHostname = <T extends NodeRef>(nodes: readonly T[]) =>
   nodes.toSorted((a, b) => (a.hostname < b.hostname ? -1 : 1));

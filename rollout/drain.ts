@@ -62,8 +62,9 @@ export async function drainNode(
     }),
   );
 
-  // A volume that is still attached would be recorded as a disk to expect after the reboot.
-  // DaemonSet volumes never detach, so a timeout is not an error.
+  // phoebe next lists the node's disks, to check that all return after the reboot. A volume that is
+  // still attached would end up in that list. DaemonSet volumes never detach, so a timeout is not
+  // an error.
   await waitUpTo(
     context,
     detachTimeoutSeconds,
@@ -119,6 +120,7 @@ async function assertDrainable(
     context.log(`${reason} from ${node.hostname} now`);
     context.report({ type: "waiting", wait: { condition: "evictions", reason, topic: "drain" } });
   }
+  // The user can turn the storage checks off with PHOEBE_SKIP_GATES.
   if (context.overrides.skipGates.includes("storage")) return;
 
   const blockers = await findDrainBlockers(api, node.hostname, pods);
@@ -144,7 +146,9 @@ async function findBlockingBudgets(api: KubernetesClient, pods: readonly Pod[]):
     if (!selector || selector.matchExpressions) return false;
     // Skip the budgets of storage operators, which relax them during a drain.
     if (
-      storageSystems.some(({ budgetSelector }) => JSON.stringify(selector).includes(budgetSelector))
+      storageSystems.some(({ pdbSelectorSubstring }) =>
+        JSON.stringify(selector).includes(pdbSelectorSubstring),
+      )
     )
       return false;
     const labels = Object.entries(selector.matchLabels ?? {});
@@ -164,7 +168,8 @@ async function findBlockingBudgets(api: KubernetesClient, pods: readonly Pod[]):
 /**
  * Removes the cordons that killed runs left behind, because they keep storage degraded. Call it
  * only while holding the cluster-wide lock (the lease), which rules out a concurrent drain. Nodes
- * other than `node` stay cordoned if they have rebooted and have not passed verification.
+ * other than `node` stay cordoned if they have rebooted and have not passed their health checks
+ * since.
  */
 export function removeStaleCordons(context: Context, node: NodeRef): Promise<void> {
   return withApi(context, async (api) => {

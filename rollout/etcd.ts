@@ -18,7 +18,7 @@ export const isMemberOf = (node: NodeRef, { hostname, address }: EtcdMember) =>
 /** etcd's members, and the address of the node that listed them. */
 export interface Membership {
   readonly members: readonly EtcdMember[];
-  readonly through: string;
+  readonly talosEndpoint: string;
 }
 
 /**
@@ -36,7 +36,7 @@ export async function readMembership(
   const causes: string[] = [];
   for (const node of preferred ? [preferred, ...others] : others) {
     const members = await attempt(context.talos.etcdMembers(node.address));
-    if (!(members instanceof RetryableError)) return { members, through: node.address };
+    if (!(members instanceof RetryableError)) return { members, talosEndpoint: node.address };
     causes.push(`${nameOf(node)}: ${members.message}`);
   }
   throw new RetryableError(causes.join("; "));
@@ -80,13 +80,13 @@ export async function holdsEtcdData(
 /** Returns one message for each unhealthy member. */
 export async function findMemberProblems(
   context: ReadContext,
-  { members, through }: Membership,
+  { members, talosEndpoint }: Membership,
 ): Promise<string[]> {
   const addresses = members.map(({ address }) => address);
   const [statuses, machines] = await Promise.all([
-    askEach(addresses, (batch) => context.talos.etcdStatuses(batch, through)),
+    askEach(addresses, (batch) => context.talos.etcdStatuses(batch, talosEndpoint)),
     // A member whose node was told to reboot stays healthy for some seconds more.
-    askEach(addresses, (batch) => context.talos.machineStatuses(batch, through)),
+    askEach(addresses, (batch) => context.talos.machineStatuses(batch, talosEndpoint)),
   ]);
   const leaders = new Set(
     statuses.flatMap((status) => (status instanceof RetryableError ? [] : (status.leaderId ?? []))),
@@ -132,9 +132,9 @@ export async function assertQuorumWithout(
   if (etcd?.state !== "Running" && (await cannotStartEtcd(context, node))) return;
 
   const isRunning = etcd?.state === "Running";
-  const { members, through } = await readMembership(context, isRunning ? node : undefined);
+  const { members, talosEndpoint } = await readMembership(context, isRunning ? node : undefined);
   const others = members.filter((member) => !isMemberOf(node, member));
-  retryIfAny(await findMemberProblems(context, { members: others, through }));
+  retryIfAny(await findMemberProblems(context, { members: others, talosEndpoint }));
 
   if (
     stopsEtcd &&

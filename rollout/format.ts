@@ -28,7 +28,10 @@ export function formatPlan(plan: Plan): string[] {
   ];
 }
 
-/** What needs the user's attention: waits, warnings and blocked nodes. */
+/**
+ * Formats what needs the user's attention: storage problems, warnings, blocked nodes (skipped until
+ * the user makes a decision), and the upgrades that are held back because of them.
+ */
 export function formatNotices(plan: Plan): string[] {
   return [
     ...plan.storageProblems.map((problem) => `Reboots wait for healthy storage. ${problem}`),
@@ -167,10 +170,12 @@ export function describeOperation(operation: Operation): string {
     case "label":
       return "labels and taints: set through the Kubernetes API";
     case "verify":
+      // An earlier run changed the node, and ended before its health checks passed.
       return "left unverified by an earlier run: verified";
   }
 }
 
+/** Notes on when a change takes effect. `version` is an installer image that follows an upgrade. */
 const effectNotes = {
   now: "",
   version: "",

@@ -8,7 +8,7 @@
  * The safety checks, in the order of the table's columns.
  *
  * - `lease`: this run holds the cluster-wide lock.
- * - `halt`: no other node is down or fails verification.
+ * - `halt`: no other node is down, or still unhealthy after its last change.
  * - `etcd`: all other etcd members are healthy.
  * - `storage`: replicated storage is healthy.
  * - `last-replica`: the node holds no volume's only replica.
@@ -43,7 +43,11 @@ export type Rule = "-" | "always" | "cp" | "shared" | "ready" | "version";
 const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =>
   Object.fromEntries(gates.map((gate, index) => [gate, rules[index]])) as Record<Gate, Rule>;
 
-/** For each kind of disruption, when each gate applies. `-` means never. */
+/**
+ * For each kind of disruption, when each gate applies. `-` means never. The first three rows are
+ * config changes that restart nothing, restart services, or reboot. `upgrade` is a Talos upgrade,
+ * `kubernetes` a control plane upgrade, and `reset` wipes a node that is being removed.
+ */
 // biome-ignore format: a table
 export const gateTable = {
   //              lease     halt      etcd      storage  last-rep. drain     snapshot
@@ -61,7 +65,8 @@ export const gateTable = {
   rollback:   row("-",      "-",      "cp",     "-",     "-",      "-",      "-"),
   // A control plane config change while Talos reports every API server as down.
   outage:     row("-",      "-",      "cp",     "-",     "-",      "-",      "version"),
-  // Verifying uncordons a node, which must not happen while another run is draining it.
+  // Finishing the health checks of an interrupted change. That uncordons the node, which must not
+  // happen while another run is draining it.
   verify:     row("shared", "-",      "-",      "-",     "-",      "-",      "-"),
 };
 

@@ -23,6 +23,7 @@ import { orUnknown, RolloutError, retryIfAny, type WaitOptions, waitFor } from "
 
 /** Describes the disruption that is about to happen. */
 export interface GateRequest {
+  /** The kind of change, such as `reboot`. `gateTable` has a rule for each kind and gate. */
   readonly disruption: Disruption;
   readonly node: NodeRef;
   /** The declared nodes that are not paused. */
@@ -35,21 +36,21 @@ export interface GateRequest {
   readonly reboots?: boolean;
   /** Throws a `StalePlanError` if the node has changed since it was planned. */
   readonly assertUnchanged?: () => Promise<void>;
-  /** Runs after a failure, while the lease is still held. */
+  /** Runs after a failure, while the cluster-wide lock is still held. */
   readonly cleanUp?: (error: unknown) => Promise<void>;
 }
 
-/** The node changed while its step was waiting. Nothing was done, and the step plans again. */
+/** The cluster has changed since the action was planned, so the caller has to plan again. */
 export class StalePlanError extends RolloutError {}
 
 /** Checks the gates once more. Call it immediately before each disruptive request. */
-export type Confirm = () => Promise<void>;
+export type RecheckSafety = () => Promise<void>;
 
 type PeerBootIds = ReadonlyMap<NodeRef, string | undefined>;
 
 /** The cluster state on which the selection and the results of the gates are based. */
 interface GateFacts {
-  readonly hasStorage: boolean;
+  readonly hasReplicatedStorage: boolean;
   readonly isReportedNotReady: boolean;
   readonly isDrained?: boolean;
   /** The boot IDs of the other nodes before storage was found healthy. */
@@ -58,8 +59,8 @@ interface GateFacts {
 
 /**
  * Takes the cluster-wide lock (the lease), waits for healthy storage and drains the node, as far as
- * the disruption requires, and then runs `act`. `act` must call `confirm` immediately before each
- * disruptive request.
+ * the disruption requires, and then runs `act`. `act` must call `recheckSafety` immediately before
+ * each disruptive request.
  *
  * @throws {StalePlanError} If the node has changed since it was planned.
  * @throws {RolloutError} If a gate does not pass in time.
@@ -67,17 +68,17 @@ interface GateFacts {
 export async function withGates<T>(
   context: Context,
   request: GateRequest,
-  act: (confirm: Confirm) => Promise<T>,
+  act: (recheckSafety: RecheckSafety) => Promise<T>,
 ): Promise<T> {
   const { node, disruption } = request;
   if (disruption !== "rollback") context.report({ type: "phase", phase: "checking" });
   let facts = await readFacts(context, request);
   const required = selectGates(context, request, facts);
-  const confirm = () => passTogether(context, checksFor(context, request, required, facts));
+  const recheckSafety = () => passTogether(context, checksFor(context, request, required, facts));
 
-  const pass = async () => {
-    const waitsForStorage = required.has("storage") && facts.hasStorage;
-    if (waitsForStorage || required.has("drain")) await confirm();
+  const prepareAndAct = async () => {
+    const waitsForStorage = required.has("storage") && facts.hasReplicatedStorage;
+    if (waitsForStorage || required.has("drain")) await recheckSafety();
     if (waitsForStorage) {
       if (required.has("lease")) await removeStaleCordons(context, node);
       facts = { ...facts, peerBootIds: await readPeerBootIds(context, request) };
@@ -88,10 +89,10 @@ export async function withGates<T>(
       facts = { ...facts, isDrained };
       context.report({ type: "phase", phase: "checking" });
     }
-    return act(confirm);
+    return act(recheckSafety);
   };
   const run = () =>
-    pass().catch(async (error) => {
+    prepareAndAct().catch(async (error) => {
       if (!context.signal.aborted) await request.cleanUp?.(error);
       throw error;
     });
@@ -102,14 +103,15 @@ async function readFacts(context: Context, { disruption, node }: GateRequest): P
   const rules = gates
     .filter((gate) => !isSkipped(context, gate))
     .map((gate) => gateTable[disruption][gate]);
+  // Only two rules need the API: "shared" depends on replicated storage, and "ready" on the Node.
   if (!rules.includes("shared") && !rules.includes("ready"))
-    return { hasStorage: false, isReportedNotReady: false };
+    return { hasReplicatedStorage: false, isReportedNotReady: false };
 
   return withApi(context, async (api) => {
     const [systems, nodes] = await Promise.all([findStorageSystems(api), listNodes(api)]);
     const kubeNode = findNode(nodes, node);
     return {
-      hasStorage: systems.length > 0 && nodes.some((other) => other !== kubeNode),
+      hasReplicatedStorage: systems.length > 0 && nodes.some((other) => other !== kubeNode),
       isReportedNotReady:
         rules.includes("ready") && kubeNode !== undefined && whyNotReady(kubeNode) !== undefined,
     };
@@ -124,15 +126,15 @@ function selectGates(
   { disruption, node, newVersion }: GateRequest,
   facts: GateFacts,
 ): Set<Gate> {
-  const holds: Record<Rule, boolean> = {
+  const ruleApplies: Record<Rule, boolean> = {
     "-": false,
     always: true,
     cp: isControlPlane(node),
-    shared: isControlPlane(node) || facts.hasStorage,
+    shared: isControlPlane(node) || facts.hasReplicatedStorage,
     ready: !facts.isReportedNotReady,
     version: newVersion !== undefined,
   };
-  const applicable = gates.filter((gate) => holds[gateTable[disruption][gate]]);
+  const applicable = gates.filter((gate) => ruleApplies[gateTable[disruption][gate]]);
   for (const gate of applicable.filter((gate) => isSkipped(context, gate))) {
     context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
   }
@@ -144,7 +146,10 @@ interface Check extends WaitOptions {
   readonly run: () => Promise<void>;
 }
 
-/** Lists the checks that `confirm` runs. etcd comes last, so that its result is the most recent. */
+/**
+ * Lists the checks that `recheckSafety` runs. etcd comes last, so that its result is the most
+ * recent.
+ */
 function checksFor(
   context: Context,
   request: GateRequest,
@@ -152,7 +157,7 @@ function checksFor(
   facts: GateFacts,
 ): Check[] {
   const { node, disruption, peers, runId } = request;
-  const subject = disruption === "kubernetes" ? undefined : node;
+  const disruptedNode = disruption === "kubernetes" ? undefined : node;
   const checks: (Check | false)[] = [
     required.has("snapshot") && {
       what: "an etcd snapshot",
@@ -165,11 +170,12 @@ function checksFor(
       helpTopic: "storage",
       run: () => assertNoLastReplica(context, node),
     },
+    // Halts the rollout while another node is down, or still unhealthy after its last change.
     required.has("halt") && {
       what: "the other nodes",
       helpTopic: "halted",
       hint: "To go on without a node, set paused: true in its entry.",
-      run: () => assertNotHalted(context, { node: subject, peers, runId }),
+      run: () => assertNotHalted(context, { node: disruptedNode, peers, runId }),
     },
     facts.peerBootIds !== undefined && {
       what: "the nodes that hold replicas",
@@ -182,7 +188,7 @@ function checksFor(
       run: () => renewLease(context),
     },
     required.has("etcd") && {
-      what: subject ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
+      what: disruptedNode ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
       helpTopic: "etcd",
       run: () => assertEtcdAllows(context, request),
     },
@@ -228,10 +234,11 @@ async function assertFactsUnchanged(
     throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);
 }
 
+/** Checks that every API server is still down, which is what allows skipping most gates. */
 async function assertOutage(context: Context, { address }: NodeRef): Promise<void> {
   // The API server of an undeclared node may be serving.
   const members = await orUnknown(context.talos.etcdMembers(address));
-  if (members) assertMembersDeclared(context, { members, through: address });
+  if (members) assertMembersDeclared(context, { members, talosEndpoint: address });
   if (!(await areAllApiServersDown(context)))
     throw new StalePlanError("An API server is running again. Run this again.");
 }

@@ -1,6 +1,7 @@
 /**
- * Blocks further disruptions while a node is down or has failed verification. `dependsOn` cannot do
- * this across runs, because Pulumi skips finished steps.
+ * Blocks further disruptions while a node is down or is still unhealthy after its last change (its
+ * Node is then annotated as unverified). Pulumi's `dependsOn` cannot do this across runs, because
+ * Pulumi skips the resources that are up to date.
  */
 import { ClientError, RetryableError } from "../clients/errors.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
@@ -8,7 +9,7 @@ import { hasRebooted, isUnverified, pendingChangeOf } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "./declared.ts";
 import { anyApiServer, findNode, hasRegistered, listNodes } from "./kubernetes.ts";
-import { assertHealthyAndEffective } from "./node-health.ts";
+import { assertHealthyAndSettingsApplied } from "./node-health.ts";
 import { locate } from "./observe.ts";
 import { attempt, retryIfAny } from "./wait.ts";
 
@@ -18,6 +19,7 @@ interface Scope {
    * whole control plane.
    */
   readonly node?: NodeRef;
+  /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
   /** The ID of the current `pulumi up`, if any. */
   readonly runId?: string;
@@ -63,13 +65,14 @@ async function findPeerProblems(
   kubeNode: KubernetesNode | undefined,
 ): Promise<string[]> {
   const probe = await context.talos.probe(peer.address);
+  // "trusted" means that the node answers with a certificate from this cluster's CA.
   const state = probe === "trusted" ? "configured" : (await locate(context, peer, probe)).state;
   if (state === "maintenance")
     return hasRegistered(kubeNode) ? [`${nameOf(peer)} is in maintenance mode`] : [];
   if (state !== "configured") return [`${nameOf(peer)} is ${state}`];
   if (!isUnverified(kubeNode)) return [];
 
-  const failure = await attempt(assertHealthyAndEffective(context, peer));
+  const failure = await attempt(assertHealthyAndSettingsApplied(context, peer));
   return failure ? [`${nameOf(peer)} has not passed verification: ${failure.message}`] : [];
 }
 
@@ -82,6 +85,8 @@ async function isKnownUnhealthy(
   // Between a node's upgrade and its config change, its extension services may still be waiting for
   // their config. The node runs pods nevertheless, so that does not make it unhealthy.
   const ignoreExtensions = !kubeNode || !hasRebooted(kubeNode);
-  const failure = await attempt(assertHealthyAndEffective(context, node, { ignoreExtensions }));
+  const failure = await attempt(
+    assertHealthyAndSettingsApplied(context, node, { ignoreExtensions }),
+  );
   return failure instanceof RetryableError && !(failure instanceof ClientError);
 }

@@ -26,34 +26,34 @@ interface Lease {
 /** Runs `work` while holding the lease. Call `renewLease` right before each disruption. */
 export async function withLease<T>(
   context: Context,
-  subject: string,
+  workingOn: string,
   work: () => Promise<T>,
 ): Promise<T> {
-  await acquire(context, subject);
-  return hold(context, work);
+  await acquire(context, workingOn);
+  return renewWhile(context, work);
 }
 
 /**
  * Like `withLease`, for work that also has to run on a broken cluster. It goes ahead without the
  * lease if the API keeps failing, and does not queue behind another run.
  *
- * @param work - Should call `confirm` before it disrupts nodes.
+ * @param work - Should call `recheckLease` before it disrupts nodes.
  * @throws {RolloutError} If a live run holds the lease.
  */
 export async function withLeaseIfAvailable<T>(
   context: Context,
-  subject: string,
-  work: (confirm: () => Promise<void>) => Promise<T>,
+  workingOn: string,
+  work: (recheckLease: () => Promise<void>) => Promise<T>,
 ): Promise<T> {
   if (context.overrides.skipGates.includes("lease"))
     context.log("skipping the lease gate, as PHOEBE_SKIP_GATES says");
-  else if (await acquireIfAvailable(context, subject))
-    return hold(context, () => work(() => assertLeaseNotTaken(context)));
+  else if (await acquireIfAvailable(context, workingOn))
+    return renewWhile(context, () => work(() => assertLeaseNotTaken(context)));
   return work(async () => {});
 }
 
 /** Renews the acquired lease while `work` runs, and then releases it. */
-async function hold<T>(context: Context, work: () => Promise<T>): Promise<T> {
+async function renewWhile<T>(context: Context, work: () => Promise<T>): Promise<T> {
   const done = new AbortController();
   const renewing = keepRenewing(context, done.signal);
   try {
@@ -65,7 +65,7 @@ async function hold<T>(context: Context, work: () => Promise<T>): Promise<T> {
   }
 }
 
-async function acquire(context: Context, subject: string): Promise<void> {
+async function acquire(context: Context, workingOn: string): Promise<void> {
   const { clock, cluster, overrides } = context;
   // Clocks may differ, so expiry is measured by how long the lease is seen unchanged.
   let seen = { version: "", since: 0 };
@@ -80,7 +80,7 @@ async function acquire(context: Context, subject: string): Promise<void> {
     const holder = otherHolderOf(context, lease);
     if (holder && clock.now() - seen.since < durationSeconds) return holder;
 
-    await claim(context, api, lease, subject);
+    await claim(context, api, lease, workingOn);
     return undefined;
   };
 
@@ -98,12 +98,12 @@ async function acquire(context: Context, subject: string): Promise<void> {
 }
 
 /** Takes a free or abandoned lease. Returns false if the API keeps failing. */
-async function acquireIfAvailable(context: Context, subject: string): Promise<boolean> {
+async function acquireIfAvailable(context: Context, workingOn: string): Promise<boolean> {
   const tryAcquire = async () => {
     const api = await anyApiServer(context);
     const lease = await api.find<Lease>(path);
     if (lease) await assertAbandoned(context, lease);
-    await claim(context, api, lease, subject);
+    await claim(context, api, lease, workingOn);
   };
 
   for (let retries = 3; ; retries--) {
@@ -163,10 +163,10 @@ async function claim(
   context: Context,
   api: KubernetesClient,
   lease: Lease | undefined,
-  subject: string,
+  workingOn: string,
 ): Promise<void> {
   const { thisProcess } = context;
-  const annotations = { [descriptionKey]: `${thisProcess.name}, working on ${subject}` };
+  const annotations = { [descriptionKey]: `${thisProcess.name}, working on ${workingOn}` };
   const { resourceVersion } = lease?.metadata ?? {};
   const body = leaseBody(context, { resourceVersion, annotations }, thisProcess.id);
   await api.request(lease ? path : collection, { method: lease ? "PUT" : "POST", body });
@@ -177,6 +177,7 @@ async function claim(
  * API server rejects the write if another process has written in between.
  */
 function leaseBody({ clock }: Context, metadata: Lease["metadata"], holderIdentity: string) {
+  // Kubernetes's MicroTime needs six decimal places.
   const renewTime = new Date(clock.now() * 1000).toISOString().replace("Z", "000Z");
   return {
     metadata: { ...metadata, name: "phoebe" },

@@ -3,7 +3,13 @@ import { RetryableError } from "../clients/errors.ts";
 import type { KubernetesClient } from "../clients/kubernetes.ts";
 import type { KubernetesNode, Pod } from "../clients/kubernetes-types.ts";
 import type { Service } from "../clients/talos.ts";
-import { annotations, hasRebooted, type Inventory, pendingChangeOf } from "./annotations.ts";
+import {
+  annotations,
+  hasRebooted,
+  type Inventory,
+  pendingChangeOf,
+  unverifiedOsSettingsOf,
+} from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeRef } from "./declared.ts";
 import {
@@ -154,6 +160,7 @@ export async function takeInventory(
   };
 }
 
+/** Compares a node with the inventory that was saved in its Node's annotation before the reboot. */
 async function assertInventoryComplete(
   { talos }: ReadContext,
   api: KubernetesClient,
@@ -200,21 +207,24 @@ export async function readIneffectiveSettings(
 }
 
 /**
- * Checks that the node is healthy, and that the volumes, kernel modules and sysctls of its last
- * unverified change have taken effect. It neither waits nor updates the Node's annotations.
+ * Checks that the node is healthy. If its Node is annotated with an unfinished change, also checks
+ * that the changed volumes, kernel modules and sysctls have taken effect. It neither waits nor
+ * updates the Node's annotations.
  */
-export async function assertHealthyAndEffective(
+export async function assertHealthyAndSettingsApplied(
   context: ReadContext,
   node: NodeRef,
   options?: HealthOptions,
 ): Promise<void> {
   const { kubeNode } = await assertHealthy(context, node, options);
-  const touched = pendingChangeOf(kubeNode)?.effects ?? [];
-  if (touched.length === 0) return;
+  const changedSettings = unverifiedOsSettingsOf(kubeNode);
+  if (changedSettings.length === 0) return;
 
   const { active } = await context.talos.configs(node.address);
   const ineffective = await readIneffectiveSettings(context, node, active);
   retryIfAny(
-    ineffective.filter(({ id }) => touched.includes(id)).map(({ id }) => `${id} has no effect`),
+    ineffective
+      .filter(({ id }) => changedSettings.includes(id))
+      .map(({ id }) => `${id} has no effect`),
   );
 }

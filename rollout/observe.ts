@@ -1,4 +1,6 @@
-/** Reads the state of a cluster. It changes nothing, waits for nothing, and is bounded in time. */
+/**
+ * Reads the state of a cluster. It changes nothing and does not poll. Every request has a timeout.
+ */
 
 import pMap from "p-map";
 import { hostOf } from "../clients/address.ts";
@@ -27,20 +29,20 @@ interface NodeDetails {
   readonly joined: boolean | undefined;
   /** What Talos or Kubernetes report as unhealthy. */
   readonly problems: readonly string[];
-  /** Whether etcd is not running. Read only from a control plane node that has problems. */
+  /** Whether etcd is not running. Set only for a control plane node that has problems. */
   readonly isEtcdDown?: boolean;
   /**
-   * Whether a component, such as the kubelet, cannot start. Read only if the node needs an upgrade
+   * Whether a component, such as the kubelet, cannot start. Set only if the node needs an upgrade
    * and has not joined the cluster.
    */
   readonly hasFailures?: boolean;
   /** Present until Talos is installed. */
   readonly installation?: { readonly error?: string };
-  /** Read only if the node needs another image. */
+  /** Set only if the node needs another image. */
   readonly secureBoot?: boolean;
-  /** Read only if the node needs another image. */
+  /** Set only if the node needs another image. */
   readonly platform?: string;
-  /** Whether the declared endpoint accepts connections. Read only if it is a new one. */
+  /** Whether the declared Kubernetes API endpoint accepts connections. Set only if it changes. */
   readonly newEndpointAnswers?: boolean;
 }
 
@@ -130,7 +132,8 @@ async function observeNodes(
   nodes: readonly NodeRef[],
   probes: readonly Probe[],
 ) {
-  // Starting talosctl is slow, so one call queries all nodes through a control plane node.
+  // Starting talosctl is slow, so one call queries all nodes that have a trusted certificate,
+  // through a control plane node.
   const trusted = nodes.filter((_, index) => probes[index] === "trusted");
   const gateway = trusted.find(isControlPlane);
   const batch = gateway ? [gateway, ...trusted.filter((node) => node !== gateway)] : [];
@@ -296,11 +299,15 @@ export const mayHaveJoined = (node: ObservedNode | undefined): boolean =>
   node?.state === "configured" && node.details?.joined !== false;
 
 /** Whether a node runs another Talos version or schematic than the declared one. */
-export const needsImage = (node: NodeToObserve, observedNode: SystemState) =>
+export const runsOtherImage = (node: NodeToObserve, observedNode: SystemState) =>
   node.talosVersion !== undefined &&
   (node.talosVersion !== observedNode.talosVersion ||
     node.schematicId !== observedNode.schematicId);
 
+/**
+ * Whether a node may need work: it is not Ready, differs from its declaration, or is unverified
+ * (its last change has not passed the health checks).
+ */
 function needsDetails(
   node: NodeToObserve,
   observedNode: SystemState,
@@ -311,7 +318,7 @@ function needsDetails(
     !kubeNode ||
     whyNotReady(kubeNode) ||
     isUnverified(kubeNode) ||
-    needsImage(node, observedNode)
+    runsOtherImage(node, observedNode)
   )
     return true;
   return changesBetween(observedNode.active, node.machineConfig ?? observedNode.active).length > 0;
@@ -329,7 +336,7 @@ async function readDetails(
     talos.hostname(address),
     talos.bootId(address),
     talos.machineStatuses([address]),
-    needsImage(node, observedNode) ? readImageVariant(context, node) : {},
+    runsOtherImage(node, observedNode) ? readImageVariant(context, node) : {},
     probeNewEndpoint(context, node, observedNode),
   ]);
   if (!machine || !isUp(machine.stage)) throw new RetryableError(`it is ${machine?.stage}`);
@@ -378,7 +385,7 @@ async function readCauses(
   joined: boolean | undefined,
 ): Promise<Pick<NodeDetails, "isEtcdDown" | "hasFailures">> {
   if (joined === false) {
-    if (!needsImage(node, observedNode)) return {};
+    if (!runsOtherImage(node, observedNode)) return {};
     const failures = await orUnknown(talos.componentFailures(node.address, node.role));
     return { hasFailures: Boolean(failures?.length) };
   }

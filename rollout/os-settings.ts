@@ -1,7 +1,7 @@
 /**
  * Compares the volumes, kernel modules and sysctls in a machine config with a node's status. Talos
  * accepts these settings even if it cannot carry them out, so phoebe checks that they took effect.
- * The code calls such settings "effects".
+ * They are called OS settings here.
  */
 import { isDeepStrictEqual } from "node:util";
 import type { OsSettingKind, OsSettingsStatus } from "../clients/talos-diagnostics.ts";
@@ -12,12 +12,16 @@ import { valueAt } from "../config/yaml.ts";
 export interface IneffectiveSetting {
   /** Stable across runs and config formats, such as "sysctl vm.swappiness". */
   readonly id: string;
-  /** Names the setting and Talos's reason. */
+  /** Names the setting, and quotes Talos's reason. */
   readonly message: string;
   /** False if the setting may still take effect. */
   readonly final: boolean;
 }
 
+/**
+ * A declared setting. `key` is its name in the node's status. The variant with `slots` stands for a
+ * volume's encryption keys.
+ */
 type Setting = { readonly id: string; readonly key: string; readonly value: unknown } & (
   | { readonly kind: "volume" | "module" }
   | { readonly kind: "volume"; readonly slots: readonly number[] }
@@ -26,6 +30,7 @@ type Setting = { readonly id: string; readonly key: string; readonly value: unkn
 
 type Problem = { readonly reason: string; readonly final: boolean } | undefined;
 
+/** The prefix of a volume's ID in Talos, by the kind of document that declares it. */
 const volumePrefixes = {
   UserVolumeConfig: "u-",
   RawVolumeConfig: "r-",
@@ -160,6 +165,7 @@ export const encryptionKeysIdOf = (volume: string) => `encryption keys of ${volu
 function keysIn(documents: Documents): Setting[] {
   const legacy = ["state", "ephemeral"].map((name) => ({
     key: name.toUpperCase(),
+    // The v1alpha1 document has the key "".
     value: valueAt(documents.get(""), "machine", "systemDiskEncryption", name, "keys"),
   }));
   const current = Object.entries({ ...volumePrefixes, VolumeConfig: "" }).flatMap(

@@ -14,7 +14,7 @@ import { hashProtectedSettings, protectedChanges } from "./config-changes.ts";
 import { findLostVolumeKeys } from "./config-removals.ts";
 import type { NodeSpec } from "./declared.ts";
 import { staticPodComponents, versionIn } from "./kubernetes-versions.ts";
-import { type ConfiguredNode, mayHaveJoined, needsImage } from "./observe.ts";
+import { type ConfiguredNode, mayHaveJoined, runsOtherImage } from "./observe.ts";
 import type { PlanInputs } from "./plan-node.ts";
 import { runbook } from "./wait.ts";
 
@@ -26,6 +26,7 @@ export function findRefusals(
 ): string[] {
   const hostname = observedNode.details?.hostname ?? node.hostname;
   if (hostname !== node.hostname) return [describeWrongMachine(node.address, hostname)];
+  // A machine that is still installing Talos has nothing to protect.
   if (observedNode.details?.installation) return [];
   return [
     ...findImageRefusals(node, observedNode),
@@ -33,13 +34,13 @@ export function findRefusals(
   ];
 }
 
-/** The refusal for an address at which another node of this cluster was found. */
+/** The error message for an address at which another node of this cluster was found. */
 export const describeWrongMachine = (address: string, hostname: string) =>
   `the machine at ${address} is the node ${hostname}, and a node keeps its name. Correct the ` +
   `hostname or the address, or wipe it first: phoebe remove-node ${hostname} --reset`;
 
 function findImageRefusals(node: NodeSpec, observedNode: ConfiguredNode): string[] {
-  if (!needsImage(node, observedNode) || isOlder(node.talosVersion, observedNode.talosVersion))
+  if (!runsOtherImage(node, observedNode) || isOlder(node.talosVersion, observedNode.talosVersion))
     return [];
   // A machine that has not joined a cluster has no data to migrate, and may skip a version.
   const refusals = mayHaveJoined(observedNode)

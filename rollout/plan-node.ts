@@ -9,7 +9,13 @@ import {
   describeMove,
   describeStaleDhcpLease,
 } from "./addresses.ts";
-import { generationOf, hasRebooted, isUnverified, pendingChangeOf } from "./annotations.ts";
+import {
+  generationOf,
+  hasRebooted,
+  isUnverified,
+  pendingChangeOf,
+  unverifiedOsSettingsOf,
+} from "./annotations.ts";
 import { effectiveChanges, modeOf, needsTry } from "./config-changes.ts";
 import { findRemovalWarnings } from "./config-removals.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "./declared.ts";
@@ -18,10 +24,10 @@ import { keepKubernetesVersions } from "./kubernetes-versions.ts";
 import { nodeMetadataPatch } from "./node-metadata.ts";
 import {
   type ConfiguredNode,
-  needsImage,
   nodeObjectOf,
   type Observed,
   type ObservedNode,
+  runsOtherImage,
 } from "./observe.ts";
 import { findNewerVersions, findProtectedDrift, findRefusals } from "./plan-node-checks.ts";
 import type { Operation, Phase, Plan } from "./plan-types.ts";
@@ -37,13 +43,16 @@ export interface PlanInputs extends Pick<Declared, "findPatch"> {
   /** The hostnames of the nodes whose manual changes the user allows phoebe to revert. */
   readonly overwriteDrift: readonly string[];
   /**
-   * The generation that Pulumi recorded for this node. A reinstall is only allowed if the user
-   * declares a higher one.
+   * The node's `generation` (a counter in the stack file), as Pulumi last recorded it. A reinstall
+   * is only allowed if the user declares a higher one.
    */
   readonly recordedGeneration?: number;
 }
 
-/** One operation on a node, and the phase of the run in which it happens. */
+/**
+ * One operation on a node, and the phase of the run in which it happens: `repair` for unhealthy
+ * nodes, then `talos` for control plane upgrades, then `config` for everything else.
+ */
 export interface Task {
   readonly operation: Operation;
   readonly phase: Phase;
@@ -51,7 +60,10 @@ export interface Task {
   readonly config: string;
 }
 
-/** A node's tasks in order. Refusals stop the whole run; `blocked` skips only this node. */
+/**
+ * A node's tasks in order. `refusals` are errors that stop the whole run. `blocked` lists problems
+ * that need the user's decision, and skip only this node.
+ */
 export interface NodePlan {
   readonly tasks: readonly Task[];
   readonly refusals: readonly string[];
@@ -70,7 +82,7 @@ export function planNode(node: NodeSpec, inputs: PlanInputs): NodePlan {
         return { ...emptyPlan, refusals: [describeMove(observedNode.movesFrom, node.address)] };
       return { ...emptyPlan, warnings: [unreachableWarning(observedNode.reason)] };
     case "foreign":
-      return { ...emptyPlan, refusals: [foreignRefusal] };
+      return { ...emptyPlan, refusals: [otherClusterMessage] };
     case "maintenance":
       if (observedNode.isAmbiguous) return { ...emptyPlan, refusals: [describeAmbiguity(node)] };
       return planInstall(node, observedNode.address ?? node.address, inputs);
@@ -83,7 +95,7 @@ const unreachableWarning = (reason: string) =>
   `unreachable (${reason}). No healthy node is disrupted until it is back, or has paused: true`;
 
 /** The refusal for a machine whose certificate is from another CA. */
-export const foreignRefusal =
+export const otherClusterMessage =
   "the machine belongs to another cluster: its certificate is from another CA. Check the " +
   "address, and that these are the cluster's own secrets. To reuse the machine, reset it there";
 
@@ -199,7 +211,8 @@ function planTasks(node: NodeSpec, observedNode: ConfiguredNode, inputs: PlanInp
   );
   if (tasks.length > 0) return tasks;
 
-  // Any other task also persists the config and sets the labels, so these are only planned alone.
+  // `persist` makes the next boot use the active config, and `label` sets a worker's labels and
+  // taints. Any other task does both anyway, so they are only planned if there is none.
   const kubeNode = nodeObjectOf(inputs.observed, node);
   if (changesBetween(observedNode.active, observedNode.persisted).length > 0) {
     tasks.push({ operation: { type: "persist" }, phase: "config", config });
@@ -211,7 +224,7 @@ function planTasks(node: NodeSpec, observedNode: ConfiguredNode, inputs: PlanInp
 }
 
 function planUpgrade(node: NodeSpec, observedNode: ConfiguredNode): Operation | undefined {
-  if (!needsImage(node, observedNode)) return undefined;
+  if (!runsOtherImage(node, observedNode)) return undefined;
   return {
     type: "upgrade",
     from: observedNode.talosVersion,
@@ -237,7 +250,7 @@ function planRepair(
   // The config is the likely cause, rather than an interrupted upgrade, if the unverified change
   // touched volumes, modules or sysctls, or if the node has problems without having rebooted.
   const suspectsConfig =
-    Boolean(pendingChangeOf(kubeNode)?.effects.length) ||
+    Boolean(unverifiedOsSettingsOf(kubeNode).length) ||
     (Boolean(observedNode.details?.problems.length) && !(kubeNode && hasRebooted(kubeNode)));
   const resumesUpgrade =
     upgrade !== undefined &&

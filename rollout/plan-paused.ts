@@ -14,6 +14,7 @@ export function describePaused(
 ): Plan["paused"][number] {
   const { hostname, talosVersion: to } = node;
   if (observed.nodes.get(hostname)?.state !== "unreachable") {
+    // `missing` lists the operations that would run if the node were not paused.
     const missing = tasks.map(({ operation }) => operation);
     return { hostname, missing, notes: [...refusals, ...blocked] };
   }

@@ -52,13 +52,13 @@ export async function planRun(
 
   const start = context.clock.now();
   const { nodeTimeoutSeconds } = context.cluster;
-  const findPending = () =>
+  const reasonsToWait = () =>
     findReasonsToWait(declared, run, context.clock.now() - start < nodeTimeoutSeconds / 10);
-  if (findPending().length === 0) return run;
+  if (reasonsToWait().length === 0) return run;
 
   await waitUpTo(context, nodeTimeoutSeconds, "the cluster", async () => {
     run = planFor(await observe(context, declared.nodes));
-    retryIfAny(findPending());
+    retryIfAny(reasonsToWait());
   });
   return run;
 }
@@ -66,14 +66,16 @@ export async function planRun(
 /**
  * Lists the reasons to observe again before planning.
  *
- * @param isEarly - If true, waits for the API and any node; otherwise only for nodes that are
- *   unverified or have no known Node object.
+ * @param inGracePeriod - If true, waits for the API and any node; otherwise only for nodes that
+ *   have no known Node object, or are unverified (their last change has not passed its health
+ *   checks).
  */
 function findReasonsToWait(
   declared: Declared,
   { observed, plan }: PlannedRun,
-  isEarly: boolean,
+  inGracePeriod: boolean,
 ): string[] {
+  // Refusals are errors that stop the run anyway.
   if (plan.refusals.length > 0) return [];
   const { api } = observed;
 
@@ -82,15 +84,18 @@ function findReasonsToWait(
     if (node.paused || observedNode?.state !== "unreachable") return [];
     const kubeNode = nodeObjectOf(observed, node);
     const hint = kubeNode ? " (to go on without it, set paused: true)" : "";
-    const isAwaited = isEarly || !kubeNode || isUnverified(kubeNode);
+    const isAwaited = inGracePeriod || !kubeNode || isUnverified(kubeNode);
     return isAwaited ? [`${nameOf(node)}: ${observedNode.reason}${hint}`] : [];
   });
   // Only the API knows which nodes an earlier run left unverified.
-  const awaitsApi = isEarly && api.state !== "ready" && plan.etcdMembers.length > 0;
+  const awaitsApi = inGracePeriod && api.state !== "ready" && plan.etcdMembers.length > 0;
   return awaitsApi ? [...awaited, `no API server is ready (${api.reason})`] : awaited;
 }
 
-/** Drops the bootstrap and readiness checks, which an offline preview would show as changes. */
+/**
+ * Drops the bootstrap and readiness checks. A preview that reaches no node cannot tell that they
+ * have passed, and would show them as changes.
+ */
 function withoutChecks(run: PlannedRun): PlannedRun {
   return { ...run, plan: { ...run.plan, needsBootstrap: false, needsReadinessCheck: false } };
 }

@@ -49,7 +49,10 @@ export function startObserving(
   return { context, result };
 }
 
-/** Plans nodes and apps, without changing them. The caller must stop if the plan has refusals. */
+/**
+ * Plans nodes and apps, without changing them. The caller must stop if the plan has `refusals`,
+ * which are unsafe changes.
+ */
 export async function planStack(
   stack: OpenedStack,
   mode: "up" | "preview",

@@ -1,6 +1,9 @@
 /** The plan: plain data without secrets, safe to print and to serialize as JSON. */
 
-/** One difference between two machine configs. A missing side means that the path is absent. */
+/**
+ * One difference between two machine configs. `before` or `after` is absent if that config does not
+ * set the path.
+ */
 export interface ShownChange {
   readonly path: string;
   readonly before?: string;
@@ -77,7 +80,7 @@ export interface Plan {
   };
   readonly needsBootstrap: boolean;
   readonly needsReadinessCheck: boolean;
-  /** Version rollouts that cannot proceed. `blocked` says why. */
+  /** Which version upgrades are suspended for the whole cluster. `blocked` says why. */
   readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
   /** Paused nodes, and their pending operations. */
   readonly paused: readonly {
@@ -92,13 +95,14 @@ export interface Plan {
   readonly unmanaged: readonly string[];
   /** What the planned reboots would have to wait for now. */
   readonly storageProblems: readonly string[];
-  /** Any of these stops the run before it changes anything. */
+  /** Unsafe or invalid changes. Any of them stops the run before it changes anything. */
   readonly refusals: readonly Finding[];
   /** These need the user's decision. The run does everything else, and then fails. */
   readonly blocked: readonly Finding[];
   readonly warnings: readonly Finding[];
 }
 
+/** From the least to the most disruptive. */
 const impacts = ["none", "live", "restart", "reboot", "upgrade", "install"] as const;
 
 /** How disruptive an operation is. */

@@ -4,16 +4,21 @@ import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
 import { usesKubeDocuments } from "../config/machine-config.ts";
 import { docLink } from "../config/paths.ts";
 import { findKubernetesUpgradeProblem, isOlder, minorOf } from "../config/versions.ts";
-import { configHashesOf, hasOurCordon, isUnverified, pendingChangeOf } from "./annotations.ts";
+import {
+  configHashesOf,
+  hasOurCordon,
+  isUnverified,
+  unverifiedOsSettingsOf,
+} from "./annotations.ts";
 import { checkVirtualIps } from "./config-removals.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "./declared.ts";
 import { controlPlaneVersionsIn, versionIn } from "./kubernetes-versions.ts";
 import {
   type ConfiguredNode,
   mayHaveJoined,
-  needsImage,
   nodeObjectOf,
   type Observed,
+  runsOtherImage,
 } from "./observe.ts";
 import { type NodePlan, type PlanInputs, planNode } from "./plan-node.ts";
 import { findNewerVersions } from "./plan-node-checks.ts";
@@ -45,7 +50,10 @@ type PlannedNode = NodePlan & { readonly node: NodeSpec };
 /** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
 const maxKubeletSkew = 3;
 
-/** Compares the declared state with the observed one. Refusals are returned, not thrown. */
+/**
+ * Compares the declared state with the observed one. Problems are returned, not thrown: `refusals`
+ * stop the whole run, whereas `blocked` nodes are skipped until the user makes a decision.
+ */
 export function plan(declared: Declared, observed: Observed, options: PlanOptions = {}): Plan {
   const running = runningNodes(declared, observed);
   const members = running.filter(({ node }) => isControlPlane(node));
@@ -64,8 +72,8 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     overwriteDrift: options.overwriteDrift ?? [],
   };
   const all = planEachNode(declared, inputs, options);
-  const active = all.filter(({ node }) => !node.paused);
-  const actions = orderActions(active, observed);
+  const unpaused = all.filter(({ node }) => !node.paused);
+  const actions = orderActions(unpaused, observed);
   const checks = checkCluster(declared, observed, running, actions);
   if (options.existedBefore && hasLostEtcd(declared, observed)) checks.warnings.push(lostCluster);
 
@@ -80,7 +88,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     needsBootstrap:
       observed.api.state !== "ready" &&
       members.every(({ observedNode }) => !observedNode.details?.joined),
-    needsReadinessCheck: active.some((planned) => awaitsFirstCheck(planned, observed)),
+    needsReadinessCheck: unpaused.some((planned) => awaitsFirstCheck(planned, observed)),
     held,
     paused: all
       .filter(({ node }) => node.paused)
@@ -88,9 +96,9 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     adopted: [],
     unmanaged: [],
     storageProblems: [],
-    refusals: [...checks.refusals.map(aboutCluster), ...groupFindings(active, "refusals")],
-    blocked: [...reasons, ...groupFindings(active, "blocked")],
-    warnings: [...checks.warnings.map(aboutCluster), ...groupFindings(active, "warnings")],
+    refusals: [...checks.refusals.map(aboutCluster), ...groupFindings(unpaused, "refusals")],
+    blocked: [...reasons, ...groupFindings(unpaused, "blocked")],
+    warnings: [...checks.warnings.map(aboutCluster), ...groupFindings(unpaused, "warnings")],
   };
 }
 
@@ -174,7 +182,8 @@ function findHolds(
   return {
     held: {
       talos:
-        hasNewerNode && running.some(({ node, observedNode }) => needsImage(node, observedNode)),
+        hasNewerNode &&
+        running.some(({ node, observedNode }) => runsOtherImage(node, observedNode)),
       kubernetes: outdatedKubernetes !== undefined && (hasNewerNode || paused.length > 0),
     },
     reasons:
@@ -201,30 +210,55 @@ function orderActions(planned: readonly PlannedNode[], observed: Observed): Acti
       const action: Action = { ...operation, hostname: node.hostname, phase };
       return {
         action,
-        rank: 2 * rankOf(action, node, observed) + (isControlPlane(node) ? 0 : 1),
+        rank: actionOrder.indexOf(categoryOf(action, node, observed)),
+        roleRank: isControlPlane(node) ? 0 : 1,
       };
     }),
   );
-  return ranked.sort((a, b) => a.rank - b.rank).map(({ action }) => action);
+  return ranked
+    .sort((a, b) => a.rank - b.rank || a.roleRank - b.roleRank)
+    .map(({ action }) => action);
 }
 
-/** Ranks an action; lower runs first. Each repair precedes those that depend on its success. */
-function rankOf({ phase, type }: Action, node: NodeRef, observed: Observed): number {
-  if (phase !== "repair") return phase === "talos" ? 8 : 9;
-  if (type === "install" || type === "finish-install") return 1;
-  const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
+/** The order of a run's actions. Each repair precedes those that depend on its success. */
+const actionOrder = [
   // Verifying a healthy node needs nothing else, and removes its cordon.
-  if (type === "verify") return details?.problems.length ? 6 : -1;
-  // Repair broken etcd members early: reinstalls and the other repairs need a healthy etcd.
-  if (details?.isEtcdDown) return 0;
-  // Among the remaining repairs, unhealthy nodes go early because they block changes to other
-  // nodes, and cordoned nodes because they keep storage degraded. Unverified changes to volumes,
-  // kernel modules or sysctls (`effects`) may have failed, so they count as unhealthy.
+  "verify healthy",
+  // Reinstalls and the other repairs need a healthy etcd.
+  "repair etcd",
+  "reinstall",
+  // Unhealthy nodes block changes to other nodes, and cordoned nodes keep storage degraded.
+  // "Unverified" means that the node's last change has not passed its health checks.
+  "repair unhealthy and cordoned",
+  "repair unhealthy and unverified",
+  "repair cordoned",
+  "repair unhealthy",
+  "verify unhealthy",
+  "other repair",
+  // The Talos upgrades of the control plane.
+  "talos",
+  // Config changes, new nodes, and the Talos upgrades of the workers.
+  "config",
+] as const;
+
+function categoryOf(
+  { phase, type }: Action,
+  node: NodeRef,
+  observed: Observed,
+): (typeof actionOrder)[number] {
+  if (phase !== "repair") return phase;
+  if (type === "install" || type === "finish-install") return "reinstall";
+  const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
+  if (type === "verify") return details?.problems.length ? "verify unhealthy" : "verify healthy";
+  if (details?.isEtcdDown) return "repair etcd";
+
+  // Unverified changes to volumes, kernel modules or sysctls may have failed, so they count too.
   const kubeNode = nodeObjectOf(observed, node);
-  const mayFail = details?.problems.length || pendingChangeOf(kubeNode)?.effects.length;
-  if (hasOurCordon(kubeNode)) return mayFail ? 2 : 4;
-  if (!mayFail) return 7;
-  return isUnverified(kubeNode) ? 3 : 5;
+  const isUnhealthy = details?.problems.length || unverifiedOsSettingsOf(kubeNode).length;
+  if (hasOurCordon(kubeNode))
+    return isUnhealthy ? "repair unhealthy and cordoned" : "repair cordoned";
+  if (!isUnhealthy) return "other repair";
+  return isUnverified(kubeNode) ? "repair unhealthy and unverified" : "repair unhealthy";
 }
 
 /**

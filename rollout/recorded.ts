@@ -52,6 +52,7 @@ export function planWithRecord(
 
   const mentioned = [...result.actions, ...result.paused].map(({ hostname }) => hostname);
   mentioned.push(...result.blocked.flatMap(({ hostnames }) => hostnames));
+  // A node is adopted if it already runs, is not in Pulumi's state, and needs no change.
   const isAdopted = (hostname: string) =>
     observed.nodes.get(hostname)?.state === "configured" &&
     !generations.has(hostname) &&
@@ -118,6 +119,8 @@ function observeRecord(
   generations: ReadonlyMap<string, number>,
 ): Observed {
   const inputs = steps.map(({ input }) => input);
+  // The `ready` step lists all nodes. A node's `config` step has its whole declaration, and its
+  // `talos` step, if any, has the image that it was last upgraded to.
   const previousNodes = inputs.find((input) => input.kind === "ready")?.nodes ?? [];
   const isDeclared = (hostname: string) =>
     declared.nodes.some((node) => node.hostname === hostname);
@@ -161,6 +164,9 @@ function asConfigured({
   };
 }
 
+/**
+ * Names the nodes and apps that are no longer declared. The `ready` step's input lists them all.
+ */
 function findUnmanaged(declared: Declared, steps: readonly RecordedStep[]): string[] {
   const last = steps.map(({ input }) => input).find((input) => input.kind === "ready");
   const namesIn = ({ nodes, apps }: NonNullable<typeof last> | Declared) => [

@@ -45,7 +45,7 @@ export function showChanges(
   changes: readonly Change[],
   secretValues: readonly string[],
 ): ShownChange[] {
-  const isSafeToDeclare = (text: string, path: string) =>
+  const canShowNewValue = (text: string, path: string) =>
     !secretPath.test(path) &&
     !secretText.test(text) &&
     !secretValues.some((secret) => text.includes(secret));
@@ -55,25 +55,26 @@ export function showChanges(
     const declaredTexts = stringsIn(change.after);
     // A value that is replaced by a secret was probably a secret too.
     const holdsSecret = declaredTexts.some((text) => secretValues.includes(text));
-    const isSafeToObserve = (text: string, at: string) =>
-      isSafeToDeclare(text, at) &&
+    const canShowOldValue = (text: string, at: string) =>
+      canShowNewValue(text, at) &&
       (declaredTexts.includes(text) || (!holdsSecret && isPublic(text, at)));
 
     const [kind, ...keys] = change.path;
     return {
       path: [change.name ? `${kind}/${change.name}` : kind, ...keys].join("."),
-      before: JSON.stringify(mask(change.before, path, isSafeToObserve)),
-      after: JSON.stringify(mask(change.after, path, isSafeToDeclare)),
+      before: JSON.stringify(mask(change.before, path, canShowOldValue)),
+      after: JSON.stringify(mask(change.after, path, canShowNewValue)),
       effect: effectOf(change),
     };
   });
 }
 
 /**
- * Hides the text values that a plan replaces or removes. Any of them may have come from a secret
- * reference that is no longer declared. Only Pulumi's state records which ones did.
+ * Hides the text values that a plan replaces or removes. Any of them may have come from a 1Password
+ * or SOPS reference that is no longer declared. Only Pulumi's state records which ones did.
  *
- * @param recorded - The hostnames of the nodes that were planned with their recorded secrets.
+ * @param recorded - The hostnames to leave alone, because their former secrets were read from
+ *   Pulumi's state and are already redacted.
  */
 export function hideOldValues(plan: Plan, recorded: readonly string[] = []): Plan {
   const hide = <T extends Operation>(hostname: string, operation: T): T =>
@@ -118,6 +119,7 @@ function mask(
   return typeof value === "number" && secretPath.test(path) ? redacted : value;
 }
 
+/** When a change takes effect. `version` is the installer image, which only follows an upgrade. */
 function effectOf(change: Change): ShownChange["effect"] {
   if (isForInstallation(change)) return change.path.at(-1) === "image" ? "version" : "next-install";
   return isManifestChange(change) ? "next-kubernetes-upgrade" : "now";
@@ -135,6 +137,7 @@ export function redactMessage(
       suspectedSecrets.push(text, ...text.split("\n"));
     return true;
   };
+  // `mask` is only used to visit every string.
   for (const config of configs) mask([...rawDocumentsIn(config).values()], "", collect);
 
   // Replacing very short values that only look secret would garble the message.

@@ -1,7 +1,8 @@
 /**
  * The script that Pulumi's `Command` resources run for each step of a rollout. It reads a
  * `StepRequest` from standard input, and the approval (what the plan allows this step to do) from
- * the variable `RUN`. It logs to standard error, and prints its `StepRecord`.
+ * the variable `RUN`. It logs to standard error, and prints its result as JSON. Pulumi passes that
+ * result to the step's next run, in `PULUMI_COMMAND_STDOUT`.
  */
 
 import { json } from "node:stream/consumers";
@@ -36,6 +37,7 @@ try {
   const context = connect(cluster, { talos: credentials, signal, log: limitOutput(console.error) });
   const run = (stepContext: Context) =>
     applyStep(stepContext, input, parse(process.env.RUN), parse(process.env.PULUMI_COMMAND_STDOUT));
+  // The log file and the progress events that all steps of this `pulumi up` share.
   const journal = openSharedJournal(projectRoot, cluster);
   const record = await (journal ? withJournal(context, journal, run) : run(context));
   console.log(JSON.stringify(record));

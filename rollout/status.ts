@@ -1,4 +1,7 @@
-/** Collects the data for `phoebe status`: the plan, and additional health checks. */
+/**
+ * Collects the data for `phoebe status`: the plan (what `pulumi up` would do), and additional
+ * health checks.
+ */
 import { RetryableError } from "../clients/errors.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { changesBetween } from "../config/machine-config.ts";
@@ -65,6 +68,7 @@ export async function readStatus(
   );
   const differences = [
     plan.actions,
+    // Declared changes that phoebe will not make, or not without a decision by the user.
     plan.refusals,
     plan.blocked,
     problems,
@@ -162,7 +166,7 @@ async function readEtcdState(
   if (members.length === 0)
     return { state: "not a member", problems: ["it is not a member of etcd"] };
 
-  const problems = await findMemberProblems(context, { members, through: node.address });
+  const problems = await findMemberProblems(context, { members, talosEndpoint: node.address });
   return {
     state: problems.length > 0 ? "unhealthy" : "healthy",
     problems: problems.map((problem) => `the etcd member ${problem}`),

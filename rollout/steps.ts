@@ -99,22 +99,22 @@ export interface Step {
 export const onlyRunsPlannedWork = ({ kind }: StepInput) =>
   ["repair", "talos", "kubernetes"].includes(kind);
 
-type Draft = Pick<Step, "name" | "input" | "after">;
+type OrderedStep = Pick<Step, "name" | "input" | "after">;
 
 /** The steps of a run. Each is listed after those that it depends on. */
 export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
   const peers = plan.isNewCluster ? [] : declared.nodes.filter(({ paused }) => !paused).map(refOf);
 
-  return orderSteps(declared, plan.isNewCluster).map((draft) => {
-    const { input } = draft;
+  return orderSteps(declared, plan.isNewCluster).map((step) => {
+    const { input } = step;
     const limits = limitsOf(input, plan);
-    const blocked = blocksOf(input, plan);
+    const blocked = blockersOf(input, plan);
     const configuredAfterUpgrade = limits
       .map(({ hostname }) => hostname)
       .filter((hostname) => isConfiguredAfterUpgrade(hostname, plan));
     const hasWork = limits.length + blocked.length > 0 || hasClusterWork(input, plan);
     return {
-      ...draft,
+      ...step,
       approval: hasWork
         ? { runId, limits, peers, configuredAfterUpgrade, held: plan.held, blocked }
         : undefined,
@@ -123,17 +123,22 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
   });
 }
 
-function orderSteps(declared: Declared, isNewCluster: boolean): Draft[] {
+/**
+ * The order is: repair unhealthy nodes, upgrade Talos on each control plane node, upgrade
+ * Kubernetes, and configure each control plane node. Then bootstrap etcd, and upgrade and configure
+ * the workers. Finally, wait until all nodes are Ready, and take the first etcd snapshot.
+ */
+function orderSteps(declared: Declared, isNewCluster: boolean): OrderedStep[] {
   const { nodes, kubernetesVersion, expectsCni, apps } = declared;
   const controlPlane = nodes.filter(isControlPlane);
-  const configStep = (node: NodeSpec): Omit<Draft, "after"> => ({
+  const configStep = (node: NodeSpec): Omit<OrderedStep, "after"> => ({
     name: `${node.hostname}-config`,
     input: { kind: "config", node, kubernetesVersion },
   });
 
   const paused = controlPlane.some((node) => node.paused);
   const controlPlaneConfigs = controlPlane.map(configStep);
-  const serial: Omit<Draft, "after">[] = [
+  const serial: Omit<OrderedStep, "after">[] = [
     { name: "repair", input: { kind: "repair", nodes: sortByHostname(nodes), kubernetesVersion } },
     ...controlPlane.map(talosStep),
     { name: "kubernetes", input: { kind: "kubernetes", kubernetesVersion, paused } },
@@ -163,7 +168,7 @@ function orderSteps(declared: Declared, isNewCluster: boolean): Draft[] {
   ];
 }
 
-function talosStep(spec: NodeSpec): Omit<Draft, "after"> {
+function talosStep(spec: NodeSpec): Omit<OrderedStep, "after"> {
   const { talosVersion, schematicId, installerImage, kexec, paused } = spec;
   const node = { ...refOf(spec), talosVersion, schematicId, installerImage, kexec, paused };
   return { name: `${node.hostname}-talos`, input: { kind: "talos", node } };
@@ -173,7 +178,7 @@ function entryOf(node: NodeSpec): NodeEntry {
   return { ...refOf(node), generation: node.generation, paused: node.paused };
 }
 
-function blocksOf(input: StepInput, { blocked }: Plan): Plan["blocked"] {
+function blockersOf(input: StepInput, { blocked }: Plan): Plan["blocked"] {
   if (input.kind === "ready") return blocked;
   return "node" in input
     ? blocked.filter(({ hostnames }) => hostnames.includes(input.node.hostname))

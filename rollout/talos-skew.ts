@@ -25,14 +25,16 @@ export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Obse
     const version = runningTalosVersion(node, observed);
     return version ? [{ ...node, version }] : [];
   });
-  const target = Math.max(...controlPlane.map(({ talosVersion }) => minorOf(talosVersion)));
+  const newestDeclaredMinor = Math.max(
+    ...controlPlane.map(({ talosVersion }) => minorOf(talosVersion)),
+  );
   const leftBehind = members.filter(
-    ({ paused, version }) => paused && target - minorOf(version) > 1,
+    ({ paused, version }) => paused && newestDeclaredMinor - minorOf(version) > 1,
   );
 
   // Existing members are upgraded before a new one is installed, so compare with the versions that
   // they will have by then.
-  const oldest = Math.min(
+  const oldestMemberMinor = Math.min(
     ...members.map(({ version, talosVersion, paused }) =>
       Math.max(minorOf(version), paused ? 0 : minorOf(talosVersion)),
     ),
@@ -42,7 +44,7 @@ export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Obse
       observed.nodes.get(hostname)?.state === "maintenance" &&
       !paused &&
       members.length > 0 &&
-      minorOf(talosVersion) < oldest,
+      minorOf(talosVersion) < oldestMemberMinor,
   );
   return [
     ...leftBehind.map(

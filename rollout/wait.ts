@@ -82,7 +82,7 @@ export async function waitFor<T>(
     }
     const reason = cause.slice(0, 400);
     context.report({ type: "waiting", wait: { condition: what, reason, topic: helpTopic } });
-    // Long waits log less often: Pulumi keeps a step's output, and passes it to its next run.
+    // Long waits log less often: Pulumi keeps a command's output, and passes it to its next run.
     if (
       elapsed - (loggedAt.get(cause) ?? -Infinity) >=
       Math.max(logIntervalSeconds, elapsed / 20)

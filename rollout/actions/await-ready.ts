@@ -1,4 +1,4 @@
-/** The final node check of a run: all nodes are Ready, and new ones are verified. */
+/** The last node check of `pulumi up`: all nodes are Ready, and new nodes' configs took effect. */
 
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
@@ -50,8 +50,9 @@ export async function awaitReadyNodes(
   for (const node of nodes) {
     if (isUnverified(findNode(kubeNodes, node))) await resumeVerification(context, node);
   }
+  // A Node has no config hash annotation until `recordConfig` has run for it.
   const newNodes = nodes.filter((node) => configHashesOf(findNode(kubeNodes, node)).length === 0);
-  await pMap(newNodes, (node) => completeFirstCheck(context, node), { concurrency: 8 });
+  await pMap(newNodes, (node) => verifyNewNode(context, node), { concurrency: 8 });
 
   context.log(
     canBeReady
@@ -91,14 +92,15 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
 }
 
 /**
- * Verifies and records a new node's config. The install step does not wait for it to take effect.
+ * Waits for a new node's volumes, kernel modules and sysctls, which the installation does not wait
+ * for. Then records its config on the Node.
  */
-async function completeFirstCheck(context: Context, node: NodeEntry): Promise<void> {
+async function verifyNewNode(context: Context, node: NodeEntry): Promise<void> {
   const { active } = await waitFor(context, nameOf(node), () =>
     context.talos.configs(node.address),
   );
-  const effects = changedOsSettings("", active);
-  if (effects.length > 0) await verifyConfig(context, node, { config: active, effects });
+  const osSettings = changedOsSettings("", active);
+  if (osSettings.length > 0) await verifyConfig(context, node, { config: active, osSettings });
   await recordConfig(context, node, active);
 }
 
@@ -119,8 +121,8 @@ export function recordConfig(context: Context, node: NodeEntry, config: string):
 }
 
 /**
- * Returns the new value of the config hash annotation. The hashes of another run's pending change
- * are kept.
+ * Returns the new value of the config hash annotation. If another run is in the middle of changing
+ * the node, the existing hashes are kept.
  */
 function hashesAfter(kubeNode: KubernetesNode, config: string): string {
   const kept = isUnverified(kubeNode) ? configHashesOf(kubeNode) : [];

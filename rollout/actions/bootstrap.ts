@@ -25,7 +25,7 @@ export async function bootstrapCluster(
   controlPlane: readonly NodeEntry[],
   existedBefore: boolean,
 ): Promise<void> {
-  const member = await findMember(context, controlPlane);
+  const member = await findNodeWithEtcdData(context, controlPlane);
   if (member && !existedBefore) {
     // etcd has data that Pulumi has no record of. The stack may be using another cluster's secrets,
     // in which case its nodes have joined that cluster.
@@ -58,7 +58,7 @@ export async function bootstrapCluster(
 }
 
 /** Returns a node that has etcd data. Undefined only if every node confirms that it has none. */
-function findMember(
+function findNodeWithEtcdData(
   context: Context,
   controlPlane: readonly NodeEntry[],
 ): Promise<NodeRef | undefined> {
@@ -76,6 +76,7 @@ function findMember(
       );
     return member;
   };
+  // `generation` is the counter in a node's entry that users raise to allow a reinstall.
   const hint =
     "A cluster is bootstrapped only when all of them answer. A node that is back in " +
     "maintenance mode needs a higher generation.";

@@ -19,7 +19,7 @@ import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
 import { reportUncordoned } from "../drain.ts";
 import { isUp } from "../etcd.ts";
-import { type Confirm, type GateRequest, StalePlanError, withGates } from "../gates.ts";
+import { type GateRequest, type RecheckSafety, StalePlanError, withGates } from "../gates.ts";
 import { anyApiServer, getNode, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
 import { takeInventory } from "../node-health.ts";
 import { type ConfiguredNode, hasJoined, mayHaveJoined, type ObservedApi } from "../observe.ts";
@@ -60,22 +60,23 @@ export class NotAppliedError extends RolloutError {}
  * `verifyNode`, which removes the annotation. For a node that has not joined a cluster, both the
  * gates and the annotation are skipped.
  *
- * @param act - Must call `confirm`, which checks the gates again, before each disruptive request.
+ * @param act - Must call `recheckSafety`, which checks the gates again, before each disruptive
+ *   request.
  */
 export async function changeNode(
   context: Context,
   target: Target,
   request: ChangeRequest,
-  act: (confirm: Confirm) => Promise<void>,
+  act: (recheckSafety: RecheckSafety) => Promise<void>,
 ): Promise<void> {
   if (!mayHaveJoined(target.observedNode)) return act(() => assertNotJoined(context, target));
 
   const { node, peers, runId } = target;
   const state: ChangeState = { isRecorded: false, hasBegun: false };
   const isApiDown = target.api !== "ready";
-  // Three kinds of change must work without the Kubernetes API: those that restart nothing, those
-  // that repair an API outage, and those for which the user skips the cluster-wide lock (the
-  // lease).
+  // Three kinds of change must work without the Kubernetes API: those that restart nothing
+  // ("live"), those that repair the API ("outage"), and those for which the user skips the
+  // cluster-wide lock (the lease).
   const needsNoApi =
     ["live", "outage"].includes(request.disruption) ||
     context.overrides.skipGates.includes("lease");
@@ -89,10 +90,10 @@ export async function changeNode(
     if (mayBeBack && (await orUnknown(anyApiServer(context).then(listNodes)))) throw apiIsBack();
     await assertStillPlanned(context, target, request, state);
   };
-  const run = async (confirm: Confirm) => {
+  const run = async (recheckSafety: RecheckSafety) => {
     if (!isApiDown) await recordPendingChange(context, target, request, state);
     await act(async () => {
-      await confirm();
+      await recheckSafety();
       state.hasBegun = true;
     });
   };
@@ -170,7 +171,7 @@ async function recordPendingChange(
 ) {
   const operatorId = context.thisProcess.id;
   state.inherited = pendingChangeOf(await withApi(context, (api) => getNode(api, node)));
-  const touched = request.configs.flatMap((config) =>
+  const changedSettings = request.configs.flatMap((config) =>
     changedOsSettings(observedNode.active, config),
   );
 
@@ -182,7 +183,7 @@ async function recordPendingChange(
       kind: request.disruption === "upgrade" ? "upgrade" : "config",
       operatorId,
       runId,
-      effects: [...new Set([...(state.inherited?.effects ?? []), ...touched])],
+      effects: [...new Set([...(state.inherited?.effects ?? []), ...changedSettings])],
       inventory:
         state.inherited?.inventory ??
         (canTakeInventory ? await takeInventory(context, api, node, kubeNode) : undefined),

@@ -7,10 +7,10 @@ import { pendingChangeOf } from "../annotations.ts";
 import { effectiveChanges, hashProtectedSettings, livePartOf } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, nameOf } from "../declared.ts";
-import { type Confirm, StalePlanError, withGates } from "../gates.ts";
+import { type RecheckSafety, StalePlanError, withGates } from "../gates.ts";
 import { versionIn } from "../kubernetes-versions.ts";
 import { assertLeaseNotTaken } from "../lease.ts";
-import { hasJoined, mayHaveJoined, needsImage } from "../observe.ts";
+import { hasJoined, mayHaveJoined, runsOtherImage } from "../observe.ts";
 import { changedOsSettings, encryptionKeysIdOf } from "../os-settings.ts";
 import type { ConfigMode } from "../plan-types.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../wait.ts";
@@ -24,7 +24,7 @@ import {
   stageAndReboot,
   tryUnstage,
 } from "./send-config.ts";
-import { type Expectation, verifyConfig, verifyNode, waitForReboot } from "./verify.ts";
+import { type ExpectedState, verifyConfig, verifyNode, waitForReboot } from "./verify.ts";
 
 /** The kubelet waits up to five minutes before it restarts a container that has crashed. */
 const maxBackOffSeconds = 300;
@@ -54,7 +54,7 @@ export async function configureNode(
   const { node, observedNode } = target;
   const paths = changedPathsOf(changesBetween(observedNode.active, config)).join(", ");
   context.log(`changing ${paths} on ${node.hostname}`);
-  // Only the next installation reads these settings, so there is nothing to verify.
+  // If only installation settings change, such as the install disk, there is nothing to verify.
   if (effectiveChanges(observedNode.active, config).length === 0)
     return applyLive(context, node, config, () => assertConfigUnchanged(context, target));
 
@@ -68,6 +68,7 @@ export async function configureNode(
     await sendConfig(context, node, livePart, { mode: "no-reboot", dryRun: true });
 
   const kubelet = versionIn(config, "kubelet");
+  // Repairing a control plane whose API servers are all down skips the gates that need the API.
   const isOutage = target.api === "down" && isControlPlane(node) && mode !== "live";
   const request = {
     disruption: isOutage ? ("outage" as const) : mode,
@@ -77,7 +78,10 @@ export async function configureNode(
     configs: [livePart, config],
   };
   const change = { ...target, config, mode, tryConfig: tryFirst ? livePart : undefined };
-  await changeNode(context, target, request, (confirm) => applyAndVerify(context, change, confirm));
+  await changeNode(context, target, request, (recheckSafety) =>
+    applyAndVerify(context, change, recheckSafety),
+  );
+  // The config's hash, used for drift detection, could not be recorded while the API was down.
   if (isOutage)
     await tryAnnotate(context, node, () => ({ configHashes: hashProtectedSettings(config) }));
 }
@@ -93,7 +97,7 @@ async function assertConfigUnchanged(
 async function applyAndVerify(
   context: Context,
   change: ConfigChange,
-  confirm: Confirm,
+  recheckSafety: RecheckSafety,
 ): Promise<void> {
   const { node, observedNode, config, mode } = change;
   const knownFailures =
@@ -110,7 +114,7 @@ async function applyAndVerify(
   const backOffSeconds = wasBroken || mayBeCrashLooping ? maxBackOffSeconds : 0;
 
   context.report({ type: "phase", phase: "configuring" });
-  const previousBootId = await apply(context, change, confirm);
+  const previousBootId = await apply(context, change, recheckSafety);
   // A node that does not come back cannot be rolled back.
   if (previousBootId) await waitForReboot(context, node, previousBootId);
 
@@ -118,7 +122,7 @@ async function applyAndVerify(
     await verify(context, change, {
       config,
       replaced: observedNode.active,
-      effects: changedOsSettings(observedNode.active, config),
+      osSettings: changedOsSettings(observedNode.active, config),
       knownFailures: mayBeCrashLooping && !previousBootId ? undefined : knownFailures,
       timeoutSeconds: context.cluster.nodeTimeoutSeconds + backOffSeconds,
     });
@@ -133,20 +137,20 @@ async function applyAndVerify(
 async function apply(
   context: Context,
   change: ConfigChange,
-  confirm: Confirm,
+  recheckSafety: RecheckSafety,
 ): Promise<string | undefined> {
   const { node, observedNode, config, mode, tryConfig } = change;
-  if (tryConfig) await applyWithTry(context, node, observedNode.active, tryConfig, confirm);
+  if (tryConfig) await applyWithTry(context, node, observedNode.active, tryConfig, recheckSafety);
 
   if (mode === "reboot") {
-    return stageAndReboot(context, node, config, confirm).catch(async (error) => {
+    return stageAndReboot(context, node, config, recheckSafety).catch(async (error) => {
       if (!context.signal.aborted)
         await tryUnstage(context, node, tryConfig ?? observedNode.active);
       throw error;
     });
   }
   if (!tryConfig) {
-    await applyLive(context, node, config, confirm);
+    await applyLive(context, node, config, recheckSafety);
     if (mode === "restart") await sleep(context, settleSeconds);
   }
   return undefined;
@@ -155,7 +159,7 @@ async function apply(
 async function verify(
   context: Context,
   { node, observedNode, mode, api, wasUnverified, isConfiguredAfterUpgrade }: ConfigChange,
-  expected: Expectation,
+  expected: ExpectedState,
 ) {
   // If the node's boot had halted, the observation could not determine whether it has joined.
   const joined =
@@ -166,8 +170,10 @@ async function verify(
   if (!joined) return verifyConfig(context, node, expected);
 
   const problems = observedNode.details?.problems ?? [];
+  // The full health checks are still owed if an earlier change never passed them (`wasUnverified`),
+  // or if an upgrade deferred some of them until this config change.
   const isVerificationDue =
-    wasUnverified || (isConfiguredAfterUpgrade && !needsImage(node, observedNode));
+    wasUnverified || (isConfiguredAfterUpgrade && !runsOtherImage(node, observedNode));
   if (mode !== "live" || isVerificationDue || (api === "ready" && problems.length === 0)) {
     return verifyNode(context, node, expected);
   }
@@ -175,12 +181,13 @@ async function verify(
   await verifyConfig(context, node, expected);
   for (const problem of problems)
     context.log(`warning: ${node.hostname}, unrelated to this change: ${problem}`);
+  // Remove the annotation that marks a change as in progress, if this process set it.
   await tryAnnotate(context, node, (kubeNode) =>
     pendingChangeOf(kubeNode)?.operatorId === context.thisProcess.id ? { unverified: null } : {},
   );
 }
 
-/** Rolls back. Returns the error that ends the step, which says whether the rollback worked. */
+/** Rolls back. Returns the error to throw, which says whether the rollback worked. */
 async function rollBackAfter(
   context: Context,
   change: ConfigChange,
@@ -234,12 +241,12 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
       reboots: true,
       assertUnchanged: isControlPlane(node) ? () => assertLeaseNotTaken(context) : undefined,
     };
-    const reboot = async (confirm: Confirm) => {
+    const reboot = async (recheckSafety: RecheckSafety) => {
       if (restoresStateKeys) {
-        await applyLive(context, node, previous, confirm);
+        await applyLive(context, node, previous, recheckSafety);
         await sleep(context, settleSeconds);
       }
-      return stageAndReboot(context, node, previous, confirm);
+      return stageAndReboot(context, node, previous, recheckSafety);
     };
     const bootId = await (mayHaveJoined(observedNode)
       ? withGates(context, request, reboot)

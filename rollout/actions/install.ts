@@ -20,7 +20,7 @@ import {
 } from "../etcd.ts";
 import { identify, locate } from "../observe.ts";
 import { changedOsSettings } from "../os-settings.ts";
-import { foreignRefusal } from "../plan-node.ts";
+import { otherClusterMessage } from "../plan-node.ts";
 import type { Operation } from "../plan-types.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
 import { tryAnnotate } from "./change.ts";
@@ -52,7 +52,7 @@ export async function installNode(
   if (existing)
     assertReusable(machine, existing, {
       joinsEtcd: etcd !== "absent",
-      isOwnData: isReinstall || etcd === "knows-node",
+      isRejoining: isReinstall || etcd === "knows-node",
     });
 
   // An older Talos cannot read the current config, and gets it after its upgrade.
@@ -68,7 +68,8 @@ export async function installNode(
   context.report({ type: "changed", change: { type: "install" } });
 
   if (isReinstall) {
-    // Overwrite the Node's annotation, so that verification does not expect the old hardware.
+    // The `unverified` annotation lists what the node's next health check must find. Overwrite it,
+    // so that the check does not expect the old hardware.
     const unverified = JSON.stringify({
       kind: "config",
       operatorId: context.thisProcess.id,
@@ -76,6 +77,7 @@ export async function installNode(
     });
     await tryAnnotate(context, node, () => ({
       unverified,
+      // The user raised this counter to allow one reinstall. Recording it prevents a second.
       generation: String(node.generation),
       configHashes: hashProtectedSettings(firstConfig),
     }));
@@ -88,13 +90,13 @@ export async function installNode(
 /**
  * Checks that a machine's disk allows it to join etcd.
  *
- * @throws {RolloutError} If a machine in maintenance mode has data, or another minor version.
+ * @throws {RolloutError} If the disk holds a cluster's data, or another minor version of Talos.
  */
 export async function assertEmptyAndInstallable(context: Context, node: NodeSpec): Promise<void> {
   const existing = await waitFor(context, `the disks of ${nameOf(node)}`, () =>
     inspectDisks(context, node),
   );
-  if (existing) assertReusable(node, existing, { joinsEtcd: true, isOwnData: false });
+  if (existing) assertReusable(node, existing, { joinsEtcd: true, isRejoining: false });
 }
 
 /**
@@ -118,7 +120,7 @@ export async function finishInstall(
 export async function assertInstalled(context: Context, node: NodeRef): Promise<void> {
   const probe = await context.talos.probe(node.address);
   const observedNode = probe === "trusted" ? undefined : await locate(context, node, probe);
-  if (observedNode?.state === "foreign") throw new RetryableError(foreignRefusal);
+  if (observedNode?.state === "foreign") throw new RetryableError(otherClusterMessage);
   if (observedNode?.state === "unreachable") throw new RetryableError(observedNode.reason);
   if (observedNode?.state === "maintenance") {
     await inspectDisks(context, { ...node, address: observedNode.address ?? node.address });
@@ -171,9 +173,9 @@ const wipeCommand = (address: string, disk: string) =>
 async function checkEtcdCanGrow(
   context: Context,
   node: NodeRef,
-  hasTalos: boolean,
+  hasTalosOnDisk: boolean,
 ): Promise<"absent" | "running" | "knows-node"> {
-  const member = await findRunningMember(context, node, hasTalos);
+  const member = await findRunningMember(context, node, hasTalosOnDisk);
   if (!member) return "absent";
 
   const check = async () => {
@@ -193,7 +195,7 @@ async function checkEtcdCanGrow(
 async function findRunningMember(
   context: Context,
   node: NodeRef,
-  hasTalos: boolean,
+  hasTalosOnDisk: boolean,
 ): Promise<NodeRef | undefined> {
   const others = context.cluster.controlPlane.filter(({ hostname }) => hostname !== node.hostname);
   // An empty machine need not wait for peers that are being installed. With Talos on the disk,
@@ -201,7 +203,7 @@ async function findRunningMember(
   const listening = await Promise.all(
     others.map(({ address }) => context.canConnect(apiServerUrl(address))),
   );
-  if (!hasTalos && !listening.includes(true)) return undefined;
+  if (!hasTalosOnDisk && !listening.includes(true)) return undefined;
 
   return waitFor(context, "the other control plane nodes", async () => {
     const answers = await askForEtcdData(context, others);
@@ -222,10 +224,10 @@ async function findRunningMember(
 function assertReusable(
   node: NodeSpec,
   existing: ExistingInstallation,
-  { joinsEtcd, isOwnData }: { joinsEtcd: boolean; isOwnData: boolean },
+  { joinsEtcd, isRejoining }: { joinsEtcd: boolean; isRejoining: boolean },
 ) {
   const { address } = node;
-  if (existing.dataPartition && isControlPlane(node) && !isOwnData) {
+  if (existing.dataPartition && isControlPlane(node) && !isRejoining) {
     throw new RolloutError(
       `${nameOf(node)} still has a cluster's data on its disk, and its etcd would start with ` +
         `that. If nobody needs it, delete it: talosctl -n ${address} wipe disk ` +
@@ -241,7 +243,7 @@ function assertReusable(
     minor < declaredMinor && minor >= oldest && !existing.dataPartition && !joinsEtcd;
   if (minor === declaredMinor) return;
   const obstacle = canUpgrade
-    ? whyMinimalConfigFails(node, isOwnData)
+    ? whyMinimalConfigFails(node, isRejoining)
     : `cannot join a cluster with ${node.talosVersion}`;
   if (!obstacle) return;
   throw new RolloutError(

@@ -6,9 +6,9 @@ import { isUnverified } from "../annotations.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
 import { findNode, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
-import { assertHealthyAndEffective } from "../node-health.ts";
+import { assertHealthyAndSettingsApplied } from "../node-health.ts";
 import { mayHaveJoined, nodeObjectOf, observe } from "../observe.ts";
-import { foreignRefusal } from "../plan-node.ts";
+import { otherClusterMessage } from "../plan-node.ts";
 import { describeWrongMachine } from "../plan-node-checks.ts";
 import { trackNode } from "../progress/events.ts";
 import { assertNonePaused } from "../recovery/machines.ts";
@@ -73,12 +73,13 @@ async function verifyRecoveredNodes(context: Context, nodes: readonly NodeSpec[]
   const unhealthy: NodeSpec[] = [];
   for (const node of nodes) {
     const kubeNode = findNode(kubeNodes, node);
+    // A Node is annotated as unverified until its last change has passed the health checks.
     if (!isUnverified(kubeNode)) {
       if (kubeNode && whyNotReady(kubeNode)) unhealthy.push(node);
       continue;
     }
     const seconds = context.cluster.nodeTimeoutSeconds / 2;
-    const check = () => assertHealthyAndEffective(context, node);
+    const check = () => assertHealthyAndSettingsApplied(context, node);
     if (await waitUpTo(context, seconds, `${nameOf(node)} to be healthy`, check))
       await trackNode(
         context,
@@ -92,6 +93,7 @@ async function verifyRecoveredNodes(context: Context, nodes: readonly NodeSpec[]
 }
 
 interface RebootOptions extends Pick<Target, "peers"> {
+  /** `resync` is a worker's reboot after an etcd restore, which skips the drain. */
   readonly disruption: "reboot" | "resync";
 }
 
@@ -107,14 +109,19 @@ export async function rebootNode(
   const { observedNode } = target;
   const bootId = observedNode.details?.bootId;
 
-  await changeNode(context, target, { disruption, reboots: true, configs: [] }, async (confirm) => {
-    await persistActiveConfig(context, node);
-    await sendReboot(context, node, bootId, confirm);
-    await waitForReboot(context, node, bootId);
-    await assertSameImage(context, target);
-    if (mayHaveJoined(observedNode))
-      await verifyNode(context, node, { config: observedNode.active });
-  });
+  await changeNode(
+    context,
+    target,
+    { disruption, reboots: true, configs: [] },
+    async (recheckSafety) => {
+      await persistActiveConfig(context, node);
+      await sendReboot(context, node, bootId, recheckSafety);
+      await waitForReboot(context, node, bootId);
+      await assertSameImage(context, target);
+      if (mayHaveJoined(observedNode))
+        await verifyNode(context, node, { config: observedNode.active });
+    },
+  );
   context.log(`${nameOf(node)} has rebooted`);
 }
 
@@ -124,7 +131,7 @@ async function readTarget(context: Context, node: NodeSpec, peers: Target["peers
   const observed = await observe(context, [{ ...node, inDetail: true }]);
   const observedNode = observed.nodes.get(node.hostname);
   if (observedNode?.state === "unreachable") throw new RetryableError(observedNode.reason);
-  if (observedNode?.state === "foreign") throw refuse(foreignRefusal);
+  if (observedNode?.state === "foreign") throw refuse(otherClusterMessage);
   if (observedNode?.state !== "configured" || observedNode.details?.installation)
     throw refuse("Talos is not installed. Run pulumi up");
 

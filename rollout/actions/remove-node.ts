@@ -81,11 +81,11 @@ async function findMember(context: Context, hostname: string) {
 
 async function resolveNode(
   context: Context,
-  { hostname, address: given }: Removal,
+  { hostname, address: givenAddress }: Removal,
 ): Promise<NodeRef> {
   const { member } = await findMember(context, hostname);
   const kubeNode = await findKubeNode(context, hostname);
-  const address = given ?? (kubeNode && internalAddressesOf(kubeNode)[0]) ?? member?.address;
+  const address = givenAddress ?? (kubeNode && internalAddressesOf(kubeNode)[0]) ?? member?.address;
   if (!address) {
     throw new RolloutError(
       `Neither etcd nor Kubernetes knows a node ${hostname}. ` +
@@ -96,11 +96,11 @@ async function resolveNode(
 }
 
 async function assertQuorumRemains(context: Context, node: NodeRef): Promise<void> {
-  const { member, members, through } = await findMember(context, node.hostname);
+  const { member, members, talosEndpoint } = await findMember(context, node.hostname);
   if (!member) return;
 
   const others = members.filter(({ id, learner }) => id !== member.id && !learner);
-  const problems = await findMemberProblems(context, { members: others, through });
+  const problems = await findMemberProblems(context, { members: others, talosEndpoint });
   const quorum = Math.floor(others.length / 2) + 1;
   if (others.length - problems.length >= quorum) return;
   throw new RolloutError(
@@ -111,42 +111,43 @@ async function assertQuorumRemains(context: Context, node: NodeRef): Promise<voi
 
 async function resetMachine(
   context: Context,
-  located: NodeRef,
+  target: NodeRef,
   { peers, askConsent }: Removal,
 ): Promise<void> {
-  const hint = `If its machine is permanently gone: phoebe remove-node ${located.hostname} --lost.`;
+  const hint = `If its machine is permanently gone: phoebe remove-node ${target.hostname} --lost.`;
   const machine = await waitFor(
     context,
-    nameOf(located),
-    () => readIdentifiedMachine(context, located),
+    nameOf(target),
+    () => readIdentifiedMachine(context, target),
     {
       hint,
     },
   );
   const partitions = machine ? systemPartitionsOf(machine) : [];
-  await askConsent({ nodes: [{ ...located, partitions }], warnings: [] });
+  await askConsent({ nodes: [{ ...target, partitions }], warnings: [] });
   if (!machine) {
     // A machine in maintenance mode has no identity, so the node may be running elsewhere.
     return waitFor(
       context,
-      `${located.hostname} to stop`,
-      () => assertUnreachable(context, located),
+      `${target.hostname} to stop`,
+      () => assertUnreachable(context, target),
       {
-        hint: `The machine in maintenance mode at ${located.address} may be another one.`,
+        hint: `The machine in maintenance mode at ${target.address} may be another one.`,
       },
     );
   }
 
   // A node whose role was changed by hand runs as a worker, and still has a member in etcd.
-  const node = { ...located, role: roleIn(machine.config) };
-  const isStatic = staticAddressesIn(machine.config).includes(node.address);
+  const node = { ...target, role: roleIn(machine.config) };
+  const hasStaticAddress = staticAddressesIn(machine.config).includes(node.address);
   const assertUnchanged = async () => void (await readIdentifiedMachine(context, node));
   const cleanUp = () => tryAnnotate(context, node, () => ({ cordoned: null }));
+  // `withGates` runs the safety checks (etcd, storage and the other nodes), and drains the node.
   await withGates(
     context,
     { disruption: "reset", node, peers, assertUnchanged, cleanUp },
-    async (confirm) => {
-      await confirm();
+    async (recheckSafety) => {
+      await recheckSafety();
       context.report({ type: "phase", phase: "resetting" });
       context.log(`resetting ${nameOf(node)}`);
       const error = await attempt(
@@ -155,7 +156,7 @@ async function resetMachine(
       await waitFor(context, `${nameOf(node)} to enter maintenance mode`, async () => {
         const { state } = await identify(context, node);
         // The reset erases a static address, and the machine's next DHCP lease is unknown.
-        if (state === "unreachable" && isStatic && !error)
+        if (state === "unreachable" && hasStaticAddress && !error)
           return assertAddressReleased(context, node);
         if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);
       });
@@ -163,7 +164,7 @@ async function resetMachine(
   );
 }
 
-/** @throws {RetryableError} While Talos, etcd or Kubernetes still see the node. */
+/** Throws a `RetryableError` while Talos, etcd or Kubernetes still see the node. */
 async function assertUnreachable(context: Context, node: NodeRef): Promise<void> {
   const sign = await findSignOfLife(context, node);
   if (sign) throw new RetryableError(sign);
@@ -197,28 +198,29 @@ async function assertLost(context: Context, node: NodeRef): Promise<void> {
 }
 
 async function findSignOfLife(context: Context, node: NodeRef): Promise<string | undefined> {
-  const { member, through } = await findMember(context, node.hostname);
+  const { member, talosEndpoint } = await findMember(context, node.hostname);
   const kubeNode = await findKubeNode(context, node.hostname);
   // Also check the address that the cluster has for the node, in case `--address` is mistyped.
   const registered =
     (kubeNode && internalAddressesOf(kubeNode)[0]) ?? member?.address ?? node.address;
   for (const address of new Set([node.address, normalizeAddress(registered)])) {
-    if (await isTalosReachable(context, { ...node, address }, through))
+    if (await isTalosReachable(context, { ...node, address }, talosEndpoint))
       return `it answers at ${address}`;
   }
-  if (member && (await isMemberHealthy(context, member, through))) return "its etcd member answers";
+  if (member && (await isMemberHealthy(context, member, talosEndpoint)))
+    return "its etcd member answers";
   return kubeNode && !whyNotReady(kubeNode)
     ? "its Node is Ready, so its kubelet reported recently"
     : undefined;
 }
 
-/** Asks the node's Talos API directly, and through the control plane node at `through`. */
+/** Asks the node's Talos API directly, and through the control plane node at `talosEndpoint`. */
 async function isTalosReachable(
   context: Context,
   node: NodeRef,
-  through: string,
+  talosEndpoint: string,
 ): Promise<boolean> {
-  for (const gateway of [node.address, through]) {
+  for (const gateway of [node.address, talosEndpoint]) {
     const answer = await attempt(context.talos.hostname(node.address, gateway));
     if (answer === node.hostname) return true;
     const speaksTls = failedAs(answer, "untrusted") || failedAs(answer, "certificate");
@@ -230,22 +232,23 @@ async function isTalosReachable(
 async function isMemberHealthy(
   context: Context,
   member: EtcdMember,
-  through: string,
+  talosEndpoint: string,
 ): Promise<boolean> {
-  return (await findMemberProblems(context, { members: [member], through })).length === 0;
+  return (await findMemberProblems(context, { members: [member], talosEndpoint })).length === 0;
 }
 
 async function removeMember(context: Context, node: NodeRef): Promise<void> {
   if (!(await findMember(context, node.hostname)).member) return;
 
-  await withGates(context, { disruption: "forget", node, peers: [] }, (confirm) => {
+  // For "forget", the safety checks only take the cluster-wide lock and an etcd snapshot.
+  await withGates(context, { disruption: "forget", node, peers: [] }, (recheckSafety) => {
     const remove = async () => {
-      await confirm();
+      await recheckSafety();
       await assertQuorumRemains(context, node);
-      const { member, through } = await findMember(context, node.hostname);
+      const { member, talosEndpoint } = await findMember(context, node.hostname);
       if (!member) return;
       context.log(`removing the etcd member ${memberName(member)}`);
-      await context.talos.removeEtcdMember(through, member.id);
+      await context.talos.removeEtcdMember(talosEndpoint, member.id);
     };
     return waitFor(context, "etcd to remove the member", remove, { helpTopic: "etcd" });
   });

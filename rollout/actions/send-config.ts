@@ -1,6 +1,6 @@
 /**
  * The ways to send a config to a node. The caller must already have passed the safety checks
- * (gates). The `confirm` callbacks repeat those checks just before a disruptive request.
+ * (gates). The `recheckSafety` callbacks repeat those checks just before a disruptive request.
  */
 import { ClientError, failedAs, RetryableError } from "../../clients/errors.ts";
 import type { ApplyOptions } from "../../clients/talos.ts";
@@ -8,7 +8,7 @@ import { changesBetween } from "../../config/machine-config.ts";
 import type { Context } from "../context.ts";
 import { type NodeSpec, nameOf } from "../declared.ts";
 import { isUp } from "../etcd.ts";
-import type { Confirm } from "../gates.ts";
+import type { RecheckSafety } from "../gates.ts";
 import { redactMessage } from "../redact.ts";
 import { attempt, orUnknown, sleep, waitFor, waitUpTo } from "../wait.ts";
 import { NotAppliedError } from "./change.ts";
@@ -22,7 +22,7 @@ const tryTimeoutSeconds = 60;
 /**
  * Sends a config once.
  *
- * @throws {NotAppliedError} If Talos rejects it, with the whole reason and secrets redacted.
+ * @throws {NotAppliedError} If Talos rejects it, quoting Talos's reason without secrets.
  * @throws {ClientError} If it is unknown whether the config arrived.
  */
 export async function sendConfigOnce(
@@ -64,12 +64,12 @@ export async function applyLive(
   context: Context,
   node: NodeSpec,
   config: string,
-  confirm: Confirm,
+  recheckSafety: RecheckSafety,
 ) {
   let wasSent = false;
   await waitFor(context, `${nameOf(node)} to take its config`, async () => {
     if (wasSent && (await isActive(context, node, config))) return;
-    await confirm();
+    await recheckSafety();
     wasSent = true;
     await sendConfigOnce(context, node, config, { mode: "no-reboot" });
   });
@@ -103,14 +103,14 @@ export async function applyWithTry(
   node: NodeSpec,
   previous: string,
   config: string,
-  confirm: Confirm,
+  recheckSafety: RecheckSafety,
 ) {
   const timeoutSeconds = Math.min(
     tryTimeoutSeconds,
     Math.max(20, context.cluster.nodeTimeoutSeconds),
   );
   await waitFor(context, nameOf(node), async () => {
-    await confirm();
+    await recheckSafety();
     // Apply the current config again first. After a boot, Talos reports no persisted config until
     // one is applied. Without it, a later run could not tell that a config is still in try mode.
     await sendConfigOnce(context, node, previous, { mode: "no-reboot" });
@@ -165,12 +165,12 @@ export async function stageAndReboot(
   context: Context,
   node: NodeSpec,
   config: string,
-  confirm: Confirm,
+  recheckSafety: RecheckSafety,
 ): Promise<string> {
   const { talos } = context;
   const bootId = await waitFor(context, nameOf(node), () => talos.bootId(node.address));
   await sendConfig(context, node, config, { mode: "staged" });
-  await sendReboot(context, node, bootId, confirm);
+  await sendReboot(context, node, bootId, recheckSafety);
   return bootId;
 }
 
@@ -179,12 +179,12 @@ export async function sendReboot(
   context: Context,
   node: NodeSpec,
   bootId: string | undefined,
-  confirm: Confirm,
+  recheckSafety: RecheckSafety,
 ): Promise<void> {
   let wasSent = false;
   await waitFor(context, `${nameOf(node)} to reboot`, async () => {
     if (wasSent && (await isRebooting(context, node, bootId))) return;
-    await confirm();
+    await recheckSafety();
     context.log(`rebooting ${node.hostname}`);
     wasSent = true;
     await context.talos.reboot(node.address);

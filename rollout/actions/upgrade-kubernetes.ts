@@ -1,4 +1,7 @@
-/** Upgrades the control plane's components. Kubelets follow with their node's config. */
+/**
+ * Upgrades the control plane's components. Each kubelet is upgraded later, when its node gets the
+ * new machine config.
+ */
 import { RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { Pod } from "../../clients/kubernetes-types.ts";
@@ -25,6 +28,7 @@ interface RunningComponent {
 
 interface ControlPlane {
   readonly members: readonly [NodeRef, ...NodeRef[]];
+  /** The first member's active machine config. */
   readonly config: string;
   readonly configuredVersions: readonly string[];
 }
@@ -33,7 +37,7 @@ interface ControlPlane {
  * Upgrades the control plane components and kube-proxy, unless they already run `version`.
  *
  * @param approval - The permission to upgrade. Present only if the plan made at the start of this
- *   `pulumi up` has work for this step.
+ *   `pulumi up` expects an upgrade, or suspends it.
  * @throws {RolloutError} If the upgrade is unplanned, unsupported or incomplete.
  */
 export async function upgradeKubernetes(
@@ -41,6 +45,7 @@ export async function upgradeKubernetes(
   version: string,
   approval: Approval | undefined,
 ): Promise<void> {
+  // The plan suspends ("holds") the upgrade if, for example, a node is newer than declared.
   if (approval?.held.kubernetes) return context.log("the Kubernetes upgrade is held");
   const controlPlane = await observeControlPlane(context, approval);
   if (!controlPlane) return;
@@ -55,17 +60,18 @@ export async function upgradeKubernetes(
 
   const [node] = controlPlane.members;
   const peers = approval?.peers ?? context.cluster.controlPlane;
+  // `withGates` takes the cluster-wide lock. `recheckSafety` checks etcd and the nodes' health.
   await withGates(
     context,
     { disruption: "kubernetes", node, peers, newVersion: `kubernetes-${version}` },
-    async (confirm) => {
+    async (recheckSafety) => {
       // Read the versions again. While this run waited for the cluster-wide lock, another run may
       // have upgraded to this version or a later one.
       const current = (await observeControlPlane(context, approval)) ?? controlPlane;
       const pending = await findPendingUpgrade(context, current, version);
       if (!pending) return;
 
-      await confirm();
+      await recheckSafety();
       await upgradeAndVerify(context, node, current, { ...pending, to: version });
     },
   );

@@ -3,15 +3,15 @@ import type { SystemState } from "../../clients/talos.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
 import { assertMembersDeclared, readMembership } from "../etcd.ts";
-import type { Confirm } from "../gates.ts";
-import { mayHaveJoined, needsImage } from "../observe.ts";
+import type { RecheckSafety } from "../gates.ts";
+import { mayHaveJoined, runsOtherImage } from "../observe.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../wait.ts";
 import { changeNode, NotAppliedError, type Target } from "./change.ts";
 import { isRebooting, persistActiveConfig } from "./send-config.ts";
 import { verifyNode, waitForReboot } from "./verify.ts";
 
 /**
- * Pulls the installer image, passes the safety gates, installs, reboots and verifies the node.
+ * Pulls the installer image, runs the safety checks, installs, reboots and verifies the node.
  *
  * @throws {RolloutError} If any of these fails, or the node boots its previous system.
  */
@@ -34,8 +34,8 @@ export async function upgradeTalos(context: Context, target: Target): Promise<vo
     newVersion: `talos-${node.talosVersion}`,
     configs: [],
   };
-  await changeNode(context, target, request, async (confirm) => {
-    await installAndReboot(context, target, confirm);
+  await changeNode(context, target, request, async (recheckSafety) => {
+    await installAndReboot(context, target, recheckSafety);
     await verifyUpgrade(context, target);
   });
 }
@@ -58,11 +58,12 @@ async function pullImage(context: Context, node: NodeSpec): Promise<void> {
 async function installAndReboot(
   context: Context,
   { node, observedNode }: Target,
-  confirm: Confirm,
+  recheckSafety: RecheckSafety,
 ): Promise<void> {
+  // `force` skips Talos's own etcd quorum check.
   const force = context.cluster.allowQuorumLoss || !mayHaveJoined(observedNode);
   await persistActiveConfig(context, node);
-  await confirm();
+  await recheckSafety();
 
   context.report({ type: "phase", phase: "upgrading" });
   context.log(`installing Talos ${node.talosVersion} on ${node.hostname}, then rebooting`);
@@ -84,6 +85,8 @@ async function installAndReboot(
 }
 
 async function verifyUpgrade(context: Context, target: Target): Promise<void> {
+  // If a config change follows, extension services may need it to start, so they are not checked
+  // yet.
   const { node, observedNode, isConfiguredAfterUpgrade: ignoreExtensions } = target;
   await waitForReboot(context, node, observedNode.details?.bootId, {
     // Servers spend minutes in their firmware.
@@ -97,7 +100,7 @@ async function verifyUpgrade(context: Context, target: Target): Promise<void> {
   // A node that booted its previous system is verified too, so that it is uncordoned.
   if (mayHaveJoined(observedNode))
     await verifyNode(context, node, { config: observedNode.active, ignoreExtensions });
-  if (!needsImage(node, system)) return;
+  if (!runsOtherImage(node, system)) return;
   throw new RolloutError(
     `${nameOf(node)} came back with its previous system: Talos ${system.talosVersion}, ` +
       `schematic ${system.schematicId.slice(0, 12)}. Either the new one did not boot, or Talos ` +

@@ -1,11 +1,14 @@
-/** Verifies a node after a change, and uncordons it. */
+/**
+ * Checks a node's health after a change. From before the change until these checks pass, its Node
+ * has the annotation `unverified`, which also lists what to check.
+ */
 
 import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import type { ComponentFailure } from "../../clients/talos-diagnostics.ts";
 import { changedPathsOf, changesBetween } from "../../config/machine-config.ts";
-import { annotate, configHashesOf, patchNode, pendingChangeOf } from "../annotations.ts";
+import { annotate, configHashesOf, patchNode, unverifiedOsSettingsOf } from "../annotations.ts";
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { findControlPlaneProblems } from "../control-plane-health.ts";
@@ -32,7 +35,7 @@ import {
 type NodeToVerify = NodeRef & Partial<Pick<NodeSpec, "secretValues">>;
 
 /** What a node must satisfy to pass verification. */
-export interface Expectation extends HealthOptions {
+export interface ExpectedState extends HealthOptions {
   readonly config: string;
   /** The config that `config` replaces. A component's error may still quote its secrets. */
   readonly replaced?: string;
@@ -40,7 +43,7 @@ export interface Expectation extends HealthOptions {
    * The IDs of the volumes, kernel modules and sysctls that have to take effect, in addition to
    * those listed in the Node's `unverified` annotation.
    */
-  readonly effects?: readonly string[];
+  readonly osSettings?: readonly string[];
   /**
    * The component failures that existed before the change. If this is set, a failure that is not in
    * the list fails verification immediately instead of at the timeout.
@@ -88,7 +91,7 @@ export async function waitForReboot(
 export async function verifyNode(
   context: Context,
   node: NodeToVerify,
-  expected: Expectation,
+  expected: ExpectedState,
 ): Promise<void> {
   context.report({ type: "phase", phase: "verifying" });
   const explain = failureExplainer(context, node, expected);
@@ -99,12 +102,12 @@ export async function verifyNode(
     const { api, kubeNode } = health;
     assertKubeletCurrent(kubeNode, expected.config);
     if (isControlPlane(node)) retryIfAny(await findControlPlaneProblems(api, context.clock.now()));
-    const effects = [...(expected.effects ?? []), ...(pendingChangeOf(kubeNode)?.effects ?? [])];
-    await assertConfigEffective(context, node, { ...expected, effects });
+    const osSettings = [...(expected.osSettings ?? []), ...unverifiedOsSettingsOf(kubeNode)];
+    await assertConfigEffective(context, node, { ...expected, osSettings });
     await applyNodeMetadata(api, node, kubeNode, expected.config);
 
-    // The Node lists hashes of the configs that phoebe applied. Never add one here: if this hash is
-    // missing, the config has drifted.
+    // The Node lists hashes of the configs that phoebe applied. Reduce the list to the current
+    // hash, but never add it: if it is missing, the config was changed outside phoebe.
     const hash = hashProtectedSettings(expected.config);
     const configHashes = configHashesOf(kubeNode).includes(hash) ? hash : undefined;
     await annotate(api, kubeNode, { unverified: null, cordoned: null, configHashes });
@@ -123,7 +126,7 @@ export async function verifyNode(
 export function verifyConfig(
   context: Context,
   node: NodeToVerify,
-  expected: Expectation,
+  expected: ExpectedState,
 ): Promise<void> {
   const check = () => assertConfigEffective(context, node, expected);
   return waitFor(context, `the config of ${nameOf(node)} to take effect`, check, {
@@ -152,6 +155,8 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
  * node against its active config, which may differ from the declared one.
  */
 export function resumeVerification(context: Context, node: NodeToVerify): Promise<void> {
+  // Takes the cluster-wide lock if needed, so as not to uncordon a node that another run is
+  // draining.
   return withGates(context, { disruption: "verify", node, peers: [] }, async () => {
     const { active } = await waitFor(context, nameOf(node), () =>
       context.talos.configs(node.address),
@@ -186,7 +191,7 @@ function assertKubeletCurrent({ status }: KubernetesNode, config: string): void 
 async function assertConfigEffective(
   context: Context,
   node: NodeToVerify,
-  { config, effects = [] }: Expectation,
+  { config, osSettings = [] }: ExpectedState,
 ) {
   const differences = changesBetween((await context.talos.configs(node.address)).active, config);
   if (differences.length > 0)
@@ -195,14 +200,15 @@ async function assertConfigEffective(
   const ineffective = await readIneffectiveSettings(context, node, config);
   const describe = (settings: typeof ineffective) =>
     settings.map(({ message }) => redactMessage(message, [config], node.secretValues));
-  const touched = ineffective.filter(({ id }) => effects.includes(id));
-  if (touched.some(({ final }) => final)) {
+  const changedSettings = ineffective.filter(({ id }) => osSettings.includes(id));
+  // `final` means that waiting will not help.
+  if (changedSettings.some(({ final }) => final)) {
     throw new RolloutError(
       `${nameOf(node)} accepted its config, but it has not taken effect: ` +
-        `${describe(touched).join("; ")}. See ${runbook.unhealthy}.`,
+        `${describe(changedSettings).join("; ")}. See ${runbook.unhealthy}.`,
     );
   }
-  retryIfAny(describe(touched));
+  retryIfAny(describe(changedSettings));
   for (const message of describe(ineffective.filter(({ final }) => final))) {
     context.log(`warning: ${node.hostname}, unrelated to this change: ${message}`);
   }
@@ -212,7 +218,7 @@ async function assertConfigEffective(
 const diagnosisIntervalSeconds = 5;
 
 /** Returns a function that adds the components' own errors to a failed health check. */
-function failureExplainer(context: Context, node: NodeToVerify, expected: Expectation) {
+function failureExplainer(context: Context, node: NodeToVerify, expected: ExpectedState) {
   const { config, replaced = config, knownFailures } = expected;
   let readAt = context.clock.now();
   let failures: readonly ComponentFailure[] = [];

@@ -5,7 +5,10 @@ import { type ChartSettings, chartFolder, chartPath } from "../../config/charts.
 import { writeAtomically } from "../../config/files.ts";
 import type { ObservedApps } from "./observe.ts";
 
-/** Points the provider at the stack's own list of Helm repositories instead of the user's. */
+/**
+ * Points Pulumi's Kubernetes provider at the stack's own list of Helm repositories instead of the
+ * user's.
+ */
 export const helmRepositories = (stack: ChartSettings) => ({
   repositoryConfigPath: `${chartFolder(stack)}/repositories.yaml`,
   repositoryCache: "./",
@@ -23,6 +26,7 @@ export function writeChartIndex(
   const entries: Record<string, object[]> = {};
   for (const release of stack.releases) {
     const observed = apps.releases.get(releaseKeyOf(release));
+    // Only releases that Pulumi itself upgrades ("managed"), and that already run, are imported.
     if (observed?.lifecycle !== "managed" || !observed.importable) continue;
     const { name, version } = observed.importable;
     // Omit a chart whose declared version is not the running one. The provider would record the

@@ -1,4 +1,7 @@
-/** The CRDs of charts: created ahead of Flux's install, or upgraded with a managed release. */
+/**
+ * Creates a chart's CRDs before Flux installs the chart (`lifecycle: crds`), and upgrades the CRDs
+ * of the releases that Pulumi upgrades.
+ */
 import { parse } from "yaml";
 import { UserError } from "../../clients/errors.ts";
 import type { HelmTemplate } from "../../clients/helm-charts.ts";
@@ -43,7 +46,9 @@ export async function createCrds(context: AppsContext, release: BootstrapRelease
   const rendered = await renderCrds(context, { ...release, chart });
   if (rendered.length === 0)
     context.log(`warning: with these values, the chart ${release.chart.chart} has no CRDs`);
-  const crds = rendered.map(({ crd, isTemplate }) => (isTemplate ? ownedBy(release, crd) : crd));
+  const crds = rendered.map(({ crd, isTemplate }) =>
+    isTemplate ? withHelmOwnership(release, crd) : crd,
+  );
   const created = await createIfAbsent(context, crds);
   await waitUntilEstablished(context, crds);
 
@@ -82,7 +87,10 @@ export async function upgradeCrds(context: AppsContext, release: Renderable): Pr
   await waitUntilEstablished(context, crds);
 }
 
-/** Whether a CRD comes from `manifests/`, from Flux, or from another Helm release. */
+/**
+ * Whether a CRD comes from one of the user's `manifests/` folders, from Flux, or from another Helm
+ * release.
+ */
 function hasOtherOwner({ metadata }: Crd, { name }: ReleaseRef): boolean {
   const keys = { ...metadata.labels, ...metadata.annotations };
   const release = keys["meta.helm.sh/release-name"] ?? keys["helm.toolkit.fluxcd.io/name"] ?? name;
@@ -132,7 +140,10 @@ async function readCapabilities(api: ApiReader) {
 }
 
 /** Adds Helm's ownership metadata, without which Helm refuses to install over the CRD. */
-function ownedBy({ namespace, name }: ReleaseRef, crd: KubernetesObject): KubernetesObject {
+function withHelmOwnership(
+  { namespace, name }: ReleaseRef,
+  crd: KubernetesObject,
+): KubernetesObject {
   const labels = { ...crd.metadata.labels, "app.kubernetes.io/managed-by": "Helm" };
   const annotations = {
     ...crd.metadata.annotations,

@@ -24,9 +24,11 @@ export async function createIfAbsent(
   context: ApiContext,
   objects: readonly KubernetesObject[],
 ): Promise<number> {
-  const isFirst = (object: KubernetesObject) => isCrd(object) || object.kind === "Namespace";
+  const isPrerequisite = (object: KubernetesObject) => isCrd(object) || object.kind === "Namespace";
   let created = 0;
-  for (const object of objects.toSorted((a, b) => Number(isFirst(b)) - Number(isFirst(a)))) {
+  for (const object of objects.toSorted(
+    (a, b) => Number(isPrerequisite(b)) - Number(isPrerequisite(a)),
+  )) {
     const what = `${object.kind} ${object.metadata.name}`;
     if (await waitForApi(context, what, () => createObject(context.api, object))) created++;
   }

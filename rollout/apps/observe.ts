@@ -1,3 +1,8 @@
+/**
+ * Reads the state of the declared Helm releases and manifests. A release's lifecycle says what
+ * phoebe does with it: `managed` installs and upgrades it, `bootstrap` installs it once and leaves
+ * it to Flux, and `crds` only creates its CRDs.
+ */
 import {
   type Apps,
   identityOf,
@@ -14,12 +19,12 @@ import { needsInstall } from "./releases.ts";
 import {
   decodeRevision,
   isDeployed,
-  isOwnRevision,
+  isPhoebeRevision,
   listRevisions,
   listRevisionsAnywhere,
   type Revision,
 } from "./revisions.ts";
-import { describeChange, podNetworkChanges, secretValues } from "./values.ts";
+import { describeChange, findUndeclaredSecrets, podNetworkChanges } from "./values.ts";
 
 /** The observed state of one declared release. It holds no Helm values. */
 export type ObservedRelease =
@@ -31,7 +36,7 @@ export type ObservedRelease =
   | {
       readonly lifecycle: "bootstrap" | "crds";
       readonly needsInstall: boolean;
-      /** The identities of its `after/` objects that do not exist. */
+      /** Names the objects that are applied after this release, and do not exist yet. */
       readonly missingObjects: readonly string[];
     };
 
@@ -42,7 +47,10 @@ export interface ObservedApps {
    * read, not that it is missing from the cluster.
    */
   readonly releases: ReadonlyMap<string, ObservedRelease>;
-  /** The identities of the objects from `flux.yaml` that do not exist. Undefined if unknown. */
+  /**
+   * Names the objects that phoebe creates once, before any release, and that do not exist yet.
+   * Undefined if unknown.
+   */
   readonly missingObjects?: readonly string[];
   readonly warnings: readonly string[];
   /** Changes that would break the cluster. The caller must stop before it changes anything. */
@@ -115,7 +123,10 @@ export function objectsAfterRelease({ manifests }: DeclaredApps, key: string) {
   return manifests.filter(({ release }) => release === key).flatMap(({ objects }) => objects);
 }
 
-/** Returns the objects that are applied before the releases. */
+/**
+ * Returns the objects that are applied before the releases. Pulumi keeps the `managed` ones up to
+ * date, and never updates the `createOnly` ones.
+ */
 export function prerequisitesOf({ manifests }: DeclaredApps) {
   const groups = manifests.filter(({ release }) => !release);
   return {
@@ -188,7 +199,7 @@ async function observeManaged(api: ApiReader, release: Release): Promise<Observa
 
   const content = decodeRevision(deployed);
   const { name, version } = content.chart.metadata;
-  const secrets = secretValues(content.config, release.values);
+  const secrets = findUndeclaredSecrets(content.config, release.values);
   const changes = podNetworkChanges(content, release.values);
   if (authorOf(deployed) === "helm-controller") warnings.push(fluxWarning(release, version));
   if (secrets.length > 0) warnings.push(secretsWarning(secrets));
@@ -200,7 +211,7 @@ async function observeManaged(api: ApiReader, release: Release): Promise<Observa
 }
 
 function authorOf({ metadata }: Revision): string {
-  if (isOwnRevision(metadata)) return "pulumi up";
+  if (isPhoebeRevision(metadata)) return "pulumi up";
   return metadata.managedFields?.[0]?.manager ?? "an unknown client";
 }
 

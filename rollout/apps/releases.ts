@@ -9,8 +9,8 @@ import {
   deleteRevision,
   installLabel,
   isDeployed,
-  isOwnRevision,
   isPending,
+  isPhoebeRevision,
   listRevisions,
   listRevisionsAnywhere,
   moveRevision,
@@ -34,7 +34,7 @@ export interface AppsContext extends ApiContext {
     readonly renderChart: typeof renderChart;
     readonly hasCrdFiles: typeof hasCrdFiles;
   };
-  /** Returns the path of a chart's verified archive. */
+  /** Downloads a chart unless it is cached, and returns the path of its archive. */
   fetchChart(chart: ChartRef): Promise<string>;
 }
 
@@ -48,7 +48,7 @@ const waitDescription = "Helm's release history";
 export function needsInstall(revisions: readonly Revision[]): boolean {
   return revisions.every(
     ({ number, status, metadata }) =>
-      number === 1 && ["failed", "pending-install"].includes(status) && isOwnRevision(metadata),
+      number === 1 && ["failed", "pending-install"].includes(status) && isPhoebeRevision(metadata),
   );
 }
 
@@ -86,7 +86,7 @@ export async function installIfAbsent(
  */
 async function clearPendingRevisions(api: AppsApi, release: ReleaseRef): Promise<void> {
   for (const revision of await listRevisions(api, release)) {
-    if (isPending(revision) && isOwnRevision(revision.metadata))
+    if (isPending(revision) && isPhoebeRevision(revision.metadata))
       await deleteRevision(api, revision);
   }
 }

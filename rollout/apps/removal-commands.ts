@@ -1,7 +1,7 @@
-import type { Listed, Metadata } from "../../clients/kubernetes-types.ts";
+import type { ListedObject, Metadata } from "../../clients/kubernetes-types.ts";
 import { type Apps, releaseKeyOf } from "../../config/app-types.ts";
 import { isWrittenByPulumi } from "./api.ts";
-import { isOwnRevision } from "./revisions.ts";
+import { isPhoebeRevision } from "./revisions.ts";
 
 /**
  * The resources for which no delete command is shown. Deleting a namespace or a CRD also deletes
@@ -14,7 +14,7 @@ const skippedResources = ["namespaces", "customresourcedefinitions", "events"];
  * declared. Pulumi itself leaves them in the cluster.
  */
 export async function listAppRemovalCommands(
-  api: { inventory(): Promise<readonly Omit<Listed, "path">[]> },
+  api: { inventory(): Promise<readonly Omit<ListedObject, "path">[]> },
   { releases, manifests }: Pick<Apps, "releases" | "manifests">,
 ): Promise<string[]> {
   const inventory = await api.inventory();
@@ -33,18 +33,18 @@ export async function listAppRemovalCommands(
     const { name, namespace = "", labels = {} } = metadata;
     const scope = namespace && ` -n ${namespace}`;
     if (labels.owner === "helm") {
-      const isOwn = labels.status === "deployed" && isOwnRevision(metadata);
+      const isDeployedByPhoebe = labels.status === "deployed" && isPhoebeRevision(metadata);
       const isDeclared = declaredReleases.has(`${namespace}/${labels.name}`);
-      return isOwn && !isDeclared ? [`helm uninstall${scope} ${labels.name}`] : [];
+      return isDeployedByPhoebe && !isDeclared ? [`helm uninstall${scope} ${labels.name}`] : [];
     }
     if (skippedResources.includes(plural) || declaredObjects.has(`${kind} ${namespace}/${name}`))
       return [];
-    return isOwnObject(metadata) ? [`kubectl delete${scope} ${plural} ${name}`] : [];
+    return isPhoebeObject(metadata) ? [`kubectl delete${scope} ${plural} ${name}`] : [];
   });
   return commands.sort();
 }
 
-function isOwnObject(metadata: Metadata): boolean {
+function isPhoebeObject(metadata: Metadata): boolean {
   return (
     isWrittenByPulumi(metadata) &&
     !metadata.annotations?.["meta.helm.sh/release-name"] &&

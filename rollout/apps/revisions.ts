@@ -22,6 +22,7 @@ export interface Revision {
 /** The content of a revision. Its values may hold secrets. */
 export interface RevisionContent {
   readonly namespace: string;
+  /** The values that the user supplied. */
   readonly config?: Record<string, unknown>;
   readonly chart: {
     readonly metadata: { readonly name: string; readonly version: string };
@@ -36,14 +37,14 @@ interface SecretList {
   }[];
 }
 
-/** The Helm release label that the install step sets. */
+/** The Helm release label that phoebe sets when it runs `helm install`. */
 export const installLabel = "installed-by-phoebe";
 
 /**
  * Whether phoebe wrote a revision. The install label only proves that for revision 1, because Helm
  * copies labels to later revisions, whoever upgrades the release.
  */
-export function isOwnRevision(metadata: Metadata): boolean {
+export function isPhoebeRevision(metadata: Metadata): boolean {
   const { labels = {} } = metadata;
   return isWrittenByPulumi(metadata) || (installLabel in labels && labels.version === "1");
 }

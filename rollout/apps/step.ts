@@ -3,7 +3,7 @@ import { createCrds } from "./crds.ts";
 import { createIfAbsent } from "./objects.ts";
 import { type AppsContext, type BootstrapRelease, installIfAbsent } from "./releases.ts";
 
-/** What a step adds to the cluster if it is absent. */
+/** Something to create once and never update: a Helm release, only its CRDs, or plain objects. */
 export type AppTask =
   | { readonly kind: "release" | "crds"; readonly release: BootstrapRelease }
   | { readonly kind: "objects"; readonly objects: readonly KubernetesObject[] };

@@ -6,7 +6,7 @@ import { secretName } from "../../config/secret-references.ts";
 import type { RevisionContent } from "./revisions.ts";
 
 /** Returns the paths of running values that are not declared and look like secrets. */
-export function secretValues(running: unknown, declared: unknown, path = ""): string[] {
+export function findUndeclaredSecrets(running: unknown, declared: unknown, path = ""): string[] {
   if (isDeepStrictEqual(running, declared)) return [];
   if (typeof running !== "object" || running === null) {
     const hasSecretName = secretName.test(path) && !/name(space)?$/i.test(path);
@@ -14,7 +14,7 @@ export function secretValues(running: unknown, declared: unknown, path = ""): st
   }
   const known = (declared ?? {}) as Record<string, unknown>;
   return Object.entries(running).flatMap(([key, value]) =>
-    secretValues(value, known[key], path ? `${path}.${key}` : key),
+    findUndeclaredSecrets(value, known[key], path ? `${path}.${key}` : key),
   );
 }
 

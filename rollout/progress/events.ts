@@ -3,7 +3,7 @@ import { UserError } from "../../clients/errors.ts";
 import type { ReadContext } from "../context.ts";
 import type { StepInput } from "../steps.ts";
 
-/** What is being done. `checking` covers observation and the safety gates. */
+/** What is being done. `checking` covers reading the cluster's state and the safety checks. */
 export const progressPhases = [
   "checking",
   "pulling",
@@ -55,10 +55,16 @@ export type ProgressEvent = { readonly hostname?: string } & (
   /** Without `wait`, the current wait has ended. */
   | { readonly type: "waiting"; readonly wait?: Wait }
   | { readonly type: "changed"; readonly change: CompletedChange }
-  /** Reported before a cordon is set and after it is removed, so that a kill cannot hide one. */
+  /**
+   * Reported before a cordon is set and after it is removed, so that the summary lists every
+   * remaining cordon even if the process is killed.
+   */
   | { readonly type: "cordon"; readonly cordoned: boolean }
   | { readonly type: "skipped" }
-  /** `step` is the step of `pulumi up` that ended. The node may have work left in a later one. */
+  /**
+   * `step` is the kind of Pulumi `Command` that ended, such as `talos` or `config`. The node may
+   * have work left in a later one.
+   */
   | { readonly type: "finished"; readonly step?: StepInput["kind"] }
   | { readonly type: "failed"; readonly error: string }
 );

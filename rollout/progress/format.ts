@@ -36,7 +36,7 @@ export function alignColumns(rows: readonly (readonly string[])[]): string[] {
   );
 }
 
-const shortConditions: Readonly<Record<string, string>> = {
+const labelByWaitTopic: Readonly<Record<string, string>> = {
   storage: "storage",
   etcd: "etcd",
   lease: "lease",
@@ -48,11 +48,11 @@ const shortConditions: Readonly<Record<string, string>> = {
 };
 
 /**
- * Formats the status of a row in Pulumi's display. Omits a wait's reason, because Pulumi leaves
- * about 27 of 100 columns and cuts off the rest.
+ * Formats the status of a row in Pulumi's display. Omits a wait's reason, because Pulumi truncates
+ * the status to about 27 characters in a 100-column terminal.
  */
 export function formatActivity({ phase, waitingFor }: Activity): string {
-  const condition = waitingFor && shortConditions[waitingFor.topic];
+  const condition = waitingFor && labelByWaitTopic[waitingFor.topic];
   if (!condition) return phase;
   return phase === "checking" ? `awaiting ${condition}` : `${phase}, awaiting ${condition}`;
 }
@@ -111,6 +111,7 @@ export function formatSummary(run: RunProgress, now: number, command = run.comma
     `Summary: ${formatCount(nodes)} in ${formatDuration(now - run.startedAt)}`,
     ...alignColumns(rows),
     ...(cordoned.length > 0 ? [`Still cordoned: ${cordoned.join(", ")}.`] : []),
+    // A run that has ended while still "running" was interrupted.
     ...(state === "running" ? [`To resume, run ${command} again.`] : []),
     ...(state === "failed" ? [`To resume, fix the error and run ${command} again.`] : []),
   ];

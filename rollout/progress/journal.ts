@@ -1,6 +1,7 @@
 /**
- * Stores a run's journal (its progress events and its log) in local files. Failing to read or write
- * these files never fails the run.
+ * Stores a run's journal (its progress events and its log) in local files. In `pulumi up`, each
+ * step (a `Command` resource) is a separate process, so the steps share their events through a
+ * file. Failing to read or write these files never fails the run.
  */
 import { createHash, randomUUID } from "node:crypto";
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -31,7 +32,8 @@ interface Header {
 /**
  * Creates a run's log file below the project `root`. Events are kept in memory.
  *
- * @param cacheDir - Keeps the log apart from those of another cluster with the same name.
+ * @param cacheDir - A subfolder of `root` for the log, to keep it apart from those of another
+ *   cluster with the same name.
  */
 export function createJournal(
   root: string,
@@ -64,7 +66,7 @@ export function createJournal(
   };
 }
 
-/** Lets the steps of `pulumi up`, which are separate processes, open a journal. */
+/** Writes the file through which the steps open this journal. */
 export function shareJournal(root: string, cluster: ClusterSettings, journal: Journal): void {
   const header: Header = { run: journal.read(), logFile: journal.logFile };
   ignoreErrors(() =>

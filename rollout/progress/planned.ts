@@ -1,4 +1,7 @@
-/** The progress with which `pulumi up` starts. */
+/**
+ * Derives the initial progress display of `pulumi up` from its plan. `lastStep` is the kind of
+ * Pulumi `Command` whose end marks a node, or the cluster, as done.
+ */
 import { hasOurCordon } from "../annotations.ts";
 import type { Declared, NodeSpec } from "../declared.ts";
 import { onlyFollowsUpgrade } from "../format.ts";
@@ -32,10 +35,11 @@ function plannedNodeProgress({ hostname, paused }: NodeSpec, plan: Plan): Progre
   );
   const last = actions.at(-1);
   if (!last) {
+    // A blocked node has a problem that needs the user's decision.
     const isBlocked = plan.blocked.some(({ hostnames }) => hostnames.includes(hostname));
     return initialProgress(isBlocked ? "skipped" : "unchanged");
   }
-  // The step that installs a node does not wait for it to join.
+  // Installing a node does not wait for it to join. The final `ready` command does.
   const joinsLater = plan.needsReadinessCheck && actions.some(({ type }) => type === "install");
   return { ...initialProgress("pending"), lastStep: joinsLater ? "ready" : last.phase };
 }

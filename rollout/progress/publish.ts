@@ -18,7 +18,7 @@ export const progressAnnotation = "phoebe.dev/progress";
 const intervalSeconds = 2;
 /** A progress report that has not been updated for this long is considered stale. */
 export const staleAfterSeconds = 15;
-/** The longest that the last report may delay the end of a step. */
+/** The longest that the last report may delay the caller once its work is done. */
 const flushSeconds = 0.5;
 
 /** The fields of the progress Lease that are read. */
@@ -53,6 +53,7 @@ export async function whilePublishing<T>(
 async function keepPublishing(context: ReadContext, read: () => RunProgress, done: AbortSignal) {
   let api: KubernetesClient | undefined;
   const publish = async () => {
+    // The command has only made checks so far, and the user may still decline it.
     if (read().isTentative) return;
     try {
       api ??= await anyApiServer(context);
@@ -67,7 +68,8 @@ async function keepPublishing(context: ReadContext, read: () => RunProgress, don
     await context.clock.sleep(intervalSeconds, done);
   }
   await publish();
-  // Retry the final report once: it may have conflicted with a parallel step's.
+  // Retry the final report once: it may have conflicted with that of a parallel process in this
+  // run.
   if (!api) await publish();
 }
 

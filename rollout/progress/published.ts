@@ -15,6 +15,7 @@ const text = z.string().transform((value) => value.replace(/\p{Cc}+/gu, " "));
 
 const progressSchema = z.object({
   outcome: z.enum(outcomes),
+  /** The time spent in phases that have ended. */
   seconds: z.number(),
   activity: z
     .object({
@@ -27,6 +28,7 @@ const progressSchema = z.object({
 
 const reportSchema = z.object({
   command: text,
+  /** Who started the run, such as `ada@laptop`. */
   operator: text,
   state: z.enum(["running", "finished", "failed"]),
   startedAt: z.number(),

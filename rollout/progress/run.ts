@@ -1,4 +1,7 @@
-/** Connects a context to a run's log, published progress and summary. */
+/**
+ * Records a run in a journal (its log file and progress events), publishes its progress in the
+ * cluster for `phoebe status`, and prints its summary.
+ */
 import { projectRoot } from "../../config/paths.ts";
 import type { Context } from "../context.ts";
 import { type ProgressEvent, safeMessageOf } from "./events.ts";
@@ -33,6 +36,7 @@ export async function withProgress<C extends Context, T>(
     command,
     operator: context.thisProcess.name,
     startedAt: context.clock.now(),
+    // Until the command gets past its checks, it publishes nothing and prints no summary.
     isTentative: true,
     nodes: hostnames.map((hostname) => ({ hostname, ...initialProgress("pending") })),
     cluster: initialProgress("unchanged"),

@@ -1,4 +1,7 @@
-/** The progress of a run, computed from its events. Times are seconds since the Unix epoch. */
+/**
+ * The progress of a run, computed from its events. A step is one Pulumi `Command` in `pulumi up`,
+ * such as one node's upgrade. Times are seconds since the Unix epoch.
+ */
 import type { StepInput } from "../steps.ts";
 import type { CompletedChange, ProgressEvent, ProgressPhase, Wait } from "./events.ts";
 
@@ -39,7 +42,7 @@ export interface RunProgress {
   readonly id: string;
   /** For example `pulumi up`. */
   readonly command: string;
-  /** For example `ada@laptop`. */
+  /** Who started the run, such as `ada@laptop`. */
   readonly operator: string;
   readonly startedAt: number;
   /** True while a command has only made checks, and may still be refused or declined. */
@@ -58,6 +61,7 @@ export function initialProgress(outcome: Progress["outcome"]): Progress {
 
 /** Returns the progress after an event. Events about nodes outside the run are ignored. */
 export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
+  // The end of the cluster-wide `ready` step also completes the new nodes that it waited for.
   const isAffected = (node: NodeProgress) =>
     event.hostname === undefined
       ? event.type === "finished" && event.step === "ready" && node.lastStep === "ready"
@@ -65,8 +69,8 @@ export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
   return {
     ...run,
     isTentative: run.isTentative && !startsWork(event),
-    cluster: event.hostname === undefined ? advance(run.cluster, event) : run.cluster,
-    nodes: run.nodes.map((node) => (isAffected(node) ? advance(node, event) : node)),
+    cluster: event.hostname === undefined ? applyToProgress(run.cluster, event) : run.cluster,
+    nodes: run.nodes.map((node) => (isAffected(node) ? applyToProgress(node, event) : node)),
   };
 }
 
@@ -78,7 +82,7 @@ function startsWork(event: TimedEvent): boolean {
   return event.type !== "failed";
 }
 
-function advance<T extends Progress>(progress: T, event: TimedEvent): T {
+function applyToProgress<T extends Progress>(progress: T, event: TimedEvent): T {
   const { activity, outcome, lastStep } = progress;
   const seconds = secondsSpent(progress, event.at);
   const idle = { ...progress, seconds, activity: undefined };

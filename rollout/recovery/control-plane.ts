@@ -19,10 +19,10 @@ export interface Member {
   readonly machine?: IdentifiedMachine;
   /**
    * - `empty`: it has no data, and waits for a cluster to join.
-   * - `stuck`: it has no data, and etcd has stopped.
-   * - `down`: it has data, and Talos reports that etcd is failing.
+   * - `stopped-without-data`: it has no data, and etcd has stopped.
+   * - `failing-with-data`: it has data, and Talos reports that etcd is failing.
    */
-  readonly etcd: "empty" | "stuck" | "down";
+  readonly etcd: "empty" | "stopped-without-data" | "failing-with-data";
 }
 
 /** etcd works, so there is nothing to restore. */
@@ -33,23 +33,29 @@ export class EtcdHasQuorumError extends RolloutError {}
  *
  * @throws {EtcdHasQuorumError} If any member has quorum.
  */
-export function readMembers(context: Context, nodes: readonly NodeSpec[]): Promise<Member[]> {
+export function readMembersWithoutQuorum(
+  context: Context,
+  nodes: readonly NodeSpec[],
+): Promise<Member[]> {
   return readFromAllNodes(context, nodes, async (node) => {
     const machine = await readIdentifiedMachine(context, node);
     return { node, machine, etcd: machine ? await readEtcdState(context, node) : "empty" };
   });
 }
 
-/** Like `readMembers`, but watches for a while: after a power cut, quorum returns by itself. */
-export async function watchMembers(context: Context, nodes: readonly NodeSpec[]) {
-  const members = await readMembers(context, nodes);
+/**
+ * Like `readMembersWithoutQuorum`, but watches for a while: after a power cut, quorum returns by
+ * itself.
+ */
+export async function confirmQuorumLost(context: Context, nodes: readonly NodeSpec[]) {
+  const members = await readMembersWithoutQuorum(context, nodes);
   if (members.every(({ machine }) => !machine)) return members;
 
   const seconds = context.cluster.nodeTimeoutSeconds / 10;
   const end = context.clock.now() + seconds;
   return waitFor(context, `etcd to stay without quorum for ${seconds} s`, async () => {
     const isOver = context.clock.now() >= end;
-    const current = await readMembers(context, nodes);
+    const current = await readMembersWithoutQuorum(context, nodes);
     if (!isOver) throw new RetryableError("no quorum so far");
     return current;
   });
@@ -64,15 +70,17 @@ async function readEtcdState(context: Context, node: NodeRef): Promise<Member["e
     // The health check is a quorum read, but it lags and flaps under load.
     const statuses = await orUnknown(talos.etcdStatuses([address], address));
     if (statuses?.[0]?.leaderId) throw hasQuorumError(node);
-    if (etcd?.failing) return "down";
+    if (etcd?.failing) return "failing-with-data";
     throw new RetryableError("Talos does not report its etcd as unhealthy");
   }
 
   const hasData = await talos.hasEtcdData(address);
-  if (state === "Failed" || state === "Finished") return hasData ? "down" : "stuck";
+  if (state === "Failed" || state === "Finished")
+    return hasData ? "failing-with-data" : "stopped-without-data";
   if (state === "Preparing" && !hasData) return "empty";
   const failures = await talos.componentFailures(address, node.role);
-  if (failures.some(({ component }) => component === "etcd")) return hasData ? "down" : "stuck";
+  if (failures.some(({ component }) => component === "etcd"))
+    return hasData ? "failing-with-data" : "stopped-without-data";
   throw new RetryableError(`its etcd is ${state}, and may still start`);
 }
 
@@ -88,19 +96,19 @@ const hasQuorumError = (node: NodeRef) =>
  * Checks that no control plane node outside the stack file is alive.
  *
  * @param configured - The nodes whose cluster discovery is queried.
- * @param suspects - Undeclared etcd members, which are probed.
+ * @param undeclaredMembers - Undeclared etcd members, which are probed.
  */
 export async function assertNoUndeclaredMembers(
   context: Context,
   configured: readonly NodeRef[],
-  suspects: readonly Omit<NodeRef, "role">[],
+  undeclaredMembers: readonly Omit<NodeRef, "role">[],
 ): Promise<void> {
   const alive = await waitFor(context, "cluster discovery", () =>
     findUndeclaredControlPlane(context, configured),
   );
-  for (const suspect of suspects) {
-    if (!mayProbe(context.overrides, suspect.address)) continue;
-    if ((await context.talos.probe(suspect.address)) === "trusted") alive.push(nameOf(suspect));
+  for (const member of undeclaredMembers) {
+    if (!mayProbe(context.overrides, member.address)) continue;
+    if ((await context.talos.probe(member.address)) === "trusted") alive.push(nameOf(member));
   }
   if (alive.length === 0) return;
   throw new RolloutError(

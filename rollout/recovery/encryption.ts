@@ -8,7 +8,10 @@ import { xsalsa20poly1305 } from "@noble/ciphers/salsa.js";
 import { documentsIn } from "../../config/machine-config.ts";
 import { valueAt } from "../../config/yaml.ts";
 
-/** Decryption functions by provider. Each throws, or returns garbage, if the key is wrong. */
+/**
+ * Decryption functions by provider. Each throws, or returns garbage, if the key is wrong. The data
+ * starts with the nonce or IV.
+ */
 const ciphers = {
   secretbox: (key: Buffer, data: Buffer) =>
     xsalsa20poly1305(key, data.subarray(0, 24)).decrypt(data.subarray(24)),
@@ -49,6 +52,7 @@ export function canDecrypt(machineConfig: string, { provider, keyName, data }: E
     try {
       const plain = ciphers[provider](Buffer.from(secret, "base64"), data);
       const start = Buffer.from(plain.subarray(0, 4)).toString("latin1");
+      // A Kubernetes object starts with the protobuf prefix or, as JSON, with `{"kind"`.
       return start === "k8s\0" || start === '{"ki';
     } catch {
       return false;
@@ -73,7 +77,8 @@ function keysIn(machineConfig: string, provider: Provider): Key[] {
       .flatMap(({ providers = [] }) => providers)
       .flatMap((entry) => entry[provider]?.keys ?? []);
   }
-  // In configs generated for Talos before v1.14, the keys have fixed names that Talos assigns.
+  // In configs generated for Talos before v1.14, the keys have fixed names that Talos assigns. They
+  // are in the v1alpha1 document, whose map key is "".
   const secret = valueAt(documents.get(""), "cluster", `${provider}EncryptionSecret`);
   return [{ name: provider === "secretbox" ? "key2" : "key1", secret }];
 }

@@ -8,7 +8,7 @@ import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
 import { isUp } from "../etcd.ts";
 import { locate } from "../observe.ts";
-import { foreignRefusal } from "../plan-node.ts";
+import { otherClusterMessage } from "../plan-node.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
 
 /** What the user is asked to agree to. */
@@ -51,7 +51,7 @@ export async function readIdentifiedMachine(
   if (observedNode.state === "maintenance") return undefined;
   if (observedNode.state === "unreachable") throw new RetryableError(observedNode.reason);
   if (observedNode.state === "foreign")
-    throw new RolloutError(`${nameOf(node)} was not reset: ${foreignRefusal}.`);
+    throw new RolloutError(`${nameOf(node)} was not reset: ${otherClusterMessage}.`);
 
   const bootId = await talos.bootId(node.address);
   const [hostname, [status], partitions] = await Promise.all([
@@ -84,7 +84,7 @@ export async function maintenanceAddressOf(context: Context, node: NodeRef): Pro
  * Returns a warning if a node appears to be in maintenance mode, but only at `maintenanceAddress`.
  * DHCP may have given that address to another machine, and only the user can tell.
  */
-export function warnIfElsewhere(node: NodeRef, address: string): string[] {
+export function warnIfOnlyAtMaintenanceAddress(node: NodeRef, address: string): string[] {
   if (address === node.address) return [];
   return [
     `${nameOf(node)} does not answer. Continue only if it is the machine in maintenance mode ` +
@@ -117,7 +117,7 @@ export function readFromAllNodes<Node extends NodeRef, T>(
 }
 
 /**
- * Guards commands that would change these nodes.
+ * Stops a command that would change a node that is declared with `paused: true`.
  *
  * @throws {RolloutError} If any of these nodes is paused.
  */
@@ -144,19 +144,19 @@ export const systemPartitionsOf = ({ partitions }: Pick<IdentifiedMachine, "part
  *
  * @param wipe - The partitions to erase. If the node keeps its config, also pass its current
  *   `bootId`: a new boot ID is then the only sign that the reset has already happened.
- * @param confirm - Runs immediately before each request.
+ * @param recheckSafety - Runs immediately before each request.
  */
 export function sendWipe(
   context: Context,
   node: NodeRef,
   wipe: { readonly partitions: readonly Partition[]; readonly bootId?: string },
-  confirm?: () => Promise<unknown>,
+  recheckSafety?: () => Promise<unknown>,
 ): Promise<void> {
   const { partitions, bootId } = wipe;
   return waitFor(context, `${nameOf(node)} to accept the reset`, async () => {
     const machine = await readIdentifiedMachine(context, node);
     if (!machine || (bootId && machine.bootId !== bootId)) return;
-    await confirm?.();
+    await recheckSafety?.();
     context.log(`wiping ${partitions.map(({ label }) => label).join(", ")} on ${node.hostname}`);
     context.report({ type: "phase", hostname: node.hostname, phase: "resetting" });
     await context.talos.reset(node.address, { partitions, graceful: false });
@@ -164,7 +164,8 @@ export function sendWipe(
 }
 
 /**
- * Saves one member's etcd data, even if etcd does not run. Without quorum, members may differ.
+ * Saves one member's etcd data, even if etcd does not run. Call it for each member: without quorum,
+ * their data may differ.
  *
  * @returns The file's path, or undefined if `PHOEBE_SKIP_GATES` includes `snapshot`.
  */

@@ -21,7 +21,7 @@ import {
   saveEtcdData,
   sendWipe,
   systemPartitionsOf,
-  warnIfElsewhere,
+  warnIfOnlyAtMaintenanceAddress,
 } from "./machines.ts";
 
 /** The arguments of `resetCluster`. */
@@ -48,12 +48,14 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
   const targets = await findTargets(context, nodes);
   const controlPlane = targets.filter(({ node }) => isControlPlane(node));
   await assertControlPlaneDeclared(context, controlPlane);
-  const warnings = await findUndeclaredNodes(context, nodes);
+  const warnings = await describeUndeclaredNodes(context, nodes);
   // A machine that answers only at a `maintenanceAddress` may not be the declared node. The user
   // must confirm these warnings interactively, even with --yes.
   const identityWarnings: string[] = [];
   for (const node of nodes.filter(({ maintenanceAddress }) => maintenanceAddress))
-    identityWarnings.push(...warnIfElsewhere(node, await maintenanceAddressOf(context, node)));
+    identityWarnings.push(
+      ...warnIfOnlyAtMaintenanceAddress(node, await maintenanceAddressOf(context, node)),
+    );
   await request.askConsent({
     nodes: nodes.map((node) => ({
       ...refOf(node),
@@ -64,9 +66,10 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
     identityWarnings,
   });
 
+  // The lease is the cluster-wide lock that keeps other phoebe runs out.
   if (targets.length > 0)
-    await withLeaseIfAvailable(context, "a reset", (confirm) =>
-      saveAndWipe(context, targets, confirm),
+    await withLeaseIfAvailable(context, "a reset", (recheckLease) =>
+      saveAndWipe(context, targets, recheckLease),
     );
   for (const node of nodes)
     await trackNode(context, node.hostname, (tracked) => waitForMaintenance(tracked, node));
@@ -79,7 +82,7 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
 async function saveAndWipe(
   context: Context,
   targets: readonly Target[],
-  confirmLease: () => Promise<void>,
+  recheckLease: () => Promise<void>,
 ): Promise<void> {
   const controlPlane = targets.filter(({ node }) => isControlPlane(node));
   const workers = targets.filter(({ node }) => !isControlPlane(node));
@@ -91,7 +94,7 @@ async function saveAndWipe(
   // Wipe the workers first. A worker that reboots needs the control plane to issue its Talos API
   // certificate.
   for (const group of [workers, controlPlane]) {
-    await confirmLease();
+    await recheckLease();
     await wipe(context, group);
   }
 }
@@ -117,7 +120,7 @@ async function assertControlPlaneDeclared(context: Context, controlPlane: readon
   );
 }
 
-async function findUndeclaredNodes(context: Context, nodes: readonly NodeSpec[]) {
+async function describeUndeclaredNodes(context: Context, nodes: readonly NodeSpec[]) {
   const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
   return kubeNodes
     .filter((kubeNode) => nodes.every((node) => findNode(kubeNodes, node) !== kubeNode))
@@ -129,7 +132,8 @@ async function findUndeclaredNodes(context: Context, nodes: readonly NodeSpec[])
  * `RetryableError`, because the data directory looks empty until its partition is mounted.
  */
 async function hasDataToSave({ talos, overrides }: Context, { address }: NodeSpec) {
-  // `saveEtcdData` then logs that the backup is skipped.
+  // The user has turned the backup off. Return true, so that `saveEtcdData` logs that it is
+  // skipped.
   if (overrides.skipGates.includes("snapshot")) return true;
   const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
   if (await talos.hasEtcdData(address)) return true;

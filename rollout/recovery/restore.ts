@@ -14,10 +14,10 @@ import { isControlPlane, type NodeSpec, nameOf, sortByHostname } from "../declar
 import { RolloutError, runbook, waitFor } from "../wait.ts";
 import {
   assertNoUndeclaredMembers,
+  confirmQuorumLost,
   EtcdHasQuorumError,
   type Member,
-  readMembers,
-  watchMembers,
+  readMembersWithoutQuorum,
 } from "./control-plane.ts";
 import { findLocalVolumes } from "./local-volumes.ts";
 import {
@@ -27,7 +27,7 @@ import {
   readFromAllNodes,
   saveEtcdData,
   sendWipe,
-  warnIfElsewhere,
+  warnIfOnlyAtMaintenanceAddress,
 } from "./machines.ts";
 import { readBootIds, resynchronizeNodes } from "./resynchronize.ts";
 import type { VerifiedSnapshot } from "./snapshot-file.ts";
@@ -65,8 +65,7 @@ interface Restore extends RestoreRequest {
 
 /**
  * A control plane node, and what has to be erased on it. `machine` is undefined if the node is in
- * maintenance mode. `etcd` is "down" if etcd is failing but has data, and "empty" if it has no data
- * and is waiting to join a cluster.
+ * maintenance mode. `etcd` is "empty" if etcd has no data and is waiting to join a cluster.
  */
 interface PlannedMember extends Member {
   /** Where its machine answered. The user consents to erasing that machine, and no other. */
@@ -88,11 +87,11 @@ export async function restoreCluster(context: Context, request: RestoreRequest):
   for (const node of controlPlane) assertKeysMatch(restore, node, node.machineConfig, "declared");
 
   try {
-    const members = await prepare(context, restore);
+    const members = await checkAndAskConsent(context, restore);
     await emptyControlPlane(context, restore, members);
     await recoverEtcd(context, restore);
   } catch (error) {
-    // A `EtcdHasQuorumError` means that etcd has quorum, as it does if an earlier run restored it.
+    // Quorum is expected if an interrupted run has already restored this snapshot.
     if (!(error instanceof EtcdHasQuorumError && (await wasRecovered(context, restore))))
       throw error;
     context.log("etcd already runs from this snapshot; resuming the restore");
@@ -120,9 +119,9 @@ function assertKeysMatch({ snapshot }: Restore, node: NodeSpec, config: string, 
 }
 
 /** Runs every check, saves the remaining data and asks the user. It changes no node. */
-async function prepare(context: Context, restore: Restore): Promise<PlannedMember[]> {
+async function checkAndAskConsent(context: Context, restore: Restore): Promise<PlannedMember[]> {
   const members: PlannedMember[] = [];
-  for (const member of await watchMembers(context, restore.controlPlane)) {
+  for (const member of await confirmQuorumLost(context, restore.controlPlane)) {
     const { node, machine } = member;
     const address = machine ? node.address : await maintenanceAddressOf(context, node);
     members.push({ ...member, address, partitions: partitionsToWipe(restore, member) });
@@ -132,7 +131,7 @@ async function prepare(context: Context, restore: Restore): Promise<PlannedMembe
   await assertAllDeclared(context, restore, members);
 
   for (const { node, etcd } of members) {
-    if (etcd === "down") await saveEtcdData(context, node, "rescued");
+    if (etcd === "failing-with-data") await saveEtcdData(context, node, "rescued");
   }
   await assertNoVolumesLost(context, restore, members);
   await restore.askConsent({
@@ -144,8 +143,9 @@ async function prepare(context: Context, restore: Restore): Promise<PlannedMembe
       installDisk: machine ? undefined : node.installDisk,
     })),
     warnings: findWarnings(restore, members),
-    // Warnings about a machine's identity, which the user must confirm interactively.
-    identityWarnings: members.flatMap(({ node, address }) => warnIfElsewhere(node, address)),
+    identityWarnings: members.flatMap(({ node, address }) =>
+      warnIfOnlyAtMaintenanceAddress(node, address),
+    ),
   });
   return members;
 }
@@ -206,7 +206,7 @@ async function assertNoVolumesLost(
 }
 
 function findWarnings(restore: Restore, members: readonly PlannedMember[]): string[] {
-  const withData = members.filter(({ etcd }) => etcd === "down").length;
+  const withData = members.filter(({ etcd }) => etcd === "failing-with-data").length;
   return [
     2 * withData > Math.max(members.length, restore.snapshot.members.length) &&
       "Most members still have their data. If the cause is the network or an etcd setting, " +
@@ -224,8 +224,7 @@ async function emptyControlPlane(
   restore: Restore,
   members: readonly PlannedMember[],
 ): Promise<void> {
-  // `readMembers` throws if etcd has regained quorum.
-  const assertNoQuorum = () => readMembers(context, restore.controlPlane);
+  const assertNoQuorum = () => readMembersWithoutQuorum(context, restore.controlPlane);
   const current = await assertNoQuorum();
   const changed = members.find(
     ({ machine }, index) => machine?.bootId !== current[index]?.machine?.bootId,
@@ -260,7 +259,7 @@ const reportingFor = (context: Context, { hostname }: NodeSpec): Context => ({
 
 async function recoverEtcd(context: Context, restore: Restore): Promise<void> {
   const { snapshot, controlPlane, recordStore } = restore;
-  const members = await readMembers(context, controlPlane);
+  const members = await readMembersWithoutQuorum(context, controlPlane);
   const unready = members.find(({ machine, etcd }) => !machine || etcd !== "empty");
   if (unready) throw new RolloutError(`${nameOf(unready.node)} was not emptied. Run this again.`);
   await assertAllDeclared(context, restore, members);

@@ -43,6 +43,7 @@ export async function resynchronizeNodes(
   nodes: readonly NodeSpec[],
   bootIds: BootIds,
 ): Promise<void> {
+  // All nodes that are not paused, control plane first.
   const peers = selectNodes(nodes, []);
   const running = peers.filter(({ hostname }) => bootIds[hostname]);
   for (const node of running) await discardOldChange(context, node, bootIds);
@@ -50,6 +51,7 @@ export async function resynchronizeNodes(
   for (const node of running) {
     await trackNode(context, node.hostname, async (tracked) => {
       if (!isControlPlane(node) && (await readBootId(context, node)) === bootIds[node.hostname])
+        // "resync" skips the drain, because the kubelet would not notice the evictions.
         await rebootNode(tracked, node, { peers, disruption: "resync" });
       else await resumeVerification(tracked, node);
       await recordIfDeclared(tracked, node);
@@ -63,12 +65,14 @@ export async function resynchronizeNodes(
 }
 
 /**
- * Removes phoebe's cordon and `unverified` annotation from a Node. A snapshot that was taken during
- * a rollout brings both back, although that rollout is over.
+ * Removes phoebe's cordon from a Node, and the `unverified` annotation that marks a change as in
+ * progress. A snapshot that was taken during a rollout brings both back, although that rollout is
+ * over.
  */
 function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): Promise<void> {
   return withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
+    // Keep the annotation if it is from a reboot that an interrupted run of this restore began.
     const isOfThisRestore = pendingChangeOf(kubeNode)?.inventory?.bootId === bootIds[node.hostname];
     if (kubeNode)
       await annotate(api, kubeNode, {
@@ -79,8 +83,8 @@ function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): P
 }
 
 /**
- * Records the node's config if it is the declared one. With the snapshot's config hashes, the edits
- * made since then would look like drift.
+ * Annotates the Node with the hash of its config, if that is the declared one. The snapshot has
+ * older hashes, against which the edits made since then would look like drift.
  */
 async function recordIfDeclared(context: Context, node: NodeSpec): Promise<void> {
   const { active } = await waitFor(context, nameOf(node), () =>

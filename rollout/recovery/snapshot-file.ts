@@ -64,6 +64,7 @@ async function assertUnpacked(path: string): Promise<void> {
   const start = await buffer(createReadStream(path, { end: 31 }));
   if (/^(age-encryption\.org|-----BEGIN AGE)/.test(start.toString()))
     throw unusable(path, "it is encrypted. Decrypt it with age --decrypt first");
+  // The magic numbers of zstd and gzip.
   if (/^(28b52ffd|1f8b)/.test(start.toString("hex")))
     throw unusable(path, "it is compressed. Unpack it with zstd --decompress first");
 }
@@ -145,6 +146,6 @@ function findKeyProblem(objects: ReadonlyMap<string, Buffer>, machineConfig: str
     /-----BEGIN [^-]+-----[^-]+-----END [^-]+-----\n/.exec(`${objects.get(caKey)}`) ?? [];
   const compact = (text: string) => text.replace(/\s/g, "");
   const hasSameCa =
-    ca && [btoa(ca), compact(ca)].some((form) => compact(machineConfig).includes(form));
+    ca && [btoa(ca), compact(ca)].some((encoding) => compact(machineConfig).includes(encoding));
   return hasSameCa ? undefined : "the snapshot does not have this cluster's Kubernetes CA";
 }

@@ -1,6 +1,6 @@
 import { hostnameOf } from "../kubernetes.ts";
 import {
-  type List,
+  type ListResources,
   qualifiedName,
   type StorageObject,
   type StorageProblem,
@@ -22,7 +22,7 @@ interface CephCluster extends StorageObject {
 const staleAfterSeconds = 300;
 
 /**
- * The Ceph health checks that delay a node's disruption.
+ * The Ceph health checks that delay a node's disruption. Rook adds "error" if it cannot query Ceph.
  *
  * @see https://docs.ceph.com/en/latest/rados/operations/health-checks/
  */
@@ -35,7 +35,7 @@ export const ceph: StorageSystem = {
   group: "ceph.rook.io",
   version: "v1",
   plural: "cephclusters",
-  budgetSelector: "rook",
+  pdbSelectorSubstring: "rook",
 
   async readHealth(list, now) {
     const clusters = await listLocalClusters(list);
@@ -51,7 +51,7 @@ export const ceph: StorageSystem = {
   },
 
   /** Kubernetes does not show which OSD holds which data, so any OSD may have the last replica. */
-  async findLastReplicas(list, hostname, pods) {
+  async findLastReplicas(list, hostname, listPods) {
     const atRisk = (await listLocalClusters(list)).filter(
       ({ status }) =>
         !status?.ceph || unavailableDataChecks.some((check) => status.ceph?.details?.[check]),
@@ -59,7 +59,7 @@ export const ceph: StorageSystem = {
     if (atRisk.length === 0) return [];
 
     // The OSD of a NotReady or drained node is pending, and assigned to no node.
-    const osds = await pods("app=rook-ceph-osd");
+    const osds = await listPods("app=rook-ceph-osd");
     if (!osds.some(({ spec }) => hostnameOf(spec.nodeName ?? hostname) === hostname)) return [];
     return atRisk.map(
       (cluster) =>
@@ -69,7 +69,7 @@ export const ceph: StorageSystem = {
   },
 };
 
-async function listLocalClusters(list: List): Promise<CephCluster[]> {
+async function listLocalClusters(list: ListResources): Promise<CephCluster[]> {
   return (await list<CephCluster>("cephclusters")).filter(({ spec }) => !spec.external?.enable);
 }
 
@@ -79,26 +79,25 @@ function findProblems(object: CephCluster, now: number): StorageProblem[] {
     return [
       {
         message: `Rook has not checked it since ${lastChecked ?? "it was created"}`,
-        outlook: "stuck",
+        waitPolicy: "until-stalled",
         object,
       },
     ];
   }
 
-  // Marking these problems as "stuck" does not cut a recovery short: the wait only gives up early
-  // if a message stays the same, and Ceph's messages change as it recovers. MON_DOWN is "healing"
-  // because Rook replaces lost monitors.
+  // "until-stalled" gives up early only if a message stays the same, and Ceph's messages change as
+  // it recovers. MON_DOWN gets the full timeout, because Rook replaces lost monitors.
   const problems = Object.entries(details)
     .filter(([check, { severity }]) => blockingChecks.includes(check) || severity === "HEALTH_ERR")
     .map(
       ([check, { message }]): StorageProblem => ({
         message,
-        outlook: check === "MON_DOWN" ? "healing" : "stuck",
+        waitPolicy: check === "MON_DOWN" ? "until-timeout" : "until-stalled",
         object,
       }),
     );
   const isUnexplained = health === "HEALTH_ERR" && problems.length === 0;
   return isUnexplained
-    ? [{ message: "its health is HEALTH_ERR", outlook: "stuck", object }]
+    ? [{ message: "its health is HEALTH_ERR", waitPolicy: "until-stalled", object }]
     : problems;
 }

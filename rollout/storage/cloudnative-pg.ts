@@ -22,7 +22,7 @@ export const cloudNativePg: StorageSystem = {
   group: "postgresql.cnpg.io",
   version: "v1",
   plural: "clusters",
-  budgetSelector: "cnpg.io/",
+  pdbSelectorSubstring: "cnpg.io/",
 
   async readHealth(list) {
     return { problems: (await list<Cluster>("clusters")).flatMap(findProblems) };
@@ -44,8 +44,8 @@ export const cloudNativePg: StorageSystem = {
       );
   },
 
-  async findLastReplicas(list, hostname, pods) {
-    const instances = await pods("cnpg.io/podRole=instance");
+  async findLastReplicas(list, hostname, listPods) {
+    const instances = await listPods("cnpg.io/podRole=instance");
     // An instance with a local volume on a NotReady or drained node is assigned to no node.
     const mayBeLocal = ({ spec }: Pod) => hostnameOf(spec.nodeName ?? hostname) === hostname;
     return (await list<Cluster>("clusters")).flatMap((cluster) => {
@@ -81,6 +81,10 @@ function findProblems(object: Cluster): StorageProblem[] {
   const message = `${qualifiedName(object)}: ${ready} of ${object.spec.instances} instances ready`;
   // Fenced instances never become ready.
   return [
-    { message, outlook: annotations["cnpg.io/fencedInstances"] ? "stuck" : "healing", object },
+    {
+      message,
+      waitPolicy: annotations["cnpg.io/fencedInstances"] ? "until-stalled" : "until-timeout",
+      object,
+    },
   ];
 }

@@ -10,7 +10,7 @@ import { attempt } from "../wait.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
 import { longhorn } from "./longhorn.ts";
-import type { List, StorageProblem, StorageSystem } from "./system.ts";
+import type { ListResources, StorageProblem, StorageSystem } from "./system.ts";
 
 /** The supported storage systems. */
 export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNativePg];
@@ -33,7 +33,11 @@ export async function findStorageSystems(api: KubernetesClient): Promise<Storage
   return storageSystems.filter(({ group }) => groups.some(({ name }) => name === group));
 }
 
-function listerFor(api: KubernetesClient, { group, version }: StorageSystem, selector = ""): List {
+function listerFor(
+  api: KubernetesClient,
+  { group, version }: StorageSystem,
+  selector = "",
+): ListResources {
   return (plural) =>
     listItems(
       api,
@@ -85,7 +89,9 @@ export async function describeStorageProblems(
     const { problems } = await readStorage(context, api);
     const blockers = await pMap(hostnames, blockersOf, { concurrency: 4 });
     return [
-      ...problems.filter(({ outlook }) => outlook !== "lost").map(({ message }) => message),
+      ...problems
+        .filter(({ waitPolicy }) => waitPolicy !== "no-wait")
+        .map(({ message }) => message),
       ...blockers.flat(),
     ];
   };
@@ -95,7 +101,7 @@ export async function describeStorageProblems(
 
 async function collectFromAllSystems(
   api: KubernetesClient,
-  ask: (system: StorageSystem, list: List) => Promise<string[]> | undefined,
+  ask: (system: StorageSystem, list: ListResources) => Promise<string[]> | undefined,
 ) {
   const answers = (await findStorageSystems(api)).map(async (system) => {
     const messages = (await ask(system, listerFor(api, system))) ?? [];
@@ -110,10 +116,10 @@ export const findDrainBlockers = (api: KubernetesClient, hostname: string, pods:
 
 /** Describes the data that wiping a node could destroy. Empty if there is none. */
 export function findLastReplicas(api: KubernetesClient, hostname: string): Promise<string[]> {
-  const pods = (selector: string) =>
+  const listPods = (selector: string) =>
     listItems<Pod>(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);
   const nodes = () => listNodes(api);
   return collectFromAllSystems(api, (system, list) =>
-    system.findLastReplicas(list, hostname, pods, nodes),
+    system.findLastReplicas(list, hostname, listPods, nodes),
   );
 }

@@ -1,7 +1,7 @@
 import { hostnameOf, whyNotReady } from "../kubernetes.ts";
 import {
   abbreviate,
-  type List,
+  type ListResources,
   type StorageObject,
   type StorageProblem,
   type StorageSystem,
@@ -36,7 +36,7 @@ export const longhorn: StorageSystem = {
   version: "v1beta2",
   plural: "volumes",
   // Identifies the PodDisruptionBudgets that Longhorn relaxes once the node is cordoned.
-  budgetSelector: "longhorn.io/",
+  pdbSelectorSubstring: "longhorn.io/",
 
   async readHealth(list) {
     const volumes = await list<Volume>("volumes");
@@ -48,7 +48,7 @@ export const longhorn: StorageSystem = {
     if (faulted.length > 0)
       problems.push({
         message: `no healthy replica of ${abbreviate(faulted.map(volumeName))}`,
-        outlook: "lost",
+        waitPolicy: "no-wait",
       });
     return { problems };
   },
@@ -68,9 +68,9 @@ export const longhorn: StorageSystem = {
     );
   },
 
-  async findLastReplicas(list, hostname, _, nodes) {
+  async findLastReplicas(list, hostname, _, listNodes) {
     // The replicas of a detached volume are not marked as failed when their node is lost.
-    const ready = (await nodes()).filter((node) => !whyNotReady(node));
+    const ready = (await listNodes()).filter((node) => !whyNotReady(node));
     const isOnReadyNode = ({ spec }: Replica) =>
       ready.some(({ metadata }) => metadata.name === spec.nodeID);
     return describeLastReplicas(
@@ -101,7 +101,7 @@ function describeDegraded(
         ]
           .filter(Boolean)
           .join(": "),
-        outlook: "stuck",
+        waitPolicy: "until-stalled",
         object: volume,
       }),
     );
@@ -110,7 +110,10 @@ function describeDegraded(
   const bytes = healing.reduce((sum, volume) => sum + bytesLeft(volume, rebuilding), 0);
   const count = healing.length === 1 ? "1 volume is" : `${healing.length} volumes are`;
   return [
-    { message: `${count} rebuilding, ${Math.ceil(bytes / 2 ** 30)} GiB left`, outlook: "healing" },
+    {
+      message: `${count} rebuilding, ${Math.ceil(bytes / 2 ** 30)} GiB left`,
+      waitPolicy: "until-timeout",
+    },
     ...stuck,
   ];
 }
@@ -131,7 +134,7 @@ function bytesLeft({ metadata, status }: Volume, engines: readonly Engine[]): nu
  * as data: Longhorn marks those of a NotReady node as failed, and can salvage them.
  */
 async function findVolumesOnlyOn(
-  list: List,
+  list: ListResources,
   hostname: string,
   isAvailable: (replica: Replica) => boolean = () => true,
 ): Promise<Volume[]> {

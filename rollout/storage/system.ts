@@ -11,17 +11,16 @@ export interface StorageObject {
 }
 
 /** Lists the system's objects of one resource, such as `volumes`. */
-export type List = <T>(plural: string) => Promise<(T & StorageObject)[]>;
+export type ListResources = <T>(plural: string) => Promise<(T & StorageObject)[]>;
 
 /** A reason why storage is unhealthy. */
 export interface StorageProblem {
   readonly message: string;
   /**
-   * How the wait for healthy storage treats the problem. For `healing`, it waits up to the full
-   * timeout. For `stuck`, it gives up early if the message stays the same. `lost` is permanent, so
-   * it is reported but not waited for.
+   * How long to wait for the problem to clear. `until-stalled` gives up before the timeout if the
+   * message stays the same. `no-wait` is for permanent problems, which are only reported.
    */
-  readonly outlook: "healing" | "stuck" | "lost";
+  readonly waitPolicy: "until-timeout" | "until-stalled" | "no-wait";
   /** The object that the user can label to have it ignored. */
   readonly object?: StorageObject;
 }
@@ -44,17 +43,21 @@ export interface StorageSystem {
    * A substring of the selectors of this system's own PodDisruptionBudgets. They are not reported
    * as blocking a drain, because the system relaxes them once the node is cordoned.
    */
-  readonly budgetSelector: string;
+  readonly pdbSelectorSubstring: string;
   /** @param now - Seconds since the Unix epoch. */
-  readHealth(list: List, now: number): Promise<StorageHealth>;
+  readHealth(list: ListResources, now: number): Promise<StorageHealth>;
   /** What would block a drain forever, and how to permit it. */
-  findDrainBlockers?(list: List, hostname: string, pods: readonly Pod[]): Promise<string[]>;
+  findDrainBlockers?(
+    list: ListResources,
+    hostname: string,
+    pods: readonly Pod[],
+  ): Promise<string[]>;
   /** The data that wiping the node would destroy, and how to save it. */
   findLastReplicas(
-    list: List,
+    list: ListResources,
     hostname: string,
-    pods: (selector: string) => Promise<Pod[]>,
-    nodes: () => Promise<KubernetesNode[]>,
+    listPods: (selector: string) => Promise<Pod[]>,
+    listNodes: () => Promise<KubernetesNode[]>,
   ): Promise<string[]>;
 }
 

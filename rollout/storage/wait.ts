@@ -7,10 +7,6 @@ import { attempt, runbook, sleep, TimeoutError } from "../wait.ts";
 import { ignoreLabel, readStorage, type StorageReport } from "./health.ts";
 import { abbreviate } from "./system.ts";
 
-/**
- * A problem's `outlook` determines how long to wait for it: up to the full timeout if "healing",
- * only briefly if "stuck", and not at all if "lost", which is permanent.
- */
 type Problems = StorageReport["problems"];
 
 /** The delay before retrying a failed request, or rereading a status that is about to refresh. */
@@ -21,24 +17,25 @@ const retrySeconds = 2;
  * updated status (such as Ceph's) has been refreshed between them. One reading is not enough,
  * because it may date from before the previous node went down.
  *
- * @throws {TimeoutError} After the storage timeout, or five minutes without progress.
+ * @throws {TimeoutError} After the storage timeout, or once an `until-stalled` problem has had the
+ *   same message for five minutes (less if the timeout is under an hour).
  */
 export async function waitForHealthyStorage(context: ReadContext, node: NodeRef): Promise<void> {
   const interval = Math.min(60, context.overrides.storageTimeoutSeconds / 60);
   const assertProgress = trackProgress(context, node);
-  let healthy: StorageReport | undefined;
+  let healthyReport: StorageReport | undefined;
 
   for (;;) {
     const report = await attempt(anyApiServer(context).then((api) => readStorage(context, api)));
     if (report instanceof RetryableError) {
-      assertProgress([{ message: report.message, outlook: "stuck" }]);
+      assertProgress([{ message: report.message, waitPolicy: "until-stalled" }]);
       await sleep(context, retrySeconds);
       continue;
     }
 
-    const problems = report.problems.filter(({ outlook }) => outlook !== "lost");
-    if (problems.length === 0 && healthy) {
-      const stale = findStale(healthy, report);
+    const problems = report.problems.filter(({ waitPolicy }) => waitPolicy !== "no-wait");
+    if (problems.length === 0 && healthyReport) {
+      const stale = findStale(healthyReport, report);
       // A "waiting" event without `wait` reports that the wait has ended.
       if (stale.length === 0) return context.report({ type: "waiting" });
       assertProgress(stale);
@@ -46,9 +43,9 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
       continue;
     }
 
-    healthy = problems.length === 0 ? report : undefined;
+    healthyReport = problems.length === 0 ? report : undefined;
     assertProgress(problems);
-    if (healthy)
+    if (healthyReport)
       context.log(
         [
           "storage is healthy; checking once more",
@@ -64,7 +61,7 @@ function findStale(earlier: StorageReport, later: StorageReport): Problems {
     .filter(([name, time]) => earlier.refreshedAt[name] === time)
     .map(([name]) => ({
       message: `the status of ${name} has not been refreshed yet`,
-      outlook: "healing",
+      waitPolicy: "until-timeout",
     }));
 }
 
@@ -72,13 +69,15 @@ function findStale(earlier: StorageReport, later: StorageReport): Problems {
 function trackProgress({ clock, log, report, overrides }: ReadContext, node: NodeRef) {
   const limit = overrides.storageTimeoutSeconds;
   const start = clock.now();
-  let stuckSince = new Map<string, number>();
+  let unchangedSince = new Map<string, number>();
   let logged = { summary: "", at: start };
 
   return (problems: Problems): void => {
     const now = clock.now();
-    const stuck = problems.filter(({ outlook }) => outlook === "stuck");
-    stuckSince = new Map(stuck.map(({ message }) => [message, stuckSince.get(message) ?? now]));
+    const mayStall = problems.filter(({ waitPolicy }) => waitPolicy === "until-stalled");
+    unchangedSince = new Map(
+      mayStall.map(({ message }) => [message, unchangedSince.get(message) ?? now]),
+    );
 
     const summary = abbreviate(
       problems.map(({ message }) => message),
@@ -88,13 +87,13 @@ function trackProgress({ clock, log, report, overrides }: ReadContext, node: Nod
     report({ type: "waiting", wait: { condition: "healthy storage", reason, topic: "storage" } });
     if (problems.length === 0) return;
 
-    const isStalled = [...stuckSince.values()].some(
+    const isStalled = [...unchangedSince.values()].some(
       (since) => now - since >= Math.min(300, limit / 12),
     );
     if (isStalled || now - start >= limit) {
       throw new TimeoutError(
         `${nameOf(node)} was not touched, because storage is degraded: ${summary}. ` +
-          `${ignoreAdvice(isStalled ? stuck : problems)}See ${runbook.storage}.`,
+          `${ignoreAdvice(isStalled ? mayStall : problems)}See ${runbook.storage}.`,
       );
     }
     if (summary === logged.summary && now - logged.at < 60) return;

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { secretValues } from "../../../../rollout/apps/values.ts";
+import { findUndeclaredSecrets } from "../../../../rollout/apps/values.ts";
 
-test("secretValues lists a running release's undeclared values that look like secrets", () => {
+test("lists a running release's undeclared values that look like secrets", () => {
   const running = {
     auth: { adminPassword: "hunter2", user: "admin" },
     tokens: ["abc"],
@@ -9,11 +9,11 @@ test("secretValues lists a running release's undeclared values that look like se
     replicas: 2,
     apiKey: "",
   };
-  expect(secretValues(running, { existingSecret: "name" })).toEqual([
+  expect(findUndeclaredSecrets(running, { existingSecret: "name" })).toEqual([
     "auth.adminPassword",
     "tokens.0",
   ]);
-  expect(secretValues({ tls: [{ secretName: "hubble-tls" }] }, {})).toEqual([]);
-  expect(secretValues(running, running)).toEqual([]);
-  expect(secretValues(undefined, {})).toEqual([]);
+  expect(findUndeclaredSecrets({ tls: [{ secretName: "hubble-tls" }] }, {})).toEqual([]);
+  expect(findUndeclaredSecrets(running, running)).toEqual([]);
+  expect(findUndeclaredSecrets(undefined, {})).toEqual([]);
 });
