@@ -10,9 +10,10 @@ import { extractSecrets } from "../generate.ts";
 import { type Documents, rawDocumentsIn, roleIn, settingAt } from "../machine-config.ts";
 import { shortName } from "../patch-checks.ts";
 import { placeholdersBySecret, replaceValues } from "../placeholders.ts";
+import { redacted } from "../redact.ts";
 import type { Node, Role } from "../schema.ts";
 import { type Bundle, bundleSchema } from "../secrets.ts";
-import { parseDocuments, valueAt } from "../yaml.ts";
+import { parseDocuments, scalarsIn, valueAt } from "../yaml.ts";
 
 /** A machine config with its secrets. The optional facts are known only from a running node. */
 export interface FoundConfig {
@@ -99,8 +100,19 @@ async function normalize(found: FoundConfig): Promise<FoundConfig> {
   try {
     return { ...found, text: await runProgram("talosctl", args, { inputs: [found.text] }) };
   } catch (error) {
-    throw new UserError(`talosctl cannot read ${found.source}: ${(error as Error).message}`);
+    const reason = withoutValues((error as Error).message, found.text);
+    throw new UserError(`talosctl cannot read ${found.source}: ${reason}`);
   }
+}
+
+/** Removes the values that a decoding error quotes from a config, since any may be a secret. */
+function withoutValues(message: string, config: string): string {
+  const [reason = "", excerpt] = message.split(/(?<=unknown keys found during decoding:)/);
+  if (excerpt === undefined) return reason.replace(/`.*?`(?= into )/g, redacted);
+
+  const keys = new Set(scalarsIn(config).flatMap(({ isKey, value }) => (isKey ? [value] : [])));
+  const quotedKeys = excerpt.match(/[\w./-]+(?=:)/g)?.filter((word) => keys.has(word)) ?? [];
+  return `${reason} ${quotedKeys.join(", ")} (listed with their parent keys)`;
 }
 
 function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): SourceNode {
