@@ -15,12 +15,14 @@ import semver from "semver";
 import { UserError } from "../clients/errors.ts";
 import { findGitRoot, isInside, listFiles, locateInRepository } from "../config/git.ts";
 import { packageScript, projectRoot } from "../config/paths.ts";
-import { readStackFile, stackFiles } from "../config/stack-config.ts";
+import { needsPulumi, redact, resolveSettings } from "../config/resolve-settings.ts";
+import { readStackConfig, readStackFile, stackFiles } from "../config/stack-config.ts";
 import { downloadInto } from "../lab/download.ts";
 import { helmCli, sops, talosctl } from "../lab/tools.ts";
 import { formatComment, postComment, type ResultFile, sections } from "./ci/comment.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
+import { locateStack, selectedStack } from "./stack.ts";
 
 /**
  * Returns the newest Talos version of any stack or node in a project.
@@ -91,8 +93,27 @@ export async function preview(resultsFolder: string, { stack }: StackOptions): P
   rmSync(env.PHOEBE_PLAN_FILE, { force: true });
   const args = ["preview", "--diff", "--non-interactive", "--color=never"];
   if (stack) args.push(`--stack=${stack}`);
-  const passed = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, env);
+  const secrets = await readSecretSettings(stack);
+  const passed = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, { env, secrets });
+  if (existsSync(env.PHOEBE_PLAN_FILE)) redactJsonFile(env.PHOEBE_PLAN_FILE, secrets);
   return passed ? exitCodes.success : exitCodes.error;
+}
+
+/** Returns the values of a stack's encrypted settings, which a pull request must not show. */
+async function readSecretSettings(name: string | undefined): Promise<readonly string[]> {
+  const files = name ? [locateStack(name).file] : [...stackFiles(projectRoot).values()];
+  if (!files.some((file) => needsPulumi(readStackConfig(projectRoot, file)))) return [];
+
+  const { secrets, warning } = await resolveSettings(locateStack(name || (await selectedStack())));
+  if (warning) throw new UserError(warning);
+  return secrets;
+}
+
+function redactJsonFile(path: string, secrets: readonly string[]): void {
+  const content = JSON.parse(readFileSync(path, "utf8"), (_, value) =>
+    typeof value === "string" ? redact(value, secrets) : value,
+  );
+  writeFileSync(path, `${JSON.stringify(content, undefined, 2)}\n`);
 }
 
 /**
@@ -116,15 +137,20 @@ async function runAndRecord(
   file: ResultFile,
   program: string,
   args: readonly string[],
-  env: Record<string, string> = {},
+  { env, secrets = [] }: { env?: Record<string, string>; secrets?: readonly string[] } = {},
 ): Promise<boolean> {
   mkdirSync(resultsFolder, { recursive: true });
+  function* redactLine(line: unknown) {
+    yield redact(String(line), secrets);
+  }
   const child = execa(program, args, {
     cwd: projectRoot,
     env,
     all: true,
     reject: false,
     stdin: "ignore",
+    stdout: redactLine,
+    stderr: redactLine,
   });
   child.all.pipe(process.stdout, { end: false });
   const { all, failed, code } = await child;

@@ -60,7 +60,7 @@ async function requirePulumi(tools: readonly ToolName[]): Promise<void> {
  * Returns a stack's name and file. Like Pulumi, it honours `PULUMI_OPTION_CONFIG_FILE`, which
  * `phoebe lab env` sets to the lab's copy of the stack file.
  */
-function locateStack(name: string): StackRef {
+export function locateStack(name: string): StackRef {
   const { PULUMI_OPTION_STACK: selected, PULUMI_OPTION_CONFIG_FILE: file } = process.env;
   if (!file) return stackNamed(name);
   // Refuse another stack: Pulumi would still read the lab's file, while that stack's own file may

@@ -7,9 +7,10 @@ import { parse } from "yaml";
 import { formatComment, postComment } from "../../../cli/ci/comment.ts";
 import { newestTalosVersion } from "../../../cli/ci.ts";
 import { packageScript } from "../../../config/paths.ts";
-import { project } from "../../project.ts";
+import { project, stackFile } from "../../project.ts";
 import { listen } from "../../proxies.ts";
 import { planWith, upgrade } from "../rollout/plans.ts";
+import { cliProject } from "./phoebe.ts";
 
 const phoebe = (cwd: string, args: string[], env: Record<string, string> = {}) =>
   execa(process.execPath, [packageScript("cli/main.ts"), ...args], { cwd, env, reject: false });
@@ -50,6 +51,35 @@ test("by default, ci preview does not let a stack run a command to fetch its sec
   chmodSync(join(root, "pulumi"), 0o755);
   await phoebe(root, ["ci", "preview", "out"], { PATH: root, PHOEBE_ALLOWED_SECRETS_COMMAND: "" });
   expect(readFileSync(join(root, "out/preview.txt"), "utf8")).toBe("[]\n");
+});
+
+describe("ci preview with an encrypted setting", () => {
+  const endpoint = "https://hidden.example:6443";
+  const config = { "phoebe:endpoint": { value: endpoint, secret: true } };
+  const plan = planWith({ refusals: [{ hostnames: [], message: `${endpoint} is unreachable` }] });
+
+  async function previewAndComment(configScript: string) {
+    const pulumi = `
+      if [ "$1" = config ]; then ${configScript}; exit; fi
+      echo '${JSON.stringify(plan)}' > "$PHOEBE_PLAN_FILE"
+      echo "certSANs: hidden.example"
+      exit 1`;
+    const files = { "Pulumi.home.yaml": stackFile({ endpoint: { secure: "v1:a:b" } }) };
+    const { run } = cliProject(files, { pulumi });
+    const { stdout: log } = await run("ci", "preview", "out", "--stack", "home");
+    return { log, comment: (await run("ci", "comment", "out")).stdout };
+  }
+
+  test("keeps its value out of the job's log and the comment", async () => {
+    const { log, comment } = await previewAndComment(`echo '${JSON.stringify(config)}'`);
+    expect(log + comment).not.toContain("hidden.example");
+    expect(log).toContain("certSANs: [secret]");
+    expect(comment).toContain("[secret] is unreachable");
+  });
+
+  test("does not run if the value to hide cannot be read", async () => {
+    expect((await previewAndComment("false")).comment).toContain("no results");
+  });
 });
 
 describe("the pull request comment", () => {
