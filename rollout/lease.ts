@@ -14,6 +14,7 @@ const descriptionKey = "phoebe.dev/holder";
 
 /** How long the lease outlives its last renewal. */
 const durationSeconds = 120;
+const renewalIntervalSeconds = 20;
 
 interface Lease {
   readonly metadata: {
@@ -68,17 +69,19 @@ async function renewWhile<T>(context: Context, work: () => Promise<T>): Promise<
 async function acquire(context: Context, workingOn: string): Promise<void> {
   const { clock, cluster, overrides } = context;
   // Clocks may differ, so expiry is measured by how long the lease is seen unchanged.
-  let seen = { version: "", since: 0 };
+  let seen = { version: "", at: 0, unchangedSeconds: 0 };
 
   /** Tries to take the lease. Returns undefined on success, and otherwise the current holder. */
   const tryAcquire = async (api: KubernetesClient): Promise<string | undefined> => {
     const lease = await api.find<Lease>(path);
-    const { resourceVersion } = lease?.metadata ?? {};
-    if (seen.version !== resourceVersion)
-      seen = { version: resourceVersion ?? "", since: clock.now() };
+    const version = lease?.metadata.resourceVersion ?? "";
+    // A longer gap between two reads is an API outage, during which the holder cannot renew.
+    const elapsed = Math.min(clock.now() - seen.at, renewalIntervalSeconds);
+    const unchangedSeconds = version === seen.version ? seen.unchangedSeconds + elapsed : 0;
+    seen = { version, at: clock.now(), unchangedSeconds };
 
     const holder = otherHolderOf(context, lease);
-    if (holder && clock.now() - seen.since < durationSeconds) return holder;
+    if (holder && unchangedSeconds < durationSeconds) return holder;
 
     await claim(context, api, lease, workingOn);
     return undefined;
@@ -208,7 +211,7 @@ export async function renewLease(context: Context): Promise<void> {
 
 async function keepRenewing(context: Context, done: AbortSignal): Promise<void> {
   for (;;) {
-    await context.clock.sleep(durationSeconds / 6, done);
+    await context.clock.sleep(renewalIntervalSeconds, done);
     if (done.aborted || context.signal.aborted) return;
     // Ignore failures: the API may be down while a node reboots. If another run takes the lease,
     // the renewal before the next disruption detects that.

@@ -119,6 +119,23 @@ describe("the lease", () => {
     expect(seconds).toSatisfy((value: number) => value > 120 && value < 180);
   });
 
+  test.each([0, 1, 2, 3])(
+    "outlasts a slow reboot of the only API server, so that its holder can roll back (seed %i)",
+    async (seed) => {
+      const sim = await smallCluster({
+        seed,
+        storage: "longhorn",
+        stack: { nodeTimeoutSeconds: 600 },
+      });
+      sim.stack.patch("needsReboot", "c1");
+      sim.cluster.rebootSeconds = 300;
+      // The storage check delays the reboot until the second run is waiting for the lease.
+      sim.after("POST /apis/coordination", () => void sim.startConcurrentUp());
+      sim.after("reboot c1", () => sim.before("reboot c1", sim.inject("losesDiskOnReboot", "c1")));
+      expect((await sim.up()).error).toContain("was rolled back");
+    },
+  );
+
   test("stops a run that has lost it", async () => {
     const sim = await smallCluster();
     sim.stack.patch("needsReboot", "c1");
