@@ -16,6 +16,7 @@ interface Options {
   readonly yes?: boolean;
 }
 
+/** Shown in the confirmation prompt, which also lists the partitions to erase. */
 const consequences = {
   reset: "The node leaves the cluster, and loses its config and the volumes on these partitions.",
   lost: "The node is removed from etcd and Kubernetes. Never start it from its old disk again.",

@@ -5,11 +5,11 @@ import { createHash } from "node:crypto";
 export const pluralize = (count: number, noun: string) =>
   `${count} ${noun}${count === 1 ? "" : "s"}`;
 
-/** Returns the SHA-256 digest of a text or a file's content. */
+/** Returns the SHA-256 digest of a string or a file's content. */
 export const sha256 = (content: string | Buffer, encoding: "hex" | "base64" = "hex") =>
   createHash("sha256").update(content).digest(encoding);
 
-/** Whether at least one pattern matches a text. */
+/** Whether at least one pattern matches a string. */
 export const matchesAny = (patterns: readonly RegExp[], text: string) =>
   patterns.some((pattern) => pattern.test(text));
 

@@ -49,7 +49,10 @@ export interface Overrides {
    */
   readonly overwriteDrift: readonly string[];
   readonly storageTimeoutSeconds: number;
-  /** A CIDR. New endpoints and undeclared etcd members outside it are not probed. */
+  /**
+   * A CIDR that limits which hosts other than declared nodes are contacted, such as a new cluster
+   * endpoint. It keeps a rehearsal from contacting the real cluster.
+   */
   readonly probeSubnet?: string;
 }
 

@@ -103,8 +103,8 @@ function toFindings(nodes: readonly RunningNode[], notes: readonly Problem[]): F
 }
 
 /** Whether a node was reached at its own IP. A DNS name or virtual IP can move to another node. */
-function hasStableAddress({ address, text }: RunningNode): boolean {
-  return isIP(address) !== 0 && !virtualIpsIn(text).includes(address);
+function hasStableAddress({ address, text: machineConfig }: RunningNode): boolean {
+  return isIP(address) !== 0 && !virtualIpsIn(machineConfig).includes(address);
 }
 
 /**

@@ -32,8 +32,8 @@ export function connect(
         addresses: [],
         ...spec,
       })),
-    kubernetes: ({ address, text }) => {
-      const credentials = secretsOf(text).then((bundle) => kubernetesCredentials(bundle));
+    kubernetes: ({ address, text: machineConfig }) => {
+      const credentials = secretsOf(machineConfig).then((bundle) => kubernetesCredentials(bundle));
       return new Kubernetes(address, () => credentials);
     },
   };
@@ -64,7 +64,7 @@ async function readNode(talos: Talosctl, address: string): Promise<RunningNode> 
     source: address,
     address,
     hostname,
-    text: active,
+    text: active, // the machine config
     hasStagedConfig: changesBetween(active, persisted).length > 0,
     arch: parseServerArch(version),
     talosVersion,

@@ -73,7 +73,7 @@ export class Substitution {
     return parseYaml(locate(this.#document, value), text, { kubernetes: true }) ?? null;
   }
 
-  /** Substitutes in a text that was written in `source`. */
+  /** Substitutes the variables in a string that comes from `source`. */
   inText(text: string, source = this.#document): string {
     if (!text.includes("$") || !this.#isEnabled()) return text;
     return text.replace(expressions, (expression, body: string | undefined, offset: number) => {

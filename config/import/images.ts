@@ -32,7 +32,7 @@ export function talosImageOf(node: SourceNode) {
   };
 }
 
-/** Downloads a text. Undefined if the server is unreachable or answers with an error. */
+/** Downloads a text file. Undefined if the server is unreachable or answers with an error. */
 export type Download = (url: string) => Promise<string | undefined>;
 
 /**

@@ -19,6 +19,7 @@ import { parseDocuments, scalarsIn, valueAt } from "../yaml.ts";
 export interface FoundConfig {
   /** The file's path, or the node's address. */
   readonly source: string;
+  /** The machine config, as YAML. */
   readonly text: string;
   readonly hostname?: string;
   readonly address?: string;

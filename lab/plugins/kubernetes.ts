@@ -31,6 +31,8 @@ serve({
   selectRefreshedOutputs: (type, { version, values }) =>
     type === releaseType ? { version, values } : {},
   findUpdateCause: (type, ...args) => (type === releaseType ? diffRelease(...args) : undefined),
+  // Without a cluster, the official plugin assumes that every custom resource is namespaced, and
+  // replaces it if its namespace differs.
   findReplacementCause: (type, ...args) =>
     type !== releaseType && cluster instanceof Error ? diffNamespaceOffline(...args) : undefined,
   async apply(change) {
@@ -43,7 +45,7 @@ serve({
     if (cluster instanceof Error) throw cluster;
     return isRelease ? applyRelease(cluster, change) : applyObject(cluster.api, change);
   },
-  async read(type, id, purpose) {
+  async read(type, id, purpose: "import" | "refresh") {
     if (cluster instanceof Error) throw cluster;
     const [name = "", namespace = ""] = id.split("/").reverse();
     return type === releaseType

@@ -29,6 +29,7 @@ export async function withWorkspace<T>(action: () => Promise<T>): Promise<T> {
   if (!unlock) throw new UserError("Another rehearsal is running in this project.");
   try {
     await removeLeftovers();
+    // Tag child processes, so that a later run can find and kill any that outlive this one.
     markDescendants(rehearsalFolder);
     rmSync(logFolder, { recursive: true, force: true });
     ensurePrivateFolder(rehearsalFolder);

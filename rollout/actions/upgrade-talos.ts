@@ -13,7 +13,7 @@ import { verifyNode, waitForReboot } from "./verify.ts";
 /**
  * Pulls the installer image, runs the safety checks, installs, reboots and verifies the node.
  *
- * @throws {RolloutError} If any of these fails, or the node boots its previous system.
+ * @throws {RolloutError} If any of these fails, or the node boots its previous Talos image.
  */
 export async function upgradeTalos(context: Context, target: Target): Promise<void> {
   const { node, observedNode } = target;
@@ -32,7 +32,7 @@ export async function upgradeTalos(context: Context, target: Target): Promise<vo
     disruption: "upgrade" as const,
     reboots: true,
     newVersion: `talos-${node.talosVersion}`,
-    configs: [],
+    configs: [], // An upgrade applies no machine config.
   };
   await changeNode(context, target, request, async (recheckSafety) => {
     await installAndReboot(context, target, recheckSafety);
@@ -67,7 +67,7 @@ async function installAndReboot(
 
   context.report({ type: "phase", phase: "upgrading" });
   context.log(`installing Talos ${node.talosVersion} on ${node.hostname}, then rebooting`);
-  // Never retried: a second installation without a reboot overwrites the fallback system.
+  // Never retried: a second installation without a reboot overwrites the rollback image.
   const error = await attempt(
     context.talos.upgrade(node.address, node.installerImage, { kexec: node.kexec, force }),
   );
@@ -97,7 +97,7 @@ async function verifyUpgrade(context: Context, target: Target): Promise<void> {
     context.talos.systemStates([node.address]),
   )) as [SystemState];
 
-  // A node that booted its previous system is verified too, so that it is uncordoned.
+  // A node that booted its previous image is verified too, so that it is uncordoned.
   if (mayHaveJoined(observedNode))
     await verifyNode(context, node, { config: observedNode.active, ignoreExtensions });
   if (!runsOtherImage(node, system)) return;

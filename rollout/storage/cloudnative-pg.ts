@@ -79,7 +79,7 @@ function findProblems(object: Cluster): StorageProblem[] {
   if (ready >= object.spec.instances || isHibernated(object)) return [];
 
   const message = `${qualifiedName(object)}: ${ready} of ${object.spec.instances} instances ready`;
-  // Fenced instances never become ready.
+  // Fenced instances never become ready, so give up early if the ready count stops changing.
   return [
     {
       message,

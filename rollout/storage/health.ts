@@ -24,6 +24,7 @@ export const ignoreLabel = "phoebe.dev/ignore";
 /** The combined health of all installed storage systems. */
 export interface StorageReport {
   readonly problems: readonly (StorageProblem & { readonly system?: StorageSystem })[];
+  /** When each periodically updated status, such as a Ceph cluster's, was last refreshed. */
   readonly refreshedAt: Readonly<Record<string, string>>;
 }
 
@@ -48,7 +49,7 @@ function listerFor(
 /**
  * Reads the health of all installed storage systems.
  *
- * @throws {RetryableError} If any system cannot be asked: an error never counts as healthy.
+ * @throws {RetryableError} If any system cannot be queried: an error never counts as healthy.
  */
 export async function readStorage(
   { clock }: ReadContext,

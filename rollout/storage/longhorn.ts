@@ -101,7 +101,7 @@ function describeDegraded(
         ]
           .filter(Boolean)
           .join(": "),
-        waitPolicy: "until-stalled",
+        waitPolicy: "until-stalled", // Give up early if the message stops changing.
         object: volume,
       }),
     );

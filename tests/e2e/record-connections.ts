@@ -1,4 +1,7 @@
-/** Preloaded into Node.js processes, to append every host that they dial to $CONNECTION_LOG. */
+/**
+ * Preloaded into Node.js processes, to append every host that they dial to $CONNECTION_LOG. A test
+ * reads the log to check that no connection bypasses the SOCKS proxy in HTTPS_PROXY.
+ */
 
 import type { ChildProcess } from "node:child_process";
 import { subscribe } from "node:diagnostics_channel";

@@ -133,10 +133,10 @@ describe("a rollback", () => {
 
   test("allows for five minutes of the kubelet's back-off", async () => {
     const sim = await smallCluster();
-    const { pods } = sim.machine("c1");
+    const { staticPodConfig } = sim.machine("c1");
     sim.stack.patch("crashApiServer");
     sim.before(
-      (call) => call.startsWith("applyConfig") && pods.value?.breaks.apiServer === true,
+      (call) => call.startsWith("applyConfig") && staticPodConfig.value?.breaks.apiServer === true,
       () => sim.injectFor(300, "kubeletDown", "c1"),
     );
     const { error, seconds } = await sim.up();

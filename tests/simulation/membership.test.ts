@@ -179,7 +179,7 @@ describe("remove-node", () => {
     const sim = await smallCluster();
     rewriteTalos("hostname", () => "w9");
     expectStopped(await sim.removeNode("w1", "reset"), "is the node w9");
-    sim.machine("w1").isForeign = true;
+    sim.machine("w1").isInOtherCluster = true;
     expectStopped(await sim.removeNode("w1", "reset"), "another cluster");
   });
 

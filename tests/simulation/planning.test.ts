@@ -162,7 +162,7 @@ describe("preview and up refuse alike, before any upgrade", () => {
     ],
     [
       "another cluster's machine",
-      (sim) => Object.assign(sim.machine("w1"), { isForeign: true }),
+      (sim) => Object.assign(sim.machine("w1"), { isInOtherCluster: true }),
       "another cluster",
     ],
     ["dropping SecureBoot", () => rewriteTalos("usesSecureBoot", () => true), "with SecureBoot"],

@@ -173,7 +173,7 @@ describe("restore changes nothing", () => {
     ["its data cannot be saved", (sim) => sim.inject("snapshotFails"), "a copy of the etcd data"],
     [
       "a machine is another cluster's",
-      (sim) => Object.assign(sim.machine("c1"), { isForeign: true }),
+      (sim) => Object.assign(sim.machine("c1"), { isInOtherCluster: true }),
       "another cluster",
     ],
     ["a machine has an older Talos", (sim) => sim.preinstallTalos("c2", "v1.13.0"), "on its disk"],

@@ -17,8 +17,8 @@ import (
 	"phoebe.dev/lab/machines/controlplane"
 )
 
-// plainInstaller is the installer image of the empty schematic. Append a version to it.
-const plainInstaller = "factory.talos.dev/metal-installer/" +
+// emptySchematicInstaller is the installer image of the empty schematic. Append a version to it.
+const emptySchematicInstaller = "factory.talos.dev/metal-installer/" +
 	"376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba:"
 
 // talosBuild identifies a Talos build by installer image, version and schematic ID.

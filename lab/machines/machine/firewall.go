@@ -27,6 +27,7 @@ func (t *runningTalos) firewallAllows(source netip.Addr) bool {
 	hasPort := func(ports [2]uint16) bool {
 		return ports[0] <= constants.ApidPort && constants.ApidPort <= ports[1]
 	}
+	// Simulated machines use loopback addresses, so 10.60.0.0/24 in a rule means 127.60.0.0/24.
 	hasSource := func(subnet netip.Prefix) bool {
 		return netip.PrefixFrom(controlplane.ToLoopback(subnet.Addr()), subnet.Bits()).Contains(
 			source,

@@ -88,13 +88,13 @@ func (m *Machine) replaceDisk(version string) error {
 	var next installation
 
 	if version != "" {
-		used, err := parseInstallerImage(plainInstaller + version)
+		build, err := parseInstallerImage(emptySchematicInstaller + version)
 		if err != nil {
 			return err
 		}
 
 		before, _ := m.disk.installation()
-		next = installation{Device: cmp.Or(before.Device, "/dev/sda"), Active: &used}
+		next = installation{Device: cmp.Or(before.Device, "/dev/sda"), Active: &build}
 	}
 
 	m.powerOff()

@@ -106,7 +106,10 @@ async function reboot(sim: Simulation, command: Reboot) {
   return result;
 }
 
-/** Returns a predicate that selects the API call at which an interruption occurs. */
+/**
+ * Returns a predicate that selects the `nth` API call, at which an interruption occurs. `counts`
+ * says which calls are counted: all, all writes, or only the writes that change a machine.
+ */
 function matcherFor({ counts, nth }: Interruption) {
   let count = 0;
   return (call: string, mutates: boolean) => {
@@ -182,8 +185,8 @@ function isForbidden(sim: Simulation): boolean {
   );
 }
 
-function remove(sim: Simulation, { remove, how, hasLastReplica }: Removal) {
-  const node = nodeAt(sim, remove);
+function remove(sim: Simulation, { remove: nodeIndex, how, hasLastReplica }: Removal) {
+  const node = nodeAt(sim, nodeIndex);
   const others = sim.stack.nodes.filter((other) => other !== node);
   const keepsEtcdMember = others.some(({ hostname }) =>
     sim.cluster.memberOf(sim.machine(hostname)),

@@ -196,7 +196,7 @@ export class Cluster {
 
   #reconcileNode(machine: Machine): void {
     const { hostname, kubelet, reportedReady } = machine;
-    const config = machine.rendered.value;
+    const config = machine.reconciledConfig.value;
     // phoebe gives a new worker a throwaway CA to keep it from joining before it is upgraded.
     const postsStatus = kubelet.value && config?.documents[0].cluster.ca?.crt !== "throwaway";
     reportedReady.follow(postsStatus, postsStatus ? 1 : 50);

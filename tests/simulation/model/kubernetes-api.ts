@@ -1,4 +1,4 @@
-/** One API server of the fake cluster, as one process sees it. */
+/** One API server of the fake cluster, as one simulated phoebe process sees it. */
 import { ApiError, ClientError } from "../../../clients/errors.ts";
 import type { KubernetesClient, RequestOptions } from "../../../clients/kubernetes.ts";
 import type { Cluster } from "./cluster.ts";
@@ -192,15 +192,18 @@ const readiness = (isReady: boolean) => [
     : { type: "Ready", status: "Unknown", message: "Kubelet stopped posting node status" },
 ];
 
-function mirrorPodsOf({ hostname, pods, apiServer }: Machine): Json[] {
-  return staticPodsOf(pods.value).map(({ name, versions }) => ({
+function mirrorPodsOf({ hostname, staticPodConfig, apiServer }: Machine): Json[] {
+  return staticPodsOf(staticPodConfig.value).map(({ name, versions }) => ({
     metadata: {
       name: `${name}-${hostname}`,
       namespace: "kube-system",
       labels: { "k8s-app": name },
       annotations: versions,
     },
-    spec: { nodeName: hostname, containers: [container(name, pods.value?.controlPlaneVersion)] },
+    spec: {
+      nodeName: hostname,
+      containers: [container(name, staticPodConfig.value?.controlPlaneVersion)],
+    },
     status: { conditions: readiness(apiServer.value) },
   }));
 }

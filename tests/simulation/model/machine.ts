@@ -71,13 +71,13 @@ export class Machine {
   /** The config on the disk, which the next boot uses. */
   persisted: MachineConfig | undefined;
   /** The config at the last boot, which decides the settings that need a reboot. */
-  booted: MachineConfig | undefined;
+  bootConfig: MachineConfig | undefined;
   /** Whether Talos reports the persisted config. It does not between a boot and the next apply. */
   reportsPersisted = false;
   /** The timer that reverts a config applied in try mode. */
   pendingTry: Timer | undefined;
   /** Whether the machine belongs to another cluster, and so has a different CA. */
-  isForeign = false;
+  isInOtherCluster = false;
   /** Which cluster's etcd data is on the disk, if any. */
   etcdData: "thisCluster" | "otherCluster" | undefined;
   isBootstrapping = false;
@@ -92,9 +92,9 @@ export class Machine {
   // A `Lagging` value changes with a delay: `follow(target, seconds)` sets it within that time.
 
   /** The config that Talos's controllers have acted on. */
-  readonly rendered: Lagging<MachineConfig | undefined>;
+  readonly reconciledConfig: Lagging<MachineConfig | undefined>;
   /** The config from which the kubelet last started the static pods. */
-  readonly pods: Lagging<MachineConfig | undefined>;
+  readonly staticPodConfig: Lagging<MachineConfig | undefined>;
   /** Whether etcd is up. The next two say the same of the kubelet and the API server. */
   readonly etcd: Lagging<boolean>;
   readonly kubelet: Lagging<boolean>;
@@ -116,8 +116,8 @@ export class Machine {
     this.hostname = hostname;
     this.address = address;
     this.image = image;
-    this.rendered = lagging<MachineConfig | undefined>(undefined);
-    this.pods = lagging<MachineConfig | undefined>(undefined);
+    this.reconciledConfig = lagging<MachineConfig | undefined>(undefined);
+    this.staticPodConfig = lagging<MachineConfig | undefined>(undefined);
     this.etcd = lagging(false);
     this.kubelet = lagging(false);
     this.apiServer = lagging(false);
@@ -140,11 +140,13 @@ export class Machine {
   }
 
   get runsServices(): boolean {
-    return (this.stage === "running" || this.isShuttingDown) && this.booted?.breaks.boot === false;
+    return (
+      (this.stage === "running" || this.isShuttingDown) && this.bootConfig?.breaks.boot === false
+    );
   }
 
   get etcdCrashes(): boolean {
-    return this.faults.has("etcdDown") || !!this.booted?.breaks.etcd;
+    return this.faults.has("etcdDown") || !!this.bootConfig?.breaks.etcd;
   }
 
   /** Whether phoebe can connect to the Talos API. */
@@ -158,31 +160,31 @@ export class Machine {
   }
 
   get isBrokenByConfig(): boolean {
-    const { active, booted } = this;
-    const crashes = active?.breaks.kubelet || active?.breaks.apiServer || booted?.breaks.etcd;
-    return !!(crashes || booted?.breaks.boot);
+    const { active, bootConfig } = this;
+    const crashes = active?.breaks.kubelet || active?.breaks.apiServer || bootConfig?.breaks.etcd;
+    return !!(crashes || bootConfig?.breaks.boot);
   }
 
   /** Starts and stops the kubelet and the static pods. */
   reconcileServices(hasQuorum: boolean): void {
     const { runsServices } = this;
-    this.rendered.follow(runsServices ? this.active : undefined, runsServices ? 1.3 : 0);
+    this.reconciledConfig.follow(runsServices ? this.active : undefined, runsServices ? 1.3 : 0);
 
-    const config = this.rendered.value;
+    const config = this.reconciledConfig.value;
     const kubeletWorks = !!config && !config.breaks.kubelet && !this.faults.has("kubeletDown");
     this.#reconcileService("kubelet", this.kubelet, config, kubeletWorks);
 
     // Static pods outlive the kubelet, but only the kubelet replaces them.
-    if (!runsServices) this.pods.follow(undefined, 0);
-    else if (this.kubelet.value && this.isControlPlane) this.pods.follow(config, 4);
-    const pods = this.pods.value;
+    if (!runsServices) this.staticPodConfig.follow(undefined, 0);
+    else if (this.kubelet.value && this.isControlPlane) this.staticPodConfig.follow(config, 4);
+    const pods = this.staticPodConfig.value;
     const apiServerWorks = !!pods && !pods.breaks.apiServer && this.etcd.value && hasQuorum;
     this.#reconcileService("pods", this.apiServer, pods, apiServerWorks);
     this.#trackHealth();
   }
 
   #trackHealth(): void {
-    const [pods, config] = [this.pods.value, this.rendered.value];
+    const [pods, config] = [this.staticPodConfig.value, this.reconciledConfig.value];
     const isIntact = this.hasDataDisk && !this.isBrokenByConfig && !config?.isIneffective;
     const isCurrent = !this.isControlPlane || pods?.specs.pods === config?.specs.pods;
     const isFullyHealthy = this.isHealthy && this.reportedReady.value && isCurrent && isIntact;
@@ -281,7 +283,7 @@ export class Machine {
     this.bootedAt = this.#cluster.scheduler.now;
     this.image = this.installed ?? this.image;
     this.active = this.persisted;
-    this.booted = this.persisted;
+    this.bootConfig = this.persisted;
     this.reportsPersisted = false;
     this.hasDataDisk = !this.faults.has("losesDiskOnReboot");
 

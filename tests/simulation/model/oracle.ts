@@ -79,7 +79,7 @@ export class Oracle {
     this.#checkManaged(process, machine);
     this.stagedByHand.delete(machine);
     if (mode === "try") this.#checkSingleTry(process, machine);
-    if (mode !== "try" && config.breaks.access && machine.booted) {
+    if (mode !== "try" && config.breaks.access && machine.bootConfig) {
       this.report(`try: ${hostname} permanently gets a config that locks the operator out`);
     }
     if (!this.#hasJoined(machine) || config.text === active.text) return;
@@ -206,7 +206,7 @@ export class Oracle {
         machine.image.schematicId !== node.schematicId && "schematic",
         machine.active?.text !== config.text && "active config",
         machine.persisted?.text !== config.text && "persisted config",
-        machine.booted?.specs.boot !== config.specs.boot && "config at boot",
+        machine.bootConfig?.specs.boot !== config.specs.boot && "config at boot",
       ];
       return differences.filter(Boolean).map((what) => `${node.hostname} has another ${what}`);
     });

@@ -1,4 +1,4 @@
-/** The Talos API of the fake cluster, as one process sees it. */
+/** The Talos API of the fake cluster, as one simulated phoebe process sees it. */
 import { ClientError } from "../../../clients/errors.ts";
 import type {
   ApplyOptions,
@@ -46,14 +46,14 @@ class FakeTalosQueries implements TalosQueries {
     const machine = this.cluster.machineAt(address);
     if (!machine || machine.stage === "down") throw noAnswer;
     if (through === address && !machine.isReachable) throw noAnswer;
-    if (!machine.active || machine.isForeign) throw untrusted;
+    if (!machine.active || machine.isInOtherCluster) throw untrusted;
     return machine;
   }
 
   protected connectInsecurely(address: string): Machine {
     const machine = this.cluster.machineAt(address);
     if (!machine?.isReachable) throw noAnswer;
-    if (machine.active || machine.isForeign) throw untrusted;
+    if (machine.active || machine.isInOtherCluster) throw untrusted;
     return machine;
   }
 
@@ -123,8 +123,10 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   pendingInstallation(address: string) {
-    return this.query("pendingInstallation", address, ({ booted, faults }) =>
-      booted ? undefined : { error: faults.has("installFails") ? "no disk matched" : undefined },
+    return this.query("pendingInstallation", address, ({ bootConfig, faults }) =>
+      bootConfig
+        ? undefined
+        : { error: faults.has("installFails") ? "no disk matched" : undefined },
     );
   }
 
@@ -151,7 +153,9 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   staticPods(address: string) {
-    return this.query("staticPods", address, ({ rendered }) => status.staticPodsOf(rendered.value));
+    return this.query("staticPods", address, ({ reconciledConfig }) =>
+      status.staticPodsOf(reconciledConfig.value),
+    );
   }
 
   hasKubeletCertificate(address: string) {
@@ -169,7 +173,7 @@ class FakeTalosQueries implements TalosQueries {
   /** Whether etcd's data directory has content. It looks empty until its partition is mounted. */
   hasEtcdData(address: string) {
     return this.query("hasEtcdData", address, (machine) => {
-      const isMounted = machine.runsServices || !!machine.booted?.breaks.boot;
+      const isMounted = machine.runsServices || !!machine.bootConfig?.breaks.boot;
       return isMounted && machine.etcdData !== undefined;
     });
   }
@@ -210,7 +214,9 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   osSettings(address: string) {
-    return this.query("osSettings", address, ({ rendered }) => status.osSettingsOf(rendered.value));
+    return this.query("osSettings", address, ({ reconciledConfig }) =>
+      status.osSettingsOf(reconciledConfig.value),
+    );
   }
 
   componentFailures(address: string) {
@@ -363,7 +369,7 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
         patch,
       );
       await this.process.sleep(8);
-      if (!machine.apiServer.value || machine.pods.value?.controlPlaneVersion !== to) {
+      if (!machine.apiServer.value || machine.staticPodConfig.value?.controlPlaneVersion !== to) {
         throw new ClientError("unavailable", `kube-apiserver on ${machine.hostname} is not ready`);
       }
     }

@@ -38,7 +38,7 @@ export function machineStatusOf(machine: Machine): MachineStatus {
     isControlPlane &&
       !apiServer.value && { name: "staticPods", reason: "kube-apiserver not ready" },
   ].filter((condition) => condition !== false);
-  const awaitsEtcd = isControlPlane && (!machine.etcdData || machine.booted?.breaks.etcd);
+  const awaitsEtcd = isControlPlane && (!machine.etcdData || machine.bootConfig?.breaks.etcd);
   return { stage: awaitsEtcd ? "booting" : stage, unmetConditions };
 }
 
@@ -59,11 +59,11 @@ export function servicesOf(machine: Machine, hasQuorum: boolean): Service[] {
   return machine.isControlPlane ? services : services.slice(0, 2);
 }
 
-function etcdStateOf({ etcd, etcdData, faults, booted }: Machine): string {
+function etcdStateOf({ etcd, etcdData, faults, bootConfig }: Machine): string {
   if (etcd.value) return "Running";
   if (faults.has("etcdDown")) return "Failed";
   // A crashing service waits for its next restart.
-  return etcdData && booted?.breaks.etcd ? "Waiting" : "Preparing";
+  return etcdData && bootConfig?.breaks.etcd ? "Waiting" : "Preparing";
 }
 
 /** The static pods that a config defines. */
@@ -77,16 +77,18 @@ export function staticPodsOf(config: MachineConfig | undefined): StaticPod[] {
 }
 
 /** Whether the API server runs. It exits if it cannot reach its own node's etcd. */
-export function apiServerStateOf({ pods, etcd }: Machine): ApiServerState {
-  return pods.value && !pods.value.breaks.apiServer && etcd.value ? "running" : "down";
+export function apiServerStateOf({ staticPodConfig, etcd }: Machine): ApiServerState {
+  return staticPodConfig.value && !staticPodConfig.value.breaks.apiServer && etcd.value
+    ? "running"
+    : "down";
 }
 
 /** The components that cannot start with a machine's config. */
 export function failuresOf({
   bootId,
-  booted,
-  rendered,
-  pods,
+  bootConfig,
+  reconciledConfig,
+  staticPodConfig,
   starts,
   etcdData,
 }: Machine): ComponentFailure[] {
@@ -97,10 +99,10 @@ export function failuresOf({
   });
   const unknownFlag = "unknown flag: --unknown-flag";
   return [
-    booted?.breaks.boot && failure("boot", "create operation not allowed outside of /var"),
-    etcdData && booted?.breaks.etcd && failure("etcd", unknownFlag),
-    rendered.value?.breaks.kubelet && failure("kubelet", unknownFlag),
-    pods.value?.breaks.apiServer && failure("kube-apiserver", unknownFlag, starts.pods),
+    bootConfig?.breaks.boot && failure("boot", "create operation not allowed outside of /var"),
+    etcdData && bootConfig?.breaks.etcd && failure("etcd", unknownFlag),
+    reconciledConfig.value?.breaks.kubelet && failure("kubelet", unknownFlag),
+    staticPodConfig.value?.breaks.apiServer && failure("kube-apiserver", unknownFlag, starts.pods),
   ].filter((found) => typeof found === "object");
 }
 
