@@ -1,12 +1,19 @@
 /** The time and memory that an unchanged `pulumi preview` takes. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Options } from "execa";
-import { expect, test } from "vitest";
+import { execa, type Options } from "execa";
+import { beforeAll, expect, test } from "vitest";
 import { parse } from "yaml";
 import { programOf, pulumi } from "../../lab/tools.ts";
-import { Lab, nodes, virtualIpPatch } from "../e2e/lab.ts";
+import { Lab, nodes, root, virtualIpPatch } from "../e2e/lab.ts";
 import { measureSeconds, median, report } from "./measure.ts";
+
+/** The environment in which a lab runs the built npm package, as users do. */
+const fromPackage = { LAB_PROGRAM: join(root, "dist/lab/program.js") };
+
+beforeAll(async () => {
+  await execa(process.execPath, ["scripts/build.ts"], { cwd: root });
+}, 300_000);
 
 /** The baseline: one resource for each plugin that phoebe uses. */
 const plainProject = {
@@ -38,7 +45,7 @@ const timePreview = (lab: Lab, options?: Options) =>
   measureSeconds(() => runPulumi(lab, ["preview"], options));
 
 /** Deploys the baseline to the lab's cluster, and returns the options to run Pulumi on it. */
-async function deployPlainProject(lab: Lab, stack: string): Promise<Options> {
+async function deployPlainProject(lab: Lab): Promise<Options> {
   const cwd = join(lab.folder, "plain");
   mkdirSync(cwd);
   for (const [file, text] of Object.entries(plainProject)) writeFileSync(join(cwd, file), text);
@@ -47,7 +54,7 @@ async function deployPlainProject(lab: Lab, stack: string): Promise<Options> {
     PULUMI_OPTION_STACK: "",
     PULUMI_OPTION_CONFIG_FILE: "",
     LAB_PROGRAM: "index.ts",
-    FACTORY: parse(lab.read(`Pulumi.${stack}.yaml`)).config["phoebe:imageFactoryUrl"],
+    FACTORY: parse(lab.read("Pulumi.lab.yaml")).config["phoebe:imageFactoryUrl"],
   };
   await lab.writeCredentials();
   await runPulumi(lab, ["stack", "init", "plain"], { cwd, env });
@@ -55,31 +62,38 @@ async function deployPlainProject(lab: Lab, stack: string): Promise<Options> {
   return { cwd, env };
 }
 
-test.each([
-  ["1 node", "phoebe", {}],
-  ["4 nodes", "lab", { apps: "apps" }],
-])("a preview of %s, compared with a plain program", async (size, stack, settings) => {
-  const files = virtualIpPatch("10.90.0.10");
-  const lab = await Lab.start(`bench-${stack}`, settings, { stack, files });
-  await lab.up();
-  const plainOptions = await deployPlainProject(lab, stack);
-
-  const plain: number[] = [];
-  const phoebe: number[] = [];
-  for (let round = 0; round < 7; round++) {
-    plain.push(await timePreview(lab, plainOptions));
-    phoebe.push(await timePreview(lab));
+/** Returns each preview's median seconds. They take turns, so that all run under the same load. */
+async function compare(...previews: (() => Promise<number>)[]): Promise<number[]> {
+  const series = previews.map((preview) => ({ preview, samples: [] as number[] }));
+  for (let round = 0; round < 11; round++) {
+    for (const { preview, samples } of series) samples.push(await preview());
   }
-  report("pulumi preview, a plain program with the same plugins", `${median(plain).toFixed(2)} s`);
-  report(`pulumi preview, ${size} and Flux`, `${median(phoebe).toFixed(2)} s`);
-  report("  ratio (target: 1.40)", (median(phoebe) / median(plain)).toFixed(2));
-});
-
-async function medianPreviewSeconds(lab: Lab): Promise<number> {
-  const samples: number[] = [];
-  for (let round = 0; round < 5; round++) samples.push(await timePreview(lab));
-  return median(samples);
+  return series.map(({ samples }) => median(samples));
 }
+
+test("a preview of 4 nodes, compared with a plain program", async () => {
+  const lab = await Lab.start(
+    "bench-lab",
+    { apps: "apps" },
+    { files: virtualIpPatch("10.90.0.10") },
+  );
+  let plainOptions: Options | undefined;
+
+  for (const [name, env] of [
+    ["the package", fromPackage],
+    ["a source checkout", {}],
+  ] as const) {
+    await lab.up(env);
+    plainOptions ??= await deployPlainProject(lab);
+    const [plain = 0, phoebe = 0] = await compare(
+      () => timePreview(lab, plainOptions),
+      () => timePreview(lab, { env }),
+    );
+    report("pulumi preview, a plain program with the same plugins", `${plain.toFixed(2)} s`);
+    report(`pulumi preview, 4 nodes and Flux, from ${name}`, `${phoebe.toFixed(2)} s`);
+    report("  ratio (target: 1.40)", (phoebe / plain).toFixed(2));
+  }
+});
 
 /** Returns the peak resident memory of the process that evaluates the program. */
 async function peakMegabytes(lab: Lab): Promise<number> {
@@ -89,31 +103,33 @@ async function peakMegabytes(lab: Lab): Promise<number> {
     `if (process.argv.includes("--monitor")) process.on("exit", () =>
       require("fs").writeFileSync(__dirname + "/memory", String(process.resourceUsage().maxRSS)));`,
   );
-  await runPulumi(lab, ["preview"], { env: { NODE_OPTIONS: `--require=${probe}` } });
+  await runPulumi(lab, ["preview"], {
+    env: { ...fromPackage, NODE_OPTIONS: `--require=${probe}` },
+  });
   return Number(lab.read("memory")) / 1024;
 }
 
-async function previewClusterOf(nodeCount: number) {
+async function startCluster(nodeCount: number): Promise<Lab> {
+  const subnet = `10.161.${nodeCount}`;
   const lab = await Lab.start(`bench-${nodeCount}`, {
-    endpoint: "https://10.161.0.11:6443",
-    nodes: nodes("bench", "10.161.0", { controlPlane: 1, workers: nodeCount - 1 }),
+    endpoint: `https://${subnet}.11:6443`,
+    nodes: nodes("bench", subnet, { controlPlane: 1, workers: nodeCount - 1 }),
     allowSchedulingOnControlPlanes: true,
   });
-  await lab.up();
-  const seconds = await medianPreviewSeconds(lab);
-  report(`pulumi preview, a cluster of ${nodeCount}`, `${seconds.toFixed(2)} s`);
-  return { lab, seconds };
+  await lab.up(fromPackage);
+  return lab;
 }
 
 test("the cost of further nodes and of unreachable nodes", async () => {
-  const small = await previewClusterOf(1);
-  await small.lab.stop();
-  const { lab, seconds } = await previewClusterOf(50);
-  const perNodeMs = ((seconds - small.seconds) / 49) * 1000;
-  report("  per further node (target: 40 ms)", `${perNodeMs.toFixed(0)} ms`);
-  report("  peak memory (target: 500 MB)", `${(await peakMegabytes(lab)).toFixed(0)} MB`);
+  const [smallLab, largeLab] = [await startCluster(1), await startCluster(50)];
+  const previewOf = (lab: Lab) => () => timePreview(lab, { env: fromPackage });
+  const [small = 0, large = 0] = await compare(previewOf(smallLab), previewOf(largeLab));
+  report("pulumi preview, 1 node", `${small.toFixed(2)} s`);
+  report("pulumi preview, 50 nodes", `${large.toFixed(2)} s`);
+  report("  per further node (target: 40 ms)", `${(((large - small) / 49) * 1000).toFixed(0)} ms`);
+  report("  peak memory (target: 500 MB)", `${(await peakMegabytes(largeLab)).toFixed(0)} MB`);
 
-  for (let worker = 1; worker <= 10; worker++) await lab.fault(`bench-w${worker}`, "hang");
-  const added = (await medianPreviewSeconds(lab)) - seconds;
-  report("  added by 10 nodes that time out (target: 3 s)", `${added.toFixed(2)} s`);
+  for (let worker = 1; worker <= 10; worker++) await largeLab.fault(`bench-w${worker}`, "hang");
+  const [degraded = 0] = await compare(previewOf(largeLab));
+  report("  added by 10 nodes that time out (target: 3 s)", `${(degraded - large).toFixed(2)} s`);
 });
