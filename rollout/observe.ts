@@ -424,5 +424,5 @@ function probeNewEndpoint(
 ) {
   const endpoint = machineConfig && endpointIn(machineConfig);
   if (!endpoint || endpoint === endpointIn(active)) return undefined;
-  return mayProbe(context.overrides, hostOf(endpoint)) ? context.canConnect(endpoint) : undefined;
+  return mayProbe(context, hostOf(endpoint)) ? context.canConnect(endpoint) : undefined;
 }

@@ -107,7 +107,7 @@ export async function assertNoUndeclaredMembers(
     findUndeclaredControlPlane(context, configured),
   );
   for (const member of undeclaredMembers) {
-    if (!mayProbe(context.overrides, member.address)) continue;
+    if (!mayProbe(context, member.address)) continue;
     if ((await context.talos.probe(member.address)) === "trusted") alive.push(nameOf(member));
   }
   if (alive.length === 0) return;

@@ -12,7 +12,9 @@ test.each([
   ["2001:db8::8", false],
   ["127.example", false],
 ])("a lab may probe %s: %s", (host, isAllowed) => {
-  expect(mayProbe(readOverrides(labEnvironment), host)).toBe(isAllowed);
+  const log = vi.fn();
+  expect(mayProbe({ overrides: readOverrides(labEnvironment), log }, host)).toBe(isAllowed);
+  expect(log).toHaveBeenCalledTimes(isAllowed ? 0 : 1);
 });
 
 test.each(["lan", "127.0.0.0/99"])("refuses PHOEBE_PROBE_SUBNET=%s", (value) => {
