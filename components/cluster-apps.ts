@@ -26,7 +26,7 @@ export interface ClusterAppsArgs {
   readonly stack: ChartSettings & Pick<OpenedStack, "namespaces" | "manifests" | "releases">;
   /** The cluster's permanent ID. Without it, a new kubeconfig would replace every resource. */
   readonly clusterId: pulumi.Input<string>;
-  /** An administrator's kubeconfig that names a control plane node. */
+  /** An administrator's kubeconfig that points to a control plane node. */
   readonly kubeconfig: pulumi.Input<string>;
   /** The state of the declared releases and objects in the cluster. */
   readonly observed: ObservedApps;
@@ -42,12 +42,12 @@ export class ClusterApps extends Component {
   /** The release that provides the pod network, if the stack declares one. */
   readonly cni: HelmRelease | undefined;
   readonly #args: ClusterAppsArgs;
-  readonly #inCluster: { parent: pulumi.Resource; provider: Provider };
+  readonly #providerOptions: { parent: pulumi.Resource; provider: Provider };
 
   constructor(name: string, args: ClusterAppsArgs, opts?: pulumi.ComponentResourceOptions) {
     super("ClusterApps", name, opts);
     this.#args = args;
-    this.#inCluster = { parent: this, provider: this.#createProvider(name) };
+    this.#providerOptions = { parent: this, provider: this.#createProvider(name) };
     this.cni = this.#createReleases(this.#createPrerequisites(name));
     this.registerOutputs();
   }
@@ -76,7 +76,7 @@ export class ClusterApps extends Component {
     const { stack } = this.#args;
     const { managed, createOnly } = prerequisitesOf(stack);
     const isNamespace = ({ kind }: KubernetesObject) => kind === "Namespace";
-    const ownNamespaces = stack.namespaces.map((metadata) => ({
+    const managedNamespaces = stack.namespaces.map((metadata) => ({
       apiVersion: "v1",
       kind: "Namespace",
       metadata,
@@ -84,16 +84,20 @@ export class ClusterApps extends Component {
 
     // Each stage waits for all earlier ones.
     const created = this.#createOnce("flux-namespaces", createOnly.filter(isNamespace), []);
-    created.push(...this.#manage(`${name}-namespaces`, ownNamespaces, created));
+    created.push(...this.#createManagedObjects(`${name}-namespaces`, managedNamespaces, created));
     const crdReleases = stack.releases.filter(({ lifecycle }) => lifecycle === "crds");
     created.push(...crdReleases.map((release) => this.#createRelease(release, [...created])));
-    created.push(...this.#manage(`${name}-manifests`, managed, created));
+    created.push(...this.#createManagedObjects(`${name}-manifests`, managed, created));
     const objects = createOnly.filter((object) => !isNamespace(object));
     return [...created, ...this.#createOnce("flux-manifests", objects, created)];
   }
 
-  #manage(name: string, objects: KubernetesObject[], after: readonly pulumi.Resource[]) {
-    const opts = { ...this.#inCluster, dependsOn: [...after] };
+  #createManagedObjects(
+    name: string,
+    objects: KubernetesObject[],
+    after: readonly pulumi.Resource[],
+  ) {
+    const opts = { ...this.#providerOptions, dependsOn: [...after] };
     return objects.length > 0 ? [new KubernetesObjects(name, { objects }, opts)] : [];
   }
 
@@ -139,7 +143,7 @@ export class ClusterApps extends Component {
     const component = new HelmRelease(
       key,
       { release, charts: stack, kubeconfig, observed: observed.releases.get(key) },
-      { ...this.#inCluster, dependsOn },
+      { ...this.#providerOptions, dependsOn },
     );
     this.#createAfterObjects(release, component);
     return component;
@@ -156,7 +160,7 @@ export class ClusterApps extends Component {
     if (objects.length === 0) return;
 
     if (release.lifecycle === "managed") {
-      const opts = { ...this.#inCluster, dependsOn };
+      const opts = { ...this.#providerOptions, dependsOn };
       new KubernetesObjects(`${key}-after`, { objects, wait: true }, opts);
       return;
     }

@@ -59,6 +59,7 @@ export class ClusterGraph {
   #createCluster(steps: StepGraph): Kubeconfig {
     const { stack, apps } = this.#args;
     const opts = { parent: this.#parent };
+    // The cluster-wide steps: repair unhealthy nodes, and upgrade Kubernetes.
     steps.create("repair", opts);
     steps.create("kubernetes", opts);
     const nodes = new Map(
@@ -131,6 +132,7 @@ export class ClusterGraph {
     );
   }
 
+  /** Plans again with each step's previous input and result from Pulumi's state, and prints it. */
   #reportPreview(recorded: readonly RecordedStep[]): void {
     const { declared, apps } = this.#args;
     reportPlan(

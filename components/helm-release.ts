@@ -17,13 +17,14 @@ export interface HelmReleaseArgs {
   readonly charts: ChartSettings;
   /** An administrator's kubeconfig. */
   readonly kubeconfig: pulumi.Input<string>;
-  /** What the cluster has of this release. Undefined if the cluster is unreachable. */
+  /** The release's state in the cluster. Undefined if it could not be read. */
   readonly observed?: ObservedRelease;
 }
 
 /**
  * A Helm release. A managed release follows its declaration, and a bootstrap release is only
- * installed if it is absent. Deleting the component leaves either in the cluster.
+ * installed if it is absent. A `crds` release only creates its missing CRDs. Deleting the
+ * component removes nothing from the cluster.
  */
 export class HelmRelease extends Component {
   constructor(name: string, args: HelmReleaseArgs, opts?: pulumi.ComponentResourceOptions) {
@@ -79,6 +80,7 @@ export class HelmRelease extends Component {
   }
 }
 
+/** Creates hooks that refuse an unsafe install or upgrade, and upgrade the CRDs first. */
 function createHooks(name: string, { release, charts, kubeconfig }: HelmReleaseArgs) {
   const chart = chartPath(charts, release);
   const createHook = (operation: "create" | "update") =>

@@ -103,7 +103,8 @@ async function startProviders({ imageFactoryUrl }: Cluster): Promise<pulumi.Prov
     new talos.Provider("phoebe", { imageFactoryUrl }),
     new CommandProvider("phoebe"),
   ];
-  // Loading modules blocks the event loop. A round trip to the engine sends the requests first.
+  // Await a call to the engine, so that the registrations are sent before loading modules blocks
+  // the event loop.
   await pulumi.log.debug("Starting the Talos and command providers");
   return providers;
 }

@@ -1,4 +1,7 @@
-/** Shows the progress of `pulumi up` in Pulumi's display, and ends the run with a summary. */
+/**
+ * Shows the progress of `pulumi up` in Pulumi's display, and ends the run with a summary. The run's
+ * steps (Pulumi `Command` processes) write their log and progress to a shared journal on disk.
+ */
 import { writeSync } from "node:fs";
 import * as pulumi from "@pulumi/pulumi";
 import { currentProcess, systemClock } from "../clients/system.ts";

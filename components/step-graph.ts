@@ -51,7 +51,7 @@ export class StepGraph {
     );
     this.#hooks = pulumi.runtime.isDryRun()
       ? [
-          new pulumi.ResourceHook(`${name}-record`, (event) => this.#readRecord(event), {
+          new pulumi.ResourceHook(`${name}-record`, (event) => this.#readPreviousRun(event), {
             onDryRun: true,
           }),
         ]
@@ -69,6 +69,7 @@ export class StepGraph {
         ? step.after.map((name) => this.#commands.get(name) as Command)
         : this.#args.prerequisites;
 
+    // The approval is what the plan allows this step to do. It is passed in the variable RUN.
     const { environment, ...run } = runTriggerOptions(
       step.approval && JSON.stringify(step.approval),
     );
@@ -95,7 +96,7 @@ export class StepGraph {
         ? `[ -z "$RUN" ] || ${stepCommands.node}`
         : stepCommands.node,
       update: stepCommands.node,
-      // Standard output holds the step's JSON record, so only standard error is displayed.
+      // Standard output holds the step's JSON result, so only standard error is displayed.
       logging: "stderr" as const,
       stdin: pulumi
         .secret(this.#args.credentials)
@@ -105,7 +106,7 @@ export class StepGraph {
     };
   }
 
-  async #readRecord({ name, oldInputs, oldOutputs }: pulumi.ResourceHookArgs): Promise<void> {
+  async #readPreviousRun({ name, oldInputs, oldOutputs }: pulumi.ResourceHookArgs): Promise<void> {
     const read = (value: unknown) =>
       new Promise<string | undefined>((resolve) =>
         pulumi.output(value as string | undefined).apply(resolve),

@@ -13,8 +13,8 @@ export interface TalosClusterArgs {
 }
 
 /**
- * A Talos cluster, from its schematics to its last release, as one dependency graph. A stack has
- * one. With `dependsOn`, nodes are observed and installed after those resources exist.
+ * A Talos cluster: its schematics, nodes and Helm releases. Create only one per stack.
+ * With `dependsOn`, nodes are observed and installed after those resources exist.
  *
  * @example
  * const stack = await loadStack();
@@ -22,7 +22,7 @@ export interface TalosClusterArgs {
  * const cluster = new TalosCluster("cluster", { stack }, { dependsOn: machines });
  */
 export class TalosCluster extends pulumi.ComponentResource {
-  /** An administrator's kubeconfig, which names the cluster's endpoint. Secret. */
+  /** An administrator's kubeconfig, which points to the cluster's endpoint. Secret. */
   readonly kubeconfig: pulumi.Output<string>;
   /** An administrator's talosconfig. Secret. */
   readonly talosconfig: pulumi.Output<string>;

@@ -35,7 +35,7 @@ new Namespace("namespace", { metadata: { name: "bench" } }, { provider, retainOn
 `,
 };
 
-/** Bypasses the lab's wrapper script, which users do not have. */
+/** Runs the Pulumi executable without the lab's wrapper script, which users do not have. */
 async function runPulumi(lab: Lab, args: string[], options: Options = {}): Promise<void> {
   const result = await lab.spawn(programOf(pulumi()), [...args, "--non-interactive"], options);
   expect(result.exitCode, result.all).toBe(0);

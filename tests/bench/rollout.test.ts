@@ -38,7 +38,7 @@ async function prepareScript(lab: Lab): Promise<OpenedStack> {
   return stack;
 }
 
-/** The baseline: the fewest commands that lead to Flux, with no checks and no snapshot. */
+/** The baseline: the fewest commands that create a cluster and install Flux, without checks. */
 async function runScript(lab: Lab, stack: OpenedStack): Promise<void> {
   const retry = (program: string, ...args: string[]) =>
     poll(async () => (await lab.spawn(program, args)).exitCode === 0);
@@ -62,7 +62,7 @@ async function runScript(lab: Lab, stack: OpenedStack): Promise<void> {
   }
 }
 
-/** `pulumi up` also waits for this, because a control plane is not redundant before. */
+/** Waits for every API server, as `pulumi up` does. */
 async function awaitAllApiServers(lab: Lab, stack: OpenedStack): Promise<void> {
   for (const { address } of stack.nodes.filter(({ role }) => role === "controlplane")) {
     const args = ["get", "--raw", "/readyz", "--server", `https://${address}:6443`];
