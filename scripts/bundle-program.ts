@@ -1,6 +1,6 @@
 /**
  * Bundles the code that a user's Pulumi program imports. Loading it as several hundred separate
- * modules takes about a tenth of a `pulumi preview`.
+ * modules takes up to a tenth of a `pulumi preview`.
  */
 import { globSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
