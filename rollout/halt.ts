@@ -50,6 +50,11 @@ export async function assertNotHalted(
     others.map((peer) => findPeerProblems(context, peer, findNode(kubeNodes, peer))),
   );
   const problems = problemsByPeer.flat();
+  if (!node) {
+    const joined = others.filter((peer) => hasRegistered(findNode(kubeNodes, peer)));
+    for (const peer of joined.filter(isControlPlane))
+      problems.push(...(await findKubeletProblems(context, peer)));
+  }
   if (
     problems.length > 0 &&
     node &&
@@ -74,6 +79,17 @@ async function findPeerProblems(
 
   const failure = await attempt(assertHealthyAndSettingsApplied(context, peer));
   return failure ? [`${nameOf(peer)} has not passed verification: ${failure.message}`] : [];
+}
+
+/**
+ * A control plane node can be changed while the API is down, and then gets no annotation. So before
+ * a Kubernetes upgrade, Talos is asked about the kubelet, which has to start the new static pods.
+ */
+async function findKubeletProblems({ talos }: ReadContext, peer: NodeRef): Promise<string[]> {
+  const services = await attempt(talos.services(peer.address));
+  if (services instanceof RetryableError) return [`${nameOf(peer)}: ${services.message}`];
+  const isHealthy = services.some(({ name, healthy }) => name === "kubelet" && healthy);
+  return isHealthy ? [] : [`the kubelet of ${nameOf(peer)} is not healthy`];
 }
 
 /** Whether a health check reports a problem. A failed request does not count as one. */

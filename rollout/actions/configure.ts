@@ -143,6 +143,9 @@ async function apply(
   if (tryConfig) await applyWithTry(context, node, observedNode.active, tryConfig, recheckSafety);
 
   if (mode === "reboot") {
+    // Another run may have changed the node during the drain. Staging would undo that change.
+    if (!tryConfig)
+      await waitFor(context, nameOf(node), () => assertConfigUnchanged(context, change));
     return stageAndReboot(context, node, config, recheckSafety).catch(async (error) => {
       if (!context.signal.aborted)
         await tryUnstage(context, node, tryConfig ?? observedNode.active);

@@ -15,7 +15,23 @@ async function killUpAfter(sim: Simulation, call: string): Promise<void> {
   sim.wait(120);
 }
 
+test("Kubernetes is not upgraded on a node whose kubelet failed without an annotation", async () => {
+  const sim = await smallCluster({ controlPlane: 1 });
+  sim.stack.patch("crashKubelet", "c1");
+  sim.drift("c1", "crashKubelet");
+  sim.wait(120);
+  sim.stack.kubernetesVersion = "v1.35.2";
+  expectStopped(await sim.up(), "the kubelet of c1");
+});
+
 describe("between the plan and the reboot", () => {
+  test("a config is not staged over a kubelet upgrade made during the drain", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("needsReboot", "w1");
+    sim.after("drained w1", () => sim.drift("w1", kubeletImage("v1.35.2")));
+    expect(disruptionsOf(await sim.up())).not.toContain("reboot w1");
+  });
+
   test("storage is checked again if another node rebooted during the drain", async () => {
     const sim = await smallCluster({ workers: 2, storage: "longhorn" });
     sim.stack.patch("needsReboot", "w1");
