@@ -66,22 +66,33 @@ async function renewWhile<T>(context: Context, work: () => Promise<T>): Promise<
   }
 }
 
-async function acquire(context: Context, workingOn: string): Promise<void> {
-  const { clock, cluster, overrides } = context;
-  // Clocks may differ, so expiry is measured by how long the lease is seen unchanged.
+/**
+ * Returns a function that takes each successive read of the lease, and says whether it has expired.
+ * Clocks may differ between computers, so a lease expires once it has been seen unchanged for its
+ * duration.
+ */
+function trackExpiry({ clock }: Context): (lease: Lease | undefined) => boolean {
   let seen = { version: "", at: 0, unchangedSeconds: 0 };
+  return (lease) => {
+    const version = lease?.metadata.resourceVersion ?? "";
+    // A longer gap between two reads is an API outage, during which the holder cannot renew. It may
+    // be rebooting the only API server.
+    const elapsed = Math.min(clock.now() - seen.at, renewalIntervalSeconds);
+    const unchangedSeconds = version === seen.version ? seen.unchangedSeconds + elapsed : 0;
+    seen = { version, at: clock.now(), unchangedSeconds };
+    return unchangedSeconds >= durationSeconds;
+  };
+}
+
+async function acquire(context: Context, workingOn: string): Promise<void> {
+  const { cluster, overrides } = context;
+  const hasExpired = trackExpiry(context);
 
   /** Tries to take the lease. Returns undefined on success, and otherwise the current holder. */
   const tryAcquire = async (api: KubernetesClient): Promise<string | undefined> => {
     const lease = await api.find<Lease>(path);
-    const version = lease?.metadata.resourceVersion ?? "";
-    // A longer gap between two reads is an API outage, during which the holder cannot renew.
-    const elapsed = Math.min(clock.now() - seen.at, renewalIntervalSeconds);
-    const unchangedSeconds = version === seen.version ? seen.unchangedSeconds + elapsed : 0;
-    seen = { version, at: clock.now(), unchangedSeconds };
-
     const holder = otherHolderOf(context, lease);
-    if (holder && unchangedSeconds < durationSeconds) return holder;
+    if (holder && !hasExpired(lease)) return holder;
 
     await claim(context, api, lease, workingOn);
     return undefined;
@@ -121,8 +132,7 @@ async function acquireIfAvailable(context: Context, workingOn: string): Promise<
 }
 
 /**
- * Waits until another run's lease has expired. An API outage does not count as expiry, because
- * that run may be rebooting the only API server.
+ * Waits until another run's lease has expired.
  *
  * @throws {RolloutError} As soon as the lease changes, which shows that a run is alive.
  */
@@ -130,22 +140,16 @@ async function assertAbandoned(context: Context, lease: Lease): Promise<void> {
   const holder = otherHolderOf(context, lease);
   if (!holder) return;
 
-  let since: number | undefined;
+  const hasExpired = trackExpiry(context);
   const check = async () => {
-    const current = await attempt(anyApiServer(context).then((api) => api.find<Lease>(path)));
-    if (current instanceof RetryableError) {
-      since = undefined;
-      throw current;
-    }
+    const current = await (await anyApiServer(context)).find<Lease>(path);
     if (current?.metadata.resourceVersion !== lease.metadata.resourceVersion) {
       throw new RolloutError(
         `Another run is changing the cluster: ${holder}. Let it finish or stop it, and run this ` +
           `again. See ${runbook.lease}.`,
       );
     }
-    since ??= context.clock.now();
-    if (context.clock.now() - since < durationSeconds)
-      throw new RetryableError(`it is held by ${holder}`);
+    if (!hasExpired(current)) throw new RetryableError(`it is held by ${holder}`);
   };
   await waitFor(context, "the lease", check, {
     timeoutSeconds: durationSeconds + context.cluster.nodeTimeoutSeconds,
