@@ -83,7 +83,7 @@ async function runStep(
     case "kubernetes":
       if (input.paused)
         context.log("Kubernetes is not upgraded while a control plane node is paused");
-      else await upgradeKubernetes(context, input.kubernetesVersion, approval);
+      else await upgradeKubernetes(context, input, approval);
       break;
     case "bootstrap":
       await bootstrapCluster(context, input.controlPlane, previous !== undefined);

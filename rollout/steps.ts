@@ -33,6 +33,8 @@ export type StepInput =
        * leave out a node.
        */
       readonly paused?: boolean;
+      /** The values of the control plane's secret references, to redact from talosctl's output. */
+      readonly secretValues: readonly string[];
     }
   | { readonly kind: "config"; readonly node: NodeSpec; readonly kubernetesVersion: string }
   | { readonly kind: "bootstrap"; readonly controlPlane: readonly NodeEntry[] }
@@ -136,12 +138,11 @@ function orderSteps(declared: Declared, isNewCluster: boolean): OrderedStep[] {
     input: { kind: "config", node, kubernetesVersion },
   });
 
-  const paused = controlPlane.some((node) => node.paused);
   const controlPlaneConfigs = controlPlane.map(configStep);
   const serial: Omit<OrderedStep, "after">[] = [
     { name: "repair", input: { kind: "repair", nodes: sortByHostname(nodes), kubernetesVersion } },
     ...controlPlane.map(talosStep),
-    { name: "kubernetes", input: { kind: "kubernetes", kubernetesVersion, paused } },
+    kubernetesStep(controlPlane, kubernetesVersion),
     ...controlPlaneConfigs,
   ];
   const workers = nodes.filter((node) => !isControlPlane(node)).map(configStep);
@@ -172,6 +173,18 @@ function talosStep(spec: NodeSpec): Omit<OrderedStep, "after"> {
   const { talosVersion, schematicId, installerImage, kexec, paused } = spec;
   const node = { ...refOf(spec), talosVersion, schematicId, installerImage, kexec, paused };
   return { name: `${node.hostname}-talos`, input: { kind: "talos", node } };
+}
+
+function kubernetesStep(
+  controlPlane: readonly NodeSpec[],
+  kubernetesVersion: string,
+): Omit<OrderedStep, "after"> {
+  const paused = controlPlane.some((node) => node.paused);
+  const secretValues = [...new Set(controlPlane.flatMap((node) => node.secretValues))].sort();
+  return {
+    name: "kubernetes",
+    input: { kind: "kubernetes", kubernetesVersion, paused, secretValues },
+  };
 }
 
 function entryOf(node: NodeSpec): NodeEntry {

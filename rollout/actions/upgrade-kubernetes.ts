@@ -17,7 +17,7 @@ import { sortVersions, versionOfImage } from "../kubernetes-versions.ts";
 import { type ConfiguredNode, mayHaveJoined, observe } from "../observe.ts";
 import { runningKubernetesVersions } from "../plan.ts";
 import { redactMessage } from "../redact.ts";
-import type { Approval } from "../steps.ts";
+import type { Approval, StepInput } from "../steps.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
 
 interface RunningComponent {
@@ -28,13 +28,13 @@ interface RunningComponent {
 
 interface ControlPlane {
   readonly members: readonly [NodeRef, ...NodeRef[]];
-  /** The first member's active machine config. */
-  readonly config: string;
+  /** The members' active machine configs. */
+  readonly configs: readonly [string, ...string[]];
   readonly configuredVersions: readonly string[];
 }
 
 /**
- * Upgrades the control plane components and kube-proxy, unless they already run `version`.
+ * Upgrades the control plane components and kube-proxy, unless they are up to date.
  *
  * @param approval - The permission to upgrade. Present only if the plan made at the start of this
  *   `pulumi up` expects an upgrade, or suspends it.
@@ -42,7 +42,7 @@ interface ControlPlane {
  */
 export async function upgradeKubernetes(
   context: Context,
-  version: string,
+  { kubernetesVersion: version, secretValues }: Extract<StepInput, { kind: "kubernetes" }>,
   approval: Approval | undefined,
 ): Promise<void> {
   // The plan suspends ("holds") the upgrade if, for example, a node is newer than declared.
@@ -72,7 +72,7 @@ export async function upgradeKubernetes(
       if (!pending) return;
 
       await recheckSafety();
-      await upgradeAndVerify(context, node, current, { ...pending, to: version });
+      await upgradeAndVerify(context, current, { ...pending, to: version }, secretValues);
     },
   );
   context.log(`the control plane runs Kubernetes ${version}`);
@@ -80,17 +80,19 @@ export async function upgradeKubernetes(
 
 async function upgradeAndVerify(
   context: Context,
-  node: NodeRef,
   controlPlane: ControlPlane,
   upgrade: Omit<KubernetesUpgrade, "onProgress">,
+  secretValues: readonly string[],
 ): Promise<void> {
   const version = upgrade.to;
+  const [{ address }] = controlPlane.members;
+  const redact = (text: string) => redactMessage(text, controlPlane.configs, secretValues);
+  const onProgress = (line: string) => context.log(redact(line));
+
   context.report({ type: "phase", phase: "upgrading" });
-  const error = await attempt(
-    context.talos.upgradeKubernetes(node.address, { ...upgrade, onProgress: context.log }),
-  );
+  const error = await attempt(context.talos.upgradeKubernetes(address, { ...upgrade, onProgress }));
   if (error) {
-    const reason = redactMessage(error.message, [controlPlane.config]).slice(0, 1000);
+    const reason = redact(error.message).slice(0, 1000);
     throw new RolloutError(
       `The upgrade to Kubernetes ${version} is incomplete: ${reason}. Run pulumi up again to ` +
         "resume it.",
@@ -128,7 +130,7 @@ function observeControlPlane(
     if (!first || !exists) return undefined;
     return {
       members: [first, ...others],
-      config: configured(first).active,
+      configs: [configured(first).active, ...others.map((node) => configured(node).active)],
       configuredVersions: runningKubernetesVersions(nodes, observed),
     };
   });
@@ -155,7 +157,7 @@ async function findPendingUpgrade(context: Context, controlPlane: ControlPlane, 
 
 async function listComponents(
   api: KubernetesClient,
-  { config }: ControlPlane,
+  { configs: [config] }: ControlPlane,
 ): Promise<RunningComponent[]> {
   const pods = await listControlPlanePods(api);
   if (pods.length === 0) throw new RetryableError("the control plane's pods are being recreated");

@@ -1,5 +1,6 @@
 /** Situations in which what a cluster reports at one moment is incomplete or misleading. */
 import { afterEach, describe, expect, test, vi } from "vitest";
+import { ClientError } from "../../clients/errors.ts";
 import {
   converge,
   expectStopped,
@@ -7,6 +8,7 @@ import {
   rewriteApi,
   rewriteTalos,
   smallCluster,
+  throwing,
 } from "./helpers.ts";
 import type { Machine } from "./model/machine.ts";
 import { referencedSecret } from "./model/machine-config.ts";
@@ -191,4 +193,17 @@ test("the old pod's error does not reveal a secret of the replaced config", asyn
   const { error } = await sim.up();
   expect(error).toContain("kube-apiserver failed: bad (redacted)");
   expect(sim.history()).not.toContain("bad hunter2-old");
+});
+
+test.each([
+  ["a secret reference", "secretAnnotation", referencedSecret],
+  ["another node's config", { machine: { env: { API_TOKEN: "hunter2-c2" } } }, "hunter2-c2"],
+] as const)("a failed Kubernetes upgrade does not reveal %s", async (_, patch, secret) => {
+  const sim = await Simulation.running();
+  sim.stack.patch(patch, "c2");
+  await converge(sim);
+
+  sim.stack.kubernetesVersion = "v1.35.2";
+  sim.before("upgradeKubernetes", throwing(new ClientError("unavailable", `bad ${secret}`)));
+  expect((await sim.up()).error).toContain("is incomplete: bad (redacted)");
 });

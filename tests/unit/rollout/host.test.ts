@@ -182,7 +182,7 @@ describe("a step's process", () => {
 
   test("prints only its JSON result on standard output", async () => {
     const { finish } = start(
-      { kind: "kubernetes", kubernetesVersion: "", paused: true },
+      { kind: "kubernetes", kubernetesVersion: "", paused: true, secretValues: [] },
       { RUN: '{"runId":"a"}' },
     );
     expect(await finish()).toMatchObject({ code: 0, stdout: '{"runId":"a"}\n' });
