@@ -265,7 +265,7 @@ export class Simulation {
     const machine = this.#recordEvent(hostname, `gets ${JSON.stringify(patch)} by hand (${mode})`);
     if (!machine.active) return;
     const config = patchConfig(machine.active, patch);
-    if (mode === "staged") this.oracle.stagedByHand.set(machine, config);
+    this.oracle.onManualApply(machine, config, mode);
     machine.apply(config, mode === "reboot" ? "staged" : mode);
     if (mode === "reboot") machine.reboot();
   }

@@ -32,6 +32,8 @@ export class Disruptions {
   readonly #changes = new Map<Machine, Change>();
   /** The configs that processes replaced, and may roll back to. */
   readonly #replaced: { process: Process; machine: Machine; text?: string }[] = [];
+  /** The configs that manual changes replaced. */
+  readonly #replacedByHand: { machine: Machine; text?: string; at: number }[] = [];
   readonly #drainers = new Map<Machine, Process>();
 
   constructor(cluster: Cluster, report: (violation: string) => void) {
@@ -68,6 +70,12 @@ export class Disruptions {
     return change.process.run !== process.run && this.#cluster.scheduler.now - change.at < 2;
   }
 
+  /** Records a manual config change. Call it before the machine gets the new config. */
+  noteManualChange(machine: Machine): void {
+    const at = this.#cluster.scheduler.now;
+    this.#replacedByHand.push({ machine, text: machine.active?.text, at });
+  }
+
   noteChange(process: Process, machine: Machine): Change {
     // phoebe records a node's disks on its Node object, but only if it is Ready and can be drained.
     const hadDataDisk =
@@ -78,7 +86,13 @@ export class Disruptions {
         ? last
         : { process, hadDataDisk, wasBroken: machine.isBrokenByConfig, at: 0 };
     change.at = this.#cluster.scheduler.now;
-    this.#replaced.push({ process, machine, text: machine.active?.text });
+    // Talos has no conditional apply. If a manual change follows phoebe's last read of the config,
+    // phoebe overwrites it unseen, and rolls back to what it had read.
+    const unseen = this.#replacedByHand.filter(
+      (old) => old.machine === machine && this.#isRecent(old.at),
+    );
+    for (const { text } of [{ text: machine.active?.text }, ...unseen])
+      this.#replaced.push({ process, machine, text });
     this.#changes.set(machine, change);
     return change;
   }

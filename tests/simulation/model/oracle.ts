@@ -98,6 +98,11 @@ export class Oracle {
     if (config.kubeletVersion !== active.kubeletVersion) this.#disruptions.checkSnapshot(process);
   }
 
+  onManualApply(machine: Machine, config: MachineConfig, mode: string): void {
+    if (mode === "staged") this.stagedByHand.set(machine, config);
+    else this.#disruptions.noteManualChange(machine);
+  }
+
   onReboot(process: Process, machine: Machine): void {
     this.#checkNextBoot(process, machine);
     if (!this.#hasJoined(machine)) return;
