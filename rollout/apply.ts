@@ -406,7 +406,7 @@ function targetOf({ approval }: NodeStep, { node, observed }: Round): Target {
 async function recordFinalConfig(
   context: Context,
   step: NodeStep,
-  { node, observed }: Round,
+  { node, observed, tasks }: Round,
   config: string,
 ): Promise<"done"> {
   const kubeNode = nodeObjectOf(observed, node);
@@ -415,8 +415,11 @@ async function recordFinalConfig(
   // Verify a new node's config here, because the `ready` step skips nodes whose config hash has
   // already been recorded.
   const wasJustInstalled = approvedImpactOf(step) === "install";
-  const osSettings =
-    wasJustInstalled || configHashesOf(kubeNode).length === 0 ? changedOsSettings("", config) : [];
+  // A node that already had this config may have got it manually, or from an interrupted run during
+  // an API outage. Its ineffective settings are only warnings.
+  const isUnchecked =
+    wasJustInstalled || tasks.length === 0 || configHashesOf(kubeNode).length === 0;
+  const osSettings = isUnchecked ? changedOsSettings("", config) : [];
   if (osSettings.length > 0)
     await verifyConfig(context, node, { config, osSettings: wasJustInstalled ? osSettings : [] });
   await recordConfig(context, node, config);

@@ -50,11 +50,6 @@ export async function assertNotHalted(
     others.map((peer) => findPeerProblems(context, peer, findNode(kubeNodes, peer))),
   );
   const problems = problemsByPeer.flat();
-  if (!node) {
-    const joined = others.filter((peer) => hasRegistered(findNode(kubeNodes, peer)));
-    for (const peer of joined.filter(isControlPlane))
-      problems.push(...(await findKubeletProblems(context, peer)));
-  }
   if (
     problems.length > 0 &&
     node &&
@@ -75,15 +70,18 @@ async function findPeerProblems(
   if (state === "maintenance")
     return hasRegistered(kubeNode) ? [`${nameOf(peer)} is in maintenance mode`] : [];
   if (state !== "configured") return [`${nameOf(peer)} is ${state}`];
-  if (!isUnverified(kubeNode)) return [];
+  if (!isUnverified(kubeNode)) {
+    const isMember = isControlPlane(peer) && hasRegistered(kubeNode);
+    return isMember ? findKubeletProblems(context, peer) : [];
+  }
 
   const failure = await attempt(assertHealthyAndSettingsApplied(context, peer));
   return failure ? [`${nameOf(peer)} has not passed verification: ${failure.message}`] : [];
 }
 
 /**
- * A control plane node can be changed while the API is down, and then gets no annotation. So before
- * a Kubernetes upgrade, Talos is asked about the kubelet, which has to start the new static pods.
+ * Asks Talos about a control plane node's kubelet. Such a node may have been changed while the API
+ * was down, and then has no annotation even if the change failed.
  */
 async function findKubeletProblems({ talos }: ReadContext, peer: NodeRef): Promise<string[]> {
   const services = await attempt(talos.services(peer.address));

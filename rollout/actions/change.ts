@@ -98,7 +98,12 @@ export async function changeNode(
     });
   };
 
-  const cleanUp = (error: unknown) => cleanUpAfterFailure(context, node, state, error);
+  const cleanUp = (error: unknown) => {
+    const mayHaveChanged = state.hasBegun && !(error instanceof NotAppliedError);
+    return isApiDown && mayHaveChanged
+      ? recordFailedChange(context, target, request)
+      : cleanUpAfterFailure(context, node, state, mayHaveChanged);
+  };
   await withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
 }
 
@@ -171,19 +176,15 @@ async function recordPendingChange(
 ) {
   const operatorId = context.thisProcess.id;
   state.inherited = pendingChangeOf(await withApi(context, (api) => getNode(api, node)));
-  const changedSettings = request.configs.flatMap((config) =>
-    changedOsSettings(observedNode.active, config),
-  );
 
   await withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
     if (!kubeNode) return;
     const canTakeInventory = request.reboots && !whyNotReady(kubeNode);
     const pending: PendingChange = {
-      kind: request.disruption === "upgrade" ? "upgrade" : "config",
+      ...describeChange(observedNode, request, state.inherited),
       operatorId,
       runId,
-      effects: [...new Set([...(state.inherited?.effects ?? []), ...changedSettings])],
       inventory:
         state.inherited?.inventory ??
         (canTakeInventory ? await takeInventory(context, api, node, kubeNode) : undefined),
@@ -194,6 +195,42 @@ async function recordPendingChange(
     });
     state.isRecorded = true;
   });
+}
+
+/**
+ * Annotates the Node after a failed change that began without the Kubernetes API. The change may
+ * have restored the API, and the next run would otherwise treat the node as verified.
+ */
+function recordFailedChange(
+  context: Context,
+  { node, observedNode }: Target,
+  request: ChangeRequest,
+): Promise<void> {
+  return tryAnnotate(context, node, (kubeNode) => {
+    const earlier = pendingChangeOf(kubeNode);
+    const pending: PendingChange = {
+      operatorId: context.thisProcess.id,
+      ...earlier,
+      ...describeChange(observedNode, request, earlier),
+    };
+    return {
+      unverified: JSON.stringify(pending),
+      configHashes: extendHashes(kubeNode, observedNode.active, request.configs),
+    };
+  });
+}
+
+/** Returns a change's kind and what it affects, including what an earlier one left unverified. */
+function describeChange(
+  { active }: ConfiguredNode,
+  { disruption, configs }: ChangeRequest,
+  earlier: PendingChange | undefined,
+): Pick<PendingChange, "kind" | "effects"> {
+  const changedSettings = configs.flatMap((config) => changedOsSettings(active, config));
+  return {
+    kind: disruption === "upgrade" ? "upgrade" : "config",
+    effects: [...new Set([...(earlier?.effects ?? []), ...changedSettings])],
+  };
 }
 
 /** Adds the new configs' hashes, so that no config looks like drift if the run is killed. */
@@ -217,13 +254,13 @@ async function cleanUpAfterFailure(
   context: Context,
   node: NodeRef,
   state: ChangeState,
-  error: unknown,
+  mayHaveChanged: boolean,
 ) {
   await tryAnnotate(context, node, (kubeNode) => {
     const pending = pendingChangeOf(kubeNode);
     const isOurs = pending?.operatorId === context.thisProcess.id;
     if (state.isRecorded && !isOurs) return {};
-    if (state.hasBegun && !(error instanceof NotAppliedError)) {
+    if (mayHaveChanged) {
       return isOurs ? { unverified: JSON.stringify({ ...pending, runId: undefined }) } : {};
     }
     return restoreEarlierChange(context, kubeNode, isOurs ? state.inherited : pending);

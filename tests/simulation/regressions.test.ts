@@ -6,7 +6,7 @@
  */
 import { describe, expect, test } from "vitest";
 import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";
-import { kubeletImage } from "./model/machine-config.ts";
+import { kubeletImage, type PatchName } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 
 async function killUpAfter(sim: Simulation, call: string): Promise<void> {
@@ -15,13 +15,64 @@ async function killUpAfter(sim: Simulation, call: string): Promise<void> {
   sim.wait(120);
 }
 
-test("Kubernetes is not upgraded on a node whose kubelet failed without an annotation", async () => {
-  const sim = await smallCluster({ controlPlane: 1 });
-  sim.stack.patch("crashKubelet", "c1");
-  sim.drift("c1", "crashKubelet");
-  sim.wait(120);
+describe("a control plane node whose kubelet failed without an annotation", () => {
+  async function withFailedKubelet(): Promise<Simulation> {
+    const sim = await smallCluster();
+    sim.stack.patch("crashKubelet", "c1");
+    sim.drift("c1", "crashKubelet");
+    sim.wait(120);
+    return sim;
+  }
+
+  test("halts a Kubernetes upgrade", async () => {
+    const sim = await withFailedKubelet();
+    sim.stack.kubernetesVersion = "v1.35.2";
+    expectStopped(await sim.up(), "the kubelet of c1");
+  });
+
+  test("halts another node's reboot", async () => {
+    const sim = await withFailedKubelet();
+    expectStopped(await sim.reboot("w1"), "the kubelet of c1");
+  });
+});
+
+describe("a config that ends an outage, but does not take full effect,", () => {
+  async function withPendingRepair(patch: PatchName): Promise<Simulation> {
+    const sim = await smallCluster();
+    sim.drift("c1", "crashApiServer");
+    sim.wait(120);
+    sim.stack.patch(patch, "c1");
+    return sim;
+  }
+
+  test("halts the next run", async () => {
+    const sim = await withPendingRepair("unknownSysctl");
+    expect((await sim.up()).error).toContain("has not taken effect");
+    sim.stack.patch("needsReboot", "w1");
+    expectStopped(await sim.up(), "vm.unknown");
+  });
+
+  test("is not mistaken for a manual change when it is reverted", async () => {
+    const sim = await withPendingRepair("unmatchedVolume");
+    expect((await sim.up()).error).toContain("has not taken effect");
+    sim.stack.revert("unmatchedVolume");
+    await converge(sim);
+  });
+
+  test("is reported by the next run if the first was killed", async () => {
+    const sim = await withPendingRepair("unknownSysctl");
+    await killUpAfter(sim, "applyConfig c1");
+    expect((await sim.up()).log.join()).toMatch(/warning: c1.*vm.unknown/);
+  });
+});
+
+test("a rollback restores the config that was last read, without a later manual change", async () => {
+  const sim = await smallCluster();
   sim.stack.kubernetesVersion = "v1.35.2";
-  expectStopped(await sim.up(), "the kubelet of c1");
+  sim.stack.patch("unmatchedVolume", "w1");
+  const isApply = (call: string, mutates: boolean) => mutates && call.startsWith("applyConfig w1");
+  sim.before(isApply, () => sim.drift("w1", "label"));
+  expect((await sim.up()).error).toContain("was rolled back");
 });
 
 describe("between the plan and the reboot", () => {
