@@ -33,7 +33,12 @@ export default defineConfig({
         },
       },
     ],
-    coverage: { provider: "v8", include: ["rollout/**/*.ts"], reporter: ["text", "html"] },
+    coverage: {
+      provider: "v8",
+      include: ["rollout/**/*.ts"],
+      reporter: ["text", "html"],
+      thresholds: { branches: 90 },
+    },
     // The tests must pass on two cores, where more workers would only compete for CPU.
     maxWorkers: 2,
   },

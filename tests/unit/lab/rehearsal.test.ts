@@ -5,8 +5,10 @@ import type { Release } from "../../../config/app-types.ts";
 import { readApps } from "../../../config/apps.ts";
 import { checkOut } from "../../../lab/rehearsal/checkout.ts";
 import { findUnrehearsedReleases } from "../../../lab/rehearsal/findings.ts";
-import { formatReport } from "../../../lab/rehearsal/report.ts";
+import { formatReport, type Success } from "../../../lab/rehearsal/report.ts";
+import { formatPlan } from "../../../rollout/format.ts";
 import { git, project } from "../../project.ts";
+import { planWith } from "../rollout/plans.ts";
 
 describe("the checkout of a project in a subfolder", () => {
   function setUp() {
@@ -60,6 +62,14 @@ test("a failure's report names stand-in charts and the logs, and ends with the c
     "Logs: logs",
     "The rehearsal failed after 7 s: c1 cannot be drained",
   ]);
+});
+
+test("a report shows the same plan as the preview, and takes its summary from that plan", () => {
+  const plan = planWith({ kubernetesUpgrade: { from: "v1.35.1", to: "v1.36.0", manifests: [] } });
+  const outcome: Success = { type: "success", plan, before: [], after: [], resources: [] };
+  const report = formatReport({ plan, outcome, seconds: 7 });
+  expect(report).toContain(formatPlan(plan).join("\n"));
+  expect(report).toContain("Rehearsed: Kubernetes went from v1.35.1 to v1.36.0");
 });
 
 // Pulumi upgrades "managed" releases. Flux upgrades "bootstrap" ones, and does not run in a lab.
