@@ -27,10 +27,20 @@ const independentOfNetwork = [
 /** Whether a change may make the Talos API unreachable. True for unknown settings. */
 function canCutConnection(change: Change): boolean {
   const path = change.path.join(".");
-  if (/^(machine\.sysctls|SysctlConfig)/.test(path)) {
+  if (/^(machine\.(sysctls|sysfs)|SysctlConfig|SysfsConfig)/.test(path)) {
     return /\bnet[./]/.test(JSON.stringify([path, change.before, change.after]));
   }
   return !restartsNothing([change]) && !independentOfNetwork.some((pattern) => pattern.test(path));
+}
+
+/** Whether an edit cannot affect the health of a node's services, for better or for worse. */
+export function leavesServicesAlone(changes: readonly Change[]): boolean {
+  return changes.every(
+    (change) =>
+      isForInstallation(change) ||
+      change.path[0] === "UserVolumeConfig" ||
+      (restartsNothing([change]) && !canCutConnection(change)),
+  );
 }
 
 /** Whether the part of an edit that applies without a reboot needs Talos's try mode first. */

@@ -2,9 +2,20 @@
  * Changes the machine config of a running node: validates it with a dry run, passes the safety
  * checks (gates), applies it, and verifies the node or rolls it back.
  */
-import { changedPathsOf, changesBetween } from "../../config/machine-config.ts";
+import type { ComponentFailure } from "../../clients/talos-diagnostics.ts";
+import {
+  changedPathsOf,
+  changesBetween,
+  documentsIn,
+  settingAt,
+} from "../../config/machine-config.ts";
 import { pendingChangeOf } from "../annotations.ts";
-import { effectiveChanges, hashProtectedSettings, livePartOf } from "../config-changes.ts";
+import {
+  effectiveChanges,
+  hashProtectedSettings,
+  leavesServicesAlone,
+  livePartOf,
+} from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, nameOf } from "../declared.ts";
 import { type RecheckSafety, StalePlanError, withGates } from "../gates.ts";
@@ -24,7 +35,13 @@ import {
   stageAndReboot,
   tryUnstage,
 } from "./send-config.ts";
-import { type ExpectedState, verifyConfig, verifyNode, waitForReboot } from "./verify.ts";
+import {
+  type ExpectedState,
+  verifyConfig,
+  verifyNode,
+  waitForReboot,
+  warnOfUnrelated,
+} from "./verify.ts";
 
 /** The kubelet waits up to five minutes before it restarts a container that has crashed. */
 const maxBackOffSeconds = 300;
@@ -67,14 +84,12 @@ export async function configureNode(
   if (livePart !== config)
     await sendConfig(context, node, livePart, { mode: "no-reboot", dryRun: true });
 
-  const kubelet = versionIn(config, "kubelet");
   // Repairing a control plane whose API servers are all down skips the gates that need the API.
   const isOutage = target.api === "down" && isControlPlane(node) && mode !== "live";
   const request = {
     disruption: isOutage ? ("outage" as const) : mode,
     reboots,
-    newVersion:
-      kubelet === versionIn(observedNode.active, "kubelet") ? undefined : `kubelet-${kubelet}`,
+    newVersion: findNewVersion(observedNode.active, config),
     configs: [livePart, config],
   };
   const change = { ...target, config, mode, tryConfig: tryFirst ? livePart : undefined };
@@ -84,6 +99,14 @@ export async function configureNode(
   // The config's hash, used for drift detection, could not be recorded while the API was down.
   if (isOutage)
     await tryAnnotate(context, node, () => ({ configHashes: hashProtectedSettings(config) }));
+}
+
+/** Names the version that a config changes, if any. Such a change needs an etcd snapshot. */
+function findNewVersion(active: string, config: string): string | undefined {
+  const kubelet = versionIn(config, "kubelet");
+  if (kubelet !== versionIn(active, "kubelet")) return `kubelet-${kubelet}`;
+  const etcdImageIn = (text: string) => settingAt(documentsIn(text), ["cluster.etcd.image"]);
+  return etcdImageIn(config) === etcdImageIn(active) ? undefined : "etcd-image";
 }
 
 async function assertConfigUnchanged(
@@ -107,10 +130,7 @@ async function applyAndVerify(
   const wasBroken = Boolean(knownFailures?.length) || change.api === "down";
   // `knownFailures` misses a crash-looping pod that happened to be running when it was read. That
   // pod's next crash must not be blamed on the new config.
-  const mayBeCrashLooping =
-    change.wasUnverified ||
-    change.api !== "ready" ||
-    (isControlPlane(node) && Boolean(observedNode.details?.problems.length));
+  const mayBeCrashLooping = mayHaveCrashLoop(change);
   const backOffSeconds = wasBroken || mayBeCrashLooping ? maxBackOffSeconds : 0;
 
   context.report({ type: "phase", phase: "configuring" });
@@ -127,10 +147,38 @@ async function applyAndVerify(
       timeoutSeconds: context.cluster.nodeTimeoutSeconds + backOffSeconds,
     });
   } catch (error) {
-    // Do not roll back to a config that is known to be broken.
-    if (!(error instanceof RolloutError) || context.signal.aborted || wasBroken) throw error;
-    throw await rollBackAfter(context, change, error);
+    if (!(error instanceof RolloutError) || context.signal.aborted) throw error;
+    const isPreviousBetter = !wasBroken || (await hasOnlyGotWorse(context, change, knownFailures));
+    throw isPreviousBetter ? await rollBackAfter(context, change, error) : notRolledBack(error);
   }
+}
+
+function mayHaveCrashLoop({ node, observedNode, wasUnverified, api }: Target): boolean {
+  const hasProblems = Boolean(observedNode.details?.problems.length);
+  return wasUnverified || api !== "ready" || (isControlPlane(node) && hasProblems);
+}
+
+const notRolledBack = (failure: RolloutError) =>
+  new RolloutError(
+    `${failure.message}\nIt was not rolled back, because it was failing with its previous config ` +
+      `too. See ${runbook.halted}.`,
+  );
+
+/**
+ * Whether a change to a failing node has broken another component, and has repaired none. Only then
+ * is the previous config known to be the better one.
+ */
+async function hasOnlyGotWorse(
+  context: Context,
+  { node, api }: ConfigChange,
+  before: readonly ComponentFailure[] = [],
+): Promise<boolean> {
+  if (api === "down") return false;
+  const after = (await orUnknown(context.talos.componentFailures(node.address, node.role))) ?? [];
+  const namesOf = (failures: readonly ComponentFailure[]) =>
+    new Set(failures.map(({ component }) => component));
+  const [old, current] = [namesOf(before), namesOf(after)];
+  return current.size > old.size && [...old].every((component) => current.has(component));
 }
 
 /** Sends the config. Returns the ID of the previous boot, if the node is rebooting. */
@@ -159,11 +207,9 @@ async function apply(
   return undefined;
 }
 
-async function verify(
-  context: Context,
-  { node, observedNode, mode, api, wasUnverified, isConfiguredAfterUpgrade }: ConfigChange,
-  expected: ExpectedState,
-) {
+/** Verifies the node after the change, or after its rollback. */
+async function verify(context: Context, change: ConfigChange, expected: ExpectedState) {
+  const { node, observedNode, config, mode, api, wasUnverified, isConfiguredAfterUpgrade } = change;
   // If the node's boot had halted, the observation could not determine whether it has joined.
   const joined =
     observedNode.details?.joined ??
@@ -177,13 +223,17 @@ async function verify(
   // or if an upgrade deferred some of them until this config change.
   const isVerificationDue =
     wasUnverified || (isConfiguredAfterUpgrade && !runsOtherImage(node, observedNode));
-  if (mode !== "live" || isVerificationDue || (api === "ready" && problems.length === 0)) {
-    return verifyNode(context, node, expected);
-  }
-  // The change restarted nothing, so existing problems are only warnings.
+  if (isVerificationDue || mode === "reboot") return verifyNode(context, node, expected);
+
+  const isHarmless = leavesServicesAlone(changesBetween(observedNode.active, config));
+  const wasHealthy = api === "ready" && problems.length === 0;
+  // A rollback cannot make a node healthier than it was before the change.
+  const restoresUnhealthyNode = expected.config === observedNode.active && problems.length > 0;
+  if (wasHealthy || !(isHarmless || restoresUnhealthyNode))
+    return verifyNode(context, node, { ...expected, ignoreClusterProblems: isHarmless });
+
   await verifyConfig(context, node, expected);
-  for (const problem of problems)
-    context.log(`warning: ${node.hostname}, unrelated to this change: ${problem}`);
+  warnOfUnrelated(context, node, problems);
   // Remove the annotation that marks a change as in progress, if this process set it.
   await tryAnnotate(context, node, (kubeNode) =>
     pendingChangeOf(kubeNode)?.operatorId === context.thisProcess.id ? { unverified: null } : {},

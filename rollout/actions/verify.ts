@@ -49,6 +49,8 @@ export interface ExpectedState extends HealthOptions {
    * the list fails verification immediately instead of at the timeout.
    */
   readonly knownFailures?: readonly ComponentFailure[];
+  /** Whether the change cannot have caused cluster-wide problems, which are then only warnings. */
+  readonly ignoreClusterProblems?: boolean;
   readonly timeoutSeconds?: number;
 }
 
@@ -101,7 +103,10 @@ export async function verifyNode(
 
     const { api, kubeNode } = health;
     assertKubeletCurrent(kubeNode, expected.config);
-    if (isControlPlane(node)) retryIfAny(await findControlPlaneProblems(api, context.clock.now()));
+    const clusterProblems = isControlPlane(node)
+      ? await findControlPlaneProblems(api, context.clock.now())
+      : [];
+    if (!expected.ignoreClusterProblems) retryIfAny(clusterProblems);
     const osSettings = [...(expected.osSettings ?? []), ...unverifiedOsSettingsOf(kubeNode)];
     await assertConfigEffective(context, node, { ...expected, osSettings });
     await applyNodeMetadata(api, node, kubeNode, expected.config);
@@ -112,6 +117,7 @@ export async function verifyNode(
     const configHashes = configHashesOf(kubeNode).includes(hash) ? hash : undefined;
     await annotate(api, kubeNode, { unverified: null, cordoned: null, configHashes });
     reportUncordoned(context, node.hostname, kubeNode);
+    warnOfUnrelated(context, node, clusterProblems);
   };
   await waitFor(context, `${nameOf(node)} to be healthy`, check, {
     helpTopic: "unhealthy",
@@ -209,9 +215,17 @@ async function assertConfigEffective(
     );
   }
   retryIfAny(describe(changedSettings));
-  for (const message of describe(ineffective.filter(({ final }) => final))) {
-    context.log(`warning: ${node.hostname}, unrelated to this change: ${message}`);
-  }
+  warnOfUnrelated(context, node, describe(ineffective.filter(({ final }) => final)));
+}
+
+/** Logs problems that the current change has not caused, and that therefore do not fail it. */
+export function warnOfUnrelated(
+  context: Context,
+  node: NodeRef,
+  problems: readonly string[],
+): void {
+  for (const problem of problems)
+    context.log(`warning: ${node.hostname}, unrelated to this change: ${problem}`);
 }
 
 /** Limits how often logs are read, because that takes several calls to a node that is starting. */

@@ -3,7 +3,15 @@
  * config after a timeout unless phoebe confirms it by applying it again.
  */
 import { describe, expect, test } from "vitest";
-import { converge, disruptionsOf, expectStopped, smallCluster, throwing } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectStopped,
+  rewriteApi,
+  rewriteTalos,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -53,6 +61,12 @@ describe("try mode", () => {
       expect(sim.isCordoned("c1")).toBe(false);
     },
   );
+
+  test("a network interface's setting in sysfs is tried first", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch({ machine: { sysfs: { "class.net.eth0.mtu": "68" } } }, "w1");
+    expect((await sim.preview()).actions).toMatchObject([{ mode: "restart", tryFirst: true }]);
+  });
 
   test("a locked-out node reverts although the run is killed", async () => {
     const sim = await smallCluster();
@@ -163,6 +177,52 @@ describe("a rollback", () => {
     expect(disruptionsOf(run)).toEqual(["drain c1", "reboot c1", "reboot c1"]);
     expect(sim.isCordoned("c1")).toBe(false);
   });
+});
+
+describe("an old, unrelated fault", () => {
+  async function withKubeletDown(): Promise<Simulation> {
+    const sim = await smallCluster();
+    sim.inject("kubeletDown", "w1");
+    sim.wait(200);
+    return sim;
+  }
+
+  test("is only a warning for a new user volume", async () => {
+    const sim = await withKubeletDown();
+    sim.stack.patch("volume", "w1");
+    expect((await converge(sim)).log.join("\n")).toMatch(/warning: w1.*kubelet not healthy/);
+  });
+
+  test("in the cluster is only a warning for a label", async () => {
+    const sim = await smallCluster();
+    rewriteApi(/leases\/kube-scheduler/, () => ({ spec: {} }));
+    sim.stack.patch("label", "c1");
+    expect((await converge(sim)).log.join("\n")).toMatch(/warning: c1.*scheduler has no leader/);
+  });
+
+  test("does not fail later runs once an unverifiable edit is reverted", async () => {
+    const sim = await withKubeletDown();
+    sim.stack.patch("kubelet", "w1");
+    expect((await sim.up()).error).toContain("was rolled back");
+    sim.stack.revert("kubelet");
+    await converge(sim);
+  });
+
+  test("does not prevent the rollback of an edit that breaks another component", async () => {
+    const sim = await Simulation.running();
+    const old = { component: "kube-scheduler", instance: "old", error: "out of memory" };
+    rewriteTalos("componentFailures", (failures) => [...failures, old]);
+    sim.stack.patch("crashApiServer", "c1");
+    expect((await sim.up()).error).toContain("was rolled back");
+  });
+});
+
+test("a failed repair says why it is not rolled back", async () => {
+  const sim = await Simulation.running();
+  sim.drift("c1", "crashApiServer");
+  sim.wait(120);
+  sim.stack.patch("unknownSysctl", "c1");
+  expect((await sim.up()).error).toContain("not rolled back, because it was failing");
 });
 
 describe.each([
