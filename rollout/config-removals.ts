@@ -72,16 +72,32 @@ function isSameKey(...keys: [unknown, unknown]): boolean {
   return a === b;
 }
 
+const addressesIn = (config: string) => [...virtualIpsIn(config), ...staticAddressesIn(config)];
+
+/**
+ * Whether the cluster's endpoint stops working without a node, because it is the node's address or
+ * a virtual IP that no other node can hold.
+ *
+ * @param config - The node's active config. Empty if it is unknown.
+ * @param remaining - The active configs of the other nodes.
+ */
+export function providesEndpoint(
+  address: string,
+  config: string,
+  remaining: readonly string[],
+): boolean {
+  const kept = remaining.flatMap(addressesIn);
+  const lost = [address, ...addressesIn(config)].filter((each) => !kept.includes(each));
+  return remaining.some((other) => lost.includes(hostOf(endpointIn(other) ?? "")));
+}
+
 /**
  * Reports the virtual IPs that the declared configs remove: as a refusal if the IP is the cluster's
- * endpoint, and otherwise as a warning. It compares the configs of the whole control plane, since
- * any one node can hold a virtual IP.
+ * endpoint, and otherwise as a warning. It compares the configs of all nodes at once, since any one
+ * control plane node can hold a virtual IP.
  */
 export function checkVirtualIps(active: readonly string[], declared: readonly string[]) {
-  const kept = declared.flatMap((config) => [
-    ...virtualIpsIn(config),
-    ...staticAddressesIn(config),
-  ]);
+  const kept = declared.flatMap(addressesIn);
   const removed = [...new Set(active.flatMap(virtualIpsIn))].filter(
     (address) => !kept.includes(address),
   );

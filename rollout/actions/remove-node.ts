@@ -1,12 +1,15 @@
 /** Removes a node permanently. Only an explicit command runs this, never Pulumi. */
 
+import pMap from "p-map";
 import { normalizeAddress } from "../../clients/address.ts";
 import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { EtcdMember } from "../../clients/talos.ts";
 import { roleIn } from "../../config/machine-config.ts";
 import { staticAddressesIn } from "../../config/network.ts";
+import { docLink } from "../../config/paths.ts";
+import { providesEndpoint } from "../config-removals.ts";
 import type { Context } from "../context.ts";
-import { type NodeRef, nameOf } from "../declared.ts";
+import { isControlPlane, type NodeRef, nameOf } from "../declared.ts";
 import { findMemberProblems, memberName, readMembership } from "../etcd.ts";
 import { withGates } from "../gates.ts";
 import { hostnameOf, internalAddressesOf, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
@@ -16,7 +19,7 @@ import {
   readIdentifiedMachine,
   systemPartitionsOf,
 } from "../recovery/machines.ts";
-import { attempt, RolloutError, runbook, waitFor } from "../wait.ts";
+import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../wait.ts";
 import { tryAnnotate } from "./change.ts";
 
 /** The arguments of `phoebe remove-node`. */
@@ -35,15 +38,18 @@ export interface Removal {
  * Asks for consent, wipes the machine unless it is lost, and deletes its etcd member and its Node.
  * If it is interrupted at any point, it can be run again.
  *
- * @throws {RolloutError} If etcd would lose quorum, a volume would lose its last replica, or a
- *   supposedly lost machine still responds.
+ * @throws {RolloutError} If etcd would lose quorum, a volume would lose its last replica, the
+ *   cluster would lose its endpoint, or a supposedly lost machine still responds.
  */
 export async function removeNode(context: Context, removal: Removal): Promise<void> {
   const node = await resolveNode(context, removal);
   await assertQuorumRemains(context, node);
 
   if (removal.how === "lost") {
-    await removal.askConsent({ nodes: [{ ...node, partitions: [] }], warnings: [] });
+    const warnings = (await isEndpoint(context, node, "", removal.peers))
+      ? [`The cluster's endpoint is the address of ${node.hostname}. See ${endpointGuide}.`]
+      : [];
+    await removal.askConsent({ nodes: [{ ...node, partitions: [] }], warnings });
     await assertLost(context, node);
   } else {
     await resetMachine(context, node, removal);
@@ -60,6 +66,34 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
   }
   context.report({ type: "changed", change: { type: "remove" } });
   context.log(`${nameOf(node)} was removed${removal.how === "reset" ? " and reset" : ""}.`);
+}
+
+const endpointGuide = docLink("guides/edit-the-machine-config.md#change-the-endpoint");
+
+/**
+ * Whether other nodes reach the Kubernetes API only through this one.
+ *
+ * @param config - The node's active config. Empty if it is unknown.
+ */
+async function isEndpoint(
+  context: Context,
+  node: NodeRef,
+  config: string,
+  peers: readonly NodeRef[],
+): Promise<boolean> {
+  if (!isControlPlane(node)) return false;
+  const readConfigs = async () => {
+    const read = ({ address }: NodeRef) => orUnknown(context.talos.configs(address));
+    const others = [
+      ...context.cluster.controlPlane,
+      ...peers.filter((peer) => !isControlPlane(peer)),
+    ];
+    const configs = (await pMap(others, read, { concurrency: 8 })).filter((each) => !!each);
+    if (configs.length === 0) throw new RetryableError("no node answers");
+    return configs.map(({ active }) => active);
+  };
+  const remaining = await waitFor(context, "the other nodes' configs", readConfigs);
+  return providesEndpoint(node.address, config, remaining);
 }
 
 /** Finds a Node by name only, because another node may have taken over its address. */
@@ -123,6 +157,12 @@ async function resetMachine(
       hint,
     },
   );
+  if (machine && (await isEndpoint(context, target, machine.config, peers))) {
+    throw new RolloutError(
+      `${nameOf(target)} was not reset: no other node has the address of the cluster's endpoint. ` +
+        `Declare it again, and move the endpoint first. See ${endpointGuide}.`,
+    );
+  }
   const partitions = machine ? systemPartitionsOf(machine) : [];
   await askConsent({ nodes: [{ ...target, partitions }], warnings: [] });
   if (!machine) {

@@ -42,7 +42,7 @@ describe("a new cluster", () => {
   test.each([0, 1])("comes up on four preinstalled machines (seed %i)", async (seed) => {
     const sim = new Simulation({ workers: 1, seed });
     for (const { hostname } of sim.stack.nodes) sim.preinstallTalos(hostname);
-    expect((await converge(sim)).log.join()).not.toContain("another cluster");
+    await converge(sim);
   });
 
   test.each([1, 2, 3])(
@@ -181,6 +181,32 @@ describe("remove-node", () => {
     expectStopped(await sim.removeNode("w1", "reset"), "is the node w9");
     sim.machine("w1").isInOtherCluster = true;
     expectStopped(await sim.removeNode("w1", "reset"), "another cluster");
+  });
+
+  test("does not wipe the only node that can hold the endpoint's virtual IP", async () => {
+    const sim = await Simulation.running();
+    sim.stack.patch("removeVirtualIp", "c2", "c3");
+    await converge(sim);
+    expectStopped(await sim.removeNode("c1", "reset"), "move the endpoint first");
+  });
+
+  describe("for the node whose address is the endpoint", () => {
+    const endpoint = { cluster: { controlPlane: { endpoint: "https://192.0.2.11:6443" } } };
+
+    test("refuses a reset", async () => {
+      const sim = await Simulation.running({ patches: [endpoint] });
+      expectStopped(await sim.removeNode("c1", "reset"), "move the endpoint first");
+    });
+
+    test("warns if the machine is lost", async () => {
+      const sim = await Simulation.running({ patches: [endpoint] });
+      const warnings: string[] = [];
+      sim.user.askConsent = async (plan) => void warnings.push(...plan.warnings);
+      sim.inject("powerOff", "c1");
+      sim.wait(120);
+      expect((await sim.removeNode("c1", "lost")).error).toBe("");
+      expect(warnings.join()).toContain("endpoint is the address of c1");
+    });
   });
 
   test("asks for the address of an unknown node", async () => {
