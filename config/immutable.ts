@@ -14,6 +14,8 @@ interface ImmutableSetting {
   readonly secret?: true;
   /** Setting or unsetting it is also a change. */
   readonly optional?: true;
+  /** It may differ between the nodes of a cluster. */
+  readonly perNode?: true;
 }
 
 /** The refusal of a role change, with the steps to take instead. */
@@ -49,13 +51,15 @@ const volumeEncryption = (label: string): ImmutableSetting => ({
     `the encryption of ${label} cannot change, because Talos could not mount the existing ` +
     "partition. Remove the node and add it again",
   optional: true,
+  perNode: true,
 });
 
 const immutableSettings: readonly ImmutableSetting[] = [
-  { paths: ["machine.type"], reason: roleChangeRefusal },
+  { paths: ["machine.type"], reason: roleChangeRefusal, perNode: true },
   {
     paths: ["machine.network.hostname", "HostnameConfig.hostname"],
     reason: "the hostname cannot change, because it identifies the node in Kubernetes and etcd",
+    perNode: true,
   },
   {
     paths: ["cluster.network.podSubnets", "KubeNetworkConfig.podSubnets"],
@@ -109,17 +113,34 @@ export function findImmutableChanges(
   { fileWith }: { fileWith?: (value: string) => string | undefined } = {},
 ): string[] {
   const [before, after] = [documentsIn(active), documentsIn(declared)];
-  const refusals = immutableSettings.flatMap(({ paths, reason, secret, optional }) => {
-    const [from, to] = [settingAt(before, paths), settingAt(after, paths)];
-    if (isDeepStrictEqual(normalizeSubnets(from), normalizeSubnets(to))) return [];
-    if (!optional && (from === undefined || to === undefined)) return [];
-    if (secret) return toPem(from) === toPem(to) ? [] : [reason];
+  const changed = immutableSettings.filter((setting) => differsIn(setting, before, after));
+  const refusals = changed.map(({ paths, reason, secret }) => {
+    if (secret) return reason;
 
+    const [from, to] = [settingAt(before, paths), settingAt(after, paths)];
     const file = fileWith?.(formatValue([to].flat()[0]));
     const source = file ? ` in ${file}` : "";
-    return [`${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}`];
+    return `${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}`;
   });
   return [...refusals, ...checkEncryptionKey(before, declared), ...checkIssuer(before, after)];
+}
+
+/**
+ * Returns the paths of the cluster-wide immutable settings in which the configs of two control
+ * plane nodes differ. The paths are those in `config`.
+ */
+export function findClusterMismatches(reference: string, config: string): string[] {
+  const [expected, actual] = [documentsIn(reference), documentsIn(config)];
+  return immutableSettings
+    .filter((setting) => !setting.perNode && differsIn(setting, expected, actual))
+    .map(({ paths }) => paths.find((path) => settingAt(actual, [path])) ?? (paths[0] as string));
+}
+
+function differsIn({ paths, secret, optional }: ImmutableSetting, a: Documents, b: Documents) {
+  const [first, second] = [settingAt(a, paths), settingAt(b, paths)];
+  if (!optional && (first === undefined || second === undefined)) return false;
+  if (secret) return toPem(first) !== toPem(second);
+  return !isDeepStrictEqual(normalizeSubnets(first), normalizeSubnets(second));
 }
 
 const formatValue = (value: unknown = "none") => [value].flat().join(", ");

@@ -17,6 +17,8 @@ export const annotations = {
   unverified: "phoebe.dev/unverified",
   /** The hashes of the configs that phoebe applied, separated by commas. */
   configHashes: "phoebe.dev/config-hashes",
+  /** The Talos version and schematic that the node ran when it last matched its declaration. */
+  image: "phoebe.dev/image",
   /**
    * The node's `generation` when it was last installed or recorded. Users raise that number in the
    * stack file to allow a reinstall.
@@ -82,6 +84,13 @@ export const isUnverified = (node: KubernetesNode | undefined) =>
 /** The hashes of the configs that phoebe applied. Empty for a new or not yet adopted Node. */
 export const configHashesOf = (node: KubernetesNode | undefined) =>
   read(node, "configHashes")?.split(",") ?? [];
+
+/** A Talos version and schematic, in the form in which the `image` annotation holds them. */
+export const imageIdOf = (image: { talosVersion: string; schematicId: string }) =>
+  `${image.schematicId}:${image.talosVersion}`;
+
+/** The value of a Node's `image` annotation. Undefined for a new or not yet adopted Node. */
+export const recordedImageOf = (node: KubernetesNode) => read(node, "image");
 
 /** The generation recorded on a Node. Defaults to 1. */
 export const generationOf = (node: KubernetesNode) => Number(read(node, "generation")) || 1;

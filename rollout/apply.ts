@@ -15,7 +15,7 @@ import { persistActiveConfig } from "./actions/send-config.ts";
 import { upgradeKubernetes } from "./actions/upgrade-kubernetes.ts";
 import { upgradeTalos } from "./actions/upgrade-talos.ts";
 import { assertComponentsStart, resumeVerification, verifyConfig } from "./actions/verify.ts";
-import { configHashesOf, isUnverified } from "./annotations.ts";
+import { configHashesOf, imageIdOf, isUnverified } from "./annotations.ts";
 import type { Context } from "./context.ts";
 import { isControlPlane, type NodeImage, type NodeSpec, nameOf } from "./declared.ts";
 import { describeOperation, formatFinding } from "./format.ts";
@@ -422,6 +422,8 @@ async function recordFinalConfig(
   const osSettings = isUnchecked ? changedOsSettings("", config) : [];
   if (osSettings.length > 0)
     await verifyConfig(context, node, { config, osSettings: wasJustInstalled ? osSettings : [] });
-  await recordConfig(context, node, config);
+  // While upgrades are held, the node keeps an image that is not the declared one.
+  const image = step.approval?.held.talos ? undefined : imageIdOf(node);
+  await recordConfig(context, node, config, image);
   return "done";
 }

@@ -190,6 +190,7 @@ function checksFor(
     required.has("etcd") && {
       what: disruptedNode ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
       helpTopic: "etcd",
+      hint: "Bring the member back, or remove its node. Pausing the node does not help.",
       run: () => assertEtcdAllows(context, request),
     },
   ];

@@ -24,7 +24,8 @@ export const staticPodComponents = [
 export const isKubernetesImagePath = (path: string) =>
   Object.values(imagePaths).flat().includes(path);
 
-const imageIn = (config: string, component: Component) =>
+/** A component's image in a machine config. Undefined if the config leaves it to Talos. */
+export const imageIn = (config: string, component: Component) =>
   settingAt(documentsIn(config), imagePaths[component]) as string | undefined;
 
 /** A component's version in a machine config, such as `v1.35.1`. Undefined if it has none. */

@@ -9,7 +9,7 @@ import {
   minorOf,
 } from "../config/versions.ts";
 import { findMoveRefusals } from "./addresses.ts";
-import { configHashesOf } from "./annotations.ts";
+import { configHashesOf, generationOf, imageIdOf, recordedImageOf } from "./annotations.ts";
 import { hashProtectedSettings, protectedChanges } from "./config-changes.ts";
 import { findLostVolumeKeys } from "./config-removals.ts";
 import type { NodeSpec } from "./declared.ts";
@@ -130,6 +130,34 @@ export function findNewerVersions(node: NodeSpec, observedNode: ConfiguredNode):
   return messages;
 }
 
+/**
+ * Reports a node that ran the declared Talos image, and no longer does, as after `talosctl
+ * rollback`. That may have been an emergency fix, so phoebe needs consent to upgrade it again.
+ */
+export function findImageDrift(
+  node: NodeSpec,
+  observedNode: ConfiguredNode,
+  kubeNode: KubernetesNode | undefined,
+  { overwriteDrift }: PlanInputs,
+): string[] {
+  const { talosVersion, schematicId } = observedNode;
+  if (!kubeNode || !runsOtherImage(node, observedNode)) return [];
+  if (recordedImageOf(kubeNode) !== imageIdOf(node) || overwriteDrift.includes(node.hostname))
+    return [];
+  // A reinstalled machine may boot an older Talos from its disk. A newer one is reported elsewhere.
+  if (node.generation > generationOf(kubeNode) || isOlder(node.talosVersion, talosVersion))
+    return [];
+  return [
+    `it was changed outside phoebe to Talos ${talosVersion} with the schematic ` +
+      `${schematicId.slice(0, 12) || "of a custom image"}. Undoing that needs a reboot. ` +
+      consentAdvice(node),
+  ];
+}
+
+const consentAdvice = ({ hostname }: NodeSpec) =>
+  `Declare the change, or consent with PHOEBE_OVERWRITE_DRIFT=${hostname} pulumi up. ` +
+  `See ${runbook.drift}`;
+
 /** Reports manual changes to volumes, keys or reboot-only settings that need consent to undo. */
 export function findProtectedDrift(
   node: NodeSpec,
@@ -149,7 +177,6 @@ export function findProtectedDrift(
   if (applied.includes(hashProtectedSettings(observedNode.active))) return [];
   return [
     `it was changed outside phoebe, and differs in ${changedPathsOf(changes).join(", ")}. ` +
-      "Undoing that needs a reboot or touches a volume or a key. Declare the change, or consent " +
-      `with PHOEBE_OVERWRITE_DRIFT=${node.hostname} pulumi up. See ${runbook.drift}`,
+      `Undoing that needs a reboot or touches a volume or a key. ${consentAdvice(node)}`,
   ];
 }

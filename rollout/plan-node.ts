@@ -3,6 +3,7 @@
  * Pulumi `Command`) does it again just before changing the node.
  */
 import { changesBetween } from "../config/machine-config.ts";
+import { replaceSecrets } from "../config/redact.ts";
 import {
   checkFirstAddress,
   describeAmbiguity,
@@ -29,7 +30,12 @@ import {
   type ObservedNode,
   runsOtherImage,
 } from "./observe.ts";
-import { findNewerVersions, findProtectedDrift, findRefusals } from "./plan-node-checks.ts";
+import {
+  findImageDrift,
+  findNewerVersions,
+  findProtectedDrift,
+  findRefusals,
+} from "./plan-node-checks.ts";
 import type { Operation, Phase, Plan } from "./plan-types.ts";
 import { showChanges } from "./redact.ts";
 
@@ -75,6 +81,18 @@ const emptyPlan: NodePlan = { tasks: [], refusals: [], blocked: [], warnings: []
 
 /** Plans a node's tasks, without side effects. A refused or blocked node has none. */
 export function planNode(node: NodeSpec, inputs: PlanInputs): NodePlan {
+  const { tasks, refusals, blocked, warnings } = planByState(node, inputs);
+  // Messages quote settings, and any setting may come from a 1Password or SOPS reference.
+  const redact = (message: string) => replaceSecrets(message, node.secretValues);
+  return {
+    tasks,
+    refusals: refusals.map(redact),
+    blocked: blocked.map(redact),
+    warnings: warnings.map(redact),
+  };
+}
+
+function planByState(node: NodeSpec, inputs: PlanInputs): NodePlan {
   const observedNode = inputs.observed.nodes.get(node.hostname) as ObservedNode;
   switch (observedNode.state) {
     case "unreachable":
@@ -170,6 +188,7 @@ function planConfigured(
 
   const blocked = [
     ...findNewerVersions(node, observedNode),
+    ...findImageDrift(node, observedNode, kubeNode, inputs),
     ...findProtectedDrift(node, observedNode, kubeNode, inputs),
   ];
   if (blocked.length > 0) return { ...emptyPlan, blocked };

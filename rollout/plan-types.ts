@@ -68,7 +68,7 @@ export interface Plan {
   readonly comparedWith: "cluster" | "record";
   /** Every machine is in maintenance mode. */
   readonly isNewCluster: boolean;
-  /** The hostnames of the control plane nodes that are in the cluster. */
+  /** The hostnames of the control plane nodes that are in the cluster, reachable or not. */
   readonly etcdMembers: readonly string[];
   /** In the order in which they are carried out. */
   readonly actions: readonly Action[];

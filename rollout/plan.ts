@@ -3,6 +3,7 @@
 import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
 import { usesKubeDocuments } from "../config/machine-config.ts";
 import { docLink } from "../config/paths.ts";
+import { replaceSecrets } from "../config/redact.ts";
 import { findKubernetesUpgradeProblem, isOlder, minorOf } from "../config/versions.ts";
 import {
   configHashesOf,
@@ -20,6 +21,7 @@ import {
   type Observed,
   runsOtherImage,
 } from "./observe.ts";
+import { findInconsistencies, maxKubeletSkew } from "./plan-consistency.ts";
 import { type NodePlan, type PlanInputs, planNode } from "./plan-node.ts";
 import { findNewerVersions } from "./plan-node-checks.ts";
 import { describePaused } from "./plan-paused.ts";
@@ -46,9 +48,6 @@ interface RunningNode {
 }
 
 type PlannedNode = NodePlan & { readonly node: NodeSpec };
-
-/** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
-const maxKubeletSkew = 3;
 
 /**
  * Compares the declared state with the observed one. Problems are returned, not thrown: `refusals`
@@ -80,7 +79,10 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
   return {
     comparedWith: "cluster",
     isNewCluster: [...observed.nodes.values()].every(({ state }) => state === "maintenance"),
-    etcdMembers: members.map(({ node }) => node.hostname),
+    etcdMembers: [
+      ...members.map(({ node }) => node),
+      ...unreachableMembers(declared, observed),
+    ].map(({ hostname }) => hostname),
     actions,
     kubernetesUpgrade: held.kubernetes
       ? undefined
@@ -103,15 +105,12 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
 }
 
 function planEachNode(declared: Declared, inputs: PlanInputs, options: PlanOptions): PlannedNode[] {
-  return declared.nodes.map(
-    (node): PlannedNode => ({
-      node,
-      ...planNode(node, {
-        ...inputs,
-        recordedGeneration: options.generations?.get(node.hostname),
-      }),
-    }),
-  );
+  return declared.nodes.map((node) => {
+    const recordedGeneration = options.generations?.get(node.hostname);
+    const planned = planNode(node, { ...inputs, recordedGeneration });
+    const refusals = [...planned.refusals, ...findInconsistencies(node, declared, inputs.observed)];
+    return { node, ...planned, refusals };
+  });
 }
 
 /**
@@ -138,6 +137,16 @@ function runningNodes(declared: Declared, observed: Observed): RunningNode[] {
       ? [{ node, observedNode }]
       : [];
   });
+}
+
+/** The control plane nodes that do not answer, but have a Node object. */
+function unreachableMembers({ nodes }: Declared, observed: Observed): NodeSpec[] {
+  return nodes.filter(
+    (node) =>
+      isControlPlane(node) &&
+      observed.nodes.get(node.hostname)?.state === "unreachable" &&
+      nodeObjectOf(observed, node),
+  );
 }
 
 /** The Kubernetes versions of the observed control plane, oldest first. */
@@ -276,12 +285,12 @@ function checkCluster(
   running: readonly RunningNode[],
   actions: readonly Action[],
 ) {
-  const members = running.filter(({ node }) => isControlPlane(node));
   const declaredConfigs = declared.nodes
     .filter(isControlPlane)
     .map(({ machineConfig }) => machineConfig);
+  // Workers hold no virtual IP, but a paused one may still use it as its endpoint.
   const { refusals, warnings } = checkVirtualIps(
-    members.map(({ observedNode }) => observedNode.active),
+    running.map(({ observedNode }) => observedNode.active),
     declaredConfigs,
   );
 
@@ -299,7 +308,10 @@ function checkCluster(
   }
 
   warnings.push(...findClusterWarnings(declared, observed, running, actions));
-  return { refusals, warnings };
+
+  const secretValues = declared.nodes.flatMap((node) => node.secretValues);
+  const redact = (message: string) => replaceSecrets(message, secretValues);
+  return { refusals: refusals.map(redact), warnings: warnings.map(redact) };
 }
 
 function findClusterWarnings(
@@ -339,6 +351,12 @@ function findClusterWarnings(
         "phoebe:allowQuorumLoss is true",
     );
   }
+  for (const { hostname } of rebootsMember ? unreachableMembers(declared, observed) : []) {
+    warnings.push(
+      `no control plane node reboots while the etcd member of ${hostname} is down, even if it is ` +
+        `paused. Bring it back, or remove it. See ${runbook.etcd}`,
+    );
+  }
   if (members.length > 0 && observed.api.state === "unknown") {
     warnings.push(
       `the Kubernetes API is unreachable (${observed.api.reason}). No node is disrupted without it`,
@@ -363,7 +381,8 @@ function findTalosDowngrade(running: readonly RunningNode[]): string[] {
   const version = first.observedNode.talosVersion;
   return [
     `Talos ${first.node.talosVersion} is older than ${version}, which runs. Set ` +
-      `phoebe:talosVersion to ${version}, or see ${docLink("guides/upgrade.md#downgrade-talos")}`,
+      `phoebe:talosVersion, and any talosVersion in a node's entry, to ${version}, or see ` +
+      docLink("guides/upgrade.md#downgrade-talos"),
   ];
 }
 

@@ -49,13 +49,17 @@ export async function readStatus(
   declared: Declared,
   { plan, observed }: PlannedRun,
 ): Promise<ClusterStatus> {
-  const reachable = declared.nodes.find(({ hostname }) => plan.etcdMembers.includes(hostname));
+  const members = declared.nodes.filter(
+    ({ hostname }) =>
+      plan.etcdMembers.includes(hostname) && observed.nodes.get(hostname)?.state === "configured",
+  );
+  const [reachable] = members;
   const membership = reachable && (await orUnknown(readMembership(context, reachable)));
   const nodes = await Promise.all(
     declared.nodes.map((node) => readNodeStatus(context, node, observed, membership)),
   );
   const problems = [
-    ...(await readControlPlaneProblems(context, plan)),
+    ...(await readControlPlaneProblems(context, members)),
     ...findUndeclared(declared, observed, membership),
   ];
 
@@ -176,16 +180,13 @@ async function readEtcdState(
 /** Checks each API server, because certificates and token keys can differ between them. */
 async function readControlPlaneProblems(
   context: ReadContext,
-  { etcdMembers }: Plan,
+  members: readonly NodeSpec[],
 ): Promise<string[]> {
   const now = context.clock.now();
   const ask = async (address: string) => {
     const api = await readyApiServer(context, address);
     return [...(await findControlPlaneProblems(api, now)), ...(await findCrashLoops(api, now))];
   };
-  const members = context.cluster.controlPlane.filter(({ hostname }) =>
-    etcdMembers.includes(hostname),
-  );
   const answers = members.map(async ({ hostname, address }) => {
     const answer = await attempt(ask(address));
     return answer instanceof RetryableError

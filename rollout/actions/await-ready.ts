@@ -2,7 +2,8 @@
 
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
-import { annotate, configHashesOf, generationOf, isUnverified } from "../annotations.ts";
+import type { SystemState } from "../../clients/talos.ts";
+import { annotate, configHashesOf, generationOf, imageIdOf, isUnverified } from "../annotations.ts";
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, nameOf } from "../declared.ts";
@@ -96,25 +97,34 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
  * for. Then records its config on the Node.
  */
 async function verifyNewNode(context: Context, node: NodeEntry): Promise<void> {
-  const { active } = await waitFor(context, nameOf(node), () =>
-    context.talos.configs(node.address),
-  );
+  const [system] = (await waitFor(context, nameOf(node), () =>
+    context.talos.systemStates([node.address]),
+  )) as [SystemState];
+  const { active } = system;
   const osSettings = changedOsSettings("", active);
   if (osSettings.length > 0) await verifyConfig(context, node, { config: active, osSettings });
-  await recordConfig(context, node, active);
+  await recordConfig(context, node, active, imageIdOf(system));
 }
 
 /**
  * Annotates the Node with the config's hash, for drift detection, and with its generation (the
  * counter that users raise to allow a reinstall). Also sets a worker's labels and taints.
+ *
+ * @param image - The ID of the Talos image that the node runs, if that should be recorded too.
  */
-export function recordConfig(context: Context, node: NodeEntry, config: string): Promise<void> {
+export function recordConfig(
+  context: Context,
+  node: NodeEntry,
+  config: string,
+  image?: string,
+): Promise<void> {
   return withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
     if (!kubeNode) return;
     await applyNodeMetadata(api, node, kubeNode, config);
     await annotate(api, kubeNode, {
       configHashes: hashesAfter(kubeNode, config),
+      image,
       generation: String(Math.max(node.generation, generationOf(kubeNode))),
     });
   });

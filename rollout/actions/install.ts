@@ -80,6 +80,8 @@ export async function installNode(
       // The user raised this counter to allow one reinstall. Recording it prevents a second.
       generation: String(node.generation),
       configHashes: hashProtectedSettings(firstConfig),
+      // The machine may boot another Talos from its disk, which is not a manual change.
+      image: null,
     }));
   }
   if (!existing) return "installing";

@@ -1,12 +1,13 @@
 /** Brings a running node to the declared Talos version and schematic. */
 import type { SystemState } from "../../clients/talos.ts";
+import { imageIdOf } from "../annotations.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
 import { assertMembersDeclared, readMembership } from "../etcd.ts";
 import type { RecheckSafety } from "../gates.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../wait.ts";
-import { changeNode, NotAppliedError, type Target } from "./change.ts";
+import { changeNode, NotAppliedError, type Target, tryAnnotate } from "./change.ts";
 import { isRebooting, persistActiveConfig } from "./send-config.ts";
 import { verifyNode, waitForReboot } from "./verify.ts";
 
@@ -100,7 +101,11 @@ async function verifyUpgrade(context: Context, target: Target): Promise<void> {
   // A node that booted its previous image is verified too, so that it is uncordoned.
   if (mayHaveJoined(observedNode))
     await verifyNode(context, node, { config: observedNode.active, ignoreExtensions });
-  if (!runsOtherImage(node, system)) return;
+  if (!runsOtherImage(node, system)) {
+    if (mayHaveJoined(observedNode))
+      await tryAnnotate(context, node, () => ({ image: imageIdOf(node) }));
+    return;
+  }
   throw new RolloutError(
     `${nameOf(node)} came back with its previous system: Talos ${system.talosVersion}, ` +
       `schematic ${system.schematicId.slice(0, 12)}. Either the new one did not boot, or Talos ` +

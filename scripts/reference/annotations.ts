@@ -10,6 +10,8 @@ export const annotations: Record<string, Record<string, string>> = {
       "Delete it only when an error message tells you to",
     "phoebe.dev/config-hashes":
       "Hashes of the machine configs that phoebe applied. Any other running config is drift",
+    "phoebe.dev/image":
+      "The schematic ID and Talos version that the node ran when it last matched the stack",
     "phoebe.dev/generation": "The node's `generation` at its last installation. Defaults to 1",
   },
   "Lease annotations": {

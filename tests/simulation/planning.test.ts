@@ -13,9 +13,15 @@ import {
   rewriteTalos,
   smallCluster,
 } from "./helpers.ts";
-import { controlPlaneImages, kubeletImage, type Patch, patches } from "./model/machine-config.ts";
+import {
+  controlPlaneImages,
+  kubeletImage,
+  type Patch,
+  patches,
+  referencedSecret,
+} from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
-import type { Stack } from "./stack.ts";
+import { otherSchematic, type Stack } from "./stack.ts";
 import { targetedUp } from "./targeted-up.ts";
 
 describe("drift", () => {
@@ -90,6 +96,44 @@ describe("drift", () => {
     await converge(sim, { overwriteDrift: ["w1"] });
   });
 
+  test.each(["c1", "w1"])("a manual Talos rollback of %s needs consent to undo", async (name) => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim);
+    sim.upgradeByHand(name, "v1.14.1");
+    sim.wait(120);
+    expectStopped(await sim.up(), `PHOEBE_OVERWRITE_DRIFT=${name}`);
+    await converge(sim, { overwriteDrift: [name] });
+  });
+
+  test("a manual Talos rollback during a halted upgrade needs consent to undo", async () => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    sim.before("applyConfig c1", () => sim.kill());
+    await sim.up();
+    sim.upgradeByHand("c1", "v1.14.1");
+    sim.wait(120);
+    expect(await previewText(sim)).toContain("PHOEBE_OVERWRITE_DRIFT=c1");
+  });
+
+  test("a manually rolled back node is upgraded to a later version without consent", async () => {
+    const sim = await smallCluster();
+    sim.upgradeByHand("c1", "v1.14.0");
+    sim.wait(120);
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim);
+  });
+
+  test("a manual schematic change needs consent to undo, also in a new cluster", async () => {
+    const sim = new Simulation({ controlPlane: 1 });
+    await converge(sim);
+    const machine = sim.machine("c1");
+    machine.installed = { ...machine.image, schematicId: otherSchematic };
+    sim.powerCycle("c1");
+    sim.wait(120);
+    expectStopped(await sim.up(), "PHOEBE_OVERWRITE_DRIFT=c1");
+  });
+
   test("a manual change can be declared instead, and then removed as an edit", async () => {
     const sim = await smallCluster();
     sim.drift("w1", "volume");
@@ -142,6 +186,23 @@ describe("preview and up refuse alike, before any upgrade", () => {
     ["a skipped Talos version", set({ talosVersion: "v1.16.0" }), "first v1.15.x"],
     ["a Kubernetes downgrade", set({ kubernetesVersion: "v1.32.0" }), "cannot be downgraded"],
     ["a pinned API server image", edit(controlPlaneImages("v1.32.0")), "a patch pins"],
+    ["a kubelet ahead of the API", edit(kubeletImage("v1.38.0"), "w1"), "pins the kubelet"],
+    ["a kubelet downgrade", edit(kubeletImage("v1.35.0"), "w1"), "pins the kubelet"],
+    [
+      "a new node's kubelet ahead of the API",
+      (sim) => edit(kubeletImage("v1.36.0"), sim.addNode("w2").hostname)(sim),
+      "pins the kubelet",
+    ],
+    [
+      "an image without a version",
+      edit({ cluster: { apiServer: { image: "registry.k8s.io/kube-apiserver@sha256:ab" } } }),
+      "kube-apiserver has no version",
+    ],
+    [
+      "a new node with another service account key",
+      (sim) => edit("serviceAccountKey", sim.addNode("c2").hostname)(sim),
+      "cluster.serviceAccount.key differs from that of c1",
+    ],
     ["a new service account key", edit("serviceAccountKey"), "service account key"],
     ["a new pod subnet on the last node", edit("podSubnet", "w1"), "the pod subnets cannot change"],
     ["removing the endpoint's virtual IP", edit("removeVirtualIp"), "is the cluster's endpoint"],
@@ -180,6 +241,47 @@ describe("preview and up refuse alike, before any upgrade", () => {
     expect(run.steps).toEqual([]);
     expect(formatRefusals((await sim.preview()).refusals)).toBe(run.error);
   });
+});
+
+test("a new cluster's control plane nodes must agree on the pod subnets", async () => {
+  const sim = new Simulation();
+  sim.stack.patch("podSubnet", "c2");
+  expectStopped(await sim.up(), "c2: its cluster.network.podSubnets differs from that of c1");
+});
+
+test("a patch may keep a kubelet at the version that it runs", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch(kubeletImage("v1.35.1"), "w1");
+  sim.stack.patch("label");
+  sim.stack.kubernetesVersion = "v1.36.0";
+  await converge(sim);
+});
+
+test("a new etcd image is preceded by a snapshot", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch({ cluster: { etcd: { image: "registry.k8s.io/etcd:v3.6.5" } } }, "c1");
+  await converge(sim);
+  expect(sim.cluster.snapshots.at(-1)?.label).toBe("before-etcd-image");
+});
+
+test.each([
+  ["an endpoint", { controlPlane: { endpoint: `https://${referencedSecret}:6443` } }],
+  ["a pod subnet", { network: { podSubnets: [referencedSecret] } }],
+])("a refusal does not quote %s that is a secret reference", async (_, cluster) => {
+  const sim = await smallCluster();
+  sim.stack.patch({ cluster });
+  expectStopped(await sim.up(), "(redacted)");
+});
+
+test("a virtual IP is kept while a paused worker uses it as its endpoint", async () => {
+  const sim = await smallCluster();
+  const issuer = { "service-account-issuer": "https://192.0.2.100:6443" };
+  sim.stack.node("w1").paused = true;
+  sim.stack.patch({ cluster: { apiServer: { extraArgs: issuer } } });
+  sim.stack.patch({ cluster: { controlPlane: { endpoint: "https://192.0.2.11:6443" } } });
+  await converge(sim);
+  sim.stack.patch("removeVirtualIp", "c1");
+  expectStopped(await sim.up(), "is the cluster's endpoint");
 });
 
 test("a config change does not depend on the platform", async () => {
@@ -307,6 +409,19 @@ describe("a paused node", () => {
       changes: [],
     });
     sim.stack.node("w1").paused = false;
+    await converge(sim);
+  });
+
+  test("whose etcd member is down still blocks control plane reboots", async () => {
+    const sim = await Simulation.running({ controlPlane: 5 });
+    sim.inject("powerOff", "c5");
+    sim.stack.node("c5").paused = true;
+    sim.stack.patch("needsReboot", "c1");
+    expect(await previewText(sim)).toMatch(/etcd keeps 4 of 5.*member of c5 is down, even if/s);
+    expectStopped(await sim.up(), "Bring the member back, or remove its node");
+
+    sim.wait(120);
+    expect((await sim.removeNode("c5", "lost")).error).toBe("");
     await converge(sim);
   });
 

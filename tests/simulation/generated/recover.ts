@@ -5,6 +5,7 @@
 
 import { skippableGates } from "../../../rollout/gate-table.ts";
 import { installerOf, type Machine } from "../model/machine.ts";
+import type { PatchName } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";
 import { apiServerStateOf } from "../model/talos-status.ts";
 import type { Simulation } from "../simulation.ts";
@@ -125,15 +126,28 @@ function correctStack(sim: Simulation): void {
     const machine = sim.machine(node.hostname);
     node.paused = false;
     node.talosVersion = undefined;
-    // These settings are immutable, so keep declaring them if the node was installed with them.
-    if (machine.active?.text.includes("172.20.")) node.patches.push("podSubnet");
-    if (machine.active?.text.includes("other-key")) node.patches.push("serviceAccountKey");
+    node.patches.push(...immutablePatchesOf(machine, configured));
     if (machine.active) continue;
     node.generation++;
     const onDisk = machine.image.talosVersion;
     if (minorOf(onDisk) !== minorOf(stack.talosVersion) || isOlder(stack.talosVersion, onDisk))
       machine.installed = undefined;
   }
+}
+
+/**
+ * Returns the patches with immutable settings that a node was installed with, and has to keep. A
+ * control plane node that has not joined needs those of the members.
+ */
+function immutablePatchesOf(machine: Machine, configured: readonly Machine[]): PatchName[] {
+  const controlPlane = configured.filter(({ isControlPlane }) => isControlPlane);
+  const member = controlPlane.find(({ etcdData }) => etcdData) ?? controlPlane[0];
+  const isJoining = machine.hostname.startsWith("c") && !machine.etcdData;
+  const text = (isJoining ? member : machine)?.active?.text ?? "";
+  return [
+    ...(text.includes("172.20.") ? ["podSubnet" as const] : []),
+    ...(text.includes("other-key") ? ["serviceAccountKey" as const] : []),
+  ];
 }
 
 const kubernetesVersionsOf = ({ active }: Machine) =>
