@@ -1,9 +1,9 @@
 /** HTTP requests that honor HTTPS_PROXY, HTTP_PROXY and NO_PROXY. */
-import { request as httpRequest, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
+import type { IncomingMessage, OutgoingHttpHeaders } from "node:http";
 import { request as httpsRequest, type RequestOptions } from "node:https";
 import { Readable } from "node:stream";
 import type { SecureContextOptions } from "node:tls";
-import { openConnection, openDirect } from "./network.ts";
+import { httpRequest, openConnection, openDirect } from "./network.ts";
 import { hasProxy, isSocks, proxyFor, proxyHeaders } from "./proxy.ts";
 
 const maxRedirects = 10;

@@ -1,11 +1,17 @@
 /** TCP and TLS connections, direct or through the proxy that the environment names. */
 import { once } from "node:events";
-import { type IncomingMessage, request } from "node:http";
+import type { IncomingMessage } from "node:http";
 import { connect, isIP, type Socket } from "node:net";
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "node:tls";
 import { hostOf, hostPort } from "./address.ts";
 import type { Credentials } from "./credentials.ts";
 import { describeProxy, isSocks, portOf, proxyFor, proxyHeaders } from "./proxy.ts";
+
+/**
+ * `request` of `node:http`. An `import` would evaluate all of that module's exports, and so load
+ * Node's large WebSocket implementation in every preview and every step.
+ */
+export const httpRequest = process.getBuiltinModule("node:http").request;
 
 /** Added to timeouts, since a proxy needs further round trips and is often far away. */
 const proxyAllowanceMs = 3000;
@@ -72,7 +78,7 @@ const ignoreError = () => {};
 async function openHttpTunnel(socket: Socket, proxy: URL, target: URL): Promise<void> {
   const host = hostPort(hostOf(target), portOf(target));
   const headers = { host, connection: "keep-alive", ...proxyHeaders(proxy) };
-  const tunnel = request({
+  const tunnel = httpRequest({
     method: "CONNECT",
     path: host,
     headers,

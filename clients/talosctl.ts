@@ -116,7 +116,9 @@ export class Talosctl implements TalosClient {
     if (this.proxyTo(address)?.startsWith("socks5h:"))
       throw new UserError("talosctl does not support socks5h://. Use socks5:// in HTTPS_PROXY.");
 
-    this.#secureContext ??= createSecureContext(tlsOptionsOf(this.#credentials));
+    // A probe sends no data, so it needs no post-quantum key exchange, which would triple its cost.
+    const ecdhCurve = "X25519:P-256";
+    this.#secureContext ??= createSecureContext({ ...tlsOptionsOf(this.#credentials), ecdhCurve });
     const tls = { secureContext: this.#secureContext, ALPNProtocols: ["h2"] };
     // The result only decides how talosctl, which verifies the certificate itself, is called.
     return inspectTls(new URL(talosApiUrl(address)), 2000, tls).then(
