@@ -22,6 +22,8 @@ export async function checkScenarios(): Promise<Record<string, number>> {
     counts[what] = (counts[what] ?? 0) + 1;
   };
 
+  // Every retry creates an error, and its stack trace costs more than the retry. Replays keep it.
+  if (!SIMULATION_PATH) Error.stackTraceLimit = 0;
   await fc.assert(
     fc.property(scenarios, (scenario) => play(scenario, tally)),
     {
@@ -35,7 +37,5 @@ export async function checkScenarios(): Promise<Record<string, number>> {
 }
 
 if (import.meta.main) {
-  // Every retry creates an error, and its stack trace costs more than the retry.
-  Error.stackTraceLimit = 0;
   console.log(Object.fromEntries(Object.entries(await checkScenarios()).sort()));
 }
