@@ -15,7 +15,10 @@ beforeAll(async () => {
   await execa(process.execPath, ["scripts/build.ts"], { cwd: root });
 }, 300_000);
 
-/** The baseline: one resource for each plugin that phoebe uses. */
+/**
+ * The baseline: one resource for each plugin that phoebe uses. With NODES, it also has the least
+ * that Pulumi needs for that many nodes: a component and a command each, in a chain.
+ */
 const plainProject = {
   "Pulumi.yaml": "name: plain\nruntime: { name: nodejs, options: { typescript: false } }\n",
   "package.json": '{ "name": "plain", "type": "module", "main": "index.ts" }\n',
@@ -23,9 +26,14 @@ const plainProject = {
 import { Command } from "@pulumi/command/local/command.js";
 import { Provider } from "@pulumi/kubernetes/provider.js";
 import { Namespace } from "@pulumi/kubernetes/core/v1/namespace.js";
+import { ComponentResource } from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
 
-new Command("command", { create: "true" });
+let dependsOn = new Command("command", { create: "true" });
+for (let index = 0; index < Number(process.env.NODES); index++) {
+  const parent = new ComponentResource("plain:index:Node", \`node-\${index}\`);
+  dependsOn = new Command(\`node-\${index}\`, { create: "true" }, { parent, dependsOn });
+}
 const factory = new talos.Provider("talos", { imageFactoryUrl: process.env.FACTORY });
 const schematic = "customization: {}";
 new talos.imagefactory.Schematic("schematic", { schematic }, { provider: factory });
@@ -45,7 +53,7 @@ const timePreview = (lab: Lab, options?: Options) =>
   measureSeconds(() => runPulumi(lab, ["preview"], options));
 
 /** Deploys the baseline to the lab's cluster, and returns the options to run Pulumi on it. */
-async function deployPlainProject(lab: Lab): Promise<Options> {
+async function deployPlainProject(lab: Lab, nodeCount = 0): Promise<Options> {
   const cwd = join(lab.folder, "plain");
   mkdirSync(cwd);
   for (const [file, text] of Object.entries(plainProject)) writeFileSync(join(cwd, file), text);
@@ -54,6 +62,7 @@ async function deployPlainProject(lab: Lab): Promise<Options> {
     PULUMI_OPTION_STACK: "",
     PULUMI_OPTION_CONFIG_FILE: "",
     LAB_PROGRAM: "index.ts",
+    NODES: String(nodeCount),
     FACTORY: parse(lab.read("Pulumi.lab.yaml")).config["phoebe:imageFactoryUrl"],
   };
   await lab.writeCredentials();
@@ -123,10 +132,19 @@ async function startCluster(nodeCount: number): Promise<Lab> {
 test("the cost of further nodes and of unreachable nodes", async () => {
   const [smallLab, largeLab] = [await startCluster(1), await startCluster(50)];
   const previewOf = (lab: Lab) => () => timePreview(lab, { env: fromPackage });
-  const [small = 0, large = 0] = await compare(previewOf(smallLab), previewOf(largeLab));
+  const smallPlain = await deployPlainProject(smallLab, 1);
+  const largePlain = await deployPlainProject(largeLab, 50);
+  const [small = 0, large = 0, plainSmall = 0, plainLarge = 0] = await compare(
+    previewOf(smallLab),
+    previewOf(largeLab),
+    () => timePreview(smallLab, smallPlain),
+    () => timePreview(largeLab, largePlain),
+  );
+  const perNode = (seconds: number) => `${((seconds / 49) * 1000).toFixed(0)} ms`;
   report("pulumi preview, 1 node", `${small.toFixed(2)} s`);
   report("pulumi preview, 50 nodes", `${large.toFixed(2)} s`);
-  report("  per further node (target: 40 ms)", `${(((large - small) / 49) * 1000).toFixed(0)} ms`);
+  report("  per further node (target: 40 ms)", perNode(large - small));
+  report("  the same in a plain program that reads no node", perNode(plainLarge - plainSmall));
   report("  peak memory (target: 500 MB)", `${(await peakMegabytes(largeLab)).toFixed(0)} MB`);
 
   for (let worker = 1; worker <= 10; worker++) await largeLab.fault(`bench-w${worker}`, "hang");
