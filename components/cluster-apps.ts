@@ -1,4 +1,3 @@
-import { Provider } from "@pulumi/kubernetes/provider.js";
 import type * as pulumi from "@pulumi/pulumi";
 import {
   identityOf,
@@ -8,7 +7,6 @@ import {
 } from "../config/app-types.ts";
 import type { ChartSettings } from "../config/charts.ts";
 import type { OpenedStack } from "../config/load.ts";
-import { helmRepositories, writeChartIndex } from "../rollout/apps/chart-index.ts";
 import {
   type ObservedApps,
   objectsAfterRelease,
@@ -18,62 +16,39 @@ import { AppStep } from "./app-step.ts";
 import { Component } from "./component.ts";
 import { HelmRelease } from "./helm-release.ts";
 import { KubernetesObjects } from "./kubernetes-objects.ts";
-import { omitUnsetProperties } from "./unset-properties.ts";
 
 /** The arguments of {@link ClusterApps}. */
 export interface ClusterAppsArgs {
   /** The declared apps, with their secrets filled in. */
   readonly stack: ChartSettings & Pick<OpenedStack, "namespaces" | "manifests" | "releases">;
-  /** The cluster's permanent ID. Without it, a new kubeconfig would replace every resource. */
-  readonly clusterId: pulumi.Input<string>;
   /** An administrator's kubeconfig that points to a control plane node. */
   readonly kubeconfig: pulumi.Input<string>;
   /** The state of the declared releases and objects in the cluster. */
   readonly observed: ObservedApps;
+  /** The step after which an API server is ready. Every object and release waits for it. */
+  readonly bootstrap: pulumi.Resource;
   /** The steps that configure the nodes. Every release except the CNI waits for them. */
   readonly nodeSteps: readonly pulumi.Resource[];
 }
 
 /**
  * Everything that runs in the cluster: namespaces, CRDs, manifests, the CNI, then other releases.
- * In `dependsOn`, pass the step after which the API server is ready.
+ * In `provider`, pass the Kubernetes provider.
  */
 export class ClusterApps extends Component {
   /** The release that provides the pod network, if the stack declares one. */
   readonly cni: HelmRelease | undefined;
   readonly #args: ClusterAppsArgs;
-  readonly #providerOptions: { parent: pulumi.Resource; provider: Provider };
 
   constructor(name: string, args: ClusterAppsArgs, opts?: pulumi.ComponentResourceOptions) {
     super("ClusterApps", name, opts);
     this.#args = args;
-    this.#providerOptions = { parent: this, provider: this.#createProvider(name) };
     this.cni = this.#createReleases(this.#createPrerequisites(name));
     this.registerOutputs();
   }
 
-  #createProvider(name: string): Provider {
-    const { stack, clusterId, kubeconfig, observed } = this.#args;
-    // Pulumi runs the program and the provider in the project's folder.
-    writeChartIndex(process.cwd(), stack, observed);
-    return new Provider(
-      `${name}-kubernetes`,
-      {
-        kubeconfig,
-        clusterIdentifier: clusterId,
-        // The provider loads the OpenAPI schema once, and by default gives up after 32 seconds.
-        kubeClientSettings: { timeout: 180 },
-        upsertExistingObjects: true,
-        enableSecretMutable: true,
-        enableConfigMapMutable: true,
-        helmReleaseSettings: helmRepositories(stack),
-      },
-      { ...this.childOptions, transformations: [omitUnsetProperties()] },
-    );
-  }
-
   #createPrerequisites(name: string): pulumi.Resource[] {
-    const { stack } = this.#args;
+    const { stack, bootstrap } = this.#args;
     const { managed, createOnly } = prerequisitesOf(stack);
     const isNamespace = ({ kind }: KubernetesObject) => kind === "Namespace";
     const managedNamespaces = stack.namespaces.map((metadata) => ({
@@ -83,7 +58,8 @@ export class ClusterApps extends Component {
     }));
 
     // Each stage waits for all earlier ones.
-    const created = this.#createOnce("flux-namespaces", createOnly.filter(isNamespace), []);
+    const created = [bootstrap];
+    created.push(...this.#createOnce("flux-namespaces", createOnly.filter(isNamespace), created));
     created.push(...this.#createManagedObjects(`${name}-namespaces`, managedNamespaces, created));
     const crdReleases = stack.releases.filter(({ lifecycle }) => lifecycle === "crds");
     created.push(...crdReleases.map((release) => this.#createRelease(release, [...created])));
@@ -97,7 +73,7 @@ export class ClusterApps extends Component {
     objects: KubernetesObject[],
     after: readonly pulumi.Resource[],
   ) {
-    const opts = { ...this.#providerOptions, dependsOn: [...after] };
+    const opts = { ...this.childOptions, dependsOn: [...after] };
     return objects.length > 0 ? [new KubernetesObjects(name, { objects }, opts)] : [];
   }
 
@@ -111,7 +87,7 @@ export class ClusterApps extends Component {
     const identities = objects.map(identityOf);
     const hasWork = observed.missingObjects?.some((missing) => identities.includes(missing));
     const task = { kind: "objects", objects } as const;
-    const dependsOn = after.length > 0 ? [...after] : this.childOptions.dependsOn;
+    const dependsOn = [...after];
     return [new AppStep(name, { task, kubeconfig, hasWork }, { parent: this, dependsOn })];
   }
 
@@ -143,7 +119,7 @@ export class ClusterApps extends Component {
     const component = new HelmRelease(
       key,
       { release, charts: stack, kubeconfig, observed: observed.releases.get(key) },
-      { ...this.#providerOptions, dependsOn },
+      { ...this.childOptions, dependsOn },
     );
     this.#createAfterObjects(release, component);
     return component;
@@ -160,7 +136,7 @@ export class ClusterApps extends Component {
     if (objects.length === 0) return;
 
     if (release.lifecycle === "managed") {
-      const opts = { ...this.#providerOptions, dependsOn };
+      const opts = { ...this.childOptions, dependsOn };
       new KubernetesObjects(`${key}-after`, { objects, wait: true }, opts);
       return;
     }

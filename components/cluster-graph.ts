@@ -1,3 +1,4 @@
+import { setImmediate } from "node:timers/promises";
 import * as pulumi from "@pulumi/pulumi";
 import { talosconfigFor } from "../clients/credentials.ts";
 import { kubernetesCredentials } from "../config/certificates.ts";
@@ -11,38 +12,73 @@ import { Bootstrap } from "./bootstrap.ts";
 import { ClusterApps } from "./cluster-apps.ts";
 import { ClusterSecrets } from "./cluster-secrets.ts";
 import { Kubeconfig } from "./kubeconfig.ts";
+import { KubernetesProvider } from "./kubernetes-provider.ts";
 import { reportPlan } from "./report.ts";
 import { Schematic } from "./schematic.ts";
 import { StepGraph } from "./step-graph.ts";
 import { TalosNode } from "./talos-node.ts";
 
-/** The children of a `TalosCluster`, which are created once the plan is known. */
-export class ClusterGraph {
+/** The outputs of a `TalosCluster`. */
+export interface ClusterOutputs {
   readonly kubeconfig: pulumi.Output<string>;
   readonly talosconfig: pulumi.Output<string>;
   readonly etcdSnapshot: pulumi.Output<string>;
+}
 
+/** What the apps need to reach the Kubernetes API. */
+interface ApiAccess {
+  readonly kubeconfig: Kubeconfig;
+  readonly provider: KubernetesProvider;
+}
+
+/**
+ * The children of a `TalosCluster`, which are created once the plan is known.
+ *
+ * Pulumi sends a resource to its engine only when the event loop runs. So this class pauses between
+ * resources, and the engine works on the first ones while the program constructs the rest.
+ */
+export class ClusterGraph {
   readonly #parent: pulumi.Resource;
   readonly #args: PlannedStack;
   readonly #secrets: ClusterSecrets;
+  readonly #steps: StepGraph;
 
   constructor(name: string, args: PlannedStack, parent: pulumi.Resource) {
-    const { bundle, backupDir, clusterName } = args.stack;
     this.#parent = parent;
     this.#args = args;
-    this.#secrets = new ClusterSecrets("secrets", { bundle }, { parent: this.#parent });
-
-    const steps = new StepGraph(name, {
+    this.#secrets = new ClusterSecrets("secrets", { bundle: args.stack.bundle }, { parent });
+    this.#steps = new StepGraph(name, {
       ...args,
       credentials: this.#secrets.forStack,
       prerequisites: this.#createSchematics().map(({ verified }) => verified),
     });
-    this.kubeconfig = this.#createCluster(steps).forUsers;
-    this.talosconfig = this.#createTalosconfig();
-    this.etcdSnapshot = steps.finished.apply(
-      () => snapshotsIn(backupDir, clusterName).newest()?.path ?? "",
-    );
+  }
+
+  /** Creates the nodes and the apps. Call it once. */
+  async create(): Promise<ClusterOutputs> {
+    const { backupDir, clusterName } = this.#args.stack;
+    const steps = this.#steps;
+    const opts = { parent: this.#parent };
+
+    const earlyAccess = await this.#connectIfUnchanged();
+    const nodeSteps = await this.#createNodes();
+    const bootstrap = new Bootstrap("bootstrap", { steps }, opts).step;
+    const access = earlyAccess ?? this.#connect([bootstrap]);
+    await setImmediate();
+
+    const { cni } = this.#createApps(access, bootstrap, nodeSteps);
+    steps.create("ready", { ...opts, dependsOn: cni ? [cni] : [] });
+    // This step runs once, for the first etcd snapshot. Upgrades take their own snapshots.
+    steps.create("backup", { ...opts, ignoreChanges: ["stdin"] });
     if (pulumi.runtime.isDryRun()) steps.onRecorded((recorded) => this.#reportPreview(recorded));
+
+    return {
+      kubeconfig: access.kubeconfig.forUsers,
+      talosconfig: this.#createTalosconfig(),
+      etcdSnapshot: steps.snapshotsTaken.apply(
+        () => snapshotsIn(backupDir, clusterName).newest()?.path ?? "",
+      ),
+    };
   }
 
   #createSchematics(): Schematic[] {
@@ -56,39 +92,56 @@ export class ClusterGraph {
     );
   }
 
-  #createCluster(steps: StepGraph): Kubeconfig {
-    const { stack, apps } = this.#args;
+  /**
+   * Connects to the Kubernetes API at once if this run leaves the control plane unchanged. The
+   * provider's plugin, which is slow to start, then starts while the nodes are being constructed.
+   */
+  async #connectIfUnchanged(): Promise<ApiAccess | undefined> {
+    if (this.#args.observed.api.state !== "ready" || this.#steps.hasWorkUpTo("bootstrap"))
+      return undefined;
+    const access = this.#connect([]);
+    await access.kubeconfig.registered;
+    // Await a call to the engine, so that the provider's registration is sent first.
+    await pulumi.log.debug("Starting the Kubernetes provider");
+    return access;
+  }
+
+  #connect(dependsOn: pulumi.Resource[]): ApiAccess {
+    const { stack, apps: observed } = this.#args;
+    const kubeconfig = this.#createKubeconfig(dependsOn);
+    const provider = new KubernetesProvider(
+      "kubernetes",
+      { stack, observed, clusterId: stack.bundle.cluster.id, kubeconfig: kubeconfig.forStack },
+      { parent: this.#parent },
+    );
+    return { kubeconfig, provider };
+  }
+
+  /** Creates the steps that change nodes. Returns each node's last step. */
+  async #createNodes(): Promise<pulumi.Resource[]> {
+    const steps = this.#steps;
     const opts = { parent: this.#parent };
+    const nodes = new Map<string, TalosNode>();
+    // The run's log has to exist before the first step starts.
+    if (!pulumi.runtime.isDryRun()) await this.#showProgress(nodes);
+
     // The cluster-wide steps: repair unhealthy nodes, and upgrade Kubernetes.
     steps.create("repair", opts);
     steps.create("kubernetes", opts);
-    const nodes = new Map(
-      stack.nodes.map((node) => [
-        node.hostname,
-        new TalosNode(node.hostname, { node, steps }, opts),
-      ]),
-    );
-    const nodeSteps = [...nodes.values()].map(({ configured }) => configured);
-    if (!pulumi.runtime.isDryRun()) void this.#showProgress(nodes);
-    const bootstrap = new Bootstrap("bootstrap", { steps }, opts).step;
+    for (const node of this.#args.stack.nodes) {
+      await setImmediate();
+      nodes.set(node.hostname, new TalosNode(node.hostname, { node, steps }, opts));
+    }
+    return [...nodes.values()].map(({ configured }) => configured);
+  }
 
-    const kubeconfig = this.#createKubeconfig(bootstrap);
-    const { cni } = new ClusterApps(
+  #createApps(access: ApiAccess, bootstrap: pulumi.Resource, nodeSteps: pulumi.Resource[]) {
+    const { stack, apps: observed } = this.#args;
+    return new ClusterApps(
       "apps",
-      {
-        stack,
-        clusterId: stack.bundle.cluster.id,
-        kubeconfig: kubeconfig.forStack,
-        observed: apps,
-        nodeSteps,
-      },
-      { ...opts, dependsOn: bootstrap },
+      { stack, observed, kubeconfig: access.kubeconfig.forStack, bootstrap, nodeSteps },
+      { parent: this.#parent, provider: access.provider },
     );
-
-    steps.create("ready", { ...opts, dependsOn: cni ? [cni] : [] });
-    // This step runs once, for the first etcd snapshot. Upgrades take their own snapshots.
-    steps.create("backup", { ...opts, ignoreChanges: ["stdin"] });
-    return kubeconfig;
   }
 
   /** Starts the progress display. Its module is imported on demand: a preview does not use it. */
@@ -97,7 +150,7 @@ export class ClusterGraph {
     followRun(this.#args.declared, this.#args, { cluster: this.#parent, nodes });
   }
 
-  #createKubeconfig(bootstrap: pulumi.Resource): Kubeconfig {
+  #createKubeconfig(dependsOn: pulumi.Resource[]): Kubeconfig {
     const { stack, declared, observed } = this.#args;
     // Sort by hostname, as the etcd bootstrap does, so that every run picks the same node.
     const controlPlane = sortByHostname(stack.nodes.filter(isControlPlane));
@@ -115,7 +168,7 @@ export class ClusterGraph {
         apiServer,
         previewCredentials: isLivePreview ? () => kubernetesCredentials(stack.bundle) : undefined,
       },
-      { parent: this.#parent, dependsOn: bootstrap },
+      { parent: this.#parent, dependsOn },
     );
   }
 

@@ -3,6 +3,7 @@ import * as talos from "@pulumiverse/talos";
 import { type Credentials, kubeconfigFor } from "../clients/credentials.ts";
 import { apiServerUrl } from "../clients/kubernetes.ts";
 import { Component } from "./component.ts";
+import { omitUnsetProperties } from "./unset-properties.ts";
 
 /** The arguments of {@link Kubeconfig}. */
 export interface KubeconfigArgs {
@@ -32,12 +33,17 @@ export class Kubeconfig extends Component {
    * cluster's endpoint may not work until the CNI is installed.
    */
   readonly forStack: pulumi.Output<string>;
+  /** Resolves once the engine has registered the certificate, even if that is still unknown. */
+  readonly registered: Promise<unknown>;
 
   constructor(name: string, args: KubeconfigArgs, opts?: pulumi.ComponentResourceOptions) {
     super("Kubeconfig", name, opts);
-    const credentials = pulumi.secret(this.#issueCredentials(name, args));
+    const { urn, issued } = this.#issueCredentials(name, args);
+    this.registered = new Promise((resolve) => urn.apply(resolve));
     const forServer = (server: string) =>
-      credentials.apply((issued) => kubeconfigFor(args.clusterName, server, issued));
+      pulumi
+        .secret(issued)
+        .apply((credentials) => kubeconfigFor(args.clusterName, server, credentials));
     this.forUsers = forServer(args.endpoint);
     this.forStack = forServer(apiServerUrl(args.apiServer));
     this.registerOutputs();
@@ -60,15 +66,21 @@ export class Kubeconfig extends Component {
     const { urn, kubernetesClientConfiguration } = new talos.cluster.Kubeconfig(
       name,
       { node, endpoint: node, clientConfiguration },
-      // The provider keeps a certificate until it is about to expire, even after a CA rotation.
-      { ...this.childOptions, replaceOnChanges: ["clientConfiguration"], hooks: { beforeCreate } },
+      {
+        ...this.childOptions,
+        // The provider keeps a certificate until it is about to expire, even after a CA rotation.
+        replaceOnChanges: ["clientConfiguration"],
+        hooks: { beforeCreate },
+        transformations: [omitUnsetProperties("kubernetesClientConfiguration")],
+      },
     );
     const fromNode = kubernetesClientConfiguration.apply((issued) => ({
       ca: issued.caCertificate,
       crt: issued.clientCertificate,
       key: issued.clientKey,
     }));
-    if (!previewCredentials) return fromNode;
-    return urn.apply(() => (isNew ? pulumi.output(previewCredentials()) : fromNode));
+    if (!previewCredentials) return { urn, issued: fromNode };
+    const issued = urn.apply(() => (isNew ? pulumi.output(previewCredentials()) : fromNode));
+    return { urn, issued };
   }
 }

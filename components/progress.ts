@@ -34,7 +34,7 @@ const refreshIntervalMs = 500;
  */
 export interface ProgressRows {
   readonly cluster: pulumi.Resource;
-  /** By hostname. */
+  /** By hostname. Nodes may be added later. */
   readonly nodes: ReadonlyMap<string, pulumi.Resource>;
 }
 

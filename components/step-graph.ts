@@ -36,7 +36,8 @@ type StepOptions = Pick<pulumi.CustomResourceOptions, "parent" | "protect" | "ig
 export class StepGraph {
   readonly #args: StepGraphArgs;
   readonly #steps: ReadonlyMap<string, Step>;
-  readonly #commands = new Map<string, Command>();
+  /** Each step's `Command`, which may be created after those that wait for it. */
+  readonly #commands = new Map<string, PromiseWithResolvers<Command>>();
   /**
    * Each step's previous input and result from Pulumi's state, by resource name. A step that will
    * not run has no entry, and a new step has the value `undefined`.
@@ -49,6 +50,8 @@ export class StepGraph {
     this.#steps = new Map(
       stepsOf(args.declared, args.plan, randomUUID()).map((step) => [step.name, step]),
     );
+    for (const stepName of this.#steps.keys())
+      this.#commands.set(stepName, Promise.withResolvers());
     this.#hooks = pulumi.runtime.isDryRun()
       ? [
           new pulumi.ResourceHook(`${name}-record`, (event) => this.#readPreviousRun(event), {
@@ -58,15 +61,12 @@ export class StepGraph {
       : [];
   }
 
-  /**
-   * Creates the `Command` for the named step. Steps may be created in any order, but all in the
-   * same event loop tick, because their dependencies are looked up right afterwards.
-   */
+  /** Creates the `Command` for the named step. Every step must be created, in any order. */
   create(stepName: string, { dependsOn = [], ignoreChanges = [], ...opts }: StepOptions): Command {
     const step = this.#steps.get(stepName) as Step;
-    const predecessors = () =>
+    const predecessors =
       step.after.length > 0
-        ? step.after.map((name) => this.#commands.get(name) as Command)
+        ? step.after.map((name) => this.#commandOf(name).promise)
         : this.#args.prerequisites;
 
     // The approval is what the plan allows this step to do. It is passed in the variable RUN.
@@ -76,26 +76,41 @@ export class StepGraph {
     const inputs = { ...this.#inputsOf(step), environment };
     const resource = new Command(stepName, inputs, {
       ...opts,
-      dependsOn: Promise.resolve().then<pulumi.Input<pulumi.Resource>[], never>(() => [
-        ...predecessors(),
-        ...dependsOn,
-      ]),
+      dependsOn: [...predecessors, ...dependsOn],
       ...run,
       ignoreChanges: [...run.ignoreChanges, ...ignoreChanges],
       hooks: { beforeCreate: this.#hooks, beforeUpdate: this.#hooks },
-      transformations: [omitUnsetProperties("stdout")],
+      transformations: [
+        mayTakeSnapshot(step) ? omitUnsetProperties("stdout") : omitUnsetProperties(),
+      ],
     });
-    this.#commands.set(stepName, resource);
+    this.#commandOf(stepName).resolve(resource);
     return resource;
+  }
+
+  /** Whether the plan has work for the named step, or for any step that it waits for. */
+  hasWorkUpTo(stepName: string): boolean {
+    const { approval, after } = this.#steps.get(stepName) as Step;
+    return approval !== undefined || after.some((name) => this.hasWorkUpTo(name));
+  }
+
+  #commandOf(stepName: string) {
+    return this.#commands.get(stepName) as PromiseWithResolvers<Command>;
+  }
+
+  /** Returns one output of each of these steps. */
+  #outputsOf(steps: readonly Step[], output: "urn" | "stdout"): pulumi.Output<string[]> {
+    const commands = steps.map(({ name }) => this.#commandOf(name).promise);
+    return pulumi.all(commands.map((promise) => promise.then((command) => command[output])));
   }
 
   #inputsOf({ input }: Step) {
     const { cluster } = this.#args.declared;
     return {
-      create: onlyRunsPlannedWork(input)
-        ? `[ -z "$RUN" ] || ${stepCommands.node}`
-        : stepCommands.node,
-      update: stepCommands.node,
+      // Without `update`, an update runs `create` again.
+      ...(onlyRunsPlannedWork(input)
+        ? { create: `[ -z "$RUN" ] || ${stepCommands.node}`, update: stepCommands.node }
+        : { create: stepCommands.node }),
       // Standard output holds the step's JSON result, so only standard error is displayed.
       logging: "stderr" as const,
       stdin: pulumi
@@ -121,7 +136,7 @@ export class StepGraph {
 
   /** In a preview: calls back with each step's last successful run, once all are registered. */
   onRecorded(callback: (steps: RecordedStep[]) => void): void {
-    pulumi.all([...this.#commands.values()].map(({ urn }) => urn)).apply(() => {
+    this.#outputsOf([...this.#steps.values()], "urn").apply(() => {
       const recorded = [...this.#steps.values()].flatMap(({ name, input }) => {
         return this.#recorded.has(name) ? (this.#recorded.get(name) ?? []) : { input };
       });
@@ -130,10 +145,15 @@ export class StepGraph {
   }
 
   /**
-   * An output that resolves once every step has run. In a preview, it is unknown if any step is
-   * going to run.
+   * An output that resolves once every step that may take an etcd snapshot has run. In a preview,
+   * it is unknown if any of them is going to run.
    */
-  get finished(): pulumi.Output<unknown> {
-    return pulumi.unsecret(pulumi.all([...this.#commands.values()].map(({ stdout }) => stdout)));
+  get snapshotsTaken(): pulumi.Output<unknown> {
+    const steps = [...this.#steps.values()].filter(mayTakeSnapshot);
+    return pulumi.unsecret(this.#outputsOf(steps, "stdout"));
   }
 }
+
+/** Without planned work, the Kubernetes step may still finish an upgrade of kube-proxy. */
+const mayTakeSnapshot = ({ input, approval }: Step) =>
+  approval !== undefined || input.kind === "backup" || input.kind === "kubernetes";

@@ -1,6 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
 import type { PlannedStack } from "../rollout/plan-stack.ts";
-import type { ClusterGraph } from "./cluster-graph.ts";
+import type { ClusterOutputs } from "./cluster-graph.ts";
 import type { LoadedStack } from "./load-stack.ts";
 
 /** The arguments of a {@link TalosCluster}. */
@@ -29,7 +29,7 @@ export class TalosCluster extends pulumi.ComponentResource {
   /** The path of the newest etcd snapshot, relative to the project. */
   readonly etcdSnapshot: pulumi.Output<string>;
 
-  readonly #graph: Promise<ClusterGraph>;
+  readonly #graph: Promise<ClusterOutputs>;
 
   constructor(name: string, { stack }: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
     const providers = [...stack.providers];
@@ -48,10 +48,10 @@ export class TalosCluster extends pulumi.ComponentResource {
     this.registerOutputs({ kubeconfig: this.kubeconfig, talosconfig: this.talosconfig });
   }
 
-  async #createGraph(name: string, planning: Promise<PlannedStack>): Promise<ClusterGraph> {
+  async #createGraph(name: string, planning: Promise<PlannedStack>): Promise<ClusterOutputs> {
     // A static import would delay `loadStack`. This one runs while the cluster is being read.
     const [planned, { ClusterGraph }] = await Promise.all([planning, import("./cluster-graph.ts")]);
-    return new ClusterGraph(name, planned, this);
+    return new ClusterGraph(name, planned, this).create();
   }
 
   async #plan(stack: LoadedStack, opts?: pulumi.ComponentResourceOptions): Promise<PlannedStack> {

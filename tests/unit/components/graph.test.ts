@@ -5,6 +5,7 @@
  * has work to do, which makes Pulumi run it. The tests run in order, and later ones edit `stack`.
  */
 
+import { setImmediate } from "node:timers/promises";
 import * as pulumi from "@pulumi/pulumi";
 import type {
   RegisterResourceRequest,
@@ -149,12 +150,15 @@ async function register(
   registrations.clear();
   const declared = declare(stack);
   const planned = { stack, declared, observed, apps, plan: plan(declared, observed) };
-  new TalosCluster("home", { stack: { ...stack, providers: [], plan: async () => planned } });
-  await vi.dynamicImportSettled();
+  const loaded = { ...stack, providers: [], plan: async () => planned };
+  const { kubeconfig } = new TalosCluster("home", { stack: loaded });
+  // The outputs resolve only after all of the children have been constructed.
+  await new Promise((resolve) => kubeconfig.apply(resolve));
   let seen = -1;
   while (seen !== registrations.size) {
     seen = registrations.size;
     await (settings as unknown as { waitForRPCs(): Promise<void> }).waitForRPCs();
+    await setImmediate();
   }
 }
 
@@ -239,7 +243,7 @@ test("the Kubernetes provider waits for an API server that takes a minute to ans
   });
 
   const credentials = { ca: "", crt: "", key: "" };
-  const { kubeClientSettings } = JSON.parse(registrationOf("apps-kubernetes (provider)").inputs);
+  const { kubeClientSettings } = JSON.parse(registrationOf("kubernetes (provider)").inputs);
   const connected = connectProvider({
     "kubernetes:config:kubeconfig": kubeconfigFor("home", "https://127.0.0.1:6443", credentials),
     "kubernetes:config:kubeClientSettings": kubeClientSettings,
@@ -248,15 +252,32 @@ test("the Kubernetes provider waits for an API server that takes a minute to ans
 });
 
 describe("the order", () => {
-  const chain = [
-    ...["repair", "c1-talos", "c2-talos", "c3-talos", "kubernetes", "c1-config"],
-    ...["c2-config", "c3-config", "bootstrap"],
-    ...["kubeconfig", "apps-kubernetes (provider)", "kube-system/cilium", "web/site", "Secret/s"],
-  ];
-
-  test("unhealthy nodes are repaired first, then control plane nodes change one at a time", () => {
+  function expectChain(...chain: string[]): void {
     for (const [index, name] of chain.slice(1).entries())
       expect(waitsFor(name, chain[index] as string), `${name} after ${chain[index]}`).toBe(true);
+  }
+
+  test("unhealthy nodes are repaired first, then control plane nodes change one at a time", () => {
+    expectChain("repair", "c1-talos", "c2-talos", "c3-talos", "kubernetes", "c1-config");
+    expectChain("c1-config", "c2-config", "c3-config", "bootstrap");
+  });
+
+  test("apps wait for the control plane, although their provider starts earlier", () => {
+    expectChain("bootstrap", "Namespace/web", "kube-system/cilium", "web/site", "Secret/s");
+    expectChain("kubeconfig", "kubernetes (provider)", "Namespace/web");
+    expect(waitsFor("kubeconfig", "repair")).toBe(false);
+  });
+
+  test.each<[string, () => Observed]>([
+    ["a control plane node changes", () => observedCluster("c1")],
+    [
+      "the API is unreachable",
+      () => ({ ...observedCluster(), api: { state: "unknown", reason: "" } }),
+    ],
+  ])("the kubeconfig waits for the control plane if %s", async (_, observe) => {
+    onTestFinished(() => register());
+    await register(observe());
+    expectChain("bootstrap", "kubeconfig", "kubernetes (provider)");
   });
 
   test("the etcd bootstrap does not wait for workers", () => {
@@ -272,6 +293,11 @@ describe("the order", () => {
     for (const name of ["ready", "web/site"]) expect(waitsFor(name, "w3-config"), name).toBe(true);
     expect(waitsFor("ready", "kube-system/cilium")).toBe(true);
   });
+});
+
+test("every component has a type in phoebe's package", () => {
+  for (const [name, { type, custom }] of registrations)
+    if (!custom) expect(type, name).toMatch(/^phoebe:index:\w+$/);
 });
 
 test("no deletion touches the cluster, and its bootstrap is protected", () => {
