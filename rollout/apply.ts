@@ -185,7 +185,10 @@ async function finishUnchanged(context: Context, step: NodeStep, round: Round): 
   const { node, observed } = round;
   if (step.kind === "config" && isControlPlane(node) && nodeObjectOf(observed, node))
     await assertComponentsStart(context, node);
-  return recordFinalConfig(context, step, round, node.machineConfig);
+  // While the Kubernetes upgrade is held, the node keeps a config with older versions.
+  const observedNode = observed.nodes.get(node.hostname);
+  const config = observedNode?.state === "configured" ? observedNode.active : node.machineConfig;
+  return recordFinalConfig(context, step, round, config);
 }
 
 async function planRound(context: Context, step: NodeStep): Promise<Round> {

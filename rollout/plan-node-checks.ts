@@ -9,7 +9,7 @@ import {
   minorOf,
 } from "../config/versions.ts";
 import { findMoveRefusals } from "./addresses.ts";
-import { configHashesOf, generationOf, imageIdOf, recordedImageOf } from "./annotations.ts";
+import { configHashesOf, imageIdOf, recordedImageOf } from "./annotations.ts";
 import { hashProtectedSettings, protectedChanges } from "./config-changes.ts";
 import { findLostVolumeKeys } from "./config-removals.ts";
 import type { NodeSpec } from "./declared.ts";
@@ -144,9 +144,8 @@ export function findImageDrift(
   if (!kubeNode || !runsOtherImage(node, observedNode)) return [];
   if (recordedImageOf(kubeNode) !== imageIdOf(node) || overwriteDrift.includes(node.hostname))
     return [];
-  // A reinstalled machine may boot an older Talos from its disk. A newer one is reported elsewhere.
-  if (node.generation > generationOf(kubeNode) || isOlder(node.talosVersion, talosVersion))
-    return [];
+  // `findNewerVersions` reports a newer version, which no consent can undo.
+  if (isOlder(node.talosVersion, talosVersion)) return [];
   return [
     `it was changed outside phoebe to Talos ${talosVersion} with the schematic ` +
       `${schematicId.slice(0, 12) || "of a custom image"}. Undoing that needs a reboot. ` +

@@ -2,7 +2,6 @@
 
 import pMap from "p-map";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
-import type { SystemState } from "../../clients/talos.ts";
 import { annotate, configHashesOf, generationOf, imageIdOf, isUnverified } from "../annotations.ts";
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
@@ -22,7 +21,7 @@ import { changedOsSettings } from "../os-settings.ts";
 import type { NodeEntry } from "../steps.ts";
 import { attempt, retryIfAny, waitFor } from "../wait.ts";
 import { assertInstalled } from "./install.ts";
-import { applyNodeMetadata, resumeVerification, verifyConfig } from "./verify.ts";
+import { applyNodeMetadata, readSystemState, resumeVerification, verifyConfig } from "./verify.ts";
 
 /**
  * Waits until every unpaused node is Ready. Then verifies the new nodes, and those that are still
@@ -97,9 +96,7 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
  * for. Then records its config on the Node.
  */
 async function verifyNewNode(context: Context, node: NodeEntry): Promise<void> {
-  const [system] = (await waitFor(context, nameOf(node), () =>
-    context.talos.systemStates([node.address]),
-  )) as [SystemState];
+  const system = await readSystemState(context, node);
   const { active } = system;
   const osSettings = changedOsSettings("", active);
   if (osSettings.length > 0) await verifyConfig(context, node, { config: active, osSettings });

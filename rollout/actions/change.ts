@@ -189,10 +189,7 @@ async function recordPendingChange(
         state.inherited?.inventory ??
         (canTakeInventory ? await takeInventory(context, api, node, kubeNode) : undefined),
     };
-    await annotate(api, kubeNode, {
-      unverified: JSON.stringify(pending),
-      configHashes: extendHashes(kubeNode, observedNode.active, request.configs),
-    });
+    await annotate(api, kubeNode, annotationsFor(pending, kubeNode, observedNode, request));
     state.isRecorded = true;
   });
 }
@@ -213,11 +210,23 @@ function recordFailedChange(
       ...earlier,
       ...describeChange(observedNode, request, earlier),
     };
-    return {
-      unverified: JSON.stringify(pending),
-      configHashes: extendHashes(kubeNode, observedNode.active, request.configs),
-    };
+    return annotationsFor(pending, kubeNode, observedNode, request);
   });
+}
+
+/** Marks a Node as unverified, and keeps the change from looking like a manual one. */
+function annotationsFor(
+  pending: PendingChange,
+  kubeNode: KubernetesNode,
+  { active }: ConfiguredNode,
+  { disruption, configs }: ChangeRequest,
+): AnnotationUpdate {
+  return {
+    unverified: JSON.stringify(pending),
+    configHashes: extendHashes(kubeNode, active, configs),
+    // Until an upgrade is verified, the node may run either image.
+    image: disruption === "upgrade" ? null : undefined,
+  };
 }
 
 /** Returns a change's kind and what it affects, including what an earlier one left unverified. */

@@ -39,6 +39,7 @@ import {
   type ExpectedState,
   verifyConfig,
   verifyNode,
+  verifyNoNewProblems,
   waitForReboot,
   warnOfUnrelated,
 } from "./verify.ts";
@@ -58,7 +59,7 @@ interface ConfigChange extends Target {
 
 /**
  * Applies a machine config to a running node and verifies it. If verification fails, the node is
- * rolled back, unless its previous config was broken too.
+ * rolled back, unless it was already failing and the change has not made that worse.
  *
  * @throws {RolloutError} If Talos rejects the config, a gate does not pass, or verification fails.
  */
@@ -233,6 +234,7 @@ async function verify(context: Context, change: ConfigChange, expected: Expected
     return verifyNode(context, node, { ...expected, ignoreClusterProblems: isHarmless });
 
   await verifyConfig(context, node, expected);
+  if (!isHarmless) await verifyNoNewProblems(context, node, problems, expected.timeoutSeconds);
   warnOfUnrelated(context, node, problems);
   // Remove the annotation that marks a change as in progress, if this process set it.
   await tryAnnotate(context, node, (kubeNode) =>

@@ -64,6 +64,8 @@ export async function installNode(
       : `installing Talos on ${node.hostname}, erasing ${node.installDisk}`,
   );
   context.report({ type: "phase", phase: "installing" });
+  // The machine may boot another Talos from its disk, which must not look like a manual change.
+  if (isReinstall) await tryAnnotate(context, node, () => ({ image: null }));
   await sendFirstConfig(context, node, machine.address, firstConfig);
   context.report({ type: "changed", change: { type: "install" } });
 
@@ -80,8 +82,6 @@ export async function installNode(
       // The user raised this counter to allow one reinstall. Recording it prevents a second.
       generation: String(node.generation),
       configHashes: hashProtectedSettings(firstConfig),
-      // The machine may boot another Talos from its disk, which is not a manual change.
-      image: null,
     }));
   }
   if (!existing) return "installing";

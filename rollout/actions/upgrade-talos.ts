@@ -1,5 +1,4 @@
 /** Brings a running node to the declared Talos version and schematic. */
-import type { SystemState } from "../../clients/talos.ts";
 import { imageIdOf } from "../annotations.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
@@ -9,7 +8,7 @@ import { mayHaveJoined, runsOtherImage } from "../observe.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../wait.ts";
 import { changeNode, NotAppliedError, type Target, tryAnnotate } from "./change.ts";
 import { isRebooting, persistActiveConfig } from "./send-config.ts";
-import { verifyNode, waitForReboot } from "./verify.ts";
+import { readSystemState, verifyNode, waitForReboot } from "./verify.ts";
 
 /**
  * Pulls the installer image, runs the safety checks, installs, reboots and verifies the node.
@@ -94,9 +93,7 @@ async function verifyUpgrade(context: Context, target: Target): Promise<void> {
     timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
     hint: node.kexec ? undefined : "If it hangs in its firmware, set reboot: kexec in its entry.",
   });
-  const [system] = (await waitFor(context, nameOf(node), () =>
-    context.talos.systemStates([node.address]),
-  )) as [SystemState];
+  const system = await readSystemState(context, node);
 
   // A node that booted its previous image is verified too, so that it is uncordoned.
   if (mayHaveJoined(observedNode))

@@ -6,19 +6,20 @@
 import { failedAs, RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
+import type { SystemState } from "../../clients/talos.ts";
 import type { ComponentFailure } from "../../clients/talos-diagnostics.ts";
 import { changedPathsOf, changesBetween } from "../../config/machine-config.ts";
 import { annotate, configHashesOf, patchNode, unverifiedOsSettingsOf } from "../annotations.ts";
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { findControlPlaneProblems } from "../control-plane-health.ts";
-import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
+import { isControlPlane, type NodeRef, type NodeSpec, nameOf, refOf } from "../declared.ts";
 import { reportUncordoned } from "../drain.ts";
 import { withGates } from "../gates.ts";
 import { versionIn } from "../kubernetes-versions.ts";
 import { assertHealthy, type HealthOptions, readIneffectiveSettings } from "../node-health.ts";
 import { nodeMetadataPatch } from "../node-metadata.ts";
-import { identify } from "../observe.ts";
+import { identify, observe } from "../observe.ts";
 import { reinstallAdvice } from "../plan-node.ts";
 import { describeWrongMachine } from "../plan-node-checks.ts";
 import { redactMessage } from "../redact.ts";
@@ -83,6 +84,31 @@ export async function waitForReboot(
   context.report({ type: "phase", phase: "rebooting" });
   await waitFor(context, `${nameOf(node)} to come back`, check, options);
   context.report({ type: "changed", change: { type: "reboot" } });
+}
+
+/** Reads a node's Talos image and configs. It retries until the node answers. */
+export async function readSystemState(context: Context, node: NodeRef): Promise<SystemState> {
+  const read = () => context.talos.systemStates([node.address]);
+  return (await waitFor(context, nameOf(node), read))[0] as SystemState;
+}
+
+/** Waits until a node that was already unhealthy has no problems other than the known ones. */
+export function verifyNoNewProblems(
+  context: Context,
+  node: NodeRef,
+  known: readonly string[],
+  timeoutSeconds: number | undefined,
+): Promise<void> {
+  const check = async () => {
+    const { nodes } = await observe(context, [{ ...refOf(node), inDetail: true }]);
+    const current = nodes.get(node.hostname);
+    if (current?.state !== "configured") throw new RetryableError(`it is ${current?.state}`);
+    retryIfAny(current.details?.problems.filter((problem) => !known.includes(problem)) ?? []);
+  };
+  return waitFor(context, `${nameOf(node)} to recover`, check, {
+    helpTopic: "unhealthy",
+    timeoutSeconds,
+  });
 }
 
 /**

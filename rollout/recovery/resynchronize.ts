@@ -4,8 +4,8 @@ import pMap from "p-map";
 import { changesBetween } from "../../config/machine-config.ts";
 import { recordConfig } from "../actions/await-ready.ts";
 import { rebootNode, selectNodes } from "../actions/reboot.ts";
-import { resumeVerification } from "../actions/verify.ts";
-import { annotate, pendingChangeOf } from "../annotations.ts";
+import { readSystemState, resumeVerification } from "../actions/verify.ts";
+import { annotate, imageIdOf, pendingChangeOf } from "../annotations.ts";
 import type { Context } from "../context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
 import { getNode, withApi } from "../kubernetes.ts";
@@ -77,19 +77,18 @@ function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): P
     if (kubeNode)
       await annotate(api, kubeNode, {
         cordoned: null,
+        image: null,
         unverified: isOfThisRestore ? undefined : null,
       });
   });
 }
 
 /**
- * Annotates the Node with the hash of its config, if that is the declared one. The snapshot has
- * older hashes, against which the edits made since then would look like drift.
+ * Annotates the Node with its image and its config's hash, if the config is the declared one. The
+ * snapshot has older values, against which the changes made since then would look like drift.
  */
 async function recordIfDeclared(context: Context, node: NodeSpec): Promise<void> {
-  const { active } = await waitFor(context, nameOf(node), () =>
-    context.talos.configs(node.address),
-  );
-  if (changesBetween(active, node.machineConfig).length === 0)
-    await recordConfig(context, node, active);
+  const system = await readSystemState(context, node);
+  if (changesBetween(system.active, node.machineConfig).length === 0)
+    await recordConfig(context, node, system.active, imageIdOf(system));
 }

@@ -16,8 +16,8 @@ beforeAll(async () => {
 }, 300_000);
 
 /**
- * The baseline: one resource for each plugin that phoebe uses. With NODES, it also has the least
- * that Pulumi needs for that many nodes: a component and a command each, in a chain.
+ * The baseline: one resource for each plugin that phoebe uses. With NODES, it also has a component
+ * and a command for each of that many nodes, in a chain.
  */
 const plainProject = {
   "Pulumi.yaml": "name: plain\nruntime: { name: nodejs, options: { typescript: false } }\n",

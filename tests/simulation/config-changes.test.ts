@@ -208,6 +208,22 @@ describe("an old, unrelated fault", () => {
     await converge(sim);
   });
 
+  test("does not hide that a rollback has yet to take effect", async () => {
+    const sim = await Simulation.running();
+    const old = { name: "time", reason: "not synchronized" };
+    rewriteTalos("machineStatuses", (statuses) =>
+      statuses.map((status) => ({ ...status, unmetConditions: [...status.unmetConditions, old] })),
+    );
+    const { staticPodConfig } = sim.machine("c1");
+    sim.stack.patch("crashApiServer", "c1");
+    sim.before(
+      (call) => call.startsWith("applyConfig") && staticPodConfig.value?.breaks.apiServer === true,
+      () => sim.injectFor(200, "kubeletDown", "c1"),
+    );
+    expect((await sim.up()).error).toContain("was rolled back");
+    expect(sim.machine("c1").isHealthy).toBe(true);
+  });
+
   test("does not prevent the rollback of an edit that breaks another component", async () => {
     const sim = await Simulation.running();
     const old = { component: "kube-scheduler", instance: "old", error: "out of memory" };

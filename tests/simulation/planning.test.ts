@@ -116,6 +116,29 @@ describe("drift", () => {
     expect(await previewText(sim)).toContain("PHOEBE_OVERWRITE_DRIFT=c1");
   });
 
+  test("a failed schematic change is reverted without consent", async () => {
+    const sim = await smallCluster();
+    const { schematicId } = sim.stack;
+    const restoreDisk = sim.inject("losesDiskOnReboot", "c1");
+    sim.stack.schematicId = otherSchematic;
+    expect((await sim.up()).error).toContain("lacks the disk");
+    restoreDisk();
+    sim.stack.schematicId = schematicId;
+    await converge(sim);
+  });
+
+  test("an older Talos on a reinstalled machine is no manual change, even after a kill", async () => {
+    const sim = await Simulation.running();
+    sim.wipe("c3");
+    sim.wait(120);
+    sim.preinstallTalos("c3");
+    sim.stack.node("c3").generation = 2;
+    sim.after("applyConfig c3 maintenance", () => sim.kill());
+    await sim.up();
+    sim.wait(300);
+    await converge(sim);
+  });
+
   test("a manually rolled back node is upgraded to a later version without consent", async () => {
     const sim = await smallCluster();
     sim.upgradeByHand("c1", "v1.14.0");
@@ -426,7 +449,7 @@ describe("a paused node", () => {
   });
 
   test("in the control plane blocks a Kubernetes upgrade", async () => {
-    const sim = await Simulation.running({ workers: 1 });
+    const sim = await Simulation.running({ workers: 1, patches: ["sysctl"] });
     sim.stack.node("c3").paused = true;
     sim.stack.kubernetesVersion = "v1.36.0";
     expectStopped(await sim.up(), /c3: .*holds the Kubernetes upgrade back/);

@@ -35,6 +35,17 @@ async function expectRestored(sim: Simulation): Promise<void> {
   expect((await converge(sim)).changes).toEqual([]);
 }
 
+test("after restoring a snapshot from before an upgrade, a manual rollback is noticed", async () => {
+  const sim = await Simulation.running({ workers: 1 });
+  sim.stack.talosVersion = "v1.14.2";
+  await converge(sim);
+  await expectSuccess(loseQuorum(sim), sim.restore());
+
+  sim.upgradeByHand("w1", "v1.14.1");
+  sim.wait(120);
+  expectStopped(await sim.up(), "PHOEBE_OVERWRITE_DRIFT=w1");
+});
+
 describe("restore succeeds", () => {
   test("by wiping the survivor, installing the empty machines and rebooting workers", async () => {
     const sim = await clusterWithoutQuorum({ storage: "ceph" });
