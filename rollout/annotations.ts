@@ -43,8 +43,8 @@ export interface PendingChange {
   /** The ID of the process that began the change. */
   readonly operatorId: string;
   /**
-   * The ID of the `pulumi up` that began the change. Workers with the same run ID are allowed to be
-   * down at the same time.
+   * The ID of the `pulumi up` or the command that began the change. It is removed when the change
+   * fails. Workers with the same run ID are allowed to be down at the same time.
    */
   readonly runId?: string;
   /** The IDs of the changed volumes, kernel modules and sysctls, which have to take effect. */

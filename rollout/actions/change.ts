@@ -42,7 +42,7 @@ export interface Target {
   readonly isConfiguredAfterUpgrade?: boolean;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
-  /** The ID of the `pulumi up` that makes the change, if any. */
+  /** The ID of the `pulumi up` or the command that makes the change. */
   readonly runId: string | undefined;
 }
 

@@ -141,7 +141,9 @@ async function readTarget(context: Context, node: NodeSpec, peers: Target["peers
   if (roleIn(observedNode.active) !== node.role) throw refuse("its role is not the declared one");
 
   const wasUnverified = isUnverified(nodeObjectOf(observed, node));
-  return { node, observedNode, api: observed.api.state, wasUnverified, peers, runId: undefined };
+  // Other runs treat a change without a run ID as failed, and would remove its cordon.
+  const runId = context.thisProcess.id;
+  return { node, observedNode, api: observed.api.state, wasUnverified, peers, runId };
 }
 
 /** Fails if the reboot activated an image that an interrupted upgrade had installed. */

@@ -66,6 +66,18 @@ describe("a config that ends an outage, but does not take full effect,", () => {
   });
 });
 
+test("a second run that has to plan again leaves the cordon of phoebe reboot", async () => {
+  const sim = await Simulation.running();
+  sim.after(
+    () => sim.nodeObject("c3").metadata.annotations["phoebe.dev/unverified"] !== undefined,
+    () => {
+      sim.stack.patch("label", "c3");
+      sim.startConcurrentUp();
+    },
+  );
+  await sim.reboot("c3");
+});
+
 test("a rollback restores the config that was last read, without a later manual change", async () => {
   const sim = await smallCluster();
   sim.stack.kubernetesVersion = "v1.35.2";
