@@ -237,9 +237,13 @@ async function assertFactsUnchanged(
 
 /** Checks that every API server is still down, which is what allows skipping most gates. */
 async function assertOutage(context: Context, { address }: NodeRef): Promise<void> {
-  // The API server of an undeclared node may be serving.
-  const members = await orUnknown(context.talos.etcdMembers(address));
-  if (members) assertMembersDeclared(context, { members, talosEndpoint: address });
+  // The API server of an undeclared node may be serving. Only a running etcd can list such nodes,
+  // but without one, this node is already down and cannot be disrupted further.
+  const services = await context.talos.services(address);
+  if (services.some(({ name, state }) => name === "etcd" && state === "Running")) {
+    const members = await context.talos.etcdMembers(address);
+    assertMembersDeclared(context, { members, talosEndpoint: address });
+  }
   if (!(await areAllApiServersDown(context)))
     throw new StalePlanError("An API server is running again. Run this again.");
 }
