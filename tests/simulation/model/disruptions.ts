@@ -32,8 +32,9 @@ export class Disruptions {
   readonly #changes = new Map<Machine, Change>();
   /** The configs that processes replaced, and may roll back to. */
   readonly #replaced: { process: Process; machine: Machine; text?: string }[] = [];
-  /** The configs that manual changes replaced. */
-  readonly #replacedByHand: { machine: Machine; text?: string; at: number }[] = [];
+  /** The config that each machine had before each change, whoever made it. */
+  readonly #previousConfigs: { machine: Machine; process?: Process; text?: string; at: number }[] =
+    [];
   readonly #drainers = new Map<Machine, Process>();
 
   constructor(cluster: Cluster, report: (violation: string) => void) {
@@ -70,10 +71,18 @@ export class Disruptions {
     return change.process.run !== process.run && this.#cluster.scheduler.now - change.at < 2;
   }
 
-  /** Records a manual config change. Call it before the machine gets the new config. */
-  noteManualChange(machine: Machine): void {
+  /**
+   * Records that a machine is about to get a config, from a process or by hand. Talos has no
+   * conditional apply. If another change follows a process's last read of the config, the process
+   * overwrites that change unseen, and may roll back to what it had read.
+   */
+  noteApply(machine: Machine, process?: Process): void {
+    const unseen = this.#previousConfigs.filter(
+      (old) => old.machine === machine && old.process !== process && this.#isRecent(old.at),
+    );
+    if (process) for (const { text } of unseen) this.#replaced.push({ process, machine, text });
     const at = this.#cluster.scheduler.now;
-    this.#replacedByHand.push({ machine, text: machine.active?.text, at });
+    this.#previousConfigs.push({ machine, process, text: machine.active?.text, at });
   }
 
   noteChange(process: Process, machine: Machine): Change {
@@ -86,13 +95,7 @@ export class Disruptions {
         ? last
         : { process, hadDataDisk, wasBroken: machine.isBrokenByConfig, at: 0 };
     change.at = this.#cluster.scheduler.now;
-    // Talos has no conditional apply. If a manual change follows phoebe's last read of the config,
-    // phoebe overwrites it unseen, and rolls back to what it had read.
-    const unseen = this.#replacedByHand.filter(
-      (old) => old.machine === machine && this.#isRecent(old.at),
-    );
-    for (const { text } of [{ text: machine.active?.text }, ...unseen])
-      this.#replaced.push({ process, machine, text });
+    this.#replaced.push({ process, machine, text: machine.active?.text });
     this.#changes.set(machine, change);
     return change;
   }
@@ -101,13 +104,24 @@ export class Disruptions {
   check(process: Process, machine: Machine, kind: DisruptionKind): void {
     if (machine.isControlPlane) this.#checkQuorum(process, machine, kind);
 
-    const isOutage = machine.isControlPlane && this.isOutage;
+    const isOutage =
+      machine.isControlPlane && (this.isOutage || this.#seemsOutage(process, machine));
     if (kind !== "rollback" && !isOutage) this.#checkApiGates(process, machine, kind);
     const change = this.noteChange(process, machine);
     change.kind = kind;
     change.disruptedAt = change.at;
     // Each reboot needs its own storage check.
     if (kind !== "restart") process.storageCheckedAt = undefined;
+  }
+
+  /**
+   * Whether only undeclared nodes serve the API. A node without etcd cannot list them, and changing
+   * it does no harm, because it is already down.
+   */
+  #seemsOutage({ run }: Process, machine: Machine): boolean {
+    const isServing = ({ address }: { address: string }) =>
+      this.#cluster.machineAt(address)?.apiServer.value;
+    return !machine.etcd.value && !run.declared.cluster.controlPlane.some(isServing);
   }
 
   /** Checks what needs the Kubernetes API: the Lease, other nodes' health, storage and drain. */

@@ -69,7 +69,8 @@ export class Oracle {
     if (machine.etcdData === "otherCluster" && config.role === "controlplane") {
       this.report(`bootstrap: ${hostname} starts with another cluster's etcd data`);
     }
-    this.#checkKubeletSkew(machine, config);
+    // A new cluster has no Lease, so a second operator can give it other versions meanwhile.
+    if (!process.run.isBringUp) this.#checkKubeletSkew(machine, config);
     this.protectedDrift.delete(machine);
   }
 
@@ -82,9 +83,10 @@ export class Oracle {
     if (mode !== "try" && config.breaks.access && machine.bootConfig) {
       this.report(`try: ${hostname} permanently gets a config that locks the operator out`);
     }
+    const isRollback = this.#disruptions.isRollback(process, machine, config);
+    this.#disruptions.noteApply(machine, process);
     if (!this.#hasJoined(machine) || config.text === active.text) return;
 
-    const isRollback = this.#disruptions.isRollback(process, machine, config);
     if (!isRollback && !this.#disruptions.isRace(process, machine))
       this.#checkConfigChange(process, machine, active, config);
     if (isRollback) return;
@@ -100,7 +102,7 @@ export class Oracle {
 
   onManualApply(machine: Machine, config: MachineConfig, mode: string): void {
     if (mode === "staged") this.stagedByHand.set(machine, config);
-    else this.#disruptions.noteManualChange(machine);
+    else this.#disruptions.noteApply(machine);
   }
 
   onReboot(process: Process, machine: Machine): void {
