@@ -127,7 +127,7 @@ describe("drift", () => {
     await converge(sim);
   });
 
-  test("an older Talos on a reinstalled machine is no manual change, even after a kill", async () => {
+  test("an older Talos after a killed reinstall is no manual change", async () => {
     const sim = await Simulation.running();
     sim.wipe("c3");
     sim.wait(120);

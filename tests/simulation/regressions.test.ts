@@ -78,7 +78,7 @@ test("a second run that has to plan again leaves the cordon of phoebe reboot", a
   await sim.reboot("c3");
 });
 
-test("a rollback restores the config that was last read, without a later manual change", async () => {
+test("a rollback restores the last config read, without a later manual change", async () => {
   const sim = await smallCluster();
   sim.stack.kubernetesVersion = "v1.35.2";
   sim.stack.patch("unmatchedVolume", "w1");

@@ -35,7 +35,7 @@ async function expectRestored(sim: Simulation): Promise<void> {
   expect((await converge(sim)).changes).toEqual([]);
 }
 
-test("after restoring a snapshot from before an upgrade, a manual rollback is noticed", async () => {
+test("a manual rollback is noticed after restoring a pre-upgrade snapshot", async () => {
   const sim = await Simulation.running({ workers: 1 });
   sim.stack.talosVersion = "v1.14.2";
   await converge(sim);

@@ -77,12 +77,22 @@ export class Disruptions {
    * overwrites that change unseen, and may roll back to what it had read.
    */
   noteApply(machine: Machine, process?: Process): void {
-    const unseen = this.#previousConfigs.filter(
-      (old) => old.machine === machine && old.process !== process && this.#isRecent(old.at),
-    );
-    if (process) for (const { text } of unseen) this.#replaced.push({ process, machine, text });
+    if (process) {
+      for (const text of this.#unseenChanges(process, machine))
+        this.#replaced.push({ process, machine, text });
+    }
     const at = this.#cluster.scheduler.now;
     this.#previousConfigs.push({ machine, process, text: machine.active?.text, at });
+  }
+
+  /** The configs that others have just replaced. The declared one is never a rollback's target. */
+  #unseenChanges(process: Process, machine: Machine): (string | undefined)[] {
+    const spec = process.run.declared.nodes.find(({ address }) => address === machine.address);
+    return this.#previousConfigs
+      .filter((old) => old.machine === machine && old.process !== process)
+      .filter(({ at }) => at > process.startedAt && this.#isRecent(at))
+      .map(({ text }) => text)
+      .filter((text) => text !== spec?.machineConfig);
   }
 
   noteChange(process: Process, machine: Machine): Change {
