@@ -56,11 +56,17 @@ export async function drainNode(
   if (!hasManualCordon)
     context.log(`cordoned ${node.hostname}; if this is interrupted, run it again`);
   context.log(`draining ${kubeNode.metadata.name}`);
-  await withApi(context, (api) =>
-    api.drain(kubeNode.metadata.name, context.cluster.drainTimeoutSeconds).catch((error: Error) => {
-      throw failedAs(error, "rejected") ? blockedError(node, error.message) : error;
-    }),
-  );
+  await withApi(context, async (api) => {
+    // Another run may have removed our cordon before a retry. kubectl drain would then set one
+    // without our annotation, which would look like a manual cordon after a kill.
+    const current = hasManualCordon ? undefined : await getNode(api, node);
+    if (current && !hasOurCordon(current)) await annotate(api, current, { cordoned: "true" });
+    await api
+      .drain(kubeNode.metadata.name, context.cluster.drainTimeoutSeconds)
+      .catch((error: Error) => {
+        throw failedAs(error, "rejected") ? blockedError(node, error.message) : error;
+      });
+  });
 
   // phoebe next lists the node's disks, to check that all return after the reboot. A volume that is
   // still attached would end up in that list. DaemonSet volumes never detach, so a timeout is not

@@ -7,6 +7,7 @@
 import { describe, expect, test } from "vitest";
 import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";
 import { kubeletImage, type PatchName } from "./model/machine-config.ts";
+import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
 
 async function killUpAfter(sim: Simulation, call: string): Promise<void> {
@@ -76,6 +77,19 @@ test("a second run that has to plan again leaves the cordon of phoebe reboot", a
     },
   );
   await sim.reboot("c3");
+});
+
+test("a drain that is retried after an uncordon leaves no seemingly manual cordon", async () => {
+  const sim = await smallCluster();
+  sim.after("drain w1", () => {
+    const metadata = { annotations: { "phoebe.dev/cordoned": null } };
+    sim.cluster.patchNode("w1", { metadata, spec: { unschedulable: null } });
+    sim.after("drain w1", () => sim.kill());
+    throw noAnswer;
+  });
+  expect((await sim.reboot("w1")).outcome).toBe("killed");
+  await converge(sim);
+  expect(sim.isCordoned("w1")).toBe(false);
 });
 
 test("a rollback restores the last config read, without a later manual change", async () => {
