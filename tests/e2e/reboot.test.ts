@@ -4,6 +4,9 @@ import { overlappingDowntimes } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
 import { Lab, type LabNode, nodes, step, virtualIpPatch } from "./lab.ts";
 
+/** On a busy computer, a rebooted control plane node took 45 s to become healthy. */
+const nodeTimeoutSeconds = 60;
+
 test("nodes reboot one at a time, and a failed reboot stops the rollout", async () => {
   const declared = nodes("boot", "10.114.0", { controlPlane: 3, workers: 1 });
   const lab = await Lab.start(
@@ -49,7 +52,7 @@ test("nodes reboot one at a time, and a failed reboot stops the rollout", async 
         await lab.power("boot-c1", "off");
         await lab.power("boot-c1", "on");
       }
-      expect(await lab.expectUpFails()).toMatch(message);
+      expect(await lab.expectUpFails(nodeTimeoutSeconds)).toMatch(message);
       expect(await upgraded(), "no further node was touched").toEqual(["boot-c1"]);
       expect((await lab.spawn("phoebe", ["status"])).all).toContain(
         "boot-c1: an unfinished run cordoned it",
@@ -62,7 +65,7 @@ test("nodes reboot one at a time, and a failed reboot stops the rollout", async 
 
   await step("a failed installer is reported, and the node is uncordoned", async () => {
     await lab.fault("boot-c2", "installer-fails");
-    expect(await lab.expectUpFails()).toMatch(
+    expect(await lab.expectUpFails(nodeTimeoutSeconds)).toMatch(
       /boot-c2 .* did not install .*no space left on device/,
     );
     expect(await lab.nodeStatuses()).toMatchObject({ "boot-c1": "Ready", "boot-c2": "Ready" });
@@ -75,7 +78,7 @@ test("nodes reboot one at a time, and a failed reboot stops the rollout", async 
 
   await step("a failed shutdown reverts the installation", async () => {
     await lab.fault("boot-c2", "busy-volume");
-    expect(await lab.expectUpFails()).toMatch(
+    expect(await lab.expectUpFails(nodeTimeoutSeconds)).toMatch(
       /boot-c2 .* came back with its previous system.*Talos reverted the installation/,
     );
     expect(await upgraded()).toEqual(["boot-c1"]);
@@ -83,7 +86,7 @@ test("nodes reboot one at a time, and a failed reboot stops the rollout", async 
 
   await step("a hang in the firmware stops the run, and kexec avoids it", async () => {
     await lab.fault("boot-c3", "cold-boot-fails");
-    expect(await lab.expectUpFails(30)).toMatch(
+    expect(await lab.expectUpFails(nodeTimeoutSeconds)).toMatch(
       /boot-c3 .* to come back.*set reboot: kexec in its entry/,
     );
     await lab.fault("boot-c3", "clear");
