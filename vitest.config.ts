@@ -19,6 +19,8 @@ export default defineConfig({
         test: {
           name: "e2e",
           include: ["tests/e2e/*.test.ts"],
+          // With two labs on two cores, more threads in Pulumi, talosctl and Helm only cost CPU.
+          env: { GOMAXPROCS: "1" },
           testTimeout: 1_500_000,
           hookTimeout: 120_000,
         },

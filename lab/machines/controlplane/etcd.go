@@ -144,7 +144,9 @@ func (e *etcd) defaultArguments() arguments {
 		"peer-cert-file":              file("server.crt"),
 		"peer-key-file":               file("server.key"),
 		"peer-trusted-ca-file":        file("ca.crt"),
-		"election-timeout":            {"600"},
+		// Heartbeats are most of an idle member's work. The default is one every 100 ms.
+		"heartbeat-interval": {"250"},
+		"election-timeout":   {"1250"},
 		// A simulated power cut keeps the host's page cache, so fsync is unnecessary.
 		"unsafe-no-fsync": {"true"},
 	}

@@ -236,9 +236,9 @@ func (c *ControlPlane) addClientSettings(
 		"kubeconfig":                kubeconfig,
 		// Short leases replace a powered-off leader within seconds.
 		"leader-elect":                {"true"},
-		"leader-elect-lease-duration": {"6s"},
-		"leader-elect-renew-deadline": {"4s"},
-		"leader-elect-retry-period":   {"1s"},
+		"leader-elect-lease-duration": {"8s"},
+		"leader-elect-renew-deadline": {"6s"},
+		"leader-elect-retry-period":   {"2s"},
 	})
 
 	return map[string]string{

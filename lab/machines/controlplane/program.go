@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -62,6 +63,10 @@ func (s Status) PodReady() bool {
 	return s.State == Running && (s.Healthy || s.Name == "kube-apiserver")
 }
 
+// goRuntimeSettings save about a tenth of a lab's CPU time. A lab runs a dozen mostly idle Go
+// programs, which would each wake threads on every core and make post-quantum TLS handshakes.
+var goRuntimeSettings = []string{"GOMAXPROCS=1", "GOGC=200", "GODEBUG=tlsmlkem=0"}
+
 // command describes how to start a process.
 type command struct {
 	path           string
@@ -72,8 +77,9 @@ type command struct {
 // build returns an unstarted process that writes to log and stops when ctx is canceled.
 func (c command) build(ctx context.Context, log *os.File) *exec.Cmd {
 	process := exec.CommandContext(ctx, c.path, c.arguments...)
+	process.Env = slices.Concat(goRuntimeSettings, c.env)
 	// An unreachable proxy keeps requests, such as those to an OIDC issuer, off the real network.
-	process.Env = append(c.env, "PATH="+os.Getenv("PATH"),
+	process.Env = append(process.Env, "PATH="+os.Getenv("PATH"),
 		"HTTPS_PROXY=http://127.0.0.1:9", "HTTP_PROXY=http://127.0.0.1:9", "NO_PROXY=127.0.0.0/8")
 	process.Stdout, process.Stderr = log, log
 	process.Cancel = func() error { return process.Process.Signal(syscall.SIGTERM) }
