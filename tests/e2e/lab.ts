@@ -5,7 +5,7 @@ import { execa, type Options, type ResultPromise } from "execa";
 import { expect, onTestFinished } from "vitest";
 import { stringify } from "yaml";
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
-import { callSimulator } from "../../lab/control.ts";
+import { callSimulator, isRunning } from "../../lab/control.ts";
 import { configDocument } from "./fixtures.ts";
 
 /** This repository's root folder. */
@@ -98,7 +98,7 @@ export class Lab {
     const lab = new Lab(name, stack, overrides, project);
     lab.#hardware = hardware;
     onTestFinished(() => lab.stop());
-    await lab.stop();
+    if (await isRunning(lab.folder)) await lab.stop();
     rmSync(lab.folder, { recursive: true, force: true });
 
     lab.#writeDefaultFiles();
@@ -161,6 +161,8 @@ export class Lab {
   async configure(overrides: Record<string, unknown>, ...args: string[]): Promise<void> {
     this.#overrides = { ...this.#overrides, ...overrides };
     await this.command("start", ...args);
+    if (this.#environment.PULUMI_OPTION_STACK === this.#stack) return;
+
     const exports = await this.#runLabCli(["env", "--dir", this.folder]);
     this.#environment = Object.fromEntries(
       [...exports.matchAll(/^export ([A-Z_]+)='(.*)'$/gm)].map(([, key, value]) => [key, value]),
@@ -304,15 +306,11 @@ export class Lab {
 
   /** Saves the stack's kubeconfig and talosconfig where kubectl and talosctl find them. */
   async writeCredentials(): Promise<void> {
-    for (const name of ["kubeconfig", "talosconfig"]) {
-      writeFileSync(
-        join(this.folder, `${name}.${this.#stack}`),
-        await this.run("pulumi", "stack", "output", name, "--show-secrets"),
-        {
-          mode: 0o600,
-        },
-      );
-    }
+    const outputs = JSON.parse(
+      await this.run("pulumi", "stack", "output", "--json", "--show-secrets"),
+    );
+    for (const name of ["kubeconfig", "talosconfig"])
+      writeFileSync(join(this.folder, `${name}.${this.#stack}`), outputs[name], { mode: 0o600 });
   }
 
   /** Returns "Ready" or "NotReady" by node name, followed by ", cordoned" if that applies. */

@@ -27,9 +27,9 @@ test("nodes are removed and replaced", async () => {
     await lab.run("pulumi", "state", "unprotect", "--all", "--yes");
     // Components cannot be replaced, and Pulumi refuses to replace a deployed release.
     const skipped = /pulumi:pulumi:Stack|phoebe:index:\w+::|:Release::/;
-    for (const urn of urns.filter((urn) => !skipped.test(urn)))
-      await lab.run("pulumi", "state", "taint", urn, "--yes");
-    await lab.up();
+    const replaceable = urns.filter((urn) => !skipped.test(urn));
+    await lab.run("pulumi", "state", "taint", ...replaceable, "--yes");
+    expect((await lab.up()).changes.replaced).toBeGreaterThan(10);
     expect(await lab.machines()).toEqual(before);
     expect(Object.values(await lab.nodeStatuses())).toEqual(Array(4).fill("Ready"));
   });
