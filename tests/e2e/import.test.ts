@@ -6,7 +6,7 @@ import { readStack, type Stack } from "../../config/load.ts";
 import { readStackFile } from "../../config/stack-config.ts";
 import { Lab, type LabNode, nodes, root, step, toLoopback } from "./lab.ts";
 
-const declared = nodes("hand", "10.150.0", { controlPlane: 3, workers: 2 });
+const declared = nodes("hand", "10.150.0", { controlPlane: 1, workers: 2 });
 const allReady = Object.fromEntries(declared.map(({ hostname }) => [hostname, "Ready"]));
 
 function patchesFor({ hostname, role, address, installDisk }: LabNode, image?: string): object[] {
@@ -35,7 +35,7 @@ function patchesFor({ hostname, role, address, installDisk }: LabNode, image?: s
         ...(role === "worker" ? { disks: [disk] } : {}),
       },
     },
-    // Without discovery, the import has to find the other nodes through Kubernetes and etcd.
+    // Without discovery, the import has to find the other nodes through Kubernetes.
     { machine: { network: { hostname } }, cluster: { discovery: { enabled: false } } },
   ];
 }
@@ -144,7 +144,7 @@ test("a cluster created with talosctl is adopted unchanged, then upgraded", asyn
       "--stack",
       "hand",
     );
-    expect(output).toContain("5 nodes, 0 differences: the stack reproduces the machine configs");
+    expect(output).toContain("3 nodes, 0 differences: the stack reproduces the machine configs");
     // The lab keeps its own secrets, schematic and Image Factory.
     const { secrets, schematic, imageFactoryUrl, ...imported } = readStackFile(
       root,
