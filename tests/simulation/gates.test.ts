@@ -13,6 +13,7 @@ import {
   expectStopped,
   previewText,
   rewriteApi,
+  rewriteTalos,
   smallCluster,
   throwing,
 } from "./helpers.ts";
@@ -71,6 +72,16 @@ describe("without the Kubernetes API", () => {
       await converge(sim);
     },
   );
+
+  test("an outage is not assumed if etcd cannot list members that may be serving", async () => {
+    const sim = await Simulation.running({ controlPlane: 2 });
+    sim.drift("c2", "crashApiServer");
+    sim.stack.remove("c1");
+    sim.wait(60);
+    rewriteTalos("etcdMembers", throwing(new ClientError("unavailable", "no member list")));
+    // The etcd gate needs the list too, and would hide a missing check.
+    expectStopped(await sim.up({ skipGates: ["etcd"] }), "no member list");
+  });
 
   test("etcd's quorum is still checked while every API server is down", async () => {
     const sim = await Simulation.running();
