@@ -15,7 +15,7 @@ import { assertNonePaused } from "../recovery/machines.ts";
 import { RolloutError, waitFor, waitUpTo } from "../wait.ts";
 import { changeNode, type Target } from "./change.ts";
 import { persistActiveConfig, sendReboot } from "./send-config.ts";
-import { resumeVerification, verifyNode, waitForReboot } from "./verify.ts";
+import { readSystemState, resumeVerification, verifyNode, waitForReboot } from "./verify.ts";
 
 /**
  * The named nodes, or all that are not paused, control plane first.
@@ -148,15 +148,10 @@ async function readTarget(context: Context, node: NodeSpec, peers: Target["peers
 
 /** Fails if the reboot activated an image that an interrupted upgrade had installed. */
 async function assertSameImage(context: Context, { node, observedNode }: Target): Promise<void> {
-  const [system] = await waitFor(context, nameOf(node), () =>
-    context.talos.systemStates([node.address]),
-  );
-  if (
-    system?.talosVersion === observedNode.talosVersion &&
-    system.schematicId === observedNode.schematicId
-  )
+  const { talosVersion, schematicId } = await readSystemState(context, node);
+  if (talosVersion === observedNode.talosVersion && schematicId === observedNode.schematicId)
     return;
   throw new RolloutError(
-    `${nameOf(node)} came back with another image (Talos ${system?.talosVersion}). Run pulumi up.`,
+    `${nameOf(node)} came back with another image (Talos ${talosVersion}). Run pulumi up.`,
   );
 }
