@@ -233,11 +233,12 @@ function orderActions(planned: readonly PlannedNode[], observed: Observed): Acti
 const actionOrder = [
   // Verifying a healthy node needs nothing else, and removes its cordon.
   "verify healthy",
-  // Reinstalls and the other repairs need a healthy etcd.
+  // Reinstalls and the other repairs need a healthy etcd. Cordoned nodes keep storage degraded.
+  "repair etcd and cordoned",
   "repair etcd",
   "reinstall",
-  // Unhealthy nodes block changes to other nodes, and cordoned nodes keep storage degraded.
-  // "Unverified" means that the node's last change has not passed its health checks.
+  // Unhealthy nodes block changes to other nodes. "Unverified" means that the node's last change
+  // has not passed its health checks.
   "repair unhealthy and cordoned",
   "repair unhealthy and unverified",
   "repair cordoned",
@@ -259,10 +260,12 @@ function categoryOf(
   if (type === "install" || type === "finish-install") return "reinstall";
   const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
   if (type === "verify") return details?.problems.length ? "verify unhealthy" : "verify healthy";
-  if (details?.isEtcdDown) return "repair etcd";
+
+  const kubeNode = nodeObjectOf(observed, node);
+  if (details?.isEtcdDown)
+    return hasOurCordon(kubeNode) ? "repair etcd and cordoned" : "repair etcd";
 
   // Unverified changes to volumes, kernel modules or sysctls may have failed, so they count too.
-  const kubeNode = nodeObjectOf(observed, node);
   const isUnhealthy = details?.problems.length || unverifiedOsSettingsOf(kubeNode).length;
   if (hasOurCordon(kubeNode))
     return isUnhealthy ? "repair unhealthy and cordoned" : "repair cordoned";

@@ -298,6 +298,20 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     await converge(sim);
   });
 
+  test("of two nodes without etcd, the cordoned one is repaired first", async () => {
+    const sim = await Simulation.running({ controlPlane: 5, storage: "ceph" });
+    sim.stack.patch("crashEtcd", "c3");
+    await killUpAfter(sim, "reboot c3");
+    sim.stack.revert("crashEtcd", "c3");
+    sim.drift("c2", "crashEtcd", "reboot");
+    sim.wait(60);
+    const run = await converge(sim, { overwriteDrift: ["c2"] });
+    expect(disruptionsOf(run).filter((call) => call.startsWith("reboot"))).toEqual([
+      "reboot c3",
+      "reboot c2",
+    ]);
+  });
+
   test("all wiped nodes are reinstalled before a used one is upgraded", async () => {
     const sim = await Simulation.running({ workers: 1 });
     for (const hostname of ["c3", "w1"]) {
