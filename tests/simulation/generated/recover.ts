@@ -17,8 +17,9 @@ import { badPatches, forbiddenPatches } from "./scenario.ts";
  * more than phoebe can do.
  */
 export async function recover(sim: Simulation): Promise<string> {
-  sim.heal();
+  // Healing also waits, so that replicas on uncordoned nodes are rebuilt.
   undoManualChanges(sim);
+  sim.heal();
   await finishRemovals(sim);
   correctStack(sim);
 
