@@ -50,16 +50,27 @@ export async function openDirect(url: URL, options: ConnectOptions): Promise<Soc
 }
 
 async function openTcp(url: URL, { timeoutMs, signal }: ConnectOptions): Promise<Socket> {
-  const socket = connect({
-    host: hostOf(url),
-    port: portOf(url),
-    timeout: timeoutMs,
-    signal,
-    noDelay: true,
-  });
-  socket.once("timeout", () => socket.destroy(new Error("timed out")));
+  const socket = connect({ host: hostOf(url), port: portOf(url), signal, noDelay: true });
+  if (timeoutMs) destroyWhenIdle(socket, timeoutMs);
   await once(socket.on("error", ignoreError), "connect");
   return socket;
+}
+
+/**
+ * Destroys a socket once its peer has been silent for `timeoutMs`.
+ *
+ * Node.js runs timers before it handles I/O. After a long computation, such as loading the Pulumi
+ * SDK on a slow computer, the peer's reply may still be unread. So pending I/O is handled first.
+ */
+function destroyWhenIdle(socket: Socket, timeoutMs: number): void {
+  socket.setTimeout(timeoutMs).on("timeout", () => {
+    const { connecting, bytesRead } = socket;
+    setImmediate(() => {
+      const hasReplied = socket.connecting !== connecting || socket.bytesRead !== bytesRead;
+      if (hasReplied) socket.setTimeout(timeoutMs);
+      else socket.destroy(new Error("timed out"));
+    });
+  });
 }
 
 async function startTls(socket: Socket, url: URL, tls?: ConnectionOptions): Promise<TLSSocket> {

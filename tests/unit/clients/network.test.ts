@@ -61,6 +61,23 @@ async function startNode() {
   return { ca: btoa(cert), crt: btoa(cert), key: btoa(key) };
 }
 
+test("a connection that succeeds while this process is busy does not time out", async () => {
+  const port = await listen(createServer((socket) => socket.destroy()));
+  const timeoutMs = 20;
+
+  const result = await new Promise<boolean>((resolve) => {
+    // After an immediate, the event loop runs expired timers before it handles any I/O.
+    setImmediate(() => {
+      resolve(canConnect(`https://127.0.0.1:${port}`, timeoutMs));
+      const blockEventLoop = () =>
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5 * timeoutMs);
+      process.nextTick(blockEventLoop);
+    });
+  });
+
+  expect(result).toBe(true);
+});
+
 test.each([
   ["10.0.0.1", "", true],
   ["127.9.0.1", "", false],
