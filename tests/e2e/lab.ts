@@ -359,7 +359,7 @@ export class Lab {
 function parseChangeCounts(text: string): Record<string, number> {
   const summary = text.slice(text.lastIndexOf("\nResources:"));
   return Object.fromEntries(
-    [...summary.matchAll(/^ +\S* *(\d+) (\w+)$/gm)].map(([, count, change]) => [
+    [...summary.matchAll(/^ +[^\s\d]* *(\d+) (\w+)$/gm)].map(([, count, change]) => [
       change,
       Number(count),
     ]),

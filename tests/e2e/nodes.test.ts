@@ -29,7 +29,7 @@ test("nodes are removed and replaced", async () => {
     const skipped = /pulumi:pulumi:Stack|phoebe:index:\w+::|:Release::/;
     const replaceable = urns.filter((urn) => !skipped.test(urn));
     await lab.run("pulumi", "state", "taint", ...replaceable, "--yes");
-    expect((await lab.up()).changes.replaced).toBeGreaterThan(10);
+    expect((await lab.up()).changes.replaced).toBe(replaceable.length);
     expect(await lab.machines()).toEqual(before);
     expect(Object.values(await lab.nodeStatuses())).toEqual(Array(4).fill("Ready"));
   });
