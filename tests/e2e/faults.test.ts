@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { overlappingDowntimes } from "./assertions.ts";
 import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
 
-test("an upgrade resumes after a failed pull and a lost disk", async () => {
+test("reboots take turns, and an upgrade resumes after a failed pull and a lost disk", async () => {
   const settings = {
     endpoint: "https://10.127.0.8:6443",
     nodes: nodes("fault", "10.127.0", { controlPlane: 3 }),
@@ -13,6 +13,17 @@ test("an upgrade resumes after a failed pull and a lost disk", async () => {
   const lab = await Lab.start("faults", settings, { files: virtualIpPatch("10.127.0.8") });
   await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
+
+  await step("concurrent reboots are serialized by the cluster-wide Lease", async () => {
+    const results = await Promise.all(
+      ["fault-c1", "fault-c2"].map((name) => lab.spawn("phoebe", ["reboot", name])),
+    );
+    const output = results.map(({ all }) => all).join("\n");
+    expect(results, output).toMatchObject([{ exitCode: 0 }, { exitCode: 0 }]);
+    expect(output).toMatch(/waiting for the lease: it is held by .*, working on fault-c\d/);
+    expect(overlappingDowntimes(await lab.machines())).toEqual([]);
+  });
+
   await lab.configure({ talosVersion: "v1.14.2" });
 
   const upgradeCounts = async () => (await lab.machines()).map(({ upgrades }) => upgrades);
