@@ -14,6 +14,8 @@ const controlPlaneIP, workerIP = "127.201.7.1", "127.201.7.2"
 
 // TestFailingConfigs applies configs that Talos rejects, reverts or cannot carry out.
 func TestFailingConfigs(t *testing.T) {
+	t.Parallel()
+
 	l := newLab(t)
 	l.bootMedia = newTalos
 	l.talosctl("gen", "config", "test", "https://"+controlPlaneIP+":6443", "-o", ".",

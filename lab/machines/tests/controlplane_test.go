@@ -18,6 +18,8 @@ import (
 
 // The subtests run in order and share one cluster, because starting one is slow.
 func TestControlPlaneLifecycle(t *testing.T) {
+	t.Parallel()
+
 	cluster := NewCluster(t, "https://127.202.1.11:6443")
 	c1 := cluster.Start("c1", "127.202.1.11")
 	c2 := cluster.Start("c2", "127.202.1.12")
@@ -100,6 +102,8 @@ func TestControlPlaneLifecycle(t *testing.T) {
 }
 
 func TestFailedProgramReportsItsExitStatus(t *testing.T) {
+	t.Parallel()
+
 	cluster := NewCluster(t, "https://127.202.1.20:6443")
 	c1 := cluster.Start("c1", "127.202.1.20", func(cfg *v1alpha1.Config) {
 		cfg.ClusterConfig.EtcdConfig.EtcdExtraArgs = meta.Args{

@@ -27,6 +27,8 @@ import (
 // A virtual IP needs only a healthy API server. A load balancer IP also needs a ready CNI, and
 // Cilium's operator must have assigned it to a Service that selects the API server.
 func TestEndpointForwardsToHealthyAPIServers(t *testing.T) {
+	t.Parallel()
+
 	cluster := NewCluster(t, "https://127.202.3.8:6443")
 	c1 := cluster.Start("c1", "127.202.3.11", func(cfg *v1alpha1.Config) {
 		cfg.MachineConfig.MachineNetwork = &v1alpha1.NetworkConfig{
@@ -144,6 +146,8 @@ func createLoadBalancer(t *testing.T, client *controlplane.Client, address strin
 }
 
 func TestEndpointListensOnLayer2VIP(t *testing.T) {
+	t.Parallel()
+
 	document := network.NewLayer2VIPConfigV1Alpha1("10.202.3.30")
 	cluster := NewCluster(t, "https://127.202.3.30:6443")
 	cfg, err := container.New(

@@ -41,6 +41,8 @@ spec:
 // TestTalosctlWorkflows runs the talosctl commands that phoebe and its guides use against four
 // machines. Each subtest builds on the previous one.
 func TestTalosctlWorkflows(t *testing.T) {
+	t.Parallel()
+
 	l := newLab(t)
 
 	l.talosctl("gen", "config", "test", "https://"+c1+":6443", "-o", ".",
