@@ -73,7 +73,8 @@ test("a failed reboot stops the rollout", async () => {
 
   await step("a hang in the firmware stops the run, and kexec avoids it", async () => {
     await lab.fault("boot-w3", "cold-boot-fails");
-    expect(await lab.expectUpFails(nodeTimeoutSeconds)).toMatch(
+    // phoebe allows the firmware three times the node timeout.
+    expect(await lab.expectUpFails(20)).toMatch(
       /boot-w3 .* to come back.*set reboot: kexec in its entry/,
     );
     await lab.fault("boot-w3", "clear");
