@@ -33,6 +33,7 @@ test("a used machine joins a running control plane once it is safe", async () =>
     await lab.power("join-c2", "off");
     await lab.power("join-c2", "on");
     await lab.up();
+    await expectHealthy(lab);
   });
 
   await step("another cluster's data is refused until its partition is wiped", async () => {
