@@ -2,170 +2,172 @@
  * Tests how previews and updates handle manual changes (drift). Clusters start at Talos v1.14.1 and
  * Kubernetes v1.35.1. `smallCluster` has the control plane node c1 and the worker w1.
  */
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { converge, disruptionsOf, expectStopped, previewText, smallCluster } from "./helpers.ts";
 import { kubeletImage, type Patch } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
 import { otherSchematic } from "./stack.ts";
 import { targetedUp } from "./targeted-up.ts";
 
-test("is previewed, repaired and then gone, each time it occurs", async () => {
-  const sim = await smallCluster({ patches: ["sysctl"] });
-  for (let count = 0; count < 2; count++) {
-    sim.drift("w1", { machine: { sysctls: { "vm.swappiness": "60" } } });
-    expect(await previewText(sim)).toMatch(
-      /with the cluster:\nw1 .*\n.*vm.swappiness: "60" → "10"$/,
-    );
-    expect((await converge(sim)).steps).toEqual(["w1-config"]);
-    expect(await previewText(sim)).toBe("");
-    expect((await sim.up()).steps).toEqual([]);
-  }
-});
+describe("drift", () => {
+  test("is previewed, repaired and then gone, each time it occurs", async () => {
+    const sim = await smallCluster({ patches: ["sysctl"] });
+    for (let count = 0; count < 2; count++) {
+      sim.drift("w1", { machine: { sysctls: { "vm.swappiness": "60" } } });
+      expect(await previewText(sim)).toMatch(
+        /with the cluster:\nw1 .*\n.*vm.swappiness: "60" → "10"$/,
+      );
+      expect((await converge(sim)).steps).toEqual(["w1-config"]);
+      expect(await previewText(sim)).toBe("");
+      expect((await sim.up()).steps).toEqual([]);
+    }
+  });
 
-test("shows neither declared secrets nor those added by hand", async () => {
-  const sim = await smallCluster();
-  sim.drift("w1", "undeclaredSecret");
-  sim.stack.patch("secretAnnotation", "w1");
-  const text = await previewText(sim);
-  expect(text).toContain("extraArgs.note: (redacted) → (unset)");
-  expect(text).toContain("nodeAnnotations.note: (unset) → (redacted)");
-  await converge(sim);
-});
+  test("shows neither declared secrets nor those added by hand", async () => {
+    const sim = await smallCluster();
+    sim.drift("w1", "undeclaredSecret");
+    sim.stack.patch("secretAnnotation", "w1");
+    const text = await previewText(sim);
+    expect(text).toContain("extraArgs.note: (redacted) → (unset)");
+    expect(text).toContain("nodeAnnotations.note: (unset) → (redacted)");
+    await converge(sim);
+  });
 
-test("a manually upgraded node fails runs until the stack declares its version", async () => {
-  const sim = await smallCluster();
-  sim.upgradeByHand("c1", "v1.14.2");
-  sim.wait(120);
-  const advice = /c1: .*set phoebe:talosVersion to v1.14.2/;
-  expect(await previewText(sim)).toMatch(advice);
-  expectStopped(await sim.up(), advice);
-  // The node's steps only log the advice. The cluster's final readiness check fails the run.
-  const targeted = await targetedUp(sim, "c1");
-  expect(targeted.changes).toEqual([]);
-  expect(targeted.log.join("\n")).toMatch(advice);
+  test("a manually upgraded node fails runs until the stack declares its version", async () => {
+    const sim = await smallCluster();
+    sim.upgradeByHand("c1", "v1.14.2");
+    sim.wait(120);
+    const advice = /c1: .*set phoebe:talosVersion to v1.14.2/;
+    expect(await previewText(sim)).toMatch(advice);
+    expectStopped(await sim.up(), advice);
+    // The node's steps only log the advice. The cluster's final readiness check fails the run.
+    const targeted = await targetedUp(sim, "c1");
+    expect(targeted.changes).toEqual([]);
+    expect(targeted.log.join("\n")).toMatch(advice);
 
-  sim.stack.talosVersion = "v1.14.2";
-  expect((await previewText(sim)).match(/^\w+(?=.*reboots)/gm)).toEqual(["w1"]);
-  expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "upgrade w1"]);
-});
+    sim.stack.talosVersion = "v1.14.2";
+    expect((await previewText(sim)).match(/^\w+(?=.*reboots)/gm)).toEqual(["w1"]);
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "upgrade w1"]);
+  });
 
-test("a manually upgraded node blocks upgrades, but not repairs of other nodes", async () => {
-  const sim = await smallCluster({ workers: 2 });
-  sim.upgradeByHand("w1", "v1.14.3");
-  sim.wait(120);
-  sim.drift("w2", "sysctl");
-  Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });
-  const run = await sim.up();
-  expect(run.outcome).toBe("failed");
-  expect(disruptionsOf(run)).toEqual([]);
-  expect(sim.machine("w2").active?.machine.sysctls).toBeUndefined();
-  expect(sim.machine("w2").active?.kubeletVersion).toBe("v1.35.1");
-});
+  test("a manually upgraded node blocks upgrades, but not repairs of other nodes", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.upgradeByHand("w1", "v1.14.3");
+    sim.wait(120);
+    sim.drift("w2", "sysctl");
+    Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.36.0" });
+    const run = await sim.up();
+    expect(run.outcome).toBe("failed");
+    expect(disruptionsOf(run)).toEqual([]);
+    expect(sim.machine("w2").active?.machine.sysctls).toBeUndefined();
+    expect(sim.machine("w2").active?.kubeletVersion).toBe("v1.35.1");
+  });
 
-test("a newer kubelet is not downgraded", async () => {
-  const sim = await smallCluster();
-  sim.drift("w1", kubeletImage("v1.35.2"));
-  expectStopped(await sim.up(), "set phoebe:kubernetesVersion to v1.35.2");
-});
+  test("a newer kubelet is not downgraded", async () => {
+    const sim = await smallCluster();
+    sim.drift("w1", kubeletImage("v1.35.2"));
+    expectStopped(await sim.up(), "set phoebe:kubernetesVersion to v1.35.2");
+  });
 
-test.each<[string, Patch]>([
-  ["a volume", "volume"],
-  ["a key", { cluster: { secret: "s3cr3t-by-hand" } }],
-  ["a CA", { machine: { acceptedCAs: [{ crt: "other" }] } }],
-  ["a setting that needs a reboot", "needsReboot"],
-])("a manual change to %s is undone only with consent by node name", async (_, patch) => {
-  const sim = await smallCluster();
-  sim.drift("w1", patch);
-  expectStopped(await sim.up({ overwriteDrift: ["c1"] }), "PHOEBE_OVERWRITE_DRIFT=w1");
-  await converge(sim, { overwriteDrift: ["w1"] });
-});
+  test.each<[string, Patch]>([
+    ["a volume", "volume"],
+    ["a key", { cluster: { secret: "s3cr3t-by-hand" } }],
+    ["a CA", { machine: { acceptedCAs: [{ crt: "other" }] } }],
+    ["a setting that needs a reboot", "needsReboot"],
+  ])("a manual change to %s is undone only with consent by node name", async (_, patch) => {
+    const sim = await smallCluster();
+    sim.drift("w1", patch);
+    expectStopped(await sim.up({ overwriteDrift: ["c1"] }), "PHOEBE_OVERWRITE_DRIFT=w1");
+    await converge(sim, { overwriteDrift: ["w1"] });
+  });
 
-test.each(["c1", "w1"])("a manual Talos rollback of %s needs consent to undo", async (name) => {
-  const sim = await smallCluster();
-  sim.stack.talosVersion = "v1.14.2";
-  await converge(sim);
-  sim.upgradeByHand(name, "v1.14.1");
-  sim.wait(120);
-  expectStopped(await sim.up(), `PHOEBE_OVERWRITE_DRIFT=${name}`);
-  await converge(sim, { overwriteDrift: [name] });
-});
+  test.each(["c1", "w1"])("a manual Talos rollback of %s needs consent to undo", async (name) => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim);
+    sim.upgradeByHand(name, "v1.14.1");
+    sim.wait(120);
+    expectStopped(await sim.up(), `PHOEBE_OVERWRITE_DRIFT=${name}`);
+    await converge(sim, { overwriteDrift: [name] });
+  });
 
-test("a manual Talos rollback during a halted upgrade needs consent to undo", async () => {
-  const sim = await smallCluster();
-  sim.stack.talosVersion = "v1.14.2";
-  sim.before("applyConfig c1", () => sim.kill());
-  await sim.up();
-  sim.upgradeByHand("c1", "v1.14.1");
-  sim.wait(120);
-  expect(await previewText(sim)).toContain("PHOEBE_OVERWRITE_DRIFT=c1");
-});
+  test("a manual Talos rollback during a halted upgrade needs consent to undo", async () => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    sim.before("applyConfig c1", () => sim.kill());
+    await sim.up();
+    sim.upgradeByHand("c1", "v1.14.1");
+    sim.wait(120);
+    expect(await previewText(sim)).toContain("PHOEBE_OVERWRITE_DRIFT=c1");
+  });
 
-test("a failed schematic change is reverted without consent", async () => {
-  const sim = await smallCluster();
-  const { schematicId } = sim.stack;
-  const restoreDisk = sim.inject("losesDiskOnReboot", "c1");
-  sim.stack.schematicId = otherSchematic;
-  expect((await sim.up()).error).toContain("lacks the disk");
-  restoreDisk();
-  sim.stack.schematicId = schematicId;
-  await converge(sim);
-});
+  test("a failed schematic change is reverted without consent", async () => {
+    const sim = await smallCluster();
+    const { schematicId } = sim.stack;
+    const restoreDisk = sim.inject("losesDiskOnReboot", "c1");
+    sim.stack.schematicId = otherSchematic;
+    expect((await sim.up()).error).toContain("lacks the disk");
+    restoreDisk();
+    sim.stack.schematicId = schematicId;
+    await converge(sim);
+  });
 
-test("an older Talos after a killed reinstall is no manual change", async () => {
-  const sim = await Simulation.running();
-  sim.wipe("c3");
-  sim.wait(120);
-  sim.preinstallTalos("c3");
-  sim.stack.node("c3").generation = 2;
-  sim.after("applyConfig c3 maintenance", () => sim.kill());
-  await sim.up();
-  sim.wait(300);
-  await converge(sim);
-});
+  test("an older Talos after a killed reinstall is no manual change", async () => {
+    const sim = await Simulation.running();
+    sim.wipe("c3");
+    sim.wait(120);
+    sim.preinstallTalos("c3");
+    sim.stack.node("c3").generation = 2;
+    sim.after("applyConfig c3 maintenance", () => sim.kill());
+    await sim.up();
+    sim.wait(300);
+    await converge(sim);
+  });
 
-test("a manually rolled back node is upgraded to a later version without consent", async () => {
-  const sim = await smallCluster();
-  sim.upgradeByHand("c1", "v1.14.0");
-  sim.wait(120);
-  sim.stack.talosVersion = "v1.14.2";
-  await converge(sim);
-});
+  test("a manually rolled back node is upgraded to a later version without consent", async () => {
+    const sim = await smallCluster();
+    sim.upgradeByHand("c1", "v1.14.0");
+    sim.wait(120);
+    sim.stack.talosVersion = "v1.14.2";
+    await converge(sim);
+  });
 
-test("a manual schematic change needs consent to undo, also in a new cluster", async () => {
-  const sim = new Simulation({ controlPlane: 1 });
-  await converge(sim);
-  const machine = sim.machine("c1");
-  machine.installed = { ...machine.image, schematicId: otherSchematic };
-  sim.powerCycle("c1");
-  sim.wait(120);
-  expectStopped(await sim.up(), "PHOEBE_OVERWRITE_DRIFT=c1");
-});
+  test("a manual schematic change needs consent to undo, also in a new cluster", async () => {
+    const sim = new Simulation({ controlPlane: 1 });
+    await converge(sim);
+    const machine = sim.machine("c1");
+    machine.installed = { ...machine.image, schematicId: otherSchematic };
+    sim.powerCycle("c1");
+    sim.wait(120);
+    expectStopped(await sim.up(), "PHOEBE_OVERWRITE_DRIFT=c1");
+  });
 
-test("a manual change can be declared instead, and then removed as an edit", async () => {
-  const sim = await smallCluster();
-  sim.drift("w1", "volume");
-  sim.stack.patch("volume", "w1");
-  expect((await converge(sim)).changes).toEqual([]);
-  sim.stack.revert("volume");
-  await converge(sim);
-});
+  test("a manual change can be declared instead, and then removed as an edit", async () => {
+    const sim = await smallCluster();
+    sim.drift("w1", "volume");
+    sim.stack.patch("volume", "w1");
+    expect((await converge(sim)).changes).toEqual([]);
+    sim.stack.revert("volume");
+    await converge(sim);
+  });
 
-test("an edit that was killed half way and then reverted needs no consent", async () => {
-  const sim = await smallCluster();
-  sim.stack.patch("needsReboot", "w1");
-  sim.after("reboot w1", () => sim.kill());
-  await sim.up();
-  sim.stack.revert("needsReboot");
-  await converge(sim);
-});
+  test("an edit that was killed half way and then reverted needs no consent", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("needsReboot", "w1");
+    sim.after("reboot w1", () => sim.kill());
+    await sim.up();
+    sim.stack.revert("needsReboot");
+    await converge(sim);
+  });
 
-test("the next run verifies a node if a run was killed after rebooting it", async () => {
-  const sim = await smallCluster();
-  sim.stack.patch("needsReboot", "w1");
-  sim.after("reboot w1", () => sim.kill());
-  await sim.up();
-  sim.wait(120);
-  expect((await sim.preview()).actions).toMatchObject([{ type: "verify", hostname: "w1" }]);
-  expect((await converge(sim)).changes).toEqual([]);
-  expect(sim.isCordoned("w1")).toBe(false);
+  test("the next run verifies a node if a run was killed after rebooting it", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("needsReboot", "w1");
+    sim.after("reboot w1", () => sim.kill());
+    await sim.up();
+    sim.wait(120);
+    expect((await sim.preview()).actions).toMatchObject([{ type: "verify", hostname: "w1" }]);
+    expect((await converge(sim)).changes).toEqual([]);
+    expect(sim.isCordoned("w1")).toBe(false);
+  });
 });
