@@ -8,7 +8,10 @@ import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 
 /** The keys of phoebe's Node annotations. */
 export const annotations = {
-  /** Distinguishes phoebe's cordon from a manual one, which is never removed. */
+  /**
+   * Distinguishes phoebe's cordon from a manual one, which is never removed. It holds the time of
+   * the cordon, so that a run can tell when its cordon was removed and another one was set.
+   */
   cordoned: "phoebe.dev/cordoned",
   /**
    * Holds a `PendingChange` as JSON. It is set before a node is changed, and removed once the node
@@ -73,9 +76,11 @@ export function pendingChangeOf(node: KubernetesNode | undefined): PendingChange
 export const unverifiedOsSettingsOf = (node: KubernetesNode | undefined) =>
   pendingChangeOf(node)?.effects ?? [];
 
+/** When phoebe cordoned a Node, in RFC 3339 format. Undefined if it has not. */
+export const cordonTimeOf = (node: KubernetesNode | undefined) => read(node, "cordoned");
+
 /** Whether phoebe, rather than a user, has cordoned a Node. */
-export const hasOurCordon = (node: KubernetesNode | undefined) =>
-  read(node, "cordoned") !== undefined;
+export const hasOurCordon = (node: KubernetesNode | undefined) => cordonTimeOf(node) !== undefined;
 
 /** Whether phoebe has started to drain or change a node, and has not verified it since. */
 export const isUnverified = (node: KubernetesNode | undefined) =>

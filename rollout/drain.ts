@@ -2,7 +2,7 @@
 import { failedAs, RetryableError } from "../clients/errors.ts";
 import type { KubernetesClient } from "../clients/kubernetes.ts";
 import type { KubernetesNode, Pod } from "../clients/kubernetes-types.ts";
-import { annotate, hasOurCordon, hasRebooted } from "./annotations.ts";
+import { annotate, cordonTimeOf, hasOurCordon, hasRebooted } from "./annotations.ts";
 import type { Context } from "./context.ts";
 import { type NodeRef, nameOf } from "./declared.ts";
 import {
@@ -21,18 +21,24 @@ import { RolloutError, runbook, waitUpTo } from "./wait.ts";
 
 const detachTimeoutSeconds = 60;
 
+/** A completed drain. */
+export interface Drain {
+  /** Identifies the cordon under which the pods were evicted. Undefined for a manual one. */
+  readonly cordonTime: string | undefined;
+}
+
 /**
  * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. Before a reboot, the drain
  * is skipped if no other node can accept pods.
  *
- * @returns Whether the node was drained.
+ * @returns Undefined if the drain was skipped.
  * @throws {RolloutError} Names the pods that remain. The caller removes the cordon.
  */
 export async function drainNode(
   context: Context,
   node: NodeRef,
   before: "reboot" | "reset",
-): Promise<boolean> {
+): Promise<Drain | undefined> {
   const nodes = await withApi(context, listNodes);
   const kubeNode = findNode(nodes, node);
   if (
@@ -41,52 +47,71 @@ export async function drainNode(
   ) {
     const reason = kubeNode ? "no other node can take its pods" : "it has no Node";
     context.log(`not draining ${node.hostname}: ${reason}`);
-    return false;
+    return undefined;
   }
 
   context.report({ type: "phase", phase: "draining" });
+  await withApi(context, (api) => assertDrainable(context, api, node, kubeNode));
+
   const hasManualCordon = kubeNode.spec.unschedulable && !hasOurCordon(kubeNode);
-  await withApi(context, async (api) => {
-    await assertDrainable(context, api, node, kubeNode);
-    if (hasManualCordon) return;
+  const keepCordoned = async (api: KubernetesClient) =>
+    hasManualCordon ? undefined : cordon(context, api, node);
+  if (!hasManualCordon) {
     context.report({ type: "cordon", hostname: node.hostname, cordoned: true });
-    await annotate(api, kubeNode, { cordoned: "true" });
-  });
-  // Log the advice now: if Pulumi kills this process, it shows the output so far.
-  if (!hasManualCordon)
+    await withApi(context, keepCordoned);
+    // Log the advice now: if Pulumi kills this process, it shows the output so far.
     context.log(`cordoned ${node.hostname}; if this is interrupted, run it again`);
+  }
+
+  // Another run can remove our cordon at any time. kubectl drain then sets one without our
+  // annotation, which would look like a manual cordon. So check it before and after each attempt.
   context.log(`draining ${kubeNode.metadata.name}`);
-  await withApi(context, async (api) => {
-    // Another run may have removed our cordon before a retry. kubectl drain would then set one
-    // without our annotation, which would look like a manual cordon after a kill.
-    const current = hasManualCordon ? undefined : await getNode(api, node);
-    if (current && !hasOurCordon(current)) await annotate(api, current, { cordoned: "true" });
+  const cordonTime = await withApi(context, async (api) => {
+    const time = await keepCordoned(api);
     await api
       .drain(kubeNode.metadata.name, context.cluster.drainTimeoutSeconds)
       .catch((error: Error) => {
         throw failedAs(error, "rejected") ? blockedError(node, error.message) : error;
       });
+    return time;
   });
+  await withApi(context, keepCordoned);
 
-  // phoebe next lists the node's disks, to check that all return after the reboot. A volume that is
-  // still attached would end up in that list. DaemonSet volumes never detach, so a timeout is not
-  // an error.
-  await waitUpTo(
-    context,
-    detachTimeoutSeconds,
-    `the volumes of ${node.hostname} to detach`,
-    async () => {
-      const api = await anyApiServer(context);
-      const drained = await getNode(api, node);
-      // If another run removed our cordon, kubectl drain has set a new one. Annotate it, or it
-      // would be mistaken for a manual cordon.
-      if (!hasManualCordon && drained?.spec.unschedulable && !hasOurCordon(drained))
-        await annotate(api, drained, { cordoned: "true" });
-      const attached = drained?.status.volumesAttached?.length;
-      if (attached) throw new RetryableError(`${attached} still attached`);
-    },
-  );
-  return true;
+  await waitForVolumesToDetach(context, node);
+  return { cordonTime };
+}
+
+/** Whether a Node has stayed cordoned since a drain began, so that it has got no new pods. */
+export const isStillDrained = (kubeNode: KubernetesNode, { cordonTime }: Drain) =>
+  kubeNode.spec.unschedulable === true && cordonTimeOf(kubeNode) === cordonTime;
+
+/** Sets phoebe's cordon, unless the Node has it. Returns the time of the cordon. */
+async function cordon(
+  { clock }: Context,
+  api: KubernetesClient,
+  node: NodeRef,
+): Promise<string | undefined> {
+  const kubeNode = await getNode(api, node);
+  if (!kubeNode || (kubeNode.spec.unschedulable && hasOurCordon(kubeNode)))
+    return cordonTimeOf(kubeNode);
+
+  const now = new Date(clock.now() * 1000).toISOString();
+  await annotate(api, kubeNode, { cordoned: now });
+  return now;
+}
+
+/**
+ * phoebe lists a node's disks after the drain, to check that all return after the reboot. A volume
+ * that is still attached would end up in that list. DaemonSet volumes never detach, so a timeout is
+ * not an error.
+ */
+async function waitForVolumesToDetach(context: Context, node: NodeRef): Promise<void> {
+  const check = async () => {
+    const kubeNode = await getNode(await anyApiServer(context), node);
+    const attached = kubeNode?.status.volumesAttached?.length;
+    if (attached) throw new RetryableError(`${attached} still attached`);
+  };
+  await waitUpTo(context, detachTimeoutSeconds, `the volumes of ${node.hostname} to detach`, check);
 }
 
 /** Emits an "uncordoned" progress event if the Node, as it was `before`, had phoebe's cordon. */

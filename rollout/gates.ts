@@ -4,7 +4,7 @@ import pMap from "p-map";
 import { RetryableError } from "../clients/errors.ts";
 import type { Context } from "./context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "./declared.ts";
-import { drainNode, removeStaleCordons } from "./drain.ts";
+import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
 import {
   assertMembersDeclared,
   assertQuorumWithout,
@@ -52,7 +52,7 @@ type PeerBootIds = ReadonlyMap<NodeRef, string | undefined>;
 interface GateFacts {
   readonly hasReplicatedStorage: boolean;
   readonly isReportedNotReady: boolean;
-  readonly isDrained?: boolean;
+  readonly drain?: Drain;
   /** The boot IDs of the other nodes before storage was found healthy. */
   readonly peerBootIds?: PeerBootIds;
 }
@@ -85,8 +85,8 @@ export async function withGates<T>(
       await waitForHealthyStorage(context, node);
     }
     if (required.has("drain")) {
-      const isDrained = await drainNode(context, node, disruption === "reset" ? "reset" : "reboot");
-      facts = { ...facts, isDrained };
+      const drain = await drainNode(context, node, disruption === "reset" ? "reset" : "reboot");
+      facts = { ...facts, drain };
       context.report({ type: "phase", phase: "checking" });
     }
     return act(recheckSafety);
@@ -227,9 +227,9 @@ async function assertFactsUnchanged(
 ) {
   await assertUnchanged?.();
   if (disruption === "outage") await assertOutage(context, node);
-  if (!facts.isReportedNotReady && !facts.isDrained) return;
+  if (!facts.isReportedNotReady && !facts.drain) return;
   const kubeNode = await getNode(await anyApiServer(context), node);
-  if (kubeNode && facts.isDrained && !kubeNode.spec.unschedulable)
+  if (kubeNode && facts.drain && !isStillDrained(kubeNode, facts.drain))
     throw new StalePlanError(`${nameOf(node)} was uncordoned after its drain. Run this again.`);
   if (kubeNode && facts.isReportedNotReady && !whyNotReady(kubeNode))
     throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);

@@ -4,7 +4,7 @@
  */
 export const annotations: Record<string, Record<string, string>> = {
   "Node annotations": {
-    "phoebe.dev/cordoned": "Marks a cordon as phoebe's. A manual cordon is never removed",
+    "phoebe.dev/cordoned": "When phoebe cordoned the node. A manual cordon is never removed",
     "phoebe.dev/unverified":
       "Describes a change, as JSON, from before it starts until the node passes verification. " +
       "Delete it only when an error message tells you to",

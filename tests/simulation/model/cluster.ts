@@ -114,6 +114,8 @@ export class Cluster {
     const node = merge(this.nodes.get(name), patch);
     node.metadata = { ...node.metadata, resourceVersion: this.nextId() };
     this.nodes.set(name, node);
+    const machine = this.machines.find(({ hostname }) => hostname === name);
+    if (machine && patch.spec?.unschedulable === null) machine.uncordons++;
     return node;
   }
 

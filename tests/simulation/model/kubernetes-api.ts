@@ -62,8 +62,9 @@ export class FakeKubernetes implements KubernetesClient {
       this.#oracle.onDrain(this.#process, machine);
       this.#process.run.changes.push(`drain ${name}`);
       cluster.patchNode(name, { spec: { unschedulable: true } });
+      return machine.uncordons;
     };
-    await this.#call(`drain ${name}`, begin, true);
+    const uncordons = await this.#call(`drain ${name}`, begin, true);
 
     const isBlocked = machine.faults.has("drainBlocked");
     await this.#process.sleep(isBlocked ? timeoutSeconds : cluster.scheduler.randomBetween(15, 40));
@@ -73,7 +74,8 @@ export class FakeKubernetes implements KubernetesClient {
           "rejected",
           "default/app: Cannot evict pod as it would violate its budget.",
         );
-      machine.isDrained = true;
+      // kubectl drain lists the pods once, and misses those that arrive later.
+      if (machine.uncordons === uncordons) machine.isDrained = true;
       cluster.reconcile();
     });
   }

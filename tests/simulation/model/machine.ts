@@ -88,6 +88,8 @@ export class Machine {
   volumePaths: string[] = [];
   /** Whether the node was drained and has not been uncordoned since. */
   isDrained = false;
+  /** Counts how often its Node was uncordoned. */
+  uncordons = 0;
 
   // A `Lagging` value changes with a delay: `follow(target, seconds)` sets it within that time.
 
