@@ -31,6 +31,8 @@ interface NodeDetails {
   readonly problems: readonly string[];
   /** Whether etcd is not running. Set only for a control plane node that has problems. */
   readonly isEtcdDown?: boolean;
+  /** Whether the kubelet is unhealthy. Set only for a control plane node that has problems. */
+  readonly isKubeletDown?: boolean;
   /**
    * Whether a component, such as the kubelet, cannot start. Set only if the node needs an upgrade
    * and has not joined the cluster.
@@ -383,7 +385,7 @@ async function readCauses(
   node: NodeToObserve,
   observedNode: SystemState,
   joined: boolean | undefined,
-): Promise<Pick<NodeDetails, "isEtcdDown" | "hasFailures">> {
+): Promise<Pick<NodeDetails, "isEtcdDown" | "isKubeletDown" | "hasFailures">> {
   if (joined === false) {
     if (!runsOtherImage(node, observedNode)) return {};
     const failures = await orUnknown(talos.componentFailures(node.address, node.role));
@@ -393,6 +395,7 @@ async function readCauses(
   const services = await orUnknown(talos.services(node.address));
   return {
     isEtcdDown: services?.every(({ name, state }) => name !== "etcd" || state !== "Running"),
+    isKubeletDown: services?.every(({ name, healthy }) => name !== "kubelet" || !healthy),
   };
 }
 

@@ -237,10 +237,10 @@ const actionOrder = [
   "repair etcd and cordoned",
   "repair etcd",
   "reinstall",
-  // Unhealthy nodes block changes to other nodes. "Unverified" means that the node's last change
-  // has not passed its health checks.
+  // An unhealthy node halts changes to healthy ones if its last change has not passed the health
+  // checks, or if it is a control plane node without a working kubelet. See halt.ts.
   "repair unhealthy and cordoned",
-  "repair unhealthy and unverified",
+  "repair halting",
   "repair cordoned",
   "repair unhealthy",
   "verify unhealthy",
@@ -270,7 +270,7 @@ function categoryOf(
   if (hasOurCordon(kubeNode))
     return isUnhealthy ? "repair unhealthy and cordoned" : "repair cordoned";
   if (!isUnhealthy) return "other repair";
-  return isUnverified(kubeNode) ? "repair unhealthy and unverified" : "repair unhealthy";
+  return isUnverified(kubeNode) || details?.isKubeletDown ? "repair halting" : "repair unhealthy";
 }
 
 /**
