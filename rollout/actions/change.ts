@@ -69,7 +69,8 @@ export async function changeNode(
   request: ChangeRequest,
   act: (recheckSafety: RecheckSafety) => Promise<void>,
 ): Promise<void> {
-  if (!mayHaveJoined(target.observedNode)) return act(() => assertNotJoined(context, target));
+  if (!mayHaveJoined(target.observedNode))
+    return changeBeforeJoining(context, target, request, act);
 
   const { node, peers, runId } = target;
   const state: ChangeState = { isRecorded: false, hasBegun: false };
@@ -88,7 +89,8 @@ export async function changeNode(
   const assertUnchanged = async () => {
     const mayBeBack = isApiDown && !state.hasBegun;
     if (mayBeBack && (await orUnknown(anyApiServer(context).then(listNodes)))) throw apiIsBack();
-    await assertStillPlanned(context, target, request, state);
+    await assertMachineUnchanged(context, target, state.hasBegun ? request.configs : []);
+    if (state.isRecorded) await assertChangeIsOurs(context, node);
   };
   const run = async (recheckSafety: RecheckSafety) => {
     if (!isApiDown) await recordPendingChange(context, target, request, state);
@@ -115,12 +117,24 @@ const apiIsBack = () =>
   new StalePlanError("The Kubernetes API is available again. Run this again.");
 
 /**
- * Checks that the node has still not joined the cluster. It can join at any time, for example
- * during an image pull, and from then on the safety gates apply.
+ * Changes a node that has not joined the cluster. It can join at any time, for example during an
+ * image pull, and from then on the safety gates apply.
  */
-async function assertNotJoined(context: Context, { node }: Target): Promise<void> {
-  if (await waitFor(context, nameOf(node), () => hasJoined(context, node)))
-    throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
+function changeBeforeJoining(
+  context: Context,
+  target: Target,
+  request: ChangeRequest,
+  act: (recheckSafety: RecheckSafety) => Promise<void>,
+): Promise<void> {
+  const { node } = target;
+  let hasBegun = false;
+  const check = async () => {
+    await assertMachineUnchanged(context, target, hasBegun ? request.configs : []);
+    if (await hasJoined(context, node))
+      throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
+    hasBegun = true;
+  };
+  return act(() => waitFor(context, nameOf(node), check));
 }
 
 interface ChangeState {
@@ -132,30 +146,33 @@ interface ChangeState {
   inherited?: PendingChange;
 }
 
-async function assertStillPlanned(
-  context: Context,
+/**
+ * Checks that the machine has neither rebooted nor got another config since it was planned.
+ *
+ * @param sentConfigs - The configs that this change may already have made active.
+ */
+async function assertMachineUnchanged(
+  { talos }: Context,
   { node, observedNode }: Target,
-  request: ChangeRequest,
-  state: ChangeState,
-) {
-  const { talos } = context;
+  sentConfigs: readonly string[],
+): Promise<void> {
   const [{ active }, bootId, [machine]] = await Promise.all([
     talos.configs(node.address),
     talos.bootId(node.address),
     talos.machineStatuses([node.address]),
   ]);
-  const expected = state.hasBegun
-    ? [observedNode.active, ...request.configs]
-    : [observedNode.active];
+  const expected = [observedNode.active, ...sentConfigs];
   const isSame =
     bootId === observedNode.details?.bootId &&
     isUp(machine?.stage) &&
     expected.some((config) => changesBetween(active, config).length === 0);
   if (!isSame)
     throw new StalePlanError(`${nameOf(node)} has changed since it was planned. Run this again.`);
+}
 
-  // Workers may be changed without the lease, so another run may have uncordoned this one.
-  const kubeNode = state.isRecorded ? await getNode(await anyApiServer(context), node) : undefined;
+/** Workers may be changed without the lease, so another run may have taken this one over. */
+async function assertChangeIsOurs(context: Context, node: NodeRef): Promise<void> {
+  const kubeNode = await getNode(await anyApiServer(context), node);
   if (kubeNode && pendingChangeOf(kubeNode)?.operatorId !== context.thisProcess.id) {
     throw new RolloutError(
       `Another run is working on ${nameOf(node)}. Run this again when it has finished.`,
