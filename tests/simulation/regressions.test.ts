@@ -123,6 +123,21 @@ describe("between the plan and the reboot", () => {
     expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "drain w1", "reboot w1"]);
   });
 
+  test("a node is drained again if another run has replaced its cordon", async () => {
+    const sim = await smallCluster();
+    const setCordon = (cordonedAt: string | null) => {
+      const metadata = { annotations: { "phoebe.dev/cordoned": cordonedAt } };
+      sim.cluster.patchNode("w1", { metadata, spec: { unschedulable: cordonedAt ? true : null } });
+      sim.cluster.reconcile();
+    };
+    sim.stack.patch("needsReboot", "w1");
+    sim.after("drained w1", () => {
+      setCordon(null);
+      setCordon("2001-09-09T04:00:00.000Z");
+    });
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "drain w1", "reboot w1"]);
+  });
+
   test("the cordon that kubectl drain sets is not mistaken for a manual one", async () => {
     const sim = await smallCluster();
     const uncordon = {
@@ -140,6 +155,18 @@ describe("between the plan and the reboot", () => {
     sim.stack.patch({ machine: { install: { wipe: true } } }, "c1");
     sim.drift("c1", "kubelet", "staged");
     sim.before("applyConfig c1", () => sim.powerCycle("c1"));
+    expectStopped(await sim.up(), "needs more than this run planned");
+  });
+
+  test("a node that has not joined is planned again if it has rebooted meanwhile", async () => {
+    const sim = new Simulation({ controlPlane: 1 });
+    sim.before("bootstrap c1", () => sim.kill());
+    await sim.up();
+    sim.stack.patch("kubelet");
+    sim.after("dryRun c1", () => {
+      sim.drift("c1", "needsReboot", "reboot");
+      sim.wait(60);
+    });
     expectStopped(await sim.up(), "needs more than this run planned");
   });
 
@@ -179,6 +206,15 @@ describe("without the Kubernetes API", () => {
     sim.drift("c1", "crashEtcd", "reboot");
     sim.wait(60);
     await converge(sim, { skipGates: ["lease", "halt", "storage", "drain"] });
+  });
+
+  test("the runbook's steps repair a cluster on which an edit stopped every etcd", async () => {
+    const sim = await Simulation.running({ storage: "ceph" });
+    for (const hostname of ["c1", "c2", "c3"]) sim.drift(hostname, "crashEtcd", "reboot");
+    sim.wait(60);
+    const skipGates = ["lease", "halt", "storage", "drain"] as const;
+    expect((await sim.up({ skipGates })).outcome).toBe("failed");
+    await converge(sim, { skipGates, overwriteDrift: ["c3"] });
   });
 
   test("a change that was killed during an outage is still checked", async () => {
@@ -348,6 +384,15 @@ describe("repairs are ordered so that they do not deadlock:", () => {
     await killUpAfter(sim, "reboot c1");
     sim.stack.patch("etcd");
     sim.drift("c2", "crashApiServer");
+    sim.wait(60);
+    await converge(sim);
+  });
+
+  test("a control plane node's kubelet is repaired before a cordoned worker", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("needsReboot", "w1");
+    await killUpAfter(sim, "drained w1");
+    sim.drift("c1", "crashKubelet");
     sim.wait(60);
     await converge(sim);
   });

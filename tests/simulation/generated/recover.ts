@@ -25,11 +25,18 @@ export async function recover(sim: Simulation): Promise<string> {
 
   const obstacle = findObstacle(sim);
   const overwriteDrift = sim.stack.nodes.map(({ hostname }) => hostname);
-  const skipsGates = !obstacle && isUnconfirmedOutage(sim);
-  if (skipsGates) await sim.up({ overwriteDrift, skipGates: skippableGates });
-  const mayNeedTwoRuns = hasUndetectableRepair(sim);
-  const first = await sim.up({ overwriteDrift });
-  const { error } = first.error && mayNeedTwoRuns ? await sim.up({ overwriteDrift }) : first;
+  let skipsGates = false;
+  const up = async () => {
+    // Repairing one etcd member of several also leads here: its API server runs without a quorum.
+    if (!obstacle && isUnconfirmedOutage(sim)) {
+      skipsGates = true;
+      await sim.up({ overwriteDrift, skipGates: skippableGates });
+    }
+    const mayNeedTwoRuns = hasUndetectableRepair(sim);
+    return { ...(await sim.up({ overwriteDrift })), mayNeedTwoRuns };
+  };
+  const first = await up();
+  const { error } = first.error && first.mayNeedTwoRuns ? await up() : first;
   if (obstacle) return obstacle;
 
   sim.assert(!error, `convergence: ${error}`);
