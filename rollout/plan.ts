@@ -1,5 +1,6 @@
 /** Decides what a run does. Pure: the same declaration and observation give the same plan. */
 
+import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
 import { usesKubeDocuments } from "../config/machine-config.ts";
 import { docLink } from "../config/paths.ts";
@@ -250,18 +251,20 @@ const actionOrder = [
   // Config changes, new nodes, and the Talos upgrades of the workers.
   "config",
 ] as const;
+type ActionCategory = (typeof actionOrder)[number];
 
-function categoryOf(
-  { phase, type }: Action,
-  node: NodeRef,
-  observed: Observed,
-): (typeof actionOrder)[number] {
+function categoryOf({ phase, type }: Action, node: NodeRef, observed: Observed): ActionCategory {
   if (phase !== "repair") return phase;
   if (type === "install" || type === "finish-install") return "reinstall";
   const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
   if (type === "verify") return details?.problems.length ? "verify unhealthy" : "verify healthy";
+  return repairCategoryOf(details, nodeObjectOf(observed, node));
+}
 
-  const kubeNode = nodeObjectOf(observed, node);
+function repairCategoryOf(
+  details: ConfiguredNode["details"],
+  kubeNode: KubernetesNode | undefined,
+): ActionCategory {
   if (details?.isEtcdDown)
     return hasOurCordon(kubeNode) ? "repair etcd and cordoned" : "repair etcd";
 
