@@ -1,18 +1,32 @@
+import { globSync, readFileSync } from "node:fs";
 import { defineConfig } from "vitest/config";
+
+const fastTests = "tests/{unit,simulation}/**/*.test.ts";
+
+/** The files that replace modules or configure Pulumi's runtime, which would affect other files. */
+const isolatedTests = globSync(fastTests, { cwd: import.meta.dirname }).filter((file) =>
+  /vi\.(mock|resetModules)\(|setMocks\(/.test(readFileSync(new URL(file, import.meta.url), "utf8")),
+);
+
+// The timeouts allow for a busy machine.
+const fastTimeouts = { testTimeout: 60_000, hookTimeout: 60_000 };
 
 export default defineConfig({
   test: {
     projects: [
       {
-        // Needs talosctl, but no lab. The timeouts allow for a busy machine.
+        // Needs talosctl, but no lab. The files share their processes, because importing and warming
+        // up the code for each one would take a third of the time.
         extends: true,
         test: {
           name: "unit",
-          include: ["tests/{unit,simulation}/**/*.test.ts"],
-          testTimeout: 60_000,
-          hookTimeout: 60_000,
+          include: [fastTests],
+          exclude: isolatedTests,
+          isolate: false,
+          ...fastTimeouts,
         },
       },
+      { extends: true, test: { name: "unit-isolated", include: isolatedTests, ...fastTimeouts } },
       {
         // Two labs run in parallel, each in its own loopback subnet.
         extends: true,

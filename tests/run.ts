@@ -30,7 +30,7 @@ const suites: Record<string, Record<string, Stage>> = {
     lint: { command: ["biome", "check"] },
     unused: { command: ["knip"] },
     schema: { command: ["node", "scripts/compare-schemas.ts"], requires: "TALOS_SCHEMA" },
-    unit: { command: vitest("unit"), tools: "talosctl" },
+    unit: { command: vitest("unit*"), tools: "talosctl" },
   },
   // The Go and SDK checks are here because they compile Talos, Kubernetes and Pulumi.
   e2e: {
@@ -40,7 +40,7 @@ const suites: Record<string, Record<string, Stage>> = {
     go: { command: go("test"), tools: "lab" },
     e2e: { command: vitest("e2e"), tools: "lab" },
   },
-  coverage: { coverage: { command: vitest("unit", "--coverage"), tools: "talosctl" } },
+  coverage: { coverage: { command: vitest("unit*", "--coverage"), tools: "talosctl" } },
   bench: { bench: { command: vitest("bench"), tools: "lab" } },
 };
 

@@ -23,16 +23,21 @@ export async function checkScenarios(): Promise<Record<string, number>> {
   };
 
   // Every retry creates an error, and its stack trace costs more than the retry. Replays keep it.
+  const { stackTraceLimit } = Error;
   if (!SIMULATION_PATH) Error.stackTraceLimit = 0;
-  await fc.assert(
-    fc.property(scenarios, (scenario) => play(scenario, tally)),
-    {
-      seed: Number(SIMULATION_SEED),
-      numRuns: Number(SIMULATION_COUNT),
-      path: SIMULATION_PATH,
-      plugins: [fc.unbiased()],
-    },
-  );
+  try {
+    await fc.assert(
+      fc.property(scenarios, (scenario) => play(scenario, tally)),
+      {
+        seed: Number(SIMULATION_SEED),
+        numRuns: Number(SIMULATION_COUNT),
+        path: SIMULATION_PATH,
+        plugins: [fc.unbiased()],
+      },
+    );
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit;
+  }
   return counts;
 }
 

@@ -39,12 +39,13 @@ beforeEach(() => {
 });
 afterEach(() => void vi.unstubAllEnvs());
 
-const target = { vault: "home", item: "talos" };
+// This version's keys are quick to generate.
+const target = { vault: "home", item: "talos", talos: "v1.6" };
 
 test("new secrets can be read back by op:// reference, and are never overwritten", async () => {
   const { root } = cliProject();
   const file = join(root, "new/references.yaml");
-  await initSecrets(file, target);
+  await initSecrets(file, { ...target, talos: undefined });
   const { bundle } = await openSecrets(root, file, []);
   for (const [, value] of bundleValues(bundle))
     expect(readFileSync(file, "utf8")).not.toContain(value);

@@ -8,7 +8,7 @@ import {
 } from "../../../config/certificates.ts";
 import { generateSecrets } from "../../../config/generate.ts";
 
-const bundle = await generateSecrets("v1.13");
+const bundle = await generateSecrets("v1.6");
 const clientAuthOid = "1.3.6.1.5.5.7.3.2";
 const day = 86_400_000;
 const read = (base64: string) => new X509Certificate(Buffer.from(base64, "base64"));

@@ -13,7 +13,8 @@ async function createLab(snapshot?: string): Promise<{ folder: string; bundle: B
   const secrets = join(folder, "talsecret.home.yaml");
   writeFileSync(join(folder, "lab.json"), "{}");
   writeFileSync(join(folder, "Pulumi.home.yaml"), stackFile({ secrets }));
-  const cluster = parseCluster({ ...defaultSettings, secrets });
+  // This version's keys are quick to generate.
+  const cluster = parseCluster({ ...defaultSettings, secrets, talosContract: "v1.6" });
   await ensureSecrets(folder, {
     project: project(),
     stack: "home",
