@@ -38,6 +38,8 @@ export interface Inventory {
   readonly resources: readonly string[];
   /** The container ID of each ready DaemonSet pod, which changes with a reboot. */
   readonly daemonSets: Readonly<Record<string, string>>;
+  /** The IDs of the volumes, kernel modules and sysctls that were in effect. */
+  readonly osSettings: readonly string[];
 }
 
 /** A change that has not passed verification. The `unverified` annotation holds it as JSON. */
@@ -75,6 +77,15 @@ export function pendingChangeOf(node: KubernetesNode | undefined): PendingChange
 /** The IDs of the volumes, kernel modules and sysctls that a Node's unverified change affects. */
 export const unverifiedOsSettingsOf = (node: KubernetesNode | undefined) =>
   pendingChangeOf(node)?.effects ?? [];
+
+/**
+ * The IDs of the volumes, kernel modules and sysctls that must be in effect for a Node to pass
+ * verification: those that were changed, and those that worked before its reboot.
+ */
+export function requiredOsSettingsOf(node: KubernetesNode): string[] {
+  const working = hasRebooted(node) ? pendingChangeOf(node)?.inventory?.osSettings : undefined;
+  return [...unverifiedOsSettingsOf(node), ...(working ?? [])];
+}
 
 /** When phoebe cordoned a Node, in RFC 3339 format. Undefined if it has not. */
 export const cordonTimeOf = (node: KubernetesNode | undefined) => read(node, "cordoned");

@@ -401,6 +401,7 @@ function targetOf({ approval }: NodeStep, { node, observed }: Round): Target {
     api: observed.api.state,
     wasUnverified: isUnverified(nodeObjectOf(observed, node)),
     isConfiguredAfterUpgrade: approval?.configuredAfterUpgrade?.includes(node.hostname),
+    replacedOsSettings: approval?.replacedOsSettings?.[node.hostname],
     peers: approval?.peers ?? [],
     runId: approval?.runId,
   };

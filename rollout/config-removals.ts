@@ -1,12 +1,13 @@
-/** Finds edits that take away an address, a subnet or a volume that the cluster relies on. */
+/** Finds edits that take away an address, a port, a subnet or a volume that the cluster relies on. */
 
+import { isDeepStrictEqual } from "node:util";
 import { hostOf, subnetContains } from "../clients/address.ts";
 import { documentsIn, endpointIn, settingAt } from "../config/machine-config.ts";
 import { staticAddressesIn, virtualIpsIn } from "../config/network.ts";
 import { docLink } from "../config/paths.ts";
 import { valueAt } from "../config/yaml.ts";
 import { moveGuide } from "./addresses.ts";
-import type { NodeSpec } from "./declared.ts";
+import type { Declared, NodeSpec } from "./declared.ts";
 
 const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
 
@@ -72,6 +73,93 @@ function isSameKey(...keys: [unknown, unknown]): boolean {
   return a === b;
 }
 
+/** Pairs the documents of the volumes that are in both configs. */
+function keptVolumes(active: string, declared: string, kind: RegExp) {
+  const declaredDocuments = documentsIn(declared);
+  return [...documentsIn(active)]
+    .filter(([id]) => kind.test(id) && declaredDocuments.has(id))
+    .map(([id, before]) => ({ id, before, after: declaredDocuments.get(id) }));
+}
+
+/**
+ * Returns a refusal for each volume whose filesystem or encryption would change. Talos accepts that,
+ * and then cannot open the volume at the next boot. See format.go and encrypt.go in Talos's
+ * internal/app/machined/pkg/controllers/block/internal/volumes.
+ */
+export function findVolumeFormatChanges(active: string, declared: string): string[] {
+  const formatOf = (document: unknown) => ({
+    filesystem: valueAt(document, "filesystem", "type") ?? "xfs",
+    encryption: valueAt(document, "encryption", "provider") ?? "none",
+  });
+  const volumes = keptVolumes(active, declared, /^(User|Raw)VolumeConfig /);
+  return volumes.flatMap(({ id, before, after }) => {
+    const [from, to] = [formatOf(before), formatOf(after)];
+    return (["filesystem", "encryption"] as const)
+      .filter((setting) => from[setting] !== to[setting])
+      .map(
+        (setting) =>
+          `the ${setting} of ${id} cannot change from ${from[setting]} to ${to[setting]}, because ` +
+          "Talos could not open the existing volume. Declare a new volume, and copy the data",
+      );
+  });
+}
+
+function findProvisioningWarnings(active: string, declared: string): string[] {
+  const provisioningOf = (document: unknown) => valueAt(document, "provisioning");
+  return keptVolumes(active, declared, /^(User|Raw|Swap)?VolumeConfig /)
+    .filter(
+      ({ before, after }) => !isDeepStrictEqual(provisioningOf(before), provisioningOf(after)),
+    )
+    .map(
+      ({ id }) =>
+        `the provisioning of ${id} changes, but Talos neither moves nor shrinks an existing volume`,
+    );
+}
+
+const defaultKubePrismPort = 7445;
+
+/** The port of KubePrism, Talos's local proxy for the Kubernetes API. Undefined if it is off. */
+function kubePrismPortIn(config: string): number | undefined {
+  const documents = documentsIn(config);
+  const isEnabled =
+    documents.has("KubePrismConfig") ||
+    settingAt(documents, ["machine.features.kubePrism.enabled"]) === true;
+  const port = settingAt(documents, ["KubePrismConfig.port", "machine.features.kubePrism.port"]);
+  return isEnabled ? Number(port ?? defaultKubePrismPort) : undefined;
+}
+
+/**
+ * Reports the KubePrism ports that the edits close: as a refusal if a declared release uses the
+ * port, and otherwise as a warning.
+ */
+export function checkKubePrism(
+  edits: readonly { active: string; declared: string }[],
+  clients: Declared["localApiClients"],
+) {
+  const closedPorts = new Set(
+    edits.flatMap(({ active, declared }) => {
+      const port = kubePrismPortIn(active);
+      return port === undefined || port === kubePrismPortIn(declared) ? [] : [port];
+    }),
+  );
+  return {
+    refusals: clients
+      .filter(({ port }) => closedPorts.has(port))
+      .map(
+        ({ release, port }) =>
+          `${release} reaches the Kubernetes API through KubePrism at localhost:${port}, which ` +
+          "would be closed. Keep it until a pulumi up has changed the release's k8sServiceHost",
+      ),
+    warnings: [...closedPorts]
+      .filter((closed) => !clients.some(({ port }) => port === closed))
+      .map(
+        (port) =>
+          `KubePrism no longer listens on localhost:${port}. Check that no running pod, such as ` +
+          "the CNI, uses it",
+      ),
+  };
+}
+
 const addressesIn = (config: string) => [...virtualIpsIn(config), ...staticAddressesIn(config)];
 
 /**
@@ -121,8 +209,8 @@ export function checkVirtualIps(active: readonly string[], declared: readonly st
 }
 
 /**
- * Warns if the declared config removes an address or a volume, or has a kubelet or etcd subnet
- * filter that matches none of the node's addresses.
+ * Warns if the declared config removes an address or a volume, changes a volume's provisioning, or
+ * has a kubelet or etcd subnet filter that matches none of the node's addresses.
  *
  * @param addresses - The addresses that the node is known to have.
  */
@@ -149,6 +237,7 @@ export function findRemovalWarnings(
         `the volume ${volume} is removed or renamed. Its data stays on the disk, but is no ` +
         "longer mounted, and a new name gets a new, empty volume",
     ),
+    ...findProvisioningWarnings(active, declared),
     ...findSubnetWarnings(active, declared, [...addresses, ...staticAfter]),
   ];
 }

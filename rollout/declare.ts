@@ -1,6 +1,6 @@
 /** Converts a loaded stack into the desired state that a rollout works with, as plain data. */
 
-import { identityOf, releaseKeyOf } from "../config/app-types.ts";
+import { identityOf, type Release, releaseKeyOf } from "../config/app-types.ts";
 import type { DeclaredNode, OpenedStack, Stack } from "../config/load.ts";
 import { documentsIn } from "../config/machine-config.ts";
 import { talosVersionOf } from "../config/node-versions.ts";
@@ -52,7 +52,15 @@ export function declare(stack: OpenedStack): Declared {
         .filter(({ createOnly }) => !createOnly)
         .flatMap((folder) => folder.objects.map(identityOf)),
     ].sort(),
+    localApiClients: stack.releases.flatMap(asLocalApiClient),
   };
+}
+
+/** Reads the values with which Cilium's chart names the Kubernetes API. */
+function asLocalApiClient(release: Release): Declared["localApiClients"] {
+  const { k8sServiceHost: host, k8sServicePort: port } = release.values;
+  const isLocal = host === "localhost" || host === "127.0.0.1";
+  return isLocal ? [{ release: releaseKeyOf(release), port: Number(port) }] : [];
 }
 
 function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {

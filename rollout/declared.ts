@@ -56,6 +56,8 @@ export interface Declared {
   readonly expectsCni: boolean;
   /** Names of the releases and objects, so that a plan can name those that were removed. */
   readonly apps: readonly string[];
+  /** The releases that reach the Kubernetes API at a port of the node that their pods run on. */
+  readonly localApiClients: readonly { readonly release: string; readonly port: number }[];
   /** Returns the path of the first of a node's patch files that contains `value`, for messages. */
   readonly findPatch?: (hostname: string, value: string) => string | undefined;
 }

@@ -8,7 +8,7 @@ import {
   hasRebooted,
   type Inventory,
   pendingChangeOf,
-  unverifiedOsSettingsOf,
+  requiredOsSettingsOf,
 } from "./annotations.ts";
 import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeRef } from "./declared.ts";
@@ -22,6 +22,7 @@ import {
   whyNotReady,
 } from "./kubernetes.ts";
 import {
+  changedOsSettings,
   findIneffectiveSettings,
   type IneffectiveSetting,
   osSettingKindsIn,
@@ -142,21 +143,32 @@ const resourcesOf = ({ status }: KubernetesNode) =>
     amount === "0" ? [] : [name],
   );
 
-/** Lists the disks, resources and DaemonSet pods that a node must have again after a reboot. */
+/**
+ * Lists what a node must have again after a reboot.
+ *
+ * @param options.config - Its active config.
+ * @param options.replacedOsSettings - The IDs of settings that may stop working, because a config
+ *   change after the reboot removes or replaces them.
+ */
 export async function takeInventory(
-  { talos }: ReadContext,
+  context: ReadContext,
   api: KubernetesClient,
   node: NodeRef,
   kubeNode: KubernetesNode,
+  options: { config: string; replacedOsSettings?: readonly string[] },
 ): Promise<Inventory> {
+  const { config, replacedOsSettings = [] } = options;
+  const ineffective = await readIneffectiveSettings(context, node, config);
+  const exempt = [...ineffective.map(({ id }) => id), ...replacedOsSettings];
   const pods = (await listPodsOn(api, kubeNode.metadata.name))
     .filter(daemonSetOf)
     .filter(isPodReady);
   return {
     bootId: kubeNode.status.nodeInfo.bootID,
-    disks: await talos.disks(node.address),
+    disks: await context.talos.disks(node.address),
     resources: resourcesOf(kubeNode),
     daemonSets: Object.fromEntries(pods.map((pod) => [daemonSetOf(pod), containerIdOf(pod)])),
+    osSettings: changedOsSettings("", config).filter((id) => !exempt.includes(id)),
   };
 }
 
@@ -189,8 +201,8 @@ async function assertInventoryComplete(
   ];
   if (missing.length === 0) return;
   throw new RetryableError(
-    `since it rebooted it lacks ${missing.join(", ")} (if that is intended: ` +
-      `kubectl annotate node ${kubeNode.metadata.name} ${annotations.unverified}-)`,
+    `since it rebooted it lacks ${missing.join(", ")} (if that is intended, run this before the ` +
+      `wait ends: kubectl annotate node ${kubeNode.metadata.name} ${annotations.unverified}-)`,
   );
 }
 
@@ -208,7 +220,7 @@ export async function readIneffectiveSettings(
 
 /**
  * Checks that the node is healthy. If its Node is annotated with an unfinished change, also checks
- * that the changed volumes, kernel modules and sysctls have taken effect. It neither waits nor
+ * the volumes, kernel modules and sysctls that the annotation requires. It neither waits nor
  * updates the Node's annotations.
  */
 export async function assertHealthyAndSettingsApplied(
@@ -217,14 +229,12 @@ export async function assertHealthyAndSettingsApplied(
   options?: HealthOptions,
 ): Promise<void> {
   const { kubeNode } = await assertHealthy(context, node, options);
-  const changedSettings = unverifiedOsSettingsOf(kubeNode);
-  if (changedSettings.length === 0) return;
+  const required = requiredOsSettingsOf(kubeNode);
+  if (required.length === 0) return;
 
   const { active } = await context.talos.configs(node.address);
   const ineffective = await readIneffectiveSettings(context, node, active);
   retryIfAny(
-    ineffective
-      .filter(({ id }) => changedSettings.includes(id))
-      .map(({ id }) => `${id} has no effect`),
+    ineffective.filter(({ id }) => required.includes(id)).map(({ id }) => `${id} has no effect`),
   );
 }

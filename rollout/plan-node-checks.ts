@@ -11,7 +11,7 @@ import {
 import { findMoveRefusals } from "./addresses.ts";
 import { configHashesOf, imageIdOf, recordedImageOf } from "./annotations.ts";
 import { hashProtectedSettings, protectedChanges } from "./config-changes.ts";
-import { findLostVolumeKeys } from "./config-removals.ts";
+import { findLostVolumeKeys, findVolumeFormatChanges } from "./config-removals.ts";
 import type { NodeSpec } from "./declared.ts";
 import { staticPodComponents, versionIn } from "./kubernetes-versions.ts";
 import { type ConfiguredNode, mayHaveJoined, runsOtherImage } from "./observe.ts";
@@ -89,6 +89,7 @@ function findConfigRefusals(
     }),
     ...findMoveRefusals(node, observedNode.active),
     ...findLostVolumeKeys(observedNode.active, node.machineConfig),
+    ...findVolumeFormatChanges(observedNode.active, node.machineConfig),
   ];
   if (observedNode.details?.newEndpointAnswers === false) {
     refusals.push(
@@ -177,5 +178,23 @@ export function findProtectedDrift(
   return [
     `it was changed outside phoebe, and differs in ${changedPathsOf(changes).join(", ")}. ` +
       `Undoing that needs a reboot or touches a volume or a key. ${consentAdvice(node)}`,
+  ];
+}
+
+/**
+ * Warns about a manual change to a protected setting that the stack now declares. Talos applies a
+ * reboot-only setting without a reboot, and does not report that it has no effect yet.
+ */
+export function findDeclaredDrift(
+  { hostname, machineConfig }: NodeSpec,
+  { active, talosVersion }: ConfiguredNode,
+  kubeNode: KubernetesNode | undefined,
+): string[] {
+  const applied = configHashesOf(kubeNode);
+  if (applied.length === 0 || applied.includes(hashProtectedSettings(active))) return [];
+  if (protectedChanges(changesBetween(active, machineConfig), talosVersion).length > 0) return [];
+  return [
+    "it was changed outside phoebe, in a way that the stack declares. That may need a reboot to " +
+      `take effect. Unless it has rebooted since, run phoebe reboot ${hostname}`,
   ];
 }

@@ -30,14 +30,16 @@ import {
   type ObservedNode,
   runsOtherImage,
 } from "./observe.ts";
+import { changedOsSettings } from "./os-settings.ts";
 import {
+  findDeclaredDrift,
   findImageDrift,
   findNewerVersions,
   findProtectedDrift,
   findRefusals,
 } from "./plan-node-checks.ts";
 import type { Operation, Phase, Plan } from "./plan-types.ts";
-import { showChanges } from "./redact.ts";
+import { redactMessage, showChanges } from "./redact.ts";
 
 /** What a node's plan depends on besides its declaration. */
 export interface PlanInputs extends Pick<Declared, "findPatch"> {
@@ -181,7 +183,9 @@ function planConfigured(
     const operation: Operation = {
       type: "finish-install",
       disk: node.installDisk,
-      error: installation.error,
+      error:
+        installation.error &&
+        redactMessage(installation.error, [observedNode.active], node.secretValues),
     };
     return { ...emptyPlan, tasks: firstConfigTasks(node, operation, inputs) };
   }
@@ -199,7 +203,8 @@ function planConfigured(
       ? []
       : findRemovalWarnings(node, observedNode.active, addresses);
   const tasks = planTasks(node, observedNode, inputs);
-  return { ...emptyPlan, tasks, warnings: [...warnings, ...findOrderWarnings(tasks)] };
+  warnings.push(...findOrderWarnings(tasks), ...findDeclaredDrift(node, observedNode, kubeNode));
+  return { ...emptyPlan, tasks, warnings };
 }
 
 function findOrderWarnings([first, second]: readonly Task[]): string[] {
@@ -249,6 +254,7 @@ function planUpgrade(node: NodeSpec, observedNode: ConfiguredNode): Operation | 
     from: observedNode.talosVersion,
     to: node.talosVersion,
     newSchematic: observedNode.schematicId !== node.schematicId,
+    replacedOsSettings: changedOsSettings(node.machineConfig, observedNode.active),
   };
 }
 

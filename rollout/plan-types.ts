@@ -38,6 +38,11 @@ export type Operation =
       readonly from: string;
       readonly to: string;
       readonly newSchematic: boolean;
+      /**
+       * The IDs of the volumes, kernel modules and sysctls that the declared config removes or
+       * changes. They need not work with the new image.
+       */
+      readonly replacedOsSettings?: readonly string[];
     }
   | {
       readonly type: "configure";

@@ -12,7 +12,7 @@ import {
   isUnverified,
   unverifiedOsSettingsOf,
 } from "./annotations.ts";
-import { checkVirtualIps } from "./config-removals.ts";
+import { checkKubePrism, checkVirtualIps } from "./config-removals.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "./declared.ts";
 import { controlPlaneVersionsIn, versionIn } from "./kubernetes-versions.ts";
 import {
@@ -299,8 +299,18 @@ function checkCluster(
     running.map(({ observedNode }) => observedNode.active),
     declaredConfigs,
   );
+  const kubePrism = checkKubePrism(
+    running
+      .filter(({ node }) => !node.paused)
+      .map(({ node, observedNode }) => ({
+        active: observedNode.active,
+        declared: node.machineConfig,
+      })),
+    declared.localApiClients,
+  );
 
   refusals.push(
+    ...kubePrism.refusals,
     ...findTalosDowngrade(running),
     ...findTalosSkewRefusals(declared.nodes, observed),
     ...findKubernetesRefusals(declared, observed),
@@ -313,7 +323,10 @@ function checkCluster(
     );
   }
 
-  warnings.push(...findClusterWarnings(declared, observed, running, actions));
+  warnings.push(
+    ...kubePrism.warnings,
+    ...findClusterWarnings(declared, observed, running, actions),
+  );
 
   const secretValues = declared.nodes.flatMap((node) => node.secretValues);
   const redact = (message: string) => replaceSecrets(message, secretValues);

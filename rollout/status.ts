@@ -20,6 +20,7 @@ import { findNode, readyApiServer, whyNotReady } from "./kubernetes.ts";
 import { type ConfiguredNode, nodeObjectOf, type Observed, type ObservedNode } from "./observe.ts";
 import type { PlannedRun } from "./plan-run.ts";
 import type { Plan } from "./plan-types.ts";
+import { redactMessage } from "./redact.ts";
 import { attempt, orUnknown } from "./wait.ts";
 
 /** The versions and health of one node. Fields that could not be read are absent. */
@@ -117,11 +118,12 @@ async function readNodeStatus(
 
   const installation = observedNode.details?.installation;
   if (installation) {
+    const error = redactMessage(installation.error ?? "", [observedNode.active], node.secretValues);
     return {
       ...overview,
       state: "installing",
       talosVersion: undefined,
-      problems: installation.error ? [`it cannot install Talos: ${installation.error}`] : [],
+      problems: error ? [`it cannot install Talos: ${error}`] : [],
     };
   }
 

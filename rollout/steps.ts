@@ -59,6 +59,8 @@ export interface Approval {
   readonly peers: readonly NodeRef[];
   /** The nodes that get a config change after their upgrade, which new extensions may need. */
   readonly configuredAfterUpgrade?: readonly string[];
+  /** By hostname: the IDs of the volumes, kernel modules and sysctls which that change replaces. */
+  readonly replacedOsSettings?: Readonly<Record<string, readonly string[] | undefined>>;
   /** Which version upgrades are suspended for the whole cluster. */
   readonly held: Plan["held"];
   /**
@@ -111,14 +113,18 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
     const { input } = step;
     const limits = limitsOf(input, plan);
     const blocked = blockersOf(input, plan);
-    const configuredAfterUpgrade = limits
-      .map(({ hostname }) => hostname)
-      .filter((hostname) => isConfiguredAfterUpgrade(hostname, plan));
     const hasWork = limits.length + blocked.length > 0 || hasClusterWork(input, plan);
     return {
       ...step,
       approval: hasWork
-        ? { runId, limits, peers, configuredAfterUpgrade, held: plan.held, blocked }
+        ? {
+            runId,
+            limits,
+            peers,
+            ...describeConfigsAfterUpgrade(limits, plan),
+            held: plan.held,
+            blocked,
+          }
         : undefined,
       skipCreate: !hasWork && onlyRunsPlannedWork(input),
     };
@@ -210,6 +216,22 @@ function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
     hostname,
     impact: mostDisruptive(actions.map(impactOf)),
   }));
+}
+
+/** Tells a step that upgrades nodes, and may not know their configs, what will follow. */
+function describeConfigsAfterUpgrade(
+  limits: Approval["limits"],
+  plan: Plan,
+): Pick<Approval, "configuredAfterUpgrade" | "replacedOsSettings"> {
+  const hostnames = limits
+    .map(({ hostname }) => hostname)
+    .filter((hostname) => isConfiguredAfterUpgrade(hostname, plan));
+  const replaced = plan.actions.flatMap((action) =>
+    action.type === "upgrade" && hostnames.includes(action.hostname)
+      ? [[action.hostname, action.replacedOsSettings] as const]
+      : [],
+  );
+  return { configuredAfterUpgrade: hostnames, replacedOsSettings: Object.fromEntries(replaced) };
 }
 
 /** Whether a node's upgrade is followed by a config change other than new image versions. */

@@ -40,6 +40,8 @@ export interface Target {
    * verified after that change, because they may need the new config to start.
    */
   readonly isConfiguredAfterUpgrade?: boolean;
+  /** The IDs of the volumes, kernel modules and sysctls which that config change replaces. */
+  readonly replacedOsSettings?: readonly string[];
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
   /** The ID of the `pulumi up` or the command that makes the change. */
@@ -182,12 +184,12 @@ async function assertChangeIsOurs(context: Context, node: NodeRef): Promise<void
 
 /**
  * Annotates the Node with this process's ID (`operatorId`) and with what to verify afterwards: the
- * changed volumes, kernel modules and sysctls (`effects`), and the disks, resources and DaemonSet
- * pods that must return after a reboot (`inventory`).
+ * changed volumes, kernel modules and sysctls (`effects`), and everything that must return after a
+ * reboot (`inventory`).
  */
 async function recordPendingChange(
   context: Context,
-  { node, observedNode, runId }: Target,
+  { node, observedNode, runId, replacedOsSettings }: Target,
   request: ChangeRequest,
   state: ChangeState,
 ) {
@@ -198,13 +200,14 @@ async function recordPendingChange(
     const kubeNode = await getNode(api, node);
     if (!kubeNode) return;
     const canTakeInventory = request.reboots && !whyNotReady(kubeNode);
+    const options = { config: observedNode.active, replacedOsSettings };
     const pending: PendingChange = {
       ...describeChange(observedNode, request, state.inherited),
       operatorId,
       runId,
       inventory:
         state.inherited?.inventory ??
-        (canTakeInventory ? await takeInventory(context, api, node, kubeNode) : undefined),
+        (canTakeInventory ? await takeInventory(context, api, node, kubeNode, options) : undefined),
     };
     await annotate(api, kubeNode, annotationsFor(pending, kubeNode, observedNode, request));
     state.isRecorded = true;

@@ -22,6 +22,7 @@ import { identify, locate } from "../observe.ts";
 import { changedOsSettings } from "../os-settings.ts";
 import { otherClusterMessage } from "../plan-node.ts";
 import type { Operation } from "../plan-types.ts";
+import { redactMessage } from "../redact.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
 import { tryAnnotate } from "./change.ts";
 import { sendConfig, sendConfigOnce } from "./send-config.ts";
@@ -119,7 +120,10 @@ export async function finishInstall(
  *
  * @throws {RetryableError} Describes the machine's current state.
  */
-export async function assertInstalled(context: Context, node: NodeRef): Promise<void> {
+export async function assertInstalled(
+  context: Context,
+  node: NodeRef & Partial<Pick<NodeSpec, "secretValues">>,
+): Promise<void> {
   const probe = await context.talos.probe(node.address);
   const observedNode = probe === "trusted" ? undefined : await locate(context, node, probe);
   if (observedNode?.state === "foreign") throw new RetryableError(otherClusterMessage);
@@ -133,7 +137,7 @@ export async function assertInstalled(context: Context, node: NodeRef): Promise<
   if (!installation) return;
   throw new RetryableError(
     installation.error
-      ? `it cannot install Talos: ${installation.error}`
+      ? `it cannot install Talos: ${redactMessage(installation.error, [], node.secretValues)}`
       : "it is installing Talos",
   );
 }

@@ -9,7 +9,7 @@ import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import type { SystemState } from "../../clients/talos.ts";
 import type { ComponentFailure } from "../../clients/talos-diagnostics.ts";
 import { changedPathsOf, changesBetween } from "../../config/machine-config.ts";
-import { annotate, configHashesOf, patchNode, unverifiedOsSettingsOf } from "../annotations.ts";
+import { annotate, configHashesOf, patchNode, requiredOsSettingsOf } from "../annotations.ts";
 import { hashProtectedSettings } from "../config-changes.ts";
 import type { Context } from "../context.ts";
 import { findControlPlaneProblems } from "../control-plane-health.ts";
@@ -133,7 +133,7 @@ export async function verifyNode(
       ? await findControlPlaneProblems(api, context.clock.now())
       : [];
     if (!expected.ignoreClusterProblems) retryIfAny(clusterProblems);
-    const osSettings = [...(expected.osSettings ?? []), ...unverifiedOsSettingsOf(kubeNode)];
+    const osSettings = [...(expected.osSettings ?? []), ...requiredOsSettingsOf(kubeNode)];
     await assertConfigEffective(context, node, { ...expected, osSettings });
     await applyNodeMetadata(api, node, kubeNode, expected.config);
 
@@ -232,16 +232,16 @@ async function assertConfigEffective(
   const ineffective = await readIneffectiveSettings(context, node, config);
   const describe = (settings: typeof ineffective) =>
     settings.map(({ message }) => redactMessage(message, [config], node.secretValues));
-  const changedSettings = ineffective.filter(({ id }) => osSettings.includes(id));
+  const required = ineffective.filter(({ id }) => osSettings.includes(id));
   // `final` means that waiting will not help.
-  if (changedSettings.some(({ final }) => final)) {
+  if (required.some(({ final }) => final)) {
     throw new RolloutError(
-      `${nameOf(node)} accepted its config, but it has not taken effect: ` +
-        `${describe(changedSettings).join("; ")}. See ${runbook.unhealthy}.`,
+      `${nameOf(node)} has its config, but a part of it has not taken effect: ` +
+        `${describe(required).join("; ")}. See ${runbook.unhealthy}.`,
     );
   }
-  retryIfAny(describe(changedSettings));
-  warnOfUnrelated(context, node, describe(ineffective.filter(({ final }) => final)));
+  retryIfAny(describe(required));
+  warnOfUnrelated(context, node, describe(ineffective));
 }
 
 /** Logs problems that the current change has not caused, and that therefore do not fail it. */
@@ -251,7 +251,7 @@ export function warnOfUnrelated(
   problems: readonly string[],
 ): void {
   for (const problem of problems)
-    context.log(`warning: ${node.hostname}, unrelated to this change: ${problem}`);
+    context.log(`warning: ${node.hostname} has an earlier problem: ${problem}`);
 }
 
 /** Limits how often logs are read, because that takes several calls to a node that is starting. */

@@ -2,8 +2,8 @@
 import { RetryableError } from "../../clients/errors.ts";
 import type { ReadContext } from "../context.ts";
 import { type NodeRef, nameOf } from "../declared.ts";
-import { anyApiServer } from "../kubernetes.ts";
-import { attempt, runbook, sleep, TimeoutError } from "../wait.ts";
+import { anyApiServer, listNodes } from "../kubernetes.ts";
+import { attempt, orUnknown, runbook, sleep, TimeoutError } from "../wait.ts";
 import { ignoreLabel, readStorage, type StorageReport } from "./health.ts";
 import { abbreviate } from "./system.ts";
 
@@ -28,7 +28,7 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
   for (;;) {
     const report = await attempt(anyApiServer(context).then((api) => readStorage(context, api)));
     if (report instanceof RetryableError) {
-      assertProgress([{ message: report.message, waitPolicy: "until-stalled" }]);
+      await assertProgress([{ message: report.message, waitPolicy: "until-stalled" }]);
       await sleep(context, retrySeconds);
       continue;
     }
@@ -38,13 +38,13 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
       const stale = findStale(healthyReport, report);
       // A "waiting" event without `wait` reports that the wait has ended.
       if (stale.length === 0) return context.report({ type: "waiting" });
-      assertProgress(stale);
+      await assertProgress(stale);
       await sleep(context, retrySeconds);
       continue;
     }
 
     healthyReport = problems.length === 0 ? report : undefined;
-    assertProgress(problems);
+    await assertProgress(problems);
     if (healthyReport)
       context.log(
         [
@@ -66,13 +66,14 @@ function findStale(earlier: StorageReport, later: StorageReport): Problems {
 }
 
 /** Returns a function that logs the current problems, and throws when it is time to give up. */
-function trackProgress({ clock, log, report, overrides }: ReadContext, node: NodeRef) {
+function trackProgress(context: ReadContext, node: NodeRef) {
+  const { clock, log, report, overrides } = context;
   const limit = overrides.storageTimeoutSeconds;
   const start = clock.now();
   let unchangedSince = new Map<string, number>();
   let logged = { summary: "", at: start };
 
-  return (problems: Problems): void => {
+  return async (problems: Problems): Promise<void> => {
     const now = clock.now();
     const mayStall = problems.filter(({ waitPolicy }) => waitPolicy === "until-stalled");
     unchangedSince = new Map(
@@ -93,6 +94,7 @@ function trackProgress({ clock, log, report, overrides }: ReadContext, node: Nod
     if (isStalled || now - start >= limit) {
       throw new TimeoutError(
         `${nameOf(node)} was not touched, because storage is degraded: ${summary}. ` +
+          (await cordonAdvice(context)) +
           `${ignoreAdvice(isStalled ? mayStall : problems)}See ${runbook.storage}.`,
       );
     }
@@ -100,6 +102,14 @@ function trackProgress({ clock, log, report, overrides }: ReadContext, node: Nod
     log(`waiting for healthy storage: ${summary}`);
     logged = { summary, at: now };
   };
+}
+
+/** Names the cordoned nodes, whose replicas are often the ones that are missing. */
+async function cordonAdvice(context: ReadContext): Promise<string> {
+  const nodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+  const names = nodes.filter(({ spec }) => spec.unschedulable).map(({ metadata }) => metadata.name);
+  if (names.length === 0) return "";
+  return `These nodes are cordoned: ${names.join(", ")}. Unpause or uncordon them first. `;
 }
 
 function ignoreAdvice(problems: Problems): string {

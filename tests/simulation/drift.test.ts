@@ -151,6 +151,16 @@ describe("drift", () => {
     await converge(sim);
   });
 
+  test("declaring a manual change gives one warning that it may need a reboot", async () => {
+    const sim = await smallCluster();
+    sim.drift("w1", "needsReboot");
+    sim.stack.patch("needsReboot", "w1");
+    expect(await previewText(sim)).toMatch(/Warning: w1: .* run phoebe reboot w1/);
+    await sim.up();
+    await sim.reboot("w1");
+    expect((await converge(sim)).plan?.warnings).toEqual([]);
+  });
+
   test("an edit that was killed half way and then reverted needs no consent", async () => {
     const sim = await smallCluster();
     sim.stack.patch("needsReboot", "w1");

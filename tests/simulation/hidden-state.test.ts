@@ -179,6 +179,27 @@ test("a preview hides a removed secret, even in a field that is normally shown",
   expect(JSON.stringify(await sim.preview())).not.toContain(referencedSecret);
 });
 
+test("the repair of a failed installation does not reveal a secret in its error", async () => {
+  const sim = new Simulation({ controlPlane: 1, workers: 1, patches: ["secretAnnotation"] });
+  sim.inject("installFails", "w1");
+  await sim.up();
+  rewriteTalos("pendingInstallation", (installation) =>
+    installation?.error ? { error: `no disk matches ${referencedSecret}` } : installation,
+  );
+  expect(await previewText(sim)).toContain("no disk matches");
+  expect((await sim.up()).error).toContain("no disk matches");
+});
+
+test("a storage timeout names the cordoned nodes before it offers to ignore a volume", async () => {
+  const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+  sim.stack.patch("needsReboot", "w1", "w2");
+  sim.after("reboot w1", () => sim.kill());
+  await sim.up();
+  sim.wait(300);
+  sim.stack.node("w1").paused = true;
+  expect((await sim.up()).error).toMatch(/cordoned: w1\. .*If that is intended/);
+});
+
 test("the old pod's error does not reveal a secret of the replaced config", async () => {
   const sim = await Simulation.running();
   const patch = { cluster: { apiServer: { extraArgs: { "oidc-client-secret": "hunter2-old" } } } };

@@ -167,6 +167,61 @@ test("renaming a user volume gets a warning from the preview and from up", async
   expect((await sim.up()).plan?.warnings).toEqual(warnings);
 });
 
+describe("an existing user volume", () => {
+  const encryption = { provider: "luks2", keys: [{ slot: 0, nodeID: {} }] };
+  async function previewEdit(before: object, after: object) {
+    const volume = { ...patches.volume, ...before };
+    const sim = await smallCluster({ patches: [volume] });
+    sim.stack.revert(volume);
+    sim.stack.patch({ ...patches.volume, ...after });
+    return sim.preview();
+  }
+
+  test.each([
+    ["another filesystem", {}, { filesystem: { type: "ext4" } }, "filesystem"],
+    ["encryption", {}, { encryption }, "encryption"],
+    ["no encryption", { encryption }, {}, "encryption"],
+  ])("cannot get %s", async (_, before, after, setting) => {
+    expect(formatRefusals((await previewEdit(before, after)).refusals)).toContain(
+      `the ${setting} of UserVolumeConfig data cannot change`,
+    );
+  });
+
+  test("may name the filesystem that it has by default", async () => {
+    const plan = await previewEdit({}, { filesystem: { type: "xfs" } });
+    expect(plan).toMatchObject({ refusals: [], warnings: [] });
+  });
+
+  test("is not moved to another disk, and the plan says so", async () => {
+    const provisioning = { diskSelector: { match: "disk.transport == 'nvme'" } };
+    const { warnings } = await previewEdit({}, { provisioning });
+    expect(warnings).toMatchObject([{ message: expect.stringContaining("neither moves nor") }]);
+  });
+});
+
+describe.each([
+  ["disabled", { enabled: false, port: 7445 }],
+  ["moved to another port", { enabled: true, port: 7446 }],
+])("when KubePrism is %s, the plan", (_, kubePrism) => {
+  async function withEdit(): Promise<Simulation> {
+    const sim = await smallCluster({
+      patches: [{ machine: { features: { kubePrism: { enabled: true, port: 7445 } } } }],
+    });
+    sim.stack.patch({ machine: { features: { kubePrism } } }, "w1");
+    return sim;
+  }
+
+  test("is refused if a release uses it", async () => {
+    const sim = await withEdit();
+    sim.stack.localApiClients = [{ release: "kube-system/cilium", port: 7445 }];
+    expectStopped(await sim.up(), /kube-system\/cilium .* KubePrism/);
+  });
+
+  test("has a warning otherwise", async () => {
+    expect(await previewText(await withEdit())).toMatch(/Warning: .*KubePrism no longer listens/);
+  });
+});
+
 test("a Kubernetes upgrade's plan names the manifests that it re-applies", async () => {
   const manifest = { cluster: { inlineManifests: [{ name: "media", contents: "s3cr3t" }] } };
   const sim = await smallCluster({ patches: [manifest] });
@@ -216,6 +271,17 @@ describe("the order of a run", () => {
     sim.stack.talosVersion = "v1.14.1";
     expect((await sim.preview()).actions).toMatchObject([{ type: "upgrade" }, { mode: "restart" }]);
     expect(disruptionsOf(await converge(sim))).toEqual(["upgrade c1"]);
+  });
+
+  test("a step does not disrupt a node because an earlier run allowed that", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("needsReboot", "w1");
+    await converge(sim);
+
+    // The new timeout makes Pulumi run every step, with the approvals that it has stored.
+    sim.stack.nodeTimeoutSeconds++;
+    sim.after("componentFailures c1", () => sim.drift("w1", "kubelet"));
+    expectStopped(await sim.up(), /w1 .* more than this run planned/);
   });
 
   test("a step stops if its node needs a more disruptive change than was planned", async () => {

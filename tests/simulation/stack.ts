@@ -36,6 +36,7 @@ export class Stack {
   maxUnavailableWorkers = 1;
   nodeTimeoutSeconds = 120;
   nodes: StackNode[] = [];
+  localApiClients: Declared["localApiClients"] = [];
   /** Former entries, by hostname. */
   readonly removed = new Map<string, StackNode>();
 
@@ -74,7 +75,8 @@ export class Stack {
       allowQuorumLoss,
       backupDir: "backups",
     };
-    return { cluster, kubernetesVersion, nodes, maxUnavailableWorkers, expectsCni: true, apps: [] };
+    const apps = { expectsCni: true, apps: [], localApiClients: this.localApiClients };
+    return { cluster, kubernetesVersion, nodes, maxUnavailableWorkers, ...apps };
   }
 
   #select(hostnames: readonly string[]): StackNode[] {
