@@ -12,7 +12,11 @@ import { parseCluster } from "../../../config/schema.ts";
 import { type Bundle, bundleValues } from "../../../config/secrets.ts";
 import { checkFirstAddress } from "../../../rollout/addresses.ts";
 import { hashProtectedSettings, livePartOf, needsTry } from "../../../rollout/config-changes.ts";
-import { checkVirtualIps, findRemovalWarnings } from "../../../rollout/config-removals.ts";
+import {
+  checkKubePrism,
+  checkVirtualIps,
+  findRemovalWarnings,
+} from "../../../rollout/config-removals.ts";
 import type { NodeSpec } from "../../../rollout/declared.ts";
 import {
   controlPlaneVersionsIn,
@@ -52,6 +56,14 @@ describe.each(["v1.13", "v1.14"])(
         [patch],
         bundle,
       );
+    });
+
+    test("has the KubePrism port that a release may rely on", () => {
+      const cilium = { release: "kube-system/cilium", port: 7445 };
+      const refusalsFor = (declared: string) =>
+        checkKubePrism([{ active, declared }], [cilium]).refusals;
+      expect(refusalsFor(active + firewall)).toEqual([]);
+      expect(refusalsFor(active.replace("port: 7445", "port: 7446"))).toHaveLength(1);
     });
 
     test("has a valid live part, without the changes that need a reboot", async () => {
