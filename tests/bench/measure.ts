@@ -1,4 +1,15 @@
 /** Helpers for benchmarks. Computers differ, so each figure is compared within the same run. */
+import { join } from "node:path";
+import { execa } from "execa";
+import { root } from "../e2e/lab.ts";
+
+/** The environment in which a lab runs the built npm package, as users do. */
+export const fromPackage = { LAB_PROGRAM: join(root, "dist/lab/program.js") };
+
+/** Builds the package that `fromPackage` refers to. */
+export async function buildPackage(): Promise<void> {
+  await execa(process.execPath, ["scripts/build.ts"], { cwd: root });
+}
 
 /** Returns how long an action took, in seconds of wall-clock time. */
 export async function measureSeconds(action: () => Promise<unknown>): Promise<number> {

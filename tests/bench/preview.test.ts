@@ -1,19 +1,14 @@
 /** The time and memory that an unchanged `pulumi preview` takes. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { execa, type Options } from "execa";
+import type { Options } from "execa";
 import { beforeAll, expect, test } from "vitest";
 import { parse } from "yaml";
 import { programOf, pulumi } from "../../lab/tools.ts";
-import { Lab, nodes, root, virtualIpPatch } from "../e2e/lab.ts";
-import { measureSeconds, median, report } from "./measure.ts";
+import { Lab, nodes, virtualIpPatch } from "../e2e/lab.ts";
+import { buildPackage, fromPackage, measureSeconds, median, report } from "./measure.ts";
 
-/** The environment in which a lab runs the built npm package, as users do. */
-const fromPackage = { LAB_PROGRAM: join(root, "dist/lab/program.js") };
-
-beforeAll(async () => {
-  await execa(process.execPath, ["scripts/build.ts"], { cwd: root });
-}, 300_000);
+beforeAll(buildPackage, 300_000);
 
 /**
  * The baseline: one resource for each plugin that phoebe uses. With NODES, it also has a component

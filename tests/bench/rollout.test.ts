@@ -2,12 +2,14 @@
 import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { test } from "vitest";
+import { beforeAll, test } from "vitest";
 import { fetchChart, resolveChart } from "../../config/charts.ts";
 import { type OpenedStack, openStack, readStack } from "../../config/load.ts";
 import { readStackFile } from "../../config/stack-config.ts";
 import { Lab, nodes, root, toLoopback, virtualIpPatch } from "../e2e/lab.ts";
-import { measureSeconds, median, report } from "./measure.ts";
+import { buildPackage, fromPackage, measureSeconds, median, report } from "./measure.ts";
+
+beforeAll(buildPackage, 300_000);
 
 const firstNode = toLoopback("10.162.0.11");
 const server = `https://${firstNode}:6443`;
@@ -77,13 +79,13 @@ test("bring-up from bare machines to Flux", async () => {
   // Helm polls every two seconds, which makes a single sample unreliable.
   for (let round = 0; round < 3; round++) {
     const lab = await startFourMachines();
-    phoebe.push(await measureSeconds(() => lab.up()));
+    phoebe.push(await measureSeconds(() => lab.up(fromPackage)));
     const stack = await prepareScript(lab);
     const seconds = await measureSeconds(() => runScript(lab, stack));
     script.push(seconds);
     scriptWithWait.push(seconds + (await measureSeconds(() => awaitAllApiServers(lab, stack))));
   }
-  report("4 bare machines to Flux, pulumi up", `${median(phoebe).toFixed(1)} s`);
+  report("4 bare machines to Flux, pulumi up from the package", `${median(phoebe).toFixed(1)} s`);
   report("4 bare machines to Flux, talosctl and Helm", `${median(script).toFixed(1)} s`);
   report("  ratio (target: 1.40)", (median(phoebe) / median(script)).toFixed(2));
   report(
@@ -106,12 +108,12 @@ async function rebootOneByOne(lab: Lab): Promise<void> {
 
 test("a Talos upgrade", async () => {
   const lab = await startFourMachines();
-  await lab.up();
+  await lab.up(fromPackage);
   await lab.writeCredentials();
   const reboots = await measureSeconds(() => rebootOneByOne(lab));
 
   await lab.configure({ talosVersion: "v1.14.2" });
-  const upgrade = await measureSeconds(() => lab.up());
+  const upgrade = await measureSeconds(() => lab.up(fromPackage));
   report("4 nodes rebooted with talosctl, one by one", `${reboots.toFixed(1)} s`);
   report("4 nodes upgraded by pulumi up", `${upgrade.toFixed(1)} s`);
   report("  overhead per node", `${((upgrade - reboots) / 4).toFixed(1)} s`);
