@@ -274,6 +274,8 @@ export class Disruptions {
     const isNoticeable = (other: Machine) =>
       other.faultedAt < knownUntil ||
       (moment === "reboot" &&
+        // A new cluster has no data yet, and its machines install and reboot in parallel.
+        !process.run.isBringUp &&
         other.bootedAt > knownUntil &&
         !this.hasRecentFault(other) &&
         process.run.declared.nodes.some((node) => node.address === other.address && !node.paused));
