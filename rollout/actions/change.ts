@@ -136,7 +136,12 @@ function changeBeforeJoining(
       throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
     hasBegun = true;
   };
-  return act(() => waitFor(context, nameOf(node), check));
+  return act(() => waitFor(context, nameOf(node), check)).catch(async (error) => {
+    // If the node has joined meanwhile, later runs must see that its change failed.
+    if (hasBegun && !(error instanceof NotAppliedError) && !context.signal.aborted)
+      await recordFailedChange(context, target, request);
+    throw error;
+  });
 }
 
 interface ChangeState {
@@ -175,12 +180,15 @@ async function assertMachineUnchanged(
 /** Workers may be changed without the lease, so another run may have taken this one over. */
 async function assertChangeIsOurs(context: Context, node: NodeRef): Promise<void> {
   const kubeNode = await getNode(await anyApiServer(context), node);
-  if (kubeNode && pendingChangeOf(kubeNode)?.operatorId !== context.thisProcess.id) {
-    throw new RolloutError(
-      `Another run is working on ${nameOf(node)}. Run this again when it has finished.`,
-    );
-  }
+  if (kubeNode && pendingChangeOf(kubeNode)?.operatorId !== context.thisProcess.id)
+    throw takenOverError(node);
 }
+
+/** The error for a node that another run has begun to change. */
+export const takenOverError = (node: NodeRef) =>
+  new RolloutError(
+    `Another run is working on ${nameOf(node)}. Run this again when it has finished.`,
+  );
 
 /**
  * Annotates the Node with this process's ID (`operatorId`) and with what to verify afterwards: the
@@ -215,8 +223,8 @@ async function recordPendingChange(
 }
 
 /**
- * Annotates the Node after a failed change that began without the Kubernetes API. The change may
- * have restored the API, and the next run would otherwise treat the node as verified.
+ * Annotates the Node after a failed change that began without the Kubernetes API, or without a
+ * Node. Both may be there now, and the next run would otherwise treat the node as verified.
  */
 function recordFailedChange(
   context: Context,

@@ -2,6 +2,7 @@
  * Changes the machine config of a running node: validates it with a dry run, passes the safety
  * checks (gates), applies it, and verifies the node or rolls it back.
  */
+import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import type { ComponentFailure } from "../../clients/talos-diagnostics.ts";
 import {
   changedPathsOf,
@@ -9,7 +10,7 @@ import {
   documentsIn,
   settingAt,
 } from "../../config/machine-config.ts";
-import { pendingChangeOf } from "../annotations.ts";
+import { hasOurCordon, pendingChangeOf } from "../annotations.ts";
 import {
   effectiveChanges,
   hashProtectedSettings,
@@ -19,13 +20,14 @@ import {
 import type { Context } from "../context.ts";
 import { isControlPlane, nameOf } from "../declared.ts";
 import { type RecheckSafety, StalePlanError, withGates } from "../gates.ts";
+import { anyApiServer, getNode, hasRegistered } from "../kubernetes.ts";
 import { versionIn } from "../kubernetes-versions.ts";
 import { assertLeaseNotTaken } from "../lease.ts";
 import { hasJoined, mayHaveJoined, runsOtherImage } from "../observe.ts";
 import { changedOsSettings, encryptionKeysIdOf } from "../os-settings.ts";
 import type { ConfigMode } from "../plan-types.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../wait.ts";
-import { changeNode, type Target, tryAnnotate } from "./change.ts";
+import { changeNode, type Target, takenOverError, tryAnnotate } from "./change.ts";
 import {
   applyLive,
   applyWithTry,
@@ -145,13 +147,34 @@ async function applyAndVerify(
       replaced: observedNode.active,
       osSettings: changedOsSettings(observedNode.active, config),
       knownFailures: mayBeCrashLooping && !previousBootId ? undefined : knownFailures,
+      assertMayUncordon: (kubeNode) => assertNotDrainedByOther(context, change, kubeNode),
       timeoutSeconds: context.cluster.nodeTimeoutSeconds + backOffSeconds,
     });
   } catch (error) {
     if (!(error instanceof RolloutError) || context.signal.aborted) throw error;
+    assertNotDrainedByOther(context, change, await tryGetNode(context, change));
     const isPreviousBetter = !wasBroken || (await hasOnlyGotWorse(context, change, knownFailures));
     throw isPreviousBetter ? await rollBackAfter(context, change, error) : notRolledBack(error);
   }
+}
+
+/** Reads the node's Node object. Undefined if there is none, or if the API does not answer. */
+const tryGetNode = (context: Context, { node }: Target) =>
+  orUnknown(anyApiServer(context).then((api) => getNode(api, node)));
+
+/**
+ * A change without a reboot may hold no lease, so another run can drain the node for a reboot while
+ * this one is verifying it. The node is then that run's to verify and uncordon.
+ */
+function assertNotDrainedByOther(
+  { thisProcess }: Context,
+  { node, mode, api }: ConfigChange,
+  kubeNode: KubernetesNode | undefined,
+): void {
+  // Without the API this change left no annotation, so the Node may still have an earlier run's.
+  if (mode === "reboot" || api !== "ready" || !hasOurCordon(kubeNode)) return;
+  const operatorId = pendingChangeOf(kubeNode)?.operatorId ?? thisProcess.id;
+  if (operatorId !== thisProcess.id) throw takenOverError(node);
 }
 
 function mayHaveCrashLoop({ node, observedNode, wasUnverified, api }: Target): boolean {
@@ -217,7 +240,9 @@ async function verify(context: Context, change: ConfigChange, expected: Expected
     (await waitFor(context, nameOf(node), () => hasJoined(context, node), {
       helpTopic: "unhealthy",
     }));
-  if (!joined) return verifyConfig(context, node, expected);
+  // It may also have joined between the last check and its reboot.
+  if (!joined && !(mode === "reboot" && hasRegistered(await tryGetNode(context, change))))
+    return verifyConfig(context, node, expected);
 
   const problems = observedNode.details?.problems ?? [];
   // The full health checks are still owed if an earlier change never passed them (`wasUnverified`),
@@ -314,6 +339,7 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
   await verify(context, change, {
     config: previous,
     replaced: config,
+    assertMayUncordon: (kubeNode) => assertNotDrainedByOther(context, change, kubeNode),
     timeoutSeconds: context.cluster.nodeTimeoutSeconds + maxBackOffSeconds,
   });
 }

@@ -52,6 +52,8 @@ export interface ExpectedState extends HealthOptions {
   readonly knownFailures?: readonly ComponentFailure[];
   /** Whether the change cannot have caused cluster-wide problems, which are then only warnings. */
   readonly ignoreClusterProblems?: boolean;
+  /** Throws if the Node must not be uncordoned, although it is healthy. */
+  readonly assertMayUncordon?: (kubeNode: KubernetesNode) => void;
   readonly timeoutSeconds?: number;
 }
 
@@ -128,6 +130,7 @@ export async function verifyNode(
     if (health instanceof RetryableError) throw await explain(health);
 
     const { api, kubeNode } = health;
+    expected.assertMayUncordon?.(kubeNode);
     assertKubeletCurrent(kubeNode, expected.config);
     const clusterProblems = isControlPlane(node)
       ? await findControlPlaneProblems(api, context.clock.now())

@@ -79,6 +79,28 @@ test("a second run that has to plan again leaves the cordon of phoebe reboot", a
   await sim.reboot("c3");
 });
 
+test.each([
+  ["roll back", 200],
+  ["uncordon", 100],
+])("a live change does not %s a node that another run has drained", async (_, faultSeconds) => {
+  const sim = await smallCluster();
+  const metadata = {
+    annotations: {
+      "phoebe.dev/cordoned": "2001-09-09T04:00:00.000Z",
+      "phoebe.dev/unverified": JSON.stringify({ operatorId: "bob/1", runId: "run-1" }),
+    },
+  };
+  sim.stack.patch("label", "w1");
+  sim.after("applyConfig w1", () => {
+    sim.injectFor(faultSeconds, "kubeletDown", "w1");
+    sim.cluster.patchNode("w1", { metadata, spec: { unschedulable: true } });
+  });
+  const { error, changes } = await sim.up();
+  expect(error).toContain("Another run is working on w1");
+  expect(changes).toEqual(["applyConfig w1 no-reboot"]);
+  expect(sim.isCordoned("w1")).toBe(true);
+});
+
 test("a drain that is retried after an uncordon leaves no seemingly manual cordon", async () => {
   const sim = await smallCluster();
   sim.after("drain w1", () => {
@@ -168,6 +190,22 @@ describe("between the plan and the reboot", () => {
       sim.wait(60);
     });
     expectStopped(await sim.up(), "needs more than this run planned");
+  });
+
+  test("a node that joins just before its reboot is verified", async () => {
+    const sim = await smallCluster({ workers: 0 });
+    sim.addNode("w1");
+    const startKubelet = sim.inject("kubeletDown", "w1");
+    await sim.up();
+    sim.stack.patch("haltBoot", "w1");
+    sim.before("reboot w1", () => {
+      startKubelet();
+      sim.machine("w1").kubelet.follow(true, 0);
+      sim.machine("w1").reportedReady.follow(true, 0);
+      sim.cluster.reconcile();
+    });
+    expect((await sim.up()).error).toContain("not allowed outside of /var");
+    expect(sim.nodeObject("w1").metadata.annotations).toHaveProperty(["phoebe.dev/unverified"]);
   });
 
   test("a used machine that joins while it pulls its image is drained first", async () => {
