@@ -72,6 +72,15 @@ export class Disruptions {
   }
 
   /**
+   * Whether a machine's config has changed since the process checked it, less than a second ago.
+   * Talos has no conditional apply, so no client can avoid overwriting such a change.
+   */
+  hasChangedSinceCheck({ lastConfigRead: read }: Process, { address, active }: Machine): boolean {
+    if (read?.address !== address) return false;
+    return read.text !== active?.text && this.#cluster.scheduler.now - read.at < 1;
+  }
+
+  /**
    * Records that a machine is about to get a config, from a process or by hand. Talos has no
    * conditional apply. If another change follows a process's last read of the config, the process
    * overwrites that change unseen, and may roll back to what it had read.

@@ -87,11 +87,12 @@ export class Oracle {
     this.#disruptions.noteApply(machine, process);
     if (!this.#hasJoined(machine) || config.text === active.text) return;
 
-    if (!isRollback && !this.#disruptions.isRace(process, machine))
+    const isUnseen = this.#disruptions.hasChangedSinceCheck(process, machine);
+    if (!isRollback && !isUnseen && !this.#disruptions.isRace(process, machine))
       this.#checkConfigChange(process, machine, active, config);
     if (isRollback) return;
     this.#disruptions.noteChange(process, machine);
-    if (mode === "staged") return;
+    if (mode === "staged" || isUnseen) return;
 
     const parts = ["kubelet", "pods", "network"] as const;
     if (parts.some((part) => config.specs[part] !== active.specs[part])) {

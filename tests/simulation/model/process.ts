@@ -42,6 +42,8 @@ export class Process {
   exitedAt: number | undefined;
   /** When it last read the health of storage. */
   storageCheckedAt: number | undefined;
+  /** Its last reading of a machine's active config. */
+  lastConfigRead: { address: string; text: string | undefined; at: number } | undefined;
   readonly #cluster: Cluster;
   readonly #killed = Promise.withResolvers<"killed">();
 

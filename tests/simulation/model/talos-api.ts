@@ -93,7 +93,11 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   configs(address: string) {
-    return this.query("configs", address, status.configsOf);
+    return this.query("configs", address, (machine) => {
+      const at = this.cluster.scheduler.now;
+      this.process.lastConfigRead = { address, text: machine.active?.text, at };
+      return status.configsOf(machine);
+    });
   }
 
   hostname(address: string, through?: string) {
