@@ -85,7 +85,9 @@ export class Oracle {
     }
     const isRollback = this.#disruptions.isRollback(process, machine, config);
     this.#disruptions.noteApply(machine, process);
-    if (!this.#hasJoined(machine) || config.text === active.text) return;
+    if (machine.joinedSince === Infinity || config.text === active.text) return;
+    // No gate applies to a machine that has only just joined, but the change may be rolled back.
+    if (!this.#hasJoined(machine)) return void this.#disruptions.noteChange(process, machine);
 
     const isUnseen = this.#disruptions.hasChangedSinceCheck(process, machine);
     if (!isRollback && !isUnseen && !this.#disruptions.isRace(process, machine))
