@@ -59,17 +59,20 @@ async function openTcp(url: URL, { timeoutMs, signal }: ConnectOptions): Promise
 /**
  * Destroys a socket once its peer has been silent for `timeoutMs`.
  *
- * Node.js runs timers before it handles I/O. After a long computation, such as loading the Pulumi
- * SDK on a slow computer, the peer's reply may still be unread. So pending I/O is handled first.
+ * A long computation, such as loading the Pulumi SDK on a slow computer, can use up the timeout
+ * before the request has even been sent. So the last quarter of the timeout starts only once the
+ * event loop runs again. Node.js runs timers before I/O, so pending I/O is then handled first.
  */
 function destroyWhenIdle(socket: Socket, timeoutMs: number): void {
-  socket.setTimeout(timeoutMs).on("timeout", () => {
+  const graceMs = timeoutMs / 4;
+  const watch = () => socket.setTimeout(timeoutMs - graceMs);
+  watch().on("timeout", () => {
     const { connecting, bytesRead } = socket;
-    setImmediate(() => {
-      const hasReplied = socket.connecting !== connecting || socket.bytesRead !== bytesRead;
-      if (hasReplied) socket.setTimeout(timeoutMs);
+    const decide = () => {
+      if (socket.connecting !== connecting || socket.bytesRead !== bytesRead) watch();
       else socket.destroy(new Error("timed out"));
-    });
+    };
+    setTimeout(() => setImmediate(decide), graceMs).unref();
   });
 }
 

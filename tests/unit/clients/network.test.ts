@@ -9,7 +9,7 @@ import * as x509 from "@peculiar/x509";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { httpFetch } from "../../../clients/http.ts";
 import { Kubernetes } from "../../../clients/kubernetes.ts";
-import { canConnect } from "../../../clients/network.ts";
+import { canConnect, inspectTls, isTlsError } from "../../../clients/network.ts";
 import { proxyFor } from "../../../clients/proxy.ts";
 import { Talosctl } from "../../../clients/talosctl.ts";
 import { readEtcdMembers } from "../../../clients/talosctl-output.ts";
@@ -61,6 +61,9 @@ async function startNode() {
   return { ca: btoa(cert), crt: btoa(cert), key: btoa(key) };
 }
 
+const blockEventLoop = (ms: number) =>
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+
 test("a connection that succeeds while this process is busy does not time out", async () => {
   const port = await listen(createServer((socket) => socket.destroy()));
   const timeoutMs = 20;
@@ -69,13 +72,23 @@ test("a connection that succeeds while this process is busy does not time out", 
     // After an immediate, the event loop runs expired timers before it handles any I/O.
     setImmediate(() => {
       resolve(canConnect(`https://127.0.0.1:${port}`, timeoutMs));
-      const blockEventLoop = () =>
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5 * timeoutMs);
-      process.nextTick(blockEventLoop);
+      process.nextTick(() => blockEventLoop(5 * timeoutMs));
     });
   });
 
   expect(result).toBe(true);
+});
+
+test("a peer has time to reply after this process was busy", async () => {
+  const timeoutMs = 400;
+  const server = createServer((socket) =>
+    socket.once("data", () => {
+      blockEventLoop(timeoutMs + 10);
+      setTimeout(() => socket.end("This reply is not TLS."), 10);
+    }),
+  );
+  const url = new URL(`https://127.0.0.1:${await listen(server)}`);
+  await expect(inspectTls(url, timeoutMs)).rejects.toSatisfy(isTlsError);
 });
 
 test.each([
