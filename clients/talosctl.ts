@@ -4,9 +4,9 @@ import { mkdtempSync, renameSync, rmSync } from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { hostPort } from "./address.ts";
 import { type Credentials, readKubeconfig } from "./credentials.ts";
-import { ClientError, UserError } from "./errors.ts";
+import { ClientError, failedAs, UserError } from "./errors.ts";
 import { apiServerUrl } from "./kubernetes.ts";
-import { inspectTls, isTlsError, tlsOptionsOf } from "./network.ts";
+import { inspectTls, isTlsError, requiresClientCertificate, tlsOptionsOf } from "./network.ts";
 import { ProgramError, type ProgramOptions, runProgram } from "./process.ts";
 import { describeProxy, proxyFor } from "./proxy.ts";
 import type {
@@ -310,8 +310,18 @@ export class Talosctl implements TalosClient {
   }
 
   async maintenanceStage(address: string) {
-    const [status] = await this.getInMaintenance<{ stage?: string }>(address, "machinestatus");
-    return required(status?.spec.stage, "machine status");
+    try {
+      const [status] = await this.getInMaintenance<{ stage?: string }>(address, "machinestatus");
+      return required(status?.spec.stage, "machine status");
+    } catch (error) {
+      // A configured machine closes the connection, and talosctl may not get to read why.
+      const wasClosed =
+        failedAs(error, "unavailable") &&
+        /broken pipe|connection reset|\bEOF\b/.test((error as Error).message);
+      if (wasClosed && (await requiresClientCertificate(new URL(talosApiUrl(address)), 2000)))
+        throw new ClientError("untrusted", `${address} requires a client certificate`);
+      throw error;
+    }
   }
 
   async existingInstallation(address: string) {

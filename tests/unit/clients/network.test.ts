@@ -5,6 +5,7 @@ import { globSync, readFileSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import { createServer } from "node:net";
+import { join } from "node:path";
 import * as x509 from "@peculiar/x509";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { httpFetch } from "../../../clients/http.ts";
@@ -13,6 +14,8 @@ import { canConnect, inspectTls, isTlsError } from "../../../clients/network.ts"
 import { proxyFor } from "../../../clients/proxy.ts";
 import { Talosctl } from "../../../clients/talosctl.ts";
 import { readEtcdMembers } from "../../../clients/talosctl-output.ts";
+import { writeScript } from "../../../lab/shell.ts";
+import { project } from "../../project.ts";
 import { listen, startHttpProxy, startSocksProxy } from "../../proxies.ts";
 
 // TCP cannot connect to multicast addresses, so only the proxy reaches these. It routes all but
@@ -34,7 +37,7 @@ function useProxy(url: string): void {
 afterEach(() => void vi.unstubAllEnvs());
 
 /** Serves mutual TLS on the ports of Kubernetes and Talos, and returns the credentials. */
-async function startNode() {
+async function startNode({ requiresCertificate = false } = {}) {
   const signingAlgorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
   const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ["sign", "verify"]);
   const names = [ipv4, ipv6, "127.0.0.1"].map((value) => ({ type: "ip" as const, value }));
@@ -49,7 +52,7 @@ async function startNode() {
     cert,
     ca: cert,
     requestCert: true,
-    rejectUnauthorized: false,
+    rejectUnauthorized: requiresCertificate,
     ALPNProtocols: ["h2"],
   };
   for (const port of [6443, 50000]) {
@@ -78,6 +81,22 @@ test("a connection that succeeds while this process is busy does not time out", 
 
   expect(result).toBe(true);
 });
+
+test.each([
+  { requiresCertificate: true, kind: "untrusted" },
+  { requiresCertificate: false, kind: "unavailable" },
+])(
+  "a broken pipe is $kind if a client certificate is required: $requiresCertificate",
+  async ({ requiresCertificate, kind }) => {
+    const folder = project();
+    writeScript(join(folder, "talosctl"), [
+      "echo 'error getting server version: write tcp: write: broken pipe' >&2; exit 1",
+    ]);
+    vi.stubEnv("PATH", folder);
+    const talos = new Talosctl(await startNode({ requiresCertificate }));
+    await expect(talos.maintenanceStage(loopback)).rejects.toMatchObject({ kind });
+  },
+);
 
 test("a peer has time to reply after this process was busy", async () => {
   const timeoutMs = 400;
