@@ -23,6 +23,7 @@ export default defineConfig({
           include: [fastTests],
           exclude: isolatedTests,
           isolate: false,
+          setupFiles: ["tests/reset-filter.ts"],
           ...fastTimeouts,
         },
       },

@@ -1,4 +1,5 @@
 /** `phoebe ci`: the steps of a pull request pipeline. They exchange files in a results folder. */
+
 import {
   existsSync,
   mkdirSync,
@@ -13,9 +14,10 @@ import { execa } from "execa";
 import pMap from "p-map";
 import semver from "semver";
 import { UserError } from "../clients/errors.ts";
+import { redact } from "../clients/redact.ts";
 import { findGitRoot, isInside, listFiles, locateInRepository } from "../config/git.ts";
 import { packageScript, projectRoot } from "../config/paths.ts";
-import { needsPulumi, redact, resolveSettings } from "../config/resolve-settings.ts";
+import { needsPulumi, resolveSettings } from "../config/resolve-settings.ts";
 import { readStackConfig, readStackFile, stackFiles } from "../config/stack-config.ts";
 import { downloadInto } from "../lab/download.ts";
 import { helmCli, sops, talosctl } from "../lab/tools.ts";
@@ -93,27 +95,18 @@ export async function preview(resultsFolder: string, { stack }: StackOptions): P
   rmSync(env.PHOEBE_PLAN_FILE, { force: true });
   const args = ["preview", "--diff", "--non-interactive", "--color=never"];
   if (stack) args.push(`--stack=${stack}`);
-  const secrets = await readSecretSettings(stack);
-  const passed = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, { env, secrets });
-  if (existsSync(env.PHOEBE_PLAN_FILE)) redactJsonFile(env.PHOEBE_PLAN_FILE, secrets);
+  await registerSecureSettings(stack);
+  const passed = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, env);
   return passed ? exitCodes.success : exitCodes.error;
 }
 
-/** Returns the values of a stack's encrypted settings, which a pull request must not show. */
-async function readSecretSettings(name: string | undefined): Promise<readonly string[]> {
+/** Gives the filter a stack's encrypted settings, because Pulumi's diff may show them. */
+async function registerSecureSettings(name: string | undefined): Promise<void> {
   const files = name ? [locateStack(name).file] : [...stackFiles(projectRoot).values()];
-  if (!files.some((file) => needsPulumi(readStackConfig(projectRoot, file)))) return [];
+  if (!files.some((file) => needsPulumi(readStackConfig(projectRoot, file)))) return;
 
-  const { secrets, warning } = await resolveSettings(locateStack(name || (await selectedStack())));
+  const { warning } = await resolveSettings(locateStack(name || (await selectedStack())));
   if (warning) throw new UserError(warning);
-  return secrets;
-}
-
-function redactJsonFile(path: string, secrets: readonly string[]): void {
-  const content = JSON.parse(readFileSync(path, "utf8"), (_, value) =>
-    typeof value === "string" ? redact(value, secrets) : value,
-  );
-  writeFileSync(path, `${JSON.stringify(content, undefined, 2)}\n`);
 }
 
 /**
@@ -137,11 +130,12 @@ async function runAndRecord(
   file: ResultFile,
   program: string,
   args: readonly string[],
-  { env, secrets = [] }: { env?: Record<string, string>; secrets?: readonly string[] } = {},
+  env?: Record<string, string>,
 ): Promise<boolean> {
   mkdirSync(resultsFolder, { recursive: true });
+  // The output arrives in chunks, which may end within a secret.
   function* redactLine(line: unknown) {
-    yield redact(String(line), secrets);
+    yield redact(String(line));
   }
   const child = execa(program, args, {
     cwd: projectRoot,

@@ -122,7 +122,7 @@ export async function build(
   const folder = labFolder(options);
   const lab = await selectLab(folder, options);
   const declared = await readDeclaredSettings(folder, lab);
-  const { cluster, replacedEndpoint } = deriveStack(folder, lab, declared);
+  const { cluster, replacedEndpoint } = deriveStack(folder, lab, declared.settings);
   reportEndpoint({ cluster, replacedEndpoint });
   await prepareTools(folder, cluster.kubernetesVersion);
   await packCharts(cluster, declared.settings);

@@ -1,7 +1,8 @@
+import { redact } from "../clients/redact.ts";
 import { checkTools } from "../config/check-tools.ts";
 import { writeFiles } from "../config/files.ts";
 import type { DeclaredNode, Stack } from "../config/load.ts";
-import { redact, type StackRef } from "../config/resolve-settings.ts";
+import type { StackRef } from "../config/resolve-settings.ts";
 import { officialFactory } from "../config/schema.ts";
 import type { StackOptions } from "./command.ts";
 import { namedOrAllStacks, readStackOffline } from "./stack.ts";
@@ -38,12 +39,12 @@ export async function render({ stack, out, diff }: RenderOptions): Promise<void>
 }
 
 async function renderStack(ref: StackRef): Promise<RenderedConfig[]> {
-  const { stack, secrets, warning } = await readStackOffline(ref);
+  const { stack, warning } = await readStackOffline(ref);
   if (warning) console.error(`Warning: ${ref.file}: ${warning}`);
   return stack.nodes.map((node) => ({
     path: `${ref.name}/${node.hostname}.yaml`,
-    header: redact(formatBootImages(stack, node), secrets),
-    text: redact(stack.configs.get(node.hostname) ?? "", secrets),
+    header: formatBootImages(stack, node),
+    text: stack.configs.get(node.hostname) ?? "",
   }));
 }
 
@@ -67,6 +68,6 @@ function formatBootImages(stack: Stack, node: DeclaredNode): string {
 function writeConfigs(folder: string, configs: readonly RenderedConfig[]): void {
   writeFiles(
     folder,
-    configs.map(({ path, text }) => [path, text]),
+    configs.map(({ path, text }) => [path, redact(text)]),
   );
 }

@@ -8,7 +8,6 @@ import { declaredTalosVersions } from "../config/node-versions.ts";
 import { projectRoot } from "../config/paths.ts";
 import {
   needsPulumi,
-  redact,
   resolveSettings,
   runPulumi,
   type StackRef,
@@ -90,39 +89,33 @@ export async function openSelectedStack(
 ): Promise<OpenedStack> {
   const stack = locateStack(name ?? (await selectedStack(tools)));
   if (needsPulumi(readStackConfig(projectRoot, stack.file))) await requirePulumi(tools);
-  const { settings, secrets, warning } = await resolveSettings(stack);
+  const { settings, warning } = await resolveSettings(stack);
   if (warning) throw new UserError(warning);
 
-  try {
-    const cluster = parseCluster(settings);
-    await checkTools(
-      [...toolsToLoadStack(projectRoot, cluster), ...tools],
-      declaredTalosVersions(cluster).at(-1),
-    );
-    const declared = await readStack(projectRoot, stack.file, settings);
-    return await openStack(projectRoot, declared, { charts: false });
-  } catch (error) {
-    throw error instanceof UserError ? new UserError(redact(error.message, secrets)) : error;
-  }
+  const cluster = parseCluster(settings);
+  await checkTools(
+    [...toolsToLoadStack(projectRoot, cluster), ...tools],
+    declaredTalosVersions(cluster).at(-1),
+  );
+  const declared = await readStack(projectRoot, stack.file, settings);
+  return await openStack(projectRoot, declared, { charts: false });
 }
 
-/** A validated stack. Text that is derived from it may be published only after `redact`. */
+/** A validated stack. */
 interface OfflineStack {
   readonly stack: Stack;
-  /** The decrypted values of the stack's Pulumi config. */
-  readonly secrets: readonly string[];
   /** Set if placeholders stand in for values that Pulumi could not read. */
   readonly warning: string | undefined;
 }
 
 /** Loads a stack without its Talos secrets bundle. It also works without a Pulumi backend. */
 export async function readStackOffline(ref: StackRef): Promise<OfflineStack> {
-  const { settings, secrets, warning: reason } = await resolveSettings(ref);
+  const { settings, warning: reason } = await resolveSettings(ref);
   const warning = reason && `Using defaults or placeholders, because ${reason}`;
   try {
-    return { stack: await readStack(projectRoot, ref.file, settings), secrets, warning };
+    return { stack: await readStack(projectRoot, ref.file, settings), warning };
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
-    throw new UserError([warning, redact(error.message, secrets)].filter(Boolean).join("\n"));
+    throw new UserError([warning, error.message].filter(Boolean).join("\n"));
   }
 }

@@ -1,4 +1,5 @@
 /** `phoebe status`: node health, pending changes and the current rollout. It changes nothing. */
+import { printJson } from "../clients/output.ts";
 import { exitCodes } from "./exit-codes.ts";
 import { openSelectedStack } from "./stack.ts";
 import { formatStatus } from "./status/format.ts";
@@ -17,6 +18,7 @@ export async function status({ stack: name, json = false, watch }: StatusOptions
   if (watch) return watchStack(stack, json);
 
   const result = await readStackStatus(stack);
-  console.log(json ? JSON.stringify(result, undefined, 2) : formatStatus(result).join("\n"));
+  if (json) printJson(result, 2);
+  else console.log(formatStatus(result).join("\n"));
   return exitCodes[result.verdict === "as declared" ? "success" : result.verdict];
 }

@@ -1,7 +1,8 @@
 import { styleText } from "node:util";
 import { UserError } from "../clients/errors.ts";
+import { printJson } from "../clients/output.ts";
 import { checkTools } from "../config/check-tools.ts";
-import { redact, type StackRef } from "../config/resolve-settings.ts";
+import type { StackRef } from "../config/resolve-settings.ts";
 import { pluralize } from "../config/strings.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
@@ -29,14 +30,14 @@ export async function validate(
   }
 
   const valid = stacks.every((stack) => stack.valid);
-  if (options.json) console.log(JSON.stringify({ valid, stacks }, undefined, 2));
+  if (options.json) printJson({ valid, stacks }, 2);
   return valid ? exitCodes.success : exitCodes.error;
 }
 
 async function validateStack(ref: StackRef): Promise<Validation> {
   try {
-    const { stack, secrets, warning } = await readStackOffline(ref);
-    const warnings = [warning ?? [], stack.warnings].flat().map((text) => redact(text, secrets));
+    const { stack, warning } = await readStackOffline(ref);
+    const warnings = [warning ?? [], stack.warnings].flat();
     return {
       ...ref,
       valid: true,

@@ -1,4 +1,4 @@
-/** An error that the user can fix. It is printed without a stack trace and quotes no secret. */
+/** An error that the user can fix. It is printed without a stack trace. */
 export class UserError extends Error {}
 
 /**

@@ -1,4 +1,5 @@
 /** A thin client for one Kubernetes API server. */
+
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { hostPort, normalizeAddress } from "./address.ts";
@@ -8,6 +9,7 @@ import { type HttpRequest, sendRequest } from "./http.ts";
 import type { ListedObject, Metadata } from "./kubernetes-types.ts";
 import { inspectTls, tlsOptionsOf } from "./network.ts";
 import { ProgramError, runProgram } from "./process.ts";
+import { truncate } from "./redact.ts";
 
 /** The options of one API request. `body` is sent as JSON. */
 export interface RequestOptions {
@@ -186,7 +188,7 @@ function reasonIn(content: string): string {
     return more.length > 0 ? `${failed} and ${more.length} more checks fail` : `${failed} fails`;
 
   const message = content.startsWith("{") ? String(JSON.parse(content).message) : content;
-  return message.replace(/\s+/g, " ").trim().slice(0, 300);
+  return truncate(message.replace(/\s+/g, " ").trim(), 300);
 }
 
 const connectionError =

@@ -3,6 +3,7 @@
 import { posix } from "node:path";
 import { hostOf } from "./address.ts";
 import { ClientError, type FailureKind } from "./errors.ts";
+import { redacted } from "./redact.ts";
 import {
   type EtcdMember,
   type ExistingInstallation,
@@ -201,3 +202,14 @@ export function required<T>(value: T | undefined, what: string): T {
 /** Returns a node's CPU architecture from the output of `talosctl version`. */
 export const parseServerArch = (output: string) =>
   /^Server:.*OS\/Arch:\s+linux\/arm64/ms.test(output) ? "arm64" : "amd64";
+
+/** Removes the excerpts of a config from an error of Talos. They may hold a part of a secret. */
+export function withoutExcerpts(message: string): string {
+  return (
+    message
+      // The YAML decoder quotes the first characters of a value.
+      .replace(/`[^`]*\.\.\.`/g, redacted)
+      // Up to Talos 1.13, refusing a live change comes with a diff of the configs.
+      .replace(/\bdiff:[\s\S]*/i, `diff: ${redacted}`)
+  );
+}

@@ -50,6 +50,8 @@ export class ClusterGraph {
     this.#steps = new StepGraph(name, {
       ...args,
       credentials: this.#secrets.forStack,
+      secrets: args.stack.secretValues,
+      privateKeys: Object.values(args.stack.bundle.certs).map(({ key }) => key),
       prerequisites: this.#createSchematics().map(({ verified }) => verified),
     });
   }

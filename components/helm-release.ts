@@ -7,6 +7,7 @@ import type { ObservedRelease } from "../rollout/apps/observe.ts";
 import { prepareManagedRelease } from "../rollout/apps/releases.ts";
 import { AppStep } from "./app-step.ts";
 import { Component } from "./component.ts";
+import { throwForPulumi } from "./log.ts";
 import { omitUnsetProperties } from "./unset-properties.ts";
 
 /** The arguments of {@link HelmRelease}. */
@@ -86,7 +87,9 @@ function createHooks(name: string, { release, charts, kubeconfig }: HelmReleaseA
   const createHook = (operation: "create" | "update") =>
     new pulumi.ResourceHook(`${name}-before-${operation}`, async () => {
       const text = await new Promise<string>((resolve) => pulumi.output(kubeconfig).apply(resolve));
-      await prepareManagedRelease(connect(text), { ...release, chart }, operation);
+      await prepareManagedRelease(connect(text), { ...release, chart }, operation).catch(
+        throwForPulumi,
+      );
     });
   return { beforeCreate: [createHook("create")], beforeUpdate: [createHook("update")] };
 }

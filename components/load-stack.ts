@@ -1,12 +1,21 @@
 /** The start of the Pulumi program. It imports little, so that Pulumi's plugins can start early. */
 
+import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { Provider as CommandProvider } from "@pulumi/command/provider.js";
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
-import { UserError } from "../clients/errors.ts";
+import { registerSecrets } from "../clients/redact.ts";
+import { projectRoot } from "../config/paths.ts";
 import { type Cluster, isSettingKey, parseCluster } from "../config/schema.ts";
-import { type Settings, settingsFrom } from "../config/stack-config.ts";
+import {
+  readStackConfig,
+  type Settings,
+  secureValuesIn,
+  settingsFrom,
+} from "../config/stack-config.ts";
 import type { PlannedStack } from "../rollout/plan-stack.ts";
+import { log, throwForPulumi } from "./log.ts";
 
 /** The stack's keys have this prefix, whatever the project is called. */
 const prefix = "phoebe:";
@@ -56,17 +65,19 @@ export interface LoadedStack {
  * @throws {pulumi.RunError} If a file is invalid or the secrets cannot be read.
  */
 export function loadStack(): Promise<LoadedStack> {
-  return loadSelectedStack().catch(throwAsRunError);
+  return loadSelectedStack().catch(throwForPulumi);
 }
 
 async function loadSelectedStack(): Promise<LoadedStack> {
   const settings = readSettings();
+  const secureValues = readSecureValues();
+  registerSecrets(secureValues);
   const cluster = parseCluster(settings);
   const providers = await startProviders(cluster);
 
   // Most of phoebe's code loads here, while the providers' plugins are starting.
   const { createPlanner } = await import("./planner.ts");
-  const plan = await createPlanner(settings, cluster);
+  const plan = await createPlanner(settings, cluster, secureValues);
   return {
     clusterName: cluster.clusterName,
     endpoint: cluster.endpoint,
@@ -78,13 +89,8 @@ async function loadSelectedStack(): Promise<LoadedStack> {
       arch,
     })),
     providers,
-    plan: (observeAgain) => plan(observeAgain).catch(throwAsRunError),
+    plan: (observeAgain) => plan(observeAgain).catch(throwForPulumi),
   };
-}
-
-/** Rethrows a `UserError` as a `RunError`, which Pulumi prints without a stack trace. */
-function throwAsRunError(error: unknown): never {
-  throw error instanceof UserError ? new pulumi.RunError(error.message) : error;
 }
 
 function readSettings(): Settings {
@@ -92,9 +98,22 @@ function readSettings(): Settings {
   const projectPrefix = `${pulumi.getProject()}:`;
   for (const key of projectPrefix === prefix ? [] : Object.keys(config)) {
     if (!key.startsWith(projectPrefix) || !isSettingKey(key.slice(projectPrefix.length))) continue;
-    pulumi.log.warn(`${key} is ignored. Cluster settings start with "${prefix}" in every project.`);
+    log("warn", `${key} is ignored. Cluster settings start with "${prefix}" in every project.`);
   }
   return settingsFrom(config);
+}
+
+/** Lists the values of the `secure:` settings. The language host names their keys. */
+function readSecureValues(): string[] {
+  const keys: string[] = JSON.parse(process.env.PULUMI_CONFIG_SECRET_KEYS || "[]") ?? [];
+  const decrypted = settingsFrom(
+    Object.fromEntries(keys.map((key) => [key, pulumi.runtime.getConfig(key)])),
+  );
+  if (Object.keys(decrypted).length === 0) return [];
+  // With --config-file, the stack may have no file of its own.
+  const file = `Pulumi.${pulumi.getStack()}.yaml`;
+  const hasFile = existsSync(join(projectRoot, file));
+  return secureValuesIn(decrypted, hasFile ? readStackConfig(projectRoot, file) : undefined);
 }
 
 /** Registers the providers, without waiting for their plugins. Neither contacts a machine yet. */

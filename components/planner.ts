@@ -18,34 +18,35 @@ import {
   startObserving,
 } from "../rollout/plan-stack.ts";
 import { safeMessageOf } from "../rollout/progress/events.ts";
+import { log, showStatus } from "./log.ts";
 import { reportPlan } from "./report.ts";
 
 /**
  * Reads the selected stack's files and secrets, and starts to observe the cluster.
  *
  * @param settings - The stack's configuration values, of which `cluster` is the validated form.
+ * @param secureValues - The decrypted values among them, which the steps must not print either.
  * @returns A function that compares the stack with the cluster, optionally observing it again.
  * @throws {UserError} If a tool is missing, a file is invalid or the secrets cannot be read.
  */
-export async function createPlanner(settings: Settings, cluster: Cluster) {
+export async function createPlanner(
+  settings: Settings,
+  cluster: Cluster,
+  secureValues: readonly string[],
+) {
   await checkProgramTools(cluster);
   const declared = await readStack(projectRoot, `Pulumi.${pulumi.getStack()}.yaml`, settings);
   const logAndRethrow = async (error: unknown): Promise<never> => {
     const { logRefusedRun } = await import("./progress.ts");
-    logRefusedRun(
-      declared,
-      error instanceof pulumi.RunError ? error.message : safeMessageOf(error),
-    );
+    logRefusedRun(declared, safeMessageOf(error));
     throw error;
   };
 
-  const { stack, observation } = await openAndObserve(declared).catch(logAndRethrow);
+  const { opened, observation } = await openAndObserve(declared).catch(logAndRethrow);
+  const stack = { ...opened, secretValues: [...opened.secretValues, ...secureValues] };
   return (observeAgain: boolean) =>
     planAndReport(stack, observeAgain ? undefined : observation).catch(logAndRethrow);
 }
-
-/** Shows a status message, which Pulumi does not repeat in its final diagnostics. */
-const log = (line: string) => void pulumi.log.info(line, undefined, undefined, true);
 
 async function checkProgramTools(cluster: Cluster): Promise<void> {
   const isPreview = pulumi.runtime.isDryRun();
@@ -64,11 +65,11 @@ async function checkProgramTools(cluster: Cluster): Promise<void> {
 async function openAndObserve(declared: Stack) {
   let observation: PendingObservation | undefined;
   const onSecrets = (bundle: Bundle) => {
-    observation = startObserving(declared, bundle, { log });
+    observation = startObserving(declared, bundle, { log: showStatus });
   };
-  const stack = await openStack(projectRoot, declared, { onSecrets });
-  for (const warning of stack.warnings) pulumi.log.warn(warning);
-  return { stack, observation };
+  const opened = await openStack(projectRoot, declared, { onSecrets });
+  for (const warning of opened.warnings) log("warn", warning);
+  return { opened, observation };
 }
 
 async function planAndReport(
@@ -76,7 +77,7 @@ async function planAndReport(
   started?: PendingObservation,
 ): Promise<PlannedStack> {
   const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
-  const observation = started ?? startObserving(stack, stack.bundle, { log });
+  const observation = started ?? startObserving(stack, stack.bundle, { log: showStatus });
   const planned = await planStack(stack, mode, observation);
   // A preview without refusals prints its plan later, once resource hooks have read the previous
   // run's inputs from Pulumi's state.

@@ -2,7 +2,7 @@
  * Shows the progress of `pulumi up` in Pulumi's display, and ends the run with a summary. The run's
  * steps (Pulumi `Command` processes) write their log and progress to a shared journal on disk.
  */
-import { writeSync } from "node:fs";
+
 import * as pulumi from "@pulumi/pulumi";
 import { currentProcess, systemClock } from "../clients/system.ts";
 import type { Stack } from "../config/load.ts";
@@ -25,6 +25,7 @@ import {
   type Progress,
   type RunProgress,
 } from "../rollout/progress/state.ts";
+import { log, printNow, showStatus } from "./log.ts";
 
 const refreshIntervalMs = 500;
 
@@ -50,7 +51,7 @@ export function followRun(declared: Declared, planned: PlannedStack, rows: Progr
 
   const journal = openSharedJournal(projectRoot, cluster);
   if (journal?.read().id !== created.read().id) {
-    pulumi.log.warn("Cannot write to .phoebe/logs. This run has no log, progress or summary.");
+    log("warn", "Cannot write to .phoebe/logs. This run has no log, progress or summary.");
     return;
   }
 
@@ -79,7 +80,7 @@ function describeRun() {
 function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
   const shown = new Map<pulumi.Resource | undefined, string>();
   const show = (row: pulumi.Resource | undefined, text: string) => {
-    if (shown.get(row) !== text) void pulumi.log.info(text, row, undefined, true);
+    if (shown.get(row) !== text) showStatus(text, row);
     shown.set(row, text);
   };
   const showNode = (row: pulumi.Resource | undefined, { activity, outcome }: Progress) => {
@@ -113,17 +114,5 @@ function onExit(callback: () => void): void {
       process.off(signal, handle);
       if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
     });
-  }
-}
-
-/**
- * Prints synchronously to standard output, which Pulumi displays. `pulumi.log` is asynchronous, and
- * so cannot be used while the process exits.
- */
-function printNow(text: string): void {
-  try {
-    writeSync(1, `${text}\n`);
-  } catch {
-    // The engine has exited. The log has the summary.
   }
 }

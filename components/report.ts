@@ -1,25 +1,23 @@
 import { writeFileSync } from "node:fs";
 import * as pulumi from "@pulumi/pulumi";
+import { UserError } from "../clients/errors.ts";
+import { redactValues } from "../clients/redact.ts";
 import { formatNotices, formatPlan, formatRefusals } from "../rollout/format.ts";
 import type { Plan } from "../rollout/plan-types.ts";
+import { log } from "./log.ts";
 
 /**
  * Prints a plan, and writes it as JSON to the file that `PHOEBE_PLAN_FILE` names.
  *
- * @throws {pulumi.RunError} If the plan has refusals: unsafe changes that stop the whole run.
+ * @throws {UserError} If the plan has refusals: unsafe changes that stop the whole run.
  */
 export function reportPlan(plan: Plan): void {
   const file = process.env.PHOEBE_PLAN_FILE;
-  if (file) writeFileSync(file, `${JSON.stringify(plan, undefined, 2)}\n`);
+  if (file) writeFileSync(file, `${JSON.stringify(redactValues(plan), undefined, 2)}\n`);
 
-  if (plan.refusals.length > 0) {
-    const error = new pulumi.RunError(formatRefusals(plan.refusals));
-    // Inside an `apply`, Pulumi prints the stack even of a RunError.
-    error.stack = error.message;
-    throw error;
-  }
+  if (plan.refusals.length > 0) throw new UserError(formatRefusals(plan.refusals));
   // Omit the planned steps during `pulumi up`: Pulumi would print them last, below any error.
   const lines = pulumi.runtime.isDryRun() ? formatPlan(plan) : formatNotices(plan);
   const needsAttention = plan.blocked.length + plan.warnings.length > 0;
-  if (lines.length > 0) pulumi.log[needsAttention ? "warn" : "info"](lines.join("\n"));
+  if (lines.length > 0) log(needsAttention ? "warn" : "info", lines.join("\n"));
 }

@@ -1,8 +1,10 @@
 import { Command } from "@pulumi/command/local/command.js";
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
+import { UserError } from "../clients/errors.ts";
 import type { Schematic as DeclaredSchematic } from "../config/schematic.ts";
 import { Component } from "./component.ts";
+import { throwForPulumi } from "./log.ts";
 import { stepCommands } from "./step-command.ts";
 
 /** The arguments of {@link Schematic}. */
@@ -54,8 +56,9 @@ function checkId(
   actual: string,
 ): void {
   if (actual === id) return;
-  throw new pulumi.RunError(
+  const error = new UserError(
     `${file}: Image Factory assigned the ID ${actual} instead of ${id}, so no node was changed. ` +
       `To see what it stored differently, open ${imageFactoryUrl}/schematics/${actual}`,
   );
+  throwForPulumi(error);
 }

@@ -1,3 +1,4 @@
+import type { Input } from "@pulumi/pulumi";
 import { isSourceCheckout } from "../config/paths.ts";
 
 /**
@@ -28,10 +29,13 @@ export const stepCommands = isSourceCheckout
  * @param token - Unique per run. Undefined if the step has no work.
  * @param idleInputs - Other inputs whose changes do not matter while it has no work.
  */
-export function runTriggerOptions(token: string | undefined, idleInputs: readonly string[] = []) {
+export function runTriggerOptions(
+  token: Input<string> | undefined,
+  idleInputs: readonly string[] = [],
+) {
   return {
     environment: { RUN: token ?? "", NODE_COMPILE_CACHE: "node_modules/.cache/node" },
     ignoreChanges: token ? [] : ["environment.RUN", ...idleInputs],
-    additionalSecretOutputs: ["stdin", "stderr"],
+    additionalSecretOutputs: ["stdin", "stderr", "environment"],
   };
 }

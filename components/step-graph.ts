@@ -2,11 +2,13 @@ import { randomUUID } from "node:crypto";
 import { Command } from "@pulumi/command/local/command.js";
 import * as pulumi from "@pulumi/pulumi";
 import type { Credentials } from "../clients/credentials.ts";
-import type { Declared } from "../rollout/declared.ts";
+import { registerSecrets } from "../clients/redact.ts";
+import { type Declared, isControlPlane } from "../rollout/declared.ts";
 import type { Plan } from "../rollout/plan-types.ts";
 import type { RecordedStep } from "../rollout/recorded.ts";
 import type { StepRequest } from "../rollout/run-step.ts";
 import { onlyRunsPlannedWork, type Step, stepsOf } from "../rollout/steps.ts";
+import { throwForPulumi } from "./log.ts";
 import { runTriggerOptions, stepCommands } from "./step-command.ts";
 import { omitUnsetProperties } from "./unset-properties.ts";
 
@@ -18,6 +20,10 @@ export interface StepGraphArgs {
   readonly plan: Plan;
   /** Talos API client credentials. */
   readonly credentials: pulumi.Input<Credentials>;
+  /** What the steps must not print. */
+  readonly secrets: readonly string[];
+  /** The private keys among them. Only a step that sends them to a node receives them. */
+  readonly privateKeys: readonly string[];
   /** What every step waits for. */
   readonly prerequisites: readonly pulumi.Input<pulumi.Resource>[];
 }
@@ -70,8 +76,9 @@ export class StepGraph {
         : this.#args.prerequisites;
 
     // The approval is what the plan allows this step to do. It is passed in the variable RUN.
+    // It is secret because it quotes settings, whose values may come from references.
     const { environment, ...run } = runTriggerOptions(
-      step.approval && JSON.stringify(step.approval),
+      step.approval && pulumi.secret(JSON.stringify(step.approval)),
     );
     const inputs = { ...this.#inputsOf(step), environment };
     const resource = new Command(stepName, inputs, {
@@ -106,6 +113,8 @@ export class StepGraph {
 
   #inputsOf({ input }: Step) {
     const { cluster } = this.#args.declared;
+    const withheld = configuresControlPlane(input) ? [] : this.#args.privateKeys;
+    const secrets = this.#args.secrets.filter((secret) => !withheld.includes(secret)).sort();
     return {
       // Without `update`, an update runs `create` again.
       ...(onlyRunsPlannedWork(input)
@@ -116,7 +125,7 @@ export class StepGraph {
       stdin: pulumi
         .secret(this.#args.credentials)
         .apply((credentials) =>
-          JSON.stringify({ cluster, input, credentials } satisfies StepRequest),
+          JSON.stringify({ cluster, input, credentials, secrets } satisfies StepRequest),
         ),
     };
   }
@@ -128,10 +137,10 @@ export class StepGraph {
       );
     const [stdin, stdout] = await Promise.all([read(oldInputs?.stdin), read(oldOutputs?.stdout)]);
     const record = stdout ? JSON.parse(stdout) : undefined;
-    this.#recorded.set(
-      name,
-      stdin ? { input: (JSON.parse(stdin) as StepRequest).input, record } : undefined,
-    );
+    const request: StepRequest | undefined = stdin ? JSON.parse(stdin) : undefined;
+    // The nodes may still have secrets that are no longer declared.
+    registerSecrets(request?.secrets ?? []);
+    this.#recorded.set(name, request && { input: request.input, record });
   }
 
   /** In a preview: calls back with each step's last successful run, once all are registered. */
@@ -140,7 +149,11 @@ export class StepGraph {
       const recorded = [...this.#steps.values()].flatMap(({ name, input }) => {
         return this.#recorded.has(name) ? (this.#recorded.get(name) ?? []) : { input };
       });
-      callback(recorded);
+      try {
+        callback(recorded);
+      } catch (error) {
+        throwForPulumi(error);
+      }
     });
   }
 
@@ -153,6 +166,9 @@ export class StepGraph {
     return pulumi.unsecret(this.#outputsOf(steps, "stdout"));
   }
 }
+
+const configuresControlPlane = (input: Step["input"]) =>
+  input.kind === "repair" || (input.kind === "config" && isControlPlane(input.node));
 
 /** Without planned work, the Kubernetes step may still finish an upgrade of kube-proxy. */
 const mayTakeSnapshot = ({ input, approval }: Step) =>

@@ -1,7 +1,9 @@
 /** Validation errors that say what is wrong, where, and how to fix it. */
+
 import { closest, distance } from "fastest-levenshtein";
 import type { z } from "zod";
 import { UserError } from "../clients/errors.ts";
+import { truncate } from "../clients/redact.ts";
 
 /** Longer values are truncated in messages. */
 const maxValueLength = 200;
@@ -29,14 +31,7 @@ export class ConfigError extends UserError {
 
 function formatProblem({ path, value, detail }: Problem): string {
   if (value === undefined) return `  ${path}: ${detail}`;
-  return `  ${path}: ${truncateJson(JSON.stringify(value))}: ${detail}`;
-}
-
-/** Never cuts inside a string, because redaction would not recognize a part of a secret. */
-function truncateJson(json: string): string {
-  if (json.length <= maxValueLength) return json;
-  const upToUnclosedString = /^([^"]|"([^"\\]|\\.)*")*/;
-  return `${upToUnclosedString.exec(json.slice(0, maxValueLength))?.[0]}…`;
+  return `  ${path}: ${truncate(JSON.stringify(value), maxValueLength)}: ${detail}`;
 }
 
 /**

@@ -2,9 +2,9 @@
 
 import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
+import { withoutExcerpts } from "../clients/talosctl-output.ts";
 import { parseWith } from "./errors.ts";
 import { legacyKeysGuide } from "./patch-checks.ts";
-import { redactTalosError } from "./redact.ts";
 import type { Cluster, Role } from "./schema.ts";
 import { type Bundle, bundleSchema } from "./secrets.ts";
 import { parseYaml } from "./yaml.ts";
@@ -50,21 +50,16 @@ export async function generateConfig(
 /**
  * Runs `talosctl validate`.
  *
- * @param secrets - Values to redact from the error.
  * @throws {UserError} Talos refuses the config.
  */
-export async function validateConfig(
-  config: string,
-  platform: string,
-  secrets: readonly string[] = [],
-): Promise<void> {
+export async function validateConfig(config: string, platform: string): Promise<void> {
   const mode = platform === "metal" ? "metal" : "cloud";
   try {
     await runProgram("talosctl", ["validate", "--config=/dev/stdin", `--mode=${mode}`], {
       inputs: [config],
     });
   } catch (error) {
-    const reason = redactTalosError((error as Error).message, secrets).replace(/\s+/g, " ");
+    const reason = withoutExcerpts((error as Error).message).replace(/\s+/g, " ");
     throw new UserError(withAdvice(`talosctl validate refuses the machine config: ${reason}`));
   }
 }

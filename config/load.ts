@@ -1,8 +1,10 @@
 /** Loads a stack in two stages: `readStack` works offline, and `openStack` adds the secrets. */
+
 import { existsSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import pMap from "p-map";
+import { containsSecret, registerPublicValues } from "../clients/redact.ts";
 import type { Apps } from "./app-types.ts";
 import { readApps } from "./apps.ts";
 import { fetchCharts } from "./charts.ts";
@@ -17,7 +19,13 @@ import { fillConfig, renderConfigs } from "./render.ts";
 import { type Cluster, type Node, parseCluster } from "./schema.ts";
 import { extensionWarnings, installerImage, readSchematics, type Schematic } from "./schematic.ts";
 import { plainSecretsIn, referencesIn, type SecretsByReference } from "./secret-references.ts";
-import { assertSecretsUnshared, type Bundle, openSecrets, readSecretsFile } from "./secrets.ts";
+import {
+  assertSecretsUnshared,
+  type Bundle,
+  openSecrets,
+  privateValuesOf,
+  readSecretsFile,
+} from "./secrets.ts";
 import { checkTalosApps } from "./talos-apps.ts";
 import { minorOf } from "./versions.ts";
 
@@ -41,7 +49,7 @@ export interface OpenedStack extends Stack {
   bundle: Bundle;
   /** The machine configs with secrets, by hostname. */
   secretConfigs: ReadonlyMap<string, string>;
-  /** The values of the 1Password and SOPS references in patches, for redaction. */
+  /** The secrets in the machine configs, for the output filters of other processes. */
   secretValues: readonly string[];
 }
 
@@ -181,6 +189,8 @@ export async function openStack(
 ): Promise<OpenedStack> {
   const patches = new Map(stack.nodes.map((node) => [node.hostname, node.patches]));
   const inPatches = searchPatches(patches, referencesIn);
+  const names = stack.nodes.flatMap(({ hostname, address }) => [hostname, address]);
+  registerPublicValues([stack.clusterName, new URL(stack.endpoint).hostname, ...names]);
   const [{ bundle, values }, extensions] = await Promise.all([
     openSecrets(root, stack.secrets, [...inPatches, ...stack.references], stack.secretValuesFile),
     charts ? checkExtensions(root, stack) : [],
@@ -188,11 +198,12 @@ export async function openStack(
   ]);
   onSecrets?.(bundle);
 
+  const referenced = inPatches.flatMap(({ reference }) => values.get(reference) ?? []);
   return {
     ...stack,
     bundle,
     secretConfigs: await fillConfigs(stack, bundle, values),
-    secretValues: inPatches.flatMap(({ reference }) => values.get(reference) ?? []),
+    secretValues: [...new Set([...privateValuesOf(bundle), ...referenced])].filter(containsSecret),
     manifests: fillManifests(stack.manifests, values),
     warnings: [...stack.warnings, ...extensions],
   };

@@ -1,9 +1,10 @@
 /** Reads secrets through the 1Password SDK, which is loaded only when it is needed. */
+
 import type { Client, ResolveReferenceError } from "@1password/sdk";
 import { UserError } from "../clients/errors.ts";
 import { httpFetch } from "../clients/http.ts";
 import { hasProxy } from "../clients/proxy.ts";
-import { replaceSecrets } from "./redact.ts";
+import { registerSecrets } from "../clients/redact.ts";
 
 /** For each secret reference: its value, or why it could not be resolved. */
 export type ReferenceResults = ReadonlyMap<string, { value: string } | { problem: string }>;
@@ -21,6 +22,7 @@ export async function connect(environment: NodeJS.ProcessEnv = process.env): Pro
         "OP_ACCOUNT to your account name in the desktop app",
     );
   }
+  if (token) registerSecrets([token]);
   const { default: sdk } = await import("@1password/sdk");
   const auth = token || new sdk.DesktopAuth(account as string);
   return callSdk(() =>
@@ -65,7 +67,7 @@ function reasonOf(error: ResolveReferenceError | undefined): string {
 /**
  * Makes one SDK call, through the proxy if one is set. Calls must not overlap.
  *
- * @throws {UserError} With the first line of the SDK's error, and the token redacted.
+ * @throws {UserError} With the first line of the SDK's error.
  */
 export async function callSdk<T>(call: () => Promise<T>): Promise<T> {
   // The SDK's WebAssembly core calls the global fetch, and has no option for a proxy.
@@ -74,8 +76,7 @@ export async function callSdk<T>(call: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {
-    const token = process.env.OP_SERVICE_ACCOUNT_TOKEN ?? "";
-    const [reason] = replaceSecrets(String((error as Error).message ?? error), [token]).split("\n");
+    const [reason] = String((error as Error).message ?? error).split("\n");
     throw new UserError(`The 1Password request failed: ${reason}`);
   } finally {
     globalThis.fetch = originalFetch;

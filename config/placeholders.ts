@@ -1,5 +1,9 @@
 /** Placeholders such as `<certs.os.key>`, which stand for the cluster's secrets in configs. */
-import { type Bundle, bundleValues } from "./secrets.ts";
+
+import { UserError } from "../clients/errors.ts";
+import { rawDocumentsIn } from "./machine-config.ts";
+import { docLink } from "./paths.ts";
+import { type Bundle, bundleValues, isPublicValue } from "./secrets.ts";
 import { quoteScalar } from "./yaml.ts";
 
 /** Stands for the declared Kubernetes version anywhere in a patch, such as in an image's tag. */
@@ -8,6 +12,49 @@ export const kubernetesVersionPlaceholder = "<kubernetesVersion>";
 /** Whether a value has the shape of a secret's placeholder. */
 export const isPlaceholder = (value: string) =>
   /^<(cluster|secrets|trustdinfo|certs)\.[a-z0-9.]+(, PEM)?>$/.test(value);
+
+/** The fields that are meant for a credential, or for a file that holds one. */
+const credentialField = /(key|token|secret|password|contents?)$/i;
+/** Mappings whose keys the user chooses, and which a node publishes. */
+const publishedMapping = /^(node)?(labels|annotations|taints|sysctls|sysfs|params)$/i;
+
+/**
+ * Whether a value is the placeholder of a secret, in a field that is not meant for one. Talos and
+ * Kubernetes publish, split and re-encode other fields, where no filter would recognize the secret.
+ *
+ * @param path - The keys that lead to the value in its document, without list indexes.
+ */
+export function isMisplacedSecret(value: string, path: readonly string[]): boolean {
+  if (!isPlaceholder(value) || isPublicValue(value.replace(/^<|(, PEM)?>$/g, ""))) return false;
+  return !credentialField.test(path.at(-1) ?? "") || path.some((key) => publishedMapping.test(key));
+}
+
+/**
+ * Checks where a rendered config has the cluster's secrets.
+ *
+ * @throws {UserError} Names each field that must not hold one.
+ */
+export function assertSecretsInPlace(rendered: string): void {
+  // Parse the config as it will be once it is filled. Checking the patches would not do, because
+  // aliases, escapes and block scalars can move a placeholder or disguise it.
+  const filled = replaceValues(rendered, (value) => (isPlaceholder(value) ? value : undefined));
+  const find = (value: unknown, path: string[]): string[] => {
+    if (typeof value === "string")
+      return isMisplacedSecret(value, path) ? [`${value} in ${path.join(".")}`] : [];
+    if (Array.isArray(value)) return value.flatMap((item) => find(item, path));
+    return Object.entries(value ?? {}).flatMap(([key, child]) =>
+      isPlaceholder(key) ? `${key} as a key of ${path.join(".")}` : find(child, [...path, key]),
+    );
+  };
+  const misplaced = [...rawDocumentsIn(filled)].flatMap(([id, content]) =>
+    find(content, id ? id.split(" ", 1) : []),
+  );
+  if (misplaced.length === 0) return;
+  throw new UserError(
+    `${misplaced.join(", ")} would reveal a secret of the cluster. Only a field for a key, token, ` +
+      `password or file content can hold one. See ${docLink("security.md#what-is-redacted")}`,
+  );
+}
 
 /** Returns a bundle's values by placeholder. Documents hold certificates as PEM, not base64. */
 export function secretsByPlaceholder(bundle: Bundle): Map<string, string> {

@@ -31,6 +31,7 @@ import { type Documents, endpointIn, rawDocumentsIn, settingAt } from "./machine
 import { type Patch, patchText } from "./patches.ts";
 import { packageScript, projectRoot } from "./paths.ts";
 import {
+  assertSecretsInPlace,
   isPlaceholder,
   kubernetesVersionPlaceholder,
   placeholdersBySecret,
@@ -136,7 +137,8 @@ async function renderCached(options: RenderOptions, patches: readonly Patch[]): 
     if (!(error instanceof UserError) || patches.length === 0) throw error;
     throw new UserError(`${await findFailingPatch(options, patches)}: ${error.message}`);
   });
-  writeAtomically(file, config);
+  // It has the decrypted values of `secure:` settings.
+  writeAtomically(file, config, 0o600);
   return config;
 }
 
@@ -194,6 +196,7 @@ async function render(options: RenderOptions, patches: readonly Patch[]): Promis
   const placeholders = new Map([...placeholdersBySecret(bundle), ...references]);
   const rendered = replaceValues(config, (value) => placeholders.get(value));
   assertReplaced(rendered, placeholders);
+  assertSecretsInPlace(rendered);
   return rendered;
 }
 
@@ -204,7 +207,7 @@ function assertReplaced(rendered: string, placeholders: ReadonlyMap<string, stri
     const lines = value.split("\n").filter((line) => !line.startsWith("-----"));
     if (lines.every((line) => rendered.includes(line)))
       throw new UserError(
-        `talosctl embedded ${placeholder} in a value, where it cannot be replaced`,
+        `${placeholder} must be a whole value, and cannot be a key or a part of a longer text`,
       );
   }
 }
@@ -239,11 +242,9 @@ export async function fillConfig(
     );
   }
   if ([...used].some(isReference)) {
-    await validateConfig(config, platform, [...secrets.values(), ...values.values()]).catch(
-      ({ message }: Error) => {
-        throw new UserError(`${hostname}: ${message}`);
-      },
-    );
+    await validateConfig(config, platform).catch(({ message }: Error) => {
+      throw new UserError(`${hostname}: ${message}`);
+    });
   }
   return config;
 }

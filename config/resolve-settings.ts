@@ -1,12 +1,19 @@
 /** Resolves the settings that only Pulumi can read: `secure:` values and ESC environments. */
+
 import { join } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
+import { registerSecrets } from "../clients/redact.ts";
 import { formatKeyPath } from "./errors.ts";
 import { projectRoot } from "./paths.ts";
-import { replaceSecrets } from "./redact.ts";
-import { readStackConfig, type Settings, type StackConfig, settingsFrom } from "./stack-config.ts";
-import { isMapping, stringsIn } from "./yaml.ts";
+import {
+  readStackConfig,
+  type Settings,
+  type StackConfig,
+  secureValuesIn,
+  settingsFrom,
+} from "./stack-config.ts";
+import { isMapping } from "./yaml.ts";
 
 /** A stack's name and file. */
 export interface StackRef {
@@ -19,7 +26,7 @@ export interface StackRef {
 /** A stack's settings, including its decrypted and ESC values. */
 export interface ResolvedSettings {
   readonly settings: Settings;
-  /** The decrypted values, to be hidden with {@link redact}. */
+  /** The decrypted values, which the output filter already knows. */
   readonly secrets: readonly string[];
   /** Names the values that could not be resolved, and why. */
   readonly warning?: string;
@@ -68,12 +75,8 @@ async function readPulumiConfig(
   const decode = (selected: typeof entries) =>
     settingsFrom(Object.fromEntries(selected.map(([key, { value }]) => [key, value])));
 
-  // Pulumi marks a whole list as secret if one value in it is. Do not redact the values that the
-  // stack file shows in plain text.
-  const plain = new Set(stringsIn(config.settings));
-  const secrets = stringsIn(decode(entries.filter(([, { secret }]) => secret))).filter(
-    (value) => !plain.has(value),
-  );
+  const secrets = secureValuesIn(decode(entries.filter(([, { secret }]) => secret)), config);
+  registerSecrets(secrets);
   return { settings: decode(entries), secrets };
 }
 
@@ -103,12 +106,4 @@ function withoutEncrypted(settings: Settings): Settings {
       isSecureValue(value) ? placeholders[key]?.() : value,
     ),
   );
-}
-
-/** Replaces secrets, and the hosts of those that are URLs, with `[secret]`. */
-export function redact(text: string, secrets: readonly string[]): string {
-  const hosts = secrets.map((secret) => URL.parse(secret)?.hostname ?? "");
-  // Like Pulumi, skip values so short that they would match everywhere.
-  const values = [...secrets, ...hosts].filter(({ length }) => length >= 3);
-  return replaceSecrets(text, values, "[secret]");
 }

@@ -1,10 +1,12 @@
 /** Reads, validates and resolves the secrets bundle that `phoebe:secrets` names. */
+
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { z } from "zod";
 import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
+import { registerSecrets } from "../clients/redact.ts";
 import { ConfigError, type Problem, parseWith } from "./errors.ts";
 import { canBeCommitted } from "./git.ts";
 import type { ReferenceResults } from "./onepassword.ts";
@@ -69,6 +71,12 @@ export function bundleValues(bundle: Bundle): [key: string, value: string][] {
 
 /** Whether a dotted bundle key holds no secret: a certificate or the cluster's ID. */
 export const isPublicValue = (key: string) => key === "cluster.id" || key.endsWith(".crt");
+
+/** Lists a bundle's secrets. Kubernetes splits a token at its dot, so that half counts as one. */
+export const privateValuesOf = (bundle: Bundle): string[] =>
+  bundleValues(bundle)
+    .filter(([key]) => !isPublicValue(key))
+    .flatMap(([, value]) => [value, ...(/^\w{6}\.(\w{16})$/.exec(value)?.slice(1) ?? [])]);
 
 /**
  * Reads and validates a secrets file, without resolving its references.
@@ -167,6 +175,7 @@ export async function openSecrets(
   const values = secretValuesFile
     ? readValuesFile(root, secretValuesFile, references)
     : await resolveReferences(root, references, readImportedValues(root, file, extraReferences));
+  registerSecrets(extraReferences.flatMap(({ reference }) => values.get(reference) ?? []));
   return { bundle: parseBundle(file, text, values), values };
 }
 
@@ -187,6 +196,7 @@ function parseBundle(file: string, text: string, values: SecretsByReference): Bu
   // The file may be a single reference to a field that holds the entire bundle.
   const content = isReference(parse(text)) ? parse(String(resolved)) : resolved;
   const bundle = parseWith(bundleSchema, content, file, { secret: true });
+  registerSecrets(privateValuesOf(bundle));
 
   const problems = (["etcd", "k8s", "k8saggregator", "os"] as const).flatMap((name) => {
     const detail = checkCertificate(bundle.certs[name]);

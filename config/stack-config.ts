@@ -8,7 +8,7 @@ import { join, resolve } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { ConfigError, didYouMean, type Problem } from "./errors.ts";
 import { decodeSetting, isSettingKey } from "./schema.ts";
-import { isMapping, parseYaml } from "./yaml.ts";
+import { isMapping, parseYaml, stringsIn } from "./yaml.ts";
 
 /** Cluster settings have this prefix, whatever the project is called. */
 const prefix = "phoebe:";
@@ -45,6 +45,18 @@ export function settingsFrom(config: Readonly<Record<string, unknown>>): Setting
     settings[key] = typeof value === "string" ? decodeSetting(key, value) : value;
   }
   return settings;
+}
+
+/**
+ * Lists the values to hide among the settings that Pulumi has decrypted, with the hosts of URLs.
+ * Pulumi marks a whole list as secret if one value in it is, so those in plain text are left out.
+ */
+export function secureValuesIn(decrypted: Settings, written: StackConfig | undefined): string[] {
+  const plain = new Set(stringsIn(written?.settings));
+  return stringsIn(decrypted)
+    .filter((value) => !plain.has(value))
+    .flatMap((value) => [value, URL.parse(value)?.hostname ?? ""])
+    .filter((value) => value !== "" && !plain.has(value));
 }
 
 /** Adds the `phoebe:` prefix to each setting, for the `config` section of a stack file. */

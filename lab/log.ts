@@ -1,4 +1,6 @@
 /** The lab's messages on standard error. */
+import { truncate } from "../clients/redact.ts";
+
 const { stderr } = process;
 const clearLine = stderr.isTTY ? "\r\x1b[K" : "";
 
@@ -17,7 +19,7 @@ function showRunning(): void {
 
 /** Replaces the terminal's last line, without wrapping. An empty string erases it. */
 export function showStatusLine(line: string): void {
-  stderr.write(`${clearLine}${line.slice(0, (stderr.columns || 80) - 1)}`);
+  stderr.write(`${clearLine}${truncate(line, (stderr.columns || 80) - 1)}`);
 }
 
 /** Prints a line. */

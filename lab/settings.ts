@@ -1,7 +1,9 @@
 /** Gives a lab the settings that only the user's Pulumi backend can read. */
+
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { registerSecrets } from "../clients/redact.ts";
 import { ensurePrivateFolder } from "../config/git.ts";
 import { projectRoot } from "../config/paths.ts";
 import { needsPulumi, type ResolvedSettings, resolveSettings } from "../config/resolve-settings.ts";
@@ -58,6 +60,7 @@ export async function readDeclaredSettings(
 
 /** Uses the saved value of each setting that has not been edited since it was saved. */
 function applySavedValues(saved: SavedSettings, written: Settings): ResolvedSettings {
+  registerSecrets(saved.secrets);
   const unchanged = Object.entries(saved.settings).filter(([key]) =>
     isDeepStrictEqual(saved.written[key], written[key]),
   );

@@ -5,10 +5,8 @@ import { isIPv4 } from "node:net";
 import { join, relative } from "node:path";
 import { parse, stringify } from "yaml";
 import { hostOf, isLoopback } from "../clients/address.ts";
-import { UserError } from "../clients/errors.ts";
 import { ConfigError, type Problem } from "../config/errors.ts";
 import { projectRoot } from "../config/paths.ts";
-import { type ResolvedSettings, redact } from "../config/resolve-settings.ts";
 import { type Cluster, parseCluster } from "../config/schema.ts";
 import { type Settings, toPulumiConfig } from "../config/stack-config.ts";
 import { sharedMirror } from "./chart-mirror.ts";
@@ -44,20 +42,10 @@ const realNodeKeys = ["maintenanceAddress", "platform"];
 /**
  * Adapts a stack to the lab in `folder`. It writes nothing.
  *
- * @param resolved - The user's decrypted settings. Their secrets are redacted from messages.
+ * @param original - The user's decrypted settings.
  * @throws {UserError} If a setting is invalid or encrypted, or is a non-loopback URL.
  */
-export function deriveStack(folder: string, lab: Lab, resolved: ResolvedSettings): DerivedStack {
-  const hide = (text: string) => redact(text, resolved.secrets);
-  try {
-    const { replacedEndpoint, ...derived } = adaptSettings(folder, lab, resolved.settings);
-    return { ...derived, replacedEndpoint: replacedEndpoint && hide(replacedEndpoint) };
-  } catch (error) {
-    throw error instanceof UserError ? new UserError(hide(error.message)) : error;
-  }
-}
-
-function adaptSettings(folder: string, lab: Lab, original: Settings): DerivedStack {
+export function deriveStack(folder: string, lab: Lab, original: Settings): DerivedStack {
   const file = `Pulumi.${lab.stack}.yaml`;
   const overrides = Object.entries(lab.set).map(([key, value]) => [key, parse(value) ?? ""]);
   const settings: Settings = {

@@ -56,7 +56,7 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   const lab = await selectLab(folder, options);
   const { stack } = lab;
   const declared = options.declared ?? (await readDeclaredSettings(folder, { stack, project }));
-  const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, declared);
+  const { cluster, text, replacedEndpoint } = deriveStack(folder, lab, declared.settings);
   assignMachines(lab, cluster, validateHardwareOption(cluster, options));
   const snapshot = options.snapshot && resolve(options.snapshot);
   if (snapshot) await prepareForSnapshot(folder, stack, snapshot);

@@ -269,7 +269,6 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
     machineConfig,
     generation: 0,
     installDisk: "",
-    secretValues: [],
     ...step.node,
   };
 

@@ -5,7 +5,6 @@ import type { DeclaredNode, OpenedStack, Stack } from "../config/load.ts";
 import { documentsIn } from "../config/machine-config.ts";
 import { talosVersionOf } from "../config/node-versions.ts";
 import { deploysCni } from "../config/talos-apps.ts";
-import { quoteScalar } from "../config/yaml.ts";
 import {
   type ClusterSettings,
   type Declared,
@@ -76,9 +75,5 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
     generation: node.generation,
     installDisk: typeof installDisk === "string" ? installDisk : JSON.stringify(installDisk),
     machineConfig,
-    // Secrets from 1Password or SOPS appear in the config as quoted strings.
-    secretValues: stack.secretValues
-      .filter((value) => machineConfig.includes(quoteScalar(value)))
-      .sort(),
   };
 }

@@ -30,8 +30,6 @@ export interface NodeSpec extends NodeImage {
   readonly installDisk: string;
   /** YAML, with secrets. */
   readonly machineConfig: string;
-  /** The values in the machine config that come from 1Password or SOPS references. */
-  readonly secretValues: readonly string[];
 }
 
 /** Settings that apply to the whole cluster. */

@@ -3,7 +3,6 @@
  * Pulumi `Command`) does it again just before changing the node.
  */
 import { changesBetween } from "../config/machine-config.ts";
-import { replaceSecrets } from "../config/redact.ts";
 import {
   checkFirstAddress,
   describeAmbiguity,
@@ -39,7 +38,7 @@ import {
   findRefusals,
 } from "./plan-node-checks.ts";
 import type { Operation, Phase, Plan } from "./plan-types.ts";
-import { redactMessage, showChanges } from "./redact.ts";
+import { hideQuotedValues, showChanges } from "./redact.ts";
 
 /** What a node's plan depends on besides its declaration. */
 export interface PlanInputs extends Pick<Declared, "findPatch"> {
@@ -83,18 +82,6 @@ const emptyPlan: NodePlan = { tasks: [], refusals: [], blocked: [], warnings: []
 
 /** Plans a node's tasks, without side effects. A refused or blocked node has none. */
 export function planNode(node: NodeSpec, inputs: PlanInputs): NodePlan {
-  const { tasks, refusals, blocked, warnings } = planByState(node, inputs);
-  // Messages quote settings, and any setting may come from a 1Password or SOPS reference.
-  const redact = (message: string) => replaceSecrets(message, node.secretValues);
-  return {
-    tasks,
-    refusals: refusals.map(redact),
-    blocked: blocked.map(redact),
-    warnings: warnings.map(redact),
-  };
-}
-
-function planByState(node: NodeSpec, inputs: PlanInputs): NodePlan {
   const observedNode = inputs.observed.nodes.get(node.hostname) as ObservedNode;
   switch (observedNode.state) {
     case "unreachable":
@@ -183,9 +170,7 @@ function planConfigured(
     const operation: Operation = {
       type: "finish-install",
       disk: node.installDisk,
-      error:
-        installation.error &&
-        redactMessage(installation.error, [observedNode.active], node.secretValues),
+      error: installation.error && hideQuotedValues(installation.error, [observedNode.active]),
     };
     return { ...emptyPlan, tasks: firstConfigTasks(node, operation, inputs) };
   }
@@ -328,7 +313,7 @@ function remainingConfigTasks(
 }
 
 function planConfigChange(
-  node: NodeSpec,
+  _node: NodeSpec,
   active: string,
   target: string,
   talosVersion: string,
@@ -338,6 +323,6 @@ function planConfigChange(
     type: "configure",
     mode: modeOf(changes, talosVersion),
     tryFirst: needsTry(changes, talosVersion),
-    changes: showChanges(changes, node.secretValues),
+    changes: showChanges(changes),
   };
 }

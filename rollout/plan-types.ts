@@ -1,4 +1,4 @@
-/** The plan: plain data without secrets, safe to print and to serialize as JSON. */
+/** The plan: plain data, which can be serialized as JSON. */
 
 /**
  * One difference between two machine configs. `before` or `after` is absent if that config does not

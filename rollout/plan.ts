@@ -4,7 +4,6 @@ import type { KubernetesNode } from "../clients/kubernetes-types.ts";
 import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
 import { usesKubeDocuments } from "../config/machine-config.ts";
 import { docLink } from "../config/paths.ts";
-import { replaceSecrets } from "../config/redact.ts";
 import { findKubernetesUpgradeProblem, isOlder, minorOf } from "../config/versions.ts";
 import {
   configHashesOf,
@@ -327,10 +326,7 @@ function checkCluster(
     ...kubePrism.warnings,
     ...findClusterWarnings(declared, observed, running, actions),
   );
-
-  const secretValues = declared.nodes.flatMap((node) => node.secretValues);
-  const redact = (message: string) => replaceSecrets(message, secretValues);
-  return { refusals: refusals.map(redact), warnings: warnings.map(redact) };
+  return { refusals, warnings };
 }
 
 function findClusterWarnings(

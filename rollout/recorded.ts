@@ -20,7 +20,7 @@ export interface RecordedStep {
 }
 
 /**
- * Plans again, with the nodes' generations (reinstall counters) and secrets from Pulumi's state. If
+ * Plans again, with the nodes' generations (reinstall counters) from Pulumi's state. If
  * no node answered, as in a pull request, the nodes are assumed to run what the last run recorded.
  */
 export function planWithRecord(
@@ -44,7 +44,7 @@ export function planWithRecord(
   );
   const observed = usesRecord ? observeRecord(declared, steps, generations) : run.observed;
   const existedBefore = run.hasSnapshot || steps.some(({ input }) => input.kind === "bootstrap");
-  const result = plan(withRecordedSecrets(declared, steps), observed, {
+  const result = plan(declared, observed, {
     ...options,
     generations,
     existedBefore,
@@ -95,21 +95,6 @@ function findChangedAddresses(declared: Declared, steps: readonly RecordedStep[]
     if (!node || node.address === address || node.generation > generation) return [];
     return [{ hostnames: [hostname], message: describeMove(address, node.address) }];
   });
-}
-
-/** Adds previously declared secrets, which nodes may still have, to the values to redact. */
-function withRecordedSecrets(declared: Declared, steps: readonly RecordedStep[]): Declared {
-  const recorded = steps
-    .flatMap(({ input }) => {
-      if (input.kind === "repair") return input.nodes;
-      return input.kind === "config" ? [input.node] : [];
-    })
-    .flatMap(({ secretValues }) => secretValues);
-  const nodes = declared.nodes.map((node) => ({
-    ...node,
-    secretValues: [...new Set([...node.secretValues, ...recorded])],
-  }));
-  return { ...declared, nodes };
 }
 
 /** Builds the cluster state that the recorded inputs imply, for when no node is reachable. */

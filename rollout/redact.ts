@@ -1,11 +1,13 @@
 /**
- * Makes machine config values safe to show. In a declared config, phoebe knows which values are
- * secret. A config read from a node may hold secrets that the stack has never seen, so its values
- * are hidden unless they are known to be safe.
+ * Hides the secrets that the output filter cannot know. A config that is read from a node may hold
+ * some that the stack has never seen, so its values are hidden unless they are known to be safe. A
+ * patch may hold a literal password, which is recognized by its path or its form.
  */
+
+import { containsSecret, redacted, redactSuspects } from "../clients/redact.ts";
+import { withoutExcerpts } from "../clients/talosctl-output.ts";
 import { isManifestChange } from "../config/bootstrap-manifests.ts";
 import { type Change, isForInstallation, rawDocumentsIn } from "../config/machine-config.ts";
-import { redacted, redactTalosError } from "../config/redact.ts";
 import { isMapping, stringsIn } from "../config/yaml.ts";
 import { isKubernetesImagePath } from "./kubernetes-versions.ts";
 import type { Operation, Plan, ShownChange } from "./plan-types.ts";
@@ -31,6 +33,7 @@ const secretText =
 const publicPaths = [
   /^machine\.(sysctls|sysfs|nodeLabels|nodeTaints|kernel\.modules\.name|install\.(disk|image))\b/,
   /^(SysctlConfig|SysfsConfig|KubeNodeConfig\.(labels|taints)|UnattendedInstallConfig)\b/,
+  /^[A-Z]\w+\.name$/,
   /\.(kind|apiVersion|interface|link|protocol|ingress|provider)$/,
 ];
 
@@ -41,27 +44,21 @@ const harmlessText = anyOf([
 ]);
 
 /** Describes changes with their old and new values, as JSON with the secrets redacted. */
-export function showChanges(
-  changes: readonly Change[],
-  secretValues: readonly string[],
-): ShownChange[] {
+export function showChanges(changes: readonly Change[]): ShownChange[] {
   const canShowNewValue = (text: string, path: string) =>
-    !secretPath.test(path) &&
-    !secretText.test(text) &&
-    !secretValues.some((secret) => text.includes(secret));
+    !secretPath.test(path) && !secretText.test(text) && !containsSecret(text);
 
   return changes.map((change) => {
     const path = change.path.join(".");
     const declaredTexts = stringsIn(change.after);
     // A value that is replaced by a secret was probably a secret too.
-    const holdsSecret = declaredTexts.some((text) => secretValues.includes(text));
+    const holdsSecret = declaredTexts.some(containsSecret);
     const canShowOldValue = (text: string, at: string) =>
       canShowNewValue(text, at) &&
       (declaredTexts.includes(text) || (!holdsSecret && isPublic(text, at)));
 
-    const [kind, ...keys] = change.path;
     return {
-      path: [change.name ? `${kind}/${change.name}` : kind, ...keys].join("."),
+      path: showPath(change),
       before: JSON.stringify(mask(change.before, path, canShowOldValue)),
       after: JSON.stringify(mask(change.after, path, canShowNewValue)),
       effect: effectOf(change),
@@ -69,12 +66,19 @@ export function showChanges(
   });
 }
 
+/** A removed document's name is an old value like any other, so it is shown with those. */
+function showPath({ path: [kind, ...keys], name, after }: Change): string {
+  const isRemoved = keys.length === 0 && after === undefined;
+  const suffix = !name || isRemoved ? "" : `/${containsSecret(name) ? redacted : name}`;
+  return [kind + suffix, ...keys].join(".");
+}
+
 /**
  * Hides the text values that a plan replaces or removes. Any of them may have come from a 1Password
  * or SOPS reference that is no longer declared. Only Pulumi's state records which ones did.
  *
- * @param recorded - The hostnames to leave alone, because their former secrets were read from
- *   Pulumi's state and are already redacted.
+ * @param recorded - The hostnames to leave alone, because the filter has learned their former
+ *   secrets from Pulumi's state.
  */
 export function hideOldValues(plan: Plan, recorded: readonly string[] = []): Plan {
   const hide = <T extends Operation>(hostname: string, operation: T): T =>
@@ -125,12 +129,8 @@ function effectOf(change: Change): ShownChange["effect"] {
   return isManifestChange(change) ? "next-kubernetes-upgrade" : "now";
 }
 
-/** Removes secrets from an error of Talos or of a component, which may quote these configs. */
-export function redactMessage(
-  message: string,
-  configs: readonly string[],
-  secretValues: readonly string[] = [],
-): string {
+/** Removes what may be secret from an error of Talos or of a component that has these configs. */
+export function hideQuotedValues(message: string, configs: readonly string[]): string {
   const suspectedSecrets: string[] = [];
   const collect = (text: string, path: string) => {
     if (secretPath.test(path) || secretText.test(text))
@@ -141,9 +141,6 @@ export function redactMessage(
   for (const config of configs) mask([...rawDocumentsIn(config).values()], "", collect);
 
   // Replacing very short values that only look secret would garble the message.
-  const secrets = [
-    ...secretValues,
-    ...suspectedSecrets.map((text) => text.trim()).filter(({ length }) => length >= 6),
-  ];
-  return redactTalosError(message, secrets);
+  const suspects = suspectedSecrets.map((text) => text.trim()).filter(({ length }) => length >= 6);
+  return withoutExcerpts(redactSuspects(message, suspects));
 }

@@ -8,6 +8,8 @@
 import { json } from "node:stream/consumers";
 import type { Credentials } from "../clients/credentials.ts";
 import { UserError } from "../clients/errors.ts";
+import { filterOutput, printJson } from "../clients/output.ts";
+import { registerSecrets } from "../clients/redact.ts";
 import { abortOnSignals, abortWhenOrphaned } from "../clients/system.ts";
 import { projectRoot } from "../config/paths.ts";
 import { applyStep } from "./apply.ts";
@@ -25,22 +27,26 @@ export interface StepRequest {
   readonly input: StepInput;
   /** For the Talos API. */
   readonly credentials: Credentials;
+  /** What the step's output must not show. It may quote the errors of any node. */
+  readonly secrets: readonly string[];
 }
 
+filterOutput();
 // Ignore EPIPE: if Pulumi has exited, the abort signal below ends the step.
 for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
 const signal = AbortSignal.any([abortOnSignals(), abortWhenOrphaned()]);
 const parse = (text: string | undefined) => (text ? JSON.parse(text) : undefined);
 
 try {
-  const { cluster, input, credentials } = (await json(process.stdin)) as StepRequest;
+  const { cluster, input, credentials, secrets } = (await json(process.stdin)) as StepRequest;
+  registerSecrets([...secrets, credentials.key]);
   const context = connect(cluster, { talos: credentials, signal, log: limitOutput(console.error) });
   const run = (stepContext: Context) =>
     applyStep(stepContext, input, parse(process.env.RUN), parse(process.env.PULUMI_COMMAND_STDOUT));
   // The log file and the progress events that all steps of this `pulumi up` share.
   const journal = openSharedJournal(projectRoot, cluster);
   const record = await (journal ? withJournal(context, journal, run) : run(context));
-  console.log(JSON.stringify(record));
+  printJson(record);
 } catch (error) {
   const reason = signal.aborted ? signal.reason : error;
   if (!(reason instanceof UserError)) throw reason;

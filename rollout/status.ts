@@ -20,7 +20,7 @@ import { findNode, readyApiServer, whyNotReady } from "./kubernetes.ts";
 import { type ConfiguredNode, nodeObjectOf, type Observed, type ObservedNode } from "./observe.ts";
 import type { PlannedRun } from "./plan-run.ts";
 import type { Plan } from "./plan-types.ts";
-import { redactMessage } from "./redact.ts";
+import { hideQuotedValues } from "./redact.ts";
 import { attempt, orUnknown } from "./wait.ts";
 
 /** The versions and health of one node. Fields that could not be read are absent. */
@@ -118,7 +118,7 @@ async function readNodeStatus(
 
   const installation = observedNode.details?.installation;
   if (installation) {
-    const error = redactMessage(installation.error ?? "", [observedNode.active], node.secretValues);
+    const error = hideQuotedValues(installation.error ?? "", [observedNode.active]);
     return {
       ...overview,
       state: "installing",

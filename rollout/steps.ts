@@ -33,8 +33,6 @@ export type StepInput =
        * leave out a node.
        */
       readonly paused?: boolean;
-      /** The values of the control plane's secret references, to redact from talosctl's output. */
-      readonly secretValues: readonly string[];
     }
   | { readonly kind: "config"; readonly node: NodeSpec; readonly kubernetesVersion: string }
   | { readonly kind: "bootstrap"; readonly controlPlane: readonly NodeEntry[] }
@@ -186,11 +184,7 @@ function kubernetesStep(
   kubernetesVersion: string,
 ): Omit<OrderedStep, "after"> {
   const paused = controlPlane.some((node) => node.paused);
-  const secretValues = [...new Set(controlPlane.flatMap((node) => node.secretValues))].sort();
-  return {
-    name: "kubernetes",
-    input: { kind: "kubernetes", kubernetesVersion, paused, secretValues },
-  };
+  return { name: "kubernetes", input: { kind: "kubernetes", kubernetesVersion, paused } };
 }
 
 function entryOf(node: NodeSpec): NodeEntry {

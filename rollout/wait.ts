@@ -1,6 +1,7 @@
 /** Helpers that retry a check until it passes or times out, and the errors that stop a rollout. */
 
 import { RetryableError, UserError } from "../clients/errors.ts";
+import { truncate } from "../clients/redact.ts";
 import { docLink } from "../config/paths.ts";
 import type { Clock, ReadContext } from "./context.ts";
 
@@ -80,7 +81,7 @@ export async function waitFor<T>(
         `Timed out after ${elapsed} s waiting for ${what}: ${cause}. ${advice}`,
       );
     }
-    const reason = cause.slice(0, 400);
+    const reason = truncate(cause, 400);
     context.report({ type: "waiting", wait: { condition: what, reason, topic: helpTopic } });
     // Long waits log less often: Pulumi keeps a command's output, and passes it to its next run.
     if (

@@ -1,4 +1,5 @@
 /** The table of `phoebe status --watch`. */
+import { truncate } from "../../clients/redact.ts";
 import type { Wait } from "../../rollout/progress/events.ts";
 import { alignColumns, formatDuration } from "../../rollout/progress/format.ts";
 import type { RolloutStatus } from "../../rollout/progress/published.ts";
@@ -104,6 +105,6 @@ export function formatScreen(frame: WatchFrame, columns: number, height: number)
           { text: `… and ${rows.length - availableRows + 1} more` },
         ];
   return [...header, ...shown.map(({ text }) => text), ...footer].map((line) =>
-    line.length > columns ? `${line.slice(0, columns - 1)}…` : line,
+    truncate(line, columns),
   );
 }

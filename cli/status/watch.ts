@@ -2,7 +2,9 @@
  * `phoebe status --watch`. It reads a rollout's progress from the cluster, so it can follow a
  * rollout that runs on another computer.
  */
+
 import { RetryableError } from "../../clients/errors.ts";
+import { printJson } from "../../clients/output.ts";
 import { abortOnSignals } from "../../clients/system.ts";
 import type { OpenedStack } from "../../config/load.ts";
 import type { ReadContext } from "../../rollout/context.ts";
@@ -113,6 +115,7 @@ function printChanges(json: boolean): (frame: WatchFrame) => void {
 
     const { header, rows, reasons } = formatFrame(frame);
     const lines = [...header, ...rows.map(({ text }) => text), ...reasons, ""];
-    console.log(json ? JSON.stringify(frame) : lines.join("\n"));
+    if (json) printJson(frame);
+    else console.log(lines.join("\n"));
   };
 }

@@ -1,18 +1,19 @@
 /** Normalizes the machine configs to import, and separates the cluster's secrets from them. */
+
 import { basename } from "node:path";
 import pMap from "p-map";
 import { stringify } from "yaml";
 import { UserError } from "../../clients/errors.ts";
 import { runProgram } from "../../clients/process.ts";
+import { redacted, registerSecrets } from "../../clients/redact.ts";
 import { parseWith } from "../errors.ts";
 import { type Forms, formsOf, settingUsagesIn } from "../forms.ts";
 import { extractSecrets } from "../generate.ts";
 import { type Documents, rawDocumentsIn, roleIn, settingAt } from "../machine-config.ts";
 import { shortName } from "../patch-checks.ts";
 import { placeholdersBySecret, replaceValues } from "../placeholders.ts";
-import { redacted } from "../redact.ts";
 import type { Node, Role } from "../schema.ts";
-import { type Bundle, bundleSchema } from "../secrets.ts";
+import { type Bundle, bundleSchema, privateValuesOf } from "../secrets.ts";
 import { parseDocuments, scalarsIn, valueAt } from "../yaml.ts";
 
 /** A machine config with its secrets. The optional facts are known only from a running node. */
@@ -76,7 +77,9 @@ export async function readConfigs(found: readonly FoundConfig[]): Promise<Source
 /** Returns the cluster's secrets from a control plane node's config. */
 export async function secretsOf(config: string): Promise<Bundle> {
   const subject = "the secrets in the control plane's machine config";
-  return parseWith(bundleSchema, await extractSecrets(config), subject, { secret: true });
+  const bundle = parseWith(bundleSchema, await extractSecrets(config), subject, { secret: true });
+  registerSecrets(privateValuesOf(bundle));
+  return bundle;
 }
 
 /**

@@ -1,6 +1,7 @@
 /** Finds secrets in machine configs beyond the Talos secrets bundle, such as registry passwords. */
+import { registerSecrets } from "../../clients/redact.ts";
 import type { Documents } from "../machine-config.ts";
-import { isPlaceholder } from "../placeholders.ts";
+import { isMisplacedSecret, isPlaceholder } from "../placeholders.ts";
 import { matchesAny } from "../strings.ts";
 import { isMapping, stringsIn } from "../yaml.ts";
 
@@ -70,9 +71,15 @@ export class SecretExtractor {
   readonly values = new Map<string, string>();
   readonly #vault: string;
   readonly #known: readonly string[];
+  readonly #placeholders: ReadonlyMap<string, string>;
 
-  /** @param known - Values that are secret wherever they appear. */
-  constructor(vault: string, known: readonly string[]) {
+  /**
+   * @param known - Values that are secret wherever they appear.
+   * @param placeholders - The bundle's values. One becomes a reference where its placeholder would
+   *   be refused.
+   */
+  constructor(vault: string, known: readonly string[], placeholders: ReadonlyMap<string, string>) {
+    this.#placeholders = placeholders;
     this.#vault = vault;
     this.#known = known;
   }
@@ -84,18 +91,24 @@ export class SecretExtractor {
    */
   extract(documents: Documents, base: Documents): Documents {
     const defaults = new Set(stringsIn([...base.values()]));
-    const walk = (value: unknown, path: string): unknown => {
-      if (Array.isArray(value)) return value.map((item, index) => walk(item, `${path}.${index}`));
+    const walk = (value: unknown, path: string, keys: string[]): unknown => {
+      if (Array.isArray(value))
+        return value.map((item, index) => walk(item, `${path}.${index}`, keys));
       if (isMapping(value)) {
         return Object.fromEntries(
-          Object.entries(value).map(([key, child]) => [key, walk(child, `${path}.${key}`)]),
+          Object.entries(value).map(([key, child]) => [
+            key,
+            walk(child, `${path}.${key}`, [...keys, key]),
+          ]),
         );
       }
-      const isSecret =
-        typeof value === "string" && !defaults.has(value) && this.#isSecret(value, path);
+      if (typeof value !== "string") return value;
+      if (isMisplacedSecret(value, keys))
+        return this.#referenceFor(this.#placeholders.get(value) ?? value, path);
+      const isSecret = !defaults.has(value) && this.#isSecret(value, path);
       return isSecret ? this.#referenceFor(value, path) : value;
     };
-    return new Map([...documents].map(([id, content]) => [id, walk(content, id)]));
+    return new Map([...documents].map(([id, content]) => [id, walk(content, id, [])]));
   }
 
   #isSecret(value: string, path: string): boolean {
@@ -115,6 +128,7 @@ export class SecretExtractor {
     const name = `op://${this.#vault}/patches/${path.replace(/\W+/g, "-").replace(/^-/, "")}`;
     const reference = this.values.has(name) ? `${name}-${this.values.size + 1}` : name;
     this.values.set(reference, value);
+    registerSecrets([value]);
     return reference;
   }
 }

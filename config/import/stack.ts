@@ -5,16 +5,18 @@
  * Cluster-wide settings come from one control plane node, the `primary`. A setting's "form" is how
  * it is written: as a legacy key of the v1alpha1 document, or as its own document.
  */
+
 import { dirname } from "node:path";
 import { UserError } from "../../clients/errors.ts";
 import type { Problem } from "../errors.ts";
 import { defaultForm, documentWith, type Forms, mergeDocuments } from "../forms.ts";
 import { type Documents, documentId, rawDocumentsIn, settingAt } from "../machine-config.ts";
 import { basePatch, type Patch, parsePatch, patchFoldersOf, withBasePatch } from "../patches.ts";
+import { secretsByPlaceholder } from "../placeholders.ts";
 import { renderConfigs } from "../render.ts";
 import { type Cluster, type Node, officialFactory, parseCluster } from "../schema.ts";
 import { installerImage } from "../schematic.ts";
-import { type Bundle, bundleValues, isPublicValue } from "../secrets.ts";
+import { type Bundle, privateValuesOf } from "../secrets.ts";
 import { deploysCni, deploysKubeProxy } from "../talos-apps.ts";
 import { findContract } from "./contract.ts";
 import { type Download, findImageFactory, findSchematics, talosImageOf } from "./images.ts";
@@ -75,7 +77,7 @@ export async function importStack(
   const images = installerImagesOf(cluster, nodes);
 
   const secrets = [...(options.secrets ?? []), ...privateValuesOf(bundle)];
-  const extractor = new SecretExtractor(name, secrets);
+  const extractor = new SecretExtractor(name, secrets, secretsByPlaceholder(bundle));
   const solver = await createSolver(cluster, source, images, extractor);
   const { patches, differences } = await solve(cluster, images, solver);
 
@@ -129,9 +131,6 @@ async function declareStack(name: string, source: Source, options: ImportOptions
   );
   return { stack: { ...values, talosContract }, schematics };
 }
-
-const privateValuesOf = (bundle: Bundle) =>
-  bundleValues(bundle).flatMap(([key, value]) => (isPublicValue(key) ? [] : value));
 
 /**
  * Renders each node's config without validating it, because the solver needs to see the differences

@@ -1,7 +1,6 @@
 /** The report of a rehearsal. */
 
 import { relative } from "node:path";
-import { redact } from "../../config/resolve-settings.ts";
 import { pluralize } from "../../config/strings.ts";
 import { formatPlan } from "../../rollout/format.ts";
 import { isKubernetesImagePath } from "../../rollout/kubernetes-versions.ts";
@@ -28,8 +27,6 @@ export interface Observations {
   fidelity?: Fidelity;
   warnings?: readonly string[];
   plan?: Plan;
-  /** Decrypted settings, which the report must not show. */
-  secrets?: readonly string[];
 }
 
 /** The change was applied. */
@@ -57,7 +54,7 @@ export interface Report extends Observations {
 
 /** Formats a report. Its last line is the result, or the cause of the failure. */
 export function formatReport(report: Report): string {
-  const { plan, warnings = [], fidelity, outcome, seconds, secrets = [] } = report;
+  const { plan, warnings = [], fidelity, outcome, seconds } = report;
   const sections = [
     plan ? formatPlan(plan) : [],
     warnings.map((warning) => `Warning: ${warning}`),
@@ -67,7 +64,7 @@ export function formatReport(report: Report): string {
       : formatFailure(outcome, seconds),
   ];
   return sections
-    .map((lines) => redact(lines.join("\n"), secrets))
+    .map((lines) => lines.join("\n"))
     .filter(Boolean)
     .join("\n\n");
 }

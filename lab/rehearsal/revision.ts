@@ -65,7 +65,7 @@ async function readRevision(project: string, options: RevisionOptions): Promise<
   ]);
   const lab = await selectLab(rehearsalFolder, { stack, set });
   const declared = await readDeclaredSettings(rehearsalFolder, { ...options, project });
-  const { cluster } = deriveStack(rehearsalFolder, lab, declared);
+  const { cluster } = deriveStack(rehearsalFolder, lab, declared.settings);
   // Disk selectors describe hardware that the lab does not have.
   const nodes = cluster.nodes.map((node) => ({ ...node, installDisk: "/dev/sda" }));
   set.set("nodes", JSON.stringify(nodes));

@@ -62,7 +62,6 @@ export function runRehearsal(options: RehearsalOptions): Promise<Report> {
 async function rehearse(options: RehearsalOptions, observations: Observations): Promise<Success> {
   const { from, signal } = options;
   const { baseline, target } = await readRevisions(options);
-  observations.secrets = [...baseline.declared.secrets, ...target.declared.secrets];
   await assertAddressesFree(target);
   const charts = await prepare(baseline, target);
   signal.throwIfAborted();

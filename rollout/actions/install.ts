@@ -2,9 +2,11 @@
  * Gives a machine its first config. If Talos is already on the disk, the machine boots that version
  * instead of installing, and cannot be upgraded in maintenance mode. So the disk is checked first.
  */
+
 import { RetryableError } from "../../clients/errors.ts";
 import { apiServerUrl } from "../../clients/kubernetes.ts";
 import type { ExistingInstallation } from "../../clients/talos.ts";
+import { withoutExcerpts } from "../../clients/talosctl-output.ts";
 import { documentsIn } from "../../config/machine-config.ts";
 import { minorOf } from "../../config/versions.ts";
 import { valueAt } from "../../config/yaml.ts";
@@ -22,7 +24,6 @@ import { identify, locate } from "../observe.ts";
 import { changedOsSettings } from "../os-settings.ts";
 import { otherClusterMessage } from "../plan-node.ts";
 import type { Operation } from "../plan-types.ts";
-import { redactMessage } from "../redact.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
 import { tryAnnotate } from "./change.ts";
 import { sendConfig, sendConfigOnce } from "./send-config.ts";
@@ -120,10 +121,7 @@ export async function finishInstall(
  *
  * @throws {RetryableError} Describes the machine's current state.
  */
-export async function assertInstalled(
-  context: Context,
-  node: NodeRef & Partial<Pick<NodeSpec, "secretValues">>,
-): Promise<void> {
+export async function assertInstalled(context: Context, node: NodeRef): Promise<void> {
   const probe = await context.talos.probe(node.address);
   const observedNode = probe === "trusted" ? undefined : await locate(context, node, probe);
   if (observedNode?.state === "foreign") throw new RetryableError(otherClusterMessage);
@@ -137,7 +135,7 @@ export async function assertInstalled(
   if (!installation) return;
   throw new RetryableError(
     installation.error
-      ? `it cannot install Talos: ${redactMessage(installation.error, [], node.secretValues)}`
+      ? `it cannot install Talos: ${withoutExcerpts(installation.error)}`
       : "it is installing Talos",
   );
 }

@@ -9,7 +9,7 @@ import type { Context } from "../context.ts";
 import { type NodeSpec, nameOf } from "../declared.ts";
 import { isUp } from "../etcd.ts";
 import type { RecheckSafety } from "../gates.ts";
-import { redactMessage } from "../redact.ts";
+import { hideQuotedValues } from "../redact.ts";
 import { attempt, orUnknown, sleep, waitFor, waitUpTo } from "../wait.ts";
 import { NotAppliedError } from "./change.ts";
 
@@ -35,7 +35,7 @@ export async function sendConfigOnce(
     await context.talos.applyConfig(node.address, config, options);
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
-    const reason = redactMessage(error.message, [config], node.secretValues);
+    const reason = hideQuotedValues(error.message, [config]);
     if (failedAs(error, "rejected"))
       throw new NotAppliedError(`Talos on ${nameOf(node)} rejects the config: ${reason}`);
     throw new ClientError(error.kind, reason);

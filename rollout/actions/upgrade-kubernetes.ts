@@ -2,9 +2,11 @@
  * Upgrades the control plane's components. Each kubelet is upgraded later, when its node gets the
  * new machine config.
  */
+
 import { RetryableError } from "../../clients/errors.ts";
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
 import type { Pod } from "../../clients/kubernetes-types.ts";
+import { truncate } from "../../clients/redact.ts";
 import type { KubernetesUpgrade } from "../../clients/talos.ts";
 import { documentsIn } from "../../config/machine-config.ts";
 import { deploysKubeProxy } from "../../config/talos-apps.ts";
@@ -16,7 +18,7 @@ import { anyApiServer, listControlPlanePods, readyApiServer, withApi } from "../
 import { sortVersions, versionOfImage } from "../kubernetes-versions.ts";
 import { type ConfiguredNode, mayHaveJoined, observe } from "../observe.ts";
 import { runningKubernetesVersions } from "../plan.ts";
-import { redactMessage } from "../redact.ts";
+import { hideQuotedValues } from "../redact.ts";
 import type { Approval, StepInput } from "../steps.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
 
@@ -42,7 +44,7 @@ interface ControlPlane {
  */
 export async function upgradeKubernetes(
   context: Context,
-  { kubernetesVersion: version, secretValues }: Extract<StepInput, { kind: "kubernetes" }>,
+  { kubernetesVersion: version }: Extract<StepInput, { kind: "kubernetes" }>,
   approval: Approval | undefined,
 ): Promise<void> {
   // The plan suspends ("holds") the upgrade if, for example, a node is newer than declared.
@@ -72,7 +74,7 @@ export async function upgradeKubernetes(
       if (!pending) return;
 
       await recheckSafety();
-      await upgradeAndVerify(context, current, { ...pending, to: version }, secretValues);
+      await upgradeAndVerify(context, current, { ...pending, to: version });
     },
   );
   context.log(`the control plane runs Kubernetes ${version}`);
@@ -82,17 +84,16 @@ async function upgradeAndVerify(
   context: Context,
   controlPlane: ControlPlane,
   upgrade: Omit<KubernetesUpgrade, "onProgress">,
-  secretValues: readonly string[],
 ): Promise<void> {
   const version = upgrade.to;
   const [{ address }] = controlPlane.members;
-  const redact = (text: string) => redactMessage(text, controlPlane.configs, secretValues);
-  const onProgress = (line: string) => context.log(redact(line));
+  const quote = (text: string) => hideQuotedValues(text, controlPlane.configs);
+  const onProgress = (line: string) => context.log(quote(line));
 
   context.report({ type: "phase", phase: "upgrading" });
   const error = await attempt(context.talos.upgradeKubernetes(address, { ...upgrade, onProgress }));
   if (error) {
-    const reason = redact(error.message).slice(0, 1000);
+    const reason = truncate(quote(error.message), 1000);
     throw new RolloutError(
       `The upgrade to Kubernetes ${version} is incomplete: ${reason}. Run pulumi up again to ` +
         "resume it.",

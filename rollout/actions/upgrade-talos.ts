@@ -5,7 +5,7 @@ import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
 import { assertMembersDeclared, readMembership } from "../etcd.ts";
 import type { RecheckSafety } from "../gates.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe.ts";
-import { redactMessage } from "../redact.ts";
+import { hideQuotedValues } from "../redact.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../wait.ts";
 import { changeNode, NotAppliedError, type Target, tryAnnotate } from "./change.ts";
 import { isRebooting, persistActiveConfig } from "./send-config.ts";
@@ -50,7 +50,7 @@ async function pullImage(context: Context, node: NodeSpec): Promise<void> {
   if (!error) return;
   // Each layer of the error names the image again.
   const cause = error.message.split(`${image}: `).at(-1) ?? "";
-  const reason = redactMessage(cause, [node.machineConfig], node.secretValues);
+  const reason = hideQuotedValues(cause, [node.machineConfig]);
   throw new RolloutError(
     `${nameOf(node)} was not touched, because it cannot pull ${image}: ${reason}. Can it reach ` +
       "the registry?",

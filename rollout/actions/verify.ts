@@ -22,7 +22,7 @@ import { nodeMetadataPatch } from "../node-metadata.ts";
 import { identify, observe } from "../observe.ts";
 import { reinstallAdvice } from "../plan-node.ts";
 import { describeWrongMachine } from "../plan-node-checks.ts";
-import { redactMessage } from "../redact.ts";
+import { hideQuotedValues } from "../redact.ts";
 import {
   attempt,
   orUnknown,
@@ -32,8 +32,6 @@ import {
   type WaitOptions,
   waitFor,
 } from "../wait.ts";
-
-type NodeToVerify = NodeRef & Partial<Pick<NodeSpec, "secretValues">>;
 
 /** What a node must satisfy to pass verification. */
 export interface ExpectedState extends HealthOptions {
@@ -120,7 +118,7 @@ export function verifyNoNewProblems(
  */
 export async function verifyNode(
   context: Context,
-  node: NodeToVerify,
+  node: NodeRef,
   expected: ExpectedState,
 ): Promise<void> {
   context.report({ type: "phase", phase: "verifying" });
@@ -160,7 +158,7 @@ export async function verifyNode(
  */
 export function verifyConfig(
   context: Context,
-  node: NodeToVerify,
+  node: NodeRef,
   expected: ExpectedState,
 ): Promise<void> {
   const check = () => assertConfigEffective(context, node, expected);
@@ -178,7 +176,7 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
     context.talos.componentFailures(node.address, node.role),
   );
   if (!failure) return;
-  const reason = redactMessage(failure.error, [node.machineConfig], node.secretValues);
+  const reason = hideQuotedValues(failure.error, [node.machineConfig]);
   throw new RolloutError(
     `On ${node.hostname}, ${failure.component} cannot start with the declared config: ` +
       `${reason}. See ${runbook.unhealthy}.`,
@@ -189,7 +187,7 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
  * Verifies and uncordons a node whose change an earlier run did not finish verifying. It checks the
  * node against its active config, which may differ from the declared one.
  */
-export function resumeVerification(context: Context, node: NodeToVerify): Promise<void> {
+export function resumeVerification(context: Context, node: NodeRef): Promise<void> {
   // Takes the cluster-wide lock if needed, so as not to uncordon a node that another run is
   // draining.
   return withGates(context, { disruption: "verify", node, peers: [] }, async () => {
@@ -225,7 +223,7 @@ function assertKubeletCurrent({ status }: KubernetesNode, config: string): void 
 
 async function assertConfigEffective(
   context: Context,
-  node: NodeToVerify,
+  node: NodeRef,
   { config, osSettings = [] }: ExpectedState,
 ) {
   const differences = changesBetween((await context.talos.configs(node.address)).active, config);
@@ -234,7 +232,7 @@ async function assertConfigEffective(
 
   const ineffective = await readIneffectiveSettings(context, node, config);
   const describe = (settings: typeof ineffective) =>
-    settings.map(({ message }) => redactMessage(message, [config], node.secretValues));
+    settings.map(({ message }) => hideQuotedValues(message, [config]));
   const required = ineffective.filter(({ id }) => osSettings.includes(id));
   // `final` means that waiting will not help.
   if (required.some(({ final }) => final)) {
@@ -261,13 +259,13 @@ export function warnOfUnrelated(
 const diagnosisIntervalSeconds = 5;
 
 /** Returns a function that adds the components' own errors to a failed health check. */
-function failureExplainer(context: Context, node: NodeToVerify, expected: ExpectedState) {
+function failureExplainer(context: Context, node: NodeRef, expected: ExpectedState) {
   const { config, replaced = config, knownFailures } = expected;
   let readAt = context.clock.now();
   let failures: readonly ComponentFailure[] = [];
   const quote = (subset: readonly ComponentFailure[]) =>
     subset.map(({ component, error }) =>
-      redactMessage(`${component} failed: ${error}`, [config, replaced], node.secretValues),
+      hideQuotedValues(`${component} failed: ${error}`, [config, replaced]),
     );
   const isNew = ({ component, instance }: ComponentFailure) =>
     knownFailures?.every((known) => known.component !== component || known.instance !== instance);

@@ -1,10 +1,18 @@
 /** Pulumi runs this script to install a release, CRDs or manifests. Its input is JSON on stdin. */
+
 import { json } from "node:stream/consumers";
+import { filterOutput } from "../../clients/output.ts";
+import { registerSecrets } from "../../clients/redact.ts";
+import { stringsIn } from "../../config/yaml.ts";
 import { connect } from "./connect.ts";
 import { type AppTask, runAppTask } from "./step.ts";
 
+filterOutput();
 try {
   const { kubeconfig, task } = (await json(process.stdin)) as { kubeconfig: string; task: AppTask };
+  const secrets =
+    task.kind === "objects" ? task.objects.filter(({ kind }) => kind === "Secret") : [];
+  registerSecrets(stringsIn(secrets.map(({ data, stringData }) => [data, stringData])));
   const context = connect(kubeconfig, (line) => process.stderr.write(`${line}\n`));
   process.stdout.write(`${await runAppTask(context, task)}\n`);
 } catch (error) {

@@ -1,4 +1,4 @@
-/** What a rollout reports while it runs. Events are plain data without secrets. */
+/** What a rollout reports while it runs. Events are plain data. */
 import { UserError } from "../../clients/errors.ts";
 import type { ReadContext } from "../context.ts";
 import type { StepInput } from "../steps.ts";
@@ -95,8 +95,8 @@ export async function trackNode<C extends Reporting, T>(
 }
 
 /**
- * Returns a message that is safe to log. Only a `UserError` is known to contain no secrets, so any
- * other error gets a generic message.
+ * Returns a message that is safe to log. Any error but a `UserError` gets a generic message, since
+ * a parser may quote a part of a secret, which the output filter would not recognize.
  */
 export function safeMessageOf(error: unknown): string {
   return error instanceof UserError ? error.message : "Unexpected error. See the command's output.";

@@ -3,9 +3,11 @@
  * step (a `Command` resource) is a separate process, so the steps share their events through a
  * file. Failing to read or write these files never fails the run.
  */
+
 import { createHash, randomUUID } from "node:crypto";
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { redact, redactValues } from "../../clients/redact.ts";
 import type { ClusterSettings } from "../declared.ts";
 import { applyEvent, type RunProgress, type TimedEvent } from "./state.ts";
 
@@ -68,7 +70,7 @@ export function createJournal(
 
 /** Writes the file through which the steps open this journal. */
 export function shareJournal(root: string, cluster: ClusterSettings, journal: Journal): void {
-  const header: Header = { run: journal.read(), logFile: journal.logFile };
+  const header: Header = { run: redactValues(journal.read()), logFile: journal.logFile };
   ignoreErrors(() =>
     writeFileSync(sharedPath(root, cluster), `${JSON.stringify(header)}\n`, { mode: 0o600 }),
   );
@@ -93,7 +95,9 @@ export function openSharedJournal(root: string, cluster: ClusterSettings): Journ
     logFile: header.logFile,
     log: (text) => appendLog(root, header.logFile, text),
     record: (event) =>
-      ignoreErrors(() => appendFileSync(path, `${JSON.stringify(event)}\n`, { mode: 0o600 })),
+      ignoreErrors(() =>
+        appendFileSync(path, `${JSON.stringify(redactValues(event))}\n`, { mode: 0o600 }),
+      ),
     read() {
       for (const line of ignoreErrors(readLines)?.slice(linesRead) ?? []) {
         run = ignoreErrors(() => applyEvent(run, JSON.parse(line))) ?? run;
@@ -116,7 +120,7 @@ function sharedPath(root: string, { name, controlPlane }: ClusterSettings): stri
 }
 
 function appendLog(root: string, logFile: string | undefined, text: string): void {
-  const lines = text.replace(/^/gm, `${new Date().toISOString()} `);
+  const lines = redact(text).replace(/^/gm, `${new Date().toISOString()} `);
   if (logFile) ignoreErrors(() => appendFileSync(join(root, logFile), `${lines}\n`));
 }
 

@@ -3,7 +3,9 @@
  * not the Lease that serves as the cluster-wide lock, so that publishing cannot conflict with
  * renewing the lock. The progress is only displayed, and never affects a rollout.
  */
+
 import type { KubernetesClient } from "../../clients/kubernetes.ts";
+import { redactValues } from "../../clients/redact.ts";
 import type { ReadContext } from "../context.ts";
 import { anyApiServer } from "../kubernetes.ts";
 import { hasWork, type RunProgress, stateOf } from "./state.ts";
@@ -75,7 +77,7 @@ async function keepPublishing(context: ReadContext, read: () => RunProgress, don
 
 async function writeLease(api: KubernetesClient, read: () => RunProgress, now: number) {
   const lease = await api.find<ProgressLease>(progressPath);
-  const run = read();
+  const run = redactValues(read());
   // Do not overwrite the progress of another run that is still reporting.
   const { holderIdentity: holder, renewTime = "" } = lease?.spec ?? {};
   const isRecent = Math.abs(now - Date.parse(renewTime) / 1000) < staleAfterSeconds;

@@ -1,5 +1,7 @@
 /** Waits for replicated storage to be healthy. */
+
 import { RetryableError } from "../../clients/errors.ts";
+import { truncate } from "../../clients/redact.ts";
 import type { ReadContext } from "../context.ts";
 import { type NodeRef, nameOf } from "../declared.ts";
 import { anyApiServer, listNodes } from "../kubernetes.ts";
@@ -84,7 +86,7 @@ function trackProgress(context: ReadContext, node: NodeRef) {
       problems.map(({ message }) => message),
       "; ",
     );
-    const reason = summary.slice(0, 400) || "healthy, checking once more";
+    const reason = truncate(summary, 400) || "healthy, checking once more";
     report({ type: "waiting", wait: { condition: "healthy storage", reason, topic: "storage" } });
     if (problems.length === 0) return;
 

@@ -55,6 +55,7 @@ export const variables: Record<string, Record<string, string>> = {
   "Internal (do not set)": {
     RUN: "What the plan allows a step to do. A new value makes Pulumi run the step",
     PULUMI_COMMAND_STDOUT: "The output of a step's previous run",
+    PULUMI_CONFIG_SECRET_KEYS: "The settings that Pulumi has decrypted for the program",
     PHOEBE_EXEC_CREDENTIAL: "Passes Kubernetes credentials to Helm",
     PULUMI_LANGUAGE_NODEJS_RUN_PATH: "Makes Pulumi start the lab's program",
     LAB_OWNER: "The ID of a process whose exit stops the simulated machines",

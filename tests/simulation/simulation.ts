@@ -12,13 +12,20 @@
  * The oracle checks the safety guarantees, such as etcd's quorum, and a run that breaks one
  * rejects. To see what happened, print `sim.history()`.
  */
+import { registerSecrets } from "../../clients/redact.ts";
 import { rebootNodes, selectNodes } from "../../rollout/actions/reboot.ts";
 import type { Context, Overrides } from "../../rollout/context.ts";
 import type { Plan } from "../../rollout/plan-types.ts";
 import type { VerifiedSnapshot } from "../../rollout/recovery/snapshot-file.ts";
 import { Cluster, type ClusterFault } from "./model/cluster.ts";
 import { Machine, type MachineFault } from "./model/machine.ts";
-import { type Json, type Patch, parseConfig, patchConfig } from "./model/machine-config.ts";
+import {
+  declaredSecrets,
+  type Json,
+  type Patch,
+  parseConfig,
+  patchConfig,
+} from "./model/machine-config.ts";
 import { Oracle } from "./model/oracle.ts";
 import { Scheduler } from "./model/scheduler.ts";
 import type { StorageKind } from "./model/storage.ts";
@@ -64,6 +71,7 @@ export class Simulation {
 
   /** Starts with machines in maintenance mode and an empty Pulumi state. */
   constructor({ controlPlane = 3, workers = 0, storage = "none", seed = 0, ...setup }: Setup = {}) {
+    registerSecrets(declaredSecrets);
     this.cluster = new Cluster(new Scheduler(seed), storage);
     this.oracle = new Oracle(this.cluster);
     this.user = this.#newUser("ada");

@@ -8,7 +8,7 @@ import {
   sortByHostname,
 } from "../../rollout/declared.ts";
 import { installerOf } from "./model/machine.ts";
-import { baseConfig, type Patch, patchConfig, referencedSecret } from "./model/machine-config.ts";
+import { baseConfig, type Patch, patchConfig } from "./model/machine-config.ts";
 
 /** A node's entry in the stack file. */
 export interface StackNode {
@@ -102,7 +102,6 @@ export class Stack {
       machineConfig,
       kexec: false,
       installDisk: "/dev/sda",
-      secretValues: machineConfig.includes(referencedSecret) ? [referencedSecret] : [],
     };
   }
 }

@@ -6,6 +6,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { UserError } from "../../clients/errors.ts";
+import { redact, redactValues } from "../../clients/redact.ts";
 import { removeNode } from "../../rollout/actions/remove-node.ts";
 import { applyStep } from "../../rollout/apply.ts";
 import type { Context, Overrides } from "../../rollout/context.ts";
@@ -164,7 +165,7 @@ export class SimulatedUser {
     consent: Pick<Run, "confirmedRemoval" | "confirmedWipe">,
   ): AskConsent {
     return async (plan) => {
-      this.#oracle.onOutput(JSON.stringify(plan));
+      this.#oracle.onOutput(JSON.stringify(redactValues(plan)));
       await this.askConsent(plan);
       Object.assign(run, consent);
     };
@@ -199,7 +200,8 @@ export class SimulatedUser {
     this.#cluster.trace(`* ${this.#name} runs ${command}`);
     await work(run);
 
-    const { outcome, error, plan, log, changes, steps } = run;
+    const { outcome, plan, log, changes, steps } = run;
+    const error = redact(run.error);
     this.#oracle.onOutput(error);
     this.#cluster.trace(`* ${this.#name}'s ${command}: ${outcome} ${error}`);
     return {
@@ -215,7 +217,7 @@ export class SimulatedUser {
 
   #recordPlan(run: ActiveRun, plan: Plan): void {
     run.plan = plan;
-    this.#oracle.onOutput(JSON.stringify(plan));
+    this.#oracle.onOutput(JSON.stringify(redactValues(plan)));
     for (const line of formatPlan(plan)) this.#cluster.trace(`  plan: ${line}`);
     if (plan.refusals.length === 0) return;
     run.outcome = "refused";

@@ -1,4 +1,5 @@
 /** Connects one process of the real rollout code to the fake cluster. */
+import { redact, redactValues } from "../../../clients/redact.ts";
 import type { Context, SnapshotStore } from "../../../rollout/context.ts";
 import type { Cluster } from "./cluster.ts";
 import { FakeKubernetes } from "./kubernetes-api.ts";
@@ -39,12 +40,14 @@ export function contextFor(
         process.sleep(seconds, signal === neverAborted ? undefined : signal),
     },
     signal: neverAborted,
-    log(line) {
+    // Like the real sinks, these apply the output filter.
+    log(text) {
+      const line = redact(text);
       oracle.onOutput(line);
       run.log.push(line);
       process.trace(line);
     },
-    report: (event) => oracle.onOutput(JSON.stringify(event)),
+    report: (event) => oracle.onOutput(JSON.stringify(redactValues(event))),
     renderForOlderTalos: async ({ hostname }, machineConfig) =>
       configForOlderTalos(hostname, machineConfig),
   };

@@ -10,6 +10,8 @@ export type Json = any;
 export const secretMarker = "s3cr3t";
 /** A value that comes from a 1Password or SOPS reference. */
 export const referencedSecret = `${secretMarker}-from-vault`;
+/** The secrets that the output filter knows: those of the bundle and of references. */
+export const declaredSecrets = [`${secretMarker}-token`, `${secretMarker}-key`, referencedSecret];
 /** The address of the cluster's Kubernetes endpoint. */
 export const virtualIp = "192.0.2.100";
 

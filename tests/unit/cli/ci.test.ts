@@ -56,12 +56,10 @@ test("by default, ci preview does not let a stack run a command to fetch its sec
 describe("ci preview with an encrypted setting", () => {
   const endpoint = "https://hidden.example:6443";
   const config = { "phoebe:endpoint": { value: endpoint, secret: true } };
-  const plan = planWith({ refusals: [{ hostnames: [], message: `${endpoint} is unreachable` }] });
 
   async function previewAndComment(configScript: string) {
     const pulumi = `
       if [ "$1" = config ]; then ${configScript}; exit; fi
-      echo '${JSON.stringify(plan)}' > "$PHOEBE_PLAN_FILE"
       echo "certSANs: hidden.example"
       exit 1`;
     const files = { "Pulumi.home.yaml": stackFile({ endpoint: { secure: "v1:a:b" } }) };
@@ -73,8 +71,8 @@ describe("ci preview with an encrypted setting", () => {
   test("keeps its value out of the job's log and the comment", async () => {
     const { log, comment } = await previewAndComment(`echo '${JSON.stringify(config)}'`);
     expect(log + comment).not.toContain("hidden.example");
-    expect(log).toContain("certSANs: [secret]");
-    expect(comment).toContain("[secret] is unreachable");
+    expect(log).toContain("certSANs: (redacted)");
+    expect(comment).toContain("certSANs: (redacted)");
   });
 
   test("does not run if the value to hide cannot be read", async () => {

@@ -54,16 +54,19 @@ describe("values that only Pulumi can read", () => {
   test("render uses them without printing them", async () => {
     const pulumi = pulumiWithSecrets({ endpoint: "https://hidden.example:6443" });
     const { stdout } = await cliProject(encrypted, pulumi).run("render");
-    expect(stdout).toContain("endpoint: [secret]");
+    expect(stdout).toContain("endpoint: (redacted)");
     expect(stdout).not.toContain("hidden.example");
   });
 
-  test.each(["validate", "backup"])("%s checks an ESC value without printing it", async (name) => {
-    const files = { "Pulumi.home.yaml": stackFile({}, { environment: ["shared"] }) };
-    const { run } = cliProject(files, pulumiWithSecrets({ nodeTimeout: "hidden" }));
-    const { stdout, stderr } = await run(name, "--stack", "org/infra/home");
-    expect(stdout + stderr).toContain('nodeTimeout: "[secret]"');
-  });
+  test.each(["validate", "backup", "status"])(
+    "%s checks an ESC value without printing it",
+    async (name) => {
+      const files = { "Pulumi.home.yaml": stackFile({}, { environment: ["shared"] }) };
+      const { run } = cliProject(files, pulumiWithSecrets({ nodeTimeout: "hidden" }));
+      const { stdout, stderr } = await run(name, "--stack", "org/infra/home");
+      expect(stdout + stderr).toContain('nodeTimeout: "(redacted)"');
+    },
+  );
 
   test("without a backend, validate passes and names what it could not read", async () => {
     const { stdout, exitCode } = await cliProject(encrypted, loggedOut).run("validate");

@@ -21,7 +21,7 @@ import type { OpenedStack } from "../../../config/load.ts";
 import { fillConfig, renderConfigs } from "../../../config/render.ts";
 import { parseCluster } from "../../../config/schema.ts";
 import { parseSchematic } from "../../../config/schematic.ts";
-import { type Bundle, bundleValues } from "../../../config/secrets.ts";
+import { type Bundle, bundleValues, privateValuesOf } from "../../../config/secrets.ts";
 import { connect as connectProvider } from "../../../lab/plugins/kubernetes/connect.ts";
 import { absentApps, type ObservedApps } from "../../../rollout/apps/observe.ts";
 import { declare } from "../../../rollout/declare.ts";
@@ -120,7 +120,7 @@ beforeAll(async () => {
     references: [],
     configs: new Map(),
     secretConfigs,
-    secretValues: [plantedSecret],
+    secretValues: [plantedSecret, ...privateValuesOf(bundle)],
     bundle,
     warnings: [],
   };
@@ -317,6 +317,13 @@ test("secrets are marked wherever they go", () => {
   for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(plantedSecret);
 });
 
+test("every step of the rollout is told which secrets to hide", () => {
+  for (const name of ["repair", "c1-talos", "kubernetes", "w1-config", "bootstrap", "ready"]) {
+    const { secrets } = JSON.parse(JSON.parse(registrationOf(name).unmaskedInputs).stdin.value);
+    expect(secrets, name).toEqual(expect.arrayContaining([plantedSecret, bundle.trustdinfo.token]));
+  }
+});
+
 test("a step's log is encrypted in the state", () => {
   expect(registrationOf("c1-config").secretOutputs).toContain("stderr");
 });
@@ -333,7 +340,10 @@ test("CA keys reach only the steps that configure the control plane, as secrets"
 });
 
 describe("the run token", () => {
-  const tokenOf = (name: string) => JSON.parse(registrationOf(name).unmaskedInputs).environment.RUN;
+  const tokenOf = (name: string) => {
+    const token = JSON.parse(registrationOf(name).unmaskedInputs).environment.RUN;
+    return token.value ?? token;
+  };
   const stdinOf = (name: string) => JSON.parse(registrationOf(name).unmaskedInputs).stdin;
 
   test("is empty, and the only ignored input, while a step has no work", () => {
@@ -350,6 +360,7 @@ describe("the run token", () => {
     await register(observedCluster("w2"));
     const first = tokenOf("w2-config");
     expect(JSON.parse(first).limits).toEqual([{ hostname: "w2", impact: "reboot" }]);
+    expect(JSON.parse(registrationOf("w2-config").inputs).environment.RUN).toBe("secret");
     expect(registrationOf("w2-config").ignoreChanges).toEqual([]);
     expect(registrationOf("w2-config").inputs).not.toMatch(new RegExp(`${plantedSecret}|by-hand`));
     expect(stdinOf("w2-config")).toEqual(stdin);

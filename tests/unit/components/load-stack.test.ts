@@ -6,7 +6,12 @@ import { packageScript } from "../../../config/paths.ts";
 import { defaultSettings } from "../../project.ts";
 import { cliProject } from "../cli/phoebe.ts";
 
-test("a pulumi up that fails while loading the stack leaves a log with the reason", async () => {
+/**
+ * Runs `loadStack` with a secrets command that does not exist, and returns its error and its log.
+ *
+ * @param secureKeys - The settings that Pulumi has decrypted.
+ */
+async function failToLoad(secureKeys: string[] = []) {
   const { root } = cliProject({}, { helm: "", kubectl: "" });
   const settings = { ...defaultSettings, apps: [], secrets: { command: ["no-such-vault"] } };
   const config = Object.entries(settings).map(([key, value]) => [
@@ -16,6 +21,7 @@ test("a pulumi up that fails while loading the stack leaves a log with the reaso
   const env = {
     PATH: join(root, "bin"),
     PULUMI_CONFIG: JSON.stringify(Object.fromEntries(config)),
+    PULUMI_CONFIG_SECRET_KEYS: JSON.stringify(secureKeys),
     PULUMI_NODEJS_STACK: "home",
   };
   const script = packageScript("components/load-stack.ts");
@@ -27,5 +33,15 @@ test("a pulumi up that fails while loading the stack leaves a log with the reaso
   });
 
   const logs = globSync(join(root, ".phoebe/logs/*.log")).map((file) => readFileSync(file, "utf8"));
-  expect(logs.join(), stderr).toMatch(/pulumi up started.*no-such-vault.*before any node/s);
+  return { stderr, log: logs.join() };
+}
+
+test("a pulumi up that fails while loading the stack leaves a log with the reason", async () => {
+  const { stderr, log } = await failToLoad();
+  expect(log, stderr).toMatch(/pulumi up started.*no-such-vault.*before any node/s);
+});
+
+test("the error and the log hide the settings that Pulumi has decrypted", async () => {
+  const { stderr, log } = await failToLoad(["phoebe:secrets"]);
+  for (const output of [stderr, log]) expect(output).toContain('secrets.command: "(redacted)"');
 });

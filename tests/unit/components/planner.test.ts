@@ -13,7 +13,7 @@ vi.mock("../../../config/check-tools.ts", () => ({
 }));
 vi.mock("../../../config/load.ts", () => ({
   readStack: vi.fn(),
-  openStack: async () => ({ warnings: [] }),
+  openStack: async () => ({ warnings: [], secretValues: [] }),
 }));
 vi.mock("../../../rollout/plan-stack.ts");
 
@@ -25,7 +25,7 @@ test.each(["preview", "up --skip-preview"])(
     const refused = planWith({ refusals: [{ hostnames: ["c1"], message: "it keeps its role" }] });
     vi.mocked(planStack).mockResolvedValue({ plan: refused } as PlannedStack);
 
-    const plan = await createPlanner(defaultSettings, parseCluster(defaultSettings));
+    const plan = await createPlanner(defaultSettings, parseCluster(defaultSettings), []);
 
     await expect(plan(false)).rejects.toThrow("c1: it keeps its role");
   },

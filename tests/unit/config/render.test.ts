@@ -83,7 +83,7 @@ describe("a secret in a patch", () => {
     expect(configs.get("c1")).toContain(reference);
   });
 
-  test("is redacted from validation errors", async () => {
+  test("is validated once its value is known", async () => {
     const configs = await renderConfigs(cluster, patches(patch(reference)));
     const filled = fillConfig(
       { hostname: "w1", role: "worker" },
@@ -92,7 +92,40 @@ describe("a secret in a patch", () => {
       new Map([[reference, "hunter2"]]),
     );
     await expect(filled).rejects.toThrow(/^w1: talosctl validate refuses the machine config/);
-    await expect(filled).rejects.not.toThrow(/hunter2/);
+  });
+});
+
+describe("the placeholder of one of the cluster's secrets", () => {
+  const registry = (name: string) =>
+    `{apiVersion: v1alpha1, kind: RegistryTLSConfig, name: ${name}}`;
+
+  test.each([
+    ["a name", registry('"<certs.os.key>"'), "<certs.os.key> in RegistryTLSConfig.name"],
+    ["a name, with an escape", registry('"\x3ccerts.os.key>"'), "<certs.os.key> in Registry"],
+    ["a key", "machine: { env: { <trustdinfo.token>: a } }", "cannot be a key"],
+    ["a long key", "machine: { env: { <certs.k8s.key>: a } }", "as a key of machine.env"],
+    [
+      "an annotation, with an escape and a line break",
+      'machine: { nodeAnnotations: { a: "\\x3ccerts.os.key>\\n" } }',
+      "nodeAnnotations.a",
+    ],
+    ["a label", "machine: { nodeLabels: { token: <trustdinfo.token> } }", "nodeLabels.token"],
+    ["an annotation", "machine: { nodeAnnotations: { a: <cluster.secret> } }", "nodeAnnotations.a"],
+    ["any other field", "machine: { certSANs: [<secrets.bootstraptoken>] }", "machine.certSANs"],
+    [
+      "an annotation, through an alias",
+      "machine: { env: { TOKEN: &a <trustdinfo.token> }, nodeAnnotations: { a: *a } }",
+      "nodeAnnotations.a",
+    ],
+  ])("is refused in %s", async (_, text, message) => {
+    await expect(renderConfigs(cluster, patches(text))).rejects.toThrow(message);
+  });
+
+  test.each([
+    "machine: { files: [{ op: create, path: /var/a, content: <certs.etcd.key> }] }",
+    "machine: { nodeAnnotations: { id: <cluster.id>, ca: <certs.k8s.crt> } }",
+  ])("is accepted in a file, and anywhere if it is public: %s", async (text) => {
+    expect((await renderConfigs(cluster, patches(text))).size).toBeGreaterThan(0);
   });
 });
 

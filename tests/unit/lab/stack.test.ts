@@ -19,10 +19,7 @@ function derive(settings: object, set: Record<string, string> = {}, folder = lab
     build: [],
     machines: [],
   };
-  return deriveStack(folder, lab, {
-    settings: { ...defaultSettings, ...settings },
-    secrets: ["hidden.example"],
-  });
+  return deriveStack(folder, lab, { ...defaultSettings, ...settings });
 }
 
 // c1 is at 10.0.0.11, w1 at 10.0.0.21, and the endpoint at 10.0.0.8.
@@ -64,12 +61,6 @@ describe("the lab's stack file", () => {
       });
     },
   );
-
-  test("does not show decrypted values in messages", () => {
-    const { replacedEndpoint } = derive({ endpoint: "https://hidden.example:6443" });
-    expect(replacedEndpoint).toBe("https://[secret]:6443");
-    expect(() => derive({ nodeTimeout: "hidden.example" })).toThrow('"[secret]"');
-  });
 
   test("keeps its endpoint and Pulumi's salt when the nodes are reordered", () => {
     const folder = labFolder();

@@ -93,7 +93,7 @@ describe.each(["v1.13", "v1.14"])(
 
     test("shows none of its keys and tokens in a plan", () => {
       const shown = JSON.stringify(
-        showChanges([...changesBetween("", active), ...changesBetween(active, "")], []),
+        showChanges([...changesBetween("", active), ...changesBetween(active, "")]),
       );
       for (const [path, secret] of bundleValues(bundle))
         expect(shown.includes(secret), path).toBe(false);

@@ -168,7 +168,7 @@ describe("a step's process", () => {
     };
     const child = spawn("sh", ["-c", command], { env });
     onTestFinished(() => void child.kill("SIGKILL"));
-    child.stdin.end(JSON.stringify({ cluster, input, credentials }));
+    child.stdin.end(JSON.stringify({ cluster, input, credentials, secrets: ["from-the-vault"] }));
     const finish = async () => {
       const [stdout, stderr, [code]] = await Promise.all([
         text(child.stdout),
@@ -182,7 +182,7 @@ describe("a step's process", () => {
 
   test("prints only its JSON result on standard output", async () => {
     const { finish } = start(
-      { kind: "kubernetes", kubernetesVersion: "", paused: true, secretValues: [] },
+      { kind: "kubernetes", kubernetesVersion: "", paused: true },
       { RUN: '{"runId":"a"}' },
     );
     expect(await finish()).toMatchObject({ code: 0, stdout: '{"runId":"a"}\n' });
@@ -192,6 +192,11 @@ describe("a step's process", () => {
     const { code, stderr } = await start(waiting, { PHOEBE_NODE_TIMEOUT: "1" }).finish();
     expect(stderr).toMatch(/^waiting for .*\nTimed out .*no connection.*troubleshoot.md#\S+\n$/);
     expect(code).toBe(1);
+  });
+
+  test("hides the secrets that it was given", async () => {
+    const { stderr } = await start(waiting, { PHOEBE_NODE_TIMEOUT: "from-the-vault" }).finish();
+    expect(stderr).toContain('seconds, not "(redacted)"');
   });
 
   test("exits on SIGINT", async () => {

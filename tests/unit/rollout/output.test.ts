@@ -1,8 +1,10 @@
 /** What the plan in `pulumi preview` shows, and which secrets it hides. */
+
 import { describe, expect, test } from "vitest";
+import { registerSecrets } from "../../../clients/redact.ts";
 import { formatChange, formatPlan } from "../../../rollout/format.ts";
 import { type Action, addAppFindings } from "../../../rollout/plan-types.ts";
-import { redactMessage, showChanges } from "../../../rollout/redact.ts";
+import { hideQuotedValues, showChanges } from "../../../rollout/redact.ts";
 import { planWith, upgrade } from "./plans.ts";
 
 describe("a plan", () => {
@@ -47,9 +49,10 @@ describe("a plan", () => {
 });
 
 describe("a change", () => {
+  registerSecrets(["from-vault"]);
   /** Formats a change for a stack whose only known secret is "from-vault". */
   const show = (path: string, before: unknown, after: unknown) =>
-    showChanges([{ path: path.split("."), before, after }], ["from-vault"])
+    showChanges([{ path: path.split("."), before, after }])
       .map(formatChange)
       .join();
 
@@ -96,6 +99,12 @@ describe("a change", () => {
     expect(show("FutureConfig", { note: "hunter2" }, undefined)).toContain('{"note":(redacted)}');
   });
 
+  test("hides a document's name that is a secret, however common the word", () => {
+    registerSecrets(["vault"]);
+    const change = { path: ["RegistryTLSConfig", "ca"], name: "vault", before: 1, after: 2 };
+    expect(showChanges([change])[0]?.path).toBe("RegistryTLSConfig/(redacted).ca");
+  });
+
   test("hides the value that a secret replaces, even in a setting that is normally shown", () => {
     expect(show("machine.nodeLabels.a", "hunter2", "from-vault")).not.toContain("hunter2");
   });
@@ -109,5 +118,6 @@ test.each([
   ["needs a reboot, diff:\n- by-hand", "needs a reboot, diff: (redacted)"],
 ])("only the secrets in an error are redacted: %j", (message, shown) => {
   const config = 'machine: { token: abc.def, files: [{ content: "first line\\nsecond line" }] }';
-  expect(redactMessage(message, [config], ['a"b'])).toBe(shown);
+  registerSecrets(['a"b']);
+  expect(hideQuotedValues(message, [config])).toBe(shown);
 });

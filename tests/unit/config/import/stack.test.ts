@@ -171,7 +171,18 @@ test.each([
   ["publicKey", "abc", false],
   ["password", "", false],
 ])("the setting %s: %j is a secret: %s", (key, value, isSecret) => {
-  const extractor = new SecretExtractor("home", []);
+  const extractor = new SecretExtractor("home", [], new Map());
   extractor.extract(new Map([["Document", { [key]: value }]]), new Map());
   expect([...extractor.values.values()]).toEqual(isSecret ? [value] : []);
+});
+
+test("a secret of the cluster becomes a reference where its placeholder would be refused", () => {
+  const extractor = new SecretExtractor("home", [], new Map([["<trustdinfo.token>", "abc.def"]]));
+  const machine = { token: "<trustdinfo.token>", nodeAnnotations: { join: "<trustdinfo.token>" } };
+
+  const extracted = extractor.extract(new Map([["", { machine }]]), new Map());
+
+  const join = "op://home/patches/machine-nodeAnnotations-join";
+  expect(extracted.get("")).toEqual({ machine: { ...machine, nodeAnnotations: { join } } });
+  expect(extractor.values.get(join)).toBe("abc.def");
 });

@@ -1,0 +1,163 @@
+/**
+ * The filter that keeps secrets out of phoebe's output.
+ *
+ * Code that reads a secret registers it here. Each sink applies the filter: standard output and
+ * error (`output.ts`), Pulumi's log, the plan file, the run's log and the progress Lease. Code in
+ * between builds its messages without regard to secrets, but must shorten text with `truncate`.
+ */
+
+/** What output shows instead of a secret. */
+export const redacted = "(redacted)";
+
+/** From this length on, a text does not occur by coincidence. */
+const distinctiveLength = 16;
+
+const secrets = new Set<string>();
+const publicValues = new Set<string>();
+/** The forms in which the secrets may appear in a text. */
+const spellings = new Set<string>();
+
+/** Hides these values in all further output of this process, in plain text and in base64. */
+export function registerSecrets(values: Iterable<string>): void {
+  for (const value of values) {
+    if (value.trim() === "" || secrets.has(value) || publicValues.has(value)) continue;
+    secrets.add(value);
+    for (const spelling of spellingsOf(value)) spellings.add(spelling);
+  }
+}
+
+/**
+ * Exempts values that the repository shows anyway, such as a hostname that a Secret also holds.
+ * A value that is already registered as a secret stays one.
+ */
+export function registerPublicValues(values: Iterable<string>): void {
+  for (const value of values) publicValues.add(value);
+}
+
+/** Empties the filter, so that tests which share a process do not affect each other. */
+export function resetFilter(): void {
+  for (const set of [secrets, publicValues, spellings]) set.clear();
+}
+
+/** Whether a value is a registered secret, or contains one. */
+export const containsSecret = (value: string) =>
+  secrets.has(value) || spellings.has(value) || findSecrets(value).length > 0;
+
+/** Replaces the registered secrets in a text. For JSON, use {@link redactValues}. */
+export function redact(text: string): string {
+  return replaceRanges(text, findSecrets(text));
+}
+
+/** Returns a copy of JSON data with each string filtered. Keys, numbers and booleans are kept. */
+export function redactValues<T>(data: T): T {
+  return JSON.parse(JSON.stringify(data), (_, value) =>
+    typeof value === "string" ? redact(value) : value,
+  );
+}
+
+/** Shortens a text. It is filtered first, because a part of a secret would not be recognized. */
+export function truncate(text: string, maxLength: number): string {
+  const filtered = redact(text);
+  return filtered.length > maxLength ? `${filtered.slice(0, maxLength - 1)}…` : filtered;
+}
+
+/** Replaces values that are not registered, because they are only suspected to be secret. */
+export function redactSuspects(text: string, suspects: readonly string[]): string {
+  const ranges = suspects.flatMap(quotationsOf).flatMap((quoted) => occurrencesOf(quoted, text));
+  // In one pass with the registered secrets, since a suspect may be a part of one.
+  return replaceRanges(text, [...ranges, ...findSecrets(text)]);
+}
+
+function spellingsOf(secret: string): string[] {
+  const texts = [secret, ...decodeBase64(secret)];
+  // A text with several lines may be indented, or printed line by line.
+  const lines = texts
+    .flatMap((text) => text.split("\n").map((line) => line.trim()))
+    .filter((line) => line.length >= distinctiveLength && !line.startsWith("-----"));
+  return [
+    ...texts.flatMap(quotationsOf),
+    ...lines,
+    encodeURIComponent(secret.toWellFormed()),
+    ...encodeBase64(secret),
+  ];
+}
+
+/** Returns the ways in which a message may quote a text: verbatim, escaped, or on one line. */
+function quotationsOf(secret: string): string[] {
+  return [secret, secret.trim()]
+    .flatMap((text) => [
+      text,
+      JSON.stringify(text).slice(1, -1),
+      text.replace(/\n(\s*\n)?/g, " "),
+      text.replace(/\s+/g, " "),
+    ])
+    .filter((text) => text.trim() !== "");
+}
+
+/** Returns the text that a value encodes, such as a PEM key. Binary data gives nothing. */
+function decodeBase64(value: string): string[] {
+  const text =
+    /^[A-Za-z0-9+/\r\n]{8,}=*\s*$/.test(value) && Buffer.from(value, "base64").toString();
+  return text && /^[\s -~]+$/.test(text) ? [text] : [];
+}
+
+/**
+ * Returns a value in base64, alone and as a part of a longer text such as `user:password`. There,
+ * its encoding depends on its offset, and the characters at both ends depend on its neighbors.
+ */
+function encodeBase64(value: string): string[] {
+  const bytes = Buffer.from(value);
+  const embedded = [0, 1, 2].map((offset) =>
+    Buffer.concat([Buffer.alloc(offset), bytes])
+      .toString("base64")
+      .slice(Math.ceil((offset * 4) / 3), Math.floor(((offset + bytes.length) * 4) / 3)),
+  );
+  return [bytes.toString("base64"), ...embedded.filter(({ length }) => length >= 8)];
+}
+
+type Range = readonly [start: number, end: number];
+
+function findSecrets(text: string): Range[] {
+  return [...spellings].flatMap((spelling) =>
+    occurrencesOf(spelling, text).filter(([start, end]) =>
+      isOccurrenceSecret(spelling, text, start, end),
+    ),
+  );
+}
+
+/**
+ * Whether a match is the secret rather than a coincidence. References also supply values such as
+ * `admin` or `443`. Replacing those everywhere would garble messages, and reveal them by context.
+ */
+function isOccurrenceSecret(spelling: string, text: string, start: number, end: number): boolean {
+  if (spelling.length >= distinctiveLength) return true;
+  const [before, after] = [text.slice(Math.max(0, start - 2), start), text.charAt(end)];
+  if (!isCommon(spelling)) {
+    // 10.0.0.1 does not occur in 10.0.0.11.
+    return !/\d\d$/.test(before + spelling.charAt(0)) && !/^\d\d/.test(spelling.at(-1) + after);
+  }
+  const isQuoted = /["'`]$/.test(before) && after === before.at(-1);
+  const isAssigned = /(: |=)$/.test(before) && /^[\r\n]?$/.test(after);
+  return /\w/.test(spelling) && (isQuoted || isAssigned);
+}
+
+/** Whether a text is so short, or such a plain word, that any message may contain it. */
+const isCommon = (text: string) => text.length < 6 || /^[A-Za-z][a-z]{1,11}$/.test(text);
+
+function occurrencesOf(part: string, text: string): Range[] {
+  const ranges: Range[] = [];
+  for (let at = text.indexOf(part); at >= 0; at = text.indexOf(part, at + 1))
+    ranges.push([at, at + part.length]);
+  return ranges;
+}
+
+/** Replaces each run of overlapping ranges once. */
+function replaceRanges(text: string, ranges: readonly Range[]): string {
+  let result = "";
+  let position = 0;
+  for (const [start, end] of ranges.toSorted(([a], [b]) => a - b)) {
+    if (start >= position) result += text.slice(position, start) + redacted;
+    position = Math.max(position, end);
+  }
+  return result + text.slice(position);
+}

@@ -1,0 +1,4 @@
+/** Runs before each test file: a secret that an earlier file registered could hide a leak. */
+import { resetFilter } from "../clients/redact.ts";
+
+resetFilter();
