@@ -53,38 +53,8 @@ const booting = { machinestatus: machine("booting"), services: {}, staticpodstat
 const failuresWith = (answers: Answers) =>
   readComponentFailures(talosWith({ ...crashing, ...answers }), address, "controlplane");
 
-function controllerLine(name: string, error?: string): string {
-  const fields = `"component": "controller-runtime", "controller": "runtime.${name}SpecController"`;
-  return error
-    ? `2026-01-01T10:00:00.000Z ERROR controller failed {${fields}, "error": ` +
-        `${JSON.stringify(error)}}`
-    : `2026-01-01T10:00:00.000Z DEBUG controller starting {${fields}}`;
-}
-const moduleFailure = controllerLine("KernelModule", 'error loading module "a": module not found');
-
-test("reads the status of volumes, modules and sysctls, with errors from the log", async () => {
-  const error = "open /proc/sys/vm/x: no such file or directory";
-  const talos = talosWith({
-    volumestatuses: { "u-data": { phase: "failed", errorMessage: "no disks" } },
-    kernelparamstatuses: { "proc.sys.vm.y": { current: "1", default: "0", unsupported: false } },
-    "read /proc/modules": "nvme_tcp 16384 0 - Live 0x0\n",
-    "logs controller-runtime": log(
-      moduleFailure,
-      controllerLine("KernelParam", `1 error occurred:\n\t* ${error}\n\n`),
-    ),
-  });
-  expect(await readOsSettings(talos, address, ["volume", "module", "sysctl"])).toEqual({
-    volumes: { "u-data": { phase: "failed", error: "no disks" } },
-    modules: { loaded: ["nvme_tcp"], errors: { a: "module not found" } },
-    sysctls: { applied: { "proc.sys.vm.y": "1" }, errors: { "/proc/sys/vm/x": error } },
-  });
-});
-
-test.each([
-  ["has recovered", log(moduleFailure, controllerLine("KernelModule"))],
-  ["has logged nothing", ""],
-])("a controller that %s has no errors", async (_, text) => {
-  const talos = talosWith({ "read /proc/modules": "", "logs controller-runtime": text });
+test("a controller that has logged nothing has no errors", async () => {
+  const talos = talosWith({ "read /proc/modules": "", "logs controller-runtime": "" });
   expect((await readOsSettings(talos, address, ["module"])).modules?.errors).toEqual({});
 });
 
@@ -100,14 +70,9 @@ test("only the machine status is read from a ready or rebooting node", async () 
     );
 });
 
-test("quotes a crash-looping pod's error", async () => {
-  expect(await failuresWith({})).toMatchObject([
-    { component: "kube-apiserver", error: "unknown flag: --x" },
-  ]);
-});
-
 test("repeated crashes count as one failure until a new pod or a reboot", async () => {
   const first = await failuresWith({});
+  expect(first).toMatchObject([{ component: "kube-apiserver", error: "unknown flag: --x" }]);
   expect(await failuresWith(podWith(exited))).toEqual(first);
   expect(await failuresWith(podWith(exited, "11:00"))).not.toEqual(first);
   expect(await failuresWith({ [readBootIdCommand]: "second" })).not.toEqual(first);
@@ -124,18 +89,8 @@ test.each([
   expect(await failuresWith(answers)).toEqual([]);
 });
 
-test("quotes the error of a worker's kubelet", async () => {
-  const error = "failed to parse kubelet flag: unknown flag: --x";
-  const talos = talosWith({ ...crashing, services: {}, "logs kubelet": log(fatal(error)) });
-  expect(await readComponentFailures(talos, address, "worker")).toMatchObject([
-    { component: "kubelet", error },
-  ]);
-});
-
-test.each([
-  [['create operation not allowed outside of /var: "/etc/x"']],
-  [["1 error occurred:", '* file must exist: "/etc/x"']],
-])("quotes why the boot halted: %j", async (cause) => {
+test("quotes a list of reasons why the boot halted", async () => {
+  const cause = ["1 error occurred:", '* file must exist: "/etc/x"'];
   const halt = "[talos] task writeUserFiles (1/1): writeUserFiles failed, rebooting in 35 minutes.";
   const lines = [`${halt} You can use talosctl apply-config, error:`, ...cause, "[talos] other"];
   const dmesg = log(...lines.map((line) => `user: warning: [2026-01-01T10:00:00.1Z]: ${line}`));
@@ -168,7 +123,6 @@ const containers = (...states: string[]) => ({
 });
 
 test.each([
-  ["running", "the kubelet says so", podWith({ running: {} })],
   ["running", "the pod status lags", containers("CONTAINER_EXITED", "CONTAINER_RUNNING")],
   ["down", "its container exited", containers("CONTAINER_EXITED")],
   ["down", "it has no container", containers()],

@@ -1,4 +1,7 @@
-/** Tests the arguments that the client passes to talosctl, and how it parses the output. */
+/**
+ * Tests the arguments that the client passes to talosctl, and how it parses output of which there
+ * is no recording. `talosctl-recorded.test.ts` has the answers of real nodes.
+ */
 
 import { describe, expect, test, vi } from "vitest";
 import { ProgramError, runProgram } from "../../../clients/process.ts";
@@ -115,7 +118,6 @@ describe("errors", () => {
   });
 
   test.each([
-    ["x509: certificate signed by unknown authority", "untrusted"],
     ["remote error: tls: certificate required", "untrusted"],
     ["x509: certificate has expired or is not yet valid", "certificate"],
     ["rpc error: code = FailedPrecondition desc = already in progress", "unavailable"],
@@ -167,29 +169,7 @@ describe("parsing output", () => {
     await expect(talos.systemStates([c1, "192.0.2.3"])).rejects.toThrow("has not reported");
   });
 
-  test("a table's cells may be empty or hold spaces", async () => {
-    mockTalosctl({
-      "etcd members": `
-NODE        ID                 HOSTNAME   PEER URLS                CLIENT URLS              LEARNER
-192.0.2.1   aaaaaaaaaaaaaaaa   c1         https://192.0.2.1:2380   https://192.0.2.1:2379   false
-192.0.2.1   bbbbbbbbbbbbbbbb              https://192.0.2.2:2380                            true`,
-      "etcd status": `
-NODE        MEMBER             DB SIZE   IN USE            LEADER             RAFT INDEX   ERRORS
-192.0.2.2   bbbbbbbbbbbbbbbb   2.4 MB    1.1 MB (45.95%)   0000000000000000   93           NOSPACE
-192.0.2.1   aaaaaaaaaaaaaaaa   2.4 MB    1.1 MB (45.95%)   aaaaaaaaaaaaaaaa   93`,
-    });
-    const [a, b] = ["a".repeat(16), "b".repeat(16)];
-    expect(await talos.etcdMembers(c1)).toEqual([
-      { id: a, hostname: "c1", address: c1, learner: false },
-      { id: b, hostname: "", address: c2, learner: true },
-    ]);
-    expect(await talos.etcdStatuses([c1, c2], c1)).toEqual([
-      { memberId: a, leaderId: a, errors: "" },
-      { memberId: b, leaderId: undefined, errors: "NOSPACE" },
-    ]);
-  });
-
-  test("etcd has data if its directory has any entry", async () => {
+  test("etcd has data if its directory has any entry in talosctl 1.13's table", async () => {
     const list = `NODE        NAME\n${c1}   .\n`;
     mockTalosctl({ list });
     expect(await talos.hasEtcdData(c1)).toBe(false);
@@ -235,9 +215,7 @@ NODE        MEMBER             DB SIZE   IN USE            LEADER             RA
   });
 });
 
-test("the platform comes from metadata or kernel arguments, and has no default", async () => {
-  mockTalosctl({ "get platformmetadata": resources({ platformmetadata: { platform: "hcloud" } }) });
-  expect(await talos.platform(c1)).toBe("hcloud");
+test("without metadata, the platform comes from kernel arguments, and has no default", async () => {
   mockTalosctl({ "read /proc/cmdline": "quiet talos.platform=nocloud\n" });
   expect(await talos.platform(c1)).toBe("nocloud");
   mockTalosctl();
