@@ -6,10 +6,12 @@ import { ClientError, type FailureKind } from "./errors.ts";
 import { redacted } from "./redact.ts";
 import {
   type EtcdMember,
+  type EtcdStatus,
   type ExistingInstallation,
   type MachineConfigs,
   type Partition,
   plainSchematic,
+  type Service,
 } from "./talos.ts";
 
 /** A resource, as `talosctl get -o json` prints it. */
@@ -33,18 +35,45 @@ export function readResources<T>(output: string): Resource<T>[] {
     .map((document) => JSON.parse(document) as Resource<T>);
 }
 
-/** Reads a table with a heading. Cells are found by column: they may be empty or hold spaces. */
-export function readTable(output: string): Record<string, string>[] {
-  const [heading = "", ...lines] = output.split("\n").filter((line) => line.trim() !== "");
-  const columns = [...heading.matchAll(/\S+(?: \S+)*/g)].map((match) => ({
-    name: match[0],
-    start: match.index,
-  }));
-  return lines.map((line) =>
-    Object.fromEntries(
-      columns.map(({ name, start }, i) => [name, line.slice(start, columns[i + 1]?.start).trim()]),
-    ),
-  );
+/**
+ * Reads a table with a heading. The last column may be empty, and takes the rest of its line.
+ *
+ * Cells are split at talosctl's padding of three or more spaces. Their offsets mean nothing,
+ * because talosctl aligns the rows of a node that answers late on their own.
+ *
+ * @param optional - For each other column that may be empty, a pattern that matches its values and
+ * not those of the cell that would follow.
+ */
+function readTable(
+  output: string,
+  optional: Readonly<Record<string, RegExp>> = {},
+): Record<string, string>[] {
+  const [columns = [], ...rows] = output
+    .split("\n")
+    .filter((line) => line.trim() !== "")
+    .map((line) => line.trim().split(/ {3,}/));
+  return rows.map((cells) => {
+    const entries = columns.map((column, index) => {
+      if (index === columns.length - 1) return [column, cells.join(" ")];
+      const isEmpty = optional[column]?.test(cells[0] ?? "") === false;
+      return [column, isEmpty ? "" : (cells.shift() ?? "")];
+    });
+    return Object.fromEntries(entries);
+  });
+}
+
+/** Parses the output of `talosctl service` for one node. */
+export function readServices(output: string): Service[] {
+  const rows = readTable(output);
+  // In talosctl 1.13, a service's last event can continue on further lines.
+  return rows
+    .filter((row) => row.SERVICE && row.NODE === rows[0]?.NODE)
+    .map(({ SERVICE: name = "", STATE: state = "", HEALTH: health }) => ({
+      name,
+      state,
+      healthy: health === "OK",
+      failing: health === "Fail",
+    }));
 }
 
 /** The server versions in the output of `talosctl version`. */
@@ -58,18 +87,40 @@ export function readVersions(output: string): { node: string; version: string }[
   );
 }
 
+const isEtcdId = (text: string) => /^[0-9a-f]{16}$/.test(text);
+const isBoolean = (text = "") => text === "true" || text === "false";
+
 /**
  * Parses the output of `talosctl etcd members`.
  *
  * @throws {ClientError} If a row lacks a required column.
  */
 export function readEtcdMembers(output: string): EtcdMember[] {
-  return readTable(output).map((row) => {
-    const { ID: id, HOSTNAME: hostname = "", "PEER URLS": peers = "", LEARNER: learner } = row;
+  // A member that has never started has neither a name nor client URLs.
+  return readTable(output, { HOSTNAME: /^[^/]+$/, "CLIENT URLS": /:\/\// }).map((row) => {
+    const { ID: id = "", HOSTNAME: hostname = "", "PEER URLS": peers = "", LEARNER: learner } = row;
     const peer = URL.parse(peers.split(",")[0] ?? "");
-    if (!id || !learner || !peer)
+    if (!isEtcdId(id) || !isBoolean(learner) || !peer)
       throw new ClientError("unavailable", "talosctl lists etcd's members in an unknown format");
     return { id, hostname, address: hostOf(peer), learner: learner === "true" };
+  });
+}
+
+/**
+ * Parses the output of `talosctl etcd status`.
+ *
+ * @throws {ClientError} If a row lacks a required column.
+ */
+export function readEtcdStatuses(output: string): { node: string; status: EtcdStatus }[] {
+  // etcd reports no storage version before 3.6.
+  const version = /^\d+\.\d+\S*$/;
+  return readTable(output, { PROTOCOL: version, STORAGE: version }).map((row) => {
+    const { NODE: node = "", MEMBER: memberId = "", LEADER: leader = "", ERRORS: errors } = row;
+    if (!isEtcdId(memberId) || !isEtcdId(leader) || !isBoolean(row.LEARNER) || errors === undefined)
+      throw new ClientError("unavailable", "talosctl reports etcd's status in an unknown format");
+    // An ID of all zeros means that there is no leader.
+    const leaderId = /^0+$/.test(leader) ? undefined : leader;
+    return { node, status: { memberId, leaderId, errors } };
   });
 }
 

@@ -32,10 +32,11 @@ import {
   type Extension,
   perNode,
   readEtcdMembers,
+  readEtcdStatuses,
   readInstallation,
   readPartitions,
   readResources,
-  readTable,
+  readServices,
   readVersions,
   required,
   schematicIn,
@@ -172,14 +173,9 @@ export class Talosctl implements TalosClient {
   }
 
   async services(address: string) {
-    const rows = readTable(await this.call(address, ["service"]));
-    required(rows[0]?.SERVICE, "services");
-    return rows.map(({ SERVICE: name = "", STATE: state = "", HEALTH: health }) => ({
-      name,
-      state,
-      healthy: health === "OK",
-      failing: health === "Fail",
-    }));
+    const services = readServices(await this.call(address, ["service"]));
+    required(services[0], "services");
+    return services;
   }
 
   async platform(address: string) {
@@ -263,21 +259,8 @@ export class Talosctl implements TalosClient {
   }
 
   async etcdStatuses(addresses: readonly string[], through: string) {
-    const table = readTable(await this.call(addresses, ["etcd", "status"], { through }));
-    const rows = table.map((row) => ({ node: row.NODE ?? "", row }));
-    return perNode(addresses, (forNode) => {
-      const {
-        MEMBER = "",
-        LEADER = "",
-        ERRORS = "",
-      } = required(forNode(rows)[0], "etcd status").row;
-      return {
-        memberId: MEMBER,
-        // An ID of all zeros means that there is no leader.
-        leaderId: /[1-9a-f]/.test(LEADER) ? LEADER : undefined,
-        errors: ERRORS,
-      };
-    });
+    const rows = readEtcdStatuses(await this.call(addresses, ["etcd", "status"], { through }));
+    return perNode(addresses, (forNode) => required(forNode(rows)[0], "etcd status").status);
   }
 
   async snapshotEtcd(address: string, file: string) {

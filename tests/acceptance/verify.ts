@@ -1,7 +1,7 @@
 /** Compares the cluster with the stack by asking Talos and Kubernetes directly. */
 import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import { Talosctl } from "../../clients/talosctl.ts";
-import { readTable } from "../../clients/talosctl-output.ts";
+import { readEtcdMembers } from "../../clients/talosctl-output.ts";
 import { talosCredentials } from "../../config/certificates.ts";
 import type { OpenedStack } from "../../config/load.ts";
 import { changedPathsOf, changesBetween } from "../../config/machine-config.ts";
@@ -73,8 +73,8 @@ async function checkMarker(folder: string): Promise<string[]> {
 
 async function checkEtcd(nodes: readonly Machine[]): Promise<string[]> {
   const controlPlane = nodes.filter(({ role }) => role === "controlplane");
-  const rows = readTable(await talosctl(controlPlane[0]?.address ?? "", "etcd", "members"));
-  const members = sortedList(rows.map((row) => row.HOSTNAME ?? ""));
+  const rows = readEtcdMembers(await talosctl(controlPlane[0]?.address ?? "", "etcd", "members"));
+  const members = sortedList(rows.map((row) => row.hostname));
   return mismatch("etcd members", members, hostnamesOf(controlPlane));
 }
 

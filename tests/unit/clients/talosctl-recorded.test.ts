@@ -22,8 +22,10 @@ describe("etcd members", () => {
     ]);
   });
 
-  test("a learner that never started has no hostname", async () => {
-    const row = `${c3}   ${id2}              https://${c2}:2380                            true`;
+  test.each([
+    ["the heading's", `${c3}   ${id2}              https://${c2}:2380${" ".repeat(28)}true`],
+    ["other", `${c3}   ${id2}      https://${c2}:2380      true`],
+  ])("a learner that never started has no hostname, with %s column widths", async (_, row) => {
     replay(edited(recorded("etcd-members-three"), /.* c2 .*/, row));
     expect((await talos.etcdMembers(c3))[1]).toEqual({
       id: id2,
@@ -49,9 +51,30 @@ describe("etcd status", () => {
   test.each([
     ["etcd-status-three", id1],
     ["etcd-status-one-rebooting", id2],
+    ["etcd-status-one-slow", id1],
   ])("%s has healthy members, in the order of the request", async (name, leaderId) => {
     replay(recorded(name));
     expect(await talos.etcdStatuses(controlPlane, c1)).toEqual(ledBy(leaderId));
+  });
+
+  test.each([
+    ["a storage version", "3.7.1   3.7.0   "],
+    ["no storage version, as in etcd 3.5", "3.5.21      "],
+  ])("a late member's alarm is read with %s", async (_, versions) => {
+    const errors = "memberID:13018658415233707527  alarm:NOSPACE";
+    replay(
+      edited(recorded("etcd-status-one-slow"), "3.7.1   3.7.0   \n", `${versions}${errors}\n`),
+    );
+    expect((await talos.etcdStatuses(controlPlane, c1))[2]).toEqual({
+      memberId: id3,
+      leaderId: id1,
+      errors,
+    });
+  });
+
+  test("a row that lacks a cell is refused", async () => {
+    replay(edited(recorded("etcd-status-three"), "2.2 MB", ""));
+    await expect(talos.etcdStatuses(controlPlane, c1)).rejects.toThrow("unknown format");
   });
 
   test("a member without quorum has no leader", async () => {
@@ -84,6 +107,13 @@ describe("services", () => {
     expect(await talos.services(address)).toEqual(
       names.toSorted().map((name) => ({ name, ...healthy })),
     );
+  });
+
+  test("an event of several lines, which talosctl 1.13 does not escape, is no service", async () => {
+    // Such a line also ends the alignment of the columns.
+    const rest = `\nsecond line\n${w1}   udevd   Running   OK   2m42s ago   Started\n`;
+    replay(edited(recorded("service-worker"), /\n.* udevd .*\n/, rest));
+    expect(await talos.services(w1)).toEqual(common.map((name) => ({ name, ...healthy })));
   });
 
   test.each([
