@@ -217,7 +217,10 @@ export class Talosctl implements TalosClient {
   }
 
   async listDirectory(address: string, path: string) {
-    const output = await this.call(address, ["list", path]).catch(ifAbsent(/no such file/, ""));
+    // While machined is down, "no such file" is about its socket. And an entry that vanishes during
+    // the listing is reported as "error reading file".
+    const isMissing = /^(?!.*error reading file).*\blstat .*: no such file/;
+    const output = await this.call(address, ["list", path]).catch(ifAbsent(isMissing, ""));
     const names = output.split("\n").map((line) => line.trim().split(/\s+/).at(-1) ?? "");
     return names.filter((name) => !["", ".", "NAME"].includes(name));
   }

@@ -301,6 +301,20 @@ describe("failures", () => {
     await expect(talos.bootId(address)).rejects.toMatchObject({ kind: "unavailable", message });
   });
 
+  test("a directory is not empty because Talos's own socket is missing", async () => {
+    replay(recorded("read-machined-gone", to(c3, "list /var/lib/rook")));
+    await expect(talos.listDirectory(c3, "/var/lib/rook")).rejects.toMatchObject({
+      kind: "unavailable",
+    });
+  });
+
+  test("a directory is not empty because one of its entries has vanished", async () => {
+    const file = "/var/lib/kubelet/pki/a";
+    const stderr = `${c3}: error reading file ${file}: lstat ${file}: no such file or directory\n`;
+    replay({ ...recorded("list-kubelet-pki"), stderr, exitCode: 1 });
+    await expect(talos.hasKubeletCertificate(c3)).rejects.toMatchObject({ kind: "unavailable" });
+  });
+
   test("an unreachable node fails, although talosctl prints its own version", async () => {
     replay(recorded("unreachable"));
     await expect(talos.call("10.5.0.99", ["version"])).rejects.toMatchObject({

@@ -143,7 +143,7 @@ describe("errors", () => {
 
   test.each([
     ["pendingInstallation", "is not registered"],
-    ["hasKubeletCertificate", "no such file"],
+    ["hasKubeletCertificate", "lstat /var/lib/kubelet/pki: no such file or directory"],
   ] as const)("%s treats the error %j as a no, and throws others", async (method, message) => {
     failWith(message);
     expect(await talos[method](c1)).toBeFalsy();
