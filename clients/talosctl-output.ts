@@ -76,6 +76,13 @@ export function readServices(output: string): Service[] {
     }));
 }
 
+/** Returns the names that `talosctl list` prints for one node. The directory itself is ".". */
+export function readListing(output: string): string[] {
+  // talosctl 1.13 prints a table, and 1.14 only the names.
+  if (/^NODE {3,}NAME\n/.test(output)) return readTable(output).map(({ NAME = "" }) => NAME);
+  return output.split("\n").filter((name) => name !== "");
+}
+
 /** The server versions in the output of `talosctl version`. */
 export function readVersions(output: string): { node: string; version: string }[] {
   const servers = output

@@ -34,6 +34,7 @@ import {
   readEtcdMembers,
   readEtcdStatuses,
   readInstallation,
+  readListing,
   readPartitions,
   readResources,
   readServices,
@@ -221,8 +222,7 @@ export class Talosctl implements TalosClient {
     // the listing is reported as "error reading file".
     const isMissing = /^(?!.*error reading file).*\blstat .*: no such file/;
     const output = await this.call(address, ["list", path]).catch(ifAbsent(isMissing, ""));
-    const names = output.split("\n").map((line) => line.trim().split(/\s+/).at(-1) ?? "");
-    return names.filter((name) => !["", ".", "NAME"].includes(name));
+    return readListing(output).filter((name) => name !== ".");
   }
 
   async staticPods(address: string) {
@@ -249,10 +249,9 @@ export class Talosctl implements TalosClient {
   }
 
   async hasEtcdData(address: string) {
-    const lines = (await this.call(address, ["list", "/var/lib/etcd"])).split("\n");
-    const names = lines.map((line) => line.trim().split(/\s+/).at(-1));
+    const names = readListing(await this.call(address, ["list", "/var/lib/etcd"]));
     required(names.includes("."), "etcd directory");
-    return names.some((name) => name && name !== "." && name !== "NAME");
+    return names.some((name) => name !== ".");
   }
 
   async etcdMembers(address: string) {

@@ -200,6 +200,14 @@ describe("a configured node", () => {
     expect(await talos.hasEtcdData(c3)).toBe(false);
   });
 
+  test.each([
+    ["1.14", ".\nmy data\nNAME\n"],
+    ["1.13", `NODE        NAME\n${c3}   .\n${c3}   my data\n${c3}   NAME\n`],
+  ])("names in a directory are read whole from talosctl %s", async (_, stdout) => {
+    replay({ command: to(c3, "list /var/mnt"), stdout });
+    expect(await talos.listDirectory(c3, "/var/mnt")).toEqual(["my data", "NAME"]);
+  });
+
   test("a directory that does not exist is empty", async () => {
     replay(recorded("list-missing"));
     expect(await talos.listDirectory(c3, "/var/lib/longhorn")).toEqual([]);
