@@ -136,16 +136,18 @@ interface VolumeStatus {
   mountSpec?: { targetPath?: string; parentId?: string };
 }
 
-/**
- * Lists the volumes that have a block device. A user volume's mount path is relative to its parent
- * volume, whose ID is `/var/mnt`.
- */
+/** Lists the volumes that have a block device. */
 export function readPartitions(volumes: readonly Resource<VolumeStatus>[]): Partition[] {
-  return volumes.flatMap(({ metadata, spec: { location, mountSpec = {} } }) => {
-    const { targetPath, parentId = "" } = mountSpec;
-    const mountPath = targetPath ? posix.resolve("/", parentId, targetPath) : undefined;
-    return location ? [{ label: metadata.id, device: location, mountPath }] : [];
-  });
+  const mountSpecs = new Map(volumes.map(({ metadata, spec }) => [metadata.id, spec.mountSpec]));
+  // A path is relative to the parent volume. Its ID is a name such as EPHEMERAL, or its own path.
+  const mountPathOf = (id: string): string | undefined => {
+    const { targetPath, parentId } = mountSpecs.get(id) ?? {};
+    const parentPath = parentId ? (mountPathOf(parentId) ?? parentId) : "";
+    return targetPath ? posix.resolve("/", parentPath, targetPath) : undefined;
+  };
+  return volumes.flatMap(({ metadata: { id }, spec: { location } }) =>
+    location ? [{ label: id, device: location, mountPath: mountPathOf(id) }] : [],
+  );
 }
 
 /** Returns the schematic ID among a node's extensions. Empty for a custom image without one. */

@@ -227,6 +227,15 @@ describe("a configured node", () => {
     ]);
   });
 
+  test.each([
+    ["LOG", "/var/log"],
+    ["ETCD", "/var/lib/etcd"],
+  ])("a partition for %s is mounted at %s, below its parent volume", async (label, mountPath) => {
+    const spec = new RegExp(`"id": "${label}".*?"spec": \\{`, "s");
+    replay(edited(recorded("get-volumestatus"), spec, '$& "location": "/dev/ubda7",'));
+    expect(await talos.partitions(c3)).toContainEqual({ label, device: "/dev/ubda7", mountPath });
+  });
+
   test("its static pods have the versions of their configs and secrets", async () => {
     replay(recorded("get-staticpods"));
     const versions = { "talos.dev/config-version": "1", "talos.dev/secrets-version": "1" };
