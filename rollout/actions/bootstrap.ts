@@ -120,7 +120,11 @@ export async function findUndeclaredControlPlane(
             hostname === peer.hostname.toLowerCase() || peer.addresses.includes(address),
         ),
     );
-  return [...new Set(undeclared.map(({ hostname, addresses }) => `${hostname} (${addresses[0]})`))];
+  // Any of a node's addresses may be the virtual IP, which is the wrong one to declare.
+  const names = undeclared.map(
+    ({ hostname, addresses }) => `${hostname} (${addresses.join(", ")})`,
+  );
+  return [...new Set(names)];
 }
 
 /**

@@ -4,6 +4,8 @@ import { describe, expect, test, vi } from "vitest";
 import { inspectMachine } from "../../../cli/init/inspect.ts";
 import { requiresClientCertificate } from "../../../clients/network.ts";
 import { plainSchematic } from "../../../clients/talos.ts";
+import { findUndeclaredControlPlane } from "../../../rollout/actions/bootstrap.ts";
+import type { Context } from "../../../rollout/context.ts";
 import { c1, c2, c3, edited, recorded, replay, talos, to, w1 } from "./replay.ts";
 
 vi.mock("node:child_process");
@@ -255,6 +257,16 @@ describe("a configured node", () => {
       { hostname: "c1", addresses: ["10.5.0.10", c1] },
       { hostname: "c2", addresses: [c2] },
       { hostname: "c3", addresses: [c3] },
+    ]);
+  });
+
+  test("an undeclared node that it discovered is not named by the virtual IP alone", async () => {
+    replay(recorded("get-members-stale-identity", to(c1, "get members -o json")));
+    const nodes = [{ hostname: "c1", address: c1, role: "controlplane" as const }];
+    const context = { talos, cluster: { controlPlane: nodes } } as unknown as Context;
+    expect(await findUndeclaredControlPlane(context, nodes)).toEqual([
+      `c2 (${c2})`,
+      `c3 (10.5.0.10, ${c3})`,
     ]);
   });
 
