@@ -13,7 +13,6 @@ import { Kubernetes } from "../../../clients/kubernetes.ts";
 import { canConnect, inspectTls, isTlsError } from "../../../clients/network.ts";
 import { proxyFor } from "../../../clients/proxy.ts";
 import { Talosctl } from "../../../clients/talosctl.ts";
-import { readEtcdMembers } from "../../../clients/talosctl-output.ts";
 import { writeScript } from "../../../lab/shell.ts";
 import { project } from "../../project.ts";
 import { listen, startHttpProxy, startSocksProxy } from "../../proxies.ts";
@@ -225,11 +224,6 @@ test("only the two proxy-aware modules open connections", () => {
     opensConnection.test(readFileSync(file, "utf8")),
   );
   expect(files.sort()).toEqual(["clients/http.ts", "clients/network.ts"]);
-});
-
-test("an etcd member's IPv6 address has no brackets", () => {
-  const table = ["ID  PEER URLS               LEARNER", "a1  https://[fd00::1]:2380  false"];
-  expect(readEtcdMembers(table.join("\n"))[0]?.address).toBe("fd00::1");
 });
 
 test("the Pulumi program connects to its engine without the proxy", async () => {

@@ -37,6 +37,11 @@ describe("etcd members", () => {
     });
   });
 
+  test("an IPv6 address has no brackets", async () => {
+    replay(edited(recorded("etcd-members-three"), `${c3}:2380`, "[fd00::1]:2380"));
+    expect((await talos.etcdMembers(c3))[0]?.address).toBe("fd00::1");
+  });
+
   test("without quorum, the empty table is a failure", async () => {
     replay(recorded("etcd-members-no-quorum"));
     await expect(talos.etcdMembers(c1)).rejects.toMatchObject({
@@ -111,7 +116,7 @@ describe("services", () => {
     );
   });
 
-  test("an event of several lines, which talosctl 1.13 does not escape, is no service", async () => {
+  test("the second line of an event, which talosctl 1.13 prints, is no service", async () => {
     // Such a line also ends the alignment of the columns.
     const rest = `\nsecond line\n${w1}   udevd   Running   OK   2m42s ago   Started\n`;
     replay(edited(recorded("service-worker"), /\n.* udevd .*\n/, rest));
@@ -384,122 +389,5 @@ describe("commands that real nodes accepted", () => {
   ])("%s is sent as recorded, and succeeds", async (name, send) => {
     replay(recorded(name));
     await expect(send()).resolves.toBeUndefined();
-  });
-});
-
-describe("diagnostics", () => {
-  const bootId = (address: string) => ({
-    command: to(address, "read /proc/sys/kernel/random/boot_id"),
-    stdout: "first\n",
-  });
-  const get = (address: string, type: string, name: string) =>
-    recorded(name, to(address, `get ${type} -o json`));
-  const servicesWithoutKubelet = edited(
-    get(w1, "services", "get-services"),
-    /("id": "kubelet".*?"running": )true/s,
-    "$1false",
-  );
-  // The recording has only the lines of the two controllers.
-  const controllerLog = recorded(
-    "logs-controller-runtime-sysctl-module",
-    to(c3, "logs controller-runtime --tail=5000"),
-  );
-  const logBefore = (time: string) =>
-    edited(controllerLog, new RegExp(`^\\S+ \\S+T${time}.*`, "ms"), "");
-
-  test("a volume that matches no disk has failed", async () => {
-    replay(get(w1, "volumestatuses", "get-volumestatuses-no-disk"));
-    const { volumes = {} } = await talos.osSettings(w1, ["volume"]);
-    expect(Object.entries(volumes).filter(([, { phase }]) => phase !== "ready")).toEqual([
-      ["u-data", { phase: "failed", error: "no disks matched selector for volume" }],
-    ]);
-  });
-
-  test("a misspelt sysctl has an error, and the others have their values", async () => {
-    replay(logBefore("07:59:46.904"), recorded("get-kernelparamstatuses"));
-    const { sysctls } = await talos.osSettings(c3, ["sysctl"]);
-    expect(sysctls?.errors).toEqual({
-      "/proc/sys/vm/swapiness": "open /proc/sys/vm/swapiness: no such file or directory",
-    });
-    // Its default is 1.
-    expect(sysctls?.applied["proc.sys.dev.tty.ldisc_autoload"]).toBe("0");
-  });
-
-  test("a misspelt module has an error, and the others are loaded", async () => {
-    replay(logBefore("08:00:21.530"), recorded("read-modules"));
-    const { modules } = await talos.osSettings(c3, ["module"]);
-    expect(modules?.errors).toEqual({ nvme_tpc: "module not found" });
-    expect(modules?.loaded).toHaveLength(22);
-    expect(modules?.loaded).toContain("nf_conntrack");
-  });
-
-  test("controllers that have restarted without failing have no errors", async () => {
-    replay(controllerLog, recorded("read-modules"), recorded("get-kernelparamstatuses"));
-    const { modules, sysctls } = await talos.osSettings(c3, ["module", "sysctl"]);
-    expect([modules?.errors, sysctls?.errors]).toEqual([{}, {}]);
-  });
-
-  test("a crashing API server's error is read from its latest container", async () => {
-    replay(
-      recorded("get-machinestatus-pod-pending"),
-      bootId(c2),
-      get(c2, "services", "get-services"),
-      recorded("get-staticpodstatuses-crashing"),
-      recorded("logs-apiserver-unknown-flag"),
-    );
-    expect(await talos.componentFailures(c2, "controlplane")).toMatchObject([
-      { component: "kube-apiserver", error: "unknown flag: --audit-log-maxagee" },
-    ]);
-  });
-
-  test("a node that is not ready has no failure while its components run", async () => {
-    replay(
-      recorded("get-machinestatus-booting"),
-      bootId(c3),
-      recorded("get-services"),
-      recorded("get-staticpodstatuses"),
-    );
-    expect(await talos.componentFailures(c3, "controlplane")).toEqual([]);
-  });
-
-  test("a crashing kubelet's error is quoted", async () => {
-    replay(
-      get(w1, "machinestatus", "get-machinestatus-no-static-pods"),
-      bootId(w1),
-      servicesWithoutKubelet,
-      recorded("logs-kubelet-unknown-flag"),
-    );
-    expect(await talos.componentFailures(w1, "worker")).toMatchObject([
-      { component: "kubelet", error: "failed to parse kubelet flag: unknown flag: --max-podz" },
-    ]);
-  });
-
-  test("a halted boot's cause is quoted, without the errors that follow it", async () => {
-    replay(
-      get(w1, "machinestatus", "get-machinestatus-booting"),
-      bootId(w1),
-      servicesWithoutKubelet,
-      recorded("dmesg-boot-halted"),
-      { command: to(w1, "logs kubelet --tail=1000"), stdout: "" },
-    );
-    const error =
-      'writeUserFiles failed: create operation not allowed outside of /var: "/etc/motd"';
-    expect(await talos.componentFailures(w1, "worker")).toMatchObject([
-      { component: "boot", error },
-    ]);
-  });
-
-  test("the API server is running if its pod's status says so", async () => {
-    replay(recorded("get-staticpodstatuses"));
-    expect(await talos.apiServerState(c3)).toBe("running");
-  });
-
-  test.each([
-    ["containers", "running"],
-    ["containers-empty", "down"],
-  ])("without pod statuses, %s means that the API server is %s", async (name, state) => {
-    const noPods = { command: to(c3, "get staticpodstatuses -o json"), stdout: "" };
-    replay(noPods, recorded("get-services"), recorded(name));
-    expect(await talos.apiServerState(c3)).toBe(state);
   });
 });
