@@ -13,6 +13,7 @@ import {
   readObject,
 } from "./kubernetes/objects.ts";
 import { applyRelease, checkRelease, diffRelease, readRelease } from "./kubernetes/releases.ts";
+import { encodeStringData, listDifferences, markSecrets } from "./kubernetes/state.ts";
 import { hasUnknown, serve } from "./plugin.ts";
 
 const releaseType = "kubernetes:helm.sh/v3:Release";
@@ -27,9 +28,13 @@ serve({
       ({ message }) => new Error(`configured Kubernetes cluster is unreachable: ${message}`),
     );
   },
-  check: (type, inputs) => (type === releaseType ? checkRelease(inputs) : inputs),
-  selectRefreshedOutputs: (type, { version, values }) =>
-    type === releaseType ? { version, values } : {},
+  check(type, inputs) {
+    if (type === releaseType) return checkRelease(inputs);
+    return hasUnknown(inputs) ? inputs : encodeStringData(inputs);
+  },
+  markSecrets,
+  listDifferences: (type, before, after) =>
+    type === releaseType ? undefined : listDifferences(before, after),
   findUpdateCause: (type, ...args) => (type === releaseType ? diffRelease(...args) : undefined),
   // Without a cluster, the official plugin assumes that every custom resource is namespaced, and
   // replaces it if its namespace differs.
@@ -38,19 +43,18 @@ serve({
   async apply(change) {
     const isRelease = change.type === releaseType;
     if (change.preview) {
-      if (!(cluster instanceof Error || isRelease || hasUnknown(change.inputs)))
-        await previewObject(cluster.api, change);
-      return {};
+      if (cluster instanceof Error || isRelease || hasUnknown(change.inputs)) return {};
+      return { outputs: await previewObject(cluster.api, change) };
     }
     if (cluster instanceof Error) throw cluster;
     return isRelease ? applyRelease(cluster, change) : applyObject(cluster.api, change);
   },
-  async read(type, id, purpose: "import" | "refresh") {
+  async read(type, id, old) {
     if (cluster instanceof Error) throw cluster;
     const [name = "", namespace = ""] = id.split("/").reverse();
     return type === releaseType
-      ? readRelease(cluster, { namespace, name }, purpose)
-      : readObject(cluster.api, type, { namespace, name });
+      ? readRelease(cluster, { namespace, name }, old)
+      : readObject(cluster.api, type, { namespace, name }, old);
   },
   remove(urn) {
     throw new Error(`${urn} would be deleted from the cluster: set retainOnDelete`);

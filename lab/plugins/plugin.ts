@@ -42,6 +42,15 @@ type FindDifference = (
   ignoreChanges: readonly string[],
 ) => string | undefined;
 
+/** The properties that differ, by their paths in Pulumi's syntax. */
+export type Differences = [path: string, kind: "ADD" | "UPDATE" | "DELETE"][];
+
+/** What the state holds for a resource. */
+export interface State {
+  readonly inputs: Values;
+  readonly outputs: Values;
+}
+
 interface Plugin {
   /** The version of the official plugin that this one stands in for. */
   readonly version: string;
@@ -52,40 +61,67 @@ interface Plugin {
   readonly findUpdateCause?: FindDifference;
   /** Finds a difference that requires a replacement. */
   readonly findReplacementCause?: FindDifference;
-  /** Selects the outputs that a refresh takes from the result of `read`. */
-  readonly selectRefreshedOutputs?: (type: string, live: Values) => Values;
+  /** Compares old and new inputs in detail. By default, the engine compares them. */
+  readonly listDifferences?: (
+    type: string,
+    before: Values,
+    after: Values,
+  ) => Differences | undefined;
+  /**
+   * Marks the secrets in a result, given the request's inputs with their secrets marked. Without
+   * it, the engine marks the outputs that are named like a secret input or an old secret output.
+   */
+  readonly markSecrets?: (result: Values, inputs: Values) => Values;
   /** Creates or updates a resource. The outputs default to the inputs. */
   readonly apply: (change: Change) => Promise<{ id?: string; outputs?: Values }>;
-  /** Returns the inputs that describe a live resource, or undefined if it does not exist. */
-  readonly read?: (
-    type: string,
-    id: string,
-    purpose: "import" | "refresh",
-  ) => Promise<Values | undefined>;
+  /**
+   * Returns a resource's current state, or undefined if it does not exist.
+   *
+   * @param old - Undefined for an import.
+   */
+  readonly read?: (type: string, id: string, old?: State) => Promise<State | undefined>;
   readonly remove?: (urn: string) => void;
 }
 
 /** A resource exists but is not ready. It stays in the state, and the next run updates it. */
-export class NotReadyError extends ErrorWithMetadata {
+export class NotReadyError extends Error {
+  readonly id: string;
+  readonly outputs: Values;
+
   constructor(id: string, outputs: Values, message: string) {
     super(message);
-    const failure = new provider.ErrorResourceInitFailed()
-      .setId(id)
-      .setProperties(toStruct(outputs))
-      .setReasonsList([message]);
-    const detail = new any.Any();
-    detail.pack(failure.serializeBinary(), "pulumirpc.ErrorResourceInitFailed");
-    const details = new status.Status()
-      .setCode(grpc.status.UNKNOWN)
-      .setMessage(message)
-      .setDetailsList([detail]);
-    this.metadata.set("grpc-status-details-bin", Buffer.from(details.serializeBinary()));
+    this.id = id;
+    this.outputs = outputs;
   }
+}
+
+/** Returns the error by which the engine learns of a resource that is not ready. */
+function toInitFailure({ id, message }: NotReadyError, outputs: struct.Struct): Error {
+  const failure = new provider.ErrorResourceInitFailed()
+    .setId(id)
+    .setProperties(outputs)
+    .setReasonsList([message]);
+  const detail = new any.Any();
+  detail.pack(failure.serializeBinary(), "pulumirpc.ErrorResourceInitFailed");
+  const details = new status.Status()
+    .setCode(grpc.status.UNKNOWN)
+    .setMessage(message)
+    .setDetailsList([detail]);
+  const error = new ErrorWithMetadata(message);
+  error.metadata.set("grpc-status-details-bin", Buffer.from(details.serializeBinary()));
+  return error;
 }
 
 const toStruct = (values: Values) =>
   struct.Struct.fromJavaScript(JSON.parse(JSON.stringify(values)));
-const fromStruct = (message?: { toJavaScript(): object }): Values => message?.toJavaScript() ?? {};
+/** Returns the values without their secret marks. */
+const fromStruct = (message?: struct.Struct): Values =>
+  JSON.parse(JSON.stringify(message?.toJavaScript() ?? {}), (_, value) =>
+    isSecret(value) ? value.value : value,
+  );
+/** Encodes a result with its secrets marked. */
+const toResult = (plugin: Plugin, result: Values, inputs?: struct.Struct) =>
+  toStruct(plugin.markSecrets?.(result, inputs?.toJavaScript() ?? {}) ?? result);
 /** Extracts the type from `urn:pulumi:<stack>::<project>::<parent type>$<type>::<name>`. */
 const typeOf = (urn: string) => urn.split("::")[2]?.split("$").at(-1) ?? "";
 
@@ -93,11 +129,19 @@ const typeOf = (urn: string) => urn.split("::")[2]?.split("$").at(-1) ?? "";
 export const hasUnknown = (values: Values) =>
   JSON.stringify(values).includes("04da6b54-80e4-46f7-96ec-b56ff0331ba9");
 
-/** Marks an output as secret, with the signature that Pulumi's protocol defines. */
-export const secret = (value: string) => ({
-  "4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270",
-  value,
-});
+/** The key and value by which Pulumi's protocol marks a secret. */
+const signatureKey = "4dabf18193072939515e22adb298388d";
+const secretSignature = "1b47061264138c4ac30d75fd1eb44270";
+
+/** Marks a value as secret. */
+export const secret = (value: unknown) => ({ [signatureKey]: secretSignature, value });
+
+/** Whether a value is marked as secret. */
+export const isSecret = (value: unknown) => (value as Values)?.[signatureKey] === secretSignature;
+
+/** Whether a value, or any part of it, is marked as secret. */
+export const containsSecret = (value: unknown) =>
+  JSON.stringify(value ?? null).includes(secretSignature);
 
 /** Appends eight random hexadecimal digits, as Pulumi's automatic names do. */
 export const randomId = (prefix: string) => `${prefix}${randomBytes(4).toString("hex")}`;
@@ -112,24 +156,24 @@ export function serve(plugin: Plugin): void {
     getPluginInfo: () => new info.PluginInfo().setVersion(plugin.version),
     async configure(request: provider.ConfigureRequest) {
       await plugin.configure?.(Object.fromEntries(request.getVariablesMap().toObject()));
-      return new provider.ConfigureResponse().setSupportspreview(true);
+      return new provider.ConfigureResponse()
+        .setSupportspreview(true)
+        .setAcceptsecrets(plugin.markSecrets !== undefined);
     },
     check(request: provider.CheckRequest) {
       const inputs = fromStruct(request.getNews());
       const checked = plugin.check?.(typeOf(request.getUrn()), inputs) ?? inputs;
-      return new provider.CheckResponse().setInputs(toStruct(checked));
+      return new provider.CheckResponse().setInputs(toResult(plugin, checked, request.getNews()));
     },
     diff: (request: provider.DiffRequest) => diff(plugin, request),
     async create(request: provider.CreateRequest) {
-      const inputs = fromStruct(request.getProperties());
-      const { id = "", outputs = inputs } = await plugin.apply({ ...targetOf(request), inputs });
-      return new provider.CreateResponse().setId(id).setProperties(toStruct(outputs));
+      const { id, outputs } = await apply(plugin, targetOf(request), request.getProperties());
+      return new provider.CreateResponse().setId(id).setProperties(outputs);
     },
     async update(request: provider.UpdateRequest) {
-      const inputs = fromStruct(request.getNews());
-      const oldOutputs = fromStruct(request.getOlds());
-      const { outputs = inputs } = await plugin.apply({ ...targetOf(request), inputs, oldOutputs });
-      return new provider.UpdateResponse().setProperties(toStruct(outputs));
+      const target = { ...targetOf(request), oldOutputs: fromStruct(request.getOlds()) };
+      const { outputs } = await apply(plugin, target, request.getNews());
+      return new provider.UpdateResponse().setProperties(outputs);
     },
     read: (request: provider.ReadRequest) => read(plugin, request),
     delete(request: provider.DeleteRequest) {
@@ -148,6 +192,17 @@ function targetOf(request: provider.CreateRequest | provider.UpdateRequest) {
   return { urn, type: typeOf(urn), name: request.getName(), preview: request.getPreview() };
 }
 
+async function apply(plugin: Plugin, target: Omit<Change, "inputs">, requested?: struct.Struct) {
+  const inputs = fromStruct(requested);
+  try {
+    const { id = "", outputs = inputs } = await plugin.apply({ ...target, inputs });
+    return { id, outputs: toResult(plugin, outputs, requested) };
+  } catch (error) {
+    if (!(error instanceof NotReadyError)) throw error;
+    throw toInitFailure(error, toResult(plugin, error.outputs, requested));
+  }
+}
+
 function diff(plugin: Plugin, request: provider.DiffRequest): provider.DiffResponse {
   const { DIFF_NONE, DIFF_SOME, DIFF_UNKNOWN } = provider.DiffResponse.DiffChanges;
   const inputs = fromStruct(request.getNews());
@@ -160,25 +215,38 @@ function diff(plugin: Plugin, request: provider.DiffRequest): provider.DiffRespo
   const updateCause = plugin.findUpdateCause?.(...args);
   if (updateCause) return response.setChanges(DIFF_SOME).setDiffsList([updateCause]);
 
+  const oldInputs = fromStruct(request.getOldInputs());
+  if (isDeepStrictEqual(oldInputs, inputs)) return response.setChanges(DIFF_NONE);
+  const differences = plugin.listDifferences?.(typeOf(request.getUrn()), oldInputs, inputs);
   // With DIFF_UNKNOWN, the engine works out which inputs differ.
-  const isSame = isDeepStrictEqual(fromStruct(request.getOldInputs()), inputs);
-  return response.setChanges(isSame ? DIFF_NONE : DIFF_UNKNOWN);
+  if (!differences) return response.setChanges(DIFF_UNKNOWN);
+
+  for (const [path, kind] of differences) {
+    // Pulumi shows the old value from the outputs, unless it is told to use the inputs.
+    const difference = new provider.PropertyDiff()
+      .setKind(provider.PropertyDiff.Kind[kind])
+      .setInputdiff(kind === "DELETE");
+    response.getDetaileddiffMap().set(path, difference);
+  }
+  return response.setChanges(DIFF_SOME).setHasdetaileddiff(true);
 }
 
 async function read(plugin: Plugin, request: provider.ReadRequest) {
-  const type = typeOf(request.getUrn());
-  const inputs = fromStruct(request.getInputs());
-  const purpose = Object.keys(inputs).length > 0 ? "refresh" : "import";
-  const live = plugin.read ? await plugin.read(type, request.getId(), purpose) : inputs;
-  if (!live) return new provider.ReadResponse();
-
-  const response = new provider.ReadResponse().setId(request.getId());
-  if (purpose === "import") return response.setInputs(toStruct(live)).setProperties(toStruct(live));
-  const outputs = {
-    ...fromStruct(request.getProperties()),
-    ...plugin.selectRefreshedOutputs?.(type, live),
+  const id = request.getId();
+  const old = {
+    inputs: fromStruct(request.getInputs()),
+    outputs: fromStruct(request.getProperties()),
   };
-  return response.setInputs(toStruct(inputs)).setProperties(toStruct(outputs));
+  const isImport = Object.keys(old.inputs).length === 0;
+  const state = plugin.read
+    ? await plugin.read(typeOf(request.getUrn()), id, isImport ? undefined : old)
+    : old;
+  if (!state) return new provider.ReadResponse();
+
+  return new provider.ReadResponse()
+    .setId(id)
+    .setInputs(toResult(plugin, state.inputs, request.getInputs()))
+    .setProperties(toResult(plugin, state.outputs, request.getInputs()));
 }
 
 let engineClient: EngineClient | undefined;

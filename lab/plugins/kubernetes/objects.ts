@@ -2,7 +2,15 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { ApiError } from "../../../clients/errors.ts";
 import type { Kubernetes } from "../../../clients/kubernetes.ts";
-import { type Change, NotReadyError, randomId, signal, type Values } from "../plugin.ts";
+import {
+  type Change,
+  NotReadyError,
+  randomId,
+  type State,
+  signal,
+  type Values,
+} from "../plugin.ts";
+import { selectDeclared, toOutputs } from "./state.ts";
 
 const readyTimeoutMs = 600_000;
 
@@ -21,45 +29,56 @@ export function diffNamespaceOffline(
   return isSame ? undefined : path;
 }
 
-/** Runs a server-side dry run, and ignores the errors that the official plugin ignores. */
-export async function previewObject(api: Kubernetes, change: Change): Promise<void> {
-  await serverSideApply(api, change, fieldManagerOf(change)).catch((error) => {
-    if (!isNotFound(error) && error.status !== 403 && !/field is immutable/.test(error.message))
-      throw error;
-  });
+/**
+ * Returns the outputs of a server-side dry run, or undefined after an error that the official
+ * plugin ignores.
+ */
+export async function previewObject(api: Kubernetes, change: Change): Promise<Values | undefined> {
+  const manager = fieldManagerOf(change);
+  try {
+    return toOutputs(await serverSideApply(api, change, manager), change.inputs, manager);
+  } catch (error) {
+    const { status, message } = error as ApiError;
+    if (status === 404 || status === 403 || /field is immutable/.test(message)) return undefined;
+    throw error;
+  }
 }
 
 /** Creates or updates an object. @throws {NotReadyError} If it is not ready after ten minutes. */
 export async function applyObject(api: Kubernetes, change: Change) {
   const { inputs } = change;
   const manager = fieldManagerOf(change);
-  const live = await retryWhileNotFound(() => serverSideApply(api, change, manager));
+  const applied = await retryWhileNotFound(() => serverSideApply(api, change, manager));
+  const skipAwait = pulumiAnnotationOf(inputs, "skipAwait") === "true";
+  const live = skipAwait ? applied : await awaitReady(api, applied);
 
   // The API server drops the namespace of a cluster-scoped object.
   const { namespace, name } = live.metadata;
-  const outputs = {
-    ...inputs,
-    metadata: { ...inputs.metadata, namespace },
-    __fieldManager: manager,
-  };
   const id = namespace ? `${namespace}/${name}` : name;
-  if (pulumiAnnotationOf(inputs, "skipAwait") !== "true") await awaitReady(api, id, outputs);
-  return { id, outputs };
+  const outputs = toOutputs(live, inputs, manager);
+  if (skipAwait || isReady(live)) return { id, outputs };
+  const message = `${live.kind} ${id} did not become ready: ${JSON.stringify(live.status)}`;
+  throw new NotReadyError(id, outputs, message);
 }
 
-/** Returns an object without the fields that the API server sets, if it exists. */
+/** Reads an object, if it exists. An import's inputs omit the fields that the API server sets. */
 export async function readObject(
   api: Kubernetes,
   type: string,
   metadata: { namespace: string; name: string },
-) {
+  old?: State,
+): Promise<State | undefined> {
   const [, groupVersion = "", kind] = type.split(":");
   try {
     const apiVersion = groupVersion.replace("core/", "");
-    const path = await pathOf(api, { apiVersion, kind, metadata });
-    const { status, ...live } = await api.get<Values>(path);
+    const live = await api.get<Values>(await pathOf(api, { apiVersion, kind, metadata }));
+    const { status, ...fields } = live;
     const { name, namespace, labels, annotations } = live.metadata;
-    return { ...live, metadata: { name, namespace, labels, annotations } };
+    const inputs = old
+      ? selectDeclared(live, old.inputs)
+      : { ...fields, metadata: { name, namespace, labels, annotations } };
+    const manager = fieldManagerOf({ inputs, oldOutputs: old?.outputs });
+    return { inputs, outputs: toOutputs(live, inputs, manager) };
   } catch (error) {
     if (isNotFound(error)) return undefined;
     throw error;
@@ -75,7 +94,7 @@ const pulumiAnnotationOf = ({ metadata }: Values, name: string): string | undefi
  * Returns the field manager for server-side apply. By default each create gets a new field manager,
  * which owns none of an earlier one's fields.
  */
-const fieldManagerOf = ({ inputs, oldOutputs }: Change): string =>
+const fieldManagerOf = ({ inputs, oldOutputs }: Pick<Change, "inputs" | "oldOutputs">): string =>
   pulumiAnnotationOf(inputs, "patchFieldManager") ??
   oldOutputs?.__fieldManager ??
   randomId("pulumi-kubernetes-");
@@ -90,22 +109,9 @@ async function serverSideApply(
   return api.request<Values>(`${await pathOf(api, inputs)}?${query}`, {
     method: "PATCH",
     patchType: "apply-patch+yaml",
-    body: encodeStringData(inputs),
+    body: inputs,
     timeout: 30_000,
   });
-}
-
-/**
- * Moves a Secret's `stringData` into `data`. Kubernetes does not store `stringData`, so server-side
- * apply cannot track its keys.
- */
-function encodeStringData({ stringData, ...object }: Values): Values {
-  if (!stringData) return object;
-  const encoded = Object.entries(stringData).map(([key, text]) => [
-    key,
-    Buffer.from(String(text)).toString("base64"),
-  ]);
-  return { ...object, data: { ...object.data, ...Object.fromEntries(encoded) } };
 }
 
 /** Retries for a minute, because the same run may be creating the object's CRD or namespace. */
@@ -129,18 +135,17 @@ async function pathOf(api: Kubernetes, { apiVersion, kind, metadata }: Values): 
   return `${base}/${scope}${resource.name}/${metadata.name}`;
 }
 
-async function awaitReady(api: Kubernetes, id: string, outputs: Values): Promise<void> {
-  const path = await pathOf(api, outputs);
+/** Returns the object once it is ready, or as it was last seen. */
+async function awaitReady(api: Kubernetes, applied: Values): Promise<Values> {
+  const path = await pathOf(api, applied);
   const deadline = Date.now() + readyTimeoutMs;
-  let live: Values | undefined;
-  while (Date.now() < deadline) {
-    // The API server may be restarting.
-    live = await api.get<Values>(path).catch(() => undefined);
-    if (live && isReady(live)) return;
+  let live = applied;
+  while (!isReady(live) && Date.now() < deadline) {
     await delay(500, undefined, { signal });
+    // The API server may be restarting.
+    live = await api.get<Values>(path).catch(() => live);
   }
-  const message = `${outputs.kind} ${id} did not become ready: ${JSON.stringify(live?.status)}`;
-  throw new NotReadyError(id, outputs, message);
+  return live;
 }
 
 function isReady({ kind, metadata, spec, status = {} }: Values): boolean {

@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from "node:util";
 import { parse } from "yaml";
 import { runProgram } from "../../../clients/process.ts";
 import { decodeRevision, listRevisions, type ReleaseRef } from "../../../rollout/apps/revisions.ts";
-import { type Change, NotReadyError, signal, type Values } from "../plugin.ts";
+import { type Change, NotReadyError, type State, signal, type Values } from "../plugin.ts";
 import type { Cluster } from "./connect.ts";
 
 /**
@@ -51,21 +51,24 @@ export async function applyRelease({ api, kubeconfig }: Cluster, { inputs, oldOu
 export async function readRelease(
   cluster: Cluster,
   release: ReleaseRef,
-  purpose: "import" | "refresh",
-) {
+  old?: State,
+): Promise<State | undefined> {
   const [newest] = await listRevisions(cluster.api, release);
   if (!newest) return undefined;
 
   const { chart, config = {} } = decodeRevision(newest);
   const { name, version } = chart.metadata;
-  const archive = purpose === "import" ? searchRepositories(cluster, name, version) : undefined;
-  return {
+  if (old) return { ...old, outputs: { ...old.outputs, version, values: config } };
+
+  const archive = searchRepositories(cluster, name, version);
+  const inputs = {
     ...release,
     chart: archive ?? name,
     version: archive ? readChartVersion(archive) : version,
     values: config,
     timeout: 0,
   };
+  return { inputs, outputs: inputs };
 }
 
 /** Whether every declared value is live. A three-way merge ignores keys that others have added. */
