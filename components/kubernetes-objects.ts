@@ -42,6 +42,21 @@ function annotate(object: KubernetesObject, wait: boolean): KubernetesObject {
   return { ...object, metadata: { ...object.metadata, annotations } };
 }
 
+/** The fields that can hold an object's content, whether or not its manifest declares them. */
+const contentFields = ["spec", "data", "stringData", "binaryData"];
+
+/**
+ * Returns the outputs to encrypt. The provider's outputs are the whole live object, so they include
+ * what others wrote. For example, `kubectl apply` copies a Secret's values into an annotation.
+ *
+ * The content that a manifest declares stays readable, except in a Secret: Pulumi's diff takes old
+ * values from the outputs. It can only encrypt top-level fields.
+ */
+function secretOutputsOf(object: KubernetesObject): string[] {
+  const isReadable = (field: string) => object.kind !== "Secret" && field in object;
+  return ["metadata", "status", ...contentFields.filter((field) => !isReadable(field))];
+}
+
 /**
  * A Kubernetes object of any kind, registered with the same Pulumi type token that the Kubernetes
  * provider's SDK would use.
@@ -60,7 +75,7 @@ class ApiObject extends pulumi.CustomResource {
       // Offline, the provider cannot tell that a kind is cluster-scoped, and plans a replacement.
       // A real change of the namespace changes the resource's name.
       ignoreChanges: ["metadata.namespace"],
-      additionalSecretOutputs: secret,
+      additionalSecretOutputs: secretOutputsOf(object),
     });
   }
 }

@@ -23,6 +23,8 @@ import { parseCluster } from "../../../config/schema.ts";
 import { parseSchematic } from "../../../config/schematic.ts";
 import { type Bundle, bundleValues, privateValuesOf } from "../../../config/secrets.ts";
 import { connect as connectProvider } from "../../../lab/plugins/kubernetes/connect.ts";
+import { markSecrets, toOutputs } from "../../../lab/plugins/kubernetes/state.ts";
+import { isSecret } from "../../../lab/plugins/plugin.ts";
 import { absentApps, type ObservedApps } from "../../../rollout/apps/observe.ts";
 import { declare } from "../../../rollout/declare.ts";
 import type { Observed } from "../../../rollout/observe.ts";
@@ -113,6 +115,7 @@ beforeAll(async () => {
             metadata: { name: "s" },
             stringData: { a: plantedSecret },
           },
+          { apiVersion: "v1", kind: "ConfigMap", metadata: { name: "m" }, data: { a: "shown" } },
         ],
       },
     ],
@@ -322,6 +325,32 @@ test("every step of the rollout is told which secrets to hide", () => {
     const { secrets } = JSON.parse(JSON.parse(registrationOf(name).unmaskedInputs).stdin.value);
     expect(secrets, name).toEqual(expect.arrayContaining([plantedSecret, bundle.trustdinfo.token]));
   }
+});
+
+describe("the state of an adopted object", () => {
+  /** Returns the unencrypted outputs, after others have written `foreign` to the live object. */
+  function readableOutputs(name: string, foreign: object): string {
+    const { unmaskedInputs, secretOutputs } = registrationOf(name);
+    const inputs = JSON.parse(unmaskedInputs);
+    const outputs = markSecrets(toOutputs({ ...inputs, ...foreign }, inputs, "pulumi"), inputs);
+    for (const field of [...secretOutputs, "__inputs"]) delete outputs[field];
+    return JSON.stringify(outputs, (_, value) => (isSecret(value) ? undefined : value));
+  }
+  const lastApplied = { "kubectl.kubernetes.io/last-applied-configuration": "by-hand" };
+
+  test.each([
+    ["Secret/s", "kubectl's copy", { metadata: { annotations: lastApplied } }],
+    ["Secret/s", "an undeclared key", { data: { other: "by-hand" } }],
+    ["ConfigMap/m", "another tool's annotation", { metadata: { annotations: { a: "by-hand" } } }],
+    ["ConfigMap/m", "an undeclared field", { binaryData: { other: "by-hand" } }],
+    ["Namespace/web", "its status", { status: { message: "by-hand" } }],
+  ])("%s hides %s", (name, _, foreign) => {
+    expect(readableOutputs(name, foreign)).not.toContain("by-hand");
+  });
+
+  test("shows declared content, from which a diff takes its old values", () => {
+    expect(readableOutputs("ConfigMap/m", {})).toContain("shown");
+  });
 });
 
 test("a step's log is encrypted in the state", () => {
