@@ -71,7 +71,7 @@ function checkReference({ value, path, isKey }: Scalar): string | undefined {
 }
 
 /** Matches the names of keys and variables that usually hold a secret. */
-export const secretName =
+const secretName =
   /pass(word|phrase)|secret|token|credential|(api|auth|private|shared|access|setup)_?key/i;
 
 /** Matches a private key, a Kubernetes Secret, or a URL with credentials. */

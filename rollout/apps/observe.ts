@@ -199,7 +199,10 @@ async function observeManaged(api: ApiReader, release: Release): Promise<Observa
 
   const content = decodeRevision(deployed);
   const { name, version } = content.chart.metadata;
-  const secrets = findUndeclaredSecrets(content.config, release.values);
+  // phoebe's own revision has values that were once declared, unless none are: Helm then reuses
+  // those of the previous revision.
+  const wasDeclared = isPhoebeRevision(deployed.metadata) && Object.keys(release.values).length > 0;
+  const secrets = wasDeclared ? [] : findUndeclaredSecrets(content.config, release.values);
   const changes = podNetworkChanges(content, release.values);
   if (authorOf(deployed) === "helm-controller") warnings.push(fluxWarning(release, version));
   if (secrets.length > 0) warnings.push(secretsWarning(secrets));
@@ -228,6 +231,7 @@ const fluxWarning = ({ folder, version }: Release, running: string) =>
   `declared values. To leave it to Flux, set lifecycle: bootstrap in ${folder}/release.yaml.`;
 
 const secretsWarning = (paths: readonly string[]) =>
-  `runs with undeclared values that look like secrets: ${paths.join(", ")}. It cannot be ` +
-  "adopted, because previews would show them. " +
+  `runs with undeclared values, which may be secret: ${paths.join(", ")}. If Pulumi does not ` +
+  "manage it yet, it cannot be adopted, because previews would show them. Declare those that are " +
+  "not secret. " +
   `See ${docLink("guides/import-a-cluster.md#secrets-in-helm-values")}`;

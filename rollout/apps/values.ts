@@ -2,16 +2,20 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { docLink } from "../../config/paths.ts";
-import { secretName } from "../../config/secret-references.ts";
 import type { RevisionContent } from "./revisions.ts";
 
-/** Returns the paths of running values that are not declared and look like secrets. */
+/** A port is the largest number that values commonly hold. A larger one may be a password. */
+const maxHarmlessNumber = 65_535;
+
+/**
+ * Returns the paths of the running values that are not declared and may be secret. That is all but
+ * booleans, small numbers and empty values, because a key's name does not show what it holds.
+ */
 export function findUndeclaredSecrets(running: unknown, declared: unknown, path = ""): string[] {
   if (isDeepStrictEqual(running, declared)) return [];
-  if (typeof running !== "object" || running === null) {
-    const hasSecretName = secretName.test(path) && !/name(space)?$/i.test(path);
-    return hasSecretName && running && running !== true ? [path] : [];
-  }
+  if (typeof running === "string") return running === "" ? [] : [path];
+  if (typeof running === "number") return running > maxHarmlessNumber ? [path] : [];
+  if (typeof running !== "object" || running === null) return [];
   const known = (declared ?? {}) as Record<string, unknown>;
   return Object.entries(running).flatMap(([key, value]) =>
     findUndeclaredSecrets(value, known[key], path ? `${path}.${key}` : key),

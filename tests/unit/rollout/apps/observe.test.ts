@@ -95,6 +95,19 @@ test("a release with undeclared secrets is not imported, and they are not shown"
   expect(warnings.join()).not.toContain("hunter2");
 });
 
+test("editing the values of a release that Pulumi deployed gives no warning", async () => {
+  const deployed = revision(1, "deployed", { ...byProvider, config: { mode: "old" } });
+  const { releases, warnings } = await observe([deployed], { values: { mode: "new" } });
+  expect(releases.get("system/app")).toHaveProperty("importable.version", "2.0.0");
+  expect(warnings).toEqual([]);
+});
+
+test("values that Helm may have reused in Pulumi's revision are not imported", async () => {
+  const deployed = revision(2, "deployed", { ...byProvider, config: { url: "hunter2" } });
+  const { releases } = await observe([deployed], { values: {} });
+  expect(releases.get("system/app")).toEqual({ lifecycle: "managed" });
+});
+
 test("the repository index lists a chart only if its declared version is deployed", async () => {
   const root = mkdtempSync(join(tmpdir(), "index-"));
   onTestFinished(() => rmSync(root, { recursive: true }));
@@ -127,7 +140,8 @@ describe("Cilium's pod network", () => {
     ["accepts spelling out the default", {}, pool("10.0.0.0/8"), 0, 0],
   ])("%s", async (_, config, values, refusals, warnings) => {
     const observed = await observe([revision(1, "deployed", { config })], { values });
-    expect([observed.refusals.length, observed.warnings.length]).toEqual([refusals, warnings]);
+    const aboutNetwork = observed.warnings.filter((each) => each.includes("Running pods"));
+    expect([observed.refusals.length, aboutNetwork.length]).toEqual([refusals, warnings]);
   });
 
   test("is checked again before an update", async () => {
