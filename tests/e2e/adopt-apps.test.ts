@@ -44,6 +44,17 @@ test("without Pulumi's state, Helm releases and objects are adopted and then upd
     expect.soft(Object.keys(JSON.parse(secret).data)).toEqual(["kept"]);
   });
 
+  await step("a Secret from kubectl apply reaches neither a diff nor the state", async () => {
+    const metadata = { name: "manual", namespace: "kube-system" };
+    await lab.apply({ apiVersion: "v1", kind: "Secret", metadata, stringData: { a: "by-hand" } });
+    const declared = secretWith("kept: op://lab/web/kept").replace("login", "manual");
+    lab.write("apps/kube-system/manifests/manual.yaml", declared);
+    const diff = await lab.run("pulumi", "up", "--refresh", "--yes", "--skip-preview", "--diff");
+    const state = await lab.run("pulumi", "stack", "export");
+    expect.soft(diff + state).not.toContain("by-hand");
+    expect.soft(await lab.run("pulumi", "stack", "export", "--show-secrets")).toContain("by-hand");
+  });
+
   await step("an offline preview replaces no cluster-scoped custom resource", async () => {
     await lab.power("adopt-c1", "off");
     expect(await lab.preview()).not.toMatch(/to (replace|update)/);
