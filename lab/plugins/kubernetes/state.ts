@@ -53,7 +53,7 @@ export function encodeStringData({ stringData, ...object }: Values): Values {
   return { ...object, data: { ...object.data, ...Object.fromEntries(encoded) } };
 }
 
-/** Returns the live values of the declared fields, which a refresh stores as inputs (`pruneMap`). */
+/** Returns the declared fields' live values, which a refresh stores as inputs (`pruneMap`). */
 export function selectDeclared(live: Values, declared: Values): Values {
   const select = (value: unknown, shape: unknown): unknown => {
     if (Array.isArray(value) && Array.isArray(shape))
