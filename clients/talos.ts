@@ -92,6 +92,14 @@ export interface ExistingInstallation {
   readonly bootable: boolean;
 }
 
+/** What tells one machine from another. A board without SMBIOS has no serial number or UUID. */
+export interface HardwareIds {
+  /** One per network interface, in lower case. Permanent addresses, where they exist. */
+  readonly macs: readonly string[];
+  readonly serial?: string;
+  readonly uuid?: string;
+}
+
 /** A static pod that Talos has rendered from the machine config. */
 export interface StaticPod {
   readonly name: string;
@@ -144,6 +152,8 @@ export interface TalosQueries {
    * Talos is installed, and before Talos 1.14, which does not report it.
    */
   pendingInstallation(address: string): Promise<{ error?: string } | undefined>;
+  /** Reads a machine's identifiers. In maintenance mode, it uses no credentials. */
+  hardwareIds(address: string, state: "configured" | "maintenance"): Promise<HardwareIds>;
   /** Descriptions of the local physical disks, by WWID or serial number. */
   disks(address: string): Promise<Record<string, string>>;
   /** Lists the node's partitions. Rejects if Talos has not reported the STATE partition yet. */

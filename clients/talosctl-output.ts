@@ -8,6 +8,7 @@ import {
   type EtcdMember,
   type EtcdStatus,
   type ExistingInstallation,
+  type HardwareIds,
   type MachineConfigs,
   type Partition,
   plainSchematic,
@@ -272,4 +273,36 @@ export function withoutExcerpts(message: string): string {
       // Up to Talos 1.13, refusing a live change comes with a diff of the configs.
       .replace(/\bdiff:[\s\S]*/i, `diff: ${redacted}`)
   );
+}
+
+/** The spec of a `LinkStatus`. `kind` is empty for a physical interface. */
+export interface Link {
+  readonly type: string;
+  readonly kind: string;
+  readonly hardwareAddr: string;
+  readonly permanentAddr?: string;
+}
+
+/** The spec of `SystemInformation`, which Talos reads from SMBIOS. */
+export interface SystemInformation {
+  readonly serialnumber?: string;
+  readonly uuid?: string;
+}
+
+/**
+ * Extracts a machine's identifiers. It prefers permanent MAC addresses, because a bond or a config
+ * replaces the current ones.
+ */
+export function readHardwareIds(
+  links: readonly Link[],
+  system: SystemInformation | undefined,
+): HardwareIds {
+  const macs = links
+    .filter(({ type }) => type === "ether")
+    .map(({ kind, permanentAddr, hardwareAddr }) => permanentAddr || (kind ? "" : hardwareAddr));
+  return {
+    macs: [...new Set(macs.filter(Boolean))],
+    serial: system?.serialnumber?.trim() || undefined,
+    uuid: system?.uuid || undefined,
+  };
 }

@@ -30,9 +30,11 @@ import {
   type Disk,
   describePhysicalDisks,
   type Extension,
+  type Link,
   perNode,
   readEtcdMembers,
   readEtcdStatuses,
+  readHardwareIds,
   readInstallation,
   readListing,
   readPartitions,
@@ -40,6 +42,7 @@ import {
   readServices,
   readVersions,
   required,
+  type SystemInformation,
   schematicIn,
   toClientError,
 } from "./talosctl-output.ts";
@@ -201,6 +204,20 @@ export class Talosctl implements TalosClient {
     return status && status.spec.phase !== "installed"
       ? { error: status.spec.error || undefined }
       : undefined;
+  }
+
+  async hardwareIds(address: string, state: "configured" | "maintenance") {
+    const get = <T>(type: string) =>
+      state === "configured" ? this.get<T>(address, type) : this.getInMaintenance<T>(address, type);
+    const [links, [system]] = await Promise.all([
+      get<Link>("links"),
+      get<SystemInformation>("systeminformation"),
+    ]);
+    required(links[0], "network links");
+    return readHardwareIds(
+      links.map(({ spec }) => spec),
+      system?.spec,
+    );
   }
 
   async disks(address: string) {

@@ -3,6 +3,7 @@
 import { hostOf } from "../clients/address.ts";
 import type { Problem } from "./errors.ts";
 import { findNodeVersionProblem } from "./node-versions.ts";
+import { isSameIdentifier, pinKeys } from "./pin.ts";
 import type { Cluster } from "./schema.ts";
 import { findIncompatibility, minorOf, newestTalos } from "./versions.ts";
 
@@ -11,6 +12,7 @@ export function findConflicts(cluster: Cluster): Problem[] {
   return [
     ...checkUniqueness(cluster),
     ...checkMaintenanceAddresses(cluster),
+    ...checkPins(cluster),
     ...checkRoles(cluster),
     ...checkEndpoint(cluster),
     ...checkVersions(cluster),
@@ -42,6 +44,18 @@ function* checkMaintenanceAddresses({ nodes }: Cluster): Generator<Problem> {
     const { hostname } = owner;
     const detail = `is already an address of ${hostname}; remove this key from installed nodes`;
     yield { path: `nodes[${index}].maintenanceAddress`, value, detail };
+  }
+}
+
+function* checkPins({ nodes }: Cluster): Generator<Problem> {
+  for (const [index, { pin }] of nodes.entries()) {
+    for (const key of pinKeys) {
+      const value = pin?.[key];
+      const owner = nodes.slice(0, index).find((node) => isSameIdentifier(node.pin?.[key], value));
+      if (!owner) continue;
+      const detail = `already pins ${owner.hostname}; if both machines report it, pin another key`;
+      yield { path: `nodes[${index}].pin.${key}`, value, detail };
+    }
   }
 }
 

@@ -4,6 +4,7 @@ import { hostPort } from "../clients/address.ts";
 import { apiServerPort } from "../clients/credentials.ts";
 import type { Extension } from "./extensions.ts";
 import { projectRoot } from "./paths.ts";
+import { type Pin, suggestPin } from "./pin.ts";
 import { schemaComment } from "./project.ts";
 import { type Node, parseCluster, type Role } from "./schema.ts";
 import { toPulumiConfig } from "./stack-config.ts";
@@ -50,6 +51,8 @@ export interface Machine {
   readonly disks: readonly Disk[];
   /** The MAC address of the interface that has `address`. */
   readonly mac: string;
+  /** What it could be pinned by, as it reports it. `mac` is only set if it is permanent. */
+  readonly identifiers: Pin;
   /** The schematic of the image that it booted. */
   readonly image: { customization?: { systemExtensions?: { officialExtensions?: string[] } } };
   readonly extensions: readonly Extension[];
@@ -170,11 +173,15 @@ function settingsOf({ name, nodes, vip, versions, secrets }: NewStack, sharesSch
   const folder = `stacks/${name}`;
   const entries = nodes.map(({ hostname, role, machine, disk, staticAddress }) => {
     const address = staticAddress ?? machine.address;
+    const others = nodes.flatMap((node) =>
+      node.machine === machine ? [] : node.machine.identifiers,
+    );
     return {
       hostname,
       role,
       address,
       maintenanceAddress: address === machine.address ? undefined : machine.address,
+      pin: suggestPin(machine.identifiers, others),
       arch: machine.arch === "amd64" ? undefined : machine.arch,
       installDisk: selectorOf(disk, machine.disks),
       schematic: sharesSchematic ? undefined : `${folder}/schematics/${hostname}.yaml`,
@@ -201,6 +208,9 @@ function formatStackFile(settings: object, { name, nodes }: NewStack): string {
     const entry = document.getIn(["config", "phoebe:nodes", index]) as YAMLMap;
     entry.commentBefore = ` ${machine.title}`;
     (entry.get("installDisk", true) as Scalar).comment = ` ${describeDisk(disk)}`;
+    // Pulumi's YAML parser takes more texts for numbers than ours does, such as 2024_0117.
+    const serial = entry.getIn(["pin", "serial"], true) as Scalar | undefined;
+    if (serial) serial.type = "QUOTE_DOUBLE";
   }
   return (
     schemaComment(projectRoot, `Pulumi.${name}.yaml`, "phoebe") +

@@ -8,6 +8,7 @@ import { z } from "zod";
 import { normalizeAddress } from "../clients/address.ts";
 import { findConflicts } from "./cluster-checks.ts";
 import { ConfigError, parseWith } from "./errors.ts";
+import { pinSchema } from "./pin.ts";
 import { minorPattern, versionPattern } from "./versions.ts";
 
 /** The Image Factory that Sidero Labs hosts. */
@@ -85,6 +86,13 @@ const nodeSchema = z.strictObject(
       .describe(
         "The address that the machine has in maintenance mode, usually from DHCP, if it differs " +
           "from `address`. The first config is sent there, and must assign `address`.",
+      ),
+    pin: pinSchema
+      .optional()
+      .describe(
+        "Identifies the node's machine. If the machine at the address lacks any of these " +
+          "identifiers, the run stops before it changes anything. This guards against " +
+          "mistakes, not against an impostor.",
       ),
     installDisk: z
       .union([disk, diskSelector], { error: diskError })

@@ -37,7 +37,7 @@ export interface DerivedStack {
 }
 
 /** The keys of a node's entry that apply only to the real machine. */
-const realNodeKeys = ["maintenanceAddress", "platform"];
+const realNodeKeys = ["maintenanceAddress", "pin", "platform"];
 
 /**
  * Adapts a stack to the lab in `folder`. It writes nothing.

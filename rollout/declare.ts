@@ -72,6 +72,7 @@ function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
     installerImage: node.installerImage,
     kexec: node.reboot === "kexec",
     paused: node.paused,
+    ...(node.pin && { pin: node.pin }),
     generation: node.generation,
     installDisk: typeof installDisk === "string" ? installDisk : JSON.stringify(installDisk),
     machineConfig,

@@ -1,4 +1,5 @@
 /** The desired state from the user's files, as plain data that can be passed to a subprocess. */
+import type { Pin } from "../config/pin.ts";
 import type { Role } from "../config/schema.ts";
 
 /** A declared node's name, addresses and role. */
@@ -20,6 +21,8 @@ export interface NodeImage extends NodeRef {
   readonly kexec: boolean;
   /** Whether the user has excluded the node from all changes. */
   readonly paused: boolean;
+  /** The identifiers that its machine has to report. */
+  readonly pin?: Pin;
 }
 
 /** A node's complete declaration. It holds secrets. */

@@ -6,7 +6,7 @@ import pMap from "p-map";
 import { hostOf } from "../clients/address.ts";
 import { ClientError, failedAs, RetryableError } from "../clients/errors.ts";
 import type { KubernetesNode } from "../clients/kubernetes-types.ts";
-import type { Probe, SystemState } from "../clients/talos.ts";
+import type { HardwareIds, Probe, SystemState } from "../clients/talos.ts";
 import { changesBetween, endpointIn, roleIn } from "../config/machine-config.ts";
 import { explainUnreachable } from "./addresses.ts";
 import { isUnverified } from "./annotations.ts";
@@ -14,6 +14,7 @@ import type { ReadContext } from "./context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "./declared.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
 import { findNode, hasRegistered, listNodes, readyApiServer, whyNotReady } from "./kubernetes.ts";
+import { readPinnedHardware } from "./pin.ts";
 import { mayProbe } from "./probe-subnet.ts";
 import { attempt, orUnknown } from "./wait.ts";
 
@@ -53,6 +54,8 @@ export interface ConfiguredNode extends SystemState {
   readonly state: "configured";
   /** Absent for a Ready node that runs what is declared. */
   readonly details?: NodeDetails;
+  /** Only read for a node with a pin. */
+  readonly hardware?: HardwareIds;
 }
 
 /** A node that does not answer, is shutting down, or gives contradictory answers. */
@@ -63,13 +66,15 @@ export interface UnreachableNode {
   readonly movesFrom?: string;
 }
 
-/** A machine without a config. Nothing but its address says which node it is. */
+/** A machine without a config. Only its address and its hardware say which node it is. */
 interface MaintenanceNode {
   readonly state: "maintenance";
   /** Set if the machine was found at the node's `maintenanceAddress`. */
   readonly address?: string;
   /** Whether both of the node's addresses answer in maintenance mode. */
   readonly isAmbiguous?: boolean;
+  /** Only read for a node with a pin. */
+  readonly hardware?: HardwareIds;
 }
 
 /** What was found at a declared node's address. */
@@ -256,10 +261,11 @@ export async function addDetails(
   const entries = await pMap(
     nodes,
     async (node): Promise<[string, ObservedNode]> => {
-      const observedNode = basics.nodes.get(node.hostname) as ObservedNode;
+      const found = basics.nodes.get(node.hostname) as ObservedNode;
       const kubeNode = nodeObjectOf(basics, node);
-      if (observedNode.state === "unreachable")
-        return [node.hostname, await explainUnreachable(context, node, observedNode, kubeNode)];
+      if (found.state === "unreachable")
+        return [node.hostname, await explainUnreachable(context, node, found, kubeNode)];
+      const observedNode = node.pin ? await addHardware(context, node, found) : found;
       if (observedNode.state !== "configured" || !needsDetails(node, observedNode, kubeNode))
         return [node.hostname, observedNode];
 
@@ -284,6 +290,19 @@ export async function addDetails(
     controlPlane.every((state) => state === "configured" || state === "maintenance");
   const isDown = api.state === "unknown" && canAskTalos && (await areAllApiServersDown(context));
   return { nodes: states, api: isDown ? { ...api, state: "down" } : api };
+}
+
+/** A machine that cannot be compared with its pin counts as unreachable, so it gets no work. */
+async function addHardware(
+  context: ReadContext,
+  node: NodeToObserve,
+  found: ObservedNode,
+): Promise<ObservedNode> {
+  if (found.state !== "maintenance" && found.state !== "configured") return found;
+  const hardware = await attempt(readPinnedHardware(context, node, found));
+  return hardware instanceof RetryableError
+    ? unreachable(`its pin cannot be checked: ${hardware.message}`)
+    : { ...found, hardware };
 }
 
 /** A node's Node object; undefined if there is none, or if the API did not answer. */

@@ -30,6 +30,7 @@ import {
   runsOtherImage,
 } from "./observe.ts";
 import { changedOsSettings } from "./os-settings.ts";
+import { findPinRefusal } from "./pin.ts";
 import {
   findDeclaredDrift,
   findImageDrift,
@@ -83,6 +84,9 @@ const emptyPlan: NodePlan = { tasks: [], refusals: [], blocked: [], warnings: []
 /** Plans a node's tasks, without side effects. A refused or blocked node has none. */
 export function planNode(node: NodeSpec, inputs: PlanInputs): NodePlan {
   const observedNode = inputs.observed.nodes.get(node.hostname) as ObservedNode;
+  const wrongMachine = "hardware" in observedNode && findPinRefusal(node, observedNode);
+  if (wrongMachine) return { ...emptyPlan, refusals: [wrongMachine] };
+
   switch (observedNode.state) {
     case "unreachable":
       if (observedNode.movesFrom)

@@ -174,8 +174,8 @@ function orderSteps(declared: Declared, isNewCluster: boolean): OrderedStep[] {
 }
 
 function talosStep(spec: NodeSpec): Omit<OrderedStep, "after"> {
-  const { talosVersion, schematicId, installerImage, kexec, paused } = spec;
-  const node = { ...refOf(spec), talosVersion, schematicId, installerImage, kexec, paused };
+  const { talosVersion, schematicId, installerImage, kexec, paused, pin } = spec;
+  const node = { ...refOf(spec), talosVersion, schematicId, installerImage, kexec, paused, pin };
   return { name: `${node.hostname}-talos`, input: { kind: "talos", node } };
 }
 

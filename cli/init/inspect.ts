@@ -4,7 +4,7 @@ import { isIP } from "node:net";
 import { parse } from "yaml";
 import { UserError } from "../../clients/errors.ts";
 import type { Talosctl } from "../../clients/talosctl.ts";
-import { parseServerArch } from "../../clients/talosctl-output.ts";
+import { parseServerArch, type SystemInformation } from "../../clients/talosctl-output.ts";
 import { type Extension, extensionsFor } from "../../config/extensions.ts";
 import type { Disk, Machine, Volume } from "../../config/new-stack.ts";
 import { minorOf } from "../../config/versions.ts";
@@ -12,7 +12,7 @@ import { minorOf } from "../../config/versions.ts";
 /** The fields that phoebe reads, by Talos resource type. Boards without SMBIOS omit many. */
 interface Specs {
   version: { version: string };
-  systeminformation: { manufacturer?: string; productName?: string };
+  systeminformation: SystemInformation & { manufacturer?: string; productName?: string };
   processors: { manufacturer?: string; productName?: string; coreCount?: number };
   memorymodules: { sizeMiB?: number };
   disks: Omit<Disk, "volumes">;
@@ -64,13 +64,16 @@ export async function inspectMachine(
     talos.maintenance(address, ["version"]).then(parseServerArch),
   ]);
   const schematic = resources.extensions.find(({ metadata }) => metadata.name === "schematic");
+  const { permanentMac, ...network } = findInterface(resources, address);
+  const [system] = resources.systeminformation;
   return {
     address,
     arch,
     talosVersion: checkVersion(resources, address, talosContract),
     title: describeHardware(resources) || arch,
     disks: physicalDisks(resources),
-    ...findInterface(resources, address),
+    ...network,
+    identifiers: { mac: permanentMac, serial: system?.serialnumber, uuid: system?.uuid },
     image: parse(schematic?.metadata.extraInfo ?? "") ?? {},
     extensions: suggestExtensions(resources),
   };
@@ -131,6 +134,8 @@ function findInterface({ addresses, links, routes, resolvers }: Resources, addre
     .find(({ gateway = "" }) => isIP(gateway) === isIP(address));
   return {
     mac: link.permanentAddr || link.hardwareAddr,
+    // An interface without one may get a random address at each boot.
+    permanentMac: link.permanentAddr,
     network: assigned.address,
     gateway: defaultRoute?.gateway,
     nameservers: resolvers[0]?.dnsServers ?? [],

@@ -22,6 +22,7 @@ import {
 } from "../etcd.ts";
 import { identify, locate } from "../observe.ts";
 import { changedOsSettings } from "../os-settings.ts";
+import { assertPinnedMachine } from "../pin.ts";
 import { otherClusterMessage } from "../plan-node.ts";
 import type { Operation } from "../plan-types.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
@@ -36,7 +37,8 @@ const oldestUpgradableTalos = "v1.12";
  *
  * @returns `installing` if Talos is being installed, or `started` if an existing installation was
  *   booted, which may still need an upgrade.
- * @throws {RolloutError} If the disk cannot be reused, or etcd cannot accept another member.
+ * @throws {RolloutError} If the machine is not the pinned one, its disk cannot be reused, or etcd
+ *   cannot accept another member.
  */
 export async function installNode(
   context: Context,
@@ -287,6 +289,8 @@ function sendFirstConfig(
   let wasSent = false;
   return waitFor(context, `${nameOf(node)} to take its first config`, async () => {
     if (wasSent && (await identify(context, node)).state === "configured") return;
+    // Another machine may have taken the address since the plan, or since the last attempt.
+    await assertPinnedMachine(context, node, { state: "maintenance", address });
     wasSent = true;
     await sendConfigOnce(context, { ...node, address }, config, { mode: "maintenance" });
   });

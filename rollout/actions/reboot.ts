@@ -8,6 +8,7 @@ import { isControlPlane, type NodeSpec, nameOf } from "../declared.ts";
 import { findNode, listNodes, whyNotReady, withApi } from "../kubernetes.ts";
 import { assertHealthyAndSettingsApplied } from "../node-health.ts";
 import { mayHaveJoined, nodeObjectOf, observe } from "../observe.ts";
+import { findPinRefusal } from "../pin.ts";
 import { otherClusterMessage } from "../plan-node.ts";
 import { describeWrongMachine } from "../plan-node-checks.ts";
 import { trackNode } from "../progress/events.ts";
@@ -137,6 +138,8 @@ async function readTarget(context: Context, node: NodeSpec, peers: Target["peers
 
   const hostname = observedNode.details?.hostname ?? "";
   if (hostname !== node.hostname) throw refuse(describeWrongMachine(node.address, hostname));
+  const pinRefusal = findPinRefusal(node, observedNode);
+  if (pinRefusal) throw refuse(pinRefusal);
   // The role decides which gates apply.
   if (roleIn(observedNode.active) !== node.role) throw refuse("its role is not the declared one");
 

@@ -8,6 +8,7 @@ import type { Context } from "../context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../declared.ts";
 import { isUp } from "../etcd.ts";
 import { locate } from "../observe.ts";
+import { assertPinnedMachine, type PinnedNode } from "../pin.ts";
 import { otherClusterMessage } from "../plan-node.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../wait.ts";
 
@@ -39,19 +40,22 @@ export interface IdentifiedMachine {
  * Confirms a machine's identity, and reads its config and partitions. Returns undefined for a
  * machine in maintenance mode.
  *
- * @throws {RolloutError} If the machine at the address is another node, or another cluster's.
+ * @throws {RolloutError} If the machine at the address is another node, another cluster's, or not
+ *   the pinned one.
  * @throws {RetryableError} If that cannot be determined.
  */
 export async function readIdentifiedMachine(
   context: Context,
-  node: NodeRef,
+  node: PinnedNode,
 ): Promise<IdentifiedMachine | undefined> {
   const { talos } = context;
   const observedNode = await locate(context, node);
-  if (observedNode.state === "maintenance") return undefined;
   if (observedNode.state === "unreachable") throw new RetryableError(observedNode.reason);
   if (observedNode.state === "foreign")
     throw new RolloutError(`${nameOf(node)} was not reset: ${otherClusterMessage}.`);
+  // In maintenance mode too: another machine there is no evidence that the node's data is gone.
+  await assertPinnedMachine(context, node, observedNode);
+  if (observedNode.state === "maintenance") return undefined;
 
   const bootId = await talos.bootId(node.address);
   const [hostname, [status], partitions] = await Promise.all([
@@ -148,7 +152,7 @@ export const systemPartitionsOf = ({ partitions }: Pick<IdentifiedMachine, "part
  */
 export function sendWipe(
   context: Context,
-  node: NodeRef,
+  node: PinnedNode,
   wipe: { readonly partitions: readonly Partition[]; readonly bootId?: string },
   recheckSafety?: () => Promise<unknown>,
 ): Promise<void> {

@@ -66,12 +66,17 @@ test("new machines become a cluster", async () => {
     const { exitCode, all } = await init(...answers);
     expect([exitCode, all]).toEqual([0, expect.stringContaining("Next: phoebe lab --stack table")]);
     const { config } = parse(readFileSync(stackFile, "utf8")) as {
-      config: Record<string, { installDisk: string }[]>;
+      config: Record<string, { installDisk: string; pin?: object }[]>;
     };
     expect(config["phoebe:nodes"]?.map(({ installDisk }) => installDisk)).toEqual([
       'disk.serial == "S64DNL0T824555N"',
       'disk.serial == "50026B76856F1A9C"',
       'disk.serial == "0x5b2d7a11"',
+    ]);
+    expect(config["phoebe:nodes"]?.map(({ pin }) => pin)).toEqual([
+      { mac: "48:21:0b:3a:5c:01", serial: "GEAN31500A1B" },
+      { mac: "7c:83:34:b8:20:7e", serial: "SER5800H2203" },
+      { mac: "dc:a6:32:0f:11:42" },
     ]);
     expect(readFileSync(join(folder, "patches/nodes/table-1/network.yaml"), "utf8")).toMatch(
       /127.142.0.11\/24.*gateway: 127.142.0.1\n.*nameservers:\s+- address: 127.142.0.1\n/s,

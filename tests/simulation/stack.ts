@@ -1,4 +1,5 @@
 /** A simulated stack file with its patches. */
+import type { Pin } from "../../config/pin.ts";
 import type { Role } from "../../config/schema.ts";
 import {
   type Declared,
@@ -15,6 +16,7 @@ export interface StackNode {
   hostname: string;
   address: string;
   maintenanceAddress?: string;
+  pin?: Pin;
   role: Role;
   paused: boolean;
   /** Overrides the stack's version. */
@@ -93,6 +95,7 @@ export class Stack {
       hostname,
       address,
       maintenanceAddress: this.node(hostname).maintenanceAddress,
+      pin: this.node(hostname).pin,
       role,
       paused,
       generation,

@@ -49,6 +49,8 @@ export class Machine {
   readonly address: string;
   /** If set, the machine answers at this address instead of `address` until it has a config. */
   dhcpAddress?: string;
+  /** Its serial number. A test changes it to put other hardware at the address. */
+  serial?: string;
   readonly faults = new Set<MachineFault>();
   /** The time of the last injected fault or manual change. */
   faultedAt = 0;

@@ -134,6 +134,14 @@ class FakeTalosQueries implements TalosQueries {
     );
   }
 
+  hardwareIds(address: string, state: "configured" | "maintenance") {
+    return this.process.call(this.callName("hardwareIds", address), () => {
+      const { serial } =
+        state === "configured" ? this.connect(address) : this.connectInsecurely(address);
+      return { macs: [], serial };
+    });
+  }
+
   disks(address: string) {
     return this.query("disks", address, ({ hasDataDisk }) => ({
       system: "/dev/sda",

@@ -61,6 +61,7 @@ describe("init", () => {
     arch: "amd64",
     title: "NUC",
     mac: "02:00:00:00:00:01",
+    identifiers: {},
     nameservers: [],
     image: {},
     extensions: [],

@@ -221,3 +221,36 @@ test("without metadata, the platform comes from kernel arguments, and has no def
   mockTalosctl();
   await expect(talos.platform(c1)).rejects.toThrow("platform");
 });
+
+describe("a machine's identifiers", () => {
+  const link = (hardwareAddr: string, permanentAddr: string, kind = "") => ({
+    type: "ether",
+    kind,
+    hardwareAddr,
+    permanentAddr,
+  });
+  const [first, second, third] = ["02:00:00:00:00:01", "02:00:00:00:00:02", "02:00:00:00:00:03"];
+
+  test("have each physical interface's own MAC address, even in a bond", async () => {
+    mockTalosctl({
+      "get links": resources({
+        lo: { ...link("00:00:00:00:00:00", ""), type: "loopback" },
+        bond0: link(first, "", "bond"),
+        eth0: link(first, first),
+        eth1: link(first, second),
+        usb0: link(third, ""),
+        lxc1: link("02:00:00:00:00:09", "", "veth"),
+      }),
+    });
+    expect(await talos.hardwareIds(c1, "configured")).toEqual({ macs: [first, second, third] });
+  });
+
+  test("are read without credentials in maintenance mode", async () => {
+    mockTalosctl({
+      "get links": resources({ eth0: link(first, first) }),
+      "get systeminformation": resources({ system: { serialnumber: "S1 ", uuid: "u" } }),
+    });
+    expect(await talos.hardwareIds(c1, "maintenance")).toMatchObject({ serial: "S1", uuid: "u" });
+    expect(lastCommand()).toContain("--insecure");
+  });
+});

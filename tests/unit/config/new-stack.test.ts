@@ -94,6 +94,7 @@ const machine = (number: number, other: Partial<Machine> = {}): Machine => ({
   title: `machine ${number}`,
   disks: [disk("nvme0n1")],
   mac: `02:00:00:00:00:0${number}`,
+  identifiers: { mac: `02:00:00:00:00:0${number}` },
   image: {},
   extensions: [{ name: "siderolabs/i915", why: "its GPU" }],
   ...other,
@@ -168,6 +169,23 @@ describe("the generated stack is valid", () => {
       "ee21ef4a5ef808a9b7484cc0dda0f25075021691c8c09a276591eedb638ea1f9",
     );
   });
+});
+
+test("each node is pinned by the identifiers that tell its machine from the others", async () => {
+  const uuid = "4c4c4544-0051-3510-8052-b4c04f4d3732";
+  const machines = [
+    machine(1, { identifiers: { mac: "02:00:00:00:00:01", serial: "0042", uuid } }),
+    machine(2, { identifiers: { mac: "02:00:00:00:00:02", serial: "MINI-PC-1" } }),
+    machine(3, { identifiers: { mac: "", serial: "mini-pc-1" } }),
+    machine(4, { identifiers: { mac: "02:00:00:00:00:04", serial: "Default string" } }),
+  ];
+  const answers = await askQuestions(machines, { stack: "unused", vip: "10.0.0.8" });
+  expect((await generateAndRead(answers)).nodes.map(({ pin }) => pin)).toEqual([
+    { mac: "02:00:00:00:00:01", serial: "0042", uuid },
+    { mac: "02:00:00:00:00:02" },
+    undefined,
+    { mac: "02:00:00:00:00:04" },
+  ]);
 });
 
 describe("static addresses", () => {

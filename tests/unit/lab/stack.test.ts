@@ -45,6 +45,11 @@ describe("the lab's stack file", () => {
     expect({ ...cluster, ...cluster.nodes[0] }.platform).toBe("metal");
   });
 
+  test("pins no real machine", () => {
+    const { text } = derive({ nodes: [{ ...c1, pin: { serial: "GEAN31500A1B" } }] });
+    expect(text).not.toContain("GEAN31500A1B");
+  });
+
   test("names no IPv6 or DHCP address of a real machine", () => {
     const nodes = [{ ...c1, address: "fd00::11", maintenanceAddress: "10.0.0.99" }];
     const { cluster, text } = derive({ nodes });
