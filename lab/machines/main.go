@@ -29,12 +29,14 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/mod/semver"
 	"golang.org/x/sync/singleflight"
 	"golang.org/x/sys/unix"
 
 	"phoebe.dev/lab/machines/endpoint"
 	"phoebe.dev/lab/machines/factory"
 	"phoebe.dev/lab/machines/machine"
+	"phoebe.dev/lab/machines/owner"
 )
 
 // labConfig is the part of lab.json that the simulator reads.
@@ -148,8 +150,8 @@ func serve(ctx context.Context, folder string) error {
 	go func() { _ = http.Serve(control, s.controlHandler(shutdown)) }()
 
 	// LAB_OWNER is the PID of a process, such as a test, that the lab must not outlive.
-	if owner, err := strconv.Atoi(os.Getenv("LAB_OWNER")); err == nil {
-		go afterProcessExit(owner, shutdown)
+	if pid, err := strconv.Atoi(os.Getenv("LAB_OWNER")); err == nil {
+		go afterProcessExit(pid, shutdown)
 	}
 
 	log.Printf("ready: Image Factory at %s", config.Factory)
@@ -181,7 +183,7 @@ func readConfig(folder string) (config labConfig, err error) {
 // listen retries for five seconds, because a lab that was just killed may still hold the address.
 func listen(network, address string) (listener net.Listener, err error) {
 	for range 50 {
-		if listener, err = net.Listen(network, address); !errors.Is(err, syscall.EADDRINUSE) {
+		if listener, err = owner.Listen(network, address); !errors.Is(err, syscall.EADDRINUSE) {
 			return listener, err
 		}
 
@@ -270,6 +272,11 @@ func (s *simulator) backends() []endpoint.Backend {
 // ensureKubernetes returns the folder of a Kubernetes version's executables, and downloads or
 // builds them if necessary. Concurrent callers share one build.
 func (s *simulator) ensureKubernetes(ctx context.Context, version string) (string, error) {
+	// The version is an image tag from a machine config, and becomes a path and an argument.
+	if !semver.IsValid(version) {
+		return "", fmt.Errorf("%q is not a version of Kubernetes", version)
+	}
+
 	folder := filepath.Join(s.config.Tools, "kubernetes-"+version)
 	if _, err := os.Stat(filepath.Join(folder, "kubectl")); err == nil { // kubectl is written last
 		return folder, nil

@@ -3,7 +3,6 @@ package controlplane
 import (
 	"maps"
 	"net/netip"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -25,19 +24,42 @@ var (
 	urlHost = regexp.MustCompile(`://(\[[^\]]*\]|[^:/,;]*)`)
 )
 
+var (
+	// plainValue allows a slash only after a letter or a digit, which rules out absolute paths.
+	plainValue = regexp.MustCompile(`^([a-zA-Z0-9]/|[\w ,.:;=*+#\[\]-])*$`)
+	// otherSlashes are those of a URL's scheme and of an IPv6 prefix, such as fd00::/108.
+	otherSlashes = regexp.MustCompile(`\bhttps?://|::/\d+(,|$)`)
+)
+
+// isConfined reports whether a value, if a program takes it for a path, stays inside the program's
+// working directory. That is empty, so the flag cannot name a file or a command, whatever it means.
+func isConfined(value string) bool {
+	return plainValue.MatchString(otherSlashes.ReplaceAllString(value, ",")) &&
+		!strings.Contains(value, "..")
+}
+
 // merge adds the machine config's extraArgs. The programs run directly on the user's computer, so
-// every address becomes the node's loopback address, and paths on the node are left out.
+// every address becomes the node's loopback address, and only confined values are passed on. Flags
+// are not selected by name, because the programs should reject those that they do not know.
 func (a arguments) merge(extra map[string][]string, node netip.Addr) {
-	for key, values := range extra {
+	for name, given := range extra {
+		// A program splits "--name=value" at the first "=", which may be part of the name.
+		key, _, _ := strings.Cut(name, "=")
+
+		var values []string
+		for _, value := range given {
+			values = append(values, strings.TrimPrefix(name+"="+value, key+"="))
+		}
+
 		// Kubernetes accepts underscores in flag names.
 		switch flag := strings.ReplaceAll(key, "_", "-"); {
 		case flag == "bind-address" || flag == "advertise-address":
 			a[key] = []string{node.String()}
+		case slices.ContainsFunc(values, func(value string) bool { return !isConfined(value) }):
+			// Left out. It is usually a path that exists only on a real node.
 		case urlFlags.MatchString(flag):
 			urls := urlHost.ReplaceAllString(strings.Join(values, ","), "://"+node.String())
 			a[key] = []string{strings.Join(uniqueItems(urls), ",")}
-		case flag == "config-file" || slices.ContainsFunc(values, filepath.IsAbs):
-			// Left out: the path exists only on a real node.
 		case slices.Contains(additiveFlags, key):
 			a.add(key, values)
 		default:

@@ -62,3 +62,42 @@ func TestExtraArgsLeaveOutPathsOnTheNode(t *testing.T) {
 	}, netip.MustParseAddr("127.6.0.1"))
 	require.Equal(t, []string{"--data-dir=/lab/etcd"}, args.list())
 }
+
+func merged(flag, value string) []string {
+	args := arguments{}
+	args.merge(map[string][]string{flag: {value}}, netip.MustParseAddr("127.6.0.1"))
+
+	return args.list()
+}
+
+func TestExtraArgsCannotLeaveTheWorkingDirectory(t *testing.T) {
+	for _, test := range [][2]string{
+		{"kubeconfig", "../../tmp/kubeconfig"},
+		{"authentication_kubeconfig", "a/../../kubeconfig"},
+		{"kubeconfig=/tmp/kube", "config"},
+		{"flex-volume-plugin-dir", ".."},
+		{"tls-sni-cert-key", "a.crt,/tmp/a.key"},
+		{"log-outputs", `"/tmp/log"`},
+		{"log-outputs", "file:///tmp/log"},
+		{"log-outputs", "file:%2Ftmp%2Flog"},
+		{"log-outputs", "http:///tmp/log"},
+		{"listen-metrics-urls", "unix:///tmp/socket"},
+		{"listen-metrics-urls", "http://user:password@0.0.0.0:2381"},
+	} {
+		require.Empty(t, merged(test[0], test[1]), test)
+	}
+}
+
+func TestOrdinaryExtraArgsArePassedOn(t *testing.T) {
+	for flag, value := range map[string]string{
+		"audit-log-path":           "-",
+		"feature-gates":            "ImageVolume=true,UserNamespacesSupport=true",
+		"oidc-groups-prefix":       "oidc:",
+		"oidc-issuer-url":          "https://auth.example.org:8443/application/o/kubernetes/",
+		"runtime-config":           "api/all=true,resource.k8s.io/v1beta1=false",
+		"service-cluster-ip-range": "fd00:43::/108,10.43.0.0/16",
+		"vmodule":                  "garbage*=4",
+	} {
+		require.Equal(t, []string{"--" + flag + "=" + value}, merged(flag, value))
+	}
+}

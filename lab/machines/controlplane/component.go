@@ -22,10 +22,11 @@ type Pod struct {
 	Annotations map[string]string
 }
 
-// renderedPod is a static pod together with the environment and files that its process needs.
+// renderedPod is a static pod together with the files that its process needs.
 type renderedPod struct {
 	Pod
 
+	// env only makes the pod restart. The process does not get it: LD_PRELOAD could name any file.
 	env []string
 	// files and certificates are written to the component's folder, by name.
 	files        map[string]string
@@ -77,6 +78,7 @@ func (c *ControlPlane) newComponent(
 	}
 	created.name = name
 	created.logDir = c.LogDir
+	created.workDir = filepath.Join(created.dir, "work")
 	created.status = Status{Name: name, State: Preparing}
 	created.dependency = dependency
 
@@ -133,7 +135,7 @@ func (c *component) command(
 	}
 
 	return command{
-		path: filepath.Join(folder, c.name), arguments: pod.Command[1:], env: pod.env, pod: pod.Pod,
+		path: filepath.Join(folder, c.name), arguments: pod.Command[1:], pod: pod.Pod,
 	}, nil
 }
 

@@ -25,6 +25,7 @@ func TestCrashesCountOnlyWhileTheDependencyIsHealthy(t *testing.T) {
 		p := &program{
 			name:       "crashing",
 			logDir:     t.TempDir(),
+			workDir:    t.TempDir(),
 			dependency: &program{status: Status{Healthy: healthy}},
 			check:      func(context.Context) error { return errors.New("unhealthy") },
 			prepare: func(context.Context) (command, error) {

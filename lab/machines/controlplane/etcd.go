@@ -50,6 +50,7 @@ func newEtcd(c *ControlPlane) (*etcd, error) {
 	e.program = program{
 		name:    "etcd",
 		logDir:  c.LogDir,
+		workDir: filepath.Join(e.dir, "work"),
 		status:  Status{Name: "etcd", State: Preparing},
 		prepare: e.command,
 		check:   e.checkHealth,

@@ -87,9 +87,19 @@ func (c *ControlPlane) apiServerArguments(cfg config.Config, dir string) argumen
 	}
 }
 
+// configurablePlugins are the admission plugins whose settings name no file. A webhook's name a
+// kubeconfig, which can run a command.
+var configurablePlugins = []string{
+	"EventRateLimit", "PodNodeSelector", "PodSecurity", "PodTolerationRestriction", "ResourceQuota",
+}
+
 func admissionConfig(cfg config.Config) map[string]any {
 	plugins := []any{}
 	for _, plugin := range cfg.K8sAdmissionControlPluginConfigs() {
+		if !slices.Contains(configurablePlugins, plugin.Name()) {
+			continue
+		}
+
 		plugins = append(plugins, map[string]any{
 			"name": plugin.Name(), "configuration": plugin.Configuration(),
 		})
@@ -197,6 +207,7 @@ func (c *ControlPlane) renderScheduler(cfg config.Config, dir string) (*rendered
 
 	settings := map[string]any{}
 	maps.Copy(settings, scheduler.Config())
+	delete(settings, "extenders") // they name key files, and none runs in the lab
 
 	settings["apiVersion"] = "kubescheduler.config.k8s.io/v1"
 	settings["kind"] = "KubeSchedulerConfiguration"

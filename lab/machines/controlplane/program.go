@@ -69,17 +69,17 @@ var goRuntimeSettings = []string{"GOMAXPROCS=1", "GOGC=200", "GODEBUG=tlsmlkem=0
 
 // command describes how to start a process.
 type command struct {
-	path           string
-	arguments, env []string
-	pod            Pod
+	path      string
+	arguments []string
+	pod       Pod
 }
 
-// build returns an unstarted process that writes to log and stops when ctx is canceled.
-func (c command) build(ctx context.Context, log *os.File) *exec.Cmd {
+// build returns an unstarted process that runs in dir, writes to log and stops with ctx.
+func (c command) build(ctx context.Context, dir string, log *os.File) *exec.Cmd {
 	process := exec.CommandContext(ctx, c.path, c.arguments...)
-	process.Env = slices.Concat(goRuntimeSettings, c.env)
+	process.Dir = dir
 	// An unreachable proxy keeps requests, such as those to an OIDC issuer, off the real network.
-	process.Env = append(process.Env, "PATH="+os.Getenv("PATH"),
+	process.Env = append(slices.Clone(goRuntimeSettings), "PATH="+os.Getenv("PATH"),
 		"HTTPS_PROXY=http://127.0.0.1:9", "HTTP_PROXY=http://127.0.0.1:9", "NO_PROXY=127.0.0.0/8")
 	process.Stdout, process.Stderr = log, log
 	process.Cancel = func() error { return process.Process.Signal(syscall.SIGTERM) }
@@ -94,6 +94,8 @@ func (c command) build(ctx context.Context, log *os.File) *exec.Cmd {
 type program struct {
 	name   string
 	logDir string
+	// workDir is emptied before each start, so that a relative path in a flag leads nowhere.
+	workDir string
 	// prepare returns the command for each start, or an error that says what it is waiting for.
 	prepare func(context.Context) (command, error)
 	check   func(context.Context) error
@@ -146,6 +148,12 @@ func (p *program) runOnce(ctx context.Context) time.Duration {
 		return pollPeriod
 	}
 
+	if err := errors.Join(os.RemoveAll(p.workDir), os.MkdirAll(p.workDir, 0o700)); err != nil {
+		p.setState(Failed, err.Error())
+
+		return restartDelay
+	}
+
 	log, err := os.OpenFile(
 		filepath.Join(p.logDir, p.name+".log"), os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600,
 	)
@@ -159,7 +167,7 @@ func (p *program) runOnce(ctx context.Context) time.Duration {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	process := c.build(ctx, log)
+	process := c.build(ctx, p.workDir, log)
 
 	// Pdeathsig fires when the starting thread exits, so keep this one until the process is done.
 	runtime.LockOSThread()

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"phoebe.dev/lab/machines/owner"
 )
 
 const dialTimeout = 2 * time.Second
@@ -45,7 +47,7 @@ func (p *proxy) setServers(servers []netip.AddrPort) {
 
 		log.Printf("%s: stopped forwarding", p.address)
 	case len(servers) > 0 && p.listener == nil:
-		listener, err := net.Listen("tcp", p.address.String())
+		listener, err := owner.Listen("tcp", p.address.String())
 		if err != nil { // the machines keep running, as with a broken load balancer
 			log.Printf("%s: %v", p.address, err)
 

@@ -31,6 +31,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"phoebe.dev/lab/machines/controlplane"
+	"phoebe.dev/lab/machines/owner"
 )
 
 // server implements the Talos API for one boot. Its methods are in the api_*.go files. Calls that
@@ -82,7 +83,7 @@ func (t *runningTalos) serveAPI(ctx context.Context) {
 			continue
 		}
 
-		listener, err := net.Listen(
+		listener, err := owner.Listen(
 			"tcp", netip.AddrPortFrom(t.Address, constants.ApidPort).String(),
 		)
 		if err != nil {
