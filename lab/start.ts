@@ -1,5 +1,5 @@
 /** Starts, stops and resets a lab. Callers hold its lock (`withLabLock`). */
-import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { writeAtomically } from "../config/files.ts";
@@ -61,7 +61,9 @@ export async function startLab(folder: string, options: StartOptions): Promise<S
   const snapshot = options.snapshot && resolve(options.snapshot);
   if (snapshot) await prepareForSnapshot(folder, stack, snapshot);
 
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  mkdirSync(folder, { recursive: true });
+  // The folder holds decrypted settings, and building the tools may have created it already.
+  chmodSync(folder, 0o700);
   const standInPlugins = await prepareTools(folder, cluster.kubernetesVersion);
   await packCharts(cluster, declared.settings);
   const { snapshotStackSettings = declared.settings } = options;
