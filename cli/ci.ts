@@ -1,22 +1,15 @@
 /** `phoebe ci`: the steps of a pull request pipeline. They exchange files in a results folder. */
-
-import {
-  existsSync,
-  mkdirSync,
-  readFileSync,
-  readlinkSync,
-  realpathSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
 import { execa } from "execa";
 import pMap from "p-map";
 import semver from "semver";
 import { UserError } from "../clients/errors.ts";
 import { redact } from "../clients/redact.ts";
-import { findGitRoot, isInside, listFiles, locateInRepository } from "../config/git.ts";
+import { ErrorCollector } from "../config/errors.ts";
+import { findGitRoot, listFiles, locateInRepository } from "../config/git.ts";
 import { packageScript, projectRoot } from "../config/paths.ts";
+import { resolveInRepository } from "../config/reader.ts";
 import { needsPulumi, resolveSettings } from "../config/resolve-settings.ts";
 import { readStackConfig, readStackFile, stackFiles } from "../config/stack-config.ts";
 import { downloadInto } from "../lab/download.ts";
@@ -110,18 +103,17 @@ async function registerSecureSettings(name: string | undefined): Promise<void> {
 }
 
 /**
- * Refuses symbolic links that lead out of the repository. A `values.yaml` that links to the CI
- * runner's credentials would publish them in the pull request comment.
+ * Refuses symbolic links that lead out of the repository. phoebe would not read through one, but
+ * Pulumi and Node.js would, and their errors quote files. A cache could also be written through it.
  */
 function assertNoOutsideLinks(gitRoot: string): void {
-  const targetOf = (link: string) =>
-    existsSync(link) ? realpathSync.native(link) : resolve(dirname(link), readlinkSync(link));
+  const errors = new ErrorCollector();
   // Each entry is `<mode> <hash> <stage>\t<path>`, and a symbolic link has the mode 120000.
-  const links = listFiles(gitRoot, "--stage")
-    .flatMap((entry) => /^120000 .*?\t(.*)$/s.exec(entry)?.[1] ?? [])
-    .filter((file) => !isInside(gitRoot, targetOf(join(gitRoot, file))));
-  if (links.length > 0)
-    throw new UserError(`Remove the links to files outside the repository: ${links.join(", ")}`);
+  for (const entry of listFiles(gitRoot, "--stage")) {
+    const [, link] = /^120000 .*?\t(.*)$/s.exec(entry) ?? [];
+    if (link) errors.collect(() => resolveInRepository(gitRoot, link));
+  }
+  errors.throwIfAny();
 }
 
 /** Runs a program, shows its output and saves it as a result. Returns whether it succeeded. */

@@ -1,11 +1,12 @@
 /** `phoebe import`: writes a stack for a running cluster, without changing its nodes. */
 
-import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { httpFetch } from "../clients/http.ts";
 import { runProgram } from "../clients/process.ts";
 import { checkTools } from "../config/check-tools.ts";
+import { explainFailure, readArgument } from "../config/files.ts";
 import { fluxApps } from "../config/flux/new-apps.ts";
 import { clusterNameOf, type FoundConfig, readConfigs } from "../config/import/read.ts";
 import { importStack } from "../config/import/stack.ts";
@@ -84,11 +85,11 @@ function readFiles(paths: readonly string[]): Findings {
 
 function readPath(path: string): FoundConfig[] {
   if (!existsSync(path)) throw new UserError(`${path} does not exist.`);
-  const read = (source: string) => ({ source, text: readFileSync(source, "utf8") });
+  const read = (source: string) => ({ source, text: readArgument(source) });
   if (!statSync(path).isDirectory()) return [read(path)];
 
-  const configs = readdirSync(path)
-    .filter((file) => /\.ya?ml$/.test(file))
+  const configs = explainFailure(path, () => readdirSync(path))
+    .filter((file) => /^[^.].*\.ya?ml$/.test(file))
     .sort()
     .map((file) => read(join(path, file)))
     // The folder may also hold a talosconfig or a secrets file.

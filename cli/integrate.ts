@@ -5,6 +5,7 @@ import { parseDocument } from "yaml";
 import { UserError } from "../clients/errors.ts";
 import { locateInRepository } from "../config/git.ts";
 import { packageRoot, projectRoot } from "../config/paths.ts";
+import { readText } from "../config/reader.ts";
 import { readStackFile, stackFiles } from "../config/stack-config.ts";
 import { helmCli, pulumi, talosctl } from "../lab/tools.ts";
 import type { Integration } from "./ci/definition.ts";
@@ -82,7 +83,7 @@ function generateRenovateRules(): GeneratedFile {
   const [existing] = globSync(["{.,.github,.gitlab}/renovate.json*", ".renovaterc*"], {
     cwd: gitRoot,
   });
-  if (!existing || readFileSync(join(gitRoot, existing), "utf8") === text)
+  if (!existing || readText(gitRoot, existing) === text)
     return { path: join(gitRoot, existing ?? "renovate.json"), text };
   const preset = `local>OWNER/REPOSITORY${prefix ? `//${prefix}` : ":"}renovate-preset`;
   const nextStep = `Add "${preset}" to "extends" in ${existing}.`;

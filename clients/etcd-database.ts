@@ -89,7 +89,8 @@ export class EtcdDatabase {
     return this.#read(position, (1 + overflowPages) * this.#pageSize);
   }
 
-  *#entries(page: Buffer): Iterable<Entry> {
+  /** @param visited - The IDs of the tree's pages so far. In a tree, each occurs once. */
+  *#entries(page: Buffer, visited = new Set<bigint>()): Iterable<Entry> {
     const [type, count] = [
       page.readUInt16LE(offsets.page.type),
       page.readUInt16LE(offsets.page.elementCount),
@@ -100,7 +101,9 @@ export class EtcdDatabase {
     for (let index = 1; index <= count; index++) {
       const element = page.subarray(index * headerSize);
       if (type === pageTypes.branch) {
-        yield* this.#entries(this.#page(element.readBigUInt64LE(offsets.branch.childPage)));
+        const child = element.readBigUInt64LE(offsets.branch.childPage);
+        if (visited.has(child)) throw new DatabaseError(`page ${child} is used twice`);
+        yield* this.#entries(this.#page(child), visited.add(child));
         continue;
       }
       const keyStart = element.readUInt32LE(offsets.leaf.keyStart);

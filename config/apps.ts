@@ -8,8 +8,7 @@
  *   <namespace>/<release>/after/   objects that are applied once the release is ready
  */
 
-import { existsSync, readFileSync, statSync } from "node:fs";
-import { join, relative, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { z } from "zod";
 import {
   chartReleaseSchema,
@@ -20,6 +19,7 @@ import {
 import { type Apps, identityOf, type Manifests, type Release, releaseKeyOf } from "./app-types.ts";
 import { fieldError, kindOf, locate, type SourceDocument } from "./documents.ts";
 import { ConfigError, ErrorCollector, parseWith } from "./errors.ts";
+import { UnreadableError } from "./files.ts";
 import { readHelmRelease } from "./flux/helm-release.ts";
 import type { Repository } from "./flux/repository.ts";
 import { listFolders, readNamespaceTree, syncedProjectWarnings } from "./flux/tree.ts";
@@ -27,6 +27,7 @@ import { type FluxContext, openRepository, substituteAll } from "./flux/variable
 import { buildManifests } from "./kustomize.ts";
 import { toObject } from "./manifests.ts";
 import { docLink } from "./paths.ts";
+import { exists, isFolder, readText } from "./reader.ts";
 import { sortReleases } from "./release-order.ts";
 import { referencesIn } from "./secret-references.ts";
 import { isMapping, parseYaml } from "./yaml.ts";
@@ -93,7 +94,7 @@ class AppsReader {
       const detail = "the folder does not exist. Use [] to manage no apps";
       throw new ConfigError("configuration", [{ path: "apps", value: folder, detail }]);
     }
-    for (const namespace of listFolders(resolve(this.#root, folder)))
+    for (const namespace of listFolders(this.#root, folder))
       this.#readNamespaceFolder(join(folder, namespace), namespace);
   }
 
@@ -112,7 +113,7 @@ class AppsReader {
     const errors = this.#errors;
     errors.collect(() => this.#readNamespaceFile(join(folder, "namespace.yaml"), namespace));
     errors.collect(() => this.#readManifests(join(folder, "manifests"), { namespace }));
-    for (const name of listFolders(resolve(this.#root, folder))) {
+    for (const name of listFolders(this.#root, folder)) {
       if (name === "manifests") continue;
       const release = releaseKeyOf({ namespace, name });
       errors.collect(() => this.#readRelease({ folder: join(folder, name), namespace, name }));
@@ -258,7 +259,7 @@ class AppsReader {
   /** Reads an optional file that previews may show, and that therefore cannot hold secrets. */
   #readPlainYaml(file: string): Record<string, unknown> {
     if (!this.#exists(file)) return {};
-    const text = readFileSync(resolve(this.#root, file), "utf8");
+    const text = readText(this.#root, file);
     const problems = referencesIn(file, text).map(({ where }) => ({
       path: where,
       detail: "secrets are not filled in here. Put a Secret in manifests/, and refer to it by name",
@@ -272,26 +273,25 @@ class AppsReader {
 
   #resolve(file: string, key: string, value: string, type?: "file" | "folder"): string {
     const path = resolve(this.#root, value);
-    const problem = findPathProblem(this.#repository.gitRoot, path, type);
+    const problem = findPathProblem(this.#root, path, type);
     if (!problem) return path;
     const detail = `${problem}. Paths are relative to the folder of Pulumi.yaml`;
     throw new ConfigError(file, [{ path: key, value, detail }]);
   }
 
   #exists(path: string): boolean {
-    return existsSync(resolve(this.#root, path));
+    return exists(resolve(this.#root, path));
   }
 }
 
-function findPathProblem(
-  gitRoot: string,
-  path: string,
-  type?: "file" | "folder",
-): string | undefined {
-  if (relative(gitRoot, path).startsWith("..")) return "is outside the git repository";
-  if (!existsSync(path)) return "does not exist";
-  const actual = statSync(path).isDirectory() ? "folder" : "file";
-  return type && type !== actual ? `is not a ${type}` : undefined;
+function findPathProblem(root: string, path: string, type?: "file" | "folder"): string | undefined {
+  try {
+    const actual = isFolder(root, path) ? "folder" : "file";
+    return type && type !== actual ? `is not a ${type}` : undefined;
+  } catch (error) {
+    if (!(error instanceof UnreadableError)) throw error;
+    return error.reason;
+  }
 }
 
 function assertNoDuplicates({ releases, locations }: Pick<Apps, "releases" | "locations">): void {

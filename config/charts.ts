@@ -1,5 +1,5 @@
 /** Downloads, verifies and caches chart archives. */
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { type ChartAddress, pullChart } from "../clients/helm-charts.ts";
@@ -7,6 +7,7 @@ import { ProgramError } from "../clients/process.ts";
 import type { Release } from "./app-types.ts";
 import { ConfigError, ErrorCollector } from "./errors.ts";
 import { writeAtomically } from "./files.ts";
+import { readExternalFile } from "./reader.ts";
 import type { Cluster } from "./schema.ts";
 import { sha256 } from "./strings.ts";
 
@@ -53,9 +54,10 @@ export async function fetchCharts(
   const managed = releases.filter(({ lifecycle }) => lifecycle === "managed");
   await prefetchCharts(root, settings, managed);
   for (const release of managed) {
-    const archive = readFileSync(await fetchChart(root, resolveChart(settings, release)));
+    const archive = readExternalFile(await fetchChart(root, resolveChart(settings, release)));
     const path = join(root, chartPath(settings, release));
-    if (!existsSync(path) || !readFileSync(path).equals(archive)) writeAtomically(path, archive);
+    if (!existsSync(path) || !readExternalFile(path).equals(archive))
+      writeAtomically(path, archive);
   }
 }
 
@@ -83,12 +85,12 @@ export async function fetchChart(root: string, ref: ChartRef): Promise<string> {
     const path = resolve(root, repository, file);
     const missing = { path: "chartMirror", value: repository, detail: `has no ${file}` };
     if (!existsSync(path)) throw new ConfigError("configuration", [missing]);
-    assertDigest(ref, readFileSync(path));
+    assertDigest(ref, readExternalFile(path));
     return path;
   }
 
   const path = resolve(root, ".charts", sha256(repository + manifestDigest).slice(0, 16), file);
-  if (existsSync(path) && matchesDigest(ref, readFileSync(path))) return path;
+  if (existsSync(path) && matchesDigest(ref, readExternalFile(path))) return path;
   const archive = await download(ref);
   assertDigest(ref, archive);
   writeAtomically(path, archive);
@@ -101,7 +103,7 @@ export async function fetchArchive(
   repository: string,
   ref: ChartRef,
 ): Promise<Buffer> {
-  return readFileSync(await fetchChart(root, { ...ref, repository }));
+  return readExternalFile(await fetchChart(root, { ...ref, repository }));
 }
 
 async function download(ref: ChartRef): Promise<Buffer> {

@@ -1,9 +1,9 @@
 /** Reports all missing and outdated tools at once, before any work starts. */
-import { readFileSync, statSync } from "node:fs";
 import { resolve } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
 import { findTool, installHints, notInstalled, type ToolName } from "../clients/tools.ts";
+import { exists, readExternalFile } from "./reader.ts";
 import type { Cluster } from "./schema.ts";
 import { minorOf, truncateToMinor } from "./versions.ts";
 
@@ -17,8 +17,8 @@ const versionRequirements: Partial<Record<ToolName, { minimum: string; args: str
 /** Lists the tools that are needed to load a stack with its secrets. */
 export function toolsToLoadStack(root: string, { secrets }: Cluster): ToolName[] {
   const path = typeof secrets === "string" ? resolve(root, secrets) : "";
-  const isFile = statSync(path, { throwIfNoEntry: false })?.isFile();
-  return isFile && /^sops:/m.test(readFileSync(path, "utf8")) ? ["talosctl", "sops"] : ["talosctl"];
+  const text = exists(path) ? readExternalFile(path).toString() : "";
+  return /^sops:/m.test(text) ? ["talosctl", "sops"] : ["talosctl"];
 }
 
 /**

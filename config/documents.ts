@@ -1,7 +1,7 @@
 /** Kubernetes YAML documents that remember where they were written. */
-import { readFileSync } from "node:fs";
 import { relative, resolve } from "node:path";
 import { ConfigError } from "./errors.ts";
+import { readText } from "./reader.ts";
 import { withoutSopsMetadata } from "./secret-references.ts";
 import { isMapping, parseDocuments, valueAt } from "./yaml.ts";
 
@@ -21,7 +21,7 @@ export interface SourceDocument {
 export function readDocuments(root: string, location: string): SourceDocument[] {
   const path = resolve(root, location);
   const file = relative(root, path);
-  const text = withoutSopsMetadata(readFileSync(path, "utf8"));
+  const text = withoutSopsMetadata(readText(root, path));
   return parseDocuments(file, text, { kubernetes: true }).flatMap(({ line, content }) =>
     expandList(content).map((item) => ({ path, file, text, line, content: item })),
   );

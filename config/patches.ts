@@ -3,7 +3,6 @@
  * setting's "form" is how it is written: as a legacy v1alpha1 key, or as its own document. A
  * "layer" is a folder of patches, such as `global`.
  */
-import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { ConfigError, didYouMean, ErrorCollector, type Problem } from "./errors.ts";
@@ -20,6 +19,7 @@ import {
   valueInDocument,
 } from "./forms.ts";
 import { type FileUsage, findFormProblems, findIdentityProblems } from "./patch-checks.ts";
+import { exists, isFolder, listFolder, readText } from "./reader.ts";
 import type { Cluster, Node } from "./schema.ts";
 import { withoutSopsMetadata } from "./secret-references.ts";
 import { parseDocuments } from "./yaml.ts";
@@ -62,7 +62,7 @@ export function readPatches(
   const { patches: folder = "" } = cluster;
   const errors = new ErrorCollector();
   const read = (file: string) =>
-    parsePatch({ file, text: withoutSopsMetadata(readFileSync(join(root, file), "utf8")) });
+    parsePatch({ file, text: withoutSopsMetadata(readText(root, file)) });
   const parsed = listPatchFiles(root, cluster)
     .flatMap((file) => errors.collect(() => read(join(folder, file))) ?? [])
     // talosctl refuses a patch in which everything is commented out.
@@ -86,12 +86,12 @@ export function readPatches(
 /** Lists the patches that apply to a declared node, relative to the patches folder. */
 function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): string[] {
   if (folder === undefined) return [];
-  if (!existsSync(join(root, folder))) {
+  if (!exists(join(root, folder))) {
     throw new ConfigError("configuration", [
       { path: "patches", value: folder, detail: "there is no such folder" },
     ]);
   }
-  const files = readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
+  const files = listTree(root, folder)
     .filter((file) => /\.(ya?ml|json)$/.test(file))
     .sort();
   const layers = [...new Set([...nodes.flatMap(patchFoldersOf), "worker"])];
@@ -106,6 +106,18 @@ function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): stri
   });
   if (problems.length > 0) throw new ConfigError("patches", problems);
   return files.filter((file) => layers.includes(dirname(file)));
+}
+
+/** Lists everything below a folder, by relative path. */
+function listTree(root: string, folder: string, depth = 1): string[] {
+  return listFolder(root, folder).flatMap((entry) => {
+    const path = join(folder, entry.name);
+    // A layer may be a link to another. Deeper links are not followed, so a cycle of links ends.
+    const descends =
+      entry.isSymbolicLink() && depth <= 2 ? isFolder(root, path) : entry.isDirectory();
+    const below = descends ? listTree(root, path, depth + 1) : [];
+    return [entry.name, ...below.map((name) => join(entry.name, name))];
+  });
 }
 
 /**
@@ -127,9 +139,10 @@ export function parsePatch({ file, text }: Patch): ParsedPatch {
 export function patchWarnings(root: string, { patches, nodes }: Cluster): Problem[] {
   if (patches === undefined) return [];
   const folder = join(patches, "nodes");
-  if (!existsSync(join(root, folder))) return [];
+  if (!exists(join(root, folder))) return [];
   const hostnames = nodes.map(({ hostname }) => hostname);
-  return readdirSync(join(root, folder))
+  return listFolder(root, folder)
+    .map(({ name }) => name)
     .filter((name) => !hostnames.includes(name))
     .map((name) => ({
       path: join(folder, name),

@@ -1,10 +1,10 @@
 /** The files that make a folder a Pulumi project which uses the phoebe package. */
-import { existsSync, globSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, globSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { UserError } from "../clients/errors.ts";
-import { readIfPresent } from "./files.ts";
 import { addIgnorePatterns } from "./git.ts";
 import { packageRoot } from "./paths.ts";
+import { readOptionalText, readText } from "./reader.ts";
 
 const projectFile = `name: phoebe
 description: Talos Linux clusters
@@ -36,7 +36,12 @@ const ignorePatterns = [
 ];
 
 function readManifest(root: string): { type?: string } {
-  return JSON.parse(readIfPresent(join(root, "package.json")) ?? "{}");
+  const text = readOptionalText(root, "package.json") ?? "{}";
+  try {
+    return { ...JSON.parse(text) };
+  } catch (error) {
+    throw new UserError(`package.json is not valid JSON: ${(error as Error).message}`);
+  }
 }
 
 /**
@@ -47,7 +52,7 @@ function readManifest(root: string): { type?: string } {
 export function assertProjectFits(root: string): void {
   if (existsSync(join(root, "Pulumi.yaml"))) return;
   const remedy = "Install phoebe in a folder of its own, and run the command there.";
-  if ((readIfPresent(join(root, "index.ts")) ?? programSource) !== programSource)
+  if ((readOptionalText(root, "index.ts") ?? programSource) !== programSource)
     throw new UserError(`${join(root, "index.ts")} already exists. ${remedy}`);
 
   if (readManifest(root).type === "module") return;
@@ -98,7 +103,7 @@ export function starterApps(
 ): [path: string, text: string][] {
   return globSync(pattern, { cwd: packageRoot }).map((path) => [
     path,
-    readFileSync(join(packageRoot, path), "utf8").replace(/^# yaml-language-server: .*\n/, () =>
+    readText(packageRoot, path).replace(/^# yaml-language-server: .*\n/, () =>
       schemaComment(root, join("stacks/<name>", path), "release"),
     ),
   ]);

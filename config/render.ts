@@ -2,7 +2,7 @@
  * Renders machine configs. talosctl runs with throwaway secrets, which are then replaced by
  * placeholders, so a rendered config can be shown and cached. `fillConfig` adds the real secrets.
  */
-import { existsSync, readFileSync, statSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import pMap from "p-map";
 import { UserError } from "../clients/errors.ts";
@@ -38,6 +38,7 @@ import {
   replaceValues,
   secretsByPlaceholder,
 } from "./placeholders.ts";
+import { readExternalFile } from "./reader.ts";
 import type { Cluster, Node } from "./schema.ts";
 import { isReference, type SecretsByReference } from "./secret-references.ts";
 import { type Bundle, bundleValues } from "./secrets.ts";
@@ -119,7 +120,7 @@ const digestOf = (value: unknown, encoding: "hex" | "base64" = "hex") =>
 const rendererDigest = once(() => {
   const talosctl = findTool("talosctl");
   const sources = ["render", "generate", "placeholders"].map((name) =>
-    readFileSync(packageScript(`config/${name}.ts`), "utf8"),
+    readExternalFile(packageScript(`config/${name}.ts`)).toString(),
   );
   return digestOf([talosctl && statSync(talosctl).mtimeMs, sources]);
 });
@@ -130,7 +131,7 @@ async function renderCached(options: RenderOptions, patches: readonly Patch[]): 
   const inputs = [clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor];
   const key = digestOf([rendererDigest(), inputs, patches.map(({ text }) => text)]);
   const file = join(projectRoot, "node_modules/.cache/configs", key);
-  if (existsSync(file)) return readFileSync(file, "utf8");
+  if (existsSync(file)) return readExternalFile(file).toString();
 
   await Promise.all([checkTools(["talosctl"], options.talosVersion), throwawaySecrets()]);
   const config = await render(options, patches).catch(async (error) => {

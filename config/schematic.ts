@@ -4,7 +4,8 @@ import { Document, parse, visit } from "yaml";
 import { z } from "zod";
 import { httpFetch } from "../clients/http.ts";
 import { ConfigError, didYouMean, ErrorCollector, parseWith } from "./errors.ts";
-import { readIfPresent, writeAtomically } from "./files.ts";
+import { writeAtomically } from "./files.ts";
+import { exists, readExternalFile, readOptionalText } from "./reader.ts";
 import type { Cluster } from "./schema.ts";
 import { sha256 } from "./strings.ts";
 import { isMapping, parseYaml } from "./yaml.ts";
@@ -68,7 +69,7 @@ export function readSchematics(
 
 function readSchematic(root: string, file: string | undefined): Schematic {
   if (file === undefined) return parseSchematic("default", "");
-  const text = readIfPresent(join(root, file));
+  const text = readOptionalText(root, file);
   if (text !== undefined) return parseSchematic(file, text);
   const detail = "there is no such file";
   throw new ConfigError("configuration", [{ path: "schematic", value: file, detail }]);
@@ -144,8 +145,10 @@ async function listOfficialExtensions(
 ): Promise<string[]> {
   const host = new URL(imageFactoryUrl).host.replace(":", "-");
   const cacheFile = join(root, cacheDir, ".factory", `${host}-${talosVersion}.json`);
-  const cached = readIfPresent(cacheFile);
-  if (cached !== undefined) return JSON.parse(cached);
+  if (exists(cacheFile)) {
+    const cached = parseYaml(cacheFile, readExternalFile(cacheFile).toString(), { secret: true });
+    return parseWith(z.array(z.string()), cached, cacheFile, { secret: true });
+  }
 
   const url = `${imageFactoryUrl}/version/${talosVersion}/extensions/official`;
   const response = await httpFetch(url, { signal: AbortSignal.timeout(10_000) });

@@ -1,15 +1,17 @@
 /** Reads, validates and resolves the secrets bundle that `phoebe:secrets` names. */
 
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { z } from "zod";
 import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
 import { registerSecrets } from "../clients/redact.ts";
 import { ConfigError, type Problem, parseWith } from "./errors.ts";
+import { readArgument } from "./files.ts";
 import { canBeCommitted } from "./git.ts";
 import type { ReferenceResults } from "./onepassword.ts";
+import { readExternalFile, readText } from "./reader.ts";
 import { decodeSetting, type SecretsSource, secretsSourceOf } from "./schema.ts";
 import {
   isEncrypted,
@@ -92,7 +94,7 @@ export function readSecretsFile(root: string, file: string): { file: string; tex
     throw new ConfigError("configuration", [{ path: "secrets", value: file, detail }]);
   }
 
-  const text = withoutSopsMetadata(readFileSync(path, "utf8"));
+  const text = withoutSopsMetadata(readExternalFile(path).toString());
   const content = parseYaml(file, text, { secret: true });
   if (isReference(content)) return { file, text };
 
@@ -133,7 +135,7 @@ export function assertSecretsUnshared(
 
 /** Reads `phoebe:secrets` without validation, so that an invalid setting blocks no other stack. */
 function readSource(root: string, stackFile: string): unknown {
-  const content = parseYaml(stackFile, readFileSync(join(root, stackFile), "utf8"));
+  const content = parseYaml(stackFile, readText(root, stackFile));
   const source = valueAt(content, "config", "phoebe:secrets");
   if (typeof source === "string") return decodeSetting("secrets", source);
   return (
@@ -146,7 +148,7 @@ function identifiersOf(root: string, source: unknown): string[] {
   if (typeof source !== "string") return [JSON.stringify(source)];
   const path = resolve(root, source);
   if (!existsSync(path)) return [path];
-  const values = scalarsIn(withoutSopsMetadata(readFileSync(path, "utf8")))
+  const values = scalarsIn(withoutSopsMetadata(readExternalFile(path).toString()))
     .filter(({ isKey, value }) => !isKey && value.length > 8)
     .map(({ value }) => value);
   return [path, ...values];
@@ -186,7 +188,7 @@ export async function openSecrets(
  * @throws {UserError} If a reference cannot be resolved, or the bundle is invalid.
  */
 export async function readBundleFile(path: string): Promise<Bundle> {
-  const text = withoutSopsMetadata(readFileSync(path, "utf8"));
+  const text = withoutSopsMetadata(readArgument(path));
   return parseBundle(path, text, await resolveReferences(".", referencesIn(path, text), new Map()));
 }
 
@@ -224,8 +226,12 @@ function readImportedValues(
 
 /** Reads a JSON file of secrets with the YAML parser, because JSON.parse quotes input in errors. */
 function parseValuesFile(path: string): SecretsByReference {
-  const content = parseYaml(path, readFileSync(path, "utf8"), { secret: true });
-  const schema = z.record(z.string(), z.string());
+  const content = parseYaml(path, readExternalFile(path).toString(), { secret: true });
+  // The error names no key, because the path may be a link to any file.
+  const values = z.record(z.string(), z.string());
+  const schema = z.custom<Record<string, string>>((input) => values.safeParse(input).success, {
+    error: "expected a JSON object of strings",
+  });
   return new Map(Object.entries(parseWith(schema, content, path, { secret: true })));
 }
 
@@ -291,7 +297,7 @@ async function decryptFile(root: string, file: string): Promise<[string, string]
     throw new UserError(`${file}: ${reason.replace(/[ |]+/g, " ").trim()}`);
   });
   return pairValues(
-    parseDocuments(file, withoutSopsMetadata(readFileSync(path, "utf8")), { secret: true }),
+    parseDocuments(file, withoutSopsMetadata(readExternalFile(path).toString()), { secret: true }),
     parseDocuments(file, decrypted, { secret: true }),
   );
 }

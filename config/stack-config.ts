@@ -3,10 +3,10 @@
  *
  * @see https://www.pulumi.com/docs/iac/concepts/config/
  */
-import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { ConfigError, didYouMean, type Problem } from "./errors.ts";
+import { exists, listFolder, readExternalFile, readOptionalText } from "./reader.ts";
 import { decodeSetting, isSettingKey } from "./schema.ts";
 import { isMapping, parseYaml, stringsIn } from "./yaml.ts";
 
@@ -32,8 +32,10 @@ export interface StackConfig {
  */
 export function stackFiles(root: string): Map<string, string> {
   readProject(root);
-  const files = readdirSync(root).filter((file) => /^Pulumi\..+\.yaml$/.test(file));
-  return new Map(files.sort().map((file) => [file.slice("Pulumi.".length, -".yaml".length), file]));
+  const files = listFolder(root, ".")
+    .map(({ name }) => name)
+    .filter((file) => /^Pulumi\..+\.yaml$/.test(file));
+  return new Map(files.map((file) => [file.slice("Pulumi.".length, -".yaml".length), file]));
 }
 
 /** Picks the cluster settings from Pulumi config, and decodes those that are JSON strings. */
@@ -70,7 +72,7 @@ export const toPulumiConfig = (settings: object) =>
  * @throws {UserError} If the file is missing, or has keys that would be ignored.
  */
 export function readStackConfig(root: string, file: string): StackConfig {
-  if (!existsSync(join(root, file))) throw new UserError(describeMissing(root, file));
+  if (!exists(join(root, file))) throw new UserError(describeMissing(root, file));
   const project = readProject(root);
   const stack = readMapping(root, file);
   const problems = findProblems(stack, project.name);
@@ -107,8 +109,10 @@ function readProject(root: string): Record<string, unknown> {
 }
 
 function readMapping(root: string, file: string): Record<string, unknown> {
-  const path = join(root, file);
-  const content = existsSync(path) && parseYaml(file, readFileSync(path, "utf8"));
+  // Only PULUMI_OPTION_CONFIG_FILE, which the user sets, names a file in another folder.
+  const text =
+    dirname(file) === "." ? readOptionalText(root, file) : readExternalFile(join(root, file));
+  const content = parseYaml(file, text?.toString() ?? "");
   return isMapping(content) ? content : {};
 }
 

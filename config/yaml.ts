@@ -1,6 +1,10 @@
 /** Parses and edits YAML, and navigates the parsed values. */
 import {
+  type Alias,
   type Document,
+  isAlias,
+  isCollection,
+  isNode,
   isPair,
   isScalar,
   isSeq,
@@ -55,6 +59,11 @@ const kubernetesTags: (ScalarTag | "null" | "bool")[] = [
   },
 ];
 
+/** The deepest CRDs have about 40 levels. */
+const maxDepth = 200;
+/** How many nodes and characters a file's aliases may expand to. */
+const maxAliasedSize = 2_000_000;
+
 interface ParseOptions {
   /** Keeps the content out of error messages. */
   readonly secret?: boolean;
@@ -104,16 +113,78 @@ export function parseDocuments(
     })),
   );
   if (problems.length > 0) throw new ConfigError(file, problems);
+  const budget = { size: maxAliasedSize };
   return documents.map((document) => {
     const { line } = lines.linePos(document.contents?.range[0] ?? 0);
+    const refuse = (detail: string, node?: Node) => {
+      const path = `line ${node?.range ? lines.linePos(node.range[0]).line : line}`;
+      return new ConfigError(file, [{ path, detail }]);
+    };
+    assertFiniteTree(document, budget, refuse);
     try {
-      return { line, content: document.toJS({ maxAliasCount: 10_000 }) as unknown };
+      return { line, content: document.toJS({ maxAliasCount: -1 }) as unknown };
     } catch {
-      throw new ConfigError(file, [
-        { path: `line ${line}`, detail: "has an undefined alias, or too many aliases" },
-      ]);
+      throw refuse("merges (<<) something that is not a mapping, or has a malformed !! value");
     }
   });
+}
+
+/** The levels of nesting, and the nodes and characters, of a value with its aliases expanded. */
+interface Extent {
+  readonly depth: number;
+  readonly size: number;
+}
+
+/**
+ * Refuses a document whose value other code could not walk: one that contains itself, or that is
+ * very deep or large once its aliases are expanded.
+ *
+ * @param budget - How much aliases may still add to the file. It is reduced.
+ */
+function assertFiniteTree(
+  document: Document,
+  budget: { size: number },
+  refuse: (detail: string, node?: Node) => Error,
+): void {
+  /** An anchor has no extent until its node ends. */
+  const anchors = new Map<string, { node: Node; extent?: Extent }>();
+
+  function expand(alias: Alias): Extent {
+    const anchor = anchors.get(alias.source);
+    if (!anchor) throw refuse("has an undefined alias", alias);
+    if (!anchor.extent) throw refuse("has an alias inside the value that it refers to", alias);
+    budget.size -= anchor.extent.size;
+    if (budget.size < 0) throw refuse("has too many aliases", alias);
+    return anchor.extent;
+  }
+
+  function childrenOf(item: unknown): unknown[] {
+    if (!isPair(item)) return [item];
+    const key = isAlias(item.key) ? anchors.get(item.key.source)?.node : item.key;
+    // These keys would change how JavaScript treats the mapping itself.
+    if (isScalar(key) && (key.value === "toString" || key.value === "__proto__"))
+      throw refuse(`has the key ${key.value}, which is not supported`, key);
+    return [item.key, item.value];
+  }
+
+  function measure(node: unknown): Extent {
+    if (!isNode(node)) return { depth: 0, size: 1 };
+    if (isAlias(node)) return expand(node);
+    const anchor: { node: Node; extent?: Extent } = { node };
+    if (node.anchor) anchors.set(node.anchor, anchor);
+
+    const items: unknown[] = isCollection(node) ? node.items : [];
+    const children = items.flatMap((item) => childrenOf(item).map(measure));
+    const ownSize = 1 + (isScalar(node) ? (node.source?.length ?? 0) : 0);
+    anchor.extent = {
+      depth: 1 + children.reduce((deepest, { depth }) => Math.max(deepest, depth), 0),
+      size: children.reduce((sum, { size }) => sum + size, ownSize),
+    };
+    if (anchor.extent.depth > maxDepth) throw refuse("is nested too deeply", node);
+    return anchor.extent;
+  }
+
+  measure(document.contents);
 }
 
 /** Whether a parsed value is a mapping rather than a list or a scalar. */
@@ -205,10 +276,16 @@ export function deepMerge(base: object, overrides: object): Record<string, unkno
   return { ...base, ...Object.fromEntries(merged) };
 }
 
-/** Quotes a string as JSON, and also escapes what Go's YAML parser would fold as a line break. */
-export function quoteScalar(value: string): string {
-  return JSON.stringify(value).replace(
-    /[\u0085\u2028\u2029]/g,
+/** Encodes JSON, and also escapes what Go's YAML parser would refuse or fold as a line break. */
+export function toPortableJson(
+  value: unknown,
+  replacer?: (key: string, value: unknown) => unknown,
+): string {
+  return JSON.stringify(value, replacer).replace(
+    /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );
 }
+
+/** Quotes a string, so that every YAML parser reads it alike. */
+export const quoteScalar = (value: string) => toPortableJson(value);

@@ -6,6 +6,7 @@ import { stringify } from "yaml";
 import { readApps } from "../config/apps.ts";
 import { generateSecrets } from "../config/generate.ts";
 import { projectRoot } from "../config/paths.ts";
+import { readText } from "../config/reader.ts";
 import { type Cluster, secretsSourceOf } from "../config/schema.ts";
 import { isReference, referencesIn, withoutSopsMetadata } from "../config/secret-references.ts";
 import { openSecrets } from "../config/secrets.ts";
@@ -93,7 +94,7 @@ function readPatchFiles({ project, cluster }: SecretsRequest): { path: string; t
   if (!cluster.patches) return [];
   return globSync(join(cluster.patches, "**/*.{yaml,yml}"), { cwd: project }).map((path) => ({
     path,
-    text: withoutSopsMetadata(readFileSync(join(project, path), "utf8")),
+    text: withoutSopsMetadata(readText(project, path)),
   }));
 }
 

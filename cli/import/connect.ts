@@ -1,5 +1,5 @@
 /** The read-only requests of an import, made with the user's talosconfig. */
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import type { Credentials } from "../../clients/credentials.ts";
@@ -9,6 +9,7 @@ import type { SystemState } from "../../clients/talos.ts";
 import { Talosctl } from "../../clients/talosctl.ts";
 import { parseServerArch } from "../../clients/talosctl-output.ts";
 import { kubernetesCredentials } from "../../config/certificates.ts";
+import { readArgument } from "../../config/files.ts";
 import { secretsOf } from "../../config/import/read.ts";
 import { changesBetween } from "../../config/machine-config.ts";
 import { parseYaml, valueAt } from "../../config/yaml.ts";
@@ -41,7 +42,7 @@ export function connect(
 
 function readCredentials(file: string): Credentials {
   if (!existsSync(file)) throw new UserError(`${file} does not exist. Add --talosconfig <file>`);
-  const content = parseYaml(file, readFileSync(file, "utf8"), { secret: true });
+  const content = parseYaml(file, readArgument(file), { secret: true });
   const context = String(valueAt(content, "context"));
   const { ca, crt, key } = (valueAt(content, "contexts", context) ?? {}) as Partial<Credentials>;
   if (ca && crt && key) return { ca, crt, key };

@@ -1,6 +1,5 @@
 /** Resolves the references between Flux's objects. */
-import { existsSync, readFileSync } from "node:fs";
-import { basename, dirname, relative, resolve } from "node:path";
+import { relative } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import {
   fieldAt,
@@ -10,7 +9,8 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
-import { assertPathsInRepository } from "../kustomize.ts";
+import { readText } from "../reader.ts";
+import { resolveEntry, splitFileSource } from "../run-kustomize.ts";
 import { declareChartHint } from "./patches.ts";
 import { nearestTo, type Repository } from "./repository.ts";
 
@@ -45,21 +45,17 @@ function generateConfigMap(
   kustomization: SourceDocument,
   generator: unknown,
 ): ConfigMap {
-  assertPathsInRepository(root, kustomization);
   const read = (location: string): SourceDocument => {
-    const path = resolve(dirname(kustomization.path), location);
-    if (!existsSync(path))
-      throw fieldError(kustomization, "configMapGenerator", `${location} does not exist`);
-    const text = readFileSync(path, "utf8");
+    const path = resolveEntry(root, kustomization, "configMapGenerator", location);
+    const text = readText(root, path);
     return { path, file: relative(root, path), text, line: 1, content: text };
   };
   const entries = (key: string) => listAt(generator, key).map(String);
 
   const files = new Map(
-    entries("files").map((entry) => {
-      const [key = "", location] = entry.split("=");
-      return location ? [key, read(location)] : [basename(key), read(key)];
-    }),
+    entries("files")
+      .map(splitFileSource)
+      .map(([key, location]) => [key, read(location)]),
   );
   const assignments = [
     ...entries("envs").flatMap((location) => read(location).text.split(/\r?\n/)),

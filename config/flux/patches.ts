@@ -3,7 +3,6 @@
  * through which a file is included, innermost first. An owner is the kustomization that declares a
  * patch.
  */
-import { existsSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import {
@@ -16,7 +15,9 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
-import { findKustomization, includedPaths } from "../kustomize.ts";
+import { includedPaths } from "../kustomize.ts";
+import { exists } from "../reader.ts";
+import { findKustomization } from "../run-kustomize.ts";
 import { parseDocuments, stringsIn, valueAt } from "../yaml.ts";
 import {
   type Chain,
@@ -192,7 +193,7 @@ function transformersIn(repository: Repository, chain: Chain): readonly Patch[] 
 function readPatch(repository: Repository, owner: SourceDocument, entry: unknown): unknown[] {
   const source = stringAt(entry, "patch") ?? stringAt(entry, "path") ?? String(entry);
   const path = resolve(dirname(owner.path), source);
-  const documents = existsSync(path)
+  const documents = exists(path)
     ? repository.documentsIn(path)
     : parseDocuments(owner.file, source, { kubernetes: true });
   return documents.map(({ content }) => content);

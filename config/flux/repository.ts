@@ -1,5 +1,5 @@
 /** Finds Flux's objects in the user's git repository, without building the whole tree. */
-import { existsSync, globSync, readFileSync, statSync } from "node:fs";
+import { existsSync, globSync } from "node:fs";
 import { basename, dirname, join, relative, resolve, sep } from "node:path";
 import { UserError } from "../../clients/errors.ts";
 import {
@@ -10,8 +10,11 @@ import {
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
+import { UnreadableError } from "../files.ts";
 import { findGitRoot, listFiles } from "../git.ts";
-import { findKustomization, includedPaths, isKustomizationFile } from "../kustomize.ts";
+import { includedPaths, isKustomizationFile } from "../kustomize.ts";
+import { readText } from "../reader.ts";
+import { findKustomization } from "../run-kustomize.ts";
 import { type Kustomization, rootKustomizationsIn } from "./instance.ts";
 
 /** The kustomization files and Flux Kustomizations that lead to a file, innermost first. */
@@ -80,8 +83,18 @@ export class Repository {
 
   /** The text of every YAML file and template that is neither ignored nor hidden, by path. */
   get texts(): ReadonlyMap<string, string> {
-    this.#texts ??= new Map(this.#listPaths().map((path) => [path, readFileSync(path, "utf8")]));
+    this.#texts ??= new Map(this.#listPaths().flatMap((path) => this.#tryToRead(path)));
     return this.#texts;
+  }
+
+  /** Most files have nothing to do with the stack, so one that cannot be read is skipped. */
+  #tryToRead(path: string): [path: string, text: string][] {
+    try {
+      return [[path, readText(this.projectRoot, path)]];
+    } catch (error) {
+      if (!(error instanceof UnreadableError)) throw error;
+      return [];
+    }
   }
 
   #listPaths(): string[] {
@@ -91,7 +104,6 @@ export class Repository {
     return files
       .filter((file) => !/(^|\/)(\.|node_modules\/)/.test(file))
       .map((file) => join(this.gitRoot, file))
-      .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile())
       .sort();
   }
 

@@ -2,25 +2,25 @@
  * Reads namespaces from a tree of Flux manifests that has one subfolder per namespace. Also checks
  * that Flux does not sync the Pulumi project's folder.
  */
-import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import { kindOf, locate, nameOf, type SourceDocument, stringAt } from "../documents.ts";
-import { findKustomization, includedPaths, inNamespace } from "../kustomize.ts";
+import { includedPaths, inNamespace } from "../kustomize.ts";
+import { exists, listFolder, readOptionalText } from "../reader.ts";
+import { findKustomization } from "../run-kustomize.ts";
 import { hasVariablePath, type Repository } from "./repository.ts";
 
 const namespaceName = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/;
 
 /** Returns the names of a folder's subfolders, except hidden ones. */
-export function listFolders(folder: string): string[] {
-  return readdirSync(folder, { withFileTypes: true })
-    .filter((entry) => entry.isDirectory() && !entry.name.startsWith("."))
-    .map(({ name }) => name)
-    .sort();
+export function listFolders(root: string, folder: string): string[] {
+  return listFolder(root, folder)
+    .filter((entry) => entry.isDirectory())
+    .map(({ name }) => name);
 }
 
 /** Returns a Namespace for each subfolder, with the labels and annotations of its manifest. */
 export function readNamespaceTree(repository: Repository, tree: string): SourceDocument[] {
-  return listFolders(tree)
+  return listFolders(repository.projectRoot, tree)
     .filter((name) => namespaceName.test(name))
     .map((name) => readNamespace(repository, join(tree, name)));
 }
@@ -43,11 +43,12 @@ function readNamespace(repository: Repository, folder: string): SourceDocument {
 
 /** Finds a Namespace manifest in a folder, or else in what its kustomization includes. */
 function findNamespaceManifest(repository: Repository, folder: string) {
-  const paths = new Set(readdirSync(folder).map((name) => join(folder, name)));
+  const entries = listFolder(repository.projectRoot, folder);
+  const paths = new Set(entries.map(({ name }) => join(folder, name)));
   for (const path of paths) {
     const isOutsideFolder = !path.startsWith(`${folder}/`);
     const file = (isOutsideFolder && findKustomization(path)) || path;
-    if (!/\.ya?ml$/.test(file) || !existsSync(file)) continue;
+    if (!/\.ya?ml$/.test(file)) continue;
     const documents = repository.documentsIn(file);
     const manifest = documents.find((each) => kindOf(each) === "Namespace");
     if (manifest) return manifest;
@@ -61,8 +62,8 @@ export function syncedProjectWarnings(repository: Repository): string[] {
   const { projectRoot, gitRoot } = repository;
   const ignoreFile = join(gitRoot, ".sourceignore");
   const isIgnored =
-    existsSync(join(projectRoot, ".sourceignore")) ||
-    (existsSync(ignoreFile) && readFileSync(ignoreFile, "utf8").includes(basename(projectRoot)));
+    exists(join(projectRoot, ".sourceignore")) ||
+    readOptionalText(projectRoot, ignoreFile)?.includes(basename(projectRoot));
   const syncing = isIgnored
     ? []
     : repository.fluxKustomizationsFor(join(projectRoot, "Pulumi.yaml"));

@@ -1,7 +1,7 @@
 /** Decides whether an import may write to a stack. */
-import { existsSync, readFileSync } from "node:fs";
 import { join, normalize } from "node:path";
 import { UserError } from "../../clients/errors.ts";
+import { readOptionalText, readText } from "../reader.ts";
 import { secretsSourceOf } from "../schema.ts";
 import { openSecrets } from "../secrets.ts";
 import { readStackFile, stackFiles } from "../stack-config.ts";
@@ -26,8 +26,7 @@ export async function inspectTarget(
 ): Promise<Target> {
   assertFolderUnshared(root, name);
   const file = `Pulumi.${name}.yaml`;
-  const path = join(root, file);
-  const content = existsSync(path) ? parseYaml(file, readFileSync(path, "utf8")) : undefined;
+  const content = parseYaml(file, readOptionalText(root, file) ?? "");
   const config = valueAt(content, "config");
   // `pulumi stack init` writes a stack file that declares no cluster.
   if (!isMapping(config) || !Object.keys(config).some((key) => key.startsWith("phoebe:")))
@@ -43,8 +42,7 @@ export async function inspectTarget(
 function assertFolderUnshared(root: string, name: string): void {
   const folder = `stacks/${name}/`;
   for (const [other, file] of stackFiles(root)) {
-    const values =
-      other === name ? [] : stringsIn(parseYaml(file, readFileSync(join(root, file), "utf8")));
+    const values = other === name ? [] : stringsIn(parseYaml(file, readText(root, file)));
     if (values.some((value) => `${normalize(value)}/`.startsWith(folder)))
       throw new UserError(`${file} uses files in ${folder}. Choose another name: --stack <name>`);
   }
@@ -57,8 +55,8 @@ async function readIdentity(root: string, name: string): Promise<string> {
     return sha256(bundle.cluster.id);
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
-    const record = join(root, "stacks", name, identityFile);
-    if (existsSync(record)) return readFileSync(record, "utf8").trim();
+    const record = readOptionalText(root, join("stacks", name, identityFile));
+    if (record !== undefined) return record.trim();
     throw new UserError(
       `Cannot tell whether ${file} is the stack of this cluster, because its secrets cannot be ` +
         `read. Fix that, or choose another name: --stack <name>\n${error.message}`,

@@ -1,20 +1,13 @@
 /** Writes an imported stack into the project, without losing files that git cannot restore. */
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { chmodSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parseDocument, stringify } from "yaml";
 import { UserError } from "../../clients/errors.ts";
-import { readIfPresent, writeAtomically } from "../files.ts";
+import { writeAtomically } from "../files.ts";
 import { addIgnorePatterns, listFiles, matchesIndex } from "../git.ts";
 import { schemaComment, starterApps, writeProject } from "../project.ts";
+import { readExternalFile, readOptionalText } from "../reader.ts";
 import type { Node } from "../schema.ts";
 import { isReference } from "../secret-references.ts";
 import { patchSecretsFile } from "../secrets.ts";
@@ -79,7 +72,7 @@ function secretFiles(
 ): Map<string, string> {
   const path = join(root, folder, secretsFile);
   const existing = existsSync(path)
-    ? parseYaml(path, readFileSync(path, "utf8"), { secret: true })
+    ? parseYaml(path, readExternalFile(path).toString(), { secret: true })
     : undefined;
   const id = isReference(existing) ? existing : valueAt(existing, "cluster", "id");
   // A 1Password or SOPS reference cannot be compared with the ID. For an existing stack, the
@@ -107,7 +100,7 @@ function secretFiles(
 function writeSecret(path: string, text: string): void {
   if (existsSync(path)) {
     chmodSync(path, 0o600);
-    if (readFileSync(path, "utf8") === text) return;
+    if (readExternalFile(path).toString() === text) return;
     renameSync(path, `${path}.${Date.now()}.bak`);
   }
   writeFileSync(path, text, { mode: 0o600 });
@@ -122,7 +115,7 @@ function updateStackFile(
 ): void {
   const path = join(root, file);
   const newStackFile = `${schemaComment(root, file, "phoebe")}config: {}\n`;
-  const document = parseDocument(readIfPresent(path) ?? newStackFile);
+  const document = parseDocument(readOptionalText(root, file) ?? newStackFile);
   if (!document.get("config")) document.set("config", document.createNode({}));
   Object.assign(document.get("config") as object, { flow: false });
 

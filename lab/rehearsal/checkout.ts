@@ -1,5 +1,13 @@
 /** Checks out the commit that the cluster runs now, so that its stack can be brought up. */
-import { existsSync, mkdirSync, symlinkSync } from "node:fs";
+import {
+  accessSync,
+  constants,
+  cpSync,
+  existsSync,
+  linkSync,
+  mkdirSync,
+  symlinkSync,
+} from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { execa } from "execa";
 import { UserError } from "../../clients/errors.ts";
@@ -58,7 +66,27 @@ async function linkIgnoredFiles({ repository, checkout }: Roots): Promise<void> 
   // git lists a nested repository with a trailing slash.
   for (const file of ignored.filter((path) => path && !/(\/|\bnode_modules)$/.test(path))) {
     if (existsSync(join(checkout, file)) || ancestorsOf(file).some(isNewRelease)) continue;
-    link(join(repository, file), join(checkout, file));
+    hardLink(join(repository, file), join(checkout, file));
+  }
+}
+
+/** A symbolic link would lead outside the checkout, where a stack's files may not be. */
+function hardLink(source: string, path: string): void {
+  mkdirSync(dirname(path), { recursive: true });
+  try {
+    linkSync(source, path);
+  } catch {
+    // The file is on another file system, or another user owns it.
+    if (isReadable(source)) cpSync(source, path, { verbatimSymlinks: true });
+  }
+}
+
+function isReadable(path: string): boolean {
+  try {
+    accessSync(path, constants.R_OK);
+    return true;
+  } catch {
+    return false;
   }
 }
 

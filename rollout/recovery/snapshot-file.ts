@@ -1,12 +1,15 @@
 /** Verifies an etcd snapshot on this computer, before a restore erases anything. */
 
 import { createHash } from "node:crypto";
-import { createReadStream, statSync } from "node:fs";
+import { accessSync, constants, createReadStream, statSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
 import { hostOf } from "../../clients/address.ts";
 import { UserError } from "../../clients/errors.ts";
 import { DatabaseError, EtcdDatabase, protobufField } from "../../clients/etcd-database.ts";
+import { mappingAt, stringAt } from "../../config/documents.ts";
+import { explainFailure } from "../../config/files.ts";
 import { pluralize } from "../../config/strings.ts";
+import { stringsIn, valueAt } from "../../config/yaml.ts";
 import { runbook } from "../wait.ts";
 import { canDecrypt, type EncryptedValue, parseEncryptedValue } from "./encryption.ts";
 
@@ -37,9 +40,10 @@ const caKey = "/registry/configmaps/kube-system/kube-root-ca.crt";
  * @throws {UserError} If the file is missing, encrypted, compressed, truncated or damaged.
  */
 export async function verifySnapshot(path: string): Promise<VerifiedSnapshot> {
-  const stats = statSync(path, { throwIfNoEntry: false });
+  const stats = explainFailure(path, () => statSync(path, { throwIfNoEntry: false }));
   if (!stats) throw unusable(path, "it does not exist");
   if (!stats.isFile()) throw unusable(path, "it is not a file");
+  explainFailure(path, () => accessSync(path, constants.R_OK));
   if (stats.size === 0) throw unusable(path, "it is empty");
   await assertUnpacked(path);
   if (stats.size < sectorSize)
@@ -104,11 +108,12 @@ function readRelevantObjects(database: EtcdDatabase): Map<string, Buffer> {
 }
 
 function parseMember(value: Buffer) {
-  const { name = "", peerURLs = [] } = JSON.parse(value.toString());
-  return { hostname: String(name).toLowerCase(), address: hostOf(peerURLs[0] ?? "") };
+  const member: unknown = JSON.parse(value.toString());
+  const [peerUrl = ""] = stringsIn(valueAt(member, "peerURLs"));
+  return { hostname: stringAt(member, "name")?.toLowerCase() ?? "", address: hostOf(peerUrl) };
 }
 
-const specOf = (value: Buffer) => JSON.parse(value.toString()).spec ?? {};
+const specOf = (value: Buffer) => valueAt(JSON.parse(value.toString()), "spec");
 
 /** By resource: the host directories that an object stores data in. */
 const pathReaders: Record<string, (value: Buffer) => string[]> = {
@@ -119,10 +124,10 @@ const pathReaders: Record<string, (value: Buffer) => string[]> = {
       (source) => protobufField(value.subarray(4), 2, 2, 2, source, 1)?.toString() ?? [],
     ),
   "longhorn.io/nodes": (value) =>
-    Object.values<{ path: string }>(specOf(value).disks ?? {}).map(
-      ({ path }) => `${path}/replicas`,
-    ),
-  "ceph.rook.io/cephclusters": (value) => [specOf(value).dataDirHostPath ?? []].flat(),
+    Object.values(mappingAt(specOf(value), "disks"))
+      .flatMap((disk) => stringAt(disk, "path") ?? [])
+      .map((path) => `${path}/replicas`),
+  "ceph.rook.io/cephclusters": (value) => stringsIn(valueAt(specOf(value), "dataDirHostPath")),
 };
 
 const pathReaderFor = (key: string) =>

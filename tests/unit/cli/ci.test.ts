@@ -36,14 +36,20 @@ test("ci check saves an invalid stack's errors, and fails", async () => {
   expect(existsSync(join(root, "out/rendered.diff"))).toBe(false);
 });
 
-test("ci preview refuses a symlink to a file outside the repository", async () => {
-  const cwd = project();
+test("ci preview refuses symlinks that leave the repository, even broken ones", async () => {
+  const cwd = project({ "a/b/.keep": "" });
   symlinkSync(join(project(), "talsecret.yaml"), join(cwd, "values.yaml"));
+  symlinkSync("../..", join(cwd, "a/b/up"));
+  symlinkSync("a/b/up/../../created-by-a-login.json", join(cwd, "Pulumi.json"));
   symlinkSync("schematic.yaml", join(cwd, "inside.yaml"));
+  symlinkSync("ignored/talosconfig", join(cwd, "broken-inside"));
   await execa("git", ["init"], { cwd });
   await execa("git", ["add", "."], { cwd });
   const { stderr } = await phoebe(cwd, ["ci", "preview", "out"]);
-  expect(stderr).toContain("outside the repository: values.yaml");
+  expect(stderr.split("\n")).toEqual([
+    "Pulumi.json leads outside the git repository",
+    "values.yaml leads outside the git repository",
+  ]);
 });
 
 test("by default, ci preview does not let a stack run a command to fetch its secrets", async () => {

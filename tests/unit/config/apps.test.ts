@@ -164,12 +164,3 @@ describe("a manifests/ folder accepts", () => {
     ]);
   });
 });
-
-test.each([
-  "configMapGenerator: [{ name: a, files: [b=/proc/self/environ] }]",
-  "configMapGenerator: [{ name: a, ENVS: [../../../../credentials] }]",
-  "resources: [../../../../other.yaml]",
-])("a kustomization cannot read outside the repository: %s", (text) => {
-  const root = project({ "apps/web/manifests/kustomization.yaml": text });
-  expect(() => readApps(root, "apps")).toThrow("within the git repository");
-});

@@ -31,6 +31,23 @@ test("many aliases are accepted, but exponential expansion is refused", () => {
   expect(() => read(`a: &a 1\n${levels.join("")}`)).toThrow("too many aliases");
 });
 
+const doubling = (use: (alias: string) => string) =>
+  Array.from({ length: 40 }, (_, i) => `a${i + 1}: &a${i + 1} ${use(`*a${i}`)}\n`).join("");
+
+test.each([
+  ["a: &a [*a]", "line 1: has an alias inside the value that it refers to"],
+  ["a: 1\nb: &b { <<: *b }", "line 2: has an alias inside the value that it refers to"],
+  ["a: 1\nb: *c", "line 2: has an undefined alias"],
+  [`a0: &a0 { k: v }\n${doubling((alias) => `{ <<: [${alias}, ${alias}] }`)}`, "too many aliases"],
+  [`a: &a ${"x".repeat(100_000)}\nb: [${"*a, ".repeat(100)}]`, "too many aliases"],
+  [`${"[".repeat(300)}${"]".repeat(300)}`, "is nested too deeply"],
+  ["kind: { toString: 1 }", "has the key toString"],
+  ["<<: { __proto__: null }", "has the key __proto__"],
+])("a value that cannot be walked is refused in both dialects: %#", (text, message) => {
+  expect(() => read(text)).toThrow(message);
+  expect(() => parseYaml("a.yaml", text)).toThrow(message);
+});
+
 test("oversized integers and duplicate keys are refused with their line", () => {
   expect(() => read("a: 1\nb: 123456789012345678\n")).toThrow(
     "line 2: is not valid YAML: this integer is too large",

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { Release } from "../../../config/app-types.ts";
 import { readApps } from "../../../config/apps.ts";
+import { readText } from "../../../config/reader.ts";
 import { checkOut } from "../../../lab/rehearsal/checkout.ts";
 import { findUnrehearsedReleases } from "../../../lab/rehearsal/findings.ts";
 import { formatReport, type Success } from "../../../lab/rehearsal/report.ts";
@@ -36,7 +37,7 @@ describe("the checkout of a project in a subfolder", () => {
     writeFileSync(join(repository, "kubernetes/values.yaml"), "changed");
     const baseline = await run("HEAD");
     expect(readFileSync(join(baseline, "../kubernetes/values.yaml"), "utf8")).toBe("committed");
-    expect(readFileSync(join(baseline, "../kubernetes/secret.yaml"), "utf8")).toBe("ignored");
+    expect(readText(baseline, "../kubernetes/secret.yaml")).toBe("ignored");
     const paths = ["node_modules/phoebe", "../node_modules/hoisted", "backups"];
     expect(paths.map((path) => existsSync(join(baseline, path)))).toEqual([true, true, false]);
   });

@@ -48,6 +48,14 @@ function database(...revisions: Entry[]): Buffer {
   return concat(...[meta, meta, root].map((page) => Buffer.concat([page], pageSize)));
 }
 
+/** A database whose root is a branch page with two elements, which both lead back to it. */
+function cyclicDatabase(): Buffer {
+  const [id, branchFlag] = [2, 1];
+  const element = uint32s(0, 0, id, 0);
+  const root = concat(uint32s(id, 0, branchFlag + (2 << 16), 0), element, element);
+  return concat(database().subarray(0, 2 * pageSize), Buffer.concat([root], pageSize));
+}
+
 const withChecksum = (data: Buffer) => concat(data, hash("sha256", data, "buffer"));
 
 function verify(content: Bytes) {
@@ -97,6 +105,7 @@ test.each<[string, Bytes]>([
   ["checksum is wrong", withChecksum(database()).fill(1, 1000, 1001)],
   ["truncated", database().subarray(0, 2 * pageSize)],
   ["page 2 is damaged", database().fill(0, 2 * pageSize)],
+  ["page 2 is used twice", cyclicDatabase()],
   ["not an etcd database", "text".repeat(pageSize)],
   ["age --decrypt", "age-encryption.org/v1\n".padEnd(100)],
   ["zstd --decompress", zstdCompressSync(database())],
@@ -147,6 +156,14 @@ test("without encrypted Secrets, the CA identifies the cluster", async () => {
   const { findKeyProblem } = await verify(database([key, pem("own")]));
   expect(findKeyProblem(`crt: ${btoa(pem("own"))}`)).toBeUndefined();
   expect(findKeyProblem(`crt: ${btoa(pem("other"))}`)).toContain("Kubernetes CA");
+});
+
+test("a record of another shape names no directory", async () => {
+  const snapshot = database(
+    ["/registry/longhorn.io/nodes/a/c1", '{"spec":{"disks":{"a":null}}}'],
+    ["/registry/ceph.rook.io/cephclusters/a/b", "null"],
+  );
+  expect((await verify(snapshot)).volumePaths).toEqual([]);
 });
 
 test("the directories of Longhorn and Rook are read", async () => {
