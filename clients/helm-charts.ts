@@ -54,7 +54,7 @@ export async function pullChart(address: ChartAddress): Promise<Buffer> {
 function registryArguments({ repository, chart, version, manifestDigest }: ChartAddress): string[] {
   const url = `${repository}/${chart}`;
   // Like Docker, expect no TLS from a registry on this computer.
-  const isLocal = /^(localhost|127(\.\d+){3})$/.test(new URL(url).hostname);
+  const isLocal = /^(localhost|127(\.\d+){3})$/.test(URL.parse(url)?.hostname ?? "");
   const reference = manifestDigest ? [`${url}@${manifestDigest}`] : [url, `--version=${version}`];
   return isLocal ? [...reference, "--plain-http"] : reference;
 }

@@ -199,6 +199,10 @@ const clusterSchema = z.strictObject({
     /^https?:\/\/[^/@\s]+$/,
     `expected a URL without a path, for example ${officialFactory}`,
   )
+    .refine((url) => URL.canParse(url), {
+      error: "expected a valid host and a port up to 65535",
+      when: ({ issues }) => issues.length === 0,
+    })
     .default(officialFactory)
     .describe("The Image Factory that stores the schematics and serves the installer images."),
   chartMirror: stringMatching(

@@ -265,7 +265,10 @@ export function stringsIn(value: unknown): string[] {
 
 /** Follows keys through nested mappings. Returns undefined if one is missing. */
 export const valueAt = (value: unknown, ...path: string[]): unknown =>
-  path.reduce((inner, key) => (isMapping(inner) ? inner[key] : undefined), value);
+  path.reduce(
+    (inner, key) => (isMapping(inner) && Object.hasOwn(inner, key) ? inner[key] : undefined),
+    value,
+  );
 
 /** Merges mappings recursively. Any other value in `overrides`, even a list, replaces the old. */
 export function deepMerge(base: object, overrides: object): Record<string, unknown> {

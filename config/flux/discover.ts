@@ -168,8 +168,9 @@ class Discovery {
     const context = this.#createContext(`${releaseKeyOf(entry)}/release.yaml`);
     readHelmRelease(context, document.path, { ...entry, lifecycle });
     // Matches `…/apps/<namespace>/…` and `…/apps/<subfolder>/<namespace>/…`.
+    const namespace = entry.namespace.replace(/[^\w-]/g, "\\$&");
     const [, tree] =
-      new RegExp(`^(.*?\\bapps(/[^/]+)??)/${entry.namespace}/.+/`).exec(document.file) ?? [];
+      new RegExp(`^(.*?\\bapps(/[^/]+)??)/${namespace}/.+/`).exec(document.file) ?? [];
     if (tree) this.#namespaceParents.push(tree);
 
     const manifests = entry.manifests

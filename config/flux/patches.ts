@@ -142,7 +142,16 @@ function selectsNamespace(target: unknown, patch: unknown, namespaces: readonly 
   const pattern = target ? stringAt(target, "namespace") : stringAt(patch, "metadata.namespace");
   const candidates = target ? [namespaces[0], namespaces.at(-1)] : namespaces;
   if (!pattern || pattern.includes("${")) return true;
-  return candidates.some((each = "") => new RegExp(`^(${pattern})$`).test(each));
+  return candidates.some((each = "") => mayMatch(pattern, each));
+}
+
+/** Go's regular expressions differ from ours. One that cannot be compiled counts as matching. */
+function mayMatch(pattern: string, text: string): boolean {
+  try {
+    return new RegExp(`^(${pattern})$`).test(text);
+  } catch {
+    return true;
+  }
 }
 
 /** Whether a patch sets, replaces or removes anything at a dotted path. */
@@ -227,8 +236,7 @@ function fromJsonPatch(entry: unknown): Pick<Patch, "content" | "operation" | "i
  * @param earlier - The kustomizations that have already added their metadata to the object.
  */
 function selects(target: unknown, object: SourceDocument, earlier: Chain): boolean {
-  const matches = (key: string, value = "") =>
-    new RegExp(`^(${stringAt(target, key) ?? ".*"})$`).test(value);
+  const matches = (key: string, value = "") => mayMatch(stringAt(target, key) ?? ".*", value);
   const matchesSelector = (key: string, sources: readonly object[]) =>
     (stringAt(target, key)?.split(/,(?![^(]*\))/) ?? []).every((requirement) =>
       meetsRequirement(Object.assign({}, ...sources), requirement),

@@ -137,7 +137,9 @@ function selectObjects(
 }
 
 function readSecret(secret: SourceDocument, variable: string): Lookup {
-  return ["data", "stringData"].some((key) => variable in mappingAt(secret.content, key))
+  return ["data", "stringData"].some((key) =>
+    Object.hasOwn(mappingAt(secret.content, key), variable),
+  )
     ? { unknown: `comes from the Secret ${nameOf(secret)}, which phoebe does not read` }
     : undefined;
 }

@@ -116,7 +116,8 @@ export class Substitution {
     const [, name, fallback] = /^(\w+)(?:(?::=|:-|=)([^$]*))?$/.exec(body) ?? [];
     if (!name) return { detail: "is not supported. Use a plain variable, or one with a default" };
 
-    const value = this.#context.substitute[name] ?? this.#lookUp(name);
+    const { substitute } = this.#context;
+    const value = Object.hasOwn(substitute, name) ? substitute[name] : this.#lookUp(name);
     const advice = `Add substitute: { ${name}: <value> } to ${this.#context.file}`;
     if (typeof value === "object") return { detail: `${value.unknown}. ${advice}` };
     if (value?.includes("${")) return { detail: `depends on another variable. ${advice}` };
@@ -160,7 +161,7 @@ export class Substitution {
    * variables, which the parent Kustomization substitutes.
    */
   #readInline(owner: SourceDocument, name: string): string | undefined {
-    const value = mappingAt(owner.content, "spec.postBuild.substitute")[name]?.toString();
+    const value = fieldAt(owner.content, `spec.postBuild.substitute.${name}`)?.toString();
     const key = `${locate(owner)} ${name}`;
     if (!value?.includes("${") || this.#pending.includes(key)) return value;
     return new Substitution(this.#context, owner, [...this.#pending, key]).inText(value);

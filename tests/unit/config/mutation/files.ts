@@ -13,6 +13,7 @@ config: { "phoebe:drainTimeout": { default: 60 } }`,
   "talos/Pulumi.home.yaml": stackFile({
     nodes: [{ ...controlPlane, installDisk: { serial: "A1" }, schematic: "schematic.yaml" }],
     chartMirror: "charts",
+    imageFactoryUrl: "https://factory.example",
   }),
   "talos/Pulumi.other.yaml": "config: { phoebe:clusterName: other, phoebe:secrets: other.yaml }",
   "talos/talsecret.yaml": secretsFile,
@@ -131,7 +132,7 @@ spec:
 { kind: HelmRepository, metadata: { name: a }, spec: { url: "https://helm.example" } }`,
   "apps/tools/greeter/kustomization.yaml": `
 resources: [release.yaml]
-configMapGenerator: [{ name: values, files: [values.yaml], literals: [size=1] }]`,
+configMapGenerator: [{ name: values, files: [values.yaml], literals: ["more={ a: 1 }"] }]`,
   "apps/tools/greeter/values.yaml": `host: "${variable("DOMAIN")}"`,
   "apps/tools/greeter/release.yaml": `
 apiVersion: helm.toolkit.fluxcd.io/v2
@@ -145,7 +146,7 @@ spec:
   values: { replicas: "${variable("SIZE:=1")}" }
   valuesFrom:
     - { kind: ConfigMap, name: values }
-    - { kind: ConfigMap, name: values, valuesKey: size, targetPath: a.size }
+    - { kind: ConfigMap, name: values, valuesKey: more, optional: true }
 ---
 kind: OCIRepository
 metadata: { name: greeter }

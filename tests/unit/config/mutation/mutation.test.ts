@@ -60,7 +60,10 @@ test.each([
     } catch (error) {
       if (!(error instanceof UserError)) throw error;
     } finally {
-      writeFiles(repository, Object.entries(original).filter(([file]) => edited.has(file)));
+      writeFiles(
+        repository,
+        Object.entries(original).filter(([file]) => edited.has(file)),
+      );
     }
   });
   await fc.assert(property, {
