@@ -25,6 +25,11 @@ const path = () =>
     /^(?!\/)(?!.*\.\.).+$/,
     "expected a path inside the project, without .. and not absolute",
   );
+const anyPath = () =>
+  z
+    .string()
+    .min(1)
+    .refine((value) => !value.includes("\0"), { error: "is not a valid path" });
 const flag = () => z.boolean({ error: "expected true or false" });
 const count = () => z.int({ error: "expected a positive integer" }).min(1);
 const ipAddress = () => {
@@ -180,7 +185,7 @@ const clusterSchema = z.strictObject({
         "never resets the machine.",
     ),
   secrets: z
-    .union([z.string().min(1), secretsCommand], {
+    .union([anyPath(), secretsCommand], {
       error: "expected a file from `talosctl gen secrets`, or { command: [program, argument, …] }",
     })
     .optional()

@@ -6,6 +6,9 @@
 import { join } from "node:path";
 import { execaSync } from "execa";
 import { expect, test } from "vitest";
+import { buildManifests } from "../../config/kustomize.ts";
+import { parseDocuments } from "../../config/yaml.ts";
+import { project } from "../project.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
 
 const crd = (kind: string, properties = "") => `
@@ -145,4 +148,35 @@ test("Flux's files bootstrap a cluster, and a chart's CRDs are created or upgrad
     const chart = lab.path("charts/watcher-1.0.0.tgz");
     await lab.run("helm", "install", "watcher", chart, "--namespace=tools", "--set=alarms=true");
   });
+});
+
+test("kustomize builds the same objects from phoebe's copy as from the original files", () => {
+  const folder = project({
+    "app/kustomization.yaml": `
+      resources: [../base]
+      components: [../component]
+      patches: [{ path: ../shared/patch.yaml }]
+      transformers: [../shared/suffix.yaml]`,
+    "base/kustomization.yaml": `
+      configMapGenerator:
+        - { name: a, files: [../shared/a.env, b=../shared/a.env], envs: [../shared/a.env] }`,
+    "component/kustomization.yaml": `
+      { kind: Component, secretGenerator: [{ name: a, literals: ["a=\\N😀"] }] }`,
+    "shared/a.env": "A=1\n",
+    "shared/patch.yaml":
+      "{ apiVersion: v1, kind: ConfigMap, metadata: { name: a }, data: { c: d } }",
+    "shared/suffix.yaml": `
+      apiVersion: builtin
+      kind: SuffixTransformer
+      metadata: { name: a }
+      suffix: -b
+      fieldSpecs: [{ path: metadata/name }]`,
+  });
+  const app = join(folder, "app");
+  const { stdout } = execaSync`kubectl kustomize --load-restrictor=LoadRestrictionsNone ${app}`;
+  const expected = parseDocuments("kubectl", `${stdout}\n`, { kubernetes: true });
+  expect(expected).toHaveLength(2);
+  expect(buildManifests(folder, app).objects.map(({ content }) => content)).toEqual(
+    expected.map(({ content }) => content),
+  );
 });

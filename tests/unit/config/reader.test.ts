@@ -76,6 +76,11 @@ test.each(["apps", "patches"])("a file is refused in place of the folder %s", as
   expect(message).toContain(`${path} cannot be read: it names a file where a folder is expected`);
 });
 
+test.each(["secrets", "patches", "schematic", "apps"])("%s cannot contain NUL", async (key) => {
+  const root = project({ ...files, "Pulumi.home.yaml": stackFile({ [key]: "a\0b" }) });
+  await expect(load(root)).rejects.toBeInstanceOf(UserError);
+});
+
 test("git's own files, which may hold a token, are not part of the repository", () => {
   const root = project();
   git(root, "init", "--quiet");
