@@ -97,7 +97,7 @@ export function parseDocuments(
   { secret, kubernetes }: ParseOptions = {},
 ): { line: number; content: unknown }[] {
   const lines = new LineCounter();
-  const parsed = parseAllDocuments(text, {
+  const documents = parseStream(file, text, {
     lineCounter: lines,
     prettyErrors: false,
     logLevel: "silent",
@@ -105,7 +105,6 @@ export function parseDocuments(
       ? { schema: "failsafe", customTags: kubernetesTags, resolveKnownTags: false }
       : { merge: true }),
   });
-  const documents = Array.isArray(parsed) ? (parsed as Document.Parsed[]) : [];
   const problems = documents.flatMap(({ errors }) =>
     errors.map(({ message, code, pos }) => ({
       path: `line ${lines.linePos(pos[0]).line}`,
@@ -129,6 +128,20 @@ export function parseDocuments(
   });
 }
 
+function parseStream(
+  file: string,
+  text: string,
+  options: Parameters<typeof parseAllDocuments>[1],
+): Document.Parsed[] {
+  try {
+    return parseAllDocuments(text, options);
+  } catch (error) {
+    // The parser recurses once per level of indentation that ends.
+    if (!(error instanceof RangeError)) throw error;
+    throw new ConfigError(file, [{ path: "the file", detail: "is nested too deeply" }]);
+  }
+}
+
 /** The levels of nesting, and the nodes and characters, of a value with its aliases expanded. */
 interface Extent {
   readonly depth: number;
@@ -149,10 +162,11 @@ function assertFiniteTree(
   /** An anchor has no extent until its node ends. */
   const anchors = new Map<string, { node: Node; extent?: Extent }>();
 
-  function expand(alias: Alias): Extent {
+  function expand(alias: Alias, level: number): Extent {
     const anchor = anchors.get(alias.source);
     if (!anchor) throw refuse("has an undefined alias", alias);
     if (!anchor.extent) throw refuse("has an alias inside the value that it refers to", alias);
+    if (level + anchor.extent.depth > maxDepth) throw refuse("is nested too deeply", alias);
     budget.size -= anchor.extent.size;
     if (budget.size < 0) throw refuse("has too many aliases", alias);
     return anchor.extent;
@@ -167,24 +181,24 @@ function assertFiniteTree(
     return [item.key, item.value];
   }
 
-  function measure(node: unknown): Extent {
+  function measure(node: unknown, level: number): Extent {
     if (!isNode(node)) return { depth: 0, size: 1 };
-    if (isAlias(node)) return expand(node);
+    if (isAlias(node)) return expand(node, level);
+    if (level > maxDepth) throw refuse("is nested too deeply", node);
     const anchor: { node: Node; extent?: Extent } = { node };
     if (node.anchor) anchors.set(node.anchor, anchor);
 
     const items: unknown[] = isCollection(node) ? node.items : [];
-    const children = items.flatMap((item) => childrenOf(item).map(measure));
+    const children = items.flatMap(childrenOf).map((child) => measure(child, level + 1));
     const ownSize = 1 + (isScalar(node) ? (node.source?.length ?? 0) : 0);
     anchor.extent = {
       depth: 1 + children.reduce((deepest, { depth }) => Math.max(deepest, depth), 0),
       size: children.reduce((sum, { size }) => sum + size, ownSize),
     };
-    if (anchor.extent.depth > maxDepth) throw refuse("is nested too deeply", node);
     return anchor.extent;
   }
 
-  measure(document.contents);
+  measure(document.contents, 0);
 }
 
 /** Whether a parsed value is a mapping rather than a list or a scalar. */
@@ -212,7 +226,10 @@ export function replaceScalars(
 ): string {
   const lines = new LineCounter();
   const edits: { start: number; end: number; replacement: string }[] = [];
-  for (const document of parseAllDocuments(text, { lineCounter: lines, logLevel: "silent" })) {
+  for (const document of parseStream("a YAML file", text, {
+    lineCounter: lines,
+    logLevel: "silent",
+  })) {
     visit(document as Document, {
       Scalar(position, { value, range, type }, ancestors) {
         if (typeof value !== "string" || !range) return;

@@ -41,6 +41,8 @@ test.each([
   [`a0: &a0 { k: v }\n${doubling((alias) => `{ <<: [${alias}, ${alias}] }`)}`, "too many aliases"],
   [`a: &a ${"x".repeat(100_000)}\nb: [${"*a, ".repeat(100)}]`, "too many aliases"],
   [`${"[".repeat(300)}${"]".repeat(300)}`, "is nested too deeply"],
+  [`${"- ".repeat(9000)}a\n- b`, "is nested too deeply"],
+  [`a0: &a0 a\n${doubling((alias) => `[[[[[[[[${alias}]]]]]]]]`)}`, "is nested too deeply"],
   ["kind: { toString: 1 }", "has the key toString"],
   ["<<: { __proto__: null }", "has the key __proto__"],
 ])("a value that cannot be walked is refused in both dialects: %#", (text, message) => {

@@ -37,6 +37,22 @@ function createRepository(): string {
   return repository;
 }
 
+test.each([
+  ["a target that is no regular expression", "cluster/apps.yaml", "name: greeter", 'name: "*"'],
+  [
+    "a variable named like an inherited property",
+    "apps/tools/greeter/values.yaml",
+    "DOMAIN",
+    "valueOf",
+  ],
+  ["a URL without a valid host", "talos/Pulumi.home.yaml", "factory.example", "["],
+])("%s gives no stack trace", async (_, file, from, to) => {
+  const repository = createRepository();
+  expect(original[file]).toContain(from);
+  writeFiles(repository, [[file, original[file]?.replace(from, to) ?? ""]]);
+  await load(join(repository, "talos")).catch((error) => expect(error).toBeInstanceOf(UserError));
+});
+
 // Most edits of a patch run talosctl several times, so there are fewer of them.
 test.each([
   ["the stack file, patches and schematic", machineFiles, 60, load],
