@@ -26,6 +26,11 @@ const path = () =>
     /^(?!\/)(?!.*\.\.).+$/,
     "expected a path inside the project, without .. and not absolute",
   );
+const anyPath = () =>
+  z
+    .string()
+    .min(1)
+    .refine((value) => !value.includes("\0"), { error: "is not a valid path" });
 const flag = () => z.boolean({ error: "expected true or false" });
 const count = () => z.int({ error: "expected a positive integer" }).min(1);
 const ipAddress = () => {
@@ -188,7 +193,7 @@ const clusterSchema = z.strictObject({
         "never resets the machine.",
     ),
   secrets: z
-    .union([z.string().min(1), secretsCommand], {
+    .union([anyPath(), secretsCommand], {
       error: "expected a file from `talosctl gen secrets`, or { command: [program, argument, …] }",
     })
     .optional()
@@ -207,6 +212,10 @@ const clusterSchema = z.strictObject({
     /^https?:\/\/[^/@\s]+$/,
     `expected a URL without a path, for example ${officialFactory}`,
   )
+    .refine((url) => URL.canParse(url), {
+      error: "expected a valid host and a port up to 65535",
+      when: ({ issues }) => issues.length === 0,
+    })
     .default(officialFactory)
     .describe("The Image Factory that stores the schematics and serves the installer images."),
   chartMirror: stringMatching(

@@ -1,6 +1,10 @@
 /** Parses and edits YAML, and navigates the parsed values. */
 import {
+  type Alias,
   type Document,
+  isAlias,
+  isCollection,
+  isNode,
   isPair,
   isScalar,
   isSeq,
@@ -55,6 +59,11 @@ const kubernetesTags: (ScalarTag | "null" | "bool")[] = [
   },
 ];
 
+/** The deepest CRDs have about 40 levels. */
+const maxDepth = 200;
+/** How many nodes and characters a file's aliases may expand to. */
+const maxAliasedSize = 2_000_000;
+
 interface ParseOptions {
   /** Keeps the content out of error messages. */
   readonly secret?: boolean;
@@ -88,7 +97,7 @@ export function parseDocuments(
   { secret, kubernetes }: ParseOptions = {},
 ): { line: number; content: unknown }[] {
   const lines = new LineCounter();
-  const parsed = parseAllDocuments(text, {
+  const documents = parseStream(file, text, {
     lineCounter: lines,
     prettyErrors: false,
     logLevel: "silent",
@@ -96,7 +105,6 @@ export function parseDocuments(
       ? { schema: "failsafe", customTags: kubernetesTags, resolveKnownTags: false }
       : { merge: true }),
   });
-  const documents = Array.isArray(parsed) ? (parsed as Document.Parsed[]) : [];
   const problems = documents.flatMap(({ errors }) =>
     errors.map(({ message, code, pos }) => ({
       path: `line ${lines.linePos(pos[0]).line}`,
@@ -104,16 +112,93 @@ export function parseDocuments(
     })),
   );
   if (problems.length > 0) throw new ConfigError(file, problems);
+  const budget = { size: maxAliasedSize };
   return documents.map((document) => {
     const { line } = lines.linePos(document.contents?.range[0] ?? 0);
+    const refuse = (detail: string, node?: Node) => {
+      const path = `line ${node?.range ? lines.linePos(node.range[0]).line : line}`;
+      return new ConfigError(file, [{ path, detail }]);
+    };
+    assertFiniteTree(document, budget, refuse);
     try {
-      return { line, content: document.toJS({ maxAliasCount: 10_000 }) as unknown };
+      return { line, content: document.toJS({ maxAliasCount: -1 }) as unknown };
     } catch {
-      throw new ConfigError(file, [
-        { path: `line ${line}`, detail: "has an undefined alias, or too many aliases" },
-      ]);
+      throw refuse("merges (<<) something that is not a mapping, or has a malformed !! value");
     }
   });
+}
+
+function parseStream(
+  file: string,
+  text: string,
+  options: Parameters<typeof parseAllDocuments>[1],
+): Document.Parsed[] {
+  try {
+    return parseAllDocuments(text, options);
+  } catch (error) {
+    // The parser recurses once per level of indentation that ends.
+    if (!(error instanceof RangeError)) throw error;
+    throw new ConfigError(file, [{ path: "the file", detail: "is nested too deeply" }]);
+  }
+}
+
+/** The levels of nesting, and the nodes and characters, of a value with its aliases expanded. */
+interface Extent {
+  readonly depth: number;
+  readonly size: number;
+}
+
+/**
+ * Refuses a document whose value other code could not walk: one that contains itself, or that is
+ * very deep or large once its aliases are expanded.
+ *
+ * @param budget - How much aliases may still add to the file. It is reduced.
+ */
+function assertFiniteTree(
+  document: Document,
+  budget: { size: number },
+  refuse: (detail: string, node?: Node) => Error,
+): void {
+  /** An anchor has no extent until its node ends. */
+  const anchors = new Map<string, { node: Node; extent?: Extent }>();
+
+  function expand(alias: Alias, level: number): Extent {
+    const anchor = anchors.get(alias.source);
+    if (!anchor) throw refuse("has an undefined alias", alias);
+    if (!anchor.extent) throw refuse("has an alias inside the value that it refers to", alias);
+    if (level + anchor.extent.depth > maxDepth) throw refuse("is nested too deeply", alias);
+    budget.size -= anchor.extent.size;
+    if (budget.size < 0) throw refuse("has too many aliases", alias);
+    return anchor.extent;
+  }
+
+  function childrenOf(item: unknown): unknown[] {
+    if (!isPair(item)) return [item];
+    const key = isAlias(item.key) ? anchors.get(item.key.source)?.node : item.key;
+    // These keys would change how JavaScript treats the mapping itself.
+    if (isScalar(key) && (key.value === "toString" || key.value === "__proto__"))
+      throw refuse(`has the key ${key.value}, which is not supported`, key);
+    return [item.key, item.value];
+  }
+
+  function measure(node: unknown, level: number): Extent {
+    if (!isNode(node)) return { depth: 0, size: 1 };
+    if (isAlias(node)) return expand(node, level);
+    if (level > maxDepth) throw refuse("is nested too deeply", node);
+    const anchor: { node: Node; extent?: Extent } = { node };
+    if (node.anchor) anchors.set(node.anchor, anchor);
+
+    const items: unknown[] = isCollection(node) ? node.items : [];
+    const children = items.flatMap(childrenOf).map((child) => measure(child, level + 1));
+    const ownSize = 1 + (isScalar(node) ? (node.source?.length ?? 0) : 0);
+    anchor.extent = {
+      depth: 1 + children.reduce((deepest, { depth }) => Math.max(deepest, depth), 0),
+      size: children.reduce((sum, { size }) => sum + size, ownSize),
+    };
+    return anchor.extent;
+  }
+
+  measure(document.contents, 0);
 }
 
 /** Whether a parsed value is a mapping rather than a list or a scalar. */
@@ -141,7 +226,10 @@ export function replaceScalars(
 ): string {
   const lines = new LineCounter();
   const edits: { start: number; end: number; replacement: string }[] = [];
-  for (const document of parseAllDocuments(text, { lineCounter: lines, logLevel: "silent" })) {
+  for (const document of parseStream("a YAML file", text, {
+    lineCounter: lines,
+    logLevel: "silent",
+  })) {
     visit(document as Document, {
       Scalar(position, { value, range, type }, ancestors) {
         if (typeof value !== "string" || !range) return;
@@ -194,7 +282,10 @@ export function stringsIn(value: unknown): string[] {
 
 /** Follows keys through nested mappings. Returns undefined if one is missing. */
 export const valueAt = (value: unknown, ...path: string[]): unknown =>
-  path.reduce((inner, key) => (isMapping(inner) ? inner[key] : undefined), value);
+  path.reduce(
+    (inner, key) => (isMapping(inner) && Object.hasOwn(inner, key) ? inner[key] : undefined),
+    value,
+  );
 
 /** Merges mappings recursively. Any other value in `overrides`, even a list, replaces the old. */
 export function deepMerge(base: object, overrides: object): Record<string, unknown> {
@@ -205,10 +296,16 @@ export function deepMerge(base: object, overrides: object): Record<string, unkno
   return { ...base, ...Object.fromEntries(merged) };
 }
 
-/** Quotes a string as JSON, and also escapes what Go's YAML parser would fold as a line break. */
-export function quoteScalar(value: string): string {
-  return JSON.stringify(value).replace(
-    /[\u0085\u2028\u2029]/g,
+/** Encodes JSON, and also escapes what Go's YAML parser would refuse or fold as a line break. */
+export function toPortableJson(
+  value: unknown,
+  replacer?: (key: string, value: unknown) => unknown,
+): string {
+  return JSON.stringify(value, replacer).replace(
+    /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
   );
 }
+
+/** Quotes a string, so that every YAML parser reads it alike. */
+export const quoteScalar = (value: string) => toPortableJson(value);
