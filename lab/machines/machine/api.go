@@ -216,6 +216,8 @@ func (t *runningTalos) route(
 		}
 
 		md = nil // maintenance mode does not forward calls
+	} else if !isAuthorized(ctx, method) {
+		return 0, nil, status.Error(codes.PermissionDenied, "not authorized")
 	}
 
 	if targets := md.Get("nodes"); len(targets) > 0 {
