@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 import { normalizeAddress } from "../clients/address.ts";
 import { type Documents, documentsIn, settingAt } from "./machine-config.ts";
 import { docLink } from "./paths.ts";
-import { stringsIn } from "./yaml.ts";
+import { stringsIn, valueAt } from "./yaml.ts";
 
 interface ImmutableSetting {
   /** Its path in the v1alpha1 document, and in the document that replaces that. */
@@ -16,6 +16,8 @@ interface ImmutableSetting {
   readonly optional?: true;
   /** It may differ between the nodes of a cluster. */
   readonly perNode?: true;
+  /** Its key in the secrets bundle, if the user may change it by naming that key. */
+  readonly rotatable?: string;
 }
 
 /** The refusal of a role change, with the steps to take instead. */
@@ -40,6 +42,17 @@ const certificateAuthority = (name: string, ...paths: string[]): ImmutableSettin
     `the ${name} CA differs from the running one. ${secretsHint}. ` +
     `To rotate it, see ${docLink("guides/rotate-credentials.md")}`,
   secret: true,
+});
+
+const rotationHint = (key: string) =>
+  `${secretsHint}. To change it on purpose, set PHOEBE_ROTATE_SECRETS=${key}: ` +
+  `see ${docLink("guides/rotate-credentials.md#rotate-a-token-or-the-cluster-secret")}`;
+
+const sharedSecret = (key: string, ...paths: string[]): ImmutableSetting => ({
+  paths,
+  reason: `the secret ${key} differs from the running one. ${rotationHint(key)}`,
+  secret: true,
+  rotatable: key,
 });
 
 const volumeEncryption = (label: string): ImmutableSetting => ({
@@ -85,6 +98,9 @@ const immutableSettings: readonly ImmutableSetting[] = [
     paths: ["cluster.id", "DiscoveryIdentityConfig.clusterID"],
     reason: `the cluster ID cannot change, because node discovery uses it. ${secretsHint}`,
   },
+  sharedSecret("cluster.secret", "cluster.secret", "DiscoveryIdentityConfig.clusterSecret"),
+  sharedSecret("secrets.bootstraptoken", "cluster.token"),
+  sharedSecret("trustdinfo.token", "machine.token"),
   certificateAuthority("Talos API", "machine.ca.crt"),
   certificateAuthority("Kubernetes", "cluster.ca.crt", "KubeAPIServerCAConfig.issuingCA.cert"),
   certificateAuthority(
@@ -102,18 +118,31 @@ const immutableSettings: readonly ImmutableSetting[] = [
   volumeEncryption("EPHEMERAL"),
 ];
 
-/**
- * Returns one refusal for each immutable setting in which two machine configs differ.
- *
- * @param options.fileWith - Names the patch that contains a value, for the messages.
- */
+const aescbcKey = "secrets.aescbcencryptionsecret";
+
+/** The keys of the secrets bundle that `PHOEBE_ROTATE_SECRETS` may name. */
+export const rotatableSecrets: readonly string[] = [
+  ...immutableSettings.flatMap(({ rotatable }) => rotatable ?? []),
+  aescbcKey,
+];
+
+interface ComparisonOptions {
+  /** Names the patch that contains a value, for the messages. */
+  readonly fileWith?: (value: string) => string | undefined;
+  /** Those of {@link rotatableSecrets} that may differ. */
+  readonly rotateSecrets?: readonly string[];
+}
+
+/** Returns one refusal for each immutable setting in which two machine configs differ. */
 export function findImmutableChanges(
   active: string,
   declared: string,
-  { fileWith }: { fileWith?: (value: string) => string | undefined } = {},
+  { fileWith, rotateSecrets = [] }: ComparisonOptions = {},
 ): string[] {
   const [before, after] = [documentsIn(active), documentsIn(declared)];
-  const changed = immutableSettings.filter((setting) => differsIn(setting, before, after));
+  const changed = immutableSettings
+    .filter(({ rotatable }) => !rotatable || !rotateSecrets.includes(rotatable))
+    .filter((setting) => differsIn(setting, before, after));
   const refusals = changed.map(({ paths, reason, secret }) => {
     if (secret) return reason;
 
@@ -122,7 +151,12 @@ export function findImmutableChanges(
     const source = file ? ` in ${file}` : "";
     return `${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}`;
   });
-  return [...refusals, ...checkEncryptionKey(before, declared), ...checkIssuer(before, after)];
+  const keyRefusals = [
+    ...checkEncryptionKey(before, declared),
+    ...(rotateSecrets.includes(aescbcKey) ? [] : checkAescbcKey(before, declared)),
+  ];
+  // Where the AES-CBC key is also the primary one, consent would not help.
+  return [...refusals, ...keyRefusals.slice(0, 1), ...checkIssuer(before, after)];
 }
 
 /**
@@ -165,6 +199,24 @@ function checkEncryptionKey(before: Documents, declared: string): string[] {
   return [
     "Secrets are encrypted with a key that is no longer declared, and would become unreadable. " +
       `To rotate it, see ${docLink("guides/rotate-credentials.md#rotate-the-etcd-encryption-key")}`,
+  ];
+}
+
+/**
+ * Refuses a config that drops the AES-CBC key of a cluster from before Talos 1.3. Once it has a
+ * secretbox key too, each Secret keeps its old encryption until it is written again.
+ */
+function checkAescbcKey(before: Documents, declared: string): string[] {
+  const listAt = (value: unknown, ...path: string[]) => [valueAt(value, ...path) ?? []].flat();
+  const inDocument = listAt(before.get("KubeEtcdEncryptionConfig"), "config", "resources")
+    .flatMap((resource) => listAt(resource, "providers"))
+    .flatMap((provider) => listAt(provider, "aescbc", "keys"))
+    .map((key) => valueAt(key, "secret"));
+  const keys = stringsIn([settingAt(before, ["cluster.aescbcEncryptionSecret"]), inDocument]);
+  if (keys.every((key) => declared.includes(key))) return [];
+  return [
+    "older Secrets may be encrypted with an AES-CBC key that is no longer declared. " +
+      rotationHint(aescbcKey),
   ];
 }
 

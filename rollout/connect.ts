@@ -7,10 +7,11 @@ import { apiServerUrl, Kubernetes } from "../clients/kubernetes.ts";
 import { canConnect } from "../clients/network.ts";
 import { currentProcess, systemClock } from "../clients/system.ts";
 import { Talosctl } from "../clients/talosctl.ts";
+import { rotatableSecrets } from "../config/immutable.ts";
 import { projectRoot } from "../config/paths.ts";
 import type { Context, Overrides } from "./context.ts";
 import type { ClusterSettings } from "./declared.ts";
-import { type Gate, skippableGates } from "./gate-table.ts";
+import { skippableGates } from "./gate-table.ts";
 import { snapshotsIn } from "./snapshot-store.ts";
 
 /** The credentials and process settings for `connect`. */
@@ -94,16 +95,18 @@ function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credent
  */
 export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
   const list = (value = "") => value.split(/[\s,]+/).filter(Boolean);
-  const skipGates = list(env.PHOEBE_SKIP_GATES) as Gate[];
-  const unknown = skipGates.filter((gate) => !skippableGates.includes(gate));
-  if (unknown.length > 0) {
+  const choices = <T extends string>(name: string, verb: string, known: readonly T[]) => {
+    const chosen = list(env[name]) as T[];
+    const unknown = chosen.filter((choice) => !known.includes(choice));
+    if (unknown.length === 0) return chosen;
     throw new UserError(
-      `PHOEBE_SKIP_GATES cannot skip ${unknown.join(", ")}. It takes ${skippableGates.join(", ")}.`,
+      `${name} cannot ${verb} ${unknown.join(", ")}. It takes ${known.join(", ")}.`,
     );
-  }
+  };
   return {
-    skipGates,
+    skipGates: choices("PHOEBE_SKIP_GATES", "skip", skippableGates),
     overwriteDrift: list(env.PHOEBE_OVERWRITE_DRIFT),
+    rotateSecrets: choices("PHOEBE_ROTATE_SECRETS", "change", rotatableSecrets),
     storageTimeoutSeconds: readSeconds(env, "PHOEBE_STORAGE_TIMEOUT", 3600),
     probeSubnet: readSubnet(env, "PHOEBE_PROBE_SUBNET"),
   };

@@ -48,6 +48,8 @@ export interface Overrides {
    * overwritten.
    */
   readonly overwriteDrift: readonly string[];
+  /** The keys of the secrets bundle that may differ from the running ones. */
+  readonly rotateSecrets?: readonly string[];
   readonly storageTimeoutSeconds: number;
   /**
    * A CIDR that limits which hosts other than declared nodes are contacted, such as a new cluster

@@ -76,7 +76,7 @@ function findImageRefusals(node: NodeSpec, observedNode: ConfiguredNode): string
 function findConfigRefusals(
   node: NodeSpec,
   observedNode: ConfiguredNode,
-  { findPatch }: PlanInputs,
+  { findPatch, rotateSecrets }: PlanInputs,
 ): string[] {
   if (observedNode.active === node.machineConfig) return [];
   const role = roleIn(observedNode.active);
@@ -86,6 +86,7 @@ function findConfigRefusals(
   const refusals = [
     ...findImmutableChanges(observedNode.active, node.machineConfig, {
       fileWith: (value) => findPatch?.(node.hostname, value),
+      rotateSecrets,
     }),
     ...findMoveRefusals(node, observedNode.active),
     ...findLostVolumeKeys(observedNode.active, node.machineConfig),

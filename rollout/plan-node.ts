@@ -49,6 +49,8 @@ export interface PlanInputs extends Pick<Declared, "findPatch"> {
   readonly held: Plan["held"];
   /** The hostnames of the nodes whose manual changes the user allows phoebe to revert. */
   readonly overwriteDrift: readonly string[];
+  /** The keys of the secrets bundle that may differ from the running ones. */
+  readonly rotateSecrets?: readonly string[];
   /**
    * The node's `generation` (a counter in the stack file), as Pulumi last recorded it. A reinstall
    * is only allowed if the user declares a higher one.

@@ -36,6 +36,8 @@ export interface PlanOptions {
    * overwritten.
    */
   readonly overwriteDrift?: readonly string[];
+  /** The keys of the secrets bundle that may differ from the running ones. */
+  readonly rotateSecrets?: readonly string[];
   /** Each node's generation (its reinstall counter) in Pulumi's state, by hostname. */
   readonly generations?: ReadonlyMap<string, number>;
   /** Whether a snapshot or Pulumi's state shows that the cluster was once bootstrapped. */
@@ -69,6 +71,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     outdatedKubernetes,
     held,
     overwriteDrift: options.overwriteDrift ?? [],
+    rotateSecrets: options.rotateSecrets,
   };
   const all = planEachNode(declared, inputs, options);
   const unpaused = all.filter(({ node }) => !node.paused);

@@ -34,6 +34,12 @@ test("a new endpoint outside PHOEBE_PROBE_SUBNET is not checked", async () => {
   expect(await refusalsWith("127.0.0.0/8")).not.toContain("is unreachable");
 });
 
+test("a join token is rotated if PHOEBE_ROTATE_SECRETS names it", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch({ machine: { token: "other" } });
+  await converge(sim, { rotateSecrets: ["trustdinfo.token"] });
+});
+
 describe("preview and up refuse alike, before any upgrade", () => {
   const set = (fields: Partial<Stack>) => (sim: Simulation) => Object.assign(sim.stack, fields);
   const edit =
@@ -63,6 +69,7 @@ describe("preview and up refuse alike, before any upgrade", () => {
       (sim) => edit("serviceAccountKey", sim.addNode("c2").hostname)(sim),
       "cluster.serviceAccount.key differs from that of c1",
     ],
+    ["another join token", edit({ machine: { token: "other" } }, "w1"), "trustdinfo.token differs"],
     ["a new service account key", edit("serviceAccountKey"), "service account key"],
     ["a new pod subnet on the last node", edit("podSubnet", "w1"), "the pod subnets cannot change"],
     ["removing the endpoint's virtual IP", edit("removeVirtualIp"), "is the cluster's endpoint"],

@@ -55,6 +55,7 @@ describe("the environment", () => {
   test.each([
     ["PHOEBE_SKIP_GATES", "last-replica"],
     ["PHOEBE_SKIP_GATES", "all"],
+    ["PHOEBE_ROTATE_SECRETS", "certs.os.key"],
     ["PHOEBE_STORAGE_TIMEOUT", "0"],
     ["PHOEBE_STORAGE_TIMEOUT", "1h"],
   ])("cannot set %s=%s", (name, value) => {
