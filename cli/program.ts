@@ -6,6 +6,7 @@ import { Option } from "commander";
 import manifest from "../package.json" with { type: "json" };
 import { defineCi, defineIntegrate, integrationsOption } from "./ci/definition.ts";
 import { collectPairs, PhoebeCommand } from "./command.ts";
+import { defineCredentials } from "./credentials/definition.ts";
 import { exitCodeMeanings, exitCodes } from "./exit-codes.ts";
 import { defineLab } from "./lab/definition.ts";
 
@@ -40,6 +41,7 @@ export function createProgram(): PhoebeCommand {
 
   program.commandsGroup("Operate a cluster:");
   defineStatus(program);
+  defineCredentials(program);
   defineBackup(program);
   defineRestore(program);
   defineReboot(program);
@@ -129,7 +131,7 @@ function defineSecrets(program: PhoebeCommand): void {
   secrets
     .command("check")
     .summary("check that the secrets are readable and complete")
-    .description("Checks that a stack's secrets are readable and complete.")
+    .description("Checks that a stack's secrets are readable, complete and well-formed.")
     .stackOption()
     .example("phoebe secrets check --stack home")
     .runs(async () => (await import("./secrets.ts")).checkSecrets);

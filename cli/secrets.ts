@@ -21,7 +21,8 @@ interface InitSecretsOptions {
 
 /** Succeeds if every secret that the stack refers to can be read. */
 export async function checkSecrets(options: StackOptions): Promise<void> {
-  const { clusterName } = await openSelectedStack(options.stack);
+  const { clusterName, warnings } = await openSelectedStack(options.stack);
+  for (const warning of warnings) console.error(`Warning: ${warning}`);
   console.log(`The secrets of ${clusterName} are readable and complete.`);
 }
 

@@ -29,6 +29,7 @@ import { toObject } from "./manifests.ts";
 import { docLink } from "./paths.ts";
 import { sortReleases } from "./release-order.ts";
 import { referencesIn } from "./secret-references.ts";
+import { manifestSecretWarnings } from "./secret-warnings.ts";
 import { isMapping, parseYaml } from "./yaml.ts";
 
 /**
@@ -226,6 +227,8 @@ class AppsReader {
     const { objects, sources } = buildManifests(this.#root, path);
     for (const [file, text] of new Map(sources.map(({ file, text }) => [file, text])))
       this.#apps.references.push(...referencesIn(file, text));
+    for (const { path, detail } of sources.flatMap(manifestSecretWarnings))
+      this.#warnings.add(`${path}: ${detail}`);
     return objects;
   }
 

@@ -7,8 +7,13 @@ import {
   X509Certificate,
 } from "node:crypto";
 import type { Credentials } from "../clients/credentials.ts";
-import { type Bundle, parsePrivateKey } from "./secrets.ts";
-import { type CertificateAuthority, issueClientCertificate } from "./x509.ts";
+import { parsePrivateKey } from "./bundle-checks.ts";
+import type { Bundle } from "./secrets.ts";
+import {
+  type CertificateAuthority,
+  type CertificateRequest,
+  issueClientCertificate,
+} from "./x509.ts";
 
 const minuteMs = 60_000;
 const dayMs = 24 * 60 * minuteMs;
@@ -37,13 +42,40 @@ export function userCredentials({ certs: { os } }: Bundle, nowMs = Date.now()): 
 }
 
 /** Returns new administrator credentials for the Kubernetes API, valid for 50 minutes. */
-export function kubernetesCredentials({ certs: { k8s } }: Bundle): Credentials {
-  return issueClientCertificate(k8s, {
-    subject: { organization: "system:masters", commonName: "phoebe" },
+export function kubernetesCredentials(bundle: Bundle): Credentials {
+  return issueKubernetesAdmin(bundle, "phoebe", 50 * minuteMs);
+}
+
+/** Returns new administrator credentials for the Kubernetes API, for a user name. */
+export function issueKubernetesAdmin(bundle: Bundle, user: string, ttlMs: number): Credentials {
+  return issueWithNewKey(bundle.certs.k8s, ttlMs, {
+    subject: { organization: "system:masters", commonName: user },
     key: generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey,
+  });
+}
+
+/** Returns new credentials for the Talos API, with a role such as `os:reader`. */
+export function issueTalosClient(bundle: Bundle, role: string, ttlMs: number): Credentials {
+  return issueWithNewKey(bundle.certs.os, ttlMs, {
+    subject: { organization: role },
+    key: generateKeyPairSync("ed25519").privateKey,
+  });
+}
+
+/** Returns when a certificate expires. */
+export const expiryOf = (credentials: Credentials) => new Date(validityOf(credentials).until);
+
+/** Issues a certificate that is valid for `ttlMs`, or until the CA expires if that is sooner. */
+function issueWithNewKey(
+  ca: CertificateAuthority,
+  ttlMs: number,
+  client: Pick<CertificateRequest, "subject" | "key">,
+): Credentials {
+  return issueClientCertificate(ca, {
+    ...client,
     serial: randomBytes(15),
     notBefore: new Date(Date.now() - clockSkewMs),
-    notAfter: new Date(Date.now() + 50 * minuteMs),
+    notAfter: new Date(Math.min(Date.now() + ttlMs, validityOf(ca).until)),
   });
 }
 

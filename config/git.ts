@@ -17,10 +17,6 @@ function runGit(cwd: string, ...args: string[]): { status: number | null; stdout
 export const isIgnored = (folder: string, path: string): boolean =>
   runGit(folder, "check-ignore", "--quiet", "--", path).status === 0;
 
-/** Whether a path is in a repository that does not ignore it. */
-export const canBeCommitted = (folder: string, path: string): boolean =>
-  runGit(folder, "check-ignore", "--quiet", "--", path).status === 1;
-
 /** Whether git confirms that paths have neither unstaged changes nor untracked files. */
 export function matchesIndex(folder: string, paths: readonly string[]): boolean {
   const { status, stdout } = runGit(folder, "status", "--porcelain", "--", ...paths);

@@ -18,10 +18,12 @@ import { checkRemovedApis, checkRemovedSettings, versionWarnings } from "./remov
 import { fillConfig, renderConfigs } from "./render.ts";
 import { type Cluster, type Node, parseCluster } from "./schema.ts";
 import { extensionWarnings, installerImage, readSchematics, type Schematic } from "./schematic.ts";
-import { plainSecretsIn, referencesIn, type SecretsByReference } from "./secret-references.ts";
+import { referencesIn, type SecretsByReference } from "./secret-references.ts";
+import { plainSecretsIn, schematicSecretWarnings } from "./secret-warnings.ts";
 import {
   assertSecretsUnshared,
   type Bundle,
+  checkValuesFiles,
   openSecrets,
   privateValuesOf,
   readSecretsFile,
@@ -92,6 +94,7 @@ export async function readStack(
     ...(values.apps === undefined ? [noAppsWarning] : []),
     ...patchWarnings(root, cluster),
     ...searchPatches(patches, plainSecretsIn),
+    ...schematicSecretWarnings(schematics.values()),
     ...kernelArgumentWarnings(cluster, configs),
     ...versionWarnings(cluster.kubernetesVersion),
     ...secretsWarnings,
@@ -122,6 +125,8 @@ async function readReferencedFiles(
 
   // A check is skipped if its input failed to load.
   const references = patches && errors.collect(() => searchPatches(patches, referencesIn));
+  const allReferences = [...(references ?? []), ...(apps?.references ?? [])];
+  errors.collect(() => secretsWarnings.push(...checkValuesFiles(root, cluster, allReferences)));
   const configs = references && (await errors.collectAsync(renderConfigs(cluster, patches)));
   if (configs)
     errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
@@ -147,8 +152,7 @@ function checkSecretsFile(
     const detail = "is not on this computer. It is needed to preview, change or access the cluster";
     return [{ path: secrets, detail }];
   }
-  readSecretsFile(root, secrets);
-  return [];
+  return readSecretsFile(root, secrets).warnings;
 }
 
 /**

@@ -6,8 +6,9 @@ import { httpFetch } from "../clients/http.ts";
 import { ConfigError, didYouMean, ErrorCollector, parseWith } from "./errors.ts";
 import { readIfPresent, writeAtomically } from "./files.ts";
 import type { Cluster } from "./schema.ts";
+import { isEncrypted, locationOf } from "./secret-references.ts";
 import { sha256 } from "./strings.ts";
-import { isMapping, parseYaml } from "./yaml.ts";
+import { isMapping, parseYaml, scalarsIn } from "./yaml.ts";
 
 /** @see https://github.com/siderolabs/image-factory/blob/main/pkg/schematic/schematic.go */
 const schematicSchema = z.strictObject({
@@ -69,9 +70,23 @@ export function readSchematics(
 function readSchematic(root: string, file: string | undefined): Schematic {
   if (file === undefined) return parseSchematic("default", "");
   const text = readIfPresent(join(root, file));
-  if (text !== undefined) return parseSchematic(file, text);
+  if (text !== undefined) {
+    const schematic = parseSchematic(file, text);
+    assertNoReferences(file, text);
+    return schematic;
+  }
   const detail = "there is no such file";
   throw new ConfigError("configuration", [{ path: "schematic", value: file, detail }]);
+}
+
+function assertNoReferences(file: string, text: string): void {
+  const detail =
+    "secrets are not filled in here, because Image Factory publishes schematics. " +
+    "Move the setting to a patch";
+  const problems = scalarsIn(text)
+    .filter(({ value }) => value.includes("op://") || isEncrypted(value))
+    .map((scalar) => ({ path: locationOf(file, scalar), detail }));
+  if (problems.length > 0) throw new ConfigError(file, problems);
 }
 
 /** Reads a schematic, and computes its ID as Image Factory does. */

@@ -1,4 +1,4 @@
-/** Finds 1Password references, SOPS values and plaintext secrets in YAML files. */
+/** Finds 1Password references and SOPS values in YAML files. */
 
 import { ConfigError, type Problem } from "./errors.ts";
 import { docLink } from "./paths.ts";
@@ -52,7 +52,8 @@ export function referencesIn(file: string, text: string): Reference[] {
   return references;
 }
 
-const locationOf = (file: string, { line, path }: Scalar) => `${file}:${line}: ${path}`;
+/** Returns `<file>:<line>: <key>`, for messages. */
+export const locationOf = (file: string, { line, path }: Scalar) => `${file}:${line}: ${path}`;
 
 /** Returns why a reference is unusable, or undefined if it is valid. */
 function checkReference({ value, path, isKey }: Scalar): string | undefined {
@@ -73,28 +74,3 @@ function checkReference({ value, path, isKey }: Scalar): string | undefined {
 /** Matches the names of keys and variables that usually hold a secret. */
 export const secretName =
   /pass(word|phrase)|secret|token|credential|(api|auth|private|shared|access|setup)_?key/i;
-
-/** Matches a private key, a Kubernetes Secret, or a URL with credentials. */
-const secretText = /PRIVATE KEY-----|^kind: Secret$|[?&]\w*token=|:\/\/[^\s/:@]+:[^\s/@]+@/im;
-
-/** Matches an empty string, a path, a placeholder, a boolean, a number, a duration or prose. */
-const harmlessValue = /^(|\/.*|<[\w.]+>|true|false|\d{1,5}[smh]?|.*\s.*)$/s;
-
-/** Returns a warning for each value in a YAML text that looks like a plaintext secret. */
-export function plainSecretsIn(file: string, text: string): Problem[] {
-  const detail =
-    "looks like a secret, and is visible in previews, stack outputs and the state. " +
-    `Replace it with a reference: see ${docLink("guides/secrets.md")}`;
-  return scalarsIn(text)
-    .filter(looksSecret)
-    .map((scalar) => ({ path: locationOf(file, scalar), detail }));
-}
-
-function looksSecret({ value, path, isKey }: Scalar): boolean {
-  // Environment lists have entries such as TOKEN=abc.
-  const [, name = path.split(".").at(-1) ?? "", content = value] = /^(\w+)=(.*)$/.exec(value) ?? [];
-  const hasSecretName = (secretName.test(name) || name === "auth") && !harmlessValue.test(content);
-  // "LS0t" is the start of any PEM block in base64.
-  const decoded = value.startsWith("LS0t") ? Buffer.from(value, "base64").toString("utf8") : value;
-  return !isKey && !isReference(value) && (hasSecretName || secretText.test(decoded));
-}

@@ -1,15 +1,14 @@
 /** Reads, validates and resolves the secrets bundle that `phoebe:secrets` names. */
-
-import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { z } from "zod";
 import { UserError } from "../clients/errors.ts";
 import { runProgram } from "../clients/process.ts";
 import { registerSecrets } from "../clients/redact.ts";
+import { findBundleProblems } from "./bundle-checks.ts";
 import { ConfigError, type Problem, parseWith } from "./errors.ts";
-import { canBeCommitted } from "./git.ts";
 import type { ReferenceResults } from "./onepassword.ts";
+import { assertKeptOutOfGit, fileModeWarnings } from "./plaintext-files.ts";
 import { decodeSetting, type SecretsSource, secretsSourceOf } from "./schema.ts";
 import {
   isEncrypted,
@@ -81,9 +80,12 @@ export const privateValuesOf = (bundle: Bundle): string[] =>
 /**
  * Reads and validates a secrets file, without resolving its references.
  *
- * @throws {ConfigError} If it is missing or incomplete, or has plaintext that git could commit.
+ * @throws {ConfigError} If it is missing or invalid, or has plaintext that git could commit.
  */
-export function readSecretsFile(root: string, file: string): { file: string; text: string } {
+export function readSecretsFile(
+  root: string,
+  file: string,
+): { file: string; text: string; warnings: Problem[] } {
   const path = resolve(root, file);
   if (!existsSync(path)) {
     const detail =
@@ -94,19 +96,19 @@ export function readSecretsFile(root: string, file: string): { file: string; tex
 
   const text = withoutSopsMetadata(readFileSync(path, "utf8"));
   const content = parseYaml(file, text, { secret: true });
-  if (isReference(content)) return { file, text };
+  if (isReference(content)) return { file, text, warnings: [] };
 
   const bundle = parseWith(bundleSchema, content, file, { secret: true });
-  const hasPlaintext = bundleValues(bundle).some(
-    ([key, value]) => !isPublicValue(key) && !isReference(value),
-  );
-  if (hasPlaintext && canBeCommitted(root, path)) {
-    const detail =
-      "holds secrets in plain text, and git does not ignore it. Add it to .gitignore, or move " +
-      "the values to 1Password with phoebe secrets init. If it was ever committed, rotate them";
-    throw new ConfigError(file, [{ path: "the file", detail }]);
-  }
-  return { file, text };
+  const literals = bundleValues(bundle).filter(([, value]) => !isReference(value));
+  const hasPlaintext = literals.some(([key]) => !isPublicValue(key));
+  if (hasPlaintext) assertKeptOutOfGit(root, file);
+  assertUsable(file, literals);
+  return { file, text, warnings: hasPlaintext ? fileModeWarnings(root, file) : [] };
+}
+
+function assertUsable(file: string, values: Iterable<[key: string, value: string]>): void {
+  const problems = findBundleProblems(new Map(values));
+  if (problems.length > 0) throw new ConfigError(file, problems);
 }
 
 /**
@@ -174,7 +176,7 @@ export async function openSecrets(
   const references = [...referencesIn(file, text), ...extraReferences];
   const values = secretValuesFile
     ? readValuesFile(root, secretValuesFile, references)
-    : await resolveReferences(root, references, readImportedValues(root, file, extraReferences));
+    : await resolveReferences(root, references, readImportedValues(root, source, extraReferences));
   registerSecrets(extraReferences.flatMap(({ reference }) => values.get(reference) ?? []));
   return { bundle: parseBundle(file, text, values), values };
 }
@@ -197,12 +199,7 @@ function parseBundle(file: string, text: string, values: SecretsByReference): Bu
   const content = isReference(parse(text)) ? parse(String(resolved)) : resolved;
   const bundle = parseWith(bundleSchema, content, file, { secret: true });
   registerSecrets(privateValuesOf(bundle));
-
-  const problems = (["etcd", "k8s", "k8saggregator", "os"] as const).flatMap((name) => {
-    const detail = checkCertificate(bundle.certs[name]);
-    return detail ? [{ path: `certs.${name}`, detail }] : [];
-  });
-  if (problems.length > 0) throw new ConfigError(file, problems);
+  assertUsable(file, bundleValues(bundle));
   return bundle;
 }
 
@@ -210,16 +207,45 @@ function parseBundle(file: string, text: string, values: SecretsByReference): Bu
 export const patchSecretsFile = "patch-secrets.json";
 
 /** Looks for `patchSecretsFile` next to the secrets file, then next to the patches directory. */
+function findImportedValues(
+  root: string,
+  source: SecretsSource,
+  references: readonly Reference[],
+): string[] {
+  const patchParents = references.flatMap(({ file }) => /^(.+)\/patches\//.exec(file)?.[1] ?? []);
+  const folders = new Set([typeof source === "string" ? dirname(source) : ".", ...patchParents]);
+  return [...folders]
+    .map((folder) => join(folder, patchSecretsFile))
+    .filter((file) => existsSync(resolve(root, file)));
+}
+
 function readImportedValues(
   root: string,
-  secretsFile: string,
+  source: SecretsSource,
   references: readonly Reference[],
 ): SecretsByReference {
-  const patchParents = references.flatMap(({ file }) => /^(.+)\/patches\//.exec(file)?.[1] ?? []);
-  const path = [dirname(secretsFile), ...patchParents]
-    .map((folder) => join(root, folder, patchSecretsFile))
-    .find(existsSync);
-  return path ? parseValuesFile(path) : new Map();
+  const [file] = findImportedValues(root, source, references);
+  if (!file) return new Map();
+  assertKeptOutOfGit(root, file);
+  return parseValuesFile(resolve(root, file));
+}
+
+/**
+ * Checks the files on this computer that hold the values of references, without reading them.
+ *
+ * @returns Warnings about their modes.
+ * @throws {ConfigError} If git could commit one.
+ */
+export function checkValuesFiles(
+  root: string,
+  { secrets, secretValuesFile }: { secrets: SecretsSource; secretValuesFile?: string },
+  references: readonly Reference[],
+): Problem[] {
+  const files = secretValuesFile
+    ? [secretValuesFile].filter((file) => existsSync(resolve(root, file)))
+    : findImportedValues(root, secrets, references);
+  for (const file of files) assertKeptOutOfGit(root, file);
+  return files.flatMap((file) => fileModeWarnings(root, file));
 }
 
 /** Reads a JSON file of secrets with the YAML parser, because JSON.parse quotes input in errors. */
@@ -236,8 +262,8 @@ function readValuesFile(
   references: readonly Reference[],
 ): SecretsByReference {
   const path = resolve(root, file);
-  if (!existsSync(path) || canBeCommitted(root, path))
-    throw new UserError(`phoebe:secretValuesFile: ${file} must exist, and git must ignore it.`);
+  if (!existsSync(path)) throw new UserError(`phoebe:secretValuesFile: ${file} does not exist.`);
+  assertKeptOutOfGit(root, file);
   const values = parseValuesFile(path);
 
   const problems = references
@@ -302,25 +328,5 @@ function pairValues(encrypted: unknown, decrypted: unknown): [string, string][] 
   if (typeof encrypted !== "object" || encrypted === null) return [];
   return Object.entries(encrypted).flatMap(([key, child]) =>
     pairValues(child, (decrypted as Record<string, unknown>)[key]),
-  );
-}
-
-/** Returns why a CA is unusable, without quoting it, or undefined if it is valid. */
-function checkCertificate({ crt, key }: { crt: string; key: string }): string | undefined {
-  try {
-    const certificate = new X509Certificate(Buffer.from(crt, "base64"));
-    if (!certificate.checkPrivateKey(parsePrivateKey(key)))
-      return "the key does not belong to the certificate";
-    const expiry = certificate.validToDate;
-    return expiry < new Date() ? `expired on ${expiry.toISOString().slice(0, 10)}` : undefined;
-  } catch {
-    return "expected a certificate and its private key, each as base64-encoded PEM";
-  }
-}
-
-/** Parses a base64-encoded PEM key. Node.js rejects Talos's label "ED25519 PRIVATE KEY". */
-export function parsePrivateKey(base64: string) {
-  return createPrivateKey(
-    Buffer.from(base64, "base64").toString("utf8").replaceAll("ED25519 PRIVATE KEY", "PRIVATE KEY"),
   );
 }

@@ -8,12 +8,13 @@ import { createPublicKey, type KeyObject, sign, X509Certificate } from "node:cry
 import { AsnConvert, OctetString } from "@peculiar/asn1-schema";
 import * as asn1 from "@peculiar/asn1-x509";
 import type { Credentials } from "../clients/credentials.ts";
-import { parsePrivateKey } from "./secrets.ts";
+import { parsePrivateKey } from "./bundle-checks.ts";
 
 /** A CA's certificate and private key, each as base64-encoded PEM. */
 export type CertificateAuthority = Omit<Credentials, "ca">;
 
-interface CertificateRequest {
+/** What a client certificate says. */
+export interface CertificateRequest {
   /** Talos reads the organization as a role, and Kubernetes as a group. */
   readonly subject: { readonly organization: string; readonly commonName?: string };
   /** The client's private key. */

@@ -72,5 +72,7 @@ export function formatSummary({ name, nodes, secrets }: NewStack): string {
 /** Says how to bring the new stack up: with Pulumi, or with `phoebe lab` on simulated machines. */
 export function formatInitSteps(stack: string): string {
   const labCommand = labUpCommand(stack);
-  return formatNextSteps(labCommand ? [labCommand] : [...createStackCommands(stack), "pulumi up"]);
+  if (labCommand) return formatNextSteps([labCommand]);
+  const kubeconfig = `npx phoebe kubeconfig --stack ${stack} --merge`;
+  return formatNextSteps([...createStackCommands(stack), "pulumi up", kubeconfig]);
 }

@@ -9,6 +9,7 @@ import { appsForNewCluster } from "../../config/flux/new-apps.ts";
 import { generateSecrets } from "../../config/generate.ts";
 import { generateStackFiles, type NewStack } from "../../config/new-stack.ts";
 import { projectRoot } from "../../config/paths.ts";
+import { assertKeptOutOfGit } from "../../config/plaintext-files.ts";
 import { writeProject } from "../../config/project.ts";
 import { hostnamePattern } from "../../config/schema.ts";
 
@@ -35,8 +36,10 @@ export async function writeNewStack(stack: NewStack): Promise<void> {
   const apps = appsForNewCluster(projectRoot, stack.name);
   // The ignore file is written first, so that git never sees the secrets.
   const contents = new Map([[".gitignore", `/${secretsFile}\n`], ...files, ...apps.files]);
-  if (!stack.secrets)
+  if (!stack.secrets) {
+    assertKeptOutOfGit(projectRoot, `stacks/${stack.name}/${secretsFile}`, { willBeIgnored: true });
     contents.set(secretsFile, stringify(await generateSecrets(stack.versions.talosContract)));
+  }
 
   writeProject(projectRoot);
   const staging = join(projectRoot, `stacks/.${stack.name}`);

@@ -4,10 +4,10 @@ import type { Problem } from "../errors.ts";
 import { kubernetesImagePaths, versionOfImage } from "../kubernetes-images.ts";
 import { settingAt } from "../machine-config.ts";
 import type { Cluster } from "../schema.ts";
+import { containsSecret } from "../secret-detection.ts";
 import { deploysKubeProxy } from "../talos-apps.ts";
 import { installerIn, talosImageOf } from "./images.ts";
 import type { SourceNode } from "./read.ts";
-import { containsSecret } from "./secrets.ts";
 import { endpointOf } from "./stack-values.ts";
 
 /** Returns notes about the nodes. Those with the same note are listed together. */

@@ -1,19 +1,12 @@
 /** Writes an imported stack into the project, without losing files that git cannot restore. */
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parseDocument, stringify } from "yaml";
 import { UserError } from "../../clients/errors.ts";
 import { readIfPresent, writeAtomically } from "../files.ts";
 import { addIgnorePatterns, listFiles, matchesIndex } from "../git.ts";
+import { assertKeptOutOfGit } from "../plaintext-files.ts";
 import { schemaComment, starterApps, writeProject } from "../project.ts";
 import type { Node } from "../schema.ts";
 import { isReference } from "../secret-references.ts";
@@ -55,13 +48,15 @@ export function writeStack(
 
   assertStaged(root, [stackFile, folder]);
   assertNoneIgnored(root, [...regeneratedFolders, ...files.keys()].map(inFolder));
-  for (const file of secrets.keys()) assertUntracked(root, inFolder(file));
+  for (const file of secrets.keys())
+    assertKeptOutOfGit(root, inFolder(file), { willBeIgnored: true });
 
   writeProject(root);
   const path = (file: string) => join(root, folder, file);
   for (const part of regeneratedFolders) rmSync(path(part), { recursive: true, force: true });
   mkdirSync(path("patches"), { recursive: true });
   addIgnorePatterns(path("."), [`/${secretsFile}`, `/${patchSecretsFile}`, "/*.bak"]);
+  for (const file of secrets.keys()) assertKeptOutOfGit(root, inFolder(file));
   for (const [file, text] of secrets) writeSecret(path(file), text);
   for (const [file, text] of files) writeAtomically(path(file), text);
 
@@ -110,7 +105,7 @@ function writeSecret(path: string, text: string): void {
     if (readFileSync(path, "utf8") === text) return;
     renameSync(path, `${path}.${Date.now()}.bak`);
   }
-  writeFileSync(path, text, { mode: 0o600 });
+  writeAtomically(path, text, 0o600);
 }
 
 /** Sets the imported keys, and keeps the user's other keys and comments. */
@@ -157,15 +152,6 @@ function assertNoneIgnored(root: string, paths: readonly string[]): void {
   if (ignored.length > 0)
     throw new UserError(
       `The import would replace files that git ignores. Move them first: ${ignored.join(", ")}`,
-    );
-}
-
-/** Refuses to write secrets to a file that git tracks, on which .gitignore has no effect. */
-function assertUntracked(root: string, path: string): void {
-  if (listFiles(root, "--", path).length > 0)
-    throw new UserError(
-      `${path} would hold plaintext secrets, but git tracks it. ` +
-        `Run git rm --cached ${path}, and commit.`,
     );
 }
 

@@ -8,6 +8,9 @@ export const variables: Record<string, Record<string, string>> = {
       "[Safety checks to skip](../guides/troubleshoot.md#skip-a-safety-check), separated by commas",
     PHOEBE_OVERWRITE_DRIFT:
       "Hostnames whose [manual changes](../guides/drift.md) may be reverted, separated by commas",
+    PHOEBE_ROTATE_SECRETS:
+      "Keys of the secrets file that [may change](../guides/rotate-credentials.md" +
+      "#rotate-a-token-or-the-cluster-secret), separated by commas",
     PHOEBE_PROBE_SUBNET:
       "A CIDR outside of which new endpoints and undeclared etcd members are not checked. " +
       "The lab sets it, to keep away from the real cluster",
@@ -22,7 +25,16 @@ export const variables: Record<string, Record<string, string>> = {
     PHOEBE_ALLOWED_SECRETS_COMMAND:
       "The only command that `phoebe:secrets` may name, as an argument list. If this is not " +
       "set, `phoebe ci preview` allows none, and other commands allow any",
-    TALOSCONFIG: "The credentials for `phoebe import`. Defaults to `~/.talos/config`",
+    TALOSCONFIG:
+      "The credentials for `phoebe import`, and the file for `phoebe talosconfig --merge`. " +
+      "Defaults to `~/.talos/config`",
+    KUBECONFIG:
+      "`phoebe kubeconfig --merge` writes to its first file. Defaults to `~/.kube/config`",
+  },
+  Git: {
+    GIT_DIR: "With `GIT_WORK_TREE`, a repository that must also ignore plaintext secrets files",
+    GIT_WORK_TREE: "The files of that repository. It counts for files outside any other repository",
+    GIT_INDEX_FILE: "Not used in that check, so that it also works in a git hook",
   },
   "Stack selection": {
     PULUMI_STACK: "The stack to use when `--stack` is not given",

@@ -96,7 +96,7 @@ test("new machines become a cluster", async () => {
   await step("its stack comes up, and each machine runs from its disk", async () => {
     await lab.selectStack("table");
     await lab.up();
-    await lab.writeCredentials();
+    for (const name of ["kubeconfig", "talosconfig"]) await lab.run("phoebe", name, "--merge");
     expect(await lab.nodeStatuses()).toEqual({
       "table-1": "Ready",
       "table-2": "Ready",
@@ -111,6 +111,12 @@ test("new machines become a cluster", async () => {
       "nvme0n1",
       "mmcblk0",
     ]);
+  });
+
+  await step("a reader's talosconfig can list services, but not reboot", async () => {
+    await lab.run("phoebe", "talosconfig", "--merge", "--role=os:reader");
+    expect(await lab.run("talosctl", "service")).toContain("kubelet");
+    await expect(lab.run("talosctl", "reboot", "--wait=false")).rejects.toThrow("not authorized");
   });
 
   await step("an edit of the stack file shows in status and in the next preview", async () => {

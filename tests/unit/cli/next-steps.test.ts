@@ -4,7 +4,9 @@ import { formatInitSteps } from "../../../cli/init/format.ts";
 import type { ImportedStack } from "../../../config/import/stack.ts";
 
 test("init suggests logging in before creating the stack", () => {
-  expect(formatInitSteps("home")).toMatch(/pulumi login.*stack init home.*pulumi up$/s);
+  expect(formatInitSteps("home")).toMatch(
+    /pulumi login.*stack init home.*pulumi up.*phoebe kubeconfig/s,
+  );
 });
 
 test("import suggests logging in before creating the stack", () => {

@@ -5,31 +5,23 @@
 import { chmodSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { stringify } from "yaml";
+import { Document, stringify } from "yaml";
 import { generateSecrets } from "../../../config/generate.ts";
 import { openStack, readStack } from "../../../config/load.ts";
 import type { SecretsSource } from "../../../config/schema.ts";
-import { plainSecretsIn, referencesIn } from "../../../config/secret-references.ts";
-import { assertSecretsUnshared, openSecrets, readSecretsFile } from "../../../config/secrets.ts";
+import { referencesIn } from "../../../config/secret-references.ts";
+import {
+  assertSecretsUnshared,
+  bundleValues,
+  openSecrets,
+  readSecretsFile,
+} from "../../../config/secrets.ts";
 import { replaceScalars } from "../../../config/yaml.ts";
 import { defaultSettings, git, project, secretsFile } from "../../project.ts";
 
 const plainBundle = await generateSecrets("v1.6");
 
 describe("reading secrets", () => {
-  test("plaintext is accepted only if git ignores the file", async () => {
-    const root = project({
-      "talsecret.yaml": stringify(plainBundle),
-      ".gitignore": "talsecret.yaml\n",
-    });
-    git(root, "init", "--quiet");
-    expect((await openSecrets(root, "talsecret.yaml", [])).bundle).toEqual(plainBundle);
-    writeFileSync(join(root, ".gitignore"), "");
-    expect(() => readSecretsFile(root, "talsecret.yaml")).toThrow(
-      "holds secrets in plain text, and git does not ignore it",
-    );
-  });
-
   test("references in the bundle and in patches are resolved together", async () => {
     const root = project();
     const patchReferences = [
@@ -51,7 +43,7 @@ describe("reading secrets", () => {
     const open = () => openSecrets(root, "talsecret.yaml", [], "values.json");
     await expect(open()).rejects.toThrow("is not in values.json");
     git(root, "init", "--quiet");
-    await expect(open()).rejects.toThrow("git must ignore it");
+    await expect(open()).rejects.toThrow("git does not ignore it");
   });
 
   test("a command can print the bundle", async () => {
@@ -200,6 +192,45 @@ test("a key that does not belong to its certificate is refused", async () => {
   );
 });
 
+describe("the form of each value", () => {
+  const open = (bundle: object) =>
+    openSecrets(project({ "s.json": JSON.stringify(bundle) }), { command: ["cat", "s.json"] }, []);
+  const withValue = (key: string, value: string) => {
+    const document = new Document(plainBundle);
+    document.setIn(key.split("."), value);
+    return document.toJS();
+  };
+  const keys = [...bundleValues(plainBundle).map(([key]) => key), "secrets.aescbcencryptionsecret"];
+
+  test.each(keys.filter((key) => key !== "cluster.id"))("is checked for %s", async (key) => {
+    for (const value of ["TODO", btoa("hunter2")]) {
+      const error = await open(withValue(key, value)).catch(String);
+      expect(error).toContain(`one problem\n  ${key}: expected`);
+      expect(error).not.toContain(value);
+    }
+  });
+
+  test("is checked offline, and all problems are reported together", () => {
+    const secrets = { bootstraptoken: "TODO", secretboxencryptionsecret: "short" };
+    const root = project({ "talsecret.yaml": stringify({ ...plainBundle, secrets }) });
+    expect(() => readSecretsFile(root, "talsecret.yaml")).toThrow("2 problems");
+  });
+
+  // v1.2 has an AES-CBC key and an ECDSA service account key, and v1.14 has neither.
+  test.each(["v1.2", "v1.14"])("is accepted as Talos %s generates it", async (version) => {
+    const bundle = await generateSecrets(version);
+    expect((await open(bundle)).bundle).toEqual(bundle);
+  });
+
+  test.each([
+    ["cluster.id", `${"-_".repeat(21)}A=`],
+    ["trustdinfo.token", "3d1c9a0e-6a51-4f0b-9d43-0c6a1f1b7e52"],
+    ["certs.os.key", plainBundle.certs.os.key.replace(/.{64}/g, "$&\n")],
+  ])("is accepted for a %s that Talos can use", async (key, value) => {
+    await expect(open(withValue(key, value))).resolves.toBeDefined();
+  });
+});
+
 describe("two stacks with the same secrets are refused", () => {
   const stack = (secrets?: string) =>
     `config:\n  phoebe:clusterName: x\n${secrets ? `  phoebe:secrets: ${secrets}\n` : ""}`;
@@ -265,61 +296,6 @@ test("validation only warns if a git-ignored secrets file is missing, as in CI",
   const { warnings } = await readStack(root, "Pulumi.home.yaml", defaultSettings);
   expect(warnings).toEqual([expect.stringContaining("talsecret.yaml: is not on this computer")]);
   await expect(openSecrets(root, "talsecret.yaml", [])).rejects.toThrow("there is no such file");
-});
-
-// The last column is the path of the plaintext secret, or undefined if there is none.
-test.each<[string, string, string | undefined]>([
-  [
-    "a registry's password",
-    "machine: { registries: { config: { a.b: " +
-      "{ auth: { username: puller, password: hunter2 } } } } }",
-    "auth.password",
-  ],
-  [
-    "a variable of an extension",
-    "kind: ExtensionServiceConfig\nenvironment: [TS_AUTHKEY=tskey-1]",
-    "environment[0]",
-  ],
-  [
-    "a Secret among inline manifests",
-    'cluster: { inlineManifests: [{ name: a, contents: "kind: Secret\\ndata: {}" }] }',
-    "[0].contents",
-  ],
-  [
-    "a password in a URL",
-    "machine: { env: { https_proxy: 'http://a:hunter2@proxy:80' } }",
-    "env.https_proxy",
-  ],
-  [
-    "a private key",
-    `kind: RegistryTLSConfig\nclientIdentity: { key: ${btoa("-----BEGIN EC PRIVATE KEY-----")} }`,
-    "clientIdentity.key",
-  ],
-  [
-    "a reference",
-    "machine: { registries: { config: { a.b: " +
-      "{ auth: { password: op://vault/registry/password } } } } }",
-    undefined,
-  ],
-  [
-    "a flag",
-    "cluster: { apiServer: { extraArgs: " +
-      "{ authentication-token-webhook-cache-ttl: 10s, token-auth-file: /a } } }",
-    undefined,
-  ],
-])("the plaintext warning classifies %s", async (_, text, path) => {
-  const found = plainSecretsIn("a.yaml", text);
-  expect(found).toEqual(
-    path
-      ? [
-          {
-            path: expect.stringContaining(path),
-            detail: expect.stringContaining("docs/guides/secrets.md"),
-          },
-        ]
-      : [],
-  );
-  expect(JSON.stringify(found)).not.toContain("hunter2");
 });
 
 test("a syntax error in patch-secrets.json does not reveal its content", async () => {

@@ -2,7 +2,8 @@ import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
 import { findImageFactory } from "../../../../config/import/images.ts";
 import { readConfigs } from "../../../../config/import/read.ts";
-import { containsSecret, SecretExtractor } from "../../../../config/import/secrets.ts";
+import { SecretExtractor } from "../../../../config/import/secrets.ts";
+import { containsSecret } from "../../../../config/secret-detection.ts";
 import { git } from "../../../project.ts";
 import {
   doc,

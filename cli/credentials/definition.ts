@@ -1,0 +1,53 @@
+/** The options and help of `phoebe kubeconfig` and `phoebe talosconfig`. */
+import { InvalidArgumentError, Option } from "commander";
+import type { PhoebeCommand } from "../command.ts";
+
+/** @see https://github.com/siderolabs/talos/blob/main/pkg/machinery/role/role.go */
+const talosRoles = ["os:admin", "os:operator", "os:reader", "os:etcd:backup"];
+
+const msPerUnit: Record<string, number> = { m: 60_000, h: 3_600_000, d: 86_400_000 };
+const defaultTtl = "12h";
+
+/** Parses a duration such as `12h` into milliseconds. */
+function parseTtl(text: string): number {
+  const [, count, unit = ""] = /^([1-9]\d{0,5})([mhd])$/.exec(text) ?? [];
+  if (!count) throw new InvalidArgumentError("Expected a duration such as 30m, 12h or 90d.");
+  return Number(count) * (msPerUnit[unit] as number);
+}
+
+function defineCommand(program: PhoebeCommand, name: string, usualFile: string): PhoebeCommand {
+  return program
+    .command(name)
+    .description(
+      `Issues a client certificate from the cluster's secrets, and writes a ${name} that only ` +
+        "you can read. It does not contact the cluster. The certificate cannot be revoked.",
+    )
+    .stackOption()
+    .addOption(
+      new Option("--ttl <duration>", "how long the certificate is valid, such as 30m or 90d")
+        .argParser(parseTtl)
+        .default(parseTtl(defaultTtl), defaultTtl),
+    )
+    .option("--merge", `add a context to ${usualFile}, and select it`)
+    .option("--out <file>", `the file to write or merge into (default: ${name} in the project)`)
+    .option("--force", "replace credentials that are from another CA")
+    .example(`phoebe ${name} --stack home --merge`);
+}
+
+/** Adds `phoebe kubeconfig` and `phoebe talosconfig`. */
+export function defineCredentials(program: PhoebeCommand): void {
+  defineCommand(program, "kubeconfig", "$KUBECONFIG or ~/.kube/config")
+    .summary("write an administrator's credentials for kubectl")
+    .example("phoebe kubeconfig --ttl 30d")
+    .runs(async () => (await import("../credentials.ts")).kubeconfig);
+
+  defineCommand(program, "talosconfig", "$TALOSCONFIG or ~/.talos/config")
+    .summary("write credentials for talosctl")
+    .addOption(
+      new Option("--role <role>", "what the certificate permits")
+        .choices(talosRoles)
+        .default("os:admin"),
+    )
+    .example("phoebe talosconfig --role os:reader --ttl 90d --out ~/reader.talosconfig")
+    .runs(async () => (await import("../credentials.ts")).talosconfig);
+}
