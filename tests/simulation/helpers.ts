@@ -2,9 +2,10 @@
 import { expect, onTestFinished } from "vitest";
 import { UserError } from "../../clients/errors.ts";
 import type { RequestOptions } from "../../clients/kubernetes.ts";
-import type { TalosClient } from "../../clients/talos.ts";
+import type { EtcdStatus, MachineStatus, Service, TalosClient } from "../../clients/talos.ts";
 import { formatPlan } from "../../rollout/format.ts";
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
+import type { Machine } from "./model/machine.ts";
 import type { Json } from "./model/machine-config.ts";
 import { FakeTalos } from "./model/talos-api.ts";
 import { type Setup, Simulation } from "./simulation.ts";
@@ -46,17 +47,73 @@ export function rewriteApi(pattern: RegExp, rewrite: (answer: Json) => Json): vo
   onTestFinished(() => void Object.assign(prototype, { request: original }));
 }
 
-/** Until the test ends, rewrites the answers of a Talos call. */
+/** Until the test ends, rewrites a Node object wherever the API servers return it. */
+export function rewriteNode(hostname: string, rewrite: (node: Json) => Json): void {
+  const apply = (node: Json) => (node.metadata?.name === hostname ? rewrite(node) : node);
+  rewriteApi(/^\/api\/v1\/nodes/, (answer) =>
+    answer.items ? { items: answer.items.map(apply) } : apply(answer),
+  );
+}
+
+type ArgumentsOf<Method extends keyof TalosClient> = Parameters<Required<TalosClient>[Method]>;
+
+/** Until the test ends, rewrites the answers of a Talos call. `rewrite` also gets its arguments. */
 export function rewriteTalos<
   Method extends keyof TalosClient,
   Answer = Awaited<ReturnType<Required<TalosClient>[Method]>>,
->(method: Method, rewrite: (answer: NoInfer<Answer>) => NoInfer<Answer>): void {
+>(
+  method: Method,
+  rewrite: (answer: NoInfer<Answer>, ...args: ArgumentsOf<Method>) => NoInfer<Answer>,
+): void {
   const prototype: Json = FakeTalos.prototype;
   const original = prototype[method];
-  prototype[method] = function (...args: unknown[]) {
-    return original.apply(this, args).then(rewrite);
+  prototype[method] = function (...args: ArgumentsOf<Method>) {
+    return original.apply(this, args).then((answer: Answer) => rewrite(answer, ...args));
   };
   onTestFinished(() => void Object.assign(prototype, { [method]: original }));
+}
+
+/** Until the test ends, overrides fields of the status that a machine's etcd member reports. */
+export function rewriteEtcdStatus({ address }: Machine, fields: Partial<EtcdStatus>): void {
+  rewriteTalos("etcdStatuses", (statuses, addresses) =>
+    statuses.map((status, index) =>
+      addresses[index] === address ? { ...status, ...fields } : status,
+    ),
+  );
+}
+
+/** Until the test ends, overrides fields of the status that Talos reports for a machine. */
+export function rewriteMachineStatus({ address }: Machine, fields: Partial<MachineStatus>): void {
+  rewriteTalos("machineStatuses", (statuses, addresses) =>
+    statuses.map((status, index) =>
+      addresses[index] === address ? { ...status, ...fields } : status,
+    ),
+  );
+}
+
+/** Until the test ends, overrides fields of the status that Talos reports for a service. */
+export function rewriteService(machine: Machine, name: string, fields: Partial<Service>): void {
+  rewriteTalos("services", (services, address) =>
+    services.map((service) =>
+      address === machine.address && service.name === name ? { ...service, ...fields } : service,
+    ),
+  );
+}
+
+/** Until the test ends, etcd lists a machine's member as one that does not vote yet. */
+export function reportAsLearner({ hostname }: Machine): void {
+  rewriteTalos("etcdMembers", (members) =>
+    members.map((member) => ({ ...member, learner: member.hostname === hostname })),
+  );
+}
+
+/** Gives the lease to a run on another computer, which does not renew it. */
+export function giveLeaseToOtherRun({ cluster }: Simulation): void {
+  const object = {
+    metadata: { resourceVersion: cluster.nextId() },
+    spec: { holderIdentity: "bob" },
+  };
+  cluster.lease = { object, holder: undefined, renewedAt: 0 };
 }
 
 /** Returns a function that throws `error`, to make a simulated API call fail. */

@@ -9,7 +9,10 @@ import {
   declineConsent,
   expectStopped,
   expectSuccess,
+  giveLeaseToOtherRun,
   killAtEveryCall,
+  rewriteService,
+  rewriteTalos,
   smallCluster,
 } from "./helpers.ts";
 import { Simulation } from "./simulation.ts";
@@ -59,15 +62,6 @@ test.each<[string, (sim: Simulation) => unknown, string]>([
 });
 
 describe("the lease (the cluster-wide lock)", () => {
-  /** Gives the lease to a run on another computer, which does not renew it. */
-  function giveLeaseToOtherRun({ cluster }: Simulation): void {
-    const object = {
-      metadata: { resourceVersion: cluster.nextId() },
-      spec: { holderIdentity: "bob" },
-    };
-    cluster.lease = { object, holder: undefined, renewedAt: 0 };
-  }
-
   test("stops a reset if a rollout starts while the prompt is open", async () => {
     const sim = await runningCluster();
     sim.stack.patch("needsReboot", "c3");
@@ -190,3 +184,43 @@ test.each(["reset", "lost"] as const)(
     expectStopped(result, "it answers at");
   },
 );
+
+test("reset erases every system partition, and no user volume", async () => {
+  const sim = await smallCluster({ workers: 0 });
+  const labels: string[] = [];
+  sim.machine("c1").hasEtcdPartition = true;
+  rewriteTalos("reset", (_answer, _address, { partitions }) => {
+    labels.push(...partitions.map(({ label }) => label));
+  });
+  await expectSuccess(sim, sim.reset());
+  expect(labels).toEqual(["STATE", "EPHEMERAL", "ETCD"]);
+});
+
+test("reset waits for a data directory that may not be mounted yet", async () => {
+  const sim = await smallCluster();
+  rewriteService(sim.machine("c1"), "etcd", { state: "Waiting" });
+  rewriteTalos("hasEtcdData", () => false);
+  expectStopped(await sim.reset(), "unknown whether it has etcd data");
+});
+
+test.each<[string, (sim: Simulation) => unknown]>([
+  ["etcd", () => rewriteTalos("discoveredControlPlane", () => [])],
+  ["cluster discovery", (sim) => ["c1", "c2"].map((name) => sim.inject("etcdDown", name))],
+])("reset stops at an undeclared member that only %s knows", async (_, arrange) => {
+  const sim = await Simulation.running();
+  sim.stack.remove("c3");
+  arrange(sim);
+  expectStopped(await sim.reset(), /not declared.*c3/);
+});
+
+test("reset spares a machine that takes a node's address while the prompt is open", async () => {
+  const sim = await smallCluster();
+  sim.user.askConsent = async () => rewriteTalos("hostname", () => "w9");
+  expectStopped(await sim.reset(), "is the node w9");
+});
+
+test("reset spares the control plane if it loses the lease after the workers", async () => {
+  const sim = await smallCluster();
+  sim.after("reset w1", () => giveLeaseToOtherRun(sim));
+  expect((await sim.reset()).changes).toEqual(["reset w1"]);
+});

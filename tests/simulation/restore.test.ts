@@ -3,6 +3,7 @@
  * data was saved and that no volume is lost. The "survivor" is the node that still has etcd's data.
  */
 import { describe, expect, test } from "vitest";
+import { UserError } from "../../clients/errors.ts";
 import {
   converge,
   declineConsent,
@@ -10,6 +11,7 @@ import {
   expectStopped,
   expectSuccess,
   killAtEveryCall,
+  rewriteService,
   rewriteTalos,
   smallCluster,
   throwing,
@@ -229,5 +231,113 @@ describe("restore changes nothing", () => {
     sim.after("bootstrap", () => sim.kill());
     await sim.restore();
     expectStopped(await sim.restore({ path: "other.db" }), "has quorum");
+  });
+});
+
+describe("restore does not ask for consent", () => {
+  test("if quorum returns while it is watched", async () => {
+    const sim = await Simulation.running({ stack: { nodeTimeoutSeconds: 600 } });
+    for (const hostname of ["c1", "c2"]) sim.injectFor(30, "etcdDown", hostname);
+    declineConsent(sim);
+    expectStopped(await sim.restore(), "has quorum");
+  });
+
+  test.each<[string, (sim: Simulation) => unknown, string]>([
+    [
+      "the survivor's etcd may still start",
+      (sim) => rewriteService(sim.machine("c3"), "etcd", { state: "Preparing" }),
+      "may still start",
+    ],
+    [
+      "the survivor reports no partition for etcd",
+      () => rewriteTalos("partitions", (partitions) => partitions.slice(0, 1)),
+      "no partition that holds etcd",
+    ],
+    [
+      "only the snapshot knows the undeclared survivor",
+      (sim) => sim.stack.remove("c3"),
+      "not declared: c3",
+    ],
+  ])("if %s", async (_, arrange, reason) => {
+    const sim = await clusterWithoutQuorum();
+    arrange(sim);
+    declineConsent(sim);
+    expectStopped(await sim.restore(), reason);
+  });
+
+  test.each<[string, (sim: Simulation) => unknown]>([
+    ["declared", (sim) => sim.stack.patch("sysctl", "c3")],
+    ["running", (sim) => sim.drift("c3", "sysctl")],
+  ])("if only the %s config does not fit the snapshot", async (source, edit) => {
+    const sim = await clusterWithoutQuorum();
+    edit(sim);
+    declineConsent(sim);
+    const findKeyProblem = (config: string) =>
+      config.includes("swappiness") ? "another key" : undefined;
+    expectStopped(await sim.restore({ findKeyProblem }), `does not fit the ${source} config of c3`);
+  });
+
+  // /var/mnt/media is a partition of its own, and /var/mnt/media2 is not inside it.
+  test.each([
+    "/var/mnt/media2",
+    "/var/lib/rook",
+    "/var/openebs",
+    "/var/local-path-provisioner",
+    "/opt/local-path-provisioner",
+  ])("to erase the volume data in %s", async (path) => {
+    const sim = await clusterWithoutQuorum();
+    sim.machine("c3").volumePaths = [path];
+    declineConsent(sim);
+    expectStopped(await sim.restore(), path);
+  });
+});
+
+test("restore warns if most members still have their data", async () => {
+  const sim = await Simulation.running();
+  for (const hostname of ["c1", "c2"]) sim.inject("etcdDown", hostname);
+  sim.user.askConsent = ({ warnings }) => Promise.reject(new UserError(warnings.join()));
+  expectStopped(await sim.restore(), "Most members still have their data");
+});
+
+describe("a confirmed restore", () => {
+  const discoverStranger = () =>
+    rewriteTalos("discoveredControlPlane", () => [{ hostname: "c9", addresses: ["192.0.2.19"] }]);
+
+  test.each<[string, (sim: Simulation) => unknown, string]>([
+    ["the survivor has rebooted", (sim) => sim.powerCycle("c3"), "has rebooted"],
+    ["an undeclared member has appeared", discoverStranger, "not declared: c9"],
+  ])("wipes nothing if %s since the prompt opened", async (_, change, reason) => {
+    const sim = await clusterWithoutQuorum();
+    sim.user.askConsent = async () => void change(sim);
+    expectStopped(await sim.restore(), reason);
+  });
+
+  test("wipes no further member once quorum has returned", async () => {
+    const sim = await Simulation.running({ controlPlane: 5 });
+    for (const hostname of ["c3", "c4", "c5"]) sim.injectUntil("reset c1", "etcdDown", hostname);
+    const { error, changes } = await sim.restore();
+    expect(error).toContain("has quorum");
+    expect(changes).toEqual(["reset c1"]);
+  });
+
+  test.each<[string, (sim: Simulation) => unknown, string]>([
+    ["a power cut has prevented the wipe", (sim) => sim.powerCycle("c3"), "was not emptied"],
+    ["an undeclared member appears after the wipe", discoverStranger, "not declared: c9"],
+  ])("does not start etcd if %s", async (_, change, reason) => {
+    const sim = await clusterWithoutQuorum();
+    sim.after("reset c3", () => change(sim));
+    const { error, changes } = await sim.restore();
+    expect(error).toContain(reason);
+    expect(changes).not.toContain("bootstrap c1");
+  });
+
+  test("is not resumed once the node that got the snapshot has rebooted", async () => {
+    const sim = await clusterWithoutQuorum();
+    sim.after("bootstrap", () => sim.kill());
+    await sim.restore();
+    sim.wait(120);
+    sim.powerCycle("c1");
+    sim.wait(120);
+    expectStopped(await sim.restore(), "has quorum");
   });
 });

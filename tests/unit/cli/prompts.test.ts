@@ -38,6 +38,40 @@ describe("confirming a wipe", () => {
     await expect(askConsent(plan)).rejects.toThrow(/c1 does not answer.*omit --yes/s);
   });
 
+  test("shows what is erased on each node, and every warning", async () => {
+    const write = fakeStreams({ isTTY: true });
+    text.mockResolvedValueOnce("home");
+    const node = { address: "192.0.2.1", role: "controlplane", partitions: [] } as const;
+    await promptForConsent(
+      "home",
+      ["Pods stop."],
+      {},
+    )({
+      nodes: [
+        { ...node, hostname: "c1", partitions: [{ label: "ETCD", device: "/dev/sda5" }] },
+        { ...node, hostname: "c2", installDisk: "/dev/sdb" },
+      ],
+      warnings: ["No checksum."],
+      identityWarnings: ["c2 does not answer."],
+    });
+    expect(write.mock.calls.join()).toMatch(
+      /c1.*erases \/dev\/sda5 \(ETCD\).*c2.*erasing \/dev\/sdb.*Pods stop.*No checksum.*c2 does not/s,
+    );
+  });
+
+  test("fails the operation that asked, unless the user agrees", async () => {
+    fakeStreams({ isTTY: true });
+    text.mockResolvedValueOnce("no");
+    const consent = promptForConsent("home", [], {})({ nodes: [], warnings: [] });
+    await expect(consent).rejects.toThrow("not the cluster's name");
+  });
+
+  test.each(["stdin", "stderr"] as const)("does not ask if %s is redirected", async (stream) => {
+    fakeStreams({ isTTY: true });
+    Object.assign(process[stream], { isTTY: false });
+    await expect(confirmWipe(wipe, {})).rejects.toThrow("--yes");
+  });
+
   test("needs --yes without a terminal", async () => {
     fakeStreams({ isTTY: false });
     await expect(confirmWipe(wipe, {})).rejects.toThrow("--yes");

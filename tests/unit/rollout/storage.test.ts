@@ -82,6 +82,8 @@ describe("a reboot", () => {
       { ...rebuilding, volumes: [unschedulable] },
     ],
     ["Ceph: PG_DEGRADED", cephCheck("PG_DEGRADED")],
+    ["Ceph: PG_AVAILABILITY", cephCheck("PG_AVAILABILITY")],
+    ["Ceph: error", cephCheck("error")],
     ["Ceph: MON_DOWN", cephCheck("MON_DOWN")],
     ["Ceph: its health is HEALTH_ERR", ceph({ health: "HEALTH_ERR" })],
     ["Ceph: Rook has not checked it since 2026-01-01", ceph({ lastChecked: "2026-01-01" })],
@@ -135,6 +137,28 @@ describe("the check whether w1 may hold the last replica of some data", () => {
       true,
       { ...cephCheck("PG_AVAILABILITY"), pods: [pod()] },
     ],
+    [
+      "an OSD while objects are unfound",
+      true,
+      { ...cephCheck("OBJECT_UNFOUND"), pods: [pod("w1")] },
+    ],
+    [
+      "an OSD of an unreplicated pool",
+      true,
+      { ...cephCheck("POOL_NO_REDUNDANCY"), pods: [pod("w1")] },
+    ],
+    ["an OSD while Rook cannot query Ceph", true, { ...cephCheck("error"), pods: [pod("w1")] }],
+    [
+      "an OSD of a Ceph without a status",
+      true,
+      { cephclusters: [named("a", { spec: {} })], pods: [pod("w1")] },
+    ],
+    [
+      "a healthy peer of another volume only",
+      true,
+      longhorn(replica("w1"), replica("w2", { volumeName: "b" })),
+    ],
+    ["a volume that is only on another node", false, longhorn(replica("w2", { failedAt: now }))],
     ["another node's OSD", false, { ...cephCheck("PG_AVAILABILITY"), pods: [pod("w2")] }],
     ["an OSD of a healthy Ceph", false, { ...ceph({}), pods: [pod("w1")] }],
     [

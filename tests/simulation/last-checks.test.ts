@@ -1,0 +1,186 @@
+/** What changes between the first safety check and the disruption must still prevent it. */
+import { describe, expect, test } from "vitest";
+import {
+  converge,
+  disruptionsOf,
+  expectStopped,
+  expectSuccess,
+  giveLeaseToOtherRun,
+  rewriteMachineStatus,
+  rewriteTalos,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
+import { noAnswer } from "./model/process.ts";
+import { Simulation } from "./simulation.ts";
+
+test("a node that fails during the wait for etcd prevents the reboot", async () => {
+  const sim = await Simulation.running({ workers: 1 });
+  sim.after("drained c1", () => {
+    sim.injectFor(60, "etcdDown", "c2");
+    sim.later(30, () => sim.inject("powerOff", "w1"));
+  });
+  const run = await sim.reboot("c1");
+  expect(run.error).toMatch(/w1.* is unreachable/);
+  expect(disruptionsOf(run)).toEqual(["drain c1"]);
+});
+
+describe("a drained node is not rebooted", () => {
+  test.each<[string, (sim: Simulation) => unknown, string]>([
+    ["has rebooted", (sim) => sim.machine("w1").boot(), "has changed since"],
+    ["has got another config", (sim) => sim.drift("w1", "sysctl"), "has changed since"],
+    [
+      "is shutting down",
+      (sim) => rewriteMachineStatus(sim.machine("w1"), { stage: "shutting down" }),
+      "has changed since",
+    ],
+  ])("if it %s", async (_, change, reason) => {
+    const sim = await smallCluster();
+    sim.after("drained w1", () => change(sim));
+    const run = await sim.reboot("w1");
+    expect(run.error).toContain(reason);
+    expect(disruptionsOf(run)).toEqual(["drain w1"]);
+  });
+
+  test("if another run has taken it over", async () => {
+    const sim = await smallCluster();
+    const key = "phoebe.dev/unverified";
+    sim.after(
+      () => Boolean(sim.nodeObject("w1").metadata.annotations[key]),
+      () => sim.cluster.patchNode("w1", { metadata: { annotations: { [key]: "{}" } } }),
+    );
+    const run = await sim.reboot("w1");
+    expect(run.error).toContain("Another run is working on w1");
+    expect(disruptionsOf(run)).toEqual(["drain w1"]);
+  });
+
+  test("before its volumes have detached", async () => {
+    const sim = await smallCluster();
+    const setAttached = (volumesAttached: object[]) =>
+      sim.cluster.patchNode("w1", { status: { volumesAttached } });
+    let attachedAtReboot: unknown;
+    setAttached([{ name: "data" }]);
+    sim.after("drained w1", () => sim.later(30, () => setAttached([])));
+    sim.before("reboot w1", () => {
+      attachedAtReboot = sim.nodeObject("w1").status.volumesAttached;
+    });
+    await sim.reboot("w1");
+    expect(attachedAtReboot).toEqual([]);
+  });
+});
+
+test("a NotReady node that recovers is not rebooted without a drain", async () => {
+  const sim = await smallCluster();
+  sim.inject("kubeletDown", "w1");
+  sim.wait(120);
+  sim.after("PATCH /api/v1/nodes/w1", () => sim.heal());
+  expectStopped(await sim.reboot("w1"), "has become Ready");
+});
+
+test("the checks that an outage skips apply again once an API server runs", async () => {
+  const sim = await smallCluster();
+  let isDown = true;
+  rewriteTalos("apiServerState", (state) => (isDown ? "down" : state));
+  sim.inject("apiUnreachable");
+  sim.stack.patch("apiServer", "c1");
+  sim.after("dryRun c1", () => {
+    isDown = false;
+  });
+  expect((await sim.up()).changes).toEqual([]);
+  expect(isDown).toBe(false);
+});
+
+describe("the lease", () => {
+  const holderOf = ({ cluster }: Simulation) => cluster.lease?.object.spec.holderIdentity;
+
+  test("is released at the end of a run", async () => {
+    const sim = await smallCluster();
+    await expectSuccess(sim, sim.reboot("c1"));
+    expect(holderOf(sim)).toBe("");
+  });
+
+  test("is left alone once another run has taken it", async () => {
+    const sim = await smallCluster();
+    sim.after("drain c1", () => giveLeaseToOtherRun(sim));
+    await sim.reboot("c1");
+    expect(holderOf(sim)).toBe("bob");
+  });
+
+  test("prevents a rollback's reboot once another run has taken it", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("needsReboot", "c1");
+    sim.inject("losesDiskOnReboot", "c1");
+    sim.after("reboot c1", () => giveLeaseToOtherRun(sim));
+    const run = await sim.up();
+    expect(run.error).toContain("Another run has taken the lease");
+    expect(disruptionsOf(run)).toEqual(["drain c1", "reboot c1"]);
+  });
+});
+
+test("a rollback does not overwrite a config that was applied after the failed one", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("crashKubelet", "w1");
+  sim.after("applyConfig w1", () => sim.later(1, () => sim.drift("w1", "sysctl")));
+  const { error, changes } = await sim.up();
+  expect(error).toContain("does not run the config that this run applied");
+  expect(changes).toEqual(["applyConfig w1 no-reboot"]);
+});
+
+test("one planned installation does not erase a disk twice", async () => {
+  const sim = new Simulation({ controlPlane: 1 });
+  sim.preinstallTalos("c1");
+  sim.after(
+    (call) => call === "services c1" && sim.machine("c1").runsServices,
+    () => sim.wipe("c1"),
+  );
+  const { error, changes } = await sim.up();
+  expect(error).toContain("is back in maintenance mode");
+  expect(changes).toEqual(["applyConfig c1 maintenance"]);
+});
+
+describe("phoebe reboot refuses a machine", () => {
+  test.each<[string, (sim: Simulation) => unknown]>([
+    ["is the node w9", () => rewriteTalos("hostname", () => "w9")],
+    [
+      "belongs to another cluster",
+      (sim) => Object.assign(sim.machine("w1"), { isInOtherCluster: true }),
+    ],
+  ])("that %s", async (reason, arrange) => {
+    const sim = await smallCluster();
+    arrange(sim);
+    expectStopped(await sim.reboot("w1"), reason);
+  });
+});
+
+describe("a Talos upgrade", () => {
+  async function pendingUpgrade() {
+    const sim = await smallCluster();
+    sim.stack.node("w1").talosVersion = "v1.14.2";
+    return sim;
+  }
+
+  test("evicts no pod if the image cannot be pulled", async () => {
+    const sim = await pendingUpgrade();
+    sim.inject("pullFails", "w1");
+    expectStopped(await sim.up(), "cannot pull");
+  });
+
+  test("does not boot into a config that was staged during the drain", async () => {
+    const sim = await pendingUpgrade();
+    sim.after("drained w1", () => sim.drift("w1", "crashKubelet", "staged"));
+    await converge(sim);
+  });
+
+  test("is not repeated if its acknowledgement is lost", async () => {
+    const sim = await pendingUpgrade();
+    sim.after("upgrade w1", throwing(noAnswer));
+    expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "upgrade w1"]);
+  });
+
+  test("uncordons the node if the request is lost", async () => {
+    const sim = await pendingUpgrade();
+    sim.before("upgrade w1", throwing(noAnswer));
+    expect((await sim.up()).error).toContain("keeps running as before");
+    expect(sim.isCordoned("w1")).toBe(false);
+  });
+});

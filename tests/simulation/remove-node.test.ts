@@ -1,0 +1,112 @@
+/** What `phoebe remove-node` checks before it wipes a machine or deletes its records. */
+import { describe, expect, test } from "vitest";
+import {
+  disruptionsOf,
+  expectStopped,
+  expectSuccess,
+  reportAsLearner,
+  rewriteEtcdStatus,
+  rewriteTalos,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
+import { noAnswer } from "./model/process.ts";
+import { type Setup, Simulation } from "./simulation.ts";
+
+describe("--lost", () => {
+  async function withLostMember(setup?: Setup) {
+    const sim = await Simulation.running(setup);
+    const powerOn = sim.inject("powerOff", "c3");
+    sim.wait(120);
+    return { sim, powerOn };
+  }
+
+  test("keeps a node that comes back while it is watched", async () => {
+    const { sim, powerOn } = await withLostMember({ stack: { nodeTimeoutSeconds: 900 } });
+    sim.later(45, powerOn);
+    expectStopped(await sim.removeNode("c3", "lost"), "is not lost");
+  });
+
+  test.each<[string, string, (sim: Simulation) => unknown, string]>([
+    ["only other nodes can reach", "w1", (sim) => sim.inject("unreachable", "w1"), "it answers at"],
+    [
+      "answers with an unknown certificate",
+      "w1",
+      (sim) => Object.assign(sim.machine("w1"), { isInOtherCluster: true }),
+      "it answers at",
+    ],
+    [
+      "still has a working etcd member",
+      "c3",
+      () => rewriteTalos("hostname", throwing(noAnswer)),
+      "its etcd member answers",
+    ],
+  ])("keeps a NotReady node that %s", async (_, hostname, arrange, reason) => {
+    const sim = await Simulation.running({ workers: 1 });
+    sim.inject("kubeletDown", hostname);
+    sim.wait(120);
+    arrange(sim);
+    expectStopped(await sim.removeNode(hostname, "lost"), reason);
+  });
+
+  test("keeps the member if another one fails while the prompt is open", async () => {
+    const { sim } = await withLostMember();
+    sim.user.askConsent = async () => rewriteEtcdStatus(sim.machine("c2"), { errors: "NOSPACE" });
+    expectStopped(await sim.removeNode("c3", "lost"), "would lose its quorum");
+  });
+
+  test("does not count a learner towards the quorum that must remain", async () => {
+    const { sim } = await withLostMember();
+    reportAsLearner(sim.machine("c2"));
+    await expectSuccess(sim, sim.removeNode("c3", "lost"));
+  });
+});
+
+describe("--reset", () => {
+  test("erases the system partitions that the prompt names, and no user volume", async () => {
+    const sim = await smallCluster();
+    const labels: string[][] = [];
+    const record = ({ partitions }: { partitions: readonly { label: string }[] }) =>
+      void labels.push(partitions.map(({ label }) => label));
+    sim.user.askConsent = async ({ nodes }) => nodes.forEach(record);
+    rewriteTalos("reset", (_answer, _address, options) => record(options));
+    await expectSuccess(sim, sim.removeNode("w1", "reset"));
+    expect(labels).toEqual([
+      ["STATE", "EPHEMERAL"],
+      ["STATE", "EPHEMERAL"],
+    ]);
+  });
+
+  test("drains the node even if no other can take its pods", async () => {
+    const sim = await smallCluster();
+    sim.cordonByHand("c1");
+    expect(disruptionsOf(await sim.removeNode("w1", "reset"))).toEqual(["drain w1", "reset w1"]);
+  });
+
+  test.each<[string, (sim: Simulation) => unknown, string]>([
+    ["another etcd member fails", (sim) => sim.inject("etcdDown", "c2"), "quorum without c3"],
+    ["another node takes its address", () => rewriteTalos("hostname", () => "c9"), "the node c9"],
+    [
+      "it gets a volume's last replica",
+      (sim) => Object.assign(sim.cluster.storage, { lastReplicaOn: sim.machine("c3") }),
+      "last replica",
+    ],
+  ])("uncordons and keeps the node if %s during the drain", async (_, change, reason) => {
+    const sim = await Simulation.running({ storage: "longhorn" });
+    sim.after("drained c3", () => change(sim));
+    const run = await sim.removeNode("c3", "reset");
+    expect(run.error).toContain(reason);
+    expect(disruptionsOf(run)).toEqual(["drain c3"]);
+    expect(sim.isCordoned("c3")).toBe(false);
+  });
+
+  test.each<[string, (sim: Simulation) => unknown]>([
+    ["comes back with its config", (sim) => sim.powerCycle("w1")],
+    ["does not come back", (sim) => sim.inject("powerOff", "w1")],
+  ])("keeps the Node of a machine that %s", async (_, interrupt) => {
+    const sim = await smallCluster();
+    sim.after("reset w1", () => interrupt(sim));
+    expect((await sim.removeNode("w1", "reset")).error).toContain("to enter maintenance mode");
+    expect(sim.nodeObject("w1")).toBeDefined();
+  });
+});
