@@ -177,3 +177,12 @@ test("restore does not erase another machine that waits at a node's static addre
   sim.stack.remove("w1");
   expectStopped(await sim.restore(), "in maintenance mode at both");
 });
+
+test("a node that goes silent without accepting the reset is not removed", async () => {
+  const sim = await smallCluster();
+  assignStaticAddress(sim, "w1");
+  await converge(sim);
+  sim.before("reset w1", () => sim.inject("powerOff", "w1"));
+  expect((await sim.removeNode("w1", "reset")).error).toContain("to enter maintenance mode");
+  expect(sim.nodeObject("w1")).toBeDefined();
+});

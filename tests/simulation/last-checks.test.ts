@@ -6,6 +6,7 @@ import {
   expectStopped,
   expectSuccess,
   giveLeaseToOtherRun,
+  rewriteApi,
   rewriteMachineStatus,
   rewriteTalos,
   smallCluster,
@@ -13,6 +14,7 @@ import {
 } from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
+import { targetedUp } from "./targeted-up.ts";
 
 test("a node that fails during the wait for etcd prevents the reboot", async () => {
   const sim = await Simulation.running({ workers: 1 });
@@ -183,4 +185,38 @@ describe("a Talos upgrade", () => {
     expect((await sim.up()).error).toContain("keeps running as before");
     expect(sim.isCordoned("w1")).toBe(false);
   });
+});
+
+test("a step fails if its change has become unsafe since the plan", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("sysctl");
+  sim.after("applyConfig c1", () => sim.drift("w1", "podSubnet"));
+  const { error, changes } = await sim.up();
+  expect(error).toMatch(/w1 .* was not changed: the pod subnets/);
+  expect(changes).toEqual(["applyConfig c1 no-reboot"]);
+});
+
+test("a targeted run does not upgrade a kubelet before the control plane", async () => {
+  const sim = await smallCluster();
+  sim.stack.kubernetesVersion = "v1.36.0";
+  expectStopped(await targetedUp(sim, "w1"), "does not run Kubernetes v1.36.0 yet");
+});
+
+test("an outage of the control plane does not let a worker skip its checks", async () => {
+  const sim = await smallCluster();
+  sim.drift("c1", "crashApiServer");
+  sim.wait(60);
+  sim.stack.patch("needsReboot", "w1");
+  expectStopped(await targetedUp(sim, "w1"), "connection refused");
+});
+
+test("storage that was degraded between two healthy readings is read once more", async () => {
+  const sim = await smallCluster({ storage: "longhorn" });
+  let readings = 0;
+  // The health check lists the volumes that lack the label phoebe.dev/ignore.
+  rewriteApi(/volumes\?.*ignore/, ({ items }) => ({
+    items: ++readings === 2 ? [{ ...items[0], status: { robustness: "degraded" } }] : items,
+  }));
+  await expectSuccess(sim, sim.reboot("w1"));
+  expect(readings).toBe(4);
 });

@@ -14,6 +14,7 @@ import {
 } from "./helpers.ts";
 import { parseConfig } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";
+import { targetedUp } from "./targeted-up.ts";
 
 describe("a new cluster", () => {
   test("is previewed with the disks that will be erased", async () => {
@@ -223,4 +224,51 @@ describe("remove-node", () => {
     expect((await sim.removeNode("c3", "lost")).error).toBe("");
     expect([sim.cluster.members.length, sim.cluster.nodes.size]).toEqual([2, 2]);
   });
+});
+
+describe("without Pulumi's state, a wiped machine is not mistaken for a new one", () => {
+  test("if it is a worker, and the control plane is unreachable", async () => {
+    const sim = await smallCluster();
+    sim.wipe("w1");
+    sim.wait(120);
+    sim.inject("unreachable", "c1");
+    sim.cluster.snapshots.length = 0;
+    expectStopped(await targetedUp(sim, "w1"), "whether it was installed before");
+  });
+
+  test("if its peers are unreachable, and there is a snapshot", async () => {
+    const sim = await Simulation.running();
+    sim.wipe("c1");
+    sim.wait(120);
+    for (const hostname of ["c2", "c3"]) sim.inject("unreachable", hostname);
+    expectStopped(await targetedUp(sim, "c1"), "whether it was installed before");
+  });
+});
+
+describe("an older Talos on the disk is not started", () => {
+  test("on a worker that still has a cluster's data", async () => {
+    const sim = await smallCluster({ workers: 0 });
+    sim.addNode("w1").etcdData = "otherCluster";
+    sim.preinstallTalos("w1", "v1.13.3");
+    expectStopped(await sim.up(), "has Talos v1.13.3 on its disk");
+  });
+
+  test("while an unreachable control plane node may run etcd", async () => {
+    const sim = new Simulation({ controlPlane: 2 });
+    sim.preinstallTalos("c1", "v1.13.3");
+    sim.inject("unreachable", "c2");
+    expectStopped(await targetedUp(sim, "c1"), "the other control plane nodes");
+  });
+});
+
+test("a raised generation is used up even if the reinstall fails", async () => {
+  const sim = await smallCluster();
+  sim.wipe("w1");
+  sim.wait(120);
+  sim.stack.node("w1").generation = 2;
+  sim.inject("installFails", "w1");
+  await sim.up();
+  sim.wipe("w1");
+  sim.heal();
+  expectStopped(await sim.up(), "generation in the stack file to 3");
 });

@@ -11,10 +11,13 @@ import {
   expectSuccess,
   giveLeaseToOtherRun,
   killAtEveryCall,
+  rewriteMachineStatus,
   rewriteService,
   rewriteTalos,
   smallCluster,
+  throwing,
 } from "./helpers.ts";
+import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
 
 /** A cluster of the control plane nodes c1, c2 and c3, and the worker w1. */
@@ -188,12 +191,16 @@ test.each(["reset", "lost"] as const)(
 test("reset erases every system partition, and no user volume", async () => {
   const sim = await smallCluster({ workers: 0 });
   const labels: string[] = [];
-  sim.machine("c1").hasEtcdPartition = true;
+  const separate = ["ETCD", "CRI", "KUBELET", "LOG"];
+  rewriteTalos("partitions", (partitions) => [
+    ...partitions,
+    ...separate.map((label) => ({ label, device: "/dev/sdc" })),
+  ]);
   rewriteTalos("reset", (_answer, _address, { partitions }) => {
     labels.push(...partitions.map(({ label }) => label));
   });
   await expectSuccess(sim, sim.reset());
-  expect(labels).toEqual(["STATE", "EPHEMERAL", "ETCD"]);
+  expect(labels).toEqual(["STATE", "EPHEMERAL", ...separate]);
 });
 
 test("reset waits for a data directory that may not be mounted yet", async () => {
@@ -223,4 +230,27 @@ test("reset spares the control plane if it loses the lease after the workers", a
   const sim = await smallCluster();
   sim.after("reset w1", () => giveLeaseToOtherRun(sim));
   expect((await sim.reset()).changes).toEqual(["reset w1"]);
+});
+
+test("one lost request does not make reset ignore another run's lease", async () => {
+  const sim = await smallCluster();
+  giveLeaseToOtherRun(sim);
+  sim.later(30, () => giveLeaseToOtherRun(sim));
+  sim.before("GET /apis/coordination", throwing(noAnswer));
+  expectStopped(await sim.reset(), "Another run");
+});
+
+test("reset wipes nothing while a node is shutting down", async () => {
+  const sim = await smallCluster();
+  rewriteMachineStatus(sim.machine("c1"), { stage: "shutting down" });
+  expectStopped(await sim.reset(), "it is shutting down");
+});
+
+test("reset saves the data of a control plane node that is declared as a worker", async () => {
+  const sim = await Simulation.running({ controlPlane: 2 });
+  sim.stack.node("c2").role = "worker";
+  sim.inject("etcdDown", "c1");
+  rewriteTalos("discoveredControlPlane", () => []);
+  await expectSuccess(sim, sim.reset());
+  expect(sim.history()).toContain("saved the etcd data of c2");
 });

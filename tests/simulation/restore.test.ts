@@ -331,6 +331,20 @@ describe("a confirmed restore", () => {
     expect(changes).not.toContain("bootstrap c1");
   });
 
+  test("does not repeat a wipe whose acknowledgement is lost", async () => {
+    const sim = await clusterWithoutQuorum();
+    sim.after("reset c3", throwing(noAnswer));
+    const { changes } = await expectSuccess(sim, sim.restore());
+    expect(changes.filter((change) => change === "reset c3")).toHaveLength(1);
+  });
+
+  test("wipes a node again that a killed restore may have bootstrapped", async () => {
+    const sim = await clusterWithoutQuorum();
+    sim.before("bootstrap", () => sim.kill());
+    await sim.restore();
+    expect((await expectSuccess(sim, sim.restore())).changes[0]).toBe("reset c1");
+  });
+
   test("is not resumed once the node that got the snapshot has rebooted", async () => {
     const sim = await clusterWithoutQuorum();
     sim.after("bootstrap", () => sim.kill());

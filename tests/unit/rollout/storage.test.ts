@@ -166,6 +166,14 @@ describe("the check whether w1 may hold the last replica of some data", () => {
       true,
       { ...postgres(2, 0), pods: [pod(), pod("w2", "False")] },
     ],
+    [
+      "a database whose namesake in another namespace is ready",
+      true,
+      {
+        ...postgres(1, 1),
+        pods: [pod("w1"), { ...pod("w2"), metadata: { ...pod().metadata, namespace: "other" } }],
+      },
+    ],
     ["a database with a ready peer", false, { ...postgres(2, 2), pods: [pod("w1"), pod("w2")] }],
   ])("with %s: %s", async (_, expected, objects) => {
     expect((await findLastReplicas(apiWith(objects), "w1")).length > 0).toBe(expected);
