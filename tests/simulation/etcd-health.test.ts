@@ -29,6 +29,13 @@ describe("a control plane node is not rebooted while another member", () => {
     expectStopped(await sim.reboot("c1"), `c2 (192.0.2.12) ${problem}`);
   });
 
+  test("has never started, and so has no name", async () => {
+    const sim = await Simulation.running();
+    const unnamed = { id: "ffff", hostname: "", address: "192.0.2.19", learner: true };
+    rewriteTalos("etcdMembers", (members) => [...members, unnamed]);
+    expectStopped(await sim.reboot("c1"), "an unnamed member (192.0.2.19)");
+  });
+
   test("is on a machine whose stage is unknown", async () => {
     const sim = await Simulation.running();
     rewriteTalos("machineStatuses", (statuses, addresses) => {
@@ -51,6 +58,13 @@ test("a member that fails during the drain prevents a Talos upgrade", async () =
   sim.stack.talosVersion = "v1.14.2";
   sim.after("drained c1", () => sim.inject("etcdDown", "c2"));
   expect(disruptionsOf(await sim.up())).toEqual(["drain c1"]);
+});
+
+test("Kubernetes is not upgraded while a member is unhealthy", async () => {
+  const sim = await Simulation.running();
+  sim.stack.kubernetesVersion = "v1.35.2";
+  rewriteEtcdStatus(sim.machine("c2"), { errors: "NOSPACE" });
+  expectStopped(await sim.up(), /etcd to be healthy.*NOSPACE/);
 });
 
 describe("one of two members", () => {
@@ -136,4 +150,28 @@ test.each([
     sim.wait(seconds);
   }
   expect(sim.cluster.snapshots.filter(({ label }) => label !== "first")).toHaveLength(count);
+});
+
+describe("a member whose name is in upper case", () => {
+  async function withUpperCaseNames() {
+    const sim = await Simulation.running();
+    rewriteTalos("etcdMembers", (members) =>
+      members.map((member) => ({ ...member, hostname: member.hostname.toUpperCase() })),
+    );
+    return sim;
+  }
+
+  test("counts as declared", async () => {
+    const sim = await withUpperCaseNames();
+    sim.stack.node("c1").talosVersion = "v1.14.2";
+    await converge(sim);
+  });
+
+  test("is removed with its lost node", async () => {
+    const sim = await withUpperCaseNames();
+    sim.inject("powerOff", "c3");
+    sim.wait(120);
+    await sim.removeNode("c3", "lost");
+    expect(sim.cluster.members).toHaveLength(2);
+  });
 });

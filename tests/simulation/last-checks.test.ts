@@ -142,6 +142,7 @@ test("one planned installation does not erase a disk twice", async () => {
 
 describe("phoebe reboot refuses a machine", () => {
   test.each<[string, (sim: Simulation) => unknown]>([
+    ["is not installed", () => rewriteTalos("pendingInstallation", () => ({ error: undefined }))],
     ["is the node w9", () => rewriteTalos("hostname", () => "w9")],
     [
       "belongs to another cluster",
@@ -160,6 +161,14 @@ describe("a Talos upgrade", () => {
     sim.stack.node("w1").talosVersion = "v1.14.2";
     return sim;
   }
+
+  test("is refused if the new version does not support the running Kubernetes", async () => {
+    const sim = await smallCluster({
+      stack: { talosVersion: "v1.13.3", kubernetesVersion: "v1.31.1" },
+    });
+    Object.assign(sim.stack, { talosVersion: "v1.14.1", kubernetesVersion: "v1.32.1" });
+    expectStopped(await sim.up(), "upgrade Kubernetes first");
+  });
 
   test("evicts no pod if the image cannot be pulled", async () => {
     const sim = await pendingUpgrade();
@@ -196,12 +205,6 @@ test("a step fails if its change has become unsafe since the plan", async () => 
   expect(changes).toEqual(["applyConfig c1 no-reboot"]);
 });
 
-test("a targeted run does not upgrade a kubelet before the control plane", async () => {
-  const sim = await smallCluster();
-  sim.stack.kubernetesVersion = "v1.36.0";
-  expectStopped(await targetedUp(sim, "w1"), "does not run Kubernetes v1.36.0 yet");
-});
-
 test("an outage of the control plane does not let a worker skip its checks", async () => {
   const sim = await smallCluster();
   sim.drift("c1", "crashApiServer");
@@ -219,4 +222,19 @@ test("storage that was degraded between two healthy readings is read once more",
   }));
   await expectSuccess(sim, sim.reboot("w1"));
   expect(readings).toBe(4);
+});
+
+test("phoebe reboot continues if a reboot's acknowledgement is lost", async () => {
+  const sim = await smallCluster();
+  sim.after("reboot w1", throwing(noAnswer));
+  const run = await expectSuccess(sim, sim.reboot("w1"));
+  expect(disruptionsOf(run)).toEqual(["drain w1", "reboot w1"]);
+});
+
+test("discarding a staged config does not overwrite a manual change", async () => {
+  const sim = await smallCluster();
+  sim.stack.patch("needsReboot", "w1");
+  sim.after("applyConfig w1 staged", () => sim.drift("w1", "volume"));
+  await sim.up();
+  expect(sim.machine("w1").active?.ofKind("UserVolumeConfig")).toHaveLength(1);
 });

@@ -272,3 +272,19 @@ test("a raised generation is used up even if the reinstall fails", async () => {
   sim.heal();
   expectStopped(await sim.up(), "generation in the stack file to 3");
 });
+
+test("no other node is changed until a reinstalled one runs Talos", async () => {
+  const sim = await smallCluster();
+  sim.wipe("w1");
+  sim.wait(120);
+  sim.stack.node("w1").generation = 2;
+  sim.stack.patch("sysctl", "c1");
+  sim.inject("installFails", "w1");
+  expect((await sim.up()).changes).toEqual(["applyConfig w1 maintenance"]);
+});
+
+test("a running node does not get another role", async () => {
+  const sim = await Simulation.running();
+  sim.stack.node("c3").role = "worker";
+  expectStopped(await sim.up(), "it runs with the role controlplane");
+});

@@ -63,6 +63,11 @@ test.each<[string, (machine: Machine) => unknown, string]>([
     "its etcd is unhealthy (Stopping)",
   ],
   [
+    "the scheduler has no leader",
+    () => rewriteApi(/leases\/kube-scheduler/, () => ({ spec: {} })),
+    "kube-scheduler has no leader",
+  ],
+  [
     "Talos lists no static pods",
     () => rewriteTalos("staticPods", () => []),
     "has not listed its static pods",

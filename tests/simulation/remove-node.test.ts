@@ -77,6 +77,13 @@ describe("--reset", () => {
     ]);
   });
 
+  test("takes a snapshot before it wipes a control plane node that etcd does not list", async () => {
+    const sim = await Simulation.running();
+    sim.cluster.removeMember(sim.machine("c3"));
+    await expectSuccess(sim, sim.removeNode("c3", "reset"));
+    expect(sim.cluster.snapshots.at(-1)?.label).toBe("before-removing-c3");
+  });
+
   test("drains the node even if no other can take its pods", async () => {
     const sim = await smallCluster();
     sim.cordonByHand("c1");
