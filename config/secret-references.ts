@@ -72,5 +72,5 @@ function checkReference({ value, path, isKey }: Scalar): string | undefined {
 }
 
 /** Matches the names of keys and variables that usually hold a secret. */
-const secretName =
+export const secretName =
   /pass(word|phrase)|secret|token|credential|(api|auth|private|shared|access|setup)_?key/i;
