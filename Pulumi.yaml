@@ -7,7 +7,7 @@ runtime:
     # Node.js runs index.ts itself. Types are checked by `npm run typecheck`.
     typescript: false
     packagemanager: npm
-    nodeargs: --import=./config/check-nodejs.mjs
+    nodeargs: --import=./lib/util/check-nodejs.mjs
 template:
   displayName: Talos Linux cluster
   description: A Talos Linux Kubernetes cluster as one stack, from Image Factory schematic to Flux

@@ -52,7 +52,7 @@ export default defineConfig({
     ],
     coverage: {
       provider: "v8",
-      include: ["rollout/**/*.ts"],
+      include: ["lib/{rollout,operations,releases,steps}/**/*.ts"],
       reporter: ["text", "html"],
       thresholds: { branches: 90 },
     },

@@ -1,6 +1,6 @@
-import { abortOnSignals } from "../clients/system.ts";
-import { connectStack } from "../rollout/plan-stack.ts";
-import { takeSnapshot } from "../rollout/snapshot.ts";
+import { abortOnSignals } from "../lib/clients/system.ts";
+import { connectStack } from "../lib/operations/plan-stack.ts";
+import { takeSnapshot } from "../lib/rollout/gates/snapshot.ts";
 import type { StackOptions } from "./command.ts";
 import { openSelectedStack } from "./stack.ts";
 

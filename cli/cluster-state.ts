@@ -1,7 +1,7 @@
 /** The cluster's resources in Pulumi's state. */
 import { execa } from "execa";
-import { UserError } from "../clients/errors.ts";
-import { projectRoot } from "../config/paths.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { projectRoot } from "../lib/util/paths.ts";
 
 /** A resource in the output of `pulumi stack export`. */
 interface StateResource {

@@ -1,6 +1,6 @@
 /** The confirmation prompt of commands that erase data. */
 import { isCancel, text } from "@clack/prompts";
-import { UserError } from "../clients/errors.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { CancelledError } from "./run-command.ts";
 
 /** What a command is about to destroy. */

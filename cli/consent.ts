@@ -1,5 +1,5 @@
-import { UserError } from "../clients/errors.ts";
-import type { AskConsent, WipePlan } from "../rollout/recovery/machines.ts";
+import type { AskConsent, WipePlan } from "../lib/operations/wipe.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { confirmWipe } from "./confirm.ts";
 
 /**

@@ -2,15 +2,15 @@
 import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { parseDocument } from "yaml";
-import { UserError } from "../clients/errors.ts";
-import { locateInRepository } from "../config/git.ts";
-import { packageRoot, projectRoot } from "../config/paths.ts";
-import { readText } from "../config/reader.ts";
-import { readStackFile, stackFiles } from "../config/stack-config.ts";
 import { helmCli, pulumi, talosctl } from "../lab/tools.ts";
-import type { Integration } from "./ci/definition.ts";
-import { newestTalosVersion } from "./ci.ts";
+import { readStackFile, stackFiles } from "../lib/config/settings.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { locateInRepository } from "../lib/util/git.ts";
+import { packageRoot, projectRoot } from "../lib/util/paths.ts";
+import { readText } from "../lib/util/reader.ts";
+import { newestTalosVersion } from "./ci/command.ts";
 import type { StackOptions } from "./command.ts";
+import type { Integration } from "./integrations.ts";
 
 interface GeneratedFile {
   /** The file's absolute path. */

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // The `phoebe` executable. It runs the sources in a checkout, and `dist/` in the npm package.
-import "../config/check-nodejs.mjs";
+import "../lib/util/check-nodejs.mjs";
 import { existsSync } from "node:fs";
 
 const main = ["main.ts", "../dist/cli/main.js"]

@@ -83,7 +83,7 @@ function defineInit(program: PhoebeCommand): void {
     .addOption(integrationsOption())
     .example("phoebe init 192.168.1.0/24")
     .example("phoebe init 192.168.1.11 --stack home --disk 192.168.1.11=/dev/nvme0n1")
-    .runs(async () => (await import("./init.ts")).init);
+    .runs(async () => (await import("./init/command.ts")).init);
 }
 
 function defineImport(program: PhoebeCommand): void {
@@ -117,7 +117,7 @@ function defineImport(program: PhoebeCommand): void {
     )
     .example("phoebe import 192.168.1.11")
     .example("phoebe import clusterconfig/ --stack home")
-    .runs(async () => (await import("./import.ts")).importCluster);
+    .runs(async () => (await import("./import/command.ts")).importCluster);
 }
 
 function defineSecrets(program: PhoebeCommand): void {
@@ -215,7 +215,7 @@ function defineStatus(program: PhoebeCommand): void {
     .option("-w, --watch", "follow a rollout in a live table, until Ctrl-C")
     .example("phoebe status --stack home")
     .example("phoebe status --watch")
-    .runs(async () => (await import("./status.ts")).status);
+    .runs(async () => (await import("./status/command.ts")).status);
 }
 
 function defineBackup(program: PhoebeCommand): void {

@@ -1,9 +1,9 @@
 /** `phoebe reboot`: a rolling reboot, with the same safety checks as `pulumi up`. */
-import { abortOnSignals } from "../clients/system.ts";
-import { rebootNodes, selectNodes } from "../rollout/actions/reboot.ts";
-import { declare } from "../rollout/declare.ts";
-import { connectStack } from "../rollout/plan-stack.ts";
-import { withProgress } from "../rollout/progress/run.ts";
+import { abortOnSignals } from "../lib/clients/system.ts";
+import { connectStack } from "../lib/operations/plan-stack.ts";
+import { rebootNodes, selectNodes } from "../lib/operations/reboot.ts";
+import { declare } from "../lib/rollout/declare.ts";
+import { withProgress } from "../lib/rollout/progress/run.ts";
 import { openSelectedStack } from "./stack.ts";
 
 /**

@@ -1,9 +1,9 @@
-import { abortOnSignals } from "../clients/system.ts";
-import { checkTools } from "../config/check-tools.ts";
 import { formatReport } from "../lab/rehearsal/report.ts";
 import { type DataSource, runRehearsal } from "../lab/rehearsal/run.ts";
-import { connectStack } from "../rollout/plan-stack.ts";
-import { takeSnapshot } from "../rollout/snapshot.ts";
+import { abortOnSignals } from "../lib/clients/system.ts";
+import { checkTools } from "../lib/config/check-tools.ts";
+import { connectStack } from "../lib/operations/plan-stack.ts";
+import { takeSnapshot } from "../lib/rollout/gates/snapshot.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
 import { openSelectedStack, selectedStack } from "./stack.ts";

@@ -1,10 +1,11 @@
 /** `phoebe remove-node`: takes a node that is no longer declared out of the cluster. */
-import { UserError } from "../clients/errors.ts";
-import { abortOnSignals } from "../clients/system.ts";
-import { removeNode } from "../rollout/actions/remove-node.ts";
-import { connectStack } from "../rollout/plan-stack.ts";
-import { trackNode } from "../rollout/progress/events.ts";
-import { withProgress } from "../rollout/progress/run.ts";
+
+import { abortOnSignals } from "../lib/clients/system.ts";
+import { connectStack } from "../lib/operations/plan-stack.ts";
+import { removeNode } from "../lib/operations/remove-node.ts";
+import { trackNode } from "../lib/rollout/model/events.ts";
+import { withProgress } from "../lib/rollout/progress/run.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { promptForConsent } from "./consent.ts";
 import { openSelectedStack } from "./stack.ts";
 

@@ -3,11 +3,11 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { ExecaError, execa } from "execa";
-import { UserError } from "../clients/errors.ts";
-import { abortOnSignals } from "../clients/system.ts";
-import { removeWorktree } from "../config/git.ts";
-import { packageRoot, packageScript, projectRoot } from "../config/paths.ts";
-import { stackFiles } from "../config/stack-config.ts";
+import { abortOnSignals } from "../lib/clients/system.ts";
+import { stackFiles } from "../lib/config/settings.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { removeWorktree } from "../lib/util/git.ts";
+import { packageRoot, packageScript, projectRoot } from "../lib/util/paths.ts";
 
 /**
  * Returns a unified diff, which is empty if nothing differs.

@@ -1,9 +1,9 @@
-import { redact } from "../clients/redact.ts";
-import { checkTools } from "../config/check-tools.ts";
-import { writeFiles } from "../config/files.ts";
-import type { DeclaredNode, Stack } from "../config/load.ts";
-import type { StackRef } from "../config/resolve-settings.ts";
-import { officialFactory } from "../config/schema.ts";
+import { checkTools } from "../lib/config/check-tools.ts";
+import type { DeclaredNode, Stack } from "../lib/config/load.ts";
+import type { StackRef } from "../lib/config/resolve-settings.ts";
+import { officialFactory } from "../lib/config/schema.ts";
+import { writeFiles } from "../lib/util/files.ts";
+import { redact } from "../lib/util/redact.ts";
 import type { StackOptions } from "./command.ts";
 import { namedOrAllStacks, readStackOffline } from "./stack.ts";
 

@@ -1,9 +1,9 @@
 /** `phoebe reset`: wipes every node, and removes the cluster from Pulumi's state. */
-import { abortOnSignals } from "../clients/system.ts";
-import { declare } from "../rollout/declare.ts";
-import { connectStack } from "../rollout/plan-stack.ts";
-import { withProgress } from "../rollout/progress/run.ts";
-import { resetCluster } from "../rollout/recovery/reset.ts";
+import { abortOnSignals } from "../lib/clients/system.ts";
+import { connectStack } from "../lib/operations/plan-stack.ts";
+import { resetCluster } from "../lib/operations/reset.ts";
+import { declare } from "../lib/rollout/declare.ts";
+import { withProgress } from "../lib/rollout/progress/run.ts";
 import { findClusterInState } from "./cluster-state.ts";
 import { promptForConsent } from "./consent.ts";
 import { openSelectedStack, selectedStack } from "./stack.ts";

@@ -1,14 +1,14 @@
 /** `phoebe restore`: brings back a cluster whose etcd has permanently lost quorum. */
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
-import { abortOnSignals } from "../clients/system.ts";
-import { prepareBackupDir } from "../config/backup-dir.ts";
-import { projectRoot } from "../config/paths.ts";
-import { declare } from "../rollout/declare.ts";
-import { connectStack } from "../rollout/plan-stack.ts";
-import { withProgress } from "../rollout/progress/run.ts";
-import { type RestoreRequest, restoreCluster } from "../rollout/recovery/restore.ts";
-import { verifySnapshot } from "../rollout/recovery/snapshot-file.ts";
+import { abortOnSignals } from "../lib/clients/system.ts";
+import { prepareBackupDir } from "../lib/config/backup-dir.ts";
+import { connectStack } from "../lib/operations/plan-stack.ts";
+import { type RestoreRequest, restoreCluster } from "../lib/operations/restore/restore.ts";
+import { verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
+import { declare } from "../lib/rollout/declare.ts";
+import { withProgress } from "../lib/rollout/progress/run.ts";
+import { projectRoot } from "../lib/util/paths.ts";
 import { promptForConsent } from "./consent.ts";
 import { openSelectedStack } from "./stack.ts";
 

@@ -1,4 +1,4 @@
-import { UserError } from "../clients/errors.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { exitCodes } from "./exit-codes.ts";
 
 /** The user cancelled a prompt with Ctrl-C or Escape. */

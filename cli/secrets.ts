@@ -3,12 +3,12 @@ import { accessSync, constants, existsSync, mkdirSync, writeFileSync } from "nod
 import { dirname } from "node:path";
 import type { Client, ItemCategory, ItemFieldType } from "@1password/sdk";
 import { Document } from "yaml";
-import { UserError } from "../clients/errors.ts";
-import { checkTools } from "../config/check-tools.ts";
-import { generateSecrets } from "../config/generate.ts";
-import { callSdk, connect } from "../config/onepassword.ts";
-import { type Bundle, bundleValues, readBundleFile } from "../config/secrets.ts";
-import { newestTalos } from "../config/versions.ts";
+import { checkTools } from "../lib/config/check-tools.ts";
+import { generateSecrets } from "../lib/config/machines/generate.ts";
+import { type Bundle, bundleValues, readBundleFile } from "../lib/config/secrets/bundle.ts";
+import { callSdk, connect } from "../lib/config/secrets/onepassword.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { newestTalos } from "../lib/util/versions.ts";
 import type { StackOptions } from "./command.ts";
 import { openSelectedStack } from "./stack.ts";
 

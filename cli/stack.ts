@@ -1,20 +1,20 @@
 /** Selects and loads the stack that a command works on. */
 import { relative, resolve } from "node:path";
-import { UserError } from "../clients/errors.ts";
-import { findTool, type ToolName } from "../clients/tools.ts";
-import { checkTools, toolsToLoadStack } from "../config/check-tools.ts";
-import { type OpenedStack, openStack, readStack, type Stack } from "../config/load.ts";
-import { declaredTalosVersions } from "../config/node-versions.ts";
-import { projectRoot } from "../config/paths.ts";
+import { syncLabStackFile } from "../lab/shell.ts";
+import { findTool, type ToolName } from "../lib/clients/tools.ts";
+import { checkTools, toolsToLoadStack } from "../lib/config/check-tools.ts";
+import { parseCluster } from "../lib/config/cluster.ts";
+import { type OpenedStack, openStack, readStack, type Stack } from "../lib/config/load.ts";
+import { declaredTalosVersions } from "../lib/config/node-versions.ts";
 import {
   needsPulumi,
   resolveSettings,
   runPulumi,
   type StackRef,
-} from "../config/resolve-settings.ts";
-import { parseCluster } from "../config/schema.ts";
-import { readStackConfig, stackFiles } from "../config/stack-config.ts";
-import { syncLabStackFile } from "../lab/shell.ts";
+} from "../lib/config/resolve-settings.ts";
+import { readStackConfig, stackFiles } from "../lib/config/settings.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { projectRoot } from "../lib/util/paths.ts";
 
 const stackNamed = (name: string): StackRef => ({
   name,

@@ -1,9 +1,9 @@
 import { styleText } from "node:util";
-import { UserError } from "../clients/errors.ts";
-import { printJson } from "../clients/output.ts";
-import { checkTools } from "../config/check-tools.ts";
-import type { StackRef } from "../config/resolve-settings.ts";
-import { pluralize } from "../config/strings.ts";
+import { checkTools } from "../lib/config/check-tools.ts";
+import type { StackRef } from "../lib/config/resolve-settings.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { printJson } from "../lib/util/output.ts";
+import { pluralize } from "../lib/util/strings.ts";
 import type { StackOptions } from "./command.ts";
 import { exitCodes } from "./exit-codes.ts";
 import { namedOrAllStacks, readStackOffline } from "./stack.ts";

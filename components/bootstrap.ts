@@ -1,6 +1,6 @@
 import type * as pulumi from "@pulumi/pulumi";
 import { Component } from "./component.ts";
-import type { StepGraph } from "./step-graph.ts";
+import type { StepGraph } from "./steps/step-graph.ts";
 
 /** The arguments of {@link Bootstrap}. */
 export interface BootstrapArgs {

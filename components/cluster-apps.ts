@@ -1,21 +1,21 @@
 import type * as pulumi from "@pulumi/pulumi";
+import type { ChartSettings } from "../lib/config/apps/charts.ts";
 import {
   identityOf,
   type KubernetesObject,
   type Release,
   releaseKeyOf,
-} from "../config/app-types.ts";
-import type { ChartSettings } from "../config/charts.ts";
-import type { OpenedStack } from "../config/load.ts";
+} from "../lib/config/apps/types.ts";
+import type { OpenedStack } from "../lib/config/load.ts";
 import {
   type ObservedApps,
   objectsAfterRelease,
   prerequisitesOf,
-} from "../rollout/apps/observe.ts";
-import { AppStep } from "./app-step.ts";
+} from "../lib/releases/observe.ts";
 import { Component } from "./component.ts";
 import { HelmRelease } from "./helm-release.ts";
 import { KubernetesObjects } from "./kubernetes-objects.ts";
+import { AppStep } from "./steps/app-command.ts";
 
 /** The arguments of {@link ClusterApps}. */
 export interface ClusterAppsArgs {

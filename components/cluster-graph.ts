@@ -1,21 +1,21 @@
 import { setImmediate } from "node:timers/promises";
 import * as pulumi from "@pulumi/pulumi";
-import { talosconfigFor } from "../clients/credentials.ts";
-import { kubernetesCredentials } from "../config/certificates.ts";
-import { readOverrides } from "../rollout/connect.ts";
-import { isControlPlane, type NodeRef, sortByHostname } from "../rollout/declared.ts";
-import type { PlannedStack } from "../rollout/plan-stack.ts";
-import { addAppFindings } from "../rollout/plan-types.ts";
-import { planWithRecord, type RecordedStep } from "../rollout/recorded.ts";
-import { snapshotsIn } from "../rollout/snapshot-store.ts";
+import { talosconfigFor } from "../lib/clients/credentials.ts";
+import { kubernetesCredentials } from "../lib/config/secrets/certificates.ts";
+import type { PlannedStack } from "../lib/operations/plan-stack.ts";
+import { readOverrides } from "../lib/rollout/connect.ts";
+import { isControlPlane, type NodeRef, sortByHostname } from "../lib/rollout/model/declared.ts";
+import { addAppFindings } from "../lib/rollout/model/plan.ts";
+import { planWithRecord, type RecordedStep } from "../lib/rollout/plan/recorded.ts";
+import { snapshotsIn } from "../lib/rollout/snapshot-store.ts";
 import { Bootstrap } from "./bootstrap.ts";
 import { ClusterApps } from "./cluster-apps.ts";
 import { ClusterSecrets } from "./cluster-secrets.ts";
 import { Kubeconfig } from "./kubeconfig.ts";
 import { KubernetesProvider } from "./kubernetes-provider.ts";
-import { reportPlan } from "./report.ts";
+import { reportPlan } from "./program/report.ts";
 import { Schematic } from "./schematic.ts";
-import { StepGraph } from "./step-graph.ts";
+import { StepGraph } from "./steps/step-graph.ts";
 import { TalosNode } from "./talos-node.ts";
 
 /** The outputs of a `TalosCluster`. */
@@ -148,7 +148,7 @@ export class ClusterGraph {
 
   /** Starts the progress display. Its module is imported on demand: a preview does not use it. */
   async #showProgress(nodes: ReadonlyMap<string, TalosNode>): Promise<void> {
-    const { followRun } = await import("./progress.ts");
+    const { followRun } = await import("./program/progress.ts");
     followRun(this.#args.declared, this.#args, { cluster: this.#parent, nodes });
   }
 

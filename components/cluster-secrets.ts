@@ -1,7 +1,7 @@
 import * as pulumi from "@pulumi/pulumi";
-import type { Credentials } from "../clients/credentials.ts";
-import { talosCredentials, userCredentials } from "../config/certificates.ts";
-import type { Bundle } from "../config/secrets.ts";
+import type { Credentials } from "../lib/clients/credentials.ts";
+import type { Bundle } from "../lib/config/secrets/bundle.ts";
+import { talosCredentials, userCredentials } from "../lib/config/secrets/certificates.ts";
 import { Component } from "./component.ts";
 
 /** The arguments of {@link ClusterSecrets}. */

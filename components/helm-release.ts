@@ -1,13 +1,13 @@
 import { Release } from "@pulumi/kubernetes/helm/v3/release.js";
 import * as pulumi from "@pulumi/pulumi";
-import { type Release as DeclaredRelease, releaseKeyOf } from "../config/app-types.ts";
-import { type ChartSettings, chartPath, resolveChart } from "../config/charts.ts";
-import { connect } from "../rollout/apps/connect.ts";
-import type { ObservedRelease } from "../rollout/apps/observe.ts";
-import { prepareManagedRelease } from "../rollout/apps/releases.ts";
-import { AppStep } from "./app-step.ts";
+import { type ChartSettings, chartPath, resolveChart } from "../lib/config/apps/charts.ts";
+import { type Release as DeclaredRelease, releaseKeyOf } from "../lib/config/apps/types.ts";
+import { connect } from "../lib/releases/connect.ts";
+import type { ObservedRelease } from "../lib/releases/observe.ts";
+import { prepareManagedRelease } from "../lib/releases/releases.ts";
 import { Component } from "./component.ts";
-import { throwForPulumi } from "./log.ts";
+import { throwForPulumi } from "./program/log.ts";
+import { AppStep } from "./steps/app-command.ts";
 import { omitUnsetProperties } from "./unset-properties.ts";
 
 /** The arguments of {@link HelmRelease}. */

@@ -1,7 +1,7 @@
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
-import { type Credentials, kubeconfigFor } from "../clients/credentials.ts";
-import { apiServerUrl } from "../clients/kubernetes.ts";
+import { type Credentials, kubeconfigFor } from "../lib/clients/credentials.ts";
+import { apiServerUrl } from "../lib/clients/kubernetes/client.ts";
 import { Component } from "./component.ts";
 import { omitUnsetProperties } from "./unset-properties.ts";
 

@@ -1,6 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
-import { identityOf, type KubernetesObject } from "../config/app-types.ts";
-import { isCrd } from "../rollout/apps/objects.ts";
+import { identityOf, type KubernetesObject } from "../lib/config/apps/types.ts";
+import { isCrd } from "../lib/releases/objects.ts";
 import { Component } from "./component.ts";
 
 /** The arguments of {@link KubernetesObjects}. */

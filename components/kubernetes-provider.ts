@@ -1,9 +1,9 @@
 import { Provider } from "@pulumi/kubernetes/provider.js";
 import type * as pulumi from "@pulumi/pulumi";
-import type { ChartSettings } from "../config/charts.ts";
-import type { OpenedStack } from "../config/load.ts";
-import { helmRepositories, writeChartIndex } from "../rollout/apps/chart-index.ts";
-import type { ObservedApps } from "../rollout/apps/observe.ts";
+import type { ChartSettings } from "../lib/config/apps/charts.ts";
+import type { OpenedStack } from "../lib/config/load.ts";
+import { helmRepositories, writeChartIndex } from "../lib/releases/chart-index.ts";
+import type { ObservedApps } from "../lib/releases/observe.ts";
 import { omitUnsetProperties } from "./unset-properties.ts";
 
 /** The arguments of {@link KubernetesProvider}. */

@@ -1,11 +1,11 @@
 import { Command } from "@pulumi/command/local/command.js";
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
-import { UserError } from "../clients/errors.ts";
-import type { Schematic as DeclaredSchematic } from "../config/schematic.ts";
+import type { Schematic as DeclaredSchematic } from "../lib/config/machines/schematic.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { Component } from "./component.ts";
-import { throwForPulumi } from "./log.ts";
-import { stepCommands } from "./step-command.ts";
+import { throwForPulumi } from "./program/log.ts";
+import { stepCommands } from "./steps/step-command.ts";
 
 /** The arguments of {@link Schematic}. */
 export interface SchematicArgs {

@@ -1,7 +1,7 @@
 import * as pulumi from "@pulumi/pulumi";
-import type { PlannedStack } from "../rollout/plan-stack.ts";
+import type { PlannedStack } from "../lib/operations/plan-stack.ts";
 import type { ClusterOutputs } from "./cluster-graph.ts";
-import type { LoadedStack } from "./load-stack.ts";
+import type { LoadedStack } from "./program/load-stack.ts";
 
 /** The arguments of a {@link TalosCluster}. */
 export interface TalosClusterArgs {

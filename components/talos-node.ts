@@ -1,7 +1,7 @@
 import type * as pulumi from "@pulumi/pulumi";
-import { isControlPlane, type NodeRef } from "../rollout/declared.ts";
+import { isControlPlane, type NodeRef } from "../lib/rollout/model/declared.ts";
 import { Component } from "./component.ts";
-import type { StepGraph } from "./step-graph.ts";
+import type { StepGraph } from "./steps/step-graph.ts";
 
 /** The arguments of {@link TalosNode}. */
 export interface TalosNodeArgs {

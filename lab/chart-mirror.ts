@@ -14,13 +14,13 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { parse, stringify } from "yaml";
-import type { Release } from "../config/app-types.ts";
-import { readApps } from "../config/apps.ts";
-import { fetchArchive } from "../config/charts.ts";
-import { writeAtomically } from "../config/files.ts";
-import { packageRoot, projectRoot } from "../config/paths.ts";
-import type { Cluster } from "../config/schema.ts";
-import type { Settings } from "../config/stack-config.ts";
+import { fetchArchive } from "../lib/config/apps/charts.ts";
+import { readApps } from "../lib/config/apps/read.ts";
+import type { Release } from "../lib/config/apps/types.ts";
+import type { Cluster } from "../lib/config/schema.ts";
+import type { Settings } from "../lib/config/settings.ts";
+import { writeAtomically } from "../lib/util/files.ts";
+import { packageRoot, projectRoot } from "../lib/util/paths.ts";
 
 /** The folder of chart archives that a project's labs share: their default `chartMirror`. */
 export const sharedMirror = ".lab/charts";

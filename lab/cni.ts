@@ -1,9 +1,9 @@
 /** Simulates the CNI of a stack that leaves it to Flux, Argo CD or a manifest URL. */
-import { readApps } from "../config/apps.ts";
-import { bootstrapManifests } from "../config/bootstrap-manifests.ts";
-import type { Cluster } from "../config/schema.ts";
-import { hasCni, listNodes, whyNotReady } from "../rollout/kubernetes.ts";
-import { retryIfAny, waitFor } from "../rollout/wait.ts";
+import { readApps } from "../lib/config/apps/read.ts";
+import type { Cluster } from "../lib/config/schema.ts";
+import { bootstrapManifests } from "../lib/machine-config/bootstrap-manifests.ts";
+import { retryIfAny, waitFor } from "../lib/rollout/model/wait.ts";
+import { hasCni, listNodes, whyNotReady } from "../lib/rollout/observe/kubernetes.ts";
 import { connectToLab, type LabConnection, type LabStack } from "./connect.ts";
 
 /** A simulated node becomes Ready once a pod that mounts this folder runs on it. */

@@ -1,11 +1,11 @@
 /** Connects to a lab's cluster without Pulumi. */
-import type { Kubernetes } from "../clients/kubernetes.ts";
-import { kubernetesCredentials, talosCredentials } from "../config/certificates.ts";
-import { type OpenedStack, openStack, readStack } from "../config/load.ts";
-import { readStackFile } from "../config/stack-config.ts";
-import { connect, type RealContext } from "../rollout/connect.ts";
-import { settingsOf } from "../rollout/declare.ts";
-import type { NodeRef } from "../rollout/declared.ts";
+import type { Kubernetes } from "../lib/clients/kubernetes/client.ts";
+import { type OpenedStack, openStack, readStack } from "../lib/config/load.ts";
+import { kubernetesCredentials, talosCredentials } from "../lib/config/secrets/certificates.ts";
+import { readStackFile } from "../lib/config/settings.ts";
+import { connect, type RealContext } from "../lib/rollout/connect.ts";
+import { settingsOf } from "../lib/rollout/declare.ts";
+import type { NodeRef } from "../lib/rollout/model/declared.ts";
 
 /** Identifies a stack in a lab. */
 export interface LabStack {
@@ -20,7 +20,7 @@ export interface LabStack {
 export interface LabConnection {
   /** The stack with its secrets resolved. */
   readonly stack: OpenedStack;
-  /** The API clients and cluster settings that the functions in `rollout/` take. */
+  /** The API clients and cluster settings that the functions in `lib/rollout/` take. */
   readonly context: RealContext;
   /** The first control plane node. */
   readonly node: NodeRef;

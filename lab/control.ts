@@ -4,7 +4,7 @@ import { closeSync, existsSync, mkdirSync, openSync, renameSync } from "node:fs"
 import { type IncomingMessage, request } from "node:http";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { UserError } from "../clients/errors.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { labCommand } from "./folder.ts";
 import { labVariables } from "./pulumi.ts";
 import { simulatorPath } from "./simulator.ts";

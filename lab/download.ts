@@ -6,8 +6,8 @@ import { basename, join } from "node:path";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { promisify } from "node:util";
-import { UserError } from "../clients/errors.ts";
-import { httpFetch } from "../clients/http.ts";
+import { httpFetch } from "../lib/clients/net/http.ts";
+import { UserError } from "../lib/util/errors.ts";
 
 /** An executable or a `.tar.gz`, with its SHA-256 in hex or the URL of a file that lists it. */
 export type Download =

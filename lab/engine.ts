@@ -5,7 +5,7 @@ import { closeSync, mkdirSync, openSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { StringDecoder } from "node:string_decoder";
 import type { EngineEvent, OpType } from "@pulumi/pulumi/automation/index.js";
-import { projectRoot } from "../config/paths.ts";
+import { projectRoot } from "../lib/util/paths.ts";
 import { processEnvironment } from "./pulumi.ts";
 import { simulatorPath } from "./simulator.ts";
 import { programOf, pulumi } from "./tools.ts";

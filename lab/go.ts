@@ -1,8 +1,8 @@
 /** Builds the lab's tools from source. */
 import { readFileSync, renameSync } from "node:fs";
 import { basename, join } from "node:path";
-import { UserError } from "../clients/errors.ts";
-import { packageRoot } from "../config/paths.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { packageRoot } from "../lib/util/paths.ts";
 import type { GoSource } from "./tools.ts";
 
 /** Use this for every Go command: different flags would miss Go's build cache. */

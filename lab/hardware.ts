@@ -1,5 +1,5 @@
 /** Decides which simulated machines a lab has. */
-import type { Cluster, Node } from "../config/schema.ts";
+import type { Cluster, Node } from "../lib/config/schema.ts";
 
 /** A simulated machine in `lab.json`. */
 export interface MachineSpec {

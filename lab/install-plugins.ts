@@ -5,7 +5,7 @@
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
-import { ProgramError, runProgram } from "../clients/process.ts";
+import { ProgramError, runProgram } from "../lib/clients/process.ts";
 import { log, withStatus } from "./log.ts";
 import { writeScript } from "./shell.ts";
 

@@ -1,7 +1,7 @@
 /** Fills the tool cache. */
 import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import pMap from "p-map";
-import { UserError } from "../clients/errors.ts";
+import { UserError } from "../lib/util/errors.ts";
 import { ChecksumError, downloadInto, isOnline } from "./download.ts";
 import { buildInto } from "./go.ts";
 import { lock } from "./lock.ts";

@@ -1,6 +1,6 @@
 import { createServer } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { sha256 } from "../config/strings.ts";
+import { sha256 } from "../lib/util/strings.ts";
 import { log } from "./log.ts";
 
 /**

@@ -1,5 +1,5 @@
 /** The lab's messages on standard error. */
-import { truncate } from "../clients/redact.ts";
+import { truncate } from "../lib/util/redact.ts";
 
 const { stderr } = process;
 const clearLine = stderr.isTTY ? "\r\x1b[K" : "";

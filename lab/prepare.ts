@@ -1,8 +1,8 @@
 /** Gets the tools and Pulumi plugins that a lab needs, and puts them on its PATH. */
 import { existsSync, mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
-import { UserError } from "../clients/errors.ts";
-import { packageScript, projectRoot } from "../config/paths.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { packageScript, projectRoot } from "../lib/util/paths.ts";
 import { isOnline } from "./download.ts";
 import { installPlugins, missingPlugins } from "./install-plugins.ts";
 import { ensureTools, isMissing } from "./install-tools.ts";

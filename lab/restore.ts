@@ -1,12 +1,12 @@
 /** Restores an etcd snapshot onto a lab's new machines. The next `pulumi up` adopts the cluster. */
 
-import { ApiError, failedAs, UserError } from "../clients/errors.ts";
-import { sendConfigOnce } from "../rollout/actions/send-config.ts";
-import { declare } from "../rollout/declare.ts";
-import { isControlPlane, nameOf } from "../rollout/declared.ts";
-import { listItems, listNodes } from "../rollout/kubernetes.ts";
-import { type VerifiedSnapshot, verifySnapshot } from "../rollout/recovery/snapshot-file.ts";
-import { waitFor } from "../rollout/wait.ts";
+import { type VerifiedSnapshot, verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
+import { sendConfigOnce } from "../lib/rollout/actions/send-config.ts";
+import { declare } from "../lib/rollout/declare.ts";
+import { isControlPlane, nameOf } from "../lib/rollout/model/declared.ts";
+import { waitFor } from "../lib/rollout/model/wait.ts";
+import { listItems, listNodes } from "../lib/rollout/observe/kubernetes.ts";
+import { ApiError, failedAs, UserError } from "../lib/util/errors.ts";
 import { connectToLab, type LabConnection, type LabStack } from "./connect.ts";
 import { failOnCrashLoop } from "./control.ts";
 

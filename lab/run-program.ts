@@ -3,7 +3,7 @@
  * The project's own program may create real machines, so it runs only if `LAB_PROGRAM` names it.
  */
 import { createRequire } from "node:module";
-import { packageScript } from "../config/paths.ts";
+import { packageScript } from "../lib/util/paths.ts";
 
 // The host passes flags, followed by the program.
 process.argv[process.argv.length - 1] = process.env.LAB_PROGRAM || packageScript("lab/program.ts");

@@ -3,15 +3,19 @@ import { randomBytes } from "node:crypto";
 import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { stringify } from "yaml";
-import { readApps } from "../config/apps.ts";
-import { generateSecrets } from "../config/generate.ts";
-import { projectRoot } from "../config/paths.ts";
-import { readText } from "../config/reader.ts";
-import { type Cluster, secretsSourceOf } from "../config/schema.ts";
-import { isReference, referencesIn, withoutSopsMetadata } from "../config/secret-references.ts";
-import { openSecrets } from "../config/secrets.ts";
-import { readStackFile, type Settings } from "../config/stack-config.ts";
-import { scalarsIn } from "../config/yaml.ts";
+import { readApps } from "../lib/config/apps/read.ts";
+import { generateSecrets } from "../lib/config/machines/generate.ts";
+import { type Cluster, secretsSourceOf } from "../lib/config/schema.ts";
+import { openSecrets } from "../lib/config/secrets/bundle.ts";
+import {
+  isReference,
+  referencesIn,
+  withoutSopsMetadata,
+} from "../lib/config/secrets/references.ts";
+import { readStackFile, type Settings } from "../lib/config/settings.ts";
+import { projectRoot } from "../lib/util/paths.ts";
+import { readText } from "../lib/util/reader.ts";
+import { scalarsIn } from "../lib/util/yaml.ts";
 
 /** The stack that needs secrets. */
 export interface SecretsRequest {

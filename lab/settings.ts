@@ -3,11 +3,15 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { registerSecrets } from "../clients/redact.ts";
-import { ensurePrivateFolder } from "../config/git.ts";
-import { projectRoot } from "../config/paths.ts";
-import { needsPulumi, type ResolvedSettings, resolveSettings } from "../config/resolve-settings.ts";
-import { readStackConfig, type Settings } from "../config/stack-config.ts";
+import {
+  needsPulumi,
+  type ResolvedSettings,
+  resolveSettings,
+} from "../lib/config/resolve-settings.ts";
+import { readStackConfig, type Settings } from "../lib/config/settings.ts";
+import { ensurePrivateFolder } from "../lib/util/git.ts";
+import { projectRoot } from "../lib/util/paths.ts";
+import { registerSecrets } from "../lib/util/redact.ts";
 import { log } from "./log.ts";
 import { writeSecret } from "./secrets.ts";
 import { isLabShell } from "./shell.ts";

@@ -2,8 +2,8 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { UserError } from "../clients/errors.ts";
-import { writeAtomically } from "../config/files.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { writeAtomically } from "../lib/util/files.ts";
 
 /** Quotes a word for a POSIX shell. */
 export const quote = (word: string) => `'${word.replaceAll("'", `'\\''`)}'`;

@@ -1,7 +1,7 @@
 /** Provides the machine simulator, the Go program in `lab/machines`. */
 import { globSync, mkdirSync, readFileSync, renameSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { isSourceCheckout, packageRoot } from "../config/paths.ts";
+import { isSourceCheckout, packageRoot } from "../lib/util/paths.ts";
 import { buildInto } from "./go.ts";
 import { ensureTools } from "./install-tools.ts";
 import { withStatus } from "./log.ts";

@@ -4,11 +4,12 @@ import { existsSync, readFileSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { join, relative } from "node:path";
 import { parse, stringify } from "yaml";
-import { hostOf, isLoopback } from "../clients/address.ts";
-import { ConfigError, type Problem } from "../config/errors.ts";
-import { projectRoot } from "../config/paths.ts";
-import { type Cluster, parseCluster } from "../config/schema.ts";
-import { type Settings, toPulumiConfig } from "../config/stack-config.ts";
+import { parseCluster } from "../lib/config/cluster.ts";
+import type { Cluster } from "../lib/config/schema.ts";
+import { type Settings, toPulumiConfig } from "../lib/config/settings.ts";
+import { hostOf, isLoopback } from "../lib/util/address.ts";
+import { ConfigError, type Problem } from "../lib/util/config-error.ts";
+import { projectRoot } from "../lib/util/paths.ts";
 import { sharedMirror } from "./chart-mirror.ts";
 import type { MachineSpec } from "./hardware.ts";
 

@@ -1,12 +1,12 @@
 /** Starts, stops and resets a lab. Callers hold its lock (`withLabLock`). */
 import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { UserError } from "../clients/errors.ts";
-import { writeAtomically } from "../config/files.ts";
-import { projectRoot } from "../config/paths.ts";
-import type { ResolvedSettings } from "../config/resolve-settings.ts";
-import type { Cluster } from "../config/schema.ts";
-import type { Settings } from "../config/stack-config.ts";
+import type { ResolvedSettings } from "../lib/config/resolve-settings.ts";
+import type { Cluster } from "../lib/config/schema.ts";
+import type { Settings } from "../lib/config/settings.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { writeAtomically } from "../lib/util/files.ts";
+import { projectRoot } from "../lib/util/paths.ts";
 import { packCharts } from "./chart-mirror.ts";
 import type { LabStack } from "./connect.ts";
 import { callSimulator, isRunning, startMachines } from "./control.ts";

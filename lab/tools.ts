@@ -4,7 +4,7 @@
  */
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { packageRoot, projectRoot, userCacheDir } from "../config/paths.ts";
+import { packageRoot, projectRoot, userCacheDir } from "../lib/util/paths.ts";
 import type { Download } from "./download.ts";
 
 /**

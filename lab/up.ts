@@ -1,10 +1,10 @@
 /** Runs `pulumi up` in a lab, showing its progress instead of Pulumi's log. */
 import { relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { UserError } from "../clients/errors.ts";
-import { canConnect } from "../clients/network.ts";
-import { readApps } from "../config/apps.ts";
-import { projectRoot } from "../config/paths.ts";
+import { canConnect } from "../lib/clients/net/sockets.ts";
+import { readApps } from "../lib/config/apps/read.ts";
+import { UserError } from "../lib/util/errors.ts";
+import { projectRoot } from "../lib/util/paths.ts";
 import { type EngineResult, runEngine } from "./engine.ts";
 import { labCommand } from "./folder.ts";
 import { log, showStatusLine } from "./log.ts";

@@ -9,8 +9,8 @@ import { createHash } from "node:crypto";
 import { cpSync, globSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
-import { packageRoot } from "../config/paths.ts";
 import { type SimulatorManifest, simulatorManifest, simulatorSources } from "../lab/simulator.ts";
+import { packageRoot } from "../lib/util/paths.ts";
 import { bundleProgram } from "./bundle-program.ts";
 
 const dist = join(packageRoot, "dist");
@@ -18,7 +18,7 @@ const dist = join(packageRoot, "dist");
 /** Files that are read at run time. They keep their paths. */
 const assets = [
   "schemas",
-  "config/*.mjs",
+  "lib/util/*.mjs",
   "lab/{charts,tools,go.work.sum}",
   // `phoebe init` takes its templates and default versions from these.
   "apps",

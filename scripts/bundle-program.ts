@@ -2,7 +2,7 @@
  * Bundles the code that a user's Pulumi program imports. Loading it as several hundred separate
  * modules takes up to a tenth of a `pulumi preview`.
  */
-import { globSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { rolldown } from "rolldown";
 
@@ -14,14 +14,17 @@ const externalPackages = [/^@pulumi(verse)?\//, "@1password/sdk", "socks"];
 
 /** Replaces the compiled modules in `<dist>/components` with a bundle. Their types are kept. */
 export async function bundleProgram(dist: string): Promise<void> {
-  // The bundle must be one level below dist/, because config/paths.ts locates files from there.
-  const folder = join(dist, "components");
-  const input = join(folder, "index.js");
+  const components = join(dist, "components");
+  const input = join(components, "index.js");
+  // The bundle must be two levels below dist/, because lib/util/paths.ts locates files from there.
+  const folder = join(components, "bundle");
   const bundle = await rolldown({ input, platform: "node", external: externalPackages });
   const { output } = await bundle.generate().finally(() => bundle.close());
   const chunks = output.filter((file) => file.type === "chunk");
 
-  for (const file of globSync("*.js", { cwd: folder })) rmSync(join(folder, file));
+  for (const file of globSync("**/*.js", { cwd: components })) rmSync(join(components, file));
+  writeFileSync(input, 'export * from "./bundle/index.js";\n');
+  mkdirSync(folder);
   for (const { fileName, code } of chunks) writeFileSync(join(folder, fileName), code);
   const licenses = collectLicenses(
     chunks.flatMap(({ moduleIds }) => moduleIds),

@@ -5,7 +5,7 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { packageRoot } from "../config/paths.ts";
+import { packageRoot } from "../lib/util/paths.ts";
 
 type Json = null | boolean | number | string | Json[] | Fields | undefined;
 type Fields = { [key: string]: Json };

@@ -1,11 +1,11 @@
 /**
- * `npm run generate:removed`: updates config/removed.json by comparing each Kubernetes version in
+ * `npm run generate:removed`: updates lib/config/machines/removed.json by comparing each Kubernetes version in
  * lab/tools with its predecessor. Older entries are kept. Compiling can take several minutes.
  */
 import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execaSync } from "execa";
-import existing from "../config/removed.json" with { type: "json" };
+import existing from "../lib/config/machines/removed.json" with { type: "json" };
 
 /** The fields of an APIGroupDiscoveryList that are used here. */
 interface Discovery {
@@ -57,4 +57,7 @@ for (const module of globSync(join(root, "lab/tools/kubernetes-*")).sort()) {
   }
   previous = accepted;
 }
-writeFileSync(join(root, "config/removed.json"), `${JSON.stringify(table, null, 2)}\n`);
+writeFileSync(
+  join(root, "lib/config/machines/removed.json"),
+  `${JSON.stringify(table, null, 2)}\n`,
+);

@@ -1,8 +1,8 @@
 /** `npm run generate:schema`: writes the JSON Schemas that editors use to check YAML files. */
 import { writeFileSync } from "node:fs";
 import { z } from "zod";
-import { fluxFileSchema, releaseSchema } from "../config/app-schemas.ts";
-import { stackFileSchema } from "../config/schema.ts";
+import { fluxFileSchema, releaseSchema } from "../lib/config/apps/schemas.ts";
+import { stackFileSchema } from "../lib/config/schema.ts";
 
 const toJsonSchema = (schema: z.ZodType) =>
   z.toJSONSchema(schema, { io: "input", target: "draft-7" });

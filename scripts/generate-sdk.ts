@@ -13,9 +13,9 @@ import {
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { execa } from "execa";
-import { writeFiles } from "../config/files.ts";
-import { packageRoot } from "../config/paths.ts";
 import { goEnvironment } from "../lab/go.ts";
+import { writeFiles } from "../lib/util/files.ts";
+import { packageRoot } from "../lib/util/paths.ts";
 
 /** File contents by relative path. */
 type Files = Record<string, string>;

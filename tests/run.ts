@@ -4,10 +4,10 @@
  */
 import { dirname, join } from "node:path";
 import { execa } from "execa";
-import { projectRoot as root } from "../config/paths.ts";
 import { goEnvironment } from "../lab/go.ts";
 import { ensureTools } from "../lab/install-tools.ts";
 import { programOf, talosctl, toolCache } from "../lab/tools.ts";
+import { projectRoot as root } from "../lib/util/paths.ts";
 
 interface Stage {
   readonly command: readonly [program: string, ...args: string[]];

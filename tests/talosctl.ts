@@ -1,7 +1,7 @@
 import { parseAllDocuments } from "yaml";
-import { runProgram } from "../clients/process.ts";
-import type { Cluster } from "../config/schema.ts";
-import type { Bundle } from "../config/secrets.ts";
+import { runProgram } from "../lib/clients/process.ts";
+import type { Cluster } from "../lib/config/schema.ts";
+import type { Bundle } from "../lib/config/secrets/bundle.ts";
 
 /** Parses a machine config independently of the code under test. */
 export const parseConfig = (text: string) =>

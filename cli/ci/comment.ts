@@ -1,8 +1,9 @@
 /** Formats the results of the pull request checks, and posts them on GitHub. */
-import { UserError } from "../../clients/errors.ts";
-import { httpFetch } from "../../clients/http.ts";
-import { formatPlan, formatRefusals } from "../../rollout/format.ts";
-import type { Plan } from "../../rollout/plan-types.ts";
+
+import { httpFetch } from "../../lib/clients/net/http.ts";
+import type { Plan } from "../../lib/rollout/model/plan.ts";
+import { formatPlan, formatRefusals } from "../../lib/rollout/plan/format.ts";
+import { UserError } from "../../lib/util/errors.ts";
 
 /** The combined length of the results. GitHub allows 65,536 characters, headings included. */
 const maxLength = 60_000;

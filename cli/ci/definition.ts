@@ -1,11 +1,8 @@
 /** `phoebe ci` and `phoebe integrate`, with their options and help. */
+
 import { Argument, Option } from "commander";
 import type { PhoebeCommand } from "../command.ts";
-
-const integrations = ["github", "renovate", "mise"] as const;
-
-/** A tool for which phoebe can write configuration. */
-export type Integration = (typeof integrations)[number];
+import { integrations } from "../integrations.ts";
 
 /** The option by which `phoebe init` also runs `phoebe integrate`. */
 export const integrationsOption = () =>
@@ -28,7 +25,7 @@ export function defineIntegrate(program: PhoebeCommand): void {
     .runs(async () => (await import("../integrate.ts")).integrate);
 }
 
-const load = () => import("../ci.ts");
+const load = () => import("./command.ts");
 const resultsArgument = ["<results>", "the folder of result files"] as const;
 
 /** Adds `ci` and its subcommands to the program. */

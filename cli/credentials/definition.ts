@@ -39,7 +39,7 @@ export function defineCredentials(program: PhoebeCommand): void {
   defineCommand(program, "kubeconfig", "$KUBECONFIG or ~/.kube/config")
     .summary("write an administrator's credentials for kubectl")
     .example("phoebe kubeconfig --ttl 30d")
-    .runs(async () => (await import("../credentials.ts")).kubeconfig);
+    .runs(async () => (await import("./command.ts")).kubeconfig);
 
   defineCommand(program, "talosconfig", "$TALOSCONFIG or ~/.talos/config")
     .summary("write credentials for talosctl")
@@ -49,5 +49,5 @@ export function defineCredentials(program: PhoebeCommand): void {
         .default("os:admin"),
     )
     .example("phoebe talosconfig --role os:reader --ttl 90d --out ~/reader.talosconfig")
-    .runs(async () => (await import("../credentials.ts")).talosconfig);
+    .runs(async () => (await import("./command.ts")).talosconfig);
 }

@@ -2,10 +2,10 @@
 import { readFileSync, realpathSync, statSync } from "node:fs";
 import { parse, stringify } from "yaml";
 import { z } from "zod";
-import { UserError } from "../../clients/errors.ts";
-import { writeAtomically } from "../../config/files.ts";
-import { assertKeptOutOfGit } from "../../config/plaintext-files.ts";
-import { parseYaml, valueAt } from "../../config/yaml.ts";
+import { assertKeptOutOfGit } from "../../lib/config/secrets/plaintext-files.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { writeAtomically } from "../../lib/util/files.ts";
+import { parseYaml, valueAt } from "../../lib/util/yaml.ts";
 
 /** The file format of kubectl, or that of talosctl. */
 export type ClientConfigKind = "kubeconfig" | "talosconfig";

@@ -5,16 +5,16 @@
 
 import { isIP } from "node:net";
 import pMap from "p-map";
-import { normalizeAddress } from "../../clients/address.ts";
-import { UserError } from "../../clients/errors.ts";
-import type { KubernetesClient } from "../../clients/kubernetes.ts";
-import type { KubernetesNode, Metadata } from "../../clients/kubernetes-types.ts";
-import { ErrorCollector, type Problem } from "../../config/errors.ts";
-import type { FoundConfig } from "../../config/import/read.ts";
-import { roleIn } from "../../config/machine-config.ts";
-import { virtualIpsIn } from "../../config/network.ts";
-import { shortName } from "../../config/patch-checks.ts";
-import { docLink } from "../../config/paths.ts";
+import type { KubernetesClient } from "../../lib/clients/kubernetes/client.ts";
+import type { KubernetesNode, Metadata } from "../../lib/clients/kubernetes/types.ts";
+import { shortName } from "../../lib/config/machines/patch-checks.ts";
+import { virtualIpsIn } from "../../lib/machine-config/network.ts";
+import { roleIn } from "../../lib/machine-config/parse.ts";
+import type { FoundConfig } from "../../lib/setup/import/read.ts";
+import { normalizeAddress } from "../../lib/util/address.ts";
+import { ErrorCollector, type Problem } from "../../lib/util/config-error.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { docLink } from "../../lib/util/paths.ts";
 
 /** What a node reports about itself. */
 export interface RunningNode extends FoundConfig {

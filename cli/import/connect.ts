@@ -2,17 +2,17 @@
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
-import type { Credentials } from "../../clients/credentials.ts";
-import { UserError } from "../../clients/errors.ts";
-import { Kubernetes } from "../../clients/kubernetes.ts";
-import type { SystemState } from "../../clients/talos.ts";
-import { Talosctl } from "../../clients/talosctl.ts";
-import { parseServerArch } from "../../clients/talosctl-output.ts";
-import { kubernetesCredentials } from "../../config/certificates.ts";
-import { readArgument } from "../../config/files.ts";
-import { secretsOf } from "../../config/import/read.ts";
-import { changesBetween } from "../../config/machine-config.ts";
-import { parseYaml, valueAt } from "../../config/yaml.ts";
+import type { Credentials } from "../../lib/clients/credentials.ts";
+import { Kubernetes } from "../../lib/clients/kubernetes/client.ts";
+import type { SystemState } from "../../lib/clients/talos/api.ts";
+import { Talosctl } from "../../lib/clients/talos/talosctl.ts";
+import { parseServerArch } from "../../lib/clients/talos/talosctl-output.ts";
+import { kubernetesCredentials } from "../../lib/config/secrets/certificates.ts";
+import { changesBetween } from "../../lib/machine-config/parse.ts";
+import { secretsOf } from "../../lib/setup/import/read.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { readArgument } from "../../lib/util/files.ts";
+import { parseYaml, valueAt } from "../../lib/util/yaml.ts";
 import type { ClusterReader, Member, RunningNode } from "./cluster.ts";
 
 /**

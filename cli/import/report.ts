@@ -1,11 +1,11 @@
 /** The output of `phoebe import`. */
 
-import type { Problem } from "../../config/errors.ts";
-import type { NewApps } from "../../config/flux/new-apps.ts";
-import type { ImportedStack } from "../../config/import/stack.ts";
-import { patchSecretsFile } from "../../config/secrets.ts";
-import { pluralize } from "../../config/strings.ts";
 import { isLabShell } from "../../lab/shell.ts";
+import { patchSecretsFile } from "../../lib/config/secrets/bundle.ts";
+import type { ImportedStack } from "../../lib/setup/import/stack.ts";
+import type { NewApps } from "../../lib/setup/new-apps.ts";
+import type { Problem } from "../../lib/util/config-error.ts";
+import { pluralize } from "../../lib/util/strings.ts";
 import { createStackCommands, formatNextSteps } from "../next-steps.ts";
 
 /** Says which apps a new stack declares. */

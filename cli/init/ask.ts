@@ -1,7 +1,7 @@
 /** Gets each answer from an option, a prompt or a default. */
 import { isCancel, multiselect, select, text } from "@clack/prompts";
-import { UserError } from "../../clients/errors.ts";
-import { ErrorCollector } from "../../config/errors.ts";
+import { ErrorCollector } from "../../lib/util/config-error.ts";
+import { UserError } from "../../lib/util/errors.ts";
 import { canPrompt } from "../confirm.ts";
 import { CancelledError } from "../run-command.ts";
 

@@ -2,10 +2,10 @@
 import { isIP } from "node:net";
 import ipaddr from "ipaddr.js";
 import pMap, { pMapSkip } from "p-map";
-import { normalizeAddress } from "../../clients/address.ts";
-import { ClientError, UserError } from "../../clients/errors.ts";
-import { canConnect } from "../../clients/network.ts";
-import { type Talosctl, talosApiUrl } from "../../clients/talosctl.ts";
+import { canConnect } from "../../lib/clients/net/sockets.ts";
+import { type Talosctl, talosApiUrl } from "../../lib/clients/talos/talosctl.ts";
+import { normalizeAddress } from "../../lib/util/address.ts";
+import { ClientError, UserError } from "../../lib/util/errors.ts";
 
 /** The prefix length of the largest network to scan. A /20 takes about half a minute. */
 const shortestPrefix = 20;

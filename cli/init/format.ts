@@ -1,4 +1,6 @@
 /** The text that `phoebe init` prints. */
+
+import { labUpCommand } from "../../lab/shell.ts";
 import {
   type Disk,
   dataOn,
@@ -6,8 +8,7 @@ import {
   hasTalos,
   type Machine,
   type NewStack,
-} from "../../config/new-stack.ts";
-import { labUpCommand } from "../../lab/shell.ts";
+} from "../../lib/setup/new-stack.ts";
 import { createStackCommands, formatNextSteps } from "../next-steps.ts";
 
 /** Describes a disk and its contents in one line. */

@@ -2,12 +2,15 @@
 
 import { isIP } from "node:net";
 import { parse } from "yaml";
-import { UserError } from "../../clients/errors.ts";
-import type { Talosctl } from "../../clients/talosctl.ts";
-import { parseServerArch, type SystemInformation } from "../../clients/talosctl-output.ts";
-import { type Extension, extensionsFor } from "../../config/extensions.ts";
-import type { Disk, Machine, Volume } from "../../config/new-stack.ts";
-import { minorOf } from "../../config/versions.ts";
+import type { Talosctl } from "../../lib/clients/talos/talosctl.ts";
+import {
+  parseServerArch,
+  type SystemInformation,
+} from "../../lib/clients/talos/talosctl-output.ts";
+import { type Extension, extensionsFor } from "../../lib/setup/extensions.ts";
+import type { Disk, Machine, Volume } from "../../lib/setup/new-stack.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { minorOf } from "../../lib/util/versions.ts";
 
 /** The fields that phoebe reads, by Talos resource type. Boards without SMBIOS omit many. */
 interface Specs {

@@ -1,9 +1,9 @@
 /** The questions of `phoebe init` about static addresses and the virtual IP. */
 import { isIP, isIPv4 } from "node:net";
 import ipaddr from "ipaddr.js";
-import { normalizeAddress, subnetContains } from "../../clients/address.ts";
-import { UserError } from "../../clients/errors.ts";
-import type { Machine } from "../../config/new-stack.ts";
+import type { Machine } from "../../lib/setup/new-stack.ts";
+import { normalizeAddress, subnetContains } from "../../lib/util/address.ts";
+import { UserError } from "../../lib/util/errors.ts";
 import type { Question } from "./ask.ts";
 
 /** Asks for one static address per machine. The answer is empty if the nodes use DHCP. */

@@ -1,7 +1,6 @@
 /** The decisions that `phoebe init` leaves to the user. */
 
-import { normalizeAddress } from "../../clients/address.ts";
-import { UserError } from "../../clients/errors.ts";
+import { hostnamePattern } from "../../lib/config/schema.ts";
 import {
   type Disk,
   dataOn,
@@ -9,8 +8,9 @@ import {
   type NewStack,
   rankInstallDisks,
   suggestControlPlane,
-} from "../../config/new-stack.ts";
-import { hostnamePattern } from "../../config/schema.ts";
+} from "../../lib/setup/new-stack.ts";
+import { normalizeAddress } from "../../lib/util/address.ts";
+import { UserError } from "../../lib/util/errors.ts";
 import { Interview, type Question } from "./ask.ts";
 import { formatDisk } from "./format.ts";
 import { addressesQuestion, vipQuestion } from "./network.ts";

@@ -3,15 +3,15 @@
 import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { stringify } from "yaml";
-import { UserError } from "../../clients/errors.ts";
-import { writeAtomically } from "../../config/files.ts";
-import { appsForNewCluster } from "../../config/flux/new-apps.ts";
-import { generateSecrets } from "../../config/generate.ts";
-import { generateStackFiles, type NewStack } from "../../config/new-stack.ts";
-import { projectRoot } from "../../config/paths.ts";
-import { assertKeptOutOfGit } from "../../config/plaintext-files.ts";
-import { writeProject } from "../../config/project.ts";
-import { hostnamePattern } from "../../config/schema.ts";
+import { generateSecrets } from "../../lib/config/machines/generate.ts";
+import { hostnamePattern } from "../../lib/config/schema.ts";
+import { assertKeptOutOfGit } from "../../lib/config/secrets/plaintext-files.ts";
+import { appsForNewCluster } from "../../lib/setup/new-apps.ts";
+import { generateStackFiles, type NewStack } from "../../lib/setup/new-stack.ts";
+import { writeProject } from "../../lib/setup/project.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { writeAtomically } from "../../lib/util/files.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
 
 const secretsFile = "talsecret.yaml";
 

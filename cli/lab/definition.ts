@@ -1,7 +1,7 @@
 /** The subcommands of `phoebe lab`, with their options and help. */
 import { collectPairs, type PhoebeCommand } from "../command.ts";
 
-const load = () => import("../lab.ts");
+const load = () => import("./command.ts");
 
 /** Adds `lab` and its subcommands to the program. */
 export function defineLab(program: PhoebeCommand): void {

@@ -1,8 +1,8 @@
 /** The text of `phoebe status`. */
 import { styleText } from "node:util";
-import { formatFinding, formatPlan } from "../../rollout/format.ts";
-import { alignColumns, formatCount, formatDuration } from "../../rollout/progress/format.ts";
-import type { RolloutStatus } from "../../rollout/progress/published.ts";
+import { formatFinding, formatPlan } from "../../lib/rollout/plan/format.ts";
+import { alignColumns, formatCount, formatDuration } from "../../lib/rollout/progress/format.ts";
+import type { RolloutStatus } from "../../lib/rollout/progress/published.ts";
 import type { RolloutSettings, StackStatus } from "./read.ts";
 
 type Node = StackStatus["nodes"][number];

@@ -1,16 +1,16 @@
 /** Collects what `phoebe status` prints. */
-import type { OpenedStack } from "../../config/load.ts";
-import { listAppRemovalCommands } from "../../rollout/apps/removal-commands.ts";
-import type { SnapshotStore } from "../../rollout/context.ts";
-import type { NodeImage } from "../../rollout/declared.ts";
-import { planStack, startObserving } from "../../rollout/plan-stack.ts";
+import type { OpenedStack } from "../../lib/config/load.ts";
+import { planStack, startObserving } from "../../lib/operations/plan-stack.ts";
+import { type ClusterStatus, type NodeStatus, readStatus } from "../../lib/operations/status.ts";
+import { listAppRemovalCommands } from "../../lib/releases/removal-commands.ts";
+import type { SnapshotStore } from "../../lib/rollout/model/context.ts";
+import type { NodeImage } from "../../lib/rollout/model/declared.ts";
+import { orUnknown } from "../../lib/rollout/model/wait.ts";
 import {
   type RolloutStatus,
   readReport,
   rolloutStatusOf,
-} from "../../rollout/progress/published.ts";
-import { type ClusterStatus, type NodeStatus, readStatus } from "../../rollout/status.ts";
-import { orUnknown } from "../../rollout/wait.ts";
+} from "../../lib/rollout/progress/published.ts";
 
 /** What the stack file says about a node's part in a rollout. */
 export interface RolloutSettings {

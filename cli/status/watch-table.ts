@@ -1,9 +1,10 @@
 /** The table of `phoebe status --watch`. */
-import { truncate } from "../../clients/redact.ts";
-import type { Wait } from "../../rollout/progress/events.ts";
-import { alignColumns, formatDuration } from "../../rollout/progress/format.ts";
-import type { RolloutStatus } from "../../rollout/progress/published.ts";
-import type { NodeOverview } from "../../rollout/status.ts";
+
+import type { NodeOverview } from "../../lib/operations/status.ts";
+import type { Wait } from "../../lib/rollout/model/events.ts";
+import { alignColumns, formatDuration } from "../../lib/rollout/progress/format.ts";
+import type { RolloutStatus } from "../../lib/rollout/progress/published.ts";
+import { truncate } from "../../lib/util/redact.ts";
 import { formatNodeState, formatRollout, formatTalos } from "./format.ts";
 import type { RolloutSettings } from "./read.ts";
 

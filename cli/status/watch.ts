@@ -3,18 +3,18 @@
  * rollout that runs on another computer.
  */
 
-import { RetryableError } from "../../clients/errors.ts";
-import { printJson } from "../../clients/output.ts";
-import { abortOnSignals } from "../../clients/system.ts";
-import type { OpenedStack } from "../../config/load.ts";
-import type { ReadContext } from "../../rollout/context.ts";
-import { declare } from "../../rollout/declare.ts";
-import { anyApiServer } from "../../rollout/kubernetes.ts";
-import { observeBasics } from "../../rollout/observe.ts";
-import { startObserving } from "../../rollout/plan-stack.ts";
-import { type Report, readReport, rolloutStatusOf } from "../../rollout/progress/published.ts";
-import { overviewOf } from "../../rollout/status.ts";
-import { attempt, sleep } from "../../rollout/wait.ts";
+import { abortOnSignals } from "../../lib/clients/system.ts";
+import type { OpenedStack } from "../../lib/config/load.ts";
+import { startObserving } from "../../lib/operations/plan-stack.ts";
+import { overviewOf } from "../../lib/operations/status.ts";
+import { declare } from "../../lib/rollout/declare.ts";
+import type { ReadContext } from "../../lib/rollout/model/context.ts";
+import { attempt, sleep } from "../../lib/rollout/model/wait.ts";
+import { anyApiServer } from "../../lib/rollout/observe/kubernetes.ts";
+import { observeBasics } from "../../lib/rollout/observe/observe.ts";
+import { type Report, readReport, rolloutStatusOf } from "../../lib/rollout/progress/published.ts";
+import { RetryableError } from "../../lib/util/errors.ts";
+import { printJson } from "../../lib/util/output.ts";
 import { rolloutSettingsOf } from "./read.ts";
 import { formatFrame, formatScreen, type WatchFrame } from "./watch-table.ts";
 

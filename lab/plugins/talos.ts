@@ -2,8 +2,8 @@
 import { X509Certificate } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { parse } from "yaml";
-import { httpFetch } from "../../clients/http.ts";
-import { Talosctl } from "../../clients/talosctl.ts";
+import { httpFetch } from "../../lib/clients/net/http.ts";
+import { Talosctl } from "../../lib/clients/talos/talosctl.ts";
 import { secret, serve, signal, type Values } from "./plugin.ts";
 import { reencodeSchematic } from "./talos-schematic.ts";
 

@@ -2,11 +2,11 @@
  * Provides a rehearsal's charts: the real ones, or stand-ins (small imitations in `lab/charts`).
  */
 
-import { UserError } from "../../clients/errors.ts";
-import { httpFetch } from "../../clients/http.ts";
-import type { Release } from "../../config/app-types.ts";
-import { fetchArchive } from "../../config/charts.ts";
-import { writeAtomically } from "../../config/files.ts";
+import { httpFetch } from "../../lib/clients/net/http.ts";
+import { fetchArchive } from "../../lib/config/apps/charts.ts";
+import type { Release } from "../../lib/config/apps/types.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { writeAtomically } from "../../lib/util/files.ts";
 import { hasStandIn, mirrorPath, packStandIn } from "../chart-mirror.ts";
 
 /** A chart that is needed before or after the change. */

@@ -10,8 +10,8 @@ import {
 } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { execa } from "execa";
-import { UserError } from "../../clients/errors.ts";
-import { readIfPresent } from "../../config/files.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { readIfPresent } from "../../lib/util/files.ts";
 
 /** The root folders of the user's repository and of the checkout. */
 interface Roots {

@@ -1,10 +1,10 @@
 /** Finds objects in the rehearsed cluster that would cause trouble during or after an upgrade. */
 import { isDeepStrictEqual } from "node:util";
-import type { Kubernetes } from "../../clients/kubernetes.ts";
-import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
-import type { Release } from "../../config/app-types.ts";
-import { removedKinds } from "../../config/removed.ts";
-import { listItems, listNodes } from "../../rollout/kubernetes.ts";
+import type { Kubernetes } from "../../lib/clients/kubernetes/client.ts";
+import type { KubernetesNode } from "../../lib/clients/kubernetes/types.ts";
+import type { Release } from "../../lib/config/apps/types.ts";
+import { removedKinds } from "../../lib/config/machines/removed-settings.ts";
+import { listItems, listNodes } from "../../lib/rollout/observe/kubernetes.ts";
 
 /** Warns of objects that are written through an API version that the upgrade removes. */
 export async function findRemovedApis(

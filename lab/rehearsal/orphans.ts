@@ -1,7 +1,7 @@
 /** Finds the processes that outlived a killed rehearsal, by a variable that they inherited. */
 import { readdirSync, readFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
-import { UserError } from "../../clients/errors.ts";
+import { UserError } from "../../lib/util/errors.ts";
 
 const killTimeoutMs = 30_000;
 

@@ -1,9 +1,9 @@
 /** Runs Pulumi for a rehearsal, on a revision: the stack before or after the rehearsed change. */
 import { existsSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
-import { UserError } from "../../clients/errors.ts";
-import { packageScript, projectRoot } from "../../config/paths.ts";
-import type { Plan } from "../../rollout/plan-types.ts";
+import type { Plan } from "../../lib/rollout/model/plan.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { packageScript, projectRoot } from "../../lib/util/paths.ts";
 import { failOnCrashLoop } from "../control.ts";
 import { type EngineResult, runEngine, summarizeEvents } from "../engine.ts";
 import type { Revision } from "./revision.ts";

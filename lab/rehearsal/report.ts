@@ -1,10 +1,10 @@
 /** The report of a rehearsal. */
 
 import { relative } from "node:path";
-import { pluralize } from "../../config/strings.ts";
-import { formatPlan } from "../../rollout/format.ts";
-import { isKubernetesImagePath } from "../../rollout/kubernetes-versions.ts";
-import type { Plan } from "../../rollout/plan-types.ts";
+import { isKubernetesImagePath } from "../../lib/machine-config/kubernetes-versions.ts";
+import type { Plan } from "../../lib/rollout/model/plan.ts";
+import { formatPlan } from "../../lib/rollout/plan/format.ts";
+import { pluralize } from "../../lib/util/strings.ts";
 import type { MachineStatus } from "../control.ts";
 import type { EngineResult } from "../engine.ts";
 import type { Restored } from "../restore.ts";

@@ -1,11 +1,11 @@
 /** The two revisions of a stack that a rehearsal compares. */
 import { existsSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { UserError } from "../../clients/errors.ts";
-import { readApps } from "../../config/apps.ts";
-import { projectRoot } from "../../config/paths.ts";
-import type { ResolvedSettings } from "../../config/resolve-settings.ts";
-import type { Cluster } from "../../config/schema.ts";
+import { readApps } from "../../lib/config/apps/read.ts";
+import type { ResolvedSettings } from "../../lib/config/resolve-settings.ts";
+import type { Cluster } from "../../lib/config/schema.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
 import { selectLab } from "../folder.ts";
 import { readDeclaredSettings, type SettingsSource } from "../settings.ts";
 import { deriveStack } from "../stack.ts";

@@ -3,10 +3,10 @@
  * temporary lab, and then applies the target, which is the stack in the working tree.
  */
 import { join } from "node:path";
-import { UserError } from "../../clients/errors.ts";
-import { readStack } from "../../config/load.ts";
-import { projectRoot } from "../../config/paths.ts";
-import { waitFor } from "../../rollout/wait.ts";
+import { readStack } from "../../lib/config/load.ts";
+import { waitFor } from "../../lib/rollout/model/wait.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
 import { withCni } from "../cni.ts";
 import { connectToLab, type LabConnection } from "../connect.ts";
 import { isRunning, machinesOf } from "../control.ts";

@@ -4,9 +4,9 @@
  */
 import { cpSync, existsSync, globSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { UserError } from "../../clients/errors.ts";
-import { ensurePrivateFolder, removeWorktree } from "../../config/git.ts";
-import { projectRoot } from "../../config/paths.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { ensurePrivateFolder, removeWorktree } from "../../lib/util/git.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
 import { tryLock } from "../lock.ts";
 import { killOrphans, markDescendants } from "./orphans.ts";
 

@@ -2,8 +2,12 @@
 import { z } from "zod";
 import { exitCodeMeanings, exitCodes } from "../../cli/exit-codes.ts";
 import { createProgram } from "../../cli/program.ts";
-import { chartReleaseSchema, fluxFileSchema, fluxReleaseSchema } from "../../config/app-schemas.ts";
-import { stackFileSchema } from "../../config/schema.ts";
+import {
+  chartReleaseSchema,
+  fluxFileSchema,
+  fluxReleaseSchema,
+} from "../../lib/config/apps/schemas.ts";
+import { stackFileSchema } from "../../lib/config/schema.ts";
 import { annotations } from "./annotations.ts";
 import { documentCommand } from "./commands.ts";
 import { documentKeys, type JsonSchema } from "./keys.ts";

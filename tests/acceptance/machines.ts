@@ -1,9 +1,9 @@
 /** Inspects machines in maintenance mode. */
 import { parseAllDocuments } from "yaml";
-import { UserError } from "../../clients/errors.ts";
-import { runProgram } from "../../clients/process.ts";
-import { ErrorCollector } from "../../config/errors.ts";
-import type { Node } from "../../config/schema.ts";
+import { runProgram } from "../../lib/clients/process.ts";
+import type { Node } from "../../lib/config/schema.ts";
+import { ErrorCollector } from "../../lib/util/config-error.ts";
+import { UserError } from "../../lib/util/errors.ts";
 import { retry, signal } from "./programs.ts";
 
 /** A machine's entry in the stack's `nodes`. */

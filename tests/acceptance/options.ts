@@ -1,9 +1,9 @@
 /** The acceptance test's command line. */
 import { Command } from "commander";
-import { UserError } from "../../clients/errors.ts";
-import { projectRoot } from "../../config/paths.ts";
-import { decodeSetting } from "../../config/schema.ts";
-import { readStackFile } from "../../config/stack-config.ts";
+import { decodeSetting } from "../../lib/config/schema.ts";
+import { readStackFile } from "../../lib/config/settings.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
 
 /** The parsed options of {@link command}. */
 export interface Options {

@@ -1,9 +1,9 @@
 /** Runs external programs, and waits for conditions, until the user interrupts the test. */
 import { appendFileSync } from "node:fs";
-import { UserError } from "../../clients/errors.ts";
-import { runProgram } from "../../clients/process.ts";
-import { abortOnSignals, systemClock } from "../../clients/system.ts";
-import { waitFor } from "../../rollout/wait.ts";
+import { runProgram } from "../../lib/clients/process.ts";
+import { abortOnSignals, systemClock } from "../../lib/clients/system.ts";
+import { waitFor } from "../../lib/rollout/model/wait.ts";
+import { UserError } from "../../lib/util/errors.ts";
 
 /** Aborts on Ctrl-C. */
 export const signal = abortOnSignals();

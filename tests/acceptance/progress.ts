@@ -1,6 +1,6 @@
 /** Records which steps of the acceptance test have passed, so that `--continue` can resume it. */
 import { globSync, readFileSync, writeFileSync } from "node:fs";
-import { UserError } from "../../clients/errors.ts";
+import { UserError } from "../../lib/util/errors.ts";
 import type { Machine } from "./machines.ts";
 
 /** The content of a run's `progress.json`. */

@@ -5,10 +5,10 @@
  */
 import { exitCodes } from "../../cli/exit-codes.ts";
 import { runCommand } from "../../cli/run-command.ts";
-import { UserError } from "../../clients/errors.ts";
-import { ErrorCollector } from "../../config/errors.ts";
-import { openStack, readStack } from "../../config/load.ts";
-import { projectRoot } from "../../config/paths.ts";
+import { openStack, readStack } from "../../lib/config/load.ts";
+import { ErrorCollector } from "../../lib/util/config-error.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
 import { discoverMachines } from "./machines.ts";
 import { command, type Options, readSettings, type Settings } from "./options.ts";
 import { formatElapsed, retry, runLogged, signal } from "./programs.ts";

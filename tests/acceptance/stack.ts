@@ -15,10 +15,10 @@ import {
 } from "node:fs";
 import { resolve } from "node:path";
 import { parse, stringify } from "yaml";
-import { hostPort } from "../../clients/address.ts";
-import { runProgram } from "../../clients/process.ts";
-import { minorOf } from "../../config/versions.ts";
 import { quote } from "../../lab/shell.ts";
+import { runProgram } from "../../lib/clients/process.ts";
+import { hostPort } from "../../lib/util/address.ts";
+import { minorOf } from "../../lib/util/versions.ts";
 import type { Machine } from "./machines.ts";
 import type { Settings } from "./options.ts";
 

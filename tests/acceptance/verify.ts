@@ -1,11 +1,11 @@
 /** Compares the cluster with the stack by asking Talos and Kubernetes directly. */
-import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
-import { Talosctl } from "../../clients/talosctl.ts";
-import { readEtcdMembers } from "../../clients/talosctl-output.ts";
-import { talosCredentials } from "../../config/certificates.ts";
-import type { OpenedStack } from "../../config/load.ts";
-import { changedPathsOf, changesBetween } from "../../config/machine-config.ts";
-import { retryIfAny } from "../../rollout/wait.ts";
+import type { KubernetesNode } from "../../lib/clients/kubernetes/types.ts";
+import { Talosctl } from "../../lib/clients/talos/talosctl.ts";
+import { readEtcdMembers } from "../../lib/clients/talos/talosctl-output.ts";
+import type { OpenedStack } from "../../lib/config/load.ts";
+import { talosCredentials } from "../../lib/config/secrets/certificates.ts";
+import { changedPathsOf, changesBetween } from "../../lib/machine-config/parse.ts";
+import { retryIfAny } from "../../lib/rollout/model/wait.ts";
 import type { Machine } from "./machines.ts";
 import { kubectl, talosctl } from "./programs.ts";
 import type { Progress } from "./progress.ts";

@@ -3,9 +3,9 @@ import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { beforeAll, test } from "vitest";
-import { fetchChart, resolveChart } from "../../config/charts.ts";
-import { type OpenedStack, openStack, readStack } from "../../config/load.ts";
-import { readStackFile } from "../../config/stack-config.ts";
+import { fetchChart, resolveChart } from "../../lib/config/apps/charts.ts";
+import { type OpenedStack, openStack, readStack } from "../../lib/config/load.ts";
+import { readStackFile } from "../../lib/config/settings.ts";
 import { Lab, nodes, root, toLoopback, virtualIpPatch } from "../e2e/lab.ts";
 import { buildPackage, fromPackage, measureSeconds, median, report } from "./measure.ts";
 

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { parse, stringify } from "yaml";
-import { type Bundle, bundleValues } from "../../config/secrets.ts";
+import { type Bundle, bundleValues } from "../../lib/config/secrets/bundle.ts";
 import { expectAdoptedAfterStateLoss } from "./assertions.ts";
 import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
 import { listProcesses } from "./processes.ts";
@@ -74,7 +74,7 @@ test("bare machines become a cluster with Flux, and no secret leaks", async () =
         .join("\n"),
     };
     // Check that the sampler saw the rollout's child processes.
-    expect(printed.arguments).toContain("rollout/");
+    expect(printed.arguments).toContain("lib/steps/");
     for (const [place, content] of Object.entries(printed)) {
       for (const [name, secret] of secrets)
         expect(content.includes(secret), `${name} in ${place}`).toBe(false);

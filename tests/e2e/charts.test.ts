@@ -6,7 +6,8 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { execa, execaSync } from "execa";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { type ChartRef, fetchChart } from "../../config/charts.ts";
+import { fetchChart } from "../../lib/config/apps/charts.ts";
+import type { ChartRef } from "../../lib/config/apps/types.ts";
 import { project } from "../project.ts";
 
 const describeBlob = (mediaType: string, content: Buffer | string) => ({

@@ -2,11 +2,12 @@
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { runProgram } from "../../clients/process.ts";
-import { generateSecrets } from "../../config/generate.ts";
-import { projectRoot as root } from "../../config/paths.ts";
-import { fillConfig, renderConfigs } from "../../config/render.ts";
-import { type Cluster, parseCluster } from "../../config/schema.ts";
+import { runProgram } from "../../lib/clients/process.ts";
+import { parseCluster } from "../../lib/config/cluster.ts";
+import { generateSecrets } from "../../lib/config/machines/generate.ts";
+import { fillConfig, renderConfigs } from "../../lib/config/machines/render.ts";
+import type { Cluster } from "../../lib/config/schema.ts";
+import { projectRoot as root } from "../../lib/util/paths.ts";
 import { defaultSettings } from "../project.ts";
 import { generateWithTalosctl, parseConfig } from "../talosctl.ts";
 

@@ -6,8 +6,8 @@
 import { join } from "node:path";
 import { execaSync } from "execa";
 import { expect, test } from "vitest";
-import { buildManifests } from "../../config/kustomize.ts";
-import { parseDocuments } from "../../config/yaml.ts";
+import { buildManifests } from "../../lib/config/apps/kustomize.ts";
+import { parseDocuments } from "../../lib/util/yaml.ts";
 import { project } from "../project.ts";
 import { Lab, nodes, root, step } from "./lab.ts";
 

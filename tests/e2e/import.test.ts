@@ -2,8 +2,8 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { readStack, type Stack } from "../../config/load.ts";
-import { readStackFile } from "../../config/stack-config.ts";
+import { readStack, type Stack } from "../../lib/config/load.ts";
+import { readStackFile } from "../../lib/config/settings.ts";
 import { Lab, type LabNode, nodes, root, step, toLoopback } from "./lab.ts";
 
 const declared = nodes("hand", "10.150.0", { controlPlane: 1, workers: 2 });

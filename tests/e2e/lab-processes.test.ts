@@ -26,11 +26,13 @@ test("a killed lab leaves no processes and keeps its cluster", async () => {
       reject: false,
       all: true,
     });
-    await expect.poll(() => findLabProcesses(lab, "rollout/"), { timeout: 60_000 }).not.toEqual([]);
+    await expect
+      .poll(() => findLabProcesses(lab, "lib/steps/"), { timeout: 60_000 })
+      .not.toEqual([]);
     run.kill("SIGKILL");
     await run;
     await expect
-      .poll(() => [...findLabProcesses(lab, "pulumi"), ...findLabProcesses(lab, "rollout/")], {
+      .poll(() => [...findLabProcesses(lab, "pulumi"), ...findLabProcesses(lab, "lib/steps/")], {
         timeout: 10_000,
       })
       .toEqual([]);

@@ -4,8 +4,8 @@ import { dirname, join, resolve } from "node:path";
 import { execa, type Options, type ResultPromise } from "execa";
 import { expect, onTestFinished } from "vitest";
 import { stringify } from "yaml";
-import type { KubernetesNode } from "../../clients/kubernetes-types.ts";
 import { callSimulator, isRunning } from "../../lab/control.ts";
+import type { KubernetesNode } from "../../lib/clients/kubernetes/types.ts";
 import { configDocument } from "./fixtures.ts";
 
 /** This repository's root folder. */

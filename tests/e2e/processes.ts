@@ -32,7 +32,7 @@ export async function killUpAt(
   run.kill("SIGKILL");
   await run;
   await expect
-    .poll(() => findLabProcesses(lab, "rollout/"), {
+    .poll(() => findLabProcesses(lab, "lib/steps/"), {
       timeout: 10_000,
       message: "orphaned processes",
     })

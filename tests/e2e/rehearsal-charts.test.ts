@@ -5,9 +5,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import type { Release } from "../../config/app-types.ts";
-import { readApps } from "../../config/apps.ts";
 import { provideCharts } from "../../lab/rehearsal/charts.ts";
+import { readApps } from "../../lib/config/apps/read.ts";
+import type { Release } from "../../lib/config/apps/types.ts";
 import { serveChart } from "../chart-repository.ts";
 import { project } from "../project.ts";
 

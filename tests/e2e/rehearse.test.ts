@@ -15,7 +15,7 @@ import { dirname, join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
-import { readStackFile } from "../../config/stack-config.ts";
+import { readStackFile } from "../../lib/config/settings.ts";
 import { serveChart } from "../chart-repository.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { commit, copyRepository, git } from "./repository.ts";

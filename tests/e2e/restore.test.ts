@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { verifySnapshot } from "../../rollout/recovery/snapshot-file.ts";
+import { verifySnapshot } from "../../lib/operations/restore/snapshot-file.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
 

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { parseAllDocuments } from "yaml";
-import { readStackFile } from "../../config/stack-config.ts";
+import { readStackFile } from "../../lib/config/settings.ts";
 import { expectAdoptedAfterStateLoss } from "./assertions.ts";
 import { Lab, root, step } from "./lab.ts";
 import { findLabProcesses } from "./processes.ts";

@@ -1,10 +1,10 @@
 /** Simulates the custom resources of Longhorn, Rook-Ceph and CloudNativePG. */
 import { setTimeout as delay } from "node:timers/promises";
 import { onTestFinished } from "vitest";
-import { readKubeconfig } from "../../clients/credentials.ts";
-import { RetryableError } from "../../clients/errors.ts";
-import { Kubernetes } from "../../clients/kubernetes.ts";
-import { listNodes } from "../../rollout/kubernetes.ts";
+import { readKubeconfig } from "../../lib/clients/credentials.ts";
+import { Kubernetes } from "../../lib/clients/kubernetes/client.ts";
+import { listNodes } from "../../lib/rollout/observe/kubernetes.ts";
+import { RetryableError } from "../../lib/util/errors.ts";
 import type { Lab } from "./lab.ts";
 
 const namespace = "default";

@@ -3,7 +3,12 @@
  * disable one cell at a time, and expect the simulation to report a safety violation.
  */
 import { expect, onTestFinished, test } from "vitest";
-import { type Disruption, type Gate, gates, gateTable } from "../../rollout/gate-table.ts";
+import {
+  type Disruption,
+  type Gate,
+  gates,
+  gateTable,
+} from "../../lib/rollout/model/gate-table.ts";
 import { Simulation } from "./simulation.ts";
 
 /** Unsafe situations that a gate must block. The lease, drain and snapshot gates need none. */

@@ -4,9 +4,9 @@
  * is the cluster-wide lock. `smallCluster` has the control plane node c1 and the worker w1.
  */
 import { describe, expect, test } from "vitest";
-import { ApiError, ClientError } from "../../clients/errors.ts";
-import { gates } from "../../rollout/gate-table.ts";
-import { runbook } from "../../rollout/wait.ts";
+import { gates } from "../../lib/rollout/model/gate-table.ts";
+import { runbook } from "../../lib/rollout/model/wait.ts";
+import { ApiError, ClientError } from "../../lib/util/errors.ts";
 import {
   converge,
   disruptionsOf,

@@ -1,9 +1,14 @@
 /** Assertions and fixtures for the hand-written simulation tests. */
 import { expect, onTestFinished } from "vitest";
-import { UserError } from "../../clients/errors.ts";
-import type { RequestOptions } from "../../clients/kubernetes.ts";
-import type { EtcdStatus, MachineStatus, Service, TalosClient } from "../../clients/talos.ts";
-import { formatPlan } from "../../rollout/format.ts";
+import type { RequestOptions } from "../../lib/clients/kubernetes/client.ts";
+import type {
+  EtcdStatus,
+  MachineStatus,
+  Service,
+  TalosClient,
+} from "../../lib/clients/talos/api.ts";
+import { formatPlan } from "../../lib/rollout/plan/format.ts";
+import { UserError } from "../../lib/util/errors.ts";
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
 import type { Machine } from "./model/machine.ts";
 import type { Json } from "./model/machine-config.ts";

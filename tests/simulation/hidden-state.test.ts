@@ -1,6 +1,6 @@
 /** Situations in which what a cluster reports at one moment is incomplete or misleading. */
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { ClientError } from "../../clients/errors.ts";
+import { ClientError } from "../../lib/util/errors.ts";
 import {
   converge,
   expectStopped,

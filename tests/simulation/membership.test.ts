@@ -3,7 +3,7 @@
  * its `generation` in the stack file.
  */
 import { describe, expect, test } from "vitest";
-import { identify } from "../../rollout/observe.ts";
+import { identify } from "../../lib/rollout/observe/observe.ts";
 import {
   converge,
   disruptionsOf,

@@ -4,7 +4,7 @@
  * `smallCluster` has the control plane node c1 and the worker w1.
  */
 import { describe, expect, test } from "vitest";
-import { formatRefusals } from "../../rollout/format.ts";
+import { formatRefusals } from "../../lib/rollout/plan/format.ts";
 import {
   converge,
   disruptionsOf,

@@ -1,12 +1,12 @@
 /** The reported progress agrees with what happens to the cluster. */
 import { expect, test } from "vitest";
-import { applyStep } from "../../rollout/apply.ts";
-import { planRun } from "../../rollout/plan-run.ts";
-import type { ProgressEvent } from "../../rollout/progress/events.ts";
-import { formatCount, formatSummary } from "../../rollout/progress/format.ts";
-import { plannedProgress } from "../../rollout/progress/planned.ts";
-import { applyEvent, type RunProgress, stateOf } from "../../rollout/progress/state.ts";
-import { stepsOf } from "../../rollout/steps.ts";
+import { applyStep } from "../../lib/rollout/apply.ts";
+import type { ProgressEvent } from "../../lib/rollout/model/events.ts";
+import { planRun } from "../../lib/rollout/plan/run.ts";
+import { stepsOf } from "../../lib/rollout/plan/steps.ts";
+import { formatCount, formatSummary } from "../../lib/rollout/progress/format.ts";
+import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
+import { applyEvent, type RunProgress, stateOf } from "../../lib/rollout/progress/state.ts";
 import { smallCluster } from "./helpers.ts";
 import type { Setup, Simulation } from "./simulation.ts";
 

@@ -1,6 +1,6 @@
 /** What a node had before a reboot, such as a volume or a GPU, it must have again afterwards. */
 import { describe, expect, test } from "vitest";
-import type { OsSettingsStatus } from "../../clients/talos-diagnostics.ts";
+import type { OsSettingsStatus } from "../../lib/clients/talos/diagnostics.ts";
 import { converge, disruptionsOf, rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
 import type { Json, Patch } from "./model/machine-config.ts";
 import { Simulation } from "./simulation.ts";

@@ -3,7 +3,7 @@
  * records that a cluster exists with the resource `bootstrap`.
  */
 import { describe, expect, test } from "vitest";
-import { removeNode } from "../../rollout/actions/remove-node.ts";
+import { removeNode } from "../../lib/operations/remove-node.ts";
 import {
   converge,
   declineConsent,

@@ -3,7 +3,7 @@
  * data was saved and that no volume is lost. The "survivor" is the node that still has etcd's data.
  */
 import { describe, expect, test } from "vitest";
-import { UserError } from "../../clients/errors.ts";
+import { UserError } from "../../lib/util/errors.ts";
 import {
   converge,
   declineConsent,

@@ -1,5 +1,5 @@
 /**
- * Runs the real `rollout/` code against a fake cluster, in virtual time.
+ * Runs the real `lib/rollout/` code against a fake cluster, in virtual time.
  *
  * ```ts
  * const sim = await Simulation.running({ controlPlane: 3, workers: 1 });
@@ -12,11 +12,12 @@
  * The oracle checks the safety guarantees, such as etcd's quorum, and a run that breaks one
  * rejects. To see what happened, print `sim.history()`.
  */
-import { registerSecrets } from "../../clients/redact.ts";
-import { rebootNodes, selectNodes } from "../../rollout/actions/reboot.ts";
-import type { Context, Overrides } from "../../rollout/context.ts";
-import type { Plan } from "../../rollout/plan-types.ts";
-import type { VerifiedSnapshot } from "../../rollout/recovery/snapshot-file.ts";
+
+import { rebootNodes, selectNodes } from "../../lib/operations/reboot.ts";
+import type { VerifiedSnapshot } from "../../lib/operations/restore/snapshot-file.ts";
+import type { Context, Overrides } from "../../lib/rollout/model/context.ts";
+import type { Plan } from "../../lib/rollout/model/plan.ts";
+import { registerSecrets } from "../../lib/util/redact.ts";
 import { Cluster, type ClusterFault } from "./model/cluster.ts";
 import { Machine, type MachineFault } from "./model/machine.ts";
 import {

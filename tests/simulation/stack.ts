@@ -1,13 +1,13 @@
 /** A simulated stack file with its patches. */
-import type { Pin } from "../../config/pin.ts";
-import type { Role } from "../../config/schema.ts";
+import type { Pin } from "../../lib/config/pin.ts";
+import type { Role } from "../../lib/machine-config/parse.ts";
 import {
   type Declared,
   isControlPlane,
   type NodeSpec,
   refOf,
   sortByHostname,
-} from "../../rollout/declared.ts";
+} from "../../lib/rollout/model/declared.ts";
 import { installerOf } from "./model/machine.ts";
 import { baseConfig, type Patch, patchConfig } from "./model/machine-config.ts";
 

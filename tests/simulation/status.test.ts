@@ -3,8 +3,8 @@
  * stack, or else "different" or "unknown". `smallCluster` has the nodes c1 and w1, in that order.
  */
 import { expect, test } from "vitest";
-import { planRun } from "../../rollout/plan-run.ts";
-import { type ClusterStatus, readStatus } from "../../rollout/status.ts";
+import { type ClusterStatus, readStatus } from "../../lib/operations/status.ts";
+import { planRun } from "../../lib/rollout/plan/run.ts";
 import { rewriteApi, rewriteTalos, smallCluster } from "./helpers.ts";
 import { referencedSecret, secretMarker } from "./model/machine-config.ts";
 import { timestamp } from "./model/storage.ts";

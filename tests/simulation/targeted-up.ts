@@ -1,6 +1,6 @@
-import { applyStep } from "../../rollout/apply.ts";
-import { planRun } from "../../rollout/plan-run.ts";
-import { stepsOf } from "../../rollout/steps.ts";
+import { applyStep } from "../../lib/rollout/apply.ts";
+import { planRun } from "../../lib/rollout/plan/run.ts";
+import { stepsOf } from "../../lib/rollout/plan/steps.ts";
 import type { Simulation } from "./simulation.ts";
 
 /**

@@ -5,21 +5,22 @@
  */
 
 import { isDeepStrictEqual } from "node:util";
-import { UserError } from "../../clients/errors.ts";
-import { redact, redactValues } from "../../clients/redact.ts";
-import { removeNode } from "../../rollout/actions/remove-node.ts";
-import { applyStep } from "../../rollout/apply.ts";
-import type { Context, Overrides } from "../../rollout/context.ts";
-import { type ClusterSettings, type Declared, refOf } from "../../rollout/declared.ts";
-import { formatPlan, formatRefusals } from "../../rollout/format.ts";
-import { planRun } from "../../rollout/plan-run.ts";
-import type { Plan } from "../../rollout/plan-types.ts";
-import { planWithRecord, type RecordedStep } from "../../rollout/recorded.ts";
-import type { AskConsent } from "../../rollout/recovery/machines.ts";
-import { resetCluster } from "../../rollout/recovery/reset.ts";
-import { type RestoreRecord, restoreCluster } from "../../rollout/recovery/restore.ts";
-import type { VerifiedSnapshot } from "../../rollout/recovery/snapshot-file.ts";
-import { type Approval, type Step, stepsOf } from "../../rollout/steps.ts";
+import { removeNode } from "../../lib/operations/remove-node.ts";
+import { resetCluster } from "../../lib/operations/reset.ts";
+import { type RestoreRecord, restoreCluster } from "../../lib/operations/restore/restore.ts";
+import type { VerifiedSnapshot } from "../../lib/operations/restore/snapshot-file.ts";
+import type { AskConsent } from "../../lib/operations/wipe.ts";
+import { applyStep } from "../../lib/rollout/apply.ts";
+import type { Context, Overrides } from "../../lib/rollout/model/context.ts";
+import { type ClusterSettings, type Declared, refOf } from "../../lib/rollout/model/declared.ts";
+import type { Plan } from "../../lib/rollout/model/plan.ts";
+import type { Approval } from "../../lib/rollout/model/step.ts";
+import { formatPlan, formatRefusals } from "../../lib/rollout/plan/format.ts";
+import { planWithRecord, type RecordedStep } from "../../lib/rollout/plan/recorded.ts";
+import { planRun } from "../../lib/rollout/plan/run.ts";
+import { type Step, stepsOf } from "../../lib/rollout/plan/steps.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { redact, redactValues } from "../../lib/util/redact.ts";
 import type { Cluster } from "./model/cluster.ts";
 import { contextFor } from "./model/context.ts";
 import type { Oracle } from "./model/oracle.ts";

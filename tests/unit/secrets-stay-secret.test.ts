@@ -9,25 +9,25 @@ import * as pulumi from "@pulumi/pulumi";
 import { beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { stringify } from "yaml";
 import { formatComment } from "../../cli/ci/comment.ts";
-import { UserError } from "../../clients/errors.ts";
-import { resetFilter } from "../../clients/redact.ts";
-import { log, throwForPulumi } from "../../components/log.ts";
-import { reportPlan } from "../../components/report.ts";
-import { generateSecrets } from "../../config/generate.ts";
-import { openStack, readStack } from "../../config/load.ts";
-import { resolveSettings } from "../../config/resolve-settings.ts";
-import { type Bundle, bundleValues, isPublicValue } from "../../config/secrets.ts";
-import { quoteScalar, replaceScalars, scalarsIn } from "../../config/yaml.ts";
+import { log, throwForPulumi } from "../../components/program/log.ts";
+import { reportPlan } from "../../components/program/report.ts";
 import { writeScript } from "../../lab/shell.ts";
-import { declare } from "../../rollout/declare.ts";
-import type { Declared } from "../../rollout/declared.ts";
-import { formatPlan } from "../../rollout/format.ts";
-import type { Observed } from "../../rollout/observe.ts";
-import { plan } from "../../rollout/plan.ts";
-import type { Plan } from "../../rollout/plan-types.ts";
-import { createJournal } from "../../rollout/progress/journal.ts";
-import { initialProgress } from "../../rollout/progress/state.ts";
-import { hideOldValues } from "../../rollout/redact.ts";
+import { openStack, readStack } from "../../lib/config/load.ts";
+import { generateSecrets } from "../../lib/config/machines/generate.ts";
+import { resolveSettings } from "../../lib/config/resolve-settings.ts";
+import { type Bundle, bundleValues, isPublicValue } from "../../lib/config/secrets/bundle.ts";
+import { declare } from "../../lib/rollout/declare.ts";
+import type { Declared } from "../../lib/rollout/model/declared.ts";
+import type { Plan } from "../../lib/rollout/model/plan.ts";
+import type { Observed } from "../../lib/rollout/observe/observe.ts";
+import { formatPlan } from "../../lib/rollout/plan/format.ts";
+import { plan } from "../../lib/rollout/plan/plan.ts";
+import { hideOldValues } from "../../lib/rollout/plan/show-changes.ts";
+import { createJournal } from "../../lib/rollout/progress/journal.ts";
+import { initialProgress } from "../../lib/rollout/progress/state.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { resetFilter } from "../../lib/util/redact.ts";
+import { quoteScalar, replaceScalars, scalarsIn } from "../../lib/util/yaml.ts";
 import { defaultSettings, project, stackFile } from "../project.ts";
 
 const markers = {
@@ -37,7 +37,7 @@ const markers = {
 };
 const encrypted = "ENC[AES256_GCM,data:a,iv:b,tag:c,type:str]";
 
-vi.mock("../../config/onepassword.ts", () => ({
+vi.mock("../../lib/config/secrets/onepassword.ts", () => ({
   readReferences: async (references: string[]) =>
     new Map(references.map((reference) => [reference, { value: markers.onePassword }])),
 }));

@@ -1,7 +1,8 @@
 /** Connects the lab's replacement for Pulumi's Kubernetes plugin to a cluster. */
-import { hostOf } from "../../../clients/address.ts";
-import { readKubeconfig } from "../../../clients/credentials.ts";
-import { Kubernetes } from "../../../clients/kubernetes.ts";
+
+import { readKubeconfig } from "../../../lib/clients/credentials.ts";
+import { Kubernetes } from "../../../lib/clients/kubernetes/client.ts";
+import { hostOf } from "../../../lib/util/address.ts";
 
 /** A reachable cluster, with the provider's settings. */
 export interface Cluster {

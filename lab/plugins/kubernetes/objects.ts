@@ -1,7 +1,7 @@
 /** Reads Kubernetes objects, and creates and updates them with server-side apply. */
 import { setTimeout as delay } from "node:timers/promises";
-import { ApiError } from "../../../clients/errors.ts";
-import type { Kubernetes } from "../../../clients/kubernetes.ts";
+import type { Kubernetes } from "../../../lib/clients/kubernetes/client.ts";
+import { ApiError } from "../../../lib/util/errors.ts";
 import {
   type Change,
   NotReadyError,

@@ -4,8 +4,8 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { parse } from "yaml";
-import { runProgram } from "../../../clients/process.ts";
-import { decodeRevision, listRevisions, type ReleaseRef } from "../../../rollout/apps/revisions.ts";
+import { runProgram } from "../../../lib/clients/process.ts";
+import { decodeRevision, listRevisions, type ReleaseRef } from "../../../lib/releases/revisions.ts";
 import { type Change, NotReadyError, type State, signal, type Values } from "../plugin.ts";
 import type { Cluster } from "./connect.ts";
 

@@ -3,7 +3,7 @@
  * stack, and `pulumi up` must then make the cluster match it.
  */
 
-import { skippableGates } from "../../../rollout/gate-table.ts";
+import { skippableGates } from "../../../lib/rollout/model/gate-table.ts";
 import { installerOf, type Machine } from "../model/machine.ts";
 import type { PatchName } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";

@@ -1,6 +1,7 @@
 /** Connects one process of the real rollout code to the fake cluster. */
-import { redact, redactValues } from "../../../clients/redact.ts";
-import type { Context, SnapshotStore } from "../../../rollout/context.ts";
+
+import type { Context, SnapshotStore } from "../../../lib/rollout/model/context.ts";
+import { redact, redactValues } from "../../../lib/util/redact.ts";
 import type { Cluster } from "./cluster.ts";
 import { FakeKubernetes } from "./kubernetes-api.ts";
 import type { Machine } from "./machine.ts";

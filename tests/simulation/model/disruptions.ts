@@ -1,5 +1,5 @@
 /** Verifies in the simulation that phoebe's safety checks ("gates") block unsafe disruptions. */
-import type { Gate } from "../../../rollout/gate-table.ts";
+import type { Gate } from "../../../lib/rollout/model/gate-table.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { MachineConfig } from "./machine-config.ts";

@@ -1,6 +1,7 @@
 /** One API server of the fake cluster, as one simulated phoebe process sees it. */
-import { ApiError, ClientError } from "../../../clients/errors.ts";
-import type { KubernetesClient, RequestOptions } from "../../../clients/kubernetes.ts";
+
+import type { KubernetesClient, RequestOptions } from "../../../lib/clients/kubernetes/client.ts";
+import { ApiError, ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";

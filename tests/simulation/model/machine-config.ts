@@ -1,6 +1,6 @@
 /** Small machine configs, and how the fake Talos interprets them. It uses no production code. */
 import { parseAllDocuments } from "yaml";
-import type { Role } from "../../../config/schema.ts";
+import type { Role } from "../../../lib/machine-config/parse.ts";
 
 /** Any JSON value. */
 // biome-ignore lint/suspicious/noExplicitAny: the fake APIs handle documents of any shape

@@ -4,7 +4,7 @@
  * annotations.
  */
 
-import type { NodeSpec } from "../../../rollout/declared.ts";
+import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
 import type { Cluster } from "./cluster.ts";
 import { Disruptions } from "./disruptions.ts";
 import type { Image, Machine } from "./machine.ts";

@@ -2,9 +2,10 @@
  * Simulates one process of phoebe: the Pulumi program, a CLI command, or a step (the process behind
  * one Pulumi resource, such as `c1-config`). Its requests take virtual time.
  */
-import { ClientError } from "../../../clients/errors.ts";
-import type { Overrides } from "../../../rollout/context.ts";
-import type { Declared } from "../../../rollout/declared.ts";
+
+import type { Overrides } from "../../../lib/rollout/model/context.ts";
+import type { Declared } from "../../../lib/rollout/model/declared.ts";
+import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 
 /** What the processes of one `pulumi up`, preview or `remove-node` share. */

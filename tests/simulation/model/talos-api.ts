@@ -1,5 +1,5 @@
 /** The Talos API of the fake cluster, as one simulated phoebe process sees it. */
-import { ClientError } from "../../../clients/errors.ts";
+
 import type {
   ApplyOptions,
   KubernetesUpgrade,
@@ -7,7 +7,8 @@ import type {
   SnapshotFile,
   TalosClient,
   TalosQueries,
-} from "../../../clients/talos.ts";
+} from "../../../lib/clients/talos/api.ts";
+import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import { type Machine, parseInstaller } from "./machine.ts";
 import {

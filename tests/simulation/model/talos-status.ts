@@ -5,12 +5,12 @@ import type {
   Partition,
   Service,
   StaticPod,
-} from "../../../clients/talos.ts";
+} from "../../../lib/clients/talos/api.ts";
 import type {
   ApiServerState,
   ComponentFailure,
   OsSettingsStatus,
-} from "../../../clients/talos-diagnostics.ts";
+} from "../../../lib/clients/talos/diagnostics.ts";
 import type { Machine } from "./machine.ts";
 import type { Json, MachineConfig } from "./machine-config.ts";
 

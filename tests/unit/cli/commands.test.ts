@@ -8,8 +8,8 @@ import { execa } from "execa";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { formatMachine } from "../../../cli/init/format.ts";
 import { openSelectedStack } from "../../../cli/stack.ts";
-import type { Machine } from "../../../config/new-stack.ts";
-import { readStackFile } from "../../../config/stack-config.ts";
+import { readStackFile } from "../../../lib/config/settings.ts";
+import type { Machine } from "../../../lib/setup/new-stack.ts";
 import { defaultSettings, stackFile } from "../../project.ts";
 import { cliProject } from "./phoebe.ts";
 

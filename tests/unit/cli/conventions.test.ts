@@ -132,13 +132,15 @@ test.each(["20.19.0", "22.17.1", "22.18.0", "23.5.0", "24.0.0", "26.1.0"])(
     const pretend = preload(
       `Object.defineProperty(process.versions, "node", {value: "${version}"})`,
     );
-    const { failed } = await execa("node", [pretend, "config/check-nodejs.mjs"], { reject: false });
+    const { failed } = await execa("node", [pretend, "lib/util/check-nodejs.mjs"], {
+      reject: false,
+    });
     expect(!failed).toBe(satisfies(version, manifest.engines.node));
   },
 );
 
 test("a Ctrl-C that npx delivers twice still lets a command clean up", async () => {
-  const script = `import { abortOnSignals } from "./clients/system.ts";
+  const script = `import { abortOnSignals } from "./lib/clients/system.ts";
     const alive = setInterval(() => {}, 1000);
     abortOnSignals().onabort = () => {
       process.kill(process.pid, "SIGINT");

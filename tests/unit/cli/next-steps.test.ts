@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { formatReport } from "../../../cli/import/report.ts";
 import { formatInitSteps } from "../../../cli/init/format.ts";
-import type { ImportedStack } from "../../../config/import/stack.ts";
+import type { ImportedStack } from "../../../lib/setup/import/stack.ts";
 
 test("init suggests logging in before creating the stack", () => {
   expect(formatInitSteps("home")).toMatch(

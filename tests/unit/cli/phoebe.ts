@@ -2,9 +2,9 @@
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
-import { findTool, type ToolName } from "../../../clients/tools.ts";
-import { packageRoot } from "../../../config/paths.ts";
 import { writeScript } from "../../../lab/shell.ts";
+import { findTool, type ToolName } from "../../../lib/clients/tools.ts";
+import { packageRoot } from "../../../lib/util/paths.ts";
 import { project, stackFile } from "../../project.ts";
 
 /**

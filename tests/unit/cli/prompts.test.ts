@@ -3,7 +3,7 @@ import { confirmWipe } from "../../../cli/confirm.ts";
 import { promptForConsent } from "../../../cli/consent.ts";
 import { askQuestions } from "../../../cli/init/questions.ts";
 import { CancelledError } from "../../../cli/run-command.ts";
-import type { Machine, Volume } from "../../../config/new-stack.ts";
+import type { Machine, Volume } from "../../../lib/setup/new-stack.ts";
 
 /** The mocked text prompt. Answering with a symbol simulates Ctrl-C. */
 const text = vi.hoisted(() => vi.fn());

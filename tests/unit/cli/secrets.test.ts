@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { stringify } from "yaml";
 import { initSecrets } from "../../../cli/secrets.ts";
-import { generateSecrets } from "../../../config/generate.ts";
-import { bundleValues, openSecrets } from "../../../config/secrets.ts";
+import { generateSecrets } from "../../../lib/config/machines/generate.ts";
+import { bundleValues, openSecrets } from "../../../lib/config/secrets/bundle.ts";
 import { cliProject } from "./phoebe.ts";
 
 interface Item {

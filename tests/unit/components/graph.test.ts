@@ -13,25 +13,25 @@ import type {
 } from "@pulumi/pulumi/proto/resource_pb.js";
 import * as settings from "@pulumi/pulumi/runtime/settings.js";
 import { beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { kubeconfigFor } from "../../../clients/credentials.ts";
-import { Kubernetes } from "../../../clients/kubernetes.ts";
 import { TalosCluster } from "../../../components/talos-cluster.ts";
-import { generateSecrets } from "../../../config/generate.ts";
-import type { OpenedStack } from "../../../config/load.ts";
-import { fillConfig, renderConfigs } from "../../../config/render.ts";
-import { parseCluster } from "../../../config/schema.ts";
-import { parseSchematic } from "../../../config/schematic.ts";
-import { type Bundle, bundleValues, privateValuesOf } from "../../../config/secrets.ts";
 import { connect as connectProvider } from "../../../lab/plugins/kubernetes/connect.ts";
 import { markSecrets, toOutputs } from "../../../lab/plugins/kubernetes/state.ts";
 import { isSecret } from "../../../lab/plugins/plugin.ts";
-import { absentApps, type ObservedApps } from "../../../rollout/apps/observe.ts";
-import { declare } from "../../../rollout/declare.ts";
-import type { Observed } from "../../../rollout/observe.ts";
-import { plan } from "../../../rollout/plan.ts";
+import { kubeconfigFor } from "../../../lib/clients/credentials.ts";
+import { Kubernetes } from "../../../lib/clients/kubernetes/client.ts";
+import { parseCluster } from "../../../lib/config/cluster.ts";
+import type { OpenedStack } from "../../../lib/config/load.ts";
+import { generateSecrets } from "../../../lib/config/machines/generate.ts";
+import { fillConfig, renderConfigs } from "../../../lib/config/machines/render.ts";
+import { parseSchematic } from "../../../lib/config/machines/schematic.ts";
+import { type Bundle, bundleValues, privateValuesOf } from "../../../lib/config/secrets/bundle.ts";
+import { absentApps, type ObservedApps } from "../../../lib/releases/observe.ts";
+import { declare } from "../../../lib/rollout/declare.ts";
+import type { Observed } from "../../../lib/rollout/observe/observe.ts";
+import { plan } from "../../../lib/rollout/plan/plan.ts";
 import { defaultSettings } from "../../project.ts";
 
-vi.mock("../../../components/progress.ts", () => ({ followRun: () => {} }));
+vi.mock("../../../components/program/progress.ts", () => ({ followRun: () => {} }));
 
 interface Registration {
   readonly urn: string;

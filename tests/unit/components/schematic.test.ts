@@ -1,8 +1,8 @@
 import * as pulumi from "@pulumi/pulumi";
 import { beforeAll, expect, test } from "vitest";
 import { Schematic } from "../../../components/schematic.ts";
-import { parseSchematic } from "../../../config/schematic.ts";
 import { reencodeSchematic } from "../../../lab/plugins/talos-schematic.ts";
+import { parseSchematic } from "../../../lib/config/machines/schematic.ts";
 
 const idOf = (text: string) => parseSchematic("", text).id;
 

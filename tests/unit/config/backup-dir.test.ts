@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { prepareBackupDir } from "../../../config/backup-dir.ts";
-import { isIgnored, listFiles } from "../../../config/git.ts";
+import { prepareBackupDir } from "../../../lib/config/backup-dir.ts";
+import { isIgnored, listFiles } from "../../../lib/util/git.ts";
 import { git, project } from "../../project.ts";
 
 test.each(["new/snapshots", ".", "patches", "negated"])(

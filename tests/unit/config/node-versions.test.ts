@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { nodeVersionWarnings } from "../../../config/node-versions.ts";
-import { parseCluster } from "../../../config/schema.ts";
+import { parseCluster } from "../../../lib/config/cluster.ts";
+import { nodeVersionWarnings } from "../../../lib/config/node-versions.ts";
 
 const clusterWithNodeVersion = (talosVersion: string, overrides = {}) =>
   parseCluster({

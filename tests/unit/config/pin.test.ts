@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { findPinMismatches, type Pin } from "../../../config/pin.ts";
-import { parseCluster } from "../../../config/schema.ts";
+import { parseCluster } from "../../../lib/config/cluster.ts";
+import { findPinMismatches, type Pin } from "../../../lib/config/pin.ts";
 import { defaultSettings } from "../../project.ts";
 
 const withPins = (...pins: unknown[]) => ({

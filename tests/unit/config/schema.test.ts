@@ -5,10 +5,10 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { z } from "zod";
-import { fluxFileSchema, releaseSchema } from "../../../config/app-schemas.ts";
-import { clusterWarnings } from "../../../config/cluster-checks.ts";
-import { readStack } from "../../../config/load.ts";
-import { decodeSetting, parseCluster, stackFileSchema } from "../../../config/schema.ts";
+import { fluxFileSchema, releaseSchema } from "../../../lib/config/apps/schemas.ts";
+import { clusterWarnings, parseCluster } from "../../../lib/config/cluster.ts";
+import { readStack } from "../../../lib/config/load.ts";
+import { decodeSetting, stackFileSchema } from "../../../lib/config/schema.ts";
 import { defaultSettings, project } from "../../project.ts";
 
 const [c1, w1] = defaultSettings.nodes as [

@@ -1,12 +1,12 @@
 /** Validates every YAML example with the code that reads such a file. */
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { fluxFileSchema, releaseSchema } from "../../../config/app-schemas.ts";
-import { readApps } from "../../../config/apps.ts";
-import { readStack } from "../../../config/load.ts";
-import { parseCluster } from "../../../config/schema.ts";
-import { readSchematics } from "../../../config/schematic.ts";
-import { readStackFile, settingsFrom } from "../../../config/stack-config.ts";
+import { readApps } from "../../../lib/config/apps/read.ts";
+import { fluxFileSchema, releaseSchema } from "../../../lib/config/apps/schemas.ts";
+import { parseCluster } from "../../../lib/config/cluster.ts";
+import { readStack } from "../../../lib/config/load.ts";
+import { readSchematics } from "../../../lib/config/machines/schematic.ts";
+import { readStackFile, settingsFrom } from "../../../lib/config/settings.ts";
 import { defaultSettings, project } from "../../project.ts";
 import { codeBlocks } from "./pages.ts";
 

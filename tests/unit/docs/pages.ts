@@ -6,7 +6,7 @@ export const pages = globSync(["*.md", "lab/*.md", "docs/**/*.md"]).sort();
 
 /** The paths of the code that users run, without tests and maintainers' scripts. */
 export const sourceFiles = globSync([
-  "{cli,clients,components,config,rollout}/**/*.{ts,mjs}",
+  "{cli,components,lib}/**/*.{ts,mjs}",
   "lab/**/*.{ts,mjs,go}",
 ]).filter((file) => !/_test\.go$|node_modules/.test(file));
 

@@ -1,7 +1,7 @@
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { projectRoot } from "../../../config/paths.ts";
+import { projectRoot } from "../../../lib/util/paths.ts";
 
 /** Creates an empty lab folder that is removed when the test ends. */
 export function labFolder(prefix = "lab-"): string {

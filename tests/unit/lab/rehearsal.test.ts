@@ -1,15 +1,15 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import type { Release } from "../../../config/app-types.ts";
-import { readApps } from "../../../config/apps.ts";
-import { readText } from "../../../config/reader.ts";
 import { checkOut } from "../../../lab/rehearsal/checkout.ts";
 import { findUnrehearsedReleases } from "../../../lab/rehearsal/findings.ts";
 import { formatReport, type Success } from "../../../lab/rehearsal/report.ts";
-import { formatPlan } from "../../../rollout/format.ts";
+import { readApps } from "../../../lib/config/apps/read.ts";
+import type { Release } from "../../../lib/config/apps/types.ts";
+import { formatPlan } from "../../../lib/rollout/plan/format.ts";
+import { readText } from "../../../lib/util/reader.ts";
 import { git, project } from "../../project.ts";
-import { planWith } from "../rollout/plans.ts";
+import { planWith } from "../rollout/plan/plans.ts";
 
 describe("the checkout of a project in a subfolder", () => {
   function setUp() {

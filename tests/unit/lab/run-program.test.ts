@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
-import { packageRoot } from "../../../config/paths.ts";
+import { packageRoot } from "../../../lib/util/paths.ts";
 import { project } from "../../project.ts";
 
 test.each([
@@ -14,7 +14,7 @@ test.each([
 ])("a language host that %s", async (_, script, expected) => {
   const cwd = project({ [script]: 'console.log("ran")' });
   const env = { PULUMI_LANGUAGE_NODEJS_RUN_PATH: join(cwd, "lab/run-program.js") };
-  const args = [`--import=${packageRoot}/config/check-nodejs.mjs`, script, "--monitor", "a", "."];
+  const args = [`--import=${packageRoot}/lib/util/check-nodejs.mjs`, script, "--monitor", "a", "."];
   const { all, failed } = await execa(process.execPath, args, {
     cwd,
     env,

@@ -2,9 +2,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { parseCluster } from "../../../config/schema.ts";
-import type { Bundle } from "../../../config/secrets.ts";
 import { ensureSecrets } from "../../../lab/secrets.ts";
+import { parseCluster } from "../../../lib/config/cluster.ts";
+import type { Bundle } from "../../../lib/config/secrets/bundle.ts";
 import { defaultSettings, project, stackFile } from "../../project.ts";
 import { labFolder } from "./fixtures.ts";
 

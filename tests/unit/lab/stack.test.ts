@@ -3,10 +3,10 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { packageScript } from "../../../config/paths.ts";
-import { parseCluster } from "../../../config/schema.ts";
 import { assignMachines, type MachineSpec } from "../../../lab/hardware.ts";
 import { deriveStack } from "../../../lab/stack.ts";
+import { parseCluster } from "../../../lib/config/cluster.ts";
+import { packageScript } from "../../../lib/util/paths.ts";
 import { defaultSettings, project } from "../../project.ts";
 import { labFolder } from "./fixtures.ts";
 

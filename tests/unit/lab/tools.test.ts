@@ -64,7 +64,7 @@ test("rejects a download that differs from the pinned checksum", async () => {
 
 test("phoebe ci tools installs each tool under its plain name, outside the cache", async () => {
   const { toolCache } = await loadWithMirror();
-  const { installTools } = await import("../../../cli/ci.ts");
+  const { installTools } = await import("../../../cli/ci/command.ts");
   const folder = join(project(), "tools");
   await installTools(folder);
   for (const name of ["talosctl", "helm", "sops"])

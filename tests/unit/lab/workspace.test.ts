@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
-import { packageScript } from "../../../config/paths.ts";
+import { packageScript } from "../../../lib/util/paths.ts";
 import { git, project } from "../../project.ts";
 
 /** Runs a script in a project, with the exports of the workspace module as `workspace`. */

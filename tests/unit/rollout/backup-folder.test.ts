@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { execaNode } from "execa";
 import { expect, onTestFinished, test } from "vitest";
-import { packageScript } from "../../../config/paths.ts";
+import { packageScript } from "../../../lib/util/paths.ts";
 
 test("from a subfolder of the project, only this cluster's snapshots are archived", async () => {
   const project = mkdtempSync(join(tmpdir(), "project-"));
@@ -17,7 +17,7 @@ test("from a subfolder of the project, only this cluster's snapshots are archive
   const cwd = join(project, "apps");
   writeFileSync(
     join(cwd, "archive.mjs"),
-    `import { connect } from ${JSON.stringify(packageScript("rollout/connect.ts"))};
+    `import { connect } from ${JSON.stringify(packageScript("lib/rollout/connect.ts"))};
     console.log(connect({ name: "home", backupDir: "backups" }, {}).snapshots.archive());`,
   );
   const { stdout: archive } = await execaNode("archive.mjs", { cwd });

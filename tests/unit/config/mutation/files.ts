@@ -1,6 +1,6 @@
 /** A valid repository that uses every kind of file, with the project in `talos/`. */
 import { defaultSettings, secretsFile, stackFile } from "../../../project.ts";
-import { variable } from "../flux/fixtures.ts";
+import { variable } from "../apps/flux/fixtures.ts";
 
 const [controlPlane] = defaultSettings.nodes;
 

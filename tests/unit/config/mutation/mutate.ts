@@ -1,7 +1,7 @@
 /** Random edits of YAML files. Most keep the syntax valid, so that they reach the code behind it. */
 import * as fc from "fast-check";
 import { parseAllDocuments, Scalar, visit } from "yaml";
-import { variable } from "../flux/fixtures.ts";
+import { variable } from "../apps/flux/fixtures.ts";
 
 const oddStrings = [
   ...["", " ", ".", "..", "/", "../..", "/dev/zero", "a\0b", "a\nb", "a".repeat(5000), "\ud800"],

@@ -7,12 +7,12 @@
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { UserError } from "../../../../clients/errors.ts";
-import { writeFiles } from "../../../../config/files.ts";
-import { fluxApps } from "../../../../config/flux/new-apps.ts";
-import { readStack } from "../../../../config/load.ts";
-import { resolveSettings } from "../../../../config/resolve-settings.ts";
 import { writeScript } from "../../../../lab/shell.ts";
+import { readStack } from "../../../../lib/config/load.ts";
+import { resolveSettings } from "../../../../lib/config/resolve-settings.ts";
+import { fluxApps } from "../../../../lib/setup/new-apps.ts";
+import { UserError } from "../../../../lib/util/errors.ts";
+import { writeFiles } from "../../../../lib/util/files.ts";
 import { git, project } from "../../../project.ts";
 import { appFiles, machineFiles } from "./files.ts";
 import { mutate, mutationsOf } from "./mutate.ts";

@@ -1,0 +1,166 @@
+/** `phoebe ci`: the steps of a pull request pipeline. They exchange files in a results folder. */
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { execa } from "execa";
+import pMap from "p-map";
+import semver from "semver";
+import { downloadInto } from "../../lab/download.ts";
+import { helmCli, sops, talosctl } from "../../lab/tools.ts";
+import { needsPulumi, resolveSettings } from "../../lib/config/resolve-settings.ts";
+import { readStackConfig, readStackFile, stackFiles } from "../../lib/config/settings.ts";
+import { ErrorCollector } from "../../lib/util/config-error.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { findGitRoot, listFiles, locateInRepository } from "../../lib/util/git.ts";
+import { packageScript, projectRoot } from "../../lib/util/paths.ts";
+import { resolveInRepository } from "../../lib/util/reader.ts";
+import { redact } from "../../lib/util/redact.ts";
+import type { StackOptions } from "../command.ts";
+import { exitCodes } from "../exit-codes.ts";
+import { locateStack, selectedStack } from "../stack.ts";
+import { formatComment, postComment, type ResultFile, sections } from "./comment.ts";
+
+/**
+ * Returns the newest Talos version of any stack or node in a project.
+ *
+ * @throws {UserError} If one is invalid. The version goes into a download URL, where "../" could
+ *   select another repository.
+ */
+export function newestTalosVersion(root: string): string | undefined {
+  const versions = [...stackFiles(root).values()].flatMap((file) => {
+    const { talosVersion, nodes } = readStackFile(root, file);
+    const nodeVersions = Array.isArray(nodes) ? nodes.map((node) => node?.talosVersion) : [];
+    const declared = [talosVersion, ...nodeVersions].filter(
+      (version) => typeof version === "string",
+    );
+    const invalid = declared.find((version) => version !== `v${semver.valid(version)}`);
+    if (invalid !== undefined)
+      throw new UserError(`${file}: talosVersion "${invalid}" is not a version like v1.14.1.`);
+    return declared;
+  });
+  return semver.rsort(versions)[0];
+}
+
+/** Downloads the tools. It bypasses the cache, which an untrusted job could have filled. */
+export async function installTools(folder: string): Promise<void> {
+  if (process.platform !== "linux") throw new UserError("phoebe ci tools needs Linux.");
+  const tools = [talosctl(newestTalosVersion(projectRoot)), helmCli(), sops()];
+  mkdirSync(folder, { recursive: true });
+  await pMap(
+    tools.flatMap(({ downloads }) => downloads),
+    (file) => downloadInto(folder, file),
+  );
+  console.log(resolve(folder));
+}
+
+/** Runs the checks that need no credentials, and stops at the first that fails. */
+export async function check(
+  resultsFolder: string,
+  { base, rehearse: stack }: { base: string; rehearse?: string },
+): Promise<number> {
+  const checks: [ResultFile, string[]][] = [
+    ["validation.txt", ["validate"]],
+    ["rendered.diff", ["render", "--diff", base]],
+  ];
+  if (stack)
+    checks.push(["rehearsal.txt", ["rehearse", "--stack", stack, "--no-data", "--from", base]]);
+
+  for (const [file] of checks) rmSync(join(resultsFolder, file), { force: true });
+  for (const [file, args] of checks) {
+    const passed = await runAndRecord(resultsFolder, file, process.execPath, [
+      packageScript("cli/main.ts"),
+      ...args,
+    ]);
+    if (!passed) return exitCodes.error;
+  }
+  return exitCodes.success;
+}
+
+/**
+ * Runs `pulumi preview`. The stack's secrets command runs only if `PHOEBE_ALLOWED_SECRETS_COMMAND`
+ * names it, because a pull request can edit that command.
+ */
+export async function preview(resultsFolder: string, { stack }: StackOptions): Promise<number> {
+  assertNoOutsideLinks(findGitRoot(projectRoot));
+  const env = {
+    PHOEBE_PLAN_FILE: resolve(resultsFolder, "plan.json"),
+    PHOEBE_ALLOWED_SECRETS_COMMAND: process.env.PHOEBE_ALLOWED_SECRETS_COMMAND || "[]",
+  };
+  rmSync(env.PHOEBE_PLAN_FILE, { force: true });
+  const args = ["preview", "--diff", "--non-interactive", "--color=never"];
+  if (stack) args.push(`--stack=${stack}`);
+  await registerSecureSettings(stack);
+  const passed = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, env);
+  return passed ? exitCodes.success : exitCodes.error;
+}
+
+/** Gives the filter a stack's encrypted settings, because Pulumi's diff may show them. */
+async function registerSecureSettings(name: string | undefined): Promise<void> {
+  const files = name ? [locateStack(name).file] : [...stackFiles(projectRoot).values()];
+  if (!files.some((file) => needsPulumi(readStackConfig(projectRoot, file)))) return;
+
+  const { warning } = await resolveSettings(locateStack(name || (await selectedStack())));
+  if (warning) throw new UserError(warning);
+}
+
+/**
+ * Refuses symbolic links that lead out of the repository. phoebe would not read through one, but
+ * Pulumi and Node.js would, and their errors quote files. A cache could also be written through it.
+ */
+function assertNoOutsideLinks(gitRoot: string): void {
+  const errors = new ErrorCollector();
+  // Each entry is `<mode> <hash> <stage>\t<path>`, and a symbolic link has the mode 120000.
+  for (const entry of listFiles(gitRoot, "--stage")) {
+    const [, link] = /^120000 .*?\t(.*)$/s.exec(entry) ?? [];
+    if (link) errors.collect(() => resolveInRepository(gitRoot, link));
+  }
+  errors.throwIfAny();
+}
+
+/** Runs a program, shows its output and saves it as a result. Returns whether it succeeded. */
+async function runAndRecord(
+  resultsFolder: string,
+  file: ResultFile,
+  program: string,
+  args: readonly string[],
+  env?: Record<string, string>,
+): Promise<boolean> {
+  mkdirSync(resultsFolder, { recursive: true });
+  // The output arrives in chunks, which may end within a secret.
+  function* redactLine(line: unknown) {
+    yield redact(String(line));
+  }
+  const child = execa(program, args, {
+    cwd: projectRoot,
+    env,
+    all: true,
+    reject: false,
+    stdin: "ignore",
+    stdout: redactLine,
+    stderr: redactLine,
+  });
+  child.all.pipe(process.stdout, { end: false });
+  const { all, failed, code } = await child;
+  if (code === "ENOENT") throw new UserError(`${program} is not installed, or not on the PATH.`);
+  writeFileSync(join(resultsFolder, file), `${all}\n`);
+  return !failed;
+}
+
+/** Prints the results as Markdown, or posts them on a GitHub pull request. */
+export async function comment(
+  resultsFolder: string,
+  options: { pullRequest?: string },
+): Promise<void> {
+  const { GITHUB_REPOSITORY: repository, GITHUB_RUN_ID: run, GITHUB_TOKEN: token } = process.env;
+  const { GITHUB_SERVER_URL: server, GITHUB_API_URL: api = "https://api.github.com" } = process.env;
+  const contents = sections
+    .filter(({ file }) => existsSync(join(resultsFolder, file)))
+    .map(({ file }) => [file, readFileSync(join(resultsFolder, file), "utf8")]);
+  const runUrl = run && `${server}/${repository}/actions/runs/${run}`;
+  const text = formatComment(Object.fromEntries(contents), runUrl);
+  if (!options.pullRequest) return console.log(text);
+
+  if (!repository || !token)
+    throw new UserError("--pull-request needs the variables GITHUB_REPOSITORY and GITHUB_TOKEN.");
+  const pull = { repositoryUrl: `${api}/repos/${repository}`, number: options.pullRequest, token };
+  await postComment(pull, locateInRepository(projectRoot).prefix, text);
+}

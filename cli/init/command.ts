@@ -1,0 +1,73 @@
+import { relative } from "node:path";
+import pMap from "p-map";
+import { Talosctl } from "../../lib/clients/talos/talosctl.ts";
+import { checkTools } from "../../lib/config/check-tools.ts";
+import { readStack } from "../../lib/config/load.ts";
+import { readSecretsFile } from "../../lib/config/secrets/bundle.ts";
+import { readStackFile, stackFiles } from "../../lib/config/settings.ts";
+import type { NewStack } from "../../lib/setup/new-stack.ts";
+import { assertProjectFits } from "../../lib/setup/project.ts";
+import { locateInRepository } from "../../lib/util/git.ts";
+import { packageRoot, projectRoot } from "../../lib/util/paths.ts";
+import { isOlder, truncateToMinor } from "../../lib/util/versions.ts";
+import { integrate } from "../integrate.ts";
+import type { Integration } from "../integrations.ts";
+import { discoverMachines } from "./discover.ts";
+import { formatInitSteps, formatMachine, formatSummary } from "./format.ts";
+import { inspectMachine } from "./inspect.ts";
+import { askQuestions, type InitOptions } from "./questions.ts";
+import { parseStackName, writeNewStack } from "./write.ts";
+
+/** `phoebe init`: writes a stack for machines in maintenance mode, without changing them. */
+export async function init(
+  targets: readonly string[],
+  options: InitOptions & { readonly with?: readonly Integration[] },
+): Promise<void> {
+  // Check these before the scan, which takes a while.
+  assertProjectFits(projectRoot);
+  if (options.with) locateInRepository(projectRoot);
+  if (options.stack) parseStackName(options.stack);
+  const secrets = options.secrets && relative(projectRoot, options.secrets);
+  if (secrets) readSecretsFile(projectRoot, secrets);
+  const versions = newestVersions(projectRoot);
+  await checkTools(["talosctl"], versions.talosVersion);
+
+  // Maintenance mode needs no credentials.
+  const talos = new Talosctl({ ca: "", crt: "", key: "" });
+  console.error(`Looking for machines at ${targets.join(", ")}`);
+  const machines = await pMap(
+    await discoverMachines(talos, targets),
+    (address) => inspectMachine(talos, address, versions.talosContract),
+    { concurrency: 2 },
+  );
+  console.log(`\n${machines.map(formatMachine).join("\n\n")}\n`);
+
+  const stack = { ...(await askQuestions(machines, options)), versions, secrets };
+  await writeNewStack(stack);
+  if (options.with) await integrate(options.with, { stack: stack.name });
+
+  const file = `Pulumi.${stack.name}.yaml`;
+  const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));
+  for (const warning of warnings) console.error(`Warning: ${warning}`);
+  console.log(`\n${formatSummary(stack)}\n\n${formatInitSteps(stack.name)}`);
+}
+
+/**
+ * Returns the newest versions that the project's stacks declare. For a project without stacks, it
+ * returns those in phoebe's own `Pulumi.lab.yaml`.
+ */
+function newestVersions(root: string): NewStack["versions"] {
+  const stacks = [...stackFiles(root).values()].map(
+    (file) => readStackFile(root, file) as Omit<NewStack["versions"], "talosContract">,
+  );
+  if (stacks.length === 0) return newestVersions(packageRoot);
+  const newest = (versions: string[]) => versions.reduce((a, b) => (isOlder(a, b) ? b : a));
+  const talosVersion = newest(stacks.map((stack) => stack.talosVersion));
+  const kubernetesVersion = newest(
+    stacks
+      .filter((stack) => stack.talosVersion === talosVersion)
+      .map((stack) => stack.kubernetesVersion),
+  );
+  // `talosContract` is the Talos minor version that machine configs are generated for.
+  return { talosVersion, talosContract: truncateToMinor(talosVersion), kubernetesVersion };
+}

@@ -1,0 +1,164 @@
+/** `phoebe lab`: a cluster of simulated machines on this computer. */
+import { execFileSync, spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { packCharts } from "../../lab/chart-mirror.ts";
+import { callSimulator, isRunning, machinesOf } from "../../lab/control.ts";
+import {
+  type LabOptions,
+  labCommand,
+  labFolder,
+  labStackFile,
+  machineNameOf,
+  readLab,
+  selectLab,
+  withLabLock,
+} from "../../lab/folder.ts";
+import { ensureTools } from "../../lab/install-tools.ts";
+import { log } from "../../lab/log.ts";
+import { prepareTools } from "../../lab/prepare.ts";
+import { labVariables, processEnvironment, shellCommands } from "../../lab/pulumi.ts";
+import { readDeclaredSettings } from "../../lab/settings.ts";
+import { ensureSimulator, simulatorPath } from "../../lab/simulator.ts";
+import { type DerivedStack, deriveStack } from "../../lab/stack.ts";
+import { resetLab, type StartedLab, startLab, stopLab } from "../../lab/start.ts";
+import { kubernetes, kubernetesVersions } from "../../lab/tools.ts";
+import { bringUp } from "../../lab/up.ts";
+import { abortOnSignals } from "../../lib/clients/system.ts";
+import { UserError } from "../../lib/util/errors.ts";
+import { packageScript } from "../../lib/util/paths.ts";
+import { exitCodes } from "../exit-codes.ts";
+
+/** Starts the lab and runs `pulumi up`. Returns the exit code of `phoebe status`. */
+export async function up(options: LabOptions): Promise<number> {
+  const folder = labFolder(options);
+  const { stack } = await withLabLock(folder, async () => {
+    const started = await startAndReport(folder, options);
+    await bringUp(folder, started, abortOnSignals());
+    return started;
+  });
+
+  console.log(`\nThe stack ${stack} is up.\n`);
+  const { status } = spawnSync(process.execPath, [packageScript("cli/main.ts"), "status"], {
+    env: processEnvironment(folder, stack),
+    stdio: "inherit",
+  });
+  console.log(`\n${formatShellHint(folder, stack)}`);
+  console.log(`To stop the lab:\n  ${labCommand(folder, "stop")}`);
+  return status ?? exitCodes.error;
+}
+
+/** Starts the machines. New ones wait in maintenance mode. */
+export async function start(options: LabOptions): Promise<void> {
+  const folder = labFolder(options);
+  const { stack, cluster } = await withLabLock(folder, () => startAndReport(folder, options));
+  console.log(`\n${formatShellHint(folder, stack)}`);
+
+  const maintenanceAddresses = (await machinesOf(folder))
+    .filter(({ configured, stage }) => !configured && stage !== "off")
+    .map(({ address }) => address);
+  if (maintenanceAddresses.length === 0) return;
+  // With three or more machines, `phoebe init` needs a virtual IP. Suggest the endpoint's address.
+  const { hostname } = new URL(cluster.endpoint);
+  const vip =
+    maintenanceAddresses.length > 2 && !maintenanceAddresses.includes(hostname)
+      ? ["--vip", hostname]
+      : [];
+  console.log("Then, to write your own stack for the new machines:");
+  console.log(`  phoebe init ${[...maintenanceAddresses, ...vip].join(" ")}`);
+}
+
+async function startAndReport(folder: string, options: LabOptions): Promise<StartedLab> {
+  const started = await startLab(folder, options);
+  const names = started.standInPlugins.join(", ");
+  if (names) log(`Using stand-ins for Pulumi plugins that could not be downloaded: ${names}`);
+  reportEndpoint(started);
+  const { restored } = started;
+  if (restored) console.log(`Restored ${restored.objects} objects of ${restored.kinds} kinds.`);
+  return started;
+}
+
+function reportEndpoint({ cluster, replacedEndpoint }: Omit<DerivedStack, "text">): void {
+  if (replacedEndpoint)
+    log(`Using the control plane node at ${cluster.endpoint} instead of ${replacedEndpoint}`);
+}
+
+function formatShellHint(folder: string, stack: string): string {
+  const current = process.env.PULUMI_OPTION_STACK ?? stack;
+  const purpose =
+    current === stack
+      ? "To use phoebe, pulumi, kubectl and talosctl with the lab in this shell:"
+      : `This shell still uses the stack ${current}. To switch to ${stack}:`;
+  return `${purpose}\n  eval "$(${labCommand(folder, "env")})"`;
+}
+
+/** Stops the machines, which keep their disks. */
+export async function stop(options: LabOptions): Promise<void> {
+  const folder = labFolder(options);
+  const wasRunning = await withLabLock(folder, () => stopLab(folder));
+  log(wasRunning ? "The lab is stopped." : "No lab is running.");
+}
+
+/** Stops the lab and deletes everything except its tools. */
+export async function reset(options: LabOptions): Promise<void> {
+  const folder = labFolder(options);
+  await withLabLock(folder, () => resetLab(folder));
+  log("Deleted the lab's machines, snapshots and state. Close any shell that used them.");
+}
+
+/** Applies edits of the stack to a running lab. */
+export async function sync(options: LabOptions): Promise<void> {
+  const folder = labFolder(options);
+  await withLabLock(folder, async () => {
+    if (await isRunning(folder)) await startLab(folder, options);
+  });
+}
+
+/** Downloads or builds the lab's tools, or only one version of Kubernetes. */
+export async function build(
+  kubernetesVersion: string | undefined,
+  options: LabOptions & { readonly all?: boolean },
+): Promise<void> {
+  if (kubernetesVersion) return ensureTools([kubernetes(kubernetesVersion)]);
+  const folder = labFolder(options);
+  const lab = await selectLab(folder, options);
+  const declared = await readDeclaredSettings(folder, lab);
+  const { cluster, replacedEndpoint } = deriveStack(folder, lab, declared.settings);
+  reportEndpoint({ cluster, replacedEndpoint });
+  await prepareTools(folder, cluster.kubernetesVersion);
+  await packCharts(cluster, declared.settings);
+  if (options.all) await ensureTools(kubernetesVersions().map(kubernetes));
+}
+
+/** Prints commands for `eval` that point a shell at the lab. */
+export async function env(options: LabOptions): Promise<void> {
+  const folder = labFolder(options);
+  const stack = options.stack ?? readLab(folder)?.stack;
+  if (!stack || !existsSync(labStackFile(folder, stack)))
+    throw new UserError(`No lab has been started. Run: ${labCommand(folder, "up")}`);
+  console.log(shellCommands(labVariables(folder, stack)).join("\n"));
+}
+
+/** Injects a fault into a machine, or lists the kinds of fault. */
+export async function fault(
+  hostname: string | undefined,
+  kind: string | undefined,
+  options: LabOptions & { readonly list?: boolean },
+): Promise<void> {
+  const folder = labFolder(options);
+  if (options.list) {
+    await ensureSimulator();
+    // Without arguments, the simulator prints its faults.
+    execFileSync(simulatorPath, { stdio: "inherit" });
+    return;
+  }
+  if (!hostname || !kind)
+    throw new UserError(
+      `Name a node and a fault. To list the faults: ${labCommand(folder, "fault --list")}`,
+    );
+  await callSimulator(
+    folder,
+    "POST",
+    encodeURI(`/machines/${machineNameOf(folder, hostname)}/${kind}`),
+  );
+  log(`Applied "${kind}" to ${hostname}.`);
+}

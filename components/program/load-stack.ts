@@ -1,0 +1,130 @@
+/** The start of the Pulumi program. It imports little, so that Pulumi's plugins can start early. */
+
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { Provider as CommandProvider } from "@pulumi/command/provider.js";
+import * as pulumi from "@pulumi/pulumi";
+import * as talos from "@pulumiverse/talos";
+import { parseCluster } from "../../lib/config/cluster.ts";
+import { type Cluster, isSettingKey } from "../../lib/config/schema.ts";
+import {
+  readStackConfig,
+  type Settings,
+  secureValuesIn,
+  settingsFrom,
+} from "../../lib/config/settings.ts";
+import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
+import { registerSecrets } from "../../lib/util/redact.ts";
+import { log, throwForPulumi } from "./log.ts";
+
+/** The stack's keys have this prefix, whatever the project is called. */
+const prefix = "phoebe:";
+
+/** A declared node, with what a program needs to create its machine. */
+export interface ClusterNode {
+  /** Also the name of the Kubernetes Node. */
+  readonly hostname: string;
+  /** Whether the node runs etcd and the Kubernetes control plane. */
+  readonly role: "controlplane" | "worker";
+  /** The IP address of the node's Talos API. */
+  readonly address: string;
+  /** The CPU architecture. */
+  readonly arch: "amd64" | "arm64";
+}
+
+/** The selected stack, validated. Its properties hold no secrets. */
+export interface LoadedStack {
+  /** The value of `phoebe:clusterName`. */
+  readonly clusterName: string;
+  /** The URL of the Kubernetes API, such as `https://192.168.1.10:6443`. */
+  readonly endpoint: string;
+  /** The URL of the Image Factory that builds the nodes' images. */
+  readonly imageFactoryUrl: string;
+  /** The entries of `phoebe:nodes`. */
+  readonly nodes: readonly ClusterNode[];
+  /**
+   * The Pulumi providers for the cluster's Talos and command resources.
+   *
+   * @internal
+   */
+  readonly providers: readonly pulumi.ProviderResource[];
+  /**
+   * Compares the stack with the cluster, without changing the cluster.
+   *
+   * @param observeAgain - Discards what was observed while the stack was loading.
+   * @throws {pulumi.RunError} If the plan refuses a change.
+   * @internal
+   */
+  plan(observeAgain: boolean): Promise<PlannedStack>;
+}
+
+/**
+ * Reads the selected stack's configuration, patches, apps and secrets. Call it before creating any
+ * resource, so that a mistake in them stops the run before anything changes.
+ *
+ * @throws {pulumi.RunError} If a file is invalid or the secrets cannot be read.
+ */
+export function loadStack(): Promise<LoadedStack> {
+  return loadSelectedStack().catch(throwForPulumi);
+}
+
+async function loadSelectedStack(): Promise<LoadedStack> {
+  const settings = readSettings();
+  const secureValues = readSecureValues();
+  registerSecrets(secureValues);
+  const cluster = parseCluster(settings);
+  const providers = await startProviders(cluster);
+
+  // Most of phoebe's code loads here, while the providers' plugins are starting.
+  const { createPlanner } = await import("./planner.ts");
+  const plan = await createPlanner(settings, cluster, secureValues);
+  return {
+    clusterName: cluster.clusterName,
+    endpoint: cluster.endpoint,
+    imageFactoryUrl: cluster.imageFactoryUrl,
+    nodes: cluster.nodes.map(({ hostname, role, address, arch }) => ({
+      hostname,
+      role,
+      address,
+      arch,
+    })),
+    providers,
+    plan: (observeAgain) => plan(observeAgain).catch(throwForPulumi),
+  };
+}
+
+function readSettings(): Settings {
+  const config = pulumi.runtime.allConfig();
+  const projectPrefix = `${pulumi.getProject()}:`;
+  for (const key of projectPrefix === prefix ? [] : Object.keys(config)) {
+    if (!key.startsWith(projectPrefix) || !isSettingKey(key.slice(projectPrefix.length))) continue;
+    log("warn", `${key} is ignored. Cluster settings start with "${prefix}" in every project.`);
+  }
+  return settingsFrom(config);
+}
+
+/** Lists the values of the `secure:` settings. The language host names their keys. */
+function readSecureValues(): string[] {
+  const keys: string[] = JSON.parse(process.env.PULUMI_CONFIG_SECRET_KEYS || "[]") ?? [];
+  const decrypted = settingsFrom(
+    Object.fromEntries(keys.map((key) => [key, pulumi.runtime.getConfig(key)])),
+  );
+  if (Object.keys(decrypted).length === 0) return [];
+  // With --config-file, the stack may have no file of its own.
+  const file = `Pulumi.${pulumi.getStack()}.yaml`;
+  const hasFile = existsSync(join(projectRoot, file));
+  return secureValuesIn(decrypted, hasFile ? readStackConfig(projectRoot, file) : undefined);
+}
+
+/** Registers the providers, without waiting for their plugins. Neither contacts a machine yet. */
+async function startProviders({ imageFactoryUrl }: Cluster): Promise<pulumi.ProviderResource[]> {
+  const providers = [
+    new talos.Provider("phoebe", { imageFactoryUrl }),
+    new CommandProvider("phoebe"),
+  ];
+  // Await a call to the engine, so that the registrations are sent before loading modules blocks
+  // the event loop.
+  await pulumi.log.debug("Starting the Talos and command providers");
+  return providers;
+}

@@ -1,0 +1,35 @@
+/** What the program tells the user. It all passes the filter for secrets. */
+import { writeSync } from "node:fs";
+import { inspect } from "node:util";
+import * as pulumi from "@pulumi/pulumi";
+import { UserError } from "../../lib/util/errors.ts";
+import { redact } from "../../lib/util/redact.ts";
+
+/** Adds a message to the diagnostics that Pulumi prints at the end. */
+export function log(severity: "info" | "warn", text: string): void {
+  void pulumi.log[severity](redact(text));
+}
+
+/** Shows a message in a resource's row, or else the stack's. Pulumi does not repeat it later. */
+export function showStatus(text: string, row?: pulumi.Resource): void {
+  void pulumi.log.info(redact(text), row, undefined, true);
+}
+
+/**
+ * Prints synchronously to standard output, which Pulumi displays. `pulumi.log` is asynchronous, and
+ * so cannot be used while the process exits.
+ */
+export function printNow(text: string): void {
+  try {
+    writeSync(1, `${redact(text)}\n`);
+  } catch {
+    // The engine has exited. The log has the summary.
+  }
+}
+
+/** Rethrows an error for Pulumi to print: a `UserError` without a stack trace, a bug with one. */
+export function throwForPulumi(error: unknown): never {
+  const text = redact(error instanceof UserError ? error.message : inspect(error));
+  // Inside an `apply`, Pulumi prints the stack even of a RunError.
+  throw Object.assign(new pulumi.RunError(text), { stack: text });
+}

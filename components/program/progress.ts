@@ -1,0 +1,118 @@
+/**
+ * Shows the progress of `pulumi up` in Pulumi's display, and ends the run with a summary. The run's
+ * steps (Pulumi `Command` processes) write their log and progress to a shared journal on disk.
+ */
+
+import * as pulumi from "@pulumi/pulumi";
+import { currentProcess, systemClock } from "../../lib/clients/system.ts";
+import type { Stack } from "../../lib/config/load.ts";
+import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
+import type { Declared } from "../../lib/rollout/model/declared.ts";
+import { formatPlan } from "../../lib/rollout/plan/format.ts";
+import { formatActivity, formatCount } from "../../lib/rollout/progress/format.ts";
+import {
+  createJournal,
+  openSharedJournal,
+  removeSharedJournal,
+  shareJournal,
+} from "../../lib/rollout/progress/journal.ts";
+import { plannedProgress } from "../../lib/rollout/progress/planned.ts";
+import { summarize } from "../../lib/rollout/progress/run.ts";
+import {
+  hasWork,
+  initialProgress,
+  type Progress,
+  type RunProgress,
+} from "../../lib/rollout/progress/state.ts";
+import { projectRoot } from "../../lib/util/paths.ts";
+import { log, printNow, showStatus } from "./log.ts";
+
+const refreshIntervalMs = 500;
+
+/**
+ * The components whose rows in Pulumi's display show progress. The rows of their child resources
+ * have no room for it, because Pulumi prints `[diff: …]` there.
+ */
+export interface ProgressRows {
+  readonly cluster: pulumi.Resource;
+  /** By hostname. Nodes may be added later. */
+  readonly nodes: ReadonlyMap<string, pulumi.Resource>;
+}
+
+/**
+ * Starts the run's log and shows progress until the program exits. Call it before any step runs.
+ */
+export function followRun(declared: Declared, planned: PlannedStack, rows: ProgressRows): void {
+  const { cluster } = declared;
+  const start = { ...describeRun(), ...plannedProgress(declared, planned) };
+  const created = createJournal(projectRoot, cluster.name, start, planned.stack.cacheDir);
+  for (const line of formatPlan(planned.plan)) created.log(line);
+  shareJournal(projectRoot, cluster, created);
+
+  const journal = openSharedJournal(projectRoot, cluster);
+  if (journal?.read().id !== created.read().id) {
+    log("warn", "Cannot write to .phoebe/logs. This run has no log, progress or summary.");
+    return;
+  }
+
+  const display = createDisplay(rows);
+  setInterval(() => display(journal.read()), refreshIntervalMs).unref();
+  onExit(() => {
+    const summary = summarize(journal, systemClock.now());
+    removeSharedJournal(projectRoot, cluster);
+    if (hasWork(journal.read())) printNow(summary);
+  });
+}
+
+/** Writes the log of a run that stops before its first step. */
+export function logRefusedRun({ clusterName, cacheDir }: Stack, reason: string): void {
+  // An interactive `pulumi up` stops in its preview, which looks the same as `pulumi preview`.
+  const command = pulumi.runtime.isDryRun() ? "pulumi preview or up" : "pulumi up";
+  const start = { ...describeRun(), command, nodes: [], cluster: initialProgress("failed") };
+  const journal = createJournal(projectRoot, clusterName, start, cacheDir);
+  journal.log(`${reason}\nSummary: stopped before any node was changed`);
+}
+
+function describeRun() {
+  return { command: "pulumi up", operator: currentProcess().name, startedAt: systemClock.now() };
+}
+
+function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
+  const shown = new Map<pulumi.Resource | undefined, string>();
+  const show = (row: pulumi.Resource | undefined, text: string) => {
+    if (shown.get(row) !== text) showStatus(text, row);
+    shown.set(row, text);
+  };
+  const showNode = (row: pulumi.Resource | undefined, { activity, outcome }: Progress) => {
+    // A message makes a hidden row visible, so nodes appear when their work starts.
+    if (row && (activity || shown.has(row)))
+      show(row, activity ? formatActivity(activity) : outcome);
+  };
+
+  return (run) => {
+    if (!hasWork(run)) return;
+    const { activity } = run.cluster;
+    show(rows.cluster, activity ? formatActivity(activity) : formatCount(run.nodes));
+    for (const node of run.nodes) showNode(rows.nodes.get(node.hostname), node);
+  };
+}
+
+/**
+ * Calls `callback` once, when the process exits or receives SIGINT or SIGTERM. After Ctrl-C, Pulumi
+ * ends the program with a signal, for which Node.js emits no `exit`.
+ */
+function onExit(callback: () => void): void {
+  let wasCalled = false;
+  const callOnce = () => {
+    if (!wasCalled) callback();
+    wasCalled = true;
+  };
+  process.once("exit", callOnce);
+  for (const signal of ["SIGINT", "SIGTERM"] as const) {
+    process.on(signal, function handle() {
+      callOnce();
+      process.off(signal, handle);
+      if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+    });
+  }
+}

@@ -1,0 +1,110 @@
+/**
+ * The Helm commands that work on charts. They use the user's registry and repository logins, and do
+ * not contact a cluster.
+ */
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { ProgramError, runProgram } from "../process.ts";
+
+/** One version of a chart in a repository or registry. */
+export interface ChartAddress {
+  /** `https://…`, or `oci://…` without the chart's name. */
+  readonly repository: string;
+  readonly chart: string;
+  readonly version: string;
+  /** The digest of the OCI manifest. It takes precedence over the version, and needs Helm 3.17. */
+  readonly manifestDigest?: string;
+}
+
+/** The arguments of `helm template`. */
+export interface HelmTemplate {
+  readonly namespace: string;
+  readonly name: string;
+  /** The path of the chart archive. */
+  readonly chart: string;
+  readonly values: Record<string, unknown>;
+  readonly kubernetesVersion: string;
+  /** What templates see as `.Capabilities.APIVersions`. */
+  readonly apiVersions: readonly string[];
+}
+
+const timeoutSeconds = 300;
+
+/** Downloads a chart archive, and checks that Helm can load it. */
+export async function pullChart(address: ChartAddress): Promise<Buffer> {
+  const folder = mkdtempSync(join(tmpdir(), "phoebe-chart-"));
+  try {
+    const source = address.repository.startsWith("oci://")
+      ? registryArguments(address)
+      : await repositoryArguments(address, folder);
+    const destination = mkdtempSync(join(folder, "archive-"));
+    await runProgram("helm", ["pull", ...source, `--destination=${destination}`], {
+      timeout: timeoutSeconds,
+    });
+
+    const archive = join(destination, readdirSync(destination)[0] ?? "");
+    await runProgram("helm", ["show", "chart", archive]);
+    return readFileSync(archive);
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+function registryArguments({ repository, chart, version, manifestDigest }: ChartAddress): string[] {
+  const url = `${repository}/${chart}`;
+  // Like Docker, expect no TLS from a registry on this computer.
+  const isLocal = /^(localhost|127(\.\d+){3})$/.test(URL.parse(url)?.hostname ?? "");
+  const reference = manifestDigest ? [`${url}@${manifestDigest}`] : [url, `--version=${version}`];
+  return isLocal ? [...reference, "--plain-http"] : reference;
+}
+
+/**
+ * Returns the `helm pull` arguments for a chart in an HTTP repository. If the user has added the
+ * repository with `helm repo add`, they refer to it by name, because only then does Helm use the
+ * saved credentials.
+ */
+async function repositoryArguments(address: ChartAddress, folder: string) {
+  const { repository, chart, version } = address;
+  const cache = `--repository-cache=${folder}`;
+  const common = [`--version=${version}`, cache];
+  const added = (await listRepositories()).find(
+    ({ url }) => url.replace(/\/+$/, "") === repository,
+  );
+  if (!added)
+    return [chart, `--repo=${repository}`, `--repository-config=${folder}/none.yaml`, ...common];
+
+  await runProgram("helm", ["repo", "update", added.name, cache], { timeout: timeoutSeconds });
+  return [`${added.name}/${chart}`, ...common];
+}
+
+async function listRepositories(): Promise<{ name: string; url: string }[]> {
+  try {
+    return JSON.parse(await runProgram("helm", ["repo", "list", "--output=json"]));
+  } catch (error) {
+    if (error instanceof ProgramError && error.message.includes("no repositories")) return [];
+    throw error;
+  }
+}
+
+/** Whether a chart or any subchart, enabled or not, has files in `crds/`. */
+export async function hasCrdFiles(chart: string): Promise<boolean> {
+  return (await runProgram("helm", ["show", "crds", chart])).trim() !== "";
+}
+
+/** Renders a chart with its `crds/`, and without hooks. The result may contain Secrets. */
+export function renderChart(release: HelmTemplate): Promise<string> {
+  const flags = [
+    `--namespace=${release.namespace}`,
+    `--kube-version=${release.kubernetesVersion}`,
+    ...release.apiVersions.map((version) => `--api-versions=${version}`),
+    "--include-crds",
+    "--no-hooks",
+    "--values=-",
+  ];
+  const inputs = [JSON.stringify(release.values)];
+  return runProgram("helm", ["template", release.name, release.chart, ...flags], {
+    inputs,
+    timeout: timeoutSeconds,
+  });
+}

@@ -1,0 +1,109 @@
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { runProgram } from "../process.ts";
+
+/** The parts of `helm install` that can be turned off. */
+export interface InstallOptions {
+  readonly skipCrds?: boolean;
+  readonly skipHooks?: boolean;
+  readonly skipWait?: boolean;
+  /** Needs Helm 3.16. */
+  readonly skipSchemaValidation?: boolean;
+}
+
+/** The arguments of `helm install`. */
+export interface HelmInstall {
+  readonly namespace: string;
+  readonly name: string;
+  /** The path of the chart archive. */
+  readonly chart: string;
+  readonly values: Record<string, unknown>;
+  readonly labels: Record<string, string>;
+  readonly timeoutSeconds: number;
+  readonly options?: InstallOptions;
+}
+
+/** A CA certificate, a client certificate and its key, each as base64-encoded PEM. */
+type Credentials = Readonly<Record<"ca" | "crt" | "key", string>>;
+
+const credentialApi = "client.authentication.k8s.io/v1";
+const credentialVariable = "PHOEBE_EXEC_CREDENTIAL";
+
+/** The Helm CLI, for one API server. */
+export class Helm {
+  readonly #server: string;
+  readonly #credentials: Credentials;
+
+  constructor(server: string, credentials: Credentials) {
+    this.#server = server;
+    this.#credentials = credentials;
+  }
+
+  /** Installs a release and waits until it is ready. Helm refuses if the release exists. */
+  async install(release: HelmInstall): Promise<void> {
+    const folder = mkdtempSync(join(tmpdir(), "phoebe-helm-"));
+    const kubeconfig = join(folder, "kubeconfig");
+    const flags = [
+      `--namespace=${release.namespace}`,
+      `--kubeconfig=${kubeconfig}`,
+      `--timeout=${release.timeoutSeconds}s`,
+      "--values=-",
+      ...flagsOf(release.options),
+      ...Object.entries(release.labels).map(([key, value]) => `--labels=${key}=${value}`),
+    ];
+    try {
+      writeFileSync(kubeconfig, this.#kubeconfig(), { mode: 0o600 });
+      await runProgram("helm", ["install", release.name, release.chart, ...flags], {
+        inputs: [JSON.stringify(release.values)],
+        env: this.#environment(),
+        // Helm applies its timeout separately to the hooks before and after the install.
+        timeout: 3 * release.timeoutSeconds + 60,
+      });
+    } finally {
+      rmSync(folder, { recursive: true, force: true });
+    }
+  }
+
+  /**
+   * Returns a kubeconfig that contains no private key. Helm reads its kubeconfig repeatedly, which
+   * a file descriptor does not allow on macOS. So it gets a real file, and an exec plugin reads the
+   * private key from the environment.
+   */
+  #kubeconfig(): string {
+    const cluster = { server: this.#server, "certificate-authority-data": this.#credentials.ca };
+    const exec = {
+      apiVersion: credentialApi,
+      command: "printenv",
+      args: [credentialVariable],
+      interactiveMode: "Never",
+    };
+    return JSON.stringify({
+      apiVersion: "v1",
+      kind: "Config",
+      clusters: [{ name: "cluster", cluster }],
+      users: [{ name: "admin", user: { exec } }],
+      contexts: [{ name: "admin", context: { cluster: "cluster", user: "admin" } }],
+      "current-context": "admin",
+    });
+  }
+
+  #environment(): NodeJS.ProcessEnv {
+    const { crt, key } = this.#credentials;
+    const status = { clientCertificateData: atob(crt), clientKeyData: atob(key) };
+    const credential = { apiVersion: credentialApi, kind: "ExecCredential", status };
+    // Variables such as HELM_KUBEAPISERVER and HELM_DRIVER would redirect the install.
+    const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith("HELM_"));
+    return { ...Object.fromEntries(inherited), [credentialVariable]: JSON.stringify(credential) };
+  }
+}
+
+function flagsOf(options: InstallOptions = {}): string[] {
+  const flags = {
+    "--wait": !options.skipWait,
+    "--skip-crds": options.skipCrds,
+    "--no-hooks": options.skipHooks,
+    "--skip-schema-validation": options.skipSchemaValidation,
+  };
+  return Object.entries(flags).flatMap(([flag, isSet]) => (isSet ? [flag] : []));
+}

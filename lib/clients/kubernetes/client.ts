@@ -1,0 +1,207 @@
+/** A thin client for one Kubernetes API server. */
+
+import { text } from "node:stream/consumers";
+import { setTimeout as delay } from "node:timers/promises";
+import { hostPort, normalizeAddress } from "../../util/address.ts";
+import { ApiError, ClientError } from "../../util/errors.ts";
+import { truncate } from "../../util/redact.ts";
+import { apiServerPort, type Credentials, kubeconfigFor } from "../credentials.ts";
+import { type HttpRequest, sendRequest } from "../net/http.ts";
+import { inspectTls, tlsOptionsOf } from "../net/sockets.ts";
+import { ProgramError, runProgram } from "../process.ts";
+import type { ListedObject, Metadata } from "./types.ts";
+
+/** The options of one API request. `body` is sent as JSON. */
+export interface RequestOptions {
+  readonly method?: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
+  readonly body?: unknown;
+  /** The media subtype of a PATCH body. The default is a JSON merge patch. */
+  readonly patchType?: string;
+  readonly accept?: string;
+  /** In milliseconds. The default is ten seconds. */
+  readonly timeout?: number;
+  /** Sends the request even if the client's abort signal has fired, as it does after Ctrl-C. */
+  readonly isCleanup?: boolean;
+}
+
+/**
+ * A client for one API server. Failures are `ClientError`s, or the subclass `ApiError` if the
+ * server answered.
+ */
+export interface KubernetesClient {
+  /** Returns the parsed JSON, or the text of any other response. */
+  request<T>(path: string, options?: RequestOptions): Promise<T>;
+  get<T>(path: string, timeoutMs?: number): Promise<T>;
+  /** Like `get`, but undefined for a 404. */
+  find<T>(path: string): Promise<T | undefined>;
+  /** The subject alternative names of the server's certificate. Addresses are normalized. */
+  certificateNames(): Promise<string[]>;
+  /**
+   * Evicts a node's pods, respecting PodDisruptionBudgets.
+   *
+   * @throws {ClientError} Of the kind `rejected` if pods remain. It names them, and says why.
+   */
+  drain(nodeName: string, timeoutSeconds: number): Promise<void>;
+}
+
+/**
+ * Returns the URL of one control plane node's API server. It is reachable before the cluster's
+ * shared endpoint is.
+ */
+export const apiServerUrl = (address: string) => `https://${hostPort(address, apiServerPort)}`;
+
+/** The client for a control plane node's API server. It uses HTTPS, and kubectl for drains. */
+export class Kubernetes implements KubernetesClient {
+  readonly #server: string;
+  readonly #credentials: () => Promise<Credentials>;
+  readonly #signal: AbortSignal | undefined;
+
+  constructor(
+    address: string,
+    credentials: Credentials | (() => Promise<Credentials>),
+    signal?: AbortSignal,
+  ) {
+    this.#server = apiServerUrl(address);
+    this.#credentials = typeof credentials === "function" ? credentials : async () => credentials;
+    this.#signal = signal;
+  }
+
+  async request<T>(path: string, options: RequestOptions = {}): Promise<T> {
+    const { method = "GET", body, patchType = "merge-patch+json", timeout = 10_000 } = options;
+    const tls = tlsOptionsOf(await this.#credentials());
+    const limit = AbortSignal.timeout(timeout);
+    const signal =
+      this.#signal && !options.isCleanup ? AbortSignal.any([this.#signal, limit]) : limit;
+    const headers = {
+      accept: options.accept ?? "application/json",
+      ...(body ? { "content-type": `application/${method === "PATCH" ? patchType : "json"}` } : {}),
+    };
+
+    const url = this.#server + path;
+    const request = { method, headers, signal, tls, body: body ? JSON.stringify(body) : "" };
+    const { status, content } = await send(url, request).catch((error: Error) => {
+      throw this.#unavailable(limit.aborted ? "timed out" : error.message);
+    });
+    if (status < 200 || status >= 300)
+      throw new ApiError(status, `${url} answers ${status}: ${reasonIn(content)}`);
+    return content.startsWith("{") ? JSON.parse(content) : (content as T);
+  }
+
+  get<T>(path: string, timeoutMs?: number): Promise<T> {
+    return this.request(path, { timeout: timeoutMs });
+  }
+
+  find<T>(path: string): Promise<T | undefined> {
+    return this.get<T>(path).catch((error) => {
+      if (error instanceof ApiError && error.status === 404) return undefined;
+      throw error;
+    });
+  }
+
+  async certificateNames(): Promise<string[]> {
+    const { altNames } = await inspectTls(new URL(this.#server), 10_000).catch((error: Error) => {
+      throw this.#unavailable(error.message);
+    });
+    return altNames.split(", ").map((name) => normalizeAddress(name.replace(/^[^:]*:/, "")));
+  }
+
+  async drain(nodeName: string, timeoutSeconds: number): Promise<void> {
+    const kubeconfig = kubeconfigFor("cluster", this.#server, await this.#credentials());
+    const args = [
+      "drain",
+      nodeName,
+      "--ignore-daemonsets",
+      "--delete-emptydir-data",
+      `--timeout=${timeoutSeconds}s`,
+      // A deleted pod that never terminates is on a broken kubelet, and ends with the reboot.
+      `--skip-wait-for-delete-timeout=${Math.ceil(timeoutSeconds / 2)}`,
+      "--kubeconfig=/dev/fd/3",
+    ];
+    const options = {
+      timeout: timeoutSeconds + 30,
+      signal: this.#signal,
+      // Standard input, and /dev/fd/3.
+      inputs: ["", kubeconfig],
+    };
+    await runProgram("kubectl", args, options).catch((error) => {
+      throw error instanceof ProgramError ? drainError(error.message) : error;
+    });
+  }
+
+  /**
+   * The metadata of every object that can be listed. Unavailable API groups are always skipped. A
+   * resource that fails to list is skipped too, or throws if `strict` is set.
+   */
+  async inventory({ strict = false } = {}): Promise<ListedObject[]> {
+    const { groups } = await this.get<{ groups: { preferredVersion: { groupVersion: string } }[] }>(
+      "/apis",
+    );
+    const paths = groups.map(({ preferredVersion }) => `/apis/${preferredVersion.groupVersion}`);
+    return (
+      await Promise.all(["/api/v1", ...paths].map((path) => this.#listGroup(path, strict)))
+    ).flat();
+  }
+
+  async #listGroup(groupPath: string, strict: boolean): Promise<ListedObject[]> {
+    type Discovery = { resources: { name: string; kind: string; verbs: string[] }[] };
+    type List = { items: { metadata: Metadata }[] | null };
+    const accept = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
+
+    const { resources } = await this.get<Discovery>(groupPath).catch(() => ({ resources: [] }));
+    const lists = resources
+      .filter(({ name, verbs }) => verbs.includes("list") && !name.includes("/"))
+      .map(async ({ name: plural, kind }) => {
+        const path = `${groupPath}/${plural}`;
+        const list = this.request<List>(path, { accept, timeout: strict ? 60_000 : undefined });
+        const { items } = await (strict ? list : list.catch(() => ({ items: [] })));
+        return (items ?? []).map(({ metadata }) => ({ path, plural, kind, metadata }));
+      });
+    return (await Promise.all(lists)).flat();
+  }
+
+  #unavailable(reason: string): ClientError {
+    return new ClientError("unavailable", `${this.#server}: ${reason}`);
+  }
+}
+
+const maxThrottledRetries = 3;
+
+/**
+ * Sends a request and reads the response. Like client-go, retries a 429 that has `Retry-After`. The
+ * API server sends one for the first request to a custom resource, while it fills its cache.
+ */
+async function send(url: string, request: HttpRequest) {
+  for (let retries = 0; ; retries++) {
+    const response = await sendRequest(new URL(url), request);
+    const { statusCode: status = 0, headers } = response;
+    const content = await text(response);
+    if (status !== 429 || !headers["retry-after"] || retries === maxThrottledRetries)
+      return { status, content };
+    await delay(1000, undefined, { signal: request.signal });
+  }
+}
+
+function reasonIn(content: string): string {
+  // /readyz answers with a list of its checks.
+  const [failed, ...more] = [...content.matchAll(/^\[-\](\S+)/gm)].map(([, check]) => check);
+  if (failed)
+    return more.length > 0 ? `${failed} and ${more.length} more checks fail` : `${failed} fails`;
+
+  const message = content.startsWith("{") ? String(JSON.parse(content).message) : content;
+  return truncate(message.replace(/\s+/g, " ").trim(), 300);
+}
+
+const connectionError =
+  /connection (to the server|refused)|unable to connect|socks connect|proxyconnect|\bEOF\b/i;
+
+/** Classifies the error output of `kubectl drain`, and extracts the pods that remain. */
+function drainError(output: string): ClientError {
+  if (connectionError.test(output)) return new ClientError("unavailable", output);
+
+  const pods = [...output.matchAll(/pods\/"([^"]+)" -n "([^"]+)"/g)].map(
+    ([, pod, namespace]) => `${namespace}/${pod}`,
+  );
+  const reasons = output.match(/Cannot evict[^.]*\.|cannot delete [^:]*: [^\s,]+/g) ?? [output];
+  const parts = [[...new Set(pods)].join(", "), [...new Set(reasons)].join(" ")];
+  return new ClientError("rejected", parts.filter(Boolean).join(": "));
+}

@@ -1,0 +1,103 @@
+/** This computer: its clock, and the identity and lifetime of its processes. */
+import { execFileSync } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { readFileSync, readlinkSync } from "node:fs";
+import { constants, hostname, userInfo } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
+import { UserError } from "../util/errors.ts";
+
+/** A monotonic clock in seconds since the Unix epoch. An aborted sleep resolves early. */
+export const systemClock = {
+  now: () => (performance.timeOrigin + performance.now()) / 1000,
+  sleep: (seconds: number, signal: AbortSignal) =>
+    delay(seconds * 1000, undefined, { signal }).catch(() => {}),
+};
+
+/**
+ * Returns this process's display name and unique ID, and a function that tells whether the process
+ * with another such ID has exited.
+ *
+ * PIDs can only be compared within one `scope`: the same PID namespace and the same boot. The
+ * hostname is not enough, because containers can share one. If the scopes differ or are unknown,
+ * `hasExited` returns false.
+ */
+export function currentProcess(scope = readPidScope() ?? randomUUID()) {
+  return {
+    name: `${userName()}@${hostname()}`,
+    id: `${scope}/${process.pid}/${randomUUID()}`,
+    hasExited(id: string): boolean {
+      const [otherScope, pid] = id.split("/");
+      return otherScope === scope && !isRunning(Number(pid));
+    },
+  };
+}
+
+function readPidScope(): string | undefined {
+  try {
+    const bootId = readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
+    return `${bootId}:${readlinkSync("/proc/self/ns/pid")}`;
+  } catch {
+    return undefined;
+  }
+}
+
+function userName(): string {
+  try {
+    return userInfo().username;
+  } catch {
+    // Containers often run under a UID without a passwd entry.
+    return `uid-${process.getuid?.()}`;
+  }
+}
+
+function isRunning(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code !== "ESRCH";
+  }
+}
+
+/**
+ * Returns an AbortSignal that fires on the first Ctrl-C, SIGTERM or SIGHUP, so that the process can
+ * clean up. Repeating the signal kills the process. A repeat within one second is ignored, because
+ * npx forwards a Ctrl-C that the terminal has already delivered.
+ */
+export function abortOnSignals(): AbortSignal {
+  const controller = new AbortController();
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
+    const abort = () => {
+      process.exitCode = 128 + constants.signals[signal];
+      controller.abort(new UserError(`Interrupted by ${signal}. Run it again to resume.`));
+      setTimeout(() => process.off(signal, abort), 1000).unref();
+    };
+    process.on(signal, abort);
+  }
+  return controller.signal;
+}
+
+/**
+ * Returns an AbortSignal that fires when this process's parent or grandparent exits. In a process
+ * started by a Pulumi `Command`, these are the command plugin and Pulumi's engine.
+ */
+export function abortWhenOrphaned(): AbortSignal {
+  const controller = new AbortController();
+  const parent = process.ppid;
+  const grandparent = parentOf(parent);
+  setInterval(() => {
+    if (process.ppid === parent && parentOf(parent) === grandparent) return;
+    controller.abort(new UserError("Pulumi has exited. Run pulumi up again to resume."));
+  }, 500).unref();
+  return controller.signal;
+}
+
+function parentOf(pid: number): string | undefined {
+  try {
+    if (process.platform !== "linux")
+      return execFileSync("ps", ["-o", "ppid=", "-p", String(pid)], { encoding: "utf8" }).trim();
+    // "<pid> (<name>) <state> <parent> …"
+    return readFileSync(`/proc/${pid}/stat`, "utf8").split(") ").at(-1)?.split(" ")[1];
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,214 @@
+/** The Talos API as the rollout uses it. `talosctl.ts` implements it. */
+import type { ComponentFailure, OsSettingKind, OsSettingsStatus } from "./diagnostics.ts";
+
+/** The ID of the schematic without any customization. */
+export const plainSchematic = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
+
+/** A node's machine configs, as YAML with secrets. */
+export interface MachineConfigs {
+  readonly active: string;
+  /**
+   * The config that the next boot uses. After a boot, Talos does not report it until a config has
+   * been applied in a mode other than `try`. Until then, this field equals `active`.
+   */
+  readonly persisted: string;
+}
+
+/** What a configured node runs. */
+export interface SystemState extends MachineConfigs {
+  readonly talosVersion: string;
+  readonly schematicId: string;
+}
+
+/** The result of a TLS handshake. `trusted` means that the cluster's CA issued the certificate. */
+export type Probe = "trusted" | "untrusted" | "unreachable";
+
+/** Talos's `MachineStatus` resource: the boot stage, and why the machine is not ready. */
+export interface MachineStatus {
+  /** For example `booting`, `running`, `installing` or `rebooting`. */
+  readonly stage: string;
+  readonly unmetConditions: readonly { readonly name: string; readonly reason: string }[];
+}
+
+/** A Talos system service, as `talosctl service` lists it. */
+export interface Service {
+  readonly name: string;
+  /** For example `Preparing`, `Running`, `Waiting` or `Failed`. */
+  readonly state: string;
+  readonly healthy: boolean;
+  /** Its health check has run, and failed. */
+  readonly failing?: boolean;
+}
+
+/** A volume that has a block device of its own. */
+export interface Partition {
+  /** For example `EPHEMERAL`, or `u-data` for a user volume. */
+  readonly label: string;
+  /** For example `/dev/sda4`. */
+  readonly device: string;
+  readonly mountPath?: string;
+}
+
+/** What a reset wipes, and how. */
+export interface ResetOptions {
+  /** At least one. Without `STATE`, the node keeps its config. */
+  readonly partitions: readonly Partition[];
+  /** Whether the node leaves etcd first, which needs quorum. */
+  readonly graceful: boolean;
+}
+
+/** A local etcd snapshot, or a copy of a member's database file, which has no checksum. */
+export interface SnapshotFile {
+  readonly path: string;
+  readonly hasChecksum: boolean;
+}
+
+/** A row of `talosctl etcd members`. */
+export interface EtcdMember {
+  /** 16 hexadecimal digits. */
+  readonly id: string;
+  /** Empty for a member that was added and has never started. */
+  readonly hostname: string;
+  readonly address: string;
+  readonly learner: boolean;
+}
+
+/** A row of `talosctl etcd status`. */
+export interface EtcdStatus {
+  readonly memberId: string;
+  /** Undefined while the member knows no leader. */
+  readonly leaderId: string | undefined;
+  /** Alarms and errors; empty if there are none. */
+  readonly errors: string;
+}
+
+/** The Talos installation on the disk of a machine in maintenance mode. */
+export interface ExistingInstallation {
+  readonly talosVersion: string;
+  readonly disk: string;
+  /** The EPHEMERAL or ETCD partition, which hold local volumes and etcd's data. */
+  readonly dataPartition?: string;
+  /** False if the installation was interrupted before the boot partition was formatted. */
+  readonly bootable: boolean;
+}
+
+/** What tells one machine from another. A board without SMBIOS has no serial number or UUID. */
+export interface HardwareIds {
+  /** One per network interface, in lower case. Permanent addresses, where they exist. */
+  readonly macs: readonly string[];
+  readonly serial?: string;
+  readonly uuid?: string;
+}
+
+/** A static pod that Talos has rendered from the machine config. */
+export interface StaticPod {
+  readonly name: string;
+  /** The `talos.dev/*-version` annotations, which tell a pod from its predecessor. */
+  readonly versions: Readonly<Record<string, string>>;
+}
+
+/** How a config is applied. `staged` waits for a reboot, and `try` reverts after its timeout. */
+export type ApplyOptions =
+  /** `maintenance` sends the first config, without credentials. */
+  | { readonly mode: "maintenance" }
+  | { readonly mode: "no-reboot" | "staged"; readonly dryRun?: boolean }
+  | { readonly mode: "try"; readonly timeoutSeconds: number };
+
+/** The arguments of `talosctl upgrade-k8s`. */
+export interface KubernetesUpgrade {
+  readonly from: string;
+  readonly to: string;
+  /** Image repositories by component, such as `kube-apiserver`. */
+  readonly repositories: Readonly<Record<string, string>>;
+  readonly onProgress: (line: string) => void;
+}
+
+/**
+ * Requests that change nothing. Each uses a new connection, has a timeout, and on failure rejects
+ * with a `ClientError`. `through` is the address of a control plane node that forwards the request.
+ */
+export interface TalosQueries {
+  /** A TLS handshake of at most two seconds: is the certificate from our CA? Never rejects. */
+  probe(address: string): Promise<Probe>;
+  /** The proxy through which an address is reached, if any, for messages. */
+  proxyTo?(address: string): string | undefined;
+  /**
+   * Reads each node's version, schematic and configs, in the order of `addresses`. The first node
+   * forwards the request to the others. Fails if any node fails.
+   */
+  systemStates(addresses: readonly string[]): Promise<SystemState[]>;
+  configs(address: string): Promise<MachineConfigs>;
+  /** Returns the node's hostname in lower case. */
+  hostname(address: string, through?: string): Promise<string>;
+  bootId(address: string): Promise<string>;
+  /** Returns one status per node, in the order of `addresses`. Fails if any node fails. */
+  machineStatuses(addresses: readonly string[], through?: string): Promise<MachineStatus[]>;
+  services(address: string): Promise<Service[]>;
+  /** The running Talos platform, such as `metal` or `nocloud`. */
+  platform(address: string): Promise<string>;
+  usesSecureBoot(address: string): Promise<boolean>;
+  /**
+   * Reports an installation that has not finished, with its error if it is failing. Undefined once
+   * Talos is installed, and before Talos 1.14, which does not report it.
+   */
+  pendingInstallation(address: string): Promise<{ error?: string } | undefined>;
+  /** Reads a machine's identifiers. In maintenance mode, it uses no credentials. */
+  hardwareIds(address: string, state: "configured" | "maintenance"): Promise<HardwareIds>;
+  /** Descriptions of the local physical disks, by WWID or serial number. */
+  disks(address: string): Promise<Record<string, string>>;
+  /** Lists the node's partitions. Rejects if Talos has not reported the STATE partition yet. */
+  partitions(address: string): Promise<Partition[]>;
+  /** The names in a directory on the node. Empty if it does not exist. */
+  listDirectory(address: string, path: string): Promise<string[]>;
+  staticPods(address: string): Promise<StaticPod[]>;
+  /** Whether the kubelet has a client certificate, which it gets by joining a cluster. */
+  hasKubeletCertificate(address: string): Promise<boolean>;
+  /** The control plane nodes that cluster discovery knows. */
+  discoveredControlPlane(address: string): Promise<{ hostname: string; addresses: string[] }[]>;
+
+  hasEtcdData(address: string): Promise<boolean>;
+  etcdMembers(address: string): Promise<EtcdMember[]>;
+  /** Returns one status per member, in the order of `addresses`. Fails if any member fails. */
+  etcdStatuses(addresses: readonly string[], through: string): Promise<EtcdStatus[]>;
+  /** Writes a snapshot to a local file and checks its integrity. */
+  snapshotEtcd(address: string, file: string): Promise<void>;
+  /** Copies a member's database to a local file. It works while etcd is down. */
+  copyEtcdDatabase(address: string, file: string): Promise<void>;
+
+  /** Reads the status of the node's volumes, kernel modules or sysctls. */
+  osSettings(address: string, kinds: OsSettingKind[]): Promise<OsSettingsStatus>;
+  /** Lists the components, such as the kubelet or etcd, that cannot start with their config. */
+  componentFailures(address: string, role: "controlplane" | "worker"): Promise<ComponentFailure[]>;
+  apiServerState(address: string): Promise<"running" | "down" | "unknown">;
+
+  /**
+   * Reads the stage of a machine in maintenance mode, without credentials. If the machine already
+   * has a config, this rejects with an `untrusted` error.
+   */
+  maintenanceStage(address: string): Promise<string>;
+  /** Looks for Talos on the disks of a machine in maintenance mode. Undefined if there is none. */
+  existingInstallation(address: string): Promise<ExistingInstallation | undefined>;
+}
+
+/** Adds the requests that change a node. They return once Talos has acknowledged them. */
+export interface TalosClient extends TalosQueries {
+  /**
+   * @throws {ClientError} Of the kind `rejected` for an invalid config. The message may quote
+   * secrets.
+   */
+  applyConfig(address: string, config: string, options: ApplyOptions): Promise<void>;
+  pullImage(address: string, image: string): Promise<void>;
+  /** Installs and reboots. `force` skips the etcd check of Talos 1.12 and older. */
+  upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }): Promise<void>;
+  reboot(address: string): Promise<void>;
+  /** Wipes partitions, and reboots. */
+  reset(address: string, options: ResetOptions): Promise<void>;
+  /** @throws {ClientError} Of the kind `rejected` if etcd was certainly not started. */
+  bootstrap(address: string, recoverFrom?: SnapshotFile): Promise<void>;
+  removeEtcdMember(address: string, memberId: string): Promise<void>;
+  /**
+   * Upgrades the control plane components and kube-proxy, one node at a time, by rewriting their
+   * images in the machine configs. Returns when that is complete. Kubelets are left alone.
+   */
+  upgradeKubernetes(address: string, upgrade: KubernetesUpgrade): Promise<void>;
+}

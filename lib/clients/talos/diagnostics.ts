@@ -1,0 +1,244 @@
+/**
+ * Reads whether a config that Talos accepted has taken effect. No function waits or retries. Error
+ * texts come from the node and may quote config values, so redact them before showing them.
+ */
+import { findBootError, findConfigError, findControllerError } from "./logs.ts";
+
+/** The read-only part of a Talos client. A call that fails rejects. */
+export interface TalosReader {
+  get<T>(
+    address: string,
+    type: string,
+  ): Promise<readonly { metadata: { id: string; version: string | number }; spec: T }[]>;
+  call(address: string, args: string[]): Promise<string>;
+}
+
+/** Settings that Talos accepts even if it cannot carry them out. "sysctl" includes sysfs. */
+export type OsSettingKind = "volume" | "module" | "sysctl";
+
+interface VolumeStatus {
+  readonly phase: string;
+  readonly error?: string;
+  /** The encryption keys that Talos could not add, update or remove. The volume is still ready. */
+  readonly failedKeySyncs?: readonly string[];
+}
+
+/**
+ * What a node reports about its volumes, kernel modules and sysctls. A field is absent if the
+ * caller did not ask for it.
+ */
+export interface OsSettingsStatus {
+  /** By volume ID, such as "u-data". */
+  readonly volumes?: Readonly<Record<string, VolumeStatus>>;
+  readonly modules?: {
+    /** Names with underscores. Built-in modules are not listed. */
+    readonly loaded: readonly string[];
+    /** By the name as it is declared. */
+    readonly errors: Readonly<Record<string, string>>;
+  };
+  readonly sysctls?: {
+    /** The values that Talos wrote, by ID, such as "proc.sys.vm.swappiness". */
+    readonly applied: Readonly<Record<string, string>>;
+    /** By file, such as "/proc/sys/vm/swappiness". */
+    readonly errors: Readonly<Record<string, string>>;
+  };
+}
+
+/** A component that cannot start with the node's config. Waiting does not fix this. */
+export interface ComponentFailure {
+  /** A control plane pod such as "kube-apiserver", or "etcd", "kubelet" or "boot". */
+  readonly component: string;
+  /** The component's own error. */
+  readonly error: string;
+  /**
+   * Identifies this failure. It stays the same during a crash loop, and changes with the boot, pod
+   * or error. It ignores the config, because a node shows the old failure for a while after a fix.
+   */
+  readonly instance: string;
+}
+
+/**
+ * The state of a node's API server container, according to Talos. "running" describes the
+ * container, and does not imply that the API server is ready.
+ */
+export type ApiServerState = "running" | "down" | "unknown";
+
+interface MachineStatus {
+  readonly stage: string;
+  readonly status: { readonly ready: boolean };
+}
+
+interface ContainerState {
+  readonly running?: object;
+  readonly terminated?: { readonly exitCode: number; readonly containerID?: string };
+}
+
+interface PodStatus {
+  readonly startTime?: string;
+  readonly containerStatuses?: readonly {
+    readonly name: string;
+    readonly state: ContainerState;
+    readonly lastState?: ContainerState;
+  }[];
+}
+
+/** Reads the status of the given kinds of settings. Rejects if the node does not answer. */
+export async function readOsSettings(
+  talos: TalosReader,
+  address: string,
+  kinds: readonly OsSettingKind[],
+): Promise<OsSettingsStatus> {
+  // Talos reports a failed module or sysctl only in this log.
+  const log = kinds.some((kind) => kind !== "volume")
+    ? await talos.call(address, ["logs", "controller-runtime", "--tail=5000"])
+    : "";
+  const [volumes, modules, sysctls] = await Promise.all([
+    kinds.includes("volume") ? readVolumes(talos, address) : undefined,
+    kinds.includes("module") ? readModules(talos, address, log) : undefined,
+    kinds.includes("sysctl") ? readSysctls(talos, address, log) : undefined,
+  ]);
+  return { volumes, modules, sysctls };
+}
+
+async function readVolumes(talos: TalosReader, address: string) {
+  type Spec = { phase: string; errorMessage?: string; encryptionFailedSyncs?: string[] };
+  const volumes = await talos.get<Spec>(address, "volumestatuses");
+  return Object.fromEntries(
+    volumes.map(({ metadata, spec }) => [
+      metadata.id,
+      { phase: spec.phase, error: spec.errorMessage, failedKeySyncs: spec.encryptionFailedSyncs },
+    ]),
+  );
+}
+
+async function readModules(talos: TalosReader, address: string, log: string) {
+  const table = await talos.call(address, ["read", "/proc/modules"]);
+  const error = findControllerError(log, "runtime.KernelModuleSpecController");
+  const failures = [...error.matchAll(/error loading module "([^"]+)": (.+)/g)];
+  return {
+    loaded: table.match(/^\S+/gm) ?? [],
+    errors: Object.fromEntries(failures.map(([, name, reason]) => [name, reason])),
+  };
+}
+
+async function readSysctls(talos: TalosReader, address: string, log: string) {
+  const params = await talos.get<{ current: string }>(address, "kernelparamstatuses");
+  const error = findControllerError(log, "runtime.KernelParamSpecController");
+  const failures = [...error.matchAll(/\w+ (\/\S+): .+/g)];
+  return {
+    applied: Object.fromEntries(params.map(({ metadata, spec }) => [metadata.id, spec.current])),
+    errors: Object.fromEntries(failures.map(([line, file]) => [file, line])),
+  };
+}
+
+/**
+ * Lists the components that certainly cannot start with their config. An empty list does not mean
+ * that the node is healthy. For a ready node, this makes only one request. Rejects if the node does
+ * not answer.
+ */
+export async function readComponentFailures(
+  talos: TalosReader,
+  address: string,
+  role: "controlplane" | "worker",
+): Promise<ComponentFailure[]> {
+  const machine = await readMachineStatus(talos, address);
+  const isBooting = machine?.stage === "booting";
+  if (!isBooting && (machine?.stage !== "running" || machine.status.ready)) return [];
+
+  // Read first, so that a failure is never attributed to a later boot.
+  const bootId = await talos.call(address, ["read", "/proc/sys/kernel/random/boot_id"]);
+  const running = await readRunningServices(talos, address);
+  const services = role === "controlplane" ? ["etcd", "kubelet"] : ["kubelet"];
+  const failures = await Promise.all([
+    isBooting && !running.includes("kubelet") ? readBootFailure(talos, address) : [],
+    ...services
+      .filter((service) => !running.includes(service))
+      .map((service) => readLoggedFailure(talos, address, service, [service])),
+    role === "controlplane" ? readPodFailures(talos, address) : [],
+  ]);
+  return failures.flat().map(({ component, error, podStart }) => ({
+    component,
+    error,
+    instance: JSON.stringify([bootId.trim(), component, podStart, error]),
+  }));
+}
+
+type Finding = Omit<ComponentFailure, "instance"> & { readonly podStart?: string };
+
+async function readBootFailure(talos: TalosReader, address: string): Promise<Finding[]> {
+  const error = findBootError(await talos.call(address, ["dmesg"]));
+  return error ? [{ component: "boot", error }] : [];
+}
+
+async function readLoggedFailure(
+  talos: TalosReader,
+  address: string,
+  component: string,
+  source: readonly string[],
+): Promise<Finding[]> {
+  // A service that never started has no log, and the kubelet removes exited containers.
+  const log = await talos.call(address, ["logs", ...source, "--tail=1000"]).catch(() => "");
+  const error = findConfigError(log);
+  return error ? [{ component, error }] : [];
+}
+
+async function readPodFailures(talos: TalosReader, address: string): Promise<Finding[]> {
+  const containers = await readControlPlaneContainers(talos, address);
+  const failures = containers.map(async ({ pod, podStart, name, state, lastState }) => {
+    const exit = state.terminated ?? lastState?.terminated;
+    if (state.running || !exit?.exitCode || !exit.containerID) return [];
+
+    // Without the ID, Talos may pick a container of the pod's previous spec.
+    // talosctl 1.14 deprecates --kubernetes, but 1.13 has no other flag for it.
+    const id = `${pod}:${name}:${exit.containerID.replace(/^.*\//, "").slice(0, 12)}`;
+    const findings = await readLoggedFailure(talos, address, name, ["--kubernetes", id]);
+    return findings.map((finding) => ({ ...finding, podStart }));
+  });
+  return (await Promise.all(failures)).flat();
+}
+
+/** Asks Talos whether a control plane node runs its API server. Never rejects. */
+export async function readApiServerState(
+  talos: TalosReader,
+  address: string,
+): Promise<ApiServerState> {
+  try {
+    const containers = await readControlPlaneContainers(talos, address);
+    if (containers.some(({ name, state }) => name === "kube-apiserver" && state.running))
+      return "running";
+
+    // Pod statuses can be out of date, and disappear when the kubelet stops. So ask the container
+    // runtime before concluding that the API server is down.
+    if (!(await readRunningServices(talos, address)).includes("cri"))
+      return (await readMachineStatus(talos, address))?.stage === "booting" ? "down" : "unknown";
+    const table = await talos.call(address, ["containers", "--kubernetes"]);
+    if (!/^NODE\s.*\sSTATUS/m.test(table)) return "unknown";
+
+    const rows = table.match(/kube-system\/kube-apiserver-\S+:kube-apiserver\b.*/g) ?? [];
+    if (rows.some((row) => row.includes("CONTAINER_RUNNING"))) return "running";
+    return rows.every((row) => row.includes("CONTAINER_EXITED")) ? "down" : "unknown";
+  } catch {
+    return "unknown";
+  }
+}
+
+async function readMachineStatus(talos: TalosReader, address: string) {
+  const [status] = await talos.get<MachineStatus>(address, "machinestatus");
+  return status?.spec;
+}
+
+async function readRunningServices(talos: TalosReader, address: string): Promise<string[]> {
+  const services = await talos.get<{ running: boolean }>(address, "services");
+  return services.filter(({ spec }) => spec.running).map(({ metadata }) => metadata.id);
+}
+
+async function readControlPlaneContainers(talos: TalosReader, address: string) {
+  const pods = await talos.get<PodStatus>(address, "staticpodstatuses");
+  return pods
+    .filter(({ metadata }) =>
+      /^kube-system\/kube-(apiserver|controller-manager|scheduler)-/.test(metadata.id),
+    )
+    .flatMap(({ metadata, spec: { containerStatuses = [], startTime } }) =>
+      containerStatuses.map((status) => ({ ...status, pod: metadata.id, podStart: startTime })),
+    );
+}

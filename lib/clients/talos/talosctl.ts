@@ -1,0 +1,433 @@
+/** The Talos client, on top of talosctl. Credentials and configs are passed by file descriptor. */
+
+import { mkdtempSync, renameSync, rmSync } from "node:fs";
+import { createSecureContext, type SecureContext } from "node:tls";
+import { hostPort } from "../../util/address.ts";
+import { ClientError, failedAs, UserError } from "../../util/errors.ts";
+import { type Credentials, readKubeconfig } from "../credentials.ts";
+import { apiServerUrl } from "../kubernetes/client.ts";
+import { describeProxy, proxyFor } from "../net/proxy.ts";
+import { inspectTls, isTlsError, requiresClientCertificate, tlsOptionsOf } from "../net/sockets.ts";
+import { ProgramError, type ProgramOptions, runProgram } from "../process.ts";
+import type {
+  ApplyOptions,
+  KubernetesUpgrade,
+  MachineStatus,
+  Probe,
+  ResetOptions,
+  SnapshotFile,
+  TalosClient,
+} from "./api.ts";
+import {
+  type OsSettingKind,
+  readApiServerState,
+  readComponentFailures,
+  readOsSettings,
+} from "./diagnostics.ts";
+import {
+  configsIn,
+  type DiscoveredVolume,
+  type Disk,
+  describePhysicalDisks,
+  type Extension,
+  type Link,
+  perNode,
+  readEtcdMembers,
+  readEtcdStatuses,
+  readHardwareIds,
+  readInstallation,
+  readListing,
+  readPartitions,
+  readResources,
+  readServices,
+  readVersions,
+  required,
+  type SystemInformation,
+  schematicIn,
+  toClientError,
+} from "./talosctl-output.ts";
+
+const talosPort = 50000;
+const hourInSeconds = 3600;
+
+/** Returns the URL of a machine's Talos API. */
+export const talosApiUrl = (address: string) => `https://${hostPort(address, talosPort)}`;
+
+interface CallOptions extends Pick<ProgramOptions, "timeout" | "onLine"> {
+  /** What talosctl reads as /dev/stdin. */
+  readonly input?: string;
+  /** The control plane node that forwards the call. The default is the first address. */
+  readonly through?: string;
+}
+
+/** A Talos client that starts one talosctl process per request. Failures are `ClientError`s. */
+export class Talosctl implements TalosClient {
+  readonly #credentials: Credentials;
+  readonly #signal: AbortSignal | undefined;
+  #secureContext: SecureContext | undefined;
+
+  constructor(credentials: Credentials, signal?: AbortSignal) {
+    this.#credentials = credentials;
+    this.#signal = signal;
+  }
+
+  /** Runs talosctl against configured nodes, and returns its standard output. */
+  call(addresses: string | readonly string[], args: readonly string[], options: CallOptions = {}) {
+    const nodes = [addresses].flat();
+    const target = ["--nodes", nodes.join(","), "--endpoints", options.through ?? nodes[0] ?? ""];
+    const talosconfig = {
+      context: "phoebe",
+      contexts: { phoebe: { endpoints: [], ...this.#credentials } },
+    };
+    return this.#run([...args, ...target, "--talosconfig", "/dev/fd/3"], options, [
+      JSON.stringify(talosconfig),
+    ]);
+  }
+
+  /** Runs talosctl against a machine in maintenance mode. */
+  maintenance(address: string, args: readonly string[], options: CallOptions = {}) {
+    return this.#run([...args, "--nodes", address, "--insecure"], options, []);
+  }
+
+  async #run(args: string[], { input = "", timeout = 20, onLine }: CallOptions, files: string[]) {
+    try {
+      return await runProgram("talosctl", args, {
+        timeout,
+        onLine,
+        signal: this.#signal,
+        inputs: [input, ...files],
+      });
+    } catch (error) {
+      throw error instanceof ProgramError ? toClientError(error.message) : error;
+    }
+  }
+
+  /** Lists the Talos resources of a type on configured nodes. */
+  async get<T>(addresses: string | readonly string[], type: string, options?: CallOptions) {
+    return readResources<T>(await this.call(addresses, ["get", type, "-o", "json"], options));
+  }
+
+  /** Reads Talos resources from a machine in maintenance mode. */
+  async getInMaintenance<T>(address: string, ...typeAndId: string[]) {
+    return readResources<T>(await this.maintenance(address, ["get", ...typeAndId, "-o", "json"]));
+  }
+
+  /** An administrator's credentials for Kubernetes, issued by a control plane node. */
+  async kubernetesCredentials(address: string): Promise<Credentials> {
+    return readKubeconfig(await this.call(address, ["kubeconfig", "--merge=false", "-"]));
+  }
+
+  async probe(address: string): Promise<Probe> {
+    if (this.proxyTo(address)?.startsWith("socks5h:"))
+      throw new UserError("talosctl does not support socks5h://. Use socks5:// in HTTPS_PROXY.");
+
+    // A probe sends no data, so it needs no post-quantum key exchange, which would triple its cost.
+    const ecdhCurve = "X25519:P-256";
+    this.#secureContext ??= createSecureContext({ ...tlsOptionsOf(this.#credentials), ecdhCurve });
+    const tls = { secureContext: this.#secureContext, ALPNProtocols: ["h2"] };
+    // The result only decides how talosctl, which verifies the certificate itself, is called.
+    return inspectTls(new URL(talosApiUrl(address)), 2000, tls).then(
+      ({ isTrusted }) => (isTrusted ? "trusted" : "untrusted"),
+      (error) => (isTlsError(error) ? "untrusted" : "unreachable"),
+    );
+  }
+
+  proxyTo(address: string) {
+    const proxy = proxyFor(new URL(talosApiUrl(address)));
+    return proxy && describeProxy(proxy);
+  }
+
+  async systemStates(addresses: readonly string[]) {
+    const [configs, extensions, versions] = await Promise.all([
+      this.get<string>(addresses, "machineconfig"),
+      this.get<Extension>(addresses, "extensions"),
+      this.call(addresses, ["version"]).then(readVersions),
+    ]);
+    return perNode(addresses, (forNode) => ({
+      ...configsIn(forNode(configs)),
+      schematicId: schematicIn(forNode(extensions)),
+      talosVersion: required(forNode(versions)[0], "Talos version").version,
+    }));
+  }
+
+  async configs(address: string) {
+    return configsIn(await this.get<string>(address, "machineconfig"));
+  }
+
+  async hostname(address: string, through?: string) {
+    const [status] = await this.get<{ hostname?: string }>(address, "hostname", {
+      through,
+      timeout: 10,
+    });
+    return required(status?.spec.hostname, "hostname").toLowerCase();
+  }
+
+  async bootId(address: string) {
+    const bootId = await this.call(address, ["read", "/proc/sys/kernel/random/boot_id"]);
+    return required(bootId.trim(), "boot ID");
+  }
+
+  async machineStatuses(addresses: readonly string[], through?: string) {
+    type Spec = { stage: string; status?: Partial<MachineStatus> };
+    const statuses = await this.get<Spec>(addresses, "machinestatus", { through });
+    return perNode(addresses, (forNode) => {
+      const { stage, status } = required(forNode(statuses)[0], "machine status").spec;
+      return { stage, unmetConditions: status?.unmetConditions ?? [] };
+    });
+  }
+
+  async services(address: string) {
+    const services = readServices(await this.call(address, ["service"]));
+    required(services[0], "services");
+    return services;
+  }
+
+  async platform(address: string) {
+    const [metadata] = await this.get<{ platform?: string }>(address, "platformmetadata");
+    if (metadata?.spec.platform) return metadata.spec.platform;
+    // The resource is missing until the platform's metadata service has answered.
+    const commandLine = await this.call(address, ["read", "/proc/cmdline"]);
+    return required(/\btalos\.platform=(\S+)/.exec(commandLine)?.[1], "platform");
+  }
+
+  async usesSecureBoot(address: string) {
+    type Spec = { secureBoot?: boolean; pcrSigningKeyFingerprint?: string };
+    const [state] = await this.get<Spec>(address, "securitystate");
+    return Boolean(state?.spec.secureBoot || state?.spec.pcrSigningKeyFingerprint);
+  }
+
+  async pendingInstallation(address: string) {
+    type Spec = { phase?: string; error?: string };
+    const [status] = await this.get<Spec>(address, "unattendedinstallstatuses").catch(
+      ifAbsent(/not registered/, []),
+    );
+    return status && status.spec.phase !== "installed"
+      ? { error: status.spec.error || undefined }
+      : undefined;
+  }
+
+  async hardwareIds(address: string, state: "configured" | "maintenance") {
+    const get = <T>(type: string) =>
+      state === "configured" ? this.get<T>(address, type) : this.getInMaintenance<T>(address, type);
+    const [links, [system]] = await Promise.all([
+      get<Link>("links"),
+      get<SystemInformation>("systeminformation"),
+    ]);
+    required(links[0], "network links");
+    return readHardwareIds(
+      links.map(({ spec }) => spec),
+      system?.spec,
+    );
+  }
+
+  async disks(address: string) {
+    const disks = (await this.get<Disk>(address, "disks")).map(({ spec }) => spec);
+    return describePhysicalDisks(disks);
+  }
+
+  async partitions(address: string) {
+    const partitions = readPartitions(await this.get(address, "volumestatus"));
+    required(
+      partitions.find(({ label }) => label === "STATE"),
+      "STATE partition",
+    );
+    return partitions;
+  }
+
+  async listDirectory(address: string, path: string) {
+    // While machined is down, "no such file" is about its socket. And an entry that vanishes during
+    // the listing is reported as "error reading file".
+    const isMissing = /^(?!.*error reading file).*\blstat .*: no such file/;
+    const output = await this.call(address, ["list", path]).catch(ifAbsent(isMissing, ""));
+    return readListing(output).filter((name) => name !== ".");
+  }
+
+  async staticPods(address: string) {
+    type Spec = { metadata: { name: string; annotations?: Record<string, string> } };
+    return (await this.get<Spec>(address, "staticpods")).map(({ spec }) => {
+      const { name, annotations = {} } = spec.metadata;
+      const versions = Object.entries(annotations).filter(([key]) =>
+        /^talos\.dev\/.*-version$/.test(key),
+      );
+      return { name, versions: Object.fromEntries(versions) };
+    });
+  }
+
+  async hasKubeletCertificate(address: string) {
+    const files = await this.listDirectory(address, "/var/lib/kubelet/pki");
+    return files.includes("kubelet-client-current.pem");
+  }
+
+  async discoveredControlPlane(address: string) {
+    type Spec = { hostname?: string; machineType?: string; addresses?: string[] };
+    return (await this.get<Spec>(address, "members"))
+      .filter(({ spec }) => spec.machineType === "controlplane")
+      .map(({ spec }) => ({ hostname: spec.hostname ?? "", addresses: spec.addresses ?? [] }));
+  }
+
+  async hasEtcdData(address: string) {
+    const names = readListing(await this.call(address, ["list", "/var/lib/etcd"]));
+    required(names.includes("."), "etcd directory");
+    return names.some((name) => name !== ".");
+  }
+
+  async etcdMembers(address: string) {
+    const members = readEtcdMembers(await this.call(address, ["etcd", "members"]));
+    required(members[0], "etcd members");
+    return members;
+  }
+
+  async etcdStatuses(addresses: readonly string[], through: string) {
+    const rows = readEtcdStatuses(await this.call(addresses, ["etcd", "status"], { through }));
+    return perNode(addresses, (forNode) => required(forNode(rows)[0], "etcd status").status);
+  }
+
+  async snapshotEtcd(address: string, file: string) {
+    await this.call(address, ["etcd", "snapshot", file], { timeout: hourInSeconds / 2 });
+  }
+
+  async copyEtcdDatabase(address: string, file: string) {
+    const folder = mkdtempSync(`${file}.`);
+    try {
+      await this.call(address, ["copy", "/var/lib/etcd/member/snap/db", folder], {
+        timeout: hourInSeconds,
+      });
+      renameSync(`${folder}/db`, file);
+    } finally {
+      rmSync(folder, { recursive: true, force: true });
+    }
+  }
+
+  /** Reads the status of the node's volumes, kernel modules or sysctls. */
+  osSettings(address: string, kinds: OsSettingKind[]) {
+    return readOsSettings(this, address, kinds);
+  }
+
+  componentFailures(address: string, role: "controlplane" | "worker") {
+    return readComponentFailures(this, address, role);
+  }
+
+  apiServerState(address: string) {
+    return readApiServerState(this, address);
+  }
+
+  async maintenanceStage(address: string) {
+    try {
+      const [status] = await this.getInMaintenance<{ stage?: string }>(address, "machinestatus");
+      return required(status?.spec.stage, "machine status");
+    } catch (error) {
+      // A configured machine closes the connection, and talosctl may not get to read why.
+      const wasClosed =
+        failedAs(error, "unavailable") &&
+        /broken pipe|connection reset|\bEOF\b/.test((error as Error).message);
+      if (wasClosed && (await requiresClientCertificate(new URL(talosApiUrl(address)), 2000)))
+        throw new ClientError("untrusted", `${address} requires a client certificate`);
+      throw error;
+    }
+  }
+
+  async existingInstallation(address: string) {
+    const [meta] = await this.getInMaintenance<{ phase?: string }>(address, "volumestatus", "META");
+    if (meta?.spec.phase === "missing") return undefined;
+    required(meta?.spec.phase === "ready", "META partition");
+
+    const volumes = await this.getInMaintenance<DiscoveredVolume>(address, "discoveredvolumes");
+    const [version] = await this.getInMaintenance<{ version?: string }>(address, "version");
+    return readInstallation(volumes, required(version?.spec.version, "Talos version"));
+  }
+
+  /**
+   * Sends a machine config. Discards talosctl's output, because a dry run prints a diff that
+   * contains secrets.
+   */
+  async applyConfig(address: string, config: string, options: ApplyOptions) {
+    const args = ["apply-config", "--file", "/dev/stdin"];
+    const call = { input: config, timeout: options.mode === "try" ? 15 : 60 };
+    if (options.mode === "maintenance") {
+      await this.maintenance(address, args, call);
+      return;
+    }
+    if (options.mode === "try") args.push(`--timeout=${options.timeoutSeconds}s`);
+    else if (options.dryRun) args.push("--dry-run");
+    await this.call(address, [...args, `--mode=${options.mode}`], call);
+  }
+
+  async pullImage(address: string, image: string) {
+    await this.call(address, ["image", "pull", "--namespace", "system", image], {
+      timeout: hourInSeconds,
+    });
+  }
+
+  async upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }) {
+    const args = ["upgrade", "--image", image, "--drain=false", "--wait=false"];
+    if (!how.kexec) args.push("--reboot-mode=powercycle");
+    if (how.force) args.push("--force");
+    await this.call(address, args, { timeout: hourInSeconds });
+  }
+
+  async reboot(address: string) {
+    await this.call(address, ["reboot", "--wait=false"]);
+  }
+
+  async reset(address: string, { partitions, graceful }: ResetOptions) {
+    // Without any label, talosctl would wipe the whole disk.
+    required(partitions[0], "partitions");
+    const labels = partitions.map(({ label }) => `--system-labels-to-wipe=${label}`);
+    const args = ["reset", `--graceful=${graceful}`, "--reboot", "--wait=false", ...labels];
+    await this.call(address, args);
+  }
+
+  async bootstrap(address: string, snapshot?: SnapshotFile) {
+    const args = snapshot
+      ? [`--recover-from=${snapshot.path}`, `--recover-skip-hash-check=${!snapshot.hasChecksum}`]
+      : [];
+    const options = { timeout: snapshot && hourInSeconds };
+    await this.call(address, ["bootstrap", ...args], options).catch((error: Error) => {
+      // "rejected" tells the caller that etcd was not started, so that a retry is safe.
+      throw /connection refused/.test(error.message)
+        ? new ClientError("rejected", error.message)
+        : error;
+    });
+  }
+
+  async removeEtcdMember(address: string, memberId: string) {
+    await this.call(address, ["etcd", "remove-member", memberId]);
+  }
+
+  async upgradeKubernetes(
+    address: string,
+    { from, to, repositories, onProgress }: KubernetesUpgrade,
+  ) {
+    const args = [
+      "upgrade-k8s",
+      `--from=${from}`,
+      `--to=${to}`,
+      // Use the node's own API server: the cluster's endpoint may depend on workloads.
+      `--endpoint=${apiServerUrl(address)}`,
+      "--upgrade-kubelet=false",
+      "--with-docs=false",
+      "--with-examples=false",
+      // By default, talosctl deletes the objects of manifests that have left the machine config.
+      "--manifests-no-prune",
+      ...Object.entries(repositories).map(
+        ([component, repository]) => `--${component.replace("kube-", "")}-image=${repository}`,
+      ),
+    ];
+    // Between its progress lines, talosctl prints manifests, which may hold Secrets.
+    const onLine = (line: string) => {
+      if (/^( ?[<>] |[a-z])/.test(line) && !/secret|token/i.test(line)) onProgress(line.trim());
+    };
+    await this.call(address, args, { timeout: 4 * hourInSeconds, onLine });
+  }
+}
+
+/**
+ * Returns a `catch` handler that returns `empty` if the error message matches `pattern`, and
+ * rethrows any other error.
+ */
+function ifAbsent<T>(pattern: RegExp, empty: T) {
+  return (error: Error) => {
+    if (pattern.test(error.message)) return empty;
+    throw error;
+  };
+}

@@ -1,0 +1,77 @@
+/**
+ * Reads namespaces from a tree of Flux manifests that has one subfolder per namespace. Also checks
+ * that Flux does not sync the Pulumi project's folder.
+ */
+import { basename, join, relative } from "node:path";
+import { exists, listFolder, readOptionalText } from "../../../util/reader.ts";
+import { kindOf, locate, nameOf, type SourceDocument, stringAt } from "../documents.ts";
+import { includedPaths, inNamespace } from "../kustomize.ts";
+import { findKustomization } from "../run-kustomize.ts";
+import { hasVariablePath, type Repository } from "./repository.ts";
+
+const namespaceName = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/;
+
+/** Returns the names of a folder's subfolders, except hidden ones. */
+export function listFolders(root: string, folder: string): string[] {
+  return listFolder(root, folder)
+    .filter((entry) => entry.isDirectory())
+    .map(({ name }) => name);
+}
+
+/** Returns a Namespace for each subfolder, with the labels and annotations of its manifest. */
+export function readNamespaceTree(repository: Repository, tree: string): SourceDocument[] {
+  return listFolders(repository.projectRoot, tree)
+    .filter((name) => namespaceName.test(name))
+    .map((name) => readNamespace(repository, join(tree, name)));
+}
+
+function readNamespace(repository: Repository, folder: string): SourceDocument {
+  const path = findKustomization(folder);
+  const [kustomization] = path ? repository.documentsIn(path) : [];
+  const manifest = findNamespaceManifest(repository, folder) ?? {
+    path: folder,
+    file: relative(repository.projectRoot, folder),
+    text: "",
+    line: 1,
+    content: { apiVersion: "v1", kind: "Namespace" },
+  };
+  // The manifest's name is often a placeholder such as "_" or "not-used", which kustomize replaces.
+  const names = [stringAt(kustomization?.content, "namespace"), nameOf(manifest)];
+  const name = names.find((each) => each && each !== "not-used" && namespaceName.test(each));
+  return inNamespace(manifest, name ?? basename(folder));
+}
+
+/** Finds a Namespace manifest in a folder, or else in what its kustomization includes. */
+function findNamespaceManifest(repository: Repository, folder: string) {
+  const entries = listFolder(repository.projectRoot, folder);
+  const paths = new Set(entries.map(({ name }) => join(folder, name)));
+  for (const path of paths) {
+    const isOutsideFolder = !path.startsWith(`${folder}/`);
+    const file = (isOutsideFolder && findKustomization(path)) || path;
+    if (!/\.ya?ml$/.test(file)) continue;
+    const documents = repository.documentsIn(file);
+    const manifest = documents.find((each) => kindOf(each) === "Namespace");
+    if (manifest) return manifest;
+    for (const included of documents.flatMap((each) => includedPaths(each))) paths.add(included);
+  }
+  return undefined;
+}
+
+/** Warns if Flux would read the project's YAML files as manifests, which fails its build. */
+export function syncedProjectWarnings(repository: Repository): string[] {
+  const { projectRoot, gitRoot } = repository;
+  const ignoreFile = join(gitRoot, ".sourceignore");
+  const isIgnored =
+    exists(join(projectRoot, ".sourceignore")) ||
+    readOptionalText(projectRoot, ignoreFile)?.includes(basename(projectRoot));
+  const syncing = isIgnored
+    ? []
+    : repository.fluxKustomizationsFor(join(projectRoot, "Pulumi.yaml"));
+  return syncing
+    .filter((each) => !hasVariablePath(each))
+    .map(
+      (kustomization) =>
+        `${locate(kustomization, "path:")}: Flux syncs this project's folder, and fails on its ` +
+        "YAML files. Move the project out of that path, or list it in .sourceignore",
+    );
+}

@@ -1,0 +1,101 @@
+/** Validates Kubernetes objects, and fills in the secrets that they refer to. */
+
+import { UserError } from "../../util/errors.ts";
+import { matchesAny } from "../../util/strings.ts";
+import { isMapping } from "../../util/yaml.ts";
+import { isReference, type SecretsByReference } from "../secrets/references.ts";
+import { fieldError, type SourceDocument, stringAt } from "./documents.ts";
+import type { KubernetesObject, Manifests } from "./types.ts";
+
+/**
+ * Matches Kubernetes's own API groups, but not those of add-ons with similar names, such as
+ * gateway.networking.k8s.io and cluster.x-k8s.io.
+ */
+const builtInApiVersions = [
+  /^v\d/,
+  /^(apps|autoscaling|batch|policy)\/v\d/,
+  /^((flowcontrol|internal)\.apiserver|rbac\.authorization|[a-z]+)\.k8s\.io\/v\d/,
+];
+
+const clusterScopedKinds = [
+  /^(APIService|CSIDriver|CSINode|CertificateSigningRequest|CustomResourceDefinition)$/,
+  /^(DeviceTaintRule|FlowSchema|IPAddress|Namespace|Node|PersistentVolume)$/,
+  /^(PriorityLevelConfiguration|ResourceSlice|ServiceCIDR|VolumeAttachment)$/,
+  /^Cluster/,
+  /(AdmissionPolicy|AdmissionPolicyBinding|WebhookConfiguration|[a-z]Class)$/,
+];
+
+/**
+ * Validates an object and sets its namespace. A custom resource always gets a namespace, because
+ * its scope is unknown here. The API server ignores it if the kind is cluster-scoped.
+ */
+export function toObject(document: SourceDocument, defaultNamespace: string): KubernetesObject {
+  const { content } = document;
+  if (!/^([a-z0-9.-]+\/)?v\d/.test(stringAt(content, "apiVersion") ?? ""))
+    throw fieldError(document, "apiVersion", "expected a version such as v1 or apps/v1");
+  for (const field of ["kind", "metadata.name"]) {
+    if (!stringAt(content, field)) throw fieldError(document, field, "is required");
+  }
+
+  const { sops: _, ...object } = content as KubernetesObject;
+  assertReferencesAreInSecret(document, object);
+  const { namespace = defaultNamespace, ...metadata } = object.metadata;
+  const isClusterScoped =
+    matchesAny(builtInApiVersions, object.apiVersion) &&
+    matchesAny(clusterScopedKinds, object.kind);
+  return { ...object, metadata: isClusterScoped ? metadata : { namespace, ...metadata } };
+}
+
+function assertReferencesAreInSecret(document: SourceDocument, object: KubernetesObject): void {
+  const visible = object.kind === "Secret" ? { ...object, data: {}, stringData: {} } : object;
+  const [, reference] = /"(op:\/\/|ENC\[AES256_GCM)/.exec(JSON.stringify(visible)) ?? [];
+  if (reference)
+    throw fieldError(document, reference, "is resolved only in data and stringData of a Secret");
+
+  // A secretGenerator encodes its input, which would hide the reference.
+  const data = object.kind === "Secret" && isMapping(object.data) ? Object.values(object.data) : [];
+  const decoded = data.map((value) => Buffer.from(String(value), "base64").toString());
+  if (decoded.some((value) => /^op:\/\/|ENC\[AES256_GCM,/.test(value)))
+    throw fieldError(document, "data", "has an encoded reference; write a Secret with stringData");
+}
+
+/** Replaces the `op://` and SOPS references in Secrets with their values. */
+export function fillManifests(
+  manifests: readonly Manifests[],
+  values: SecretsByReference,
+): Manifests[] {
+  return manifests.map((group) => ({
+    ...group,
+    objects: group.objects.map((object) => fillObject(object, values)),
+  }));
+}
+
+function fillObject(object: KubernetesObject, values: SecretsByReference): KubernetesObject {
+  const filled = { ...object };
+  for (const field of ["data", "stringData"] as const) {
+    const entries = object[field];
+    if (!isMapping(entries)) continue;
+    const resolved = Object.entries(entries).map(([key, value]) => {
+      const where = `${field}.${key} of the Secret ${object.metadata.name}`;
+      return [key, isReference(value) ? resolveReference(value, values, field, where) : value];
+    });
+    filled[field] = Object.fromEntries(resolved);
+  }
+  return filled;
+}
+
+function resolveReference(
+  written: string,
+  values: SecretsByReference,
+  field: string,
+  where: string,
+): string {
+  const reference = written.trimEnd();
+  const value = values.get(reference);
+  if (value === undefined)
+    throw new UserError(`${where} comes from a patch or a URL. Move it to a local resource file.`);
+  if (field === "data" && !/^[A-Za-z0-9+/=\r\n]*$/.test(value))
+    throw new UserError(`${where} is not base64. Move it to stringData.`);
+  // Like `op inject`, keep the newline that ends a `|` block.
+  return value + written.slice(reference.length);
+}

@@ -1,0 +1,207 @@
+/**
+ * Runs `kubectl kustomize` on a copy. kustomize reads any file, URL or git repository that a
+ * kustomization names, and no two YAML parsers agree on what a hostile file names. So kustomize
+ * gets neither the user's kustomizations nor any path from them:
+ *
+ * - Each kustomization is parsed and checked here, and written as JSON to a folder of its own.
+ * - Each file that it names is copied there through `reader.ts`, under a generated name.
+ *
+ * As in Flux, the originals may be anywhere in the repository. As a second barrier, kustomize's
+ * default load restriction confines it to the copies.
+ */
+import { spawnSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { devNull, tmpdir } from "node:os";
+import { basename, dirname, isAbsolute, join, relative, resolve } from "node:path";
+import { ErrorCollector } from "../../util/config-error.ts";
+import { UserError } from "../../util/errors.ts";
+import { UnreadableError } from "../../util/files.ts";
+import { exists, isFolder, readBytes, resolveInRepository } from "../../util/reader.ts";
+import { parseDocuments, toPortableJson } from "../../util/yaml.ts";
+import { fieldError, readDocuments, type SourceDocument } from "./documents.ts";
+import { PathEntry, parseKustomization, parsePluginConfig } from "./kustomization-schema.ts";
+
+/** The file names that kustomize looks for. */
+export const kustomizationFiles = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
+
+/** Returns the path of a folder's kustomization file, if it has one. */
+export const findKustomization = (folder: string) =>
+  kustomizationFiles.map((name) => join(folder, name)).find(exists);
+
+/**
+ * Returns the absolute path of an existing file or folder that a kustomization names.
+ *
+ * @param key - The key under which `entry` is written, for messages.
+ * @throws {ConfigError} If it is remote, missing or outside the repository.
+ */
+export function resolveEntry(
+  root: string,
+  kustomization: SourceDocument,
+  key: string,
+  entry: string,
+): string {
+  const refuse = (reason: string) => fieldError(kustomization, key, `${entry} ${reason}`);
+  if (isAbsolute(entry)) throw refuse("must be a relative path within the git repository");
+  try {
+    // Like kustomize, start from the real folder of the kustomization.
+    const folder = resolveInRepository(root, dirname(kustomization.path));
+    const path = resolveInRepository(root, resolve(folder, entry));
+    if (exists(path)) return path;
+  } catch (error) {
+    throw error instanceof UnreadableError ? refuse(error.reason) : error;
+  }
+  const looksRemote = /:\/\/|^[\w-]+@|^github\.com\//.test(entry);
+  throw refuse(
+    looksRemote ? "is remote, and is not fetched. Copy it into the repository" : "does not exist",
+  );
+}
+
+/** Splits a generator's `[<key>=]<file>`. The key defaults to the file's name. */
+export function splitFileSource(source: string): [key: string, file: string] {
+  const [, key, file = source] = /^([^=]*)=(.*)$/s.exec(source) ?? [];
+  return [key ?? basename(file), file];
+}
+
+/**
+ * Builds a kustomization, which need not be on disk: its paths start from its file's folder.
+ *
+ * @throws {UserError} If a key or path is not allowed, or kustomize fails.
+ */
+export function runKustomize(root: string, kustomization: SourceDocument): SourceDocument[] {
+  const { file } = kustomization;
+  const folder = mkdtempSync(join(tmpdir(), "phoebe-kustomize-"));
+  try {
+    const copy = new Copy(root, folder);
+    const target = join(folder, copy.addKustomization(kustomization));
+    const { status, stdout, stderr, error } = spawnSync("kubectl", ["kustomize", target], {
+      encoding: "utf8",
+      env: kubectlEnvironment(),
+      maxBuffer: 2 ** 28,
+      timeout: 120_000,
+    });
+    if (error) throw new UserError(`${file} needs kubectl, which cannot be run: ${error.message}`);
+    if (status !== 0)
+      throw new UserError(`${file}: kubectl kustomize failed: ${copy.restoreNames(stderr.trim())}`);
+
+    const documents = parseDocuments(file, stdout, { kubernetes: true, secret: true });
+    return documents.map(({ content }) => ({ ...kustomization, content }));
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+/**
+ * Keeps only what a version manager's shim needs to find kubectl. Before version 5, kustomize
+ * fills a bare name in an `envs` file from the environment.
+ */
+function kubectlEnvironment(): NodeJS.ProcessEnv {
+  const needed = /^(PATH|HOME|XDG_\w+_HOME|(ASDF|MISE)_\w+_(DIR|PATHS|VERSION))$/;
+  const inherited = Object.entries(process.env).filter(([name]) => needed.test(name));
+  // Google's build of kubectl would ask the current cluster which version to run.
+  return { ...Object.fromEntries(inherited), KUBECONFIG: devNull, GIT_ALLOW_PROTOCOL: "none" };
+}
+
+/** A kustomization, and the absolute path of the folder that holds its copy. */
+interface Owner {
+  readonly kustomization: SourceDocument;
+  readonly folder: string;
+}
+
+/** The copies of kustomizations and their files, in a private folder. */
+class Copy {
+  readonly #root: string;
+  readonly #folder: string;
+  /** What each generated name stands for, relative to the project. */
+  readonly #originals = new Map<string, string>();
+  /** The generated names of the kustomizations, by their files. kustomize reports any cycle. */
+  readonly #kustomizations = new Map<string, string>();
+
+  constructor(root: string, folder: string) {
+    this.#root = root;
+    this.#folder = folder;
+  }
+
+  /** Returns the name of the new folder. */
+  addKustomization(kustomization: SourceDocument): string {
+    const name = this.#generateName(dirname(kustomization.file));
+    this.#kustomizations.set(kustomization.path, name);
+    const folder = join(this.#folder, name);
+    mkdirSync(folder);
+    const json = this.#encode({ kustomization, folder }, parseKustomization(kustomization));
+    writeFileSync(join(folder, "kustomization.yaml"), json);
+    return name;
+  }
+
+  /** Replaces the paths of copies in a message with those of their originals. */
+  restoreNames(message: string): string {
+    return message.replace(
+      /(?:[^\s'"]*\/)?(phoebe-copy-\d+)/g,
+      (path, name: string) => this.#originals.get(name) ?? path,
+    );
+  }
+
+  #generateName(original: string): string {
+    const name = `phoebe-copy-${this.#originals.size}`;
+    this.#originals.set(name, original);
+    return name;
+  }
+
+  #encode(owner: Owner, content: object): string {
+    const errors = new ErrorCollector();
+    const json = toPortableJson(content, (_, value) =>
+      value instanceof PathEntry ? errors.collect(() => this.#addEntry(owner, value)) : value,
+    );
+    errors.throwIfAny();
+    return json;
+  }
+
+  /** Copies what an entry names, and returns the entry that names the copy. */
+  #addEntry(owner: Owner, { role, key, text }: PathEntry): string {
+    const { kustomization } = owner;
+    const locate = (entry: string) => resolveEntry(this.#root, kustomization, key, entry);
+    const isInline = /^\s*\{|\n/.test(text);
+    switch (role) {
+      case "file":
+        return this.#addFile(owner, locate(text));
+      case "include":
+        return this.#addInclude(owner, key, locate(text));
+      case "source": {
+        const [name, file] = splitFileSource(text);
+        return `${name}=${this.#addFile(owner, locate(file))}`;
+      }
+      case "patch":
+        return isInline ? this.#write(owner, key, text) : this.#addFile(owner, locate(text));
+      case "plugin": {
+        const configs = isInline
+          ? parseDocuments(kustomization.file, text, { kubernetes: true })
+              .filter(({ content }) => content !== null)
+              .map(({ content }) => ({ ...kustomization, content }))
+          : readDocuments(this.#root, locate(text));
+        const encoded = configs.map((config) => this.#encode(owner, parsePluginConfig(config)));
+        return this.#write(owner, configs[0]?.file ?? key, encoded.join("\n---\n"));
+      }
+    }
+  }
+
+  #addInclude(owner: Owner, key: string, path: string): string {
+    if (!isFolder(this.#root, path)) return this.#addFile(owner, path);
+    const file = findKustomization(path);
+    const known = file && this.#kustomizations.get(file);
+    if (known) return `../${known}`;
+
+    const [included] = file ? readDocuments(this.#root, file) : [];
+    if (included) return `../${this.addKustomization(included)}`;
+    const detail = `${relative(this.#root, path)} has no kustomization.yaml, or an empty one`;
+    throw fieldError(owner.kustomization, key, detail);
+  }
+
+  #addFile(owner: Owner, path: string): string {
+    return this.#write(owner, relative(this.#root, path), readBytes(this.#root, path));
+  }
+
+  #write({ folder }: Owner, original: string, content: string | Buffer): string {
+    const name = this.#generateName(original);
+    writeFileSync(join(folder, name), content);
+    return name;
+  }
+}

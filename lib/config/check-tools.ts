@@ -1,0 +1,70 @@
+/** Reports all missing and outdated tools at once, before any work starts. */
+import { resolve } from "node:path";
+import { runProgram } from "../clients/process.ts";
+import { findTool, installHints, notInstalled, type ToolName } from "../clients/tools.ts";
+import { UserError } from "../util/errors.ts";
+import { exists, readExternalFile } from "../util/reader.ts";
+import { minorOf, truncateToMinor } from "../util/versions.ts";
+import type { Cluster } from "./schema.ts";
+
+/** The tools that have a minimum version, and the arguments that print their version. */
+const versionRequirements: Partial<Record<ToolName, { minimum: string; args: string[] }>> = {
+  // An older talosctl lacks `upgrade --drain=false`, and phoebe drains nodes itself.
+  talosctl: { minimum: "v1.13", args: ["version", "--client"] },
+  helm: { minimum: "v3.13", args: ["version", "--short"] },
+};
+
+/** Lists the tools that are needed to load a stack with its secrets. */
+export function toolsToLoadStack(root: string, { secrets }: Cluster): ToolName[] {
+  const path = typeof secrets === "string" ? resolve(root, secrets) : "";
+  const text = exists(path) ? readExternalFile(path).toString() : "";
+  return /^sops:/m.test(text) ? ["talosctl", "sops"] : ["talosctl"];
+}
+
+/**
+ * Checks that tools are installed and new enough.
+ *
+ * @param talosVersion - The declared Talos version. talosctl must have at least its minor version.
+ * @throws {UserError} Lists every problem, each with where to get the tool.
+ */
+export async function checkTools(names: readonly ToolName[], talosVersion?: string): Promise<void> {
+  const results = await Promise.all(
+    [...new Set(names)].map((name) =>
+      findProblem(name, name === "talosctl" ? talosVersion : undefined),
+    ),
+  );
+  const problems = results.filter((problem) => problem !== undefined);
+  if (problems.length > 0)
+    throw new UserError(["Install or update these tools:", ...problems].join("\n  "));
+}
+
+const isOlderMinor = (a: string, b: string) => minorOf(a) < minorOf(b);
+
+/** Caches version output by executable path, because an import checks talosctl many times. */
+const versionOutputs = new Map<string, Promise<string>>();
+
+function readVersionOutput(path: string, args: readonly string[]): Promise<string> {
+  const output = versionOutputs.get(path) ?? runProgram(path, args);
+  versionOutputs.set(path, output);
+  return output;
+}
+
+async function findProblem(name: ToolName, declaredVersion?: string): Promise<string | undefined> {
+  const path = findTool(name);
+  if (!path) return notInstalled(name);
+  const tool = versionRequirements[name];
+  if (!tool) return undefined;
+
+  const minimum =
+    declaredVersion && isOlderMinor(tool.minimum, declaredVersion)
+      ? truncateToMinor(declaredVersion)
+      : tool.minimum;
+  try {
+    // A development build may print no version. It is accepted.
+    const [version] = /v\d+\.\d+\.\d+/.exec(await readVersionOutput(path, tool.args)) ?? [];
+    if (!version || !isOlderMinor(version, minimum)) return undefined;
+    return `${name} ${version} is too old. Install ${minimum} or newer: ${installHints[name]}`;
+  } catch (error) {
+    return `${name} does not run (${(error as Error).message}): ${installHints[name]}`;
+  }
+}

@@ -1,0 +1,264 @@
+/** Loads a stack in two stages: `readStack` works offline, and `openStack` adds the secrets. */
+
+import { existsSync } from "node:fs";
+import { basename, resolve } from "node:path";
+import { setImmediate } from "node:timers/promises";
+import pMap from "p-map";
+import { ErrorCollector, type Problem } from "../util/config-error.ts";
+import { isIgnored } from "../util/git.ts";
+import { containsSecret, registerPublicValues } from "../util/redact.ts";
+import { minorOf } from "../util/versions.ts";
+import { fetchCharts } from "./apps/charts.ts";
+import { fillManifests } from "./apps/manifests.ts";
+import { readApps } from "./apps/read.ts";
+import type { Apps } from "./apps/types.ts";
+import { clusterWarnings, parseCluster } from "./cluster.ts";
+import { checkTalosApps } from "./machines/addon-checks.ts";
+import { type Patch, patchWarnings, readPatches } from "./machines/patches.ts";
+import {
+  checkRemovedApis,
+  checkRemovedSettings,
+  versionWarnings,
+} from "./machines/removed-settings.ts";
+import { fillConfig, renderConfigs } from "./machines/render.ts";
+import {
+  extensionWarnings,
+  installerImage,
+  readSchematics,
+  type Schematic,
+} from "./machines/schematic.ts";
+import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
+import type { Cluster, Node } from "./schema.ts";
+import {
+  assertSecretsUnshared,
+  type Bundle,
+  checkValuesFiles,
+  openSecrets,
+  privateValuesOf,
+  readSecretsFile,
+} from "./secrets/bundle.ts";
+import { referencesIn, type SecretsByReference } from "./secrets/references.ts";
+import { plainSecretsIn, schematicSecretWarnings } from "./secrets/warnings.ts";
+
+/** A node's entry, with its schematic and patches loaded. */
+export interface DeclaredNode extends Omit<Node, "schematic"> {
+  schematic: Schematic;
+  installerImage: string;
+  patches: readonly Patch[];
+}
+
+/** A stack's validated settings and files. Secret references are not resolved. */
+export interface Stack extends Omit<Cluster, "nodes" | "apps" | "schematic" | "patches">, Apps {
+  nodes: DeclaredNode[];
+  /** The machine configs without secrets, by hostname. */
+  configs: ReadonlyMap<string, string>;
+  warnings: string[];
+}
+
+/** A stack with its secrets resolved. Never print or store it. */
+export interface OpenedStack extends Stack {
+  bundle: Bundle;
+  /** The machine configs with secrets, by hostname. */
+  secretConfigs: ReadonlyMap<string, string>;
+  /** The secrets in the machine configs, for the output filters of other processes. */
+  secretValues: readonly string[];
+}
+
+const noAppsWarning: Problem = {
+  path: "apps",
+  detail:
+    "is not set, so phoebe installs no CNI. Name a directory of apps, or set [] if the CNI is " +
+    "installed another way",
+};
+
+/**
+ * Reads and validates a stack, and renders its machine configs. It needs no network or secrets.
+ *
+ * @param root - The directory of Pulumi.yaml.
+ * @param values - The stack's settings, without the `phoebe:` prefix.
+ * @throws {UserError} Lists the problems in all of its files.
+ */
+export async function readStack(
+  root: string,
+  stackFile: string,
+  values: Record<string, unknown>,
+): Promise<Stack> {
+  const cluster = parseCluster(values);
+  const { schematics, images, patches, apps, configs, secretsWarnings } = await readReferencedFiles(
+    root,
+    stackFile,
+    cluster,
+    values,
+  );
+
+  const nodes = cluster.nodes.map((node) => ({
+    ...node,
+    schematic: schematics.get(node.hostname) as Schematic,
+    installerImage: images.get(node.hostname) as string,
+    patches: patches.get(node.hostname) ?? [],
+  }));
+  const problems = [
+    ...clusterWarnings(cluster),
+    ...nodeVersionWarnings(cluster),
+    ...(values.apps === undefined ? [noAppsWarning] : []),
+    ...patchWarnings(root, cluster),
+    ...searchPatches(patches, plainSecretsIn),
+    ...schematicSecretWarnings(schematics.values()),
+    ...kernelArgumentWarnings(cluster, configs),
+    ...versionWarnings(cluster.kubernetesVersion),
+    ...secretsWarnings,
+  ];
+  const warnings = problems.map(({ path, detail }) => `${path}: ${detail}`);
+  return { ...cluster, ...apps, nodes, configs, warnings: [...warnings, ...apps.warnings] };
+}
+
+/** Reads and checks every file that the settings name, and reports all problems together. */
+async function readReferencedFiles(
+  root: string,
+  stackFile: string,
+  cluster: Cluster,
+  values: Record<string, unknown>,
+) {
+  const errors = new ErrorCollector();
+  const schematics = errors.collect(() => readSchematics(root, cluster));
+  const images = new Map(
+    cluster.nodes.map((node) => [
+      node.hostname,
+      installerImage({ ...cluster, ...node }, schematics?.get(node.hostname) ?? { id: "" }),
+    ]),
+  );
+  const patches = errors.collect(() => readPatches(root, cluster, images));
+  const apps = errors.collect(() => readApps(root, cluster.apps));
+  const secretsWarnings = errors.collect(() => checkSecretsFile(root, cluster, values)) ?? [];
+  errors.collect(() => assertSecretsUnshared(root, basename(stackFile), cluster.secrets));
+
+  // A check is skipped if its input failed to load.
+  const references = patches && errors.collect(() => searchPatches(patches, referencesIn));
+  const allReferences = [...(references ?? []), ...(apps?.references ?? [])];
+  errors.collect(() => secretsWarnings.push(...checkValuesFiles(root, cluster, allReferences)));
+  const configs = references && (await errors.collectAsync(renderConfigs(cluster, patches)));
+  if (configs)
+    errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
+  if (configs && apps) errors.collect(() => checkTalosApps(configs, patches, apps.releases));
+  if (apps) errors.collect(() => checkRemovedApis(cluster.kubernetesVersion, apps.locations));
+  errors.throwIfAny();
+  if (!schematics || !patches || !apps || !configs)
+    throw new Error("a file failed to load without reporting an error");
+  return { schematics, images, patches, apps, configs, secretsWarnings };
+}
+
+/**
+ * Validates the secrets file, and returns warnings. A missing file is only a warning if the
+ * `secrets` setting is unset, as in a new stack, or if git ignores the file, as in a CI checkout.
+ */
+function checkSecretsFile(
+  root: string,
+  { secrets }: Cluster,
+  values: Record<string, unknown>,
+): Problem[] {
+  if (typeof secrets !== "string") return [];
+  if (!existsSync(resolve(root, secrets)) && (!values.secrets || isIgnored(root, secrets))) {
+    const detail = "is not on this computer. It is needed to preview, change or access the cluster";
+    return [{ path: secrets, detail }];
+  }
+  return readSecretsFile(root, secrets).warnings;
+}
+
+/**
+ * Warns of `machine.install.extraKernelArgs`, which a Talos upgrade loses. In configs generated for
+ * v1.12 or later (`talosContract`), Talos rejects the key itself, so no warning is needed.
+ */
+function kernelArgumentWarnings(
+  { talosContract }: Cluster,
+  configs: ReadonlyMap<string, string>,
+): Problem[] {
+  const affected = [...configs]
+    .filter(([, config]) => /^ {8}extraKernelArgs:/m.test(config))
+    .map(([hostname]) => hostname);
+  if (affected.length === 0 || minorOf(talosContract) >= minorOf("v1.12")) return [];
+  const detail =
+    "is lost when Talos is upgraded. Before that, move it to customization.extraKernelArgs " +
+    "in the schematic, and set machine.install.grubUseUKICmdline to true";
+  return [{ path: `machine.install.extraKernelArgs of ${affected.join(", ")}`, detail }];
+}
+
+/** The options of `openStack`. */
+export interface OpenOptions {
+  /** Whether to fetch the charts and check the extensions. The default is true. */
+  readonly charts?: boolean;
+  /** Called as soon as the secrets are known, so that the cluster can be queried meanwhile. */
+  readonly onSecrets?: (bundle: Bundle) => void;
+}
+
+/**
+ * Resolves the secrets, puts them into the machine configs and manifests, and fetches the charts.
+ *
+ * @throws {UserError} If a secret or a chart is unavailable or invalid.
+ */
+export async function openStack(
+  root: string,
+  stack: Stack,
+  { charts = true, onSecrets }: OpenOptions = {},
+): Promise<OpenedStack> {
+  const patches = new Map(stack.nodes.map((node) => [node.hostname, node.patches]));
+  const inPatches = searchPatches(patches, referencesIn);
+  const names = stack.nodes.flatMap(({ hostname, address }) => [hostname, address]);
+  registerPublicValues([stack.clusterName, new URL(stack.endpoint).hostname, ...names]);
+  const [{ bundle, values }, extensions] = await Promise.all([
+    openSecrets(root, stack.secrets, [...inPatches, ...stack.references], stack.secretValuesFile),
+    charts ? checkExtensions(root, stack) : [],
+    charts ? fetchCharts(root, stack, stack.releases) : undefined,
+  ]);
+  onSecrets?.(bundle);
+
+  const referenced = inPatches.flatMap(({ reference }) => values.get(reference) ?? []);
+  return {
+    ...stack,
+    bundle,
+    secretConfigs: await fillConfigs(stack, bundle, values),
+    secretValues: [...new Set([...privateValuesOf(bundle), ...referenced])].filter(containsSecret),
+    manifests: fillManifests(stack.manifests, values),
+    warnings: [...stack.warnings, ...extensions],
+  };
+}
+
+/** Returns the machine configs with their secrets, by hostname. */
+async function fillConfigs(
+  { nodes, configs, platform }: Stack,
+  bundle: Bundle,
+  values: SecretsByReference,
+) {
+  const fill = async (node: DeclaredNode): Promise<[string, string]> => {
+    // Yield to the event loop, so that pending requests to the cluster do not time out.
+    await setImmediate();
+    const rendered = configs.get(node.hostname) ?? "";
+    return [node.hostname, await fillConfig({ platform, ...node }, rendered, bundle, values)];
+  };
+  return new Map(await pMap(nodes, fill, { concurrency: 2 }));
+}
+
+/** Warns of system extensions that Image Factory does not list for a node's Talos version. */
+async function checkExtensions(root: string, stack: Stack): Promise<string[]> {
+  const warnings = declaredTalosVersions(stack).map((talosVersion) => {
+    const nodes = stack.nodes.filter((node) => talosVersionOf(stack, node) === talosVersion);
+    const schematics = new Map(nodes.map(({ schematic }) => [schematic.id, schematic]));
+    return extensionWarnings(root, { ...stack, talosVersion }, schematics.values());
+  });
+  return (await Promise.all(warnings)).flat();
+}
+
+/** Runs a search once per patch file, however many nodes use the file. */
+function searchPatches<T>(
+  patches: ReadonlyMap<string, readonly Patch[]>,
+  find: (file: string, text: string) => T[],
+): T[] {
+  // Skip the patch that phoebe generates from the stack file: it holds no secrets.
+  const isGenerated = (patch: Patch) => patch.forms !== undefined;
+  const files = new Map(
+    [...patches.values()]
+      .flat()
+      .filter((patch) => !isGenerated(patch))
+      .map(({ file, text }) => [file, text]),
+  );
+  return [...files].flatMap(([file, text]) => find(file, text));
+}

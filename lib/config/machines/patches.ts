@@ -1,0 +1,298 @@
+/**
+ * Reads the user's Talos patches, and derives each node's base patch from the stack file. A
+ * setting's "form" is how it is written: as a legacy v1alpha1 key, or as its own document. A
+ * "layer" is a folder of patches, such as `global`.
+ */
+import { dirname, join } from "node:path";
+import {
+  defaultForm,
+  deletion,
+  documentWith,
+  type Form,
+  type Forms,
+  formsOf,
+  mergeDocuments,
+  type SettingName,
+  settingUsagesIn,
+  valueInDocument,
+} from "../../machine-config/forms.ts";
+import { ConfigError, didYouMean, ErrorCollector, type Problem } from "../../util/config-error.ts";
+import { UserError } from "../../util/errors.ts";
+import { exists, isFolder, listFolder, readText } from "../../util/reader.ts";
+import { parseDocuments } from "../../util/yaml.ts";
+import type { Cluster, Node } from "../schema.ts";
+import { withoutSopsMetadata } from "../secrets/references.ts";
+import { type FileUsage, findFormProblems, findIdentityProblems } from "./patch-checks.ts";
+
+/** A strategic merge patch. */
+export interface Patch {
+  /** Where it comes from, for messages. */
+  readonly file: string;
+  readonly text: string;
+  /** Only on a base patch: whether the user writes each setting as a legacy key or a document. */
+  readonly forms?: Forms;
+}
+
+/** A patch file, parsed once for all the nodes that use it. */
+export interface ParsedPatch extends Patch {
+  readonly documents: readonly unknown[];
+  readonly usages: readonly FileUsage[];
+}
+
+/** The key of the taint that keeps ordinary pods off control plane nodes. */
+export const controlPlaneTaint = "node-role.kubernetes.io/control-plane";
+
+/** Returns the folders of a node's patches, in merge order. */
+export const patchFoldersOf = ({ role, hostname }: Pick<Node, "role" | "hostname">) => [
+  "global",
+  role === "controlplane" ? "controller" : "worker",
+  `nodes/${hostname}`,
+];
+
+/**
+ * Reads each node's patches, by hostname and in merge order. The first is its base patch.
+ *
+ * @throws {UserError} Lists every misplaced, malformed or conflicting patch.
+ */
+export function readPatches(
+  root: string,
+  cluster: Cluster,
+  installerImages: ReadonlyMap<string, string>,
+): Map<string, Patch[]> {
+  const { patches: folder = "" } = cluster;
+  const errors = new ErrorCollector();
+  const read = (file: string) =>
+    parsePatch({ file, text: withoutSopsMetadata(readText(root, file)) });
+  const parsed = listPatchFiles(root, cluster)
+    .flatMap((file) => errors.collect(() => read(join(folder, file))) ?? [])
+    // talosctl refuses a patch in which everything is commented out.
+    .filter(({ documents }) => documents.some((content) => Object.keys(content ?? {}).length > 0));
+  const byFolder = Map.groupBy(parsed, ({ file }) => dirname(file));
+
+  const patches = cluster.nodes.map((node): [string, Patch[]] => {
+    const layered = patchFoldersOf(node).flatMap(
+      (layer) => byFolder.get(join(folder, layer)) ?? [],
+    );
+    const image = installerImages.get(node.hostname) ?? "";
+    return [
+      node.hostname,
+      errors.collect(() => withBasePatch(cluster, node, image, layered)) ?? [],
+    ];
+  });
+  errors.throwIfAny();
+  return new Map(patches);
+}
+
+/** Lists the patches that apply to a declared node, relative to the patches folder. */
+function listPatchFiles(root: string, { patches: folder, nodes }: Cluster): string[] {
+  if (folder === undefined) return [];
+  if (!exists(join(root, folder))) {
+    throw new ConfigError("configuration", [
+      { path: "patches", value: folder, detail: "there is no such folder" },
+    ]);
+  }
+  const files = listTree(root, folder)
+    .filter((file) => /\.(ya?ml|json)$/.test(file))
+    .sort();
+  const layers = [...new Set([...nodes.flatMap(patchFoldersOf), "worker"])];
+
+  const problems = files.flatMap((file): Problem[] => {
+    const [path, layer] = [join(folder, file), dirname(file)];
+    if (file.endsWith(".json")) return [{ path, detail: "a patch must be a YAML file" }];
+    // Allow folders of undeclared nodes: an entry may be commented out during a repair.
+    if (layers.includes(layer) || /^nodes\/[^/]+$/.test(layer)) return [];
+    const hint = didYouMean(layer, layers, `; use one of ${layers.join(", ")}`);
+    return [{ path, detail: `no node takes patches from this folder${hint}` }];
+  });
+  if (problems.length > 0) throw new ConfigError("patches", problems);
+  return files.filter((file) => layers.includes(dirname(file)));
+}
+
+/** Lists everything below a folder, by relative path. */
+function listTree(root: string, folder: string, depth = 1): string[] {
+  return listFolder(root, folder).flatMap((entry) => {
+    const path = join(folder, entry.name);
+    // A layer may be a link to another. Deeper links are not followed, so a cycle of links ends.
+    const descends =
+      entry.isSymbolicLink() && depth <= 2 ? isFolder(root, path) : entry.isDirectory();
+    const below = descends ? listTree(root, path, depth + 1) : [];
+    return [entry.name, ...below.map((name) => join(entry.name, name))];
+  });
+}
+
+/**
+ * Parses a patch, and lists the settings that it writes as a legacy key or as a document.
+ *
+ * @throws {ConfigError} The patch is not valid YAML.
+ */
+export function parsePatch({ file, text }: Patch): ParsedPatch {
+  const documents = parseDocuments(file, text).map(({ content }) => content);
+  return {
+    file,
+    text,
+    documents,
+    usages: settingUsagesIn(documents).map((usage) => ({ ...usage, file })),
+  };
+}
+
+/** Warns of patch folders for nodes that are not declared. */
+export function patchWarnings(root: string, { patches, nodes }: Cluster): Problem[] {
+  if (patches === undefined) return [];
+  const folder = join(patches, "nodes");
+  if (!exists(join(root, folder))) return [];
+  const hostnames = nodes.map(({ hostname }) => hostname);
+  return listFolder(root, folder)
+    .map(({ name }) => name)
+    .filter((name) => !hostnames.includes(name))
+    .map((name) => ({
+      path: join(folder, name),
+      detail: `no node is called ${name}${didYouMean(name, hostnames)}`,
+    }));
+}
+
+/**
+ * Prepends a node's base patch. It writes each setting in the same form as the user's patches: as
+ * a legacy v1alpha1 key, or as a separate document.
+ *
+ * @throws {UserError} The patches conflict with each other or with the stack file.
+ */
+export function withBasePatch(
+  cluster: Cluster,
+  node: Node,
+  installerImage: string,
+  patches: readonly ParsedPatch[],
+): Patch[] {
+  const usages = [...installDiskUsages(node), ...patches.flatMap((patch) => patch.usages)];
+  const { talosVersion } = { ...cluster, ...node };
+  const problems = [
+    ...findIdentityProblems(node, patches),
+    ...findFormProblems(usages, talosVersion),
+  ];
+  if (problems.length > 0) throw new UserError([...new Set(problems)].join("\n"));
+  return [
+    basePatch(cluster, node, installerImage, formsOf(usages)),
+    ...patches,
+    ...keepInstallDisk(node, patches),
+  ];
+}
+
+/**
+ * Returns a final patch that sets the install disk again, if one is needed. Talos erases the disk
+ * selector when it merges an UnattendedInstallConfig that has none.
+ */
+function keepInstallDisk(
+  { hostname, installDisk }: Node,
+  patches: readonly ParsedPatch[],
+): Patch[] {
+  const kind = "UnattendedInstallConfig";
+  const usages = patches.flatMap((patch) => patch.usages).filter(({ path }) => path === kind);
+  if (usages.at(-1)?.isDeletion ?? true) return [];
+
+  const path = `${kind}.provisioning.diskSelector.match`;
+  const patched = usages.map(({ value }) => valueInDocument(value, path)).findLast(Boolean);
+  const text = patchText([documentWith(path, patched ?? diskExpression(installDisk))]);
+  return [{ file: `the installDisk of ${hostname}`, text }];
+}
+
+/**
+ * Returns the form of the install section that a node's `installDisk` requires: `machine.install`
+ * for a selector, and UnattendedInstallConfig for a CEL expression. A device path works in both.
+ */
+function installDiskUsages({ hostname, installDisk }: Node): FileUsage[] {
+  if (isDevice(installDisk)) return [];
+  const path = typeof installDisk === "string" ? "UnattendedInstallConfig" : "machine.install";
+  const file = `the installDisk of ${hostname}`;
+  return settingUsagesIn([documentWith(path, {})]).map((usage) => ({ ...usage, file }));
+}
+
+const isDevice = (disk: unknown) => typeof disk === "string" && disk.startsWith("/dev/");
+
+/** Returns the patch that holds what the stack file declares about a node. */
+export function basePatch(
+  cluster: Cluster,
+  node: Node,
+  installerImage: string,
+  forms: Forms,
+): Patch {
+  const values = Object.entries(baseValues(cluster, node, installerImage)).flatMap(
+    ([key, byForm]) => {
+      const name = key as SettingName;
+      return Object.entries(byForm[forms[name] ?? defaultForm(name, cluster.talosContract)]);
+    },
+  );
+  const text = patchText(values.map(([path, value]) => documentWith(path, value)));
+  return { file: `${node.hostname}'s entry in the stack file`, text, forms };
+}
+
+/** Encodes generated patch documents. JSON is valid YAML, and much faster to write. */
+export const patchText = (documents: readonly object[]) =>
+  mergeDocuments(documents)
+    .map((document) => `${JSON.stringify(document)}\n`)
+    .join("---\n");
+
+/** Values by setting, form and dotted path. */
+type BaseValues = Partial<Record<SettingName, Record<Form, object>>>;
+
+/**
+ * Returns the values of a node's base patch, both as legacy keys and as documents. Talos's Flannel,
+ * kube-proxy and CoreDNS are off, because Helm releases replace them.
+ */
+function baseValues(
+  cluster: Cluster,
+  { role, hostname, installDisk }: Node,
+  image: string,
+): BaseValues {
+  // With a selector, delete the default disk that talosctl generates.
+  const disk =
+    typeof installDisk === "string"
+      ? { disk: installDisk }
+      : { disk: deletion, diskSelector: installDisk };
+  const provisioning = { diskSelector: { match: diskExpression(installDisk) } };
+  const common: BaseValues = {
+    hostname: {
+      legacy: { "machine.network.hostname": hostname },
+      document: { HostnameConfig: { auto: "off", hostname } },
+    },
+    install: {
+      legacy: { "machine.install": { image, ...disk } },
+      document: { UnattendedInstallConfig: { installer: { image }, provisioning } },
+    },
+    network: {
+      legacy: { "cluster.network.cni.name": "none" },
+      document: { KubeFlannelCNIConfig: deletion },
+    },
+  };
+  if (role === "worker") return common;
+  return {
+    ...common,
+    ...disabledAddons,
+    ...(cluster.allowSchedulingOnControlPlanes && schedulable),
+  };
+}
+
+const disabledAddons: BaseValues = {
+  proxy: {
+    legacy: { "cluster.proxy.disabled": true },
+    document: { "KubeProxyConfig.enabled": false },
+  },
+  coreDns: {
+    legacy: { "cluster.coreDNS.disabled": true },
+    document: { "KubeCoreDNSConfig.enabled": false },
+  },
+};
+
+const schedulable: BaseValues = {
+  node: {
+    legacy: { "cluster.allowSchedulingOnControlPlanes": true },
+    document: { "KubeNodeConfig.taints": { [controlPlaneTaint]: deletion } },
+  },
+};
+
+/** Turns a device path into the CEL expression that selects it. */
+export function diskExpression(disk: Node["installDisk"]): Node["installDisk"] {
+  if (!isDevice(disk)) return disk;
+  const path = JSON.stringify(disk);
+  return String(disk).startsWith("/dev/disk/")
+    ? `${path} in disk.symlinks`
+    : `disk.dev_path == ${path}`;
+}

@@ -1,0 +1,137 @@
+/** Finds feature gates, flags and APIs that the declared Kubernetes version has removed. */
+
+import { documentsIn, settingAt } from "../../machine-config/parse.ts";
+import { ConfigError, type Problem } from "../../util/config-error.ts";
+import { minorOf } from "../../util/versions.ts";
+import type { KubernetesObject } from "../apps/types.ts";
+import type { Patch } from "./patches.ts";
+import table from "./removed.json" with { type: "json" };
+
+/**
+ * What each Kubernetes minor version removed. `npm run generate:removed` updates the table.
+ * A key is a feature gate value (`SidecarContainers=true`), a flag (`kubelet --containerd`) or an
+ * API (`networking.k8s.io/v1beta1 ServiceCIDR`). Its value is the replacing apiVersion, if any.
+ */
+const removedByMinor: Record<string, Record<string, string | null>> = table;
+
+/** Returns the minor version, up to `kubernetesVersion`, that removed a gate, flag or API. */
+const removedIn = (name: string, kubernetesVersion: string) =>
+  Object.keys(removedByMinor).find(
+    (minor) =>
+      name in (removedByMinor[minor] ?? {}) && minorOf(minor) <= minorOf(kubernetesVersion),
+  );
+
+/** Returns the APIs that an upgrade removes, keyed by `<apiVersion> <kind>`. */
+export function removedKinds(
+  from: string,
+  to: string,
+): Map<string, { minor: string; successor: string | null }> {
+  const crossed = Object.entries(removedByMinor).filter(
+    ([minor]) => minorOf(minor) > minorOf(from) && minorOf(minor) <= minorOf(to),
+  );
+  return new Map(
+    crossed.flatMap(([minor, names]) =>
+      Object.entries(names)
+        .filter(([name]) => / [A-Z]/.test(name))
+        .map(([name, successor]) => [name, { minor, successor }] as const),
+    ),
+  );
+}
+
+/** Returns the bare name of a flag or feature gate, as it appears in a patch. */
+const bareNameOf = (setting: string) => setting.replace(/^.* --|=.*$/g, "");
+const removedKeys = [
+  ...new Set(Object.values(removedByMinor).flatMap((names) => Object.keys(names).map(bareNameOf))),
+];
+
+/** The machine config paths that hold flags or feature gates, and the component of each. */
+const componentsByPath = {
+  "cluster.apiServer.extraArgs": "kube-apiserver",
+  "cluster.controllerManager.extraArgs": "kube-controller-manager",
+  "cluster.scheduler.extraArgs": "kube-scheduler",
+  "machine.kubelet.extraArgs": "kubelet",
+  "machine.kubelet.extraConfig.featureGates": "kubelet",
+  "KubeAPIServerConfig.extraArgs": "kube-apiserver",
+  "KubeControllerManagerConfig.extraArgs": "kube-controller-manager",
+  "KubeSchedulerConfig.extraArgs": "kube-scheduler",
+  "KubeletConfig.extraArgs": "kubelet",
+  "KubeletConfig.config.featureGates": "kubelet",
+};
+
+/**
+ * Checks machine configs for removed flags and feature gates. Both maps are keyed by hostname.
+ *
+ * @throws {ConfigError} Names each setting and the patch that contains it.
+ */
+export function checkRemovedSettings(
+  kubernetesVersion: string,
+  configs: ReadonlyMap<string, string>,
+  patches: ReadonlyMap<string, readonly Patch[]>,
+): void {
+  const problems = new Map<string, Problem>();
+  for (const [hostname, config] of configs) {
+    // Parsing is slow, and most configs mention no removed setting.
+    if (!removedKeys.some((key) => config.includes(key))) continue;
+    for (const { path, component, name } of settingsIn(config)) {
+      const minor = removedIn(name, kubernetesVersion);
+      if (!minor) continue;
+      const file =
+        findPatch(bareNameOf(name), patches.get(hostname)) ?? `the machine config of ${hostname}`;
+      const detail =
+        `Kubernetes ${minor} no longer accepts ${name}: ` +
+        `remove it, or ${component} does not start`;
+      problems.set(`${file} ${path} ${name}`, { path: `${file}: ${path}`, detail });
+    }
+  }
+  if (problems.size > 0)
+    throw new ConfigError(`Kubernetes ${kubernetesVersion}`, [...problems.values()]);
+}
+
+/** Returns the file of the last patch that sets a key outside a comment. */
+function findPatch(key: string, patches: readonly Patch[] = []): string | undefined {
+  const assignment = new RegExp(`^[^#\\n]*\\b${key}["']?\\s*[:=]`, "m");
+  return patches.findLast(({ text }) => assignment.test(text))?.file;
+}
+
+/** Lists a machine config's flags and feature gates. `name` has the format of the table's keys. */
+function settingsIn(config: string): { path: string; component: string; name: string }[] {
+  const documents = documentsIn(config);
+  return Object.entries(componentsByPath).flatMap(([path, component]) =>
+    Object.entries(settingAt(documents, [path]) ?? {}).flatMap(([key, value]) => {
+      if (path.endsWith("featureGates")) return [{ path, component, name: `${key}=${value}` }];
+      const gates = key === "feature-gates" ? String(value).split(",") : [];
+      const names = [`${component} --${key}`, ...gates];
+      return names.map((name) => ({ path: `${path}.${key}`, component, name }));
+    }),
+  );
+}
+
+/**
+ * Checks manifests for removed APIs.
+ *
+ * @param locations - The file and line of each object.
+ * @throws {ConfigError} Names each object and the apiVersion to use instead.
+ */
+export function checkRemovedApis(
+  kubernetesVersion: string,
+  locations: ReadonlyMap<KubernetesObject, string>,
+): void {
+  const problems = [...locations].flatMap(([{ apiVersion, kind }, path]): Problem[] => {
+    const minor = removedIn(`${apiVersion} ${kind}`, kubernetesVersion);
+    if (!minor) return [];
+    const successor = removedByMinor[minor]?.[`${apiVersion} ${kind}`];
+    const detail = successor ? `use ${successor}` : "it has no replacement, so remove the object";
+    return [{ path, detail: `Kubernetes ${minor} removed ${kind} of ${apiVersion}: ${detail}` }];
+  });
+  if (problems.length > 0) throw new ConfigError(`Kubernetes ${kubernetesVersion}`, problems);
+}
+
+/** Warns if a Kubernetes version is too new for these checks. */
+export function versionWarnings(kubernetesVersion: string): Problem[] {
+  const newest = Object.keys(removedByMinor).at(-1) ?? "";
+  if (minorOf(kubernetesVersion) <= minorOf(newest)) return [];
+  const detail =
+    `is newer than ${newest}, so check its release notes for removed feature gates, flags ` +
+    "and APIs";
+  return [{ path: "kubernetesVersion", detail }];
+}

@@ -1,0 +1,283 @@
+/**
+ * Renders machine configs. talosctl runs with throwaway secrets, which are then replaced by
+ * placeholders, so a rendered config can be shown and cached. `fillConfig` adds the real secrets.
+ */
+import { existsSync, statSync } from "node:fs";
+import { join } from "node:path";
+import pMap from "p-map";
+import { findTool } from "../../clients/tools.ts";
+import {
+  contractWithForm,
+  defaultForm,
+  deletion,
+  documentWith,
+  type Form,
+  type Forms,
+  generatedPaths,
+  settingsInNonDefaultForm,
+} from "../../machine-config/forms.ts";
+import {
+  type Documents,
+  endpointIn,
+  rawDocumentsIn,
+  settingAt,
+} from "../../machine-config/parse.ts";
+import { ErrorCollector } from "../../util/config-error.ts";
+import { UserError } from "../../util/errors.ts";
+import { writeAtomically } from "../../util/files.ts";
+import { packageScript, projectRoot } from "../../util/paths.ts";
+import { readExternalFile } from "../../util/reader.ts";
+import { sha256 } from "../../util/strings.ts";
+import { minorOf } from "../../util/versions.ts";
+import { replaceScalars } from "../../util/yaml.ts";
+import { checkTools } from "../check-tools.ts";
+import type { Cluster, Node } from "../schema.ts";
+import { type Bundle, bundleValues } from "../secrets/bundle.ts";
+import {
+  assertSecretsInPlace,
+  isPlaceholder,
+  kubernetesVersionPlaceholder,
+  placeholdersBySecret,
+  replaceValues,
+  secretsByPlaceholder,
+} from "../secrets/placeholders.ts";
+import { isReference, type SecretsByReference } from "../secrets/references.ts";
+import {
+  extractSecrets,
+  type GenerateOptions,
+  generateConfig,
+  generateSecrets,
+  validateConfig,
+} from "./generate.ts";
+import { type Patch, patchText } from "./patches.ts";
+
+interface RenderOptions extends GenerateOptions {
+  readonly talosVersion: string;
+  /** The platform to validate the config for. Without one it is not validated. */
+  readonly validateFor?: string;
+}
+
+/**
+ * Renders every node's machine config without secrets, by hostname.
+ *
+ * @throws {UserError} Names each patch that Talos refuses.
+ */
+export async function renderConfigs(
+  cluster: Cluster,
+  patches: ReadonlyMap<string, readonly Patch[]>,
+  { validate = true } = {},
+): Promise<Map<string, string>> {
+  const renderNode = async (node: Node) => {
+    const options = { ...cluster, ...node };
+    const nodePatches = patches.get(node.hostname) ?? [];
+    const [stackFilePatch] = nodePatches;
+    const defaultsPatches = await convertDefaults(options, stackFilePatch?.forms ?? {});
+    const validateFor = validate ? options.platform : undefined;
+    return renderCached({ ...options, validateFor }, [...defaultsPatches, ...nodePatches]);
+  };
+
+  const errors = new ErrorCollector();
+  const configs = await pMap(
+    cluster.nodes,
+    async (node) => [node.hostname, (await errors.collectAsync(renderNode(node))) ?? ""] as const,
+    { concurrency: 4 },
+  );
+  errors.throwIfAny();
+  return new Map(configs);
+}
+
+/** Returns what talosctl generates without any patch. */
+export const renderDefaults = async (options: RenderOptions): Promise<Documents> =>
+  rawDocumentsIn(await renderCached(options, []));
+
+/**
+ * Returns a patch that rewrites Talos's defaults in the "form" in which the user's patches have
+ * each setting: as a legacy v1alpha1 key, or as its own document. Talos refuses a setting that is
+ * in both. The default form depends on `talosContract`, the version that configs are generated for.
+ */
+async function convertDefaults(options: RenderOptions, forms: Forms): Promise<Patch[]> {
+  const documents: object[] = [];
+  const defaults: Partial<Record<Form, Documents>> = {};
+  for (const name of settingsInNonDefaultForm(forms, options.talosContract, options.role)) {
+    const [from, to] = [defaultForm(name, options.talosContract), forms[name] as Form];
+    documents.push(...generatedPaths(name, from).map((path) => documentWith(path, deletion)));
+    // A cluster that names its own discovery service must not also register with the public one.
+    if (name === "discovery" && to === "document") continue;
+
+    defaults[to] ??= await renderDefaults({ ...options, talosContract: contractWithForm[to] });
+    for (const path of generatedPaths(name, to)) {
+      const value = settingAt(defaults[to], [path]);
+      if (value !== undefined) documents.push(documentWith(path, value));
+    }
+  }
+  return documents.length > 0 ? [{ file: "Talos's defaults", text: patchText(documents) }] : [];
+}
+
+function once<T>(compute: () => T): () => T {
+  let result: T | undefined;
+  return () => (result ??= compute());
+}
+
+const digestOf = (value: unknown, encoding: "hex" | "base64" = "hex") =>
+  sha256(JSON.stringify(value), encoding);
+
+/** A part of every cache key, which changes whenever talosctl or the rendering code changes. */
+const rendererDigest = once(() => {
+  const talosctl = findTool("talosctl");
+  const sources = ["machines/render", "machines/generate", "secrets/placeholders"].map((name) =>
+    readExternalFile(packageScript(`lib/config/${name}.ts`)).toString(),
+  );
+  return digestOf([talosctl && statSync(talosctl).mtimeMs, sources]);
+});
+
+/** Renders a config through a disk cache, because most nodes do not change between previews. */
+async function renderCached(options: RenderOptions, patches: readonly Patch[]): Promise<string> {
+  const { clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor } = options;
+  const inputs = [clusterName, endpoint, talosContract, kubernetesVersion, role, validateFor];
+  const key = digestOf([rendererDigest(), inputs, patches.map(({ text }) => text)]);
+  const file = join(projectRoot, "node_modules/.cache/configs", key);
+  if (existsSync(file)) return readExternalFile(file).toString();
+
+  await Promise.all([checkTools(["talosctl"], options.talosVersion), throwawaySecrets()]);
+  const config = await render(options, patches).catch(async (error) => {
+    if (!(error instanceof UserError) || patches.length === 0) throw error;
+    throw new UserError(`${await findFailingPatch(options, patches)}: ${error.message}`);
+  });
+  // It has the decrypted values of `secure:` settings.
+  writeAtomically(file, config, 0o600);
+  return config;
+}
+
+/**
+ * Returns the file of the patch that talosctl refuses, which its error does not name. Patches are
+ * dropped from the end until the error changes, because an earlier patch may be valid only together
+ * with a later one.
+ */
+async function findFailingPatch(options: RenderOptions, patches: readonly Patch[]) {
+  const errorWith = (count: number) =>
+    render(options, patches.slice(0, count)).then(
+      () => undefined,
+      ({ message }: Error) => message,
+    );
+  let count = patches.length;
+  const error = await errorWith(count);
+  while (count > 1 && (await errorWith(count - 1)) === error) count--;
+  return patches[count - 1]?.file;
+}
+
+// The secrets for later Talos versions include an RSA key, which takes about a second to generate.
+const throwawaySecrets = once(() => generateSecrets("v1.6"));
+
+/** Replaces the secretbox key with an AES-CBC key, as in clusters created before Talos 1.3. */
+function withAescbcKey(bundle: Bundle): Bundle {
+  const aescbcencryptionsecret = digestOf(bundle.cluster.secret, "base64");
+  const { bootstraptoken } = bundle.secrets;
+  return { ...bundle, secrets: { bootstraptoken, aescbcencryptionsecret } };
+}
+
+async function render(options: RenderOptions, patches: readonly Patch[]): Promise<string> {
+  const throwaway = await throwawaySecrets();
+  const aescbc = withAescbcKey(throwaway);
+  // talosctl gets either the secretbox or the AES-CBC key, but patches may refer to both.
+  const bundle = { ...throwaway, secrets: { ...throwaway.secrets, ...aescbc.secrets } };
+  const secrets = secretsByPlaceholder(bundle);
+  const references = new Map<string, string>();
+  const substitute = ({ value }: { value: string }) => {
+    if (!isReference(value)) return secrets.get(value);
+    // Use a dummy value for a 1Password or SOPS reference. Talos accepts base64 almost anywhere.
+    const dummyValue = digestOf(value, "base64");
+    references.set(dummyValue, value);
+    return dummyValue;
+  };
+  const texts = patches
+    .map(({ text }) => text.replaceAll(kubernetesVersionPlaceholder, options.kubernetesVersion))
+    .map((text) => (/op:\/\/|ENC\[|<\w+\./.test(text) ? replaceScalars(text, substitute) : text));
+
+  const usesAescbc = minorOf(options.talosContract) < minorOf("v1.3");
+  const config = await generateConfig(options, usesAescbc ? aescbc : throwaway, texts);
+  // A config with references is validated once their values are known.
+  if (options.validateFor && references.size === 0)
+    await validateConfig(config, options.validateFor);
+
+  const placeholders = new Map([...placeholdersBySecret(bundle), ...references]);
+  const rendered = replaceValues(config, (value) => placeholders.get(value));
+  assertReplaced(rendered, placeholders);
+  assertSecretsInPlace(rendered);
+  return rendered;
+}
+
+/** Checks that no throwaway value remains: it would reach the node instead of the real secret. */
+function assertReplaced(rendered: string, placeholders: ReadonlyMap<string, string>): void {
+  for (const [value, placeholder] of placeholders) {
+    // PEM is indented in the config, so only single lines of it can be found.
+    const lines = value.split("\n").filter((line) => !line.startsWith("-----"));
+    if (lines.every((line) => rendered.includes(line)))
+      throw new UserError(
+        `${placeholder} must be a whole value, and cannot be a key or a part of a longer text`,
+      );
+  }
+}
+
+/**
+ * Replaces a rendered config's placeholders and references with the real secrets.
+ *
+ * @throws {UserError} A secret is missing or unused, or Talos refuses a reference's value.
+ */
+export async function fillConfig(
+  { hostname, role, platform = "metal" }: Pick<Node, "hostname" | "role" | "platform">,
+  rendered: string,
+  bundle: Bundle,
+  values: SecretsByReference,
+): Promise<string> {
+  const secrets = secretsByPlaceholder(bundle);
+  const used = new Set<string>();
+  const config = replaceValues(rendered, (value) => {
+    if (!isPlaceholder(value) && !isReference(value)) return undefined;
+    const secret = secrets.get(value) ?? values.get(value);
+    if (secret === undefined)
+      throw new UserError(`${hostname}: the secrets have no value for ${value}`);
+    used.add(value.replace(", PEM", ""));
+    return secret;
+  });
+
+  const unused = bundleValues(bundle).find(([key]) => !used.has(`<${key}>`));
+  if (role === "controlplane" && unused) {
+    throw new UserError(
+      `${hostname}: its machine config does not use ${unused[0]} of the cluster's secrets. ` +
+        "Check that talosContract is the version that created the cluster.",
+    );
+  }
+  if ([...used].some(isReference)) {
+    await validateConfig(config, platform).catch(({ message }: Error) => {
+      throw new UserError(`${hostname}: ${message}`);
+    });
+  }
+  return config;
+}
+
+/**
+ * Renders a minimal config that Talos 1.12 and 1.13 accept, so that such a machine can be upgraded
+ * before it gets its real config. It has the hostname and the Talos API's CA, and uses DHCP.
+ */
+export async function renderForOlderTalos(
+  { hostname, role }: Pick<Node, "hostname" | "role">,
+  machineConfig: string,
+): Promise<string> {
+  const talosContract = "v1.12";
+  const [real, throwaway] = await Promise.all([
+    extractSecrets(machineConfig) as Promise<Bundle>,
+    throwawaySecrets(),
+  ]);
+  // talosctl needs the CAs' keys, which a worker's config lacks.
+  const secrets =
+    role === "controlplane"
+      ? real
+      : { ...real, secrets: { ...throwaway.secrets, ...real.secrets }, certs: throwaway.certs };
+  const endpoint = endpointIn(machineConfig) ?? "";
+  const config = await generateConfig(
+    { clusterName: hostname, endpoint, talosContract, kubernetesVersion: "v1.35.0", role },
+    secrets,
+    [patchText([documentWith("HostnameConfig", { auto: "off", hostname })])],
+  );
+  return config.replaceAll(throwaway.certs.os.crt, real.certs.os.crt);
+}

@@ -1,0 +1,230 @@
+/** Reads Image Factory schematics, and computes their IDs and image names offline. */
+import { join } from "node:path";
+import { Document, parse, visit } from "yaml";
+import { z } from "zod";
+import { httpFetch } from "../../clients/net/http.ts";
+import { ConfigError, didYouMean, ErrorCollector, parseWith } from "../../util/config-error.ts";
+import { writeAtomically } from "../../util/files.ts";
+import { exists, readExternalFile, readOptionalText } from "../../util/reader.ts";
+import { sha256 } from "../../util/strings.ts";
+import { isMapping, parseYaml, scalarsIn } from "../../util/yaml.ts";
+import type { Cluster } from "../schema.ts";
+import { isEncrypted, locationOf } from "../secrets/references.ts";
+
+/** @see https://github.com/siderolabs/image-factory/blob/main/pkg/schematic/schematic.go */
+const schematicSchema = z.strictObject({
+  overlay: z
+    .strictObject({
+      image: z.string().min(1),
+      name: z.string().min(1),
+      options: z.record(z.string(), z.unknown()).nullish(),
+    })
+    .nullish(),
+  customization: z
+    .strictObject({
+      embeddedMachineConfiguration: z.string().nullish(),
+      extraKernelArgs: z
+        .array(z.string({ error: "expected a string; quote values that look like numbers" }).min(1))
+        .nullish(),
+      meta: z.array(z.strictObject({ key: z.int().min(0).max(255), value: z.string() })).nullish(),
+      systemExtensions: z
+        .strictObject({ officialExtensions: z.array(z.string()).nullish() })
+        .nullish(),
+      bootloader: z.enum(["auto", "dual-boot", "grub", "sd-boot"]).nullish(),
+      secureboot: z
+        .strictObject({
+          enrollKeys: z.enum(["off", "manual", "if-safe", "force"]).nullish(),
+          includeWellKnownCertificates: z.boolean().nullish(),
+        })
+        .nullish(),
+      diskImage: z.strictObject({ sectorSize: z.literal([512, 4096]).nullish() }).nullish(),
+    })
+    .nullish(),
+});
+
+/** The customizations of a Talos image. */
+export interface Schematic {
+  /** Image Factory's ID: the SHA-256 digest of `text`. */
+  readonly id: string;
+  /** The YAML in Image Factory's canonical encoding. */
+  readonly text: string;
+  readonly file: string;
+  readonly extensions: readonly string[];
+}
+
+/** Reads the schematic of each node, by hostname. */
+export function readSchematics(
+  root: string,
+  { nodes, schematic }: Cluster,
+): Map<string, Schematic> {
+  const errors = new ErrorCollector();
+  const files = [...new Set(nodes.map((node) => node.schematic ?? schematic))];
+  const byFile = new Map(
+    files.map((file) => [file, errors.collect(() => readSchematic(root, file))]),
+  );
+  errors.throwIfAny();
+  return new Map(
+    nodes.map((node) => [node.hostname, byFile.get(node.schematic ?? schematic) as Schematic]),
+  );
+}
+
+function readSchematic(root: string, file: string | undefined): Schematic {
+  if (file === undefined) return parseSchematic("default", "");
+  const text = readOptionalText(root, file);
+  if (text !== undefined) {
+    const schematic = parseSchematic(file, text);
+    assertNoReferences(file, text);
+    return schematic;
+  }
+  const detail = "there is no such file";
+  throw new ConfigError("configuration", [{ path: "schematic", value: file, detail }]);
+}
+
+function assertNoReferences(file: string, text: string): void {
+  const detail =
+    "secrets are not filled in here, because Image Factory publishes schematics. " +
+    "Move the setting to a patch";
+  const problems = scalarsIn(text)
+    .filter(({ value }) => value.includes("op://") || isEncrypted(value))
+    .map((scalar) => ({ path: locationOf(file, scalar), detail }));
+  if (problems.length > 0) throw new ConfigError(file, problems);
+}
+
+/** Reads a schematic, and computes its ID as Image Factory does. */
+export function parseSchematic(file: string, text: string): Schematic {
+  const { overlay, customization } = parseWith(schematicSchema, parseYaml(file, text) ?? {}, file);
+  const { extraKernelArgs, meta, systemExtensions, bootloader, secureboot, diskImage } =
+    customization ?? {};
+  // Image Factory encodes keys in this order, and omits empty and default values.
+  const canonical = withoutEmpty({
+    overlay: overlay && {
+      image: overlay.image,
+      name: overlay.name,
+      options: sortKeys(overlay.options),
+    },
+    customization: {
+      embeddedMachineConfiguration: customization?.embeddedMachineConfiguration || undefined,
+      extraKernelArgs,
+      meta: meta?.map(({ key, value }) => ({ key, value })),
+      systemExtensions,
+      bootloader: bootloader === "auto" ? undefined : bootloader,
+      secureboot: secureboot && {
+        enrollKeys: secureboot.enrollKeys,
+        includeWellKnownCertificates: secureboot.includeWellKnownCertificates || undefined,
+      },
+      diskImage,
+    },
+  });
+  const encoded = encodeLikeGo({ ...canonical, customization: canonical.customization ?? {} });
+  return {
+    id: sha256(encoded),
+    text: encoded,
+    file,
+    extensions: systemExtensions?.officialExtensions ?? [],
+  };
+}
+
+type FactorySettings = Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "cacheDir">;
+
+/** Warns of unknown extensions, which Image Factory reports only when an image is pulled. */
+export async function extensionWarnings(
+  root: string,
+  settings: FactorySettings,
+  schematics: Iterable<Schematic>,
+): Promise<string[]> {
+  const used = [...schematics].flatMap(({ file, extensions }) =>
+    extensions.map((name) => ({ file, name })),
+  );
+  if (used.length === 0) return [];
+
+  try {
+    const known = await listOfficialExtensions(root, settings);
+    const unknown = used.filter(({ name }) => !known.includes(name));
+    return unknown.map(
+      ({ file, name }) =>
+        `${file}: Image Factory lists no extension ${name} for Talos ${settings.talosVersion}` +
+        didYouMean(name, known),
+    );
+  } catch (error) {
+    return [`Cannot check the system extensions with Image Factory: ${(error as Error).message}`];
+  }
+}
+
+/**
+ * Lists the system extensions that Image Factory offers for a Talos version. The result is cached
+ * on disk, because a released version's list does not change.
+ */
+async function listOfficialExtensions(
+  root: string,
+  { imageFactoryUrl, talosVersion, cacheDir = "" }: FactorySettings,
+): Promise<string[]> {
+  const host = new URL(imageFactoryUrl).host.replace(":", "-");
+  const cacheFile = join(root, cacheDir, ".factory", `${host}-${talosVersion}.json`);
+  if (exists(cacheFile)) {
+    const cached = parseYaml(cacheFile, readExternalFile(cacheFile).toString(), { secret: true });
+    return parseWith(z.array(z.string()), cached, cacheFile, { secret: true });
+  }
+
+  const url = `${imageFactoryUrl}/version/${talosVersion}/extensions/official`;
+  const response = await httpFetch(url, { signal: AbortSignal.timeout(10_000) });
+  if (!response.ok) throw new Error(`${url}: ${response.status} ${response.statusText}`);
+  const names = ((await response.json()) as { name: string }[]).map(({ name }) => name);
+  writeAtomically(cacheFile, JSON.stringify(names));
+  return names;
+}
+
+/** Reproduces Go's YAML encoder byte for byte, because the ID is a digest of its output. */
+function encodeLikeGo(value: object): string {
+  const document = new Document(value, { version: "1.1" });
+  visit(document, {
+    Scalar(_, node) {
+      // Go double-quotes strings that would be read back as numbers or booleans.
+      const { value } = node;
+      if (
+        typeof value === "string" &&
+        /^[\w.:+~<-]+$/.test(value) &&
+        parse(value, { version: "1.1" }) !== value
+      )
+        node.type = "QUOTE_DOUBLE";
+    },
+  });
+  // Inside a list item, Go indents block scalars to a multiple of four columns.
+  return document
+    .toString({ indent: 4, lineWidth: 0, singleQuote: true })
+    .replace(/^ {4}meta:\n(?: {8}.*\n|\n)*/m, (meta) => meta.replace(/^ {14}/gm, " ".repeat(12)));
+}
+
+function withoutEmpty(value: object): Record<string, unknown> {
+  return Object.fromEntries(
+    Object.entries(value).flatMap(([key, member]) => {
+      const kept = isMapping(member) ? withoutEmpty(member) : member;
+      const isEmpty =
+        kept === undefined ||
+        kept === null ||
+        (typeof kept === "object" && Object.keys(kept).length === 0);
+      return isEmpty ? [] : [[key, kept]];
+    }),
+  );
+}
+
+/** Sorts the keys of mappings recursively, as Go's YAML encoder does. */
+function sortKeys(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(sortKeys);
+  if (typeof value !== "object" || value === null) return value;
+  return Object.fromEntries(
+    Object.entries(value)
+      .sort()
+      .map(([key, member]) => [key, sortKeys(member)]),
+  );
+}
+
+type ImageVariant = Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "secureBoot" | "platform">;
+
+/** Returns the image that a node pulls to install or upgrade Talos. */
+export function installerImage(
+  { imageFactoryUrl, talosVersion, secureBoot, platform }: ImageVariant,
+  { id }: Pick<Schematic, "id">,
+): string {
+  const repository = `${platform}-installer${secureBoot ? "-secureboot" : ""}`;
+  return `${new URL(imageFactoryUrl).host}/${repository}/${id}:${talosVersion}`;
+}

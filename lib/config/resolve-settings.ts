@@ -1,0 +1,109 @@
+/** Resolves the settings that only Pulumi can read: `secure:` values and ESC environments. */
+
+import { join } from "node:path";
+import { runProgram } from "../clients/process.ts";
+import { formatKeyPath } from "../util/config-error.ts";
+import { UserError } from "../util/errors.ts";
+import { projectRoot } from "../util/paths.ts";
+import { registerSecrets } from "../util/redact.ts";
+import { isMapping } from "../util/yaml.ts";
+import {
+  readStackConfig,
+  type Settings,
+  type StackConfig,
+  secureValuesIn,
+  settingsFrom,
+} from "./settings.ts";
+
+/** A stack's name and file. */
+export interface StackRef {
+  /** As Pulumi takes it, possibly qualified: `home` or `org/project/home`. */
+  readonly name: string;
+  /** The stack file, relative to the project. */
+  readonly file: string;
+}
+
+/** A stack's settings, including its decrypted and ESC values. */
+export interface ResolvedSettings {
+  readonly settings: Settings;
+  /** The decrypted values, which the output filter already knows. */
+  readonly secrets: readonly string[];
+  /** Names the values that could not be resolved, and why. */
+  readonly warning?: string;
+}
+
+/** Runs Pulumi in a project folder, and returns its standard output. */
+export function runPulumi(root: string, args: readonly string[]): Promise<string> {
+  return runProgram("pulumi", [...args, "--non-interactive", "--cwd", root]);
+}
+
+/** Whether a stack has settings that only Pulumi can read. */
+export const needsPulumi = (config: StackConfig) => listUnresolved(config).length > 0;
+
+/**
+ * Returns the settings that `pulumi up` would see. It runs Pulumi only if it has to.
+ *
+ * If Pulumi fails, as it does without a backend, the result has a `warning` and defaults in place
+ * of the unresolved values. Such settings must not be used to reach a cluster.
+ */
+export async function resolveSettings(
+  stack: StackRef,
+  root = projectRoot,
+): Promise<ResolvedSettings> {
+  const config = readStackConfig(root, stack.file);
+  if (!needsPulumi(config)) return { settings: config.settings, secrets: [] };
+  try {
+    return await readPulumiConfig(root, stack, config);
+  } catch (error) {
+    if (!(error instanceof UserError)) throw error;
+    return {
+      settings: withoutEncrypted(config.settings),
+      secrets: [],
+      warning: `Pulumi could not read ${listUnresolved(config).join(", ")}: ${error.message}`,
+    };
+  }
+}
+
+async function readPulumiConfig(
+  root: string,
+  { name, file }: StackRef,
+  config: StackConfig,
+): Promise<ResolvedSettings> {
+  const target = ["--stack", name, "--config-file", join(root, file)];
+  const output = await runPulumi(root, ["config", "--json", "--show-secrets", ...target]);
+  const entries = Object.entries<{ value: string; secret: boolean }>(JSON.parse(output));
+  const decode = (selected: typeof entries) =>
+    settingsFrom(Object.fromEntries(selected.map(([key, { value }]) => [key, value])));
+
+  const secrets = secureValuesIn(decode(entries.filter(([, { secret }]) => secret)), config);
+  registerSecrets(secrets);
+  return { settings: decode(entries), secrets };
+}
+
+const isSecureValue = (value: unknown) => isMapping(value) && "secure" in value;
+
+function encryptedPaths(value: unknown, path: PropertyKey[] = []): string[] {
+  if (isSecureValue(value)) return [formatKeyPath(path)];
+  if (typeof value !== "object" || value === null) return [];
+  const children = Array.isArray(value) ? [...value.entries()] : Object.entries(value);
+  return children.flatMap(([key, child]) => encryptedPaths(child, [...path, key]));
+}
+
+function listUnresolved({ settings, hasEnvironment }: StackConfig): string[] {
+  return [...encryptedPaths(settings), ...(hasEnvironment ? ["the ESC environment"] : [])];
+}
+
+/** Drops encrypted values. Required ones that users tend to encrypt get a placeholder instead. */
+function withoutEncrypted(settings: Settings): Settings {
+  let count = 0;
+  const placeholders: Record<string, () => string> = {
+    endpoint: () => "https://secret.invalid:6443",
+    address: () => `192.0.2.${++count}`,
+    installDisk: () => 'disk.serial == "secret"',
+  };
+  return JSON.parse(
+    JSON.stringify(settings, (key, value) =>
+      isSecureValue(value) ? placeholders[key]?.() : value,
+    ),
+  );
+}

@@ -1,0 +1,368 @@
+/**
+ * The keys of `Pulumi.<stack>.yaml`. The descriptions are user documentation: editors show them,
+ * and the reference is generated from them. After a change, run `npm run generate:schema`.
+ */
+
+import { isIP } from "node:net";
+import { z } from "zod";
+import { normalizeAddress } from "../util/address.ts";
+import { parseWith } from "../util/config-error.ts";
+import { minorPattern, versionPattern } from "../util/versions.ts";
+import { pinSchema } from "./pin.ts";
+
+/** The Image Factory that Sidero Labs hosts. */
+export const officialFactory = "https://factory.talos.dev";
+
+/** A DNS label as defined in RFC 1123. */
+export const hostnamePattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
+
+const stringMatching = (pattern: RegExp, error: string) =>
+  z.string({ error }).regex(pattern, { error });
+const hostname = () =>
+  stringMatching(hostnamePattern, "expected at most 63 lowercase letters, digits and dashes");
+const path = () =>
+  stringMatching(
+    /^(?!\/)(?!.*\.\.).+$/,
+    "expected a path inside the project, without .. and not absolute",
+  );
+const anyPath = () =>
+  z
+    .string()
+    .min(1)
+    .refine((value) => !value.includes("\0"), { error: "is not a valid path" });
+const flag = () => z.boolean({ error: "expected true or false" });
+const count = () => z.int({ error: "expected a positive integer" }).min(1);
+const ipAddress = () => {
+  const error = "expected an IP address without a prefix length, such as 10.60.0.10 or fd00::10";
+  return z
+    .string({ error })
+    .refine((value) => isIP(value) && !value.includes("%"), { error })
+    .overwrite(normalizeAddress);
+};
+const version = (example: string) =>
+  stringMatching(versionPattern, `expected a version such as ${example}`);
+
+const partitionPattern =
+  /^\/dev\/((s|v|xv|h)d[a-z]+\d+|(nvme\d+n|mmcblk)\d+p\d+|disk\/.*-part\d+)$/;
+const diskError =
+  "expected a device such as /dev/nvme0n1, or an expression such as disk.serial == 'S6B0NX0W'";
+const disk = stringMatching(/^\/dev\/\S+$|\bdisk\./, diskError).refine(
+  (device) => !partitionPattern.test(device),
+  {
+    error: "expected a whole disk; this is a partition",
+  },
+);
+
+/** The same fields as Talos's `machine.install.diskSelector`. */
+const diskSelector = z.strictObject({
+  size: z.string().optional().describe("A size or a comparison, such as `>= 500GB`."),
+  name: z.string().optional().describe("The name in `/sys/block/<device>/device/name`."),
+  model: z.string().optional().describe("The model, as shown by `talosctl get disks`."),
+  serial: z.string().optional().describe("The serial number."),
+  modalias: z.string().optional().describe("The kernel module alias, such as `scsi:t-0x00`."),
+  uuid: z.string().optional().describe("The UUID in `/sys/block/<device>/uuid`."),
+  wwid: z.string().optional().describe("The World Wide Identifier."),
+  type: z
+    .enum(["ssd", "hdd", "nvme", "sd"], { error: "expected ssd, hdd, nvme or sd" })
+    .optional()
+    .describe("The kind of disk."),
+  busPath: z.string().optional().describe("The bus path, such as `/pci0000:00/0000:00:17.0/*`."),
+});
+
+const platform = () =>
+  stringMatching(/^[a-z][a-zA-Z-]*$/, "expected a Talos platform such as metal, nocloud or hcloud");
+
+const nodeSchema = z.strictObject(
+  {
+    hostname: hostname().describe("The node's name in Talos and Kubernetes. Must be unique."),
+    role: z
+      .enum(["controlplane", "worker"], { error: "expected controlplane or worker" })
+      .describe(
+        "Control plane nodes run etcd and the Kubernetes API server. To change a node's role, " +
+          "remove the node and add it again.",
+      ),
+    address: ipAddress().describe(
+      "The IPv4 or IPv6 address at which phoebe reaches the node. It assigns nothing: use a " +
+        "DHCP reservation, or a patch with a static address.",
+    ),
+    maintenanceAddress: ipAddress()
+      .optional()
+      .describe(
+        "The address that the machine has in maintenance mode, usually from DHCP, if it differs " +
+          "from `address`. The first config is sent there, and must assign `address`.",
+      ),
+    pin: pinSchema
+      .optional()
+      .describe(
+        "Identifies the node's machine. If the machine at the address lacks any of these " +
+          "identifiers, the run stops before it changes anything. This guards against " +
+          "mistakes, not against an impostor.",
+      ),
+    installDisk: z
+      .union([disk, diskSelector], { error: diskError })
+      .describe(
+        "The disk to install Talos on, which erases it. Either a device such as " +
+          "`/dev/nvme0n1`, a CEL expression such as `disk.serial == 'S6B0NX0W'` (Talos 1.14 " +
+          "or newer), or a legacy selector such as `{ serial: S6B0NX0W }`.",
+      ),
+    arch: z
+      .enum(["amd64", "arm64"], { error: "expected amd64 or arm64" })
+      .default("amd64")
+      .describe("The CPU architecture. Selects the installation image."),
+    generation: count()
+      .default(1)
+      .describe(
+        "Increase this number to reinstall a node that is back in maintenance mode, for " +
+          "example after a disk replacement. It is your consent to erase `installDisk`.",
+      ),
+    talosVersion: stringMatching(
+      versionPattern,
+      "expected a full version with its v, for example v1.14.1",
+    )
+      .optional()
+      .describe("Overrides the stack's Talos version, for example to upgrade this node first"),
+    paused: flag()
+      .default(false)
+      .describe(
+        "Leaves this node unchanged, and lets rollouts continue while it is unreachable. A " +
+          "paused control plane node blocks Kubernetes upgrades.",
+      ),
+    reboot: z
+      .enum(["kexec"], { error: "expected kexec; omit the key to reboot through the firmware" })
+      .optional()
+      .describe(
+        "Set to `kexec` to bypass the firmware when Talos is upgraded, for machines that hang " +
+          "in it. By default, the node is power-cycled.",
+      ),
+    schematic: path()
+      .optional()
+      .describe("An Image Factory schematic file that replaces the cluster's for this node."),
+    secureBoot: flag().optional().describe("Overrides the cluster's `secureBoot` for this node."),
+    platform: platform().optional().describe("Overrides the cluster's `platform` for this node."),
+  },
+  { error: "expected a mapping with hostname, role, address and installDisk" },
+);
+
+const secretsCommand = z.strictObject({
+  command: z
+    .array(z.string().min(1))
+    .min(1)
+    .describe("A program and its arguments. It runs without a shell and prints the bundle."),
+});
+
+/** The keys of a stack file. */
+export const clusterSchema = z.strictObject({
+  clusterName: hostname().describe(
+    "The cluster's name in machine configs, the kubeconfig and snapshot file names.",
+  ),
+  endpoint: stringMatching(
+    /^https:\/\/([^/:@\s]+|\[[\da-fA-F:.]+\]):\d{1,5}$/,
+    "expected https://<host>:<port> without a path, such as https://10.80.0.8:6443 or " +
+      "https://[fd00::8]:6443",
+  )
+    .refine((url) => URL.canParse(url), {
+      error: "expected a valid host and a port up to 65535",
+      when: ({ issues }) => issues.length === 0,
+    })
+    .describe(
+      "The URL of the Kubernetes API, as `https://<host>:<port>`. The host is the address " +
+        "or DNS name of a control plane node, a virtual IP or a load balancer. Write an IPv6 " +
+        "address in brackets.",
+    ),
+  talosVersion: version("v1.14.1").describe(
+    "The Talos version, such as `v1.14.1`. Change it to upgrade, by at most one minor " +
+      "version at a time.",
+  ),
+  talosContract: stringMatching(
+    minorPattern,
+    "expected a major and minor version such as v1.13",
+  ).describe(
+    "The Talos minor version that the cluster was created with, such as `v1.14`. It " +
+      "selects the format and defaults of machine configs, like `talosctl gen config " +
+      "--talos-version`. Leave it unchanged when you upgrade Talos.",
+  ),
+  kubernetesVersion: version("v1.37.3").describe(
+    "The Kubernetes version, such as `v1.37.3`. Change it to upgrade, by at most one " +
+      "minor version at a time. Downgrades are refused.",
+  ),
+  nodes: z
+    .array(nodeSchema, { error: "expected a list of nodes" })
+    .min(1, { error: "expected at least one node" })
+    .describe(
+      "The cluster's machines, including at least one control plane node. Deleting an entry " +
+        "never resets the machine.",
+    ),
+  secrets: z
+    .union([anyPath(), secretsCommand], {
+      error: "expected a file from `talosctl gen secrets`, or { command: [program, argument, …] }",
+    })
+    .optional()
+    .describe(
+      "The secrets bundle, in the format of `talosctl gen secrets`: a file, or a command " +
+        "that prints it. A file must hold 1Password references, be encrypted with SOPS, or be " +
+        "ignored by git. Defaults to `stacks/<clusterName>/talsecret.yaml`.",
+    ),
+  secretValuesFile: path()
+    .optional()
+    .describe(
+      "A JSON file that maps every secret reference to its value, and replaces 1Password and " +
+        "SOPS. Meant for test clusters with throwaway secrets. Git must ignore it.",
+    ),
+  imageFactoryUrl: stringMatching(
+    /^https?:\/\/[^/@\s]+$/,
+    `expected a URL without a path, for example ${officialFactory}`,
+  )
+    .refine((url) => URL.canParse(url), {
+      error: "expected a valid host and a port up to 65535",
+      when: ({ issues }) => issues.length === 0,
+    })
+    .default(officialFactory)
+    .describe("The Image Factory that stores the schematics and serves the installer images."),
+  chartMirror: stringMatching(
+    /^(https?:\/\/[^@\s]+[^/@\s]|[^:@\s]+)$/,
+    "expected a chart repository URL without a trailing slash, or a directory of chart archives",
+  )
+    .optional()
+    .describe(
+      "A Helm repository URL, or a directory of `<chart>-<version>.tgz` archives. All " +
+        "charts are fetched from it instead of from their declared repositories.",
+    ),
+  secureBoot: flag()
+    .default(false)
+    .describe("Installs the SecureBoot variant of Talos. Set it before the nodes are installed."),
+  platform: platform()
+    .default("metal")
+    .describe(
+      "The Talos platform to install and upgrade, such as `metal`, `nocloud` or `hcloud`. It " +
+        "must match the image that the machines were created from.",
+    ),
+  allowSchedulingOnControlPlanes: flag()
+    .optional()
+    .describe(
+      "Lets ordinary pods run on control plane nodes. Defaults to `true` if the cluster has " +
+        "no workers, and otherwise to `false`. Set it to keep the behavior when you add the " +
+        "first worker.",
+    ),
+  maxUnavailableWorkers: count()
+    .default(1)
+    .describe(
+      "How many workers may be updated at the same time. In a cluster with replicated " +
+        "storage, workers still reboot one at a time.",
+    ),
+  patches: path()
+    .optional()
+    .describe(
+      "The directory of machine config patches. A node gets the files in `global/`, then " +
+        "`controller/` or `worker/`, then `nodes/<hostname>/`, each in alphabetical order. By " +
+        "default, there are no patches.",
+    ),
+  apps: z
+    .union([path(), z.array(path())], {
+      error: "expected a directory inside the project, or a list of directories",
+    })
+    .default([])
+    .describe(
+      "The directory of namespaces, Helm releases and manifests, or a list of directories " +
+        "that are combined in order. Use `[]` to manage no apps. Talos's own CNI, kube-proxy " +
+        "and CoreDNS are disabled unless a patch enables them.",
+    ),
+  schematic: path()
+    .optional()
+    .describe(
+      "The Image Factory schematic file, which lists system extensions and kernel " +
+        "arguments. By default, nodes run the standard Talos image.",
+    ),
+  verifyChartDigests: flag()
+    .optional()
+    .describe(
+      "Set to `false` if `chartMirror` repackages charts, so that they cannot match the " +
+        "`digest` in their `release.yaml`. Defaults to `true`.",
+    ),
+  cacheDir: path()
+    .optional()
+    .describe(
+      "The directory for `.charts/<clusterName>`, `.factory` and the logs of `pulumi up`. Set it " +
+        "if two stacks have the same `clusterName`. Defaults to the project's directory.",
+    ),
+  backupDir: path()
+    .default("backups")
+    .describe("The directory for etcd snapshots. They contain secrets, so git must ignore it."),
+  drainTimeout: count()
+    .default(300)
+    .describe(
+      "How many seconds draining a node may take. If a PodDisruptionBudget blocks evictions " +
+        "for longer, the rollout stops without rebooting the node.",
+    ),
+  nodeTimeout: count()
+    .default(600)
+    .describe(
+      "How many seconds a node may take to boot, pull images and become healthy. Increase " +
+        "it for slow hardware or networks.",
+    ),
+  allowQuorumLoss: flag()
+    .default(false)
+    .describe(
+      "Allows reboots in a control plane of two nodes. etcd and the Kubernetes API are " +
+        "unavailable while either node is down.",
+    ),
+});
+
+type Settings = z.output<typeof clusterSchema>;
+
+/** The validated settings of a stack file, with all defaults applied. */
+export interface Cluster extends Settings {
+  secrets: SecretsSource;
+  allowSchedulingOnControlPlanes: boolean;
+}
+
+/** An entry of `nodes`. */
+export type Node = Cluster["nodes"][number];
+
+/** A secrets file, or a command that prints one. */
+export type SecretsSource = NonNullable<Settings["secrets"]>;
+
+/** Returns the secrets source of a stack's settings, without validating the other keys. */
+export function secretsSourceOf({ secrets, clusterName }: Record<string, unknown>): SecretsSource {
+  const source = parseWith(clusterSchema.shape.secrets, secrets, "phoebe:secrets");
+  return source ?? `stacks/${clusterName}/talsecret.yaml`;
+}
+
+/** Returns whether a stack file may contain `phoebe:<key>`. */
+export const isSettingKey = (key: string) => key in clusterSchema.shape;
+
+/** Decodes a setting. Pulumi passes strings as they are, and all other types as JSON. */
+export function decodeSetting(key: string, value: string): unknown {
+  const schema: z.ZodType | undefined = clusterSchema.shape[key as keyof Settings];
+  if (!/^[[{]/.test(value) && schema?.safeParse(value).success) return value;
+  try {
+    return JSON.parse(value);
+  } catch {
+    return value;
+  }
+}
+
+/** Returns the JSON Schema of `Pulumi.<stack>.yaml`, for completion and validation in editors. */
+export function stackFileSchema(project: string): object {
+  const { properties = {}, required = [] } = z.toJSONSchema(clusterSchema, {
+    io: "input",
+    target: "draft-7",
+  });
+  const prefixed = (key: string) => `${project}:${key}`;
+  return {
+    $schema: "http://json-schema.org/draft-07/schema#",
+    title: `A stack of ${project}`,
+    type: "object",
+    properties: {
+      config: {
+        type: "object",
+        properties: Object.fromEntries(
+          Object.entries(properties).map(([key, schema]) => [prefixed(key), schema]),
+        ),
+        required: required.map(prefixed),
+        // Keys in other namespaces, such as a provider's, are not validated.
+        patternProperties: { [`^(?!${project}:).+:`]: true },
+        additionalProperties: false,
+      },
+    },
+  };
+}

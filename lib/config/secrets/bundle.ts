@@ -1,0 +1,338 @@
+/** Reads, validates and resolves the secrets bundle that `phoebe:secrets` names. */
+import { existsSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { z } from "zod";
+import { runProgram } from "../../clients/process.ts";
+import { ConfigError, type Problem, parseWith } from "../../util/config-error.ts";
+import { UserError } from "../../util/errors.ts";
+import { readArgument } from "../../util/files.ts";
+import { readExternalFile, readText } from "../../util/reader.ts";
+import { registerSecrets } from "../../util/redact.ts";
+import { parseDocuments, parseYaml, replaceScalars, scalarsIn, valueAt } from "../../util/yaml.ts";
+import { decodeSetting, type SecretsSource, secretsSourceOf } from "../schema.ts";
+import { stackFiles } from "../settings.ts";
+import { findBundleProblems } from "./bundle-checks.ts";
+import { runSecretsCommand } from "./command.ts";
+import type { ReferenceResults } from "./onepassword.ts";
+import { assertKeptOutOfGit, fileModeWarnings } from "./plaintext-files.ts";
+import {
+  isEncrypted,
+  isReference,
+  type Reference,
+  referencesIn,
+  type SecretsByReference,
+  withoutSopsMetadata,
+} from "./references.ts";
+
+const requiredString = z
+  .string({ error: "expected a string" })
+  .trim()
+  .min(1, { error: "is empty" });
+const keyPair = z.strictObject(
+  { crt: requiredString, key: requiredString },
+  { error: "expected crt and key" },
+);
+
+/** The format of `talosctl gen secrets`. Each value may be a reference. */
+export const bundleSchema = z.strictObject({
+  cluster: z.strictObject({ id: requiredString, secret: requiredString }),
+  secrets: z
+    .strictObject({
+      bootstraptoken: requiredString,
+      secretboxencryptionsecret: requiredString.optional(),
+      aescbcencryptionsecret: requiredString.optional(),
+    })
+    .refine((keys) => keys.secretboxencryptionsecret ?? keys.aescbcencryptionsecret, {
+      path: ["secretboxencryptionsecret"],
+      error: "expected the encryption key for Kubernetes Secrets",
+    }),
+  trustdinfo: z.strictObject({ token: requiredString }),
+  certs: z.strictObject({
+    etcd: keyPair,
+    k8s: keyPair,
+    k8saggregator: keyPair,
+    k8sserviceaccount: z.strictObject({ key: requiredString }),
+    os: keyPair,
+  }),
+});
+
+/** A cluster's tokens, keys and CAs. Certificates and their keys are base64-encoded PEM. */
+export type Bundle = z.output<typeof bundleSchema>;
+
+/** Flattens a bundle into values with dotted keys, such as `certs.os.key`. */
+export function bundleValues(bundle: Bundle): [key: string, value: string][] {
+  const walk = (node: unknown, path: string): [string, string][] => {
+    if (typeof node === "string") return [[path, node]];
+    return Object.entries(node as object).flatMap(([key, member]) =>
+      walk(member, path ? `${path}.${key}` : key),
+    );
+  };
+  return walk(bundle, "");
+}
+
+/** Whether a dotted bundle key holds no secret: a certificate or the cluster's ID. */
+export const isPublicValue = (key: string) => key === "cluster.id" || key.endsWith(".crt");
+
+/** Lists a bundle's secrets. Kubernetes splits a token at its dot, so that half counts as one. */
+export const privateValuesOf = (bundle: Bundle): string[] =>
+  bundleValues(bundle)
+    .filter(([key]) => !isPublicValue(key))
+    .flatMap(([, value]) => [value, ...(/^\w{6}\.(\w{16})$/.exec(value)?.slice(1) ?? [])]);
+
+/**
+ * Reads and validates a secrets file, without resolving its references.
+ *
+ * @throws {ConfigError} If it is missing or invalid, or has plaintext that git could commit.
+ */
+export function readSecretsFile(
+  root: string,
+  file: string,
+): { file: string; text: string; warnings: Problem[] } {
+  const path = resolve(root, file);
+  if (!existsSync(path)) {
+    const detail =
+      `there is no such file. For a new cluster, run talosctl gen secrets -o ${file}. For a ` +
+      "running one, use phoebe import. To run a command, set { command: [program, argument, …] }";
+    throw new ConfigError("configuration", [{ path: "secrets", value: file, detail }]);
+  }
+
+  const text = withoutSopsMetadata(readExternalFile(path).toString());
+  const content = parseYaml(file, text, { secret: true });
+  if (isReference(content)) return { file, text, warnings: [] };
+
+  const bundle = parseWith(bundleSchema, content, file, { secret: true });
+  const literals = bundleValues(bundle).filter(([, value]) => !isReference(value));
+  const hasPlaintext = literals.some(([key]) => !isPublicValue(key));
+  if (hasPlaintext) assertKeptOutOfGit(root, file);
+  assertUsable(file, literals);
+  return { file, text, warnings: hasPlaintext ? fileModeWarnings(root, file) : [] };
+}
+
+function assertUsable(file: string, values: Iterable<[key: string, value: string]>): void {
+  const problems = findBundleProblems(new Map(values));
+  if (problems.length > 0) throw new ConfigError(file, problems);
+}
+
+/**
+ * Checks that no other stack has the same secrets, since their nodes would join one etcd cluster.
+ * It compares file names, commands and values as written, and resolves no reference.
+ *
+ * @throws {ConfigError} Names the other stack file.
+ */
+export function assertSecretsUnshared(
+  root: string,
+  stackFile: string,
+  source: SecretsSource,
+): void {
+  const identifiers = new Set(identifiersOf(root, source));
+  for (const other of stackFiles(root).values()) {
+    if (other === stackFile) continue;
+    if (!identifiersOf(root, readSource(root, other)).some((id) => identifiers.has(id))) continue;
+    const detail =
+      `${other} has the same secrets, so the two clusters would join each other. ` +
+      "Run talosctl gen secrets -o <file> for the new cluster, and name that file here";
+    throw new ConfigError(stackFile, [{ path: "secrets", value: source, detail }]);
+  }
+}
+
+/** Reads `phoebe:secrets` without validation, so that an invalid setting blocks no other stack. */
+function readSource(root: string, stackFile: string): unknown {
+  const content = parseYaml(stackFile, readText(root, stackFile));
+  const source = valueAt(content, "config", "phoebe:secrets");
+  if (typeof source === "string") return decodeSetting("secrets", source);
+  return (
+    source ?? secretsSourceOf({ clusterName: valueAt(content, "config", "phoebe:clusterName") })
+  );
+}
+
+/** Returns strings that two sources have in common only if they share secrets. */
+function identifiersOf(root: string, source: unknown): string[] {
+  if (typeof source !== "string") return [JSON.stringify(source)];
+  const path = resolve(root, source);
+  if (!existsSync(path)) return [path];
+  const values = scalarsIn(withoutSopsMetadata(readExternalFile(path).toString()))
+    .filter(({ isKey, value }) => !isKey && value.length > 8)
+    .map(({ value }) => value);
+  return [path, ...values];
+}
+
+/**
+ * Reads the secrets bundle and resolves further references, with at most one call to 1Password.
+ *
+ * @param secretValuesFile - A JSON file of values by reference, which replaces 1Password and SOPS.
+ * @throws {UserError} If a reference cannot be resolved, or the bundle is invalid.
+ */
+export async function openSecrets(
+  root: string,
+  source: SecretsSource,
+  extraReferences: readonly Reference[],
+  secretValuesFile?: string,
+): Promise<{ bundle: Bundle; values: SecretsByReference }> {
+  const { file, text } =
+    typeof source === "string"
+      ? readSecretsFile(root, source)
+      : {
+          file: "the output of the secrets command",
+          text: runSecretsCommand(root, source.command),
+        };
+  const references = [...referencesIn(file, text), ...extraReferences];
+  const values = secretValuesFile
+    ? readValuesFile(root, secretValuesFile, references)
+    : await resolveReferences(root, references, readImportedValues(root, source, extraReferences));
+  registerSecrets(extraReferences.flatMap(({ reference }) => values.get(reference) ?? []));
+  return { bundle: parseBundle(file, text, values), values };
+}
+
+/**
+ * Reads a bundle in order to store it elsewhere. Unlike {@link openSecrets}, it accepts plaintext
+ * that git does not ignore.
+ *
+ * @throws {UserError} If a reference cannot be resolved, or the bundle is invalid.
+ */
+export async function readBundleFile(path: string): Promise<Bundle> {
+  const text = withoutSopsMetadata(readArgument(path));
+  return parseBundle(path, text, await resolveReferences(".", referencesIn(path, text), new Map()));
+}
+
+function parseBundle(file: string, text: string, values: SecretsByReference): Bundle {
+  const parse = (yaml: string) => parseYaml(file, yaml, { secret: true });
+  const resolved = parse(replaceScalars(text, ({ value }) => values.get(value)));
+  // The file may be a single reference to a field that holds the entire bundle.
+  const content = isReference(parse(text)) ? parse(String(resolved)) : resolved;
+  const bundle = parseWith(bundleSchema, content, file, { secret: true });
+  registerSecrets(privateValuesOf(bundle));
+  assertUsable(file, bundleValues(bundle));
+  return bundle;
+}
+
+/** The file in which `phoebe import` stores the secrets that it extracts from patches. */
+export const patchSecretsFile = "patch-secrets.json";
+
+/** Looks for `patchSecretsFile` next to the secrets file, then next to the patches directory. */
+function findImportedValues(
+  root: string,
+  source: SecretsSource,
+  references: readonly Reference[],
+): string[] {
+  const patchParents = references.flatMap(({ file }) => /^(.+)\/patches\//.exec(file)?.[1] ?? []);
+  const folders = new Set([typeof source === "string" ? dirname(source) : ".", ...patchParents]);
+  return [...folders]
+    .map((folder) => join(folder, patchSecretsFile))
+    .filter((file) => existsSync(resolve(root, file)));
+}
+
+function readImportedValues(
+  root: string,
+  source: SecretsSource,
+  references: readonly Reference[],
+): SecretsByReference {
+  const [file] = findImportedValues(root, source, references);
+  if (!file) return new Map();
+  assertKeptOutOfGit(root, file);
+  return parseValuesFile(resolve(root, file));
+}
+
+/**
+ * Checks the files on this computer that hold the values of references, without reading them.
+ *
+ * @returns Warnings about their modes.
+ * @throws {ConfigError} If git could commit one.
+ */
+export function checkValuesFiles(
+  root: string,
+  { secrets, secretValuesFile }: { secrets: SecretsSource; secretValuesFile?: string },
+  references: readonly Reference[],
+): Problem[] {
+  const files = secretValuesFile
+    ? [secretValuesFile].filter((file) => existsSync(resolve(root, file)))
+    : findImportedValues(root, secrets, references);
+  for (const file of files) assertKeptOutOfGit(root, file);
+  return files.flatMap((file) => fileModeWarnings(root, file));
+}
+
+/** Reads a JSON file of secrets with the YAML parser, because JSON.parse quotes input in errors. */
+function parseValuesFile(path: string): SecretsByReference {
+  const content = parseYaml(path, readExternalFile(path).toString(), { secret: true });
+  // The error names no key, because the path may be a link to any file.
+  const values = z.record(z.string(), z.string());
+  const schema = z.custom<Record<string, string>>((input) => values.safeParse(input).success, {
+    error: "expected a JSON object of strings",
+  });
+  return new Map(Object.entries(parseWith(schema, content, path, { secret: true })));
+}
+
+/** Takes every value from one file, so that no secret store is queried. */
+function readValuesFile(
+  root: string,
+  file: string,
+  references: readonly Reference[],
+): SecretsByReference {
+  const path = resolve(root, file);
+  if (!existsSync(path)) throw new UserError(`phoebe:secretValuesFile: ${file} does not exist.`);
+  assertKeptOutOfGit(root, file);
+  const values = parseValuesFile(path);
+
+  const problems = references
+    .filter(({ reference }) => !values.has(reference))
+    .map(({ reference, where }) => ({
+      path: where,
+      value: reference,
+      detail: `is not in ${file}`,
+    }));
+  if (problems.length > 0) throw new ConfigError("secrets", problems);
+  return values;
+}
+
+/** Resolves the references that `known` lacks, through SOPS and 1Password. */
+async function resolveReferences(
+  root: string,
+  references: readonly Reference[],
+  known: SecretsByReference,
+): Promise<SecretsByReference> {
+  const values = new Map(known);
+  for (const { reference, file } of references) {
+    if (!isEncrypted(reference) || values.has(reference)) continue;
+    for (const [encrypted, plaintext] of await decryptFile(root, file))
+      values.set(encrypted, plaintext);
+  }
+
+  const pending = references.filter(({ reference }) => !values.has(reference));
+  const requests = [...new Set(pending.map(({ reference }) => reference))].filter(
+    (reference) => !isEncrypted(reference),
+  );
+  const results: ReferenceResults =
+    requests.length > 0
+      ? await (await import("./onepassword.ts")).readReferences(requests)
+      : new Map();
+
+  const problems: Problem[] = [];
+  for (const { reference, where } of pending) {
+    const result = results.get(reference) ?? { problem: "could not be resolved" };
+    if ("value" in result) values.set(reference, result.value);
+    else problems.push({ path: where, value: reference, detail: result.problem });
+  }
+  if (problems.length > 0) throw new ConfigError("secrets", problems);
+  return values;
+}
+
+/** Runs SOPS on a file, and returns each encrypted value with its plaintext. */
+async function decryptFile(root: string, file: string): Promise<[string, string][]> {
+  const path = resolve(root, file);
+  const decrypted = await runProgram("sops", ["--decrypt", path]).catch(({ message }: Error) => {
+    const [, reason = message] = /: FAILED *- \|(.*) Recovery failed/.exec(message) ?? [];
+    throw new UserError(`${file}: ${reason.replace(/[ |]+/g, " ").trim()}`);
+  });
+  return pairValues(
+    parseDocuments(file, withoutSopsMetadata(readExternalFile(path).toString()), { secret: true }),
+    parseDocuments(file, decrypted, { secret: true }),
+  );
+}
+
+/** Pairs each encrypted value in a tree with the value at the same path in its decrypted copy. */
+function pairValues(encrypted: unknown, decrypted: unknown): [string, string][] {
+  if (isEncrypted(encrypted)) return [[encrypted, String(decrypted)]];
+  if (typeof encrypted !== "object" || encrypted === null) return [];
+  return Object.entries(encrypted).flatMap(([key, child]) =>
+    pairValues(child, (decrypted as Record<string, unknown>)[key]),
+  );
+}

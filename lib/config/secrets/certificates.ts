@@ -1,0 +1,106 @@
+/** Client certificates for the Talos and Kubernetes APIs, signed by the cluster's CAs. */
+import {
+  createPrivateKey,
+  generateKeyPairSync,
+  hkdfSync,
+  randomBytes,
+  X509Certificate,
+} from "node:crypto";
+import type { Credentials } from "../../clients/credentials.ts";
+import type { Bundle } from "./bundle.ts";
+import { parsePrivateKey } from "./bundle-checks.ts";
+import {
+  type CertificateAuthority,
+  type CertificateRequest,
+  issueClientCertificate,
+} from "./x509.ts";
+
+const minuteMs = 60_000;
+const dayMs = 24 * 60 * minuteMs;
+/** Certificates are backdated by this much, because a node's clock may be behind. */
+const clockSkewMs = dayMs;
+const renewalPeriodMs = 180 * dayMs;
+
+/** An Ed25519 key in PKCS #8 is this header followed by a 32-byte seed (RFC 8410). */
+const ed25519Header = Buffer.from("302e020100300506032b657004220420", "hex");
+
+/**
+ * Returns the stack's Talos API credentials, valid as long as the CA. They must be the same in
+ * every run, because they are an input of Pulumi resources, which would otherwise show a diff.
+ */
+export function talosCredentials({ certs: { os } }: Bundle): Credentials {
+  const { from, until } = validityOf(os);
+  return deriveCredentials(os, "resources", from, until);
+}
+
+/** Returns Talos API credentials for users. They are valid for a year and change every 180 days. */
+export function userCredentials({ certs: { os } }: Bundle, nowMs = Date.now()): Credentials {
+  const origin = Math.min(validityOf(os).from, nowMs);
+  const period = Math.floor((nowMs - origin) / renewalPeriodMs);
+  const from = origin + period * renewalPeriodMs;
+  return deriveCredentials(os, `period ${period}`, from, from + 365 * dayMs);
+}
+
+/** Returns new administrator credentials for the Kubernetes API, valid for 50 minutes. */
+export function kubernetesCredentials(bundle: Bundle): Credentials {
+  return issueKubernetesAdmin(bundle, "phoebe", 50 * minuteMs);
+}
+
+/** Returns new administrator credentials for the Kubernetes API, for a user name. */
+export function issueKubernetesAdmin(bundle: Bundle, user: string, ttlMs: number): Credentials {
+  return issueWithNewKey(bundle.certs.k8s, ttlMs, {
+    subject: { organization: "system:masters", commonName: user },
+    key: generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey,
+  });
+}
+
+/** Returns new credentials for the Talos API, with a role such as `os:reader`. */
+export function issueTalosClient(bundle: Bundle, role: string, ttlMs: number): Credentials {
+  return issueWithNewKey(bundle.certs.os, ttlMs, {
+    subject: { organization: role },
+    key: generateKeyPairSync("ed25519").privateKey,
+  });
+}
+
+/** Returns when a certificate expires. */
+export const expiryOf = (credentials: Credentials) => new Date(validityOf(credentials).until);
+
+/** Issues a certificate that is valid for `ttlMs`, or until the CA expires if that is sooner. */
+function issueWithNewKey(
+  ca: CertificateAuthority,
+  ttlMs: number,
+  client: Pick<CertificateRequest, "subject" | "key">,
+): Credentials {
+  return issueClientCertificate(ca, {
+    ...client,
+    serial: randomBytes(15),
+    notBefore: new Date(Date.now() - clockSkewMs),
+    notAfter: new Date(Math.min(Date.now() + ttlMs, validityOf(ca).until)),
+  });
+}
+
+function validityOf({ crt }: CertificateAuthority) {
+  const { validFromDate, validToDate } = new X509Certificate(Buffer.from(crt, "base64"));
+  return { from: validFromDate.getTime(), until: validToDate.getTime() };
+}
+
+/** Derives the key and the serial number from the CA's key, so that nothing has to be stored. */
+function deriveCredentials(
+  ca: CertificateAuthority,
+  purpose: string,
+  fromMs: number,
+  untilMs: number,
+): Credentials {
+  const secret = parsePrivateKey(ca.key).export({ format: "der", type: "pkcs8" });
+  const derive = (label: string, length: number) =>
+    Buffer.from(hkdfSync("sha256", secret, "", `os:admin ${label} ${purpose}`, length));
+  const pkcs8 = Buffer.concat([ed25519Header, derive("key", 32)]);
+
+  return issueClientCertificate(ca, {
+    subject: { organization: "os:admin" },
+    key: createPrivateKey({ key: pkcs8, format: "der", type: "pkcs8" }),
+    serial: derive("serial", 15),
+    notBefore: new Date(fromMs - clockSkewMs),
+    notAfter: new Date(untilMs),
+  });
+}

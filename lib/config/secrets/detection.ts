@@ -1,0 +1,48 @@
+/** Recognizes secrets in text of any format, such as a manifest, a service's file or a flag. */
+import { matchesAny } from "../../util/strings.ts";
+
+const secretContents = [
+  /PRIVATE KEY-|AGE-SECRET-KEY-/,
+  /\bkind"?: *["']?Secret\b/,
+  // A password in a URL.
+  /:\/\/[^/\s:@]*:[^/\s@]+@/,
+  // Registry credentials for Docker and containerd.
+  /"auth"\s*:|\bauth *= *["']/,
+  /\bauthorization\W+(bearer|basic) +\w/i,
+  // A flag whose value is the next argument.
+  /--[\w-]*(password|token|(api|auth)-?key)["',]*\s+(- +)?["']?\w/,
+  // A password in a BGP configuration or a .netrc file.
+  /^ *((neighbor|machine) .* )?password +[^\s=:]+$/m,
+];
+
+/** A PEM block in base64, as in a kubeconfig. */
+const encodedPem = /LS0tLS1CRUdJTi[\w+/]+/g;
+
+const secretWords = [
+  /pass(word|wd|phrase)|token|secret|credential/i,
+  /\w_key|(api|auth|access|setup|encryption|private|preshared)-?key/i,
+  /_(PASS|PSK)$/,
+];
+
+/** A key that refers to a secret or configures its use, such as `secretName` or `tokenFile`. */
+const referringKey = /(name|namespace|ref|file|path|dir|seconds|ttl)$/i;
+
+/** A boolean, nothing, a variable, or the start of a nested mapping. */
+const harmlessValue =
+  /^(["']?(true|false|null|\$[({]\w+[)}]|)["']?\s*([,}]|$)|\[\]|\{\}|[-[{ ]*"?[\w./-]+"?:(\s|$))/;
+
+/** `key: value` and `key=value`, whose value may be on the next line. */
+const assignment = /(?<![\w-])([\w-]+)["']?[ \t]*[:=](?=\s*(.*))/g;
+
+/** A container's environment variable. */
+const variable = /\bname"?: *["']?([\w-]+)["']?,?\s+"?value"?:\s*(.*)/g;
+
+/** Whether a file, manifest or argument appears to contain a secret. */
+export function containsSecret(text: string): boolean {
+  const decoded = text.replace(encodedPem, (pem) => Buffer.from(pem, "base64").toString());
+  if (matchesAny(secretContents, decoded)) return true;
+  return [...text.matchAll(assignment), ...text.matchAll(variable)].some(
+    ([, key = "", value = ""]) =>
+      matchesAny(secretWords, key) && !referringKey.test(key) && !harmlessValue.test(value),
+  );
+}

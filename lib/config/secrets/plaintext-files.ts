@@ -1,0 +1,100 @@
+/** Keeps files that hold secrets in plain text away from git and from other users. */
+import { spawnSync } from "node:child_process";
+import { existsSync, realpathSync, statSync } from "node:fs";
+import { basename, dirname, join, relative, resolve } from "node:path";
+import { ConfigError, type Problem } from "../../util/config-error.ts";
+import { findGitRoot, isInside } from "../../util/git.ts";
+
+/** Why git might commit a file. `path` has no symbolic links. */
+type CommitRisk = { readonly path: string } & (
+  | { readonly type: "not-ignored" | "tracked" }
+  | { readonly type: "unknown"; readonly reason: string }
+);
+
+/**
+ * Returns why git might commit a file, which need not exist yet. The result is undefined only if
+ * no repository contains the file, or if git confirms that it ignores it.
+ */
+export function findCommitRisk(file: string): CommitRisk | undefined {
+  // git stores a link as a link, so only the place of the content matters.
+  const { folder, path } = locate(resolve(file));
+  const env = gitEnvironmentFor(folder);
+  if (!env) return undefined;
+  const git = (...args: string[]) =>
+    spawnSync("git", [...args, "--", `./${relative(folder, path)}`], {
+      cwd: folder,
+      env,
+      encoding: "utf8",
+    });
+
+  const { status, stderr, error } = git("check-ignore", "--quiet");
+  if (status === 0) return undefined;
+  if (status === 1) {
+    const isTracked = git("--literal-pathspecs", "ls-files", "--error-unmatch").status === 0;
+    return { path, type: isTracked ? "tracked" : "not-ignored" };
+  }
+  // git's message includes the remedy, such as safe.directory in a dev container.
+  const reason = error ? "git cannot be run. Install it" : stderr.trim().replace(/\s+/g, " ");
+  return { path, type: "unknown", reason: reason || "git failed without a message" };
+}
+
+/** Resolves the links in a path, and returns it with its innermost folder that exists. */
+function locate(path: string): { folder: string; path: string } {
+  if (existsSync(path)) {
+    const real = realpathSync.native(path);
+    return { folder: statSync(real).isDirectory() ? real : dirname(real), path: real };
+  }
+  const parent = locate(dirname(path));
+  return { folder: parent.folder, path: join(parent.path, basename(path)) };
+}
+
+/** Returns the environment in which git finds a folder's repository, or undefined if it has none. */
+function gitEnvironmentFor(folder: string): NodeJS.ProcessEnv | undefined {
+  // In a git hook these describe the hook's repository, and may be relative to its root.
+  const { GIT_DIR: gitDir, GIT_WORK_TREE: workTree, GIT_INDEX_FILE: _, ...env } = process.env;
+  if (existsSync(join(findGitRoot(folder), ".git"))) return env;
+  if (!gitDir || !workTree || !isInside(locate(resolve(workTree)).path, folder)) return undefined;
+  return { ...env, GIT_DIR: resolve(gitDir), GIT_WORK_TREE: resolve(workTree) };
+}
+
+/**
+ * Checks that git will not commit a file that holds, or is about to hold, secrets in plain text.
+ *
+ * @param file - Its path, which may be relative to `root`.
+ * @param options.willBeIgnored - The caller is about to add it to `.gitignore`.
+ * @throws {ConfigError} Unless git ignores the file, or it is outside every repository.
+ */
+export function assertKeptOutOfGit(root: string, file: string, { willBeIgnored = false } = {}) {
+  const risk = findCommitRisk(resolve(root, file));
+  if (!risk || (willBeIgnored && risk.type === "not-ignored")) return;
+  const detail = `is for secrets in plain text, and ${describeRisk(risk)}`;
+  throw new ConfigError(file, [{ path: "the file", detail }]);
+}
+
+function describeRisk(risk: CommitRisk): string {
+  const path = relative(".", risk.path);
+  switch (risk.type) {
+    case "not-ignored":
+      return `git does not ignore it. Add ${path} to .gitignore, or keep it outside the repository`;
+    case "tracked":
+      return (
+        `git tracks it. Run git rm --cached ${path}, and add it to .gitignore. ` +
+        "If secrets were ever committed, rotate them"
+      );
+    case "unknown":
+      return (
+        "git cannot confirm that it ignores it. Keep it outside the repository, or correct this: " +
+        risk.reason
+      );
+  }
+}
+
+/**
+ * Warns if a file's mode lets other users read or change it. This is no error, because some file
+ * systems, such as a Windows folder in a dev container, cannot store another mode.
+ */
+export function fileModeWarnings(root: string, file: string): Problem[] {
+  if ((statSync(resolve(root, file)).mode & 0o066) === 0) return [];
+  const detail = `holds secrets in plain text, and is open to other users. Run chmod 600 ${file}`;
+  return [{ path: file, detail }];
+}

@@ -1,0 +1,76 @@
+/** Finds 1Password references and SOPS values in YAML files. */
+
+import { ConfigError, type Problem } from "../../util/config-error.ts";
+import { docLink } from "../../util/paths.ts";
+import { type Scalar, scalarsIn } from "../../util/yaml.ts";
+
+/** One occurrence of a secret reference. */
+export interface Reference {
+  /** `op://<vault>/<item>/<field>`, or a value that SOPS encrypted. */
+  readonly reference: string;
+  readonly file: string;
+  /** `<file>:<line>: <key>`, for messages. */
+  readonly where: string;
+}
+
+/** Plaintext secrets, keyed by their references. */
+export type SecretsByReference = ReadonlyMap<string, string>;
+
+/** Whether a value was encrypted by SOPS. */
+export const isEncrypted = (value: unknown): value is string =>
+  typeof value === "string" && value.startsWith("ENC[AES256_GCM,");
+
+/** Whether a value is a 1Password reference, or was encrypted by SOPS. */
+export const isReference = (value: unknown): value is string =>
+  isEncrypted(value) || (typeof value === "string" && value.startsWith("op://"));
+
+/** Blanks the `sops` section of each YAML document. Line numbers are preserved. */
+export function withoutSopsMetadata(text: string): string {
+  return text.replace(/^sops:\n(?:[ \t].*\n?|\n)*/gm, (block) =>
+    block.includes(" mac: ENC[") ? block.replace(/.+/g, "") : block,
+  );
+}
+
+/**
+ * Lists the references in a YAML text.
+ *
+ * @throws {ConfigError} If one is malformed, or is in a position where it cannot be replaced.
+ */
+export function referencesIn(file: string, text: string): Reference[] {
+  if (!/op:\/\/|ENC\[/.test(text)) return [];
+
+  const references: Reference[] = [];
+  const problems: Problem[] = [];
+  for (const scalar of scalarsIn(text)) {
+    if (!scalar.value.includes("op://") && !isEncrypted(scalar.value)) continue;
+    const where = locationOf(file, scalar);
+    const detail = checkReference(scalar);
+    if (detail) problems.push({ path: where, detail });
+    else references.push({ reference: scalar.value, file, where });
+  }
+  if (problems.length > 0) throw new ConfigError("secrets", problems);
+  return references;
+}
+
+/** Returns `<file>:<line>: <key>`, for messages. */
+export const locationOf = (file: string, { line, path }: Scalar) => `${file}:${line}: ${path}`;
+
+/** Returns why a reference is unusable, or undefined if it is valid. */
+function checkReference({ value, path, isKey }: Scalar): string | undefined {
+  if (isEncrypted(value)) {
+    // Validation does not decrypt, so it needs the object's identity and all non-string values.
+    const isIdentity = /^(apiVersion|kind|metadata\b.*)$/.test(path);
+    if (!isIdentity && value.endsWith(",type:str]")) return undefined;
+    return (
+      `must not be encrypted. Encrypt only secret strings: ` +
+      `see ${docLink("guides/secrets.md#use-sops")}`
+    );
+  }
+  if (isKey || !isReference(value)) return "an op:// reference must be the entire value";
+  const isComplete = /^op:\/\/[^/?]+(\/[^/?]+){2,3}(\?.*)?$/.test(value);
+  return isComplete ? undefined : "expected op://<vault>/<item>/<field>";
+}
+
+/** Matches the names of keys and variables that usually hold a secret. */
+export const secretName =
+  /pass(word|phrase)|secret|token|credential|(api|auth|private|shared|access|setup)_?key/i;

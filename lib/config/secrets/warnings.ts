@@ -1,0 +1,90 @@
+/** Warns of secrets that are written in plain text in patches, manifests and schematics. */
+import { dirname, resolve } from "node:path";
+import type { Problem } from "../../util/config-error.ts";
+import { docLink } from "../../util/paths.ts";
+import { type Scalar, scalarsIn } from "../../util/yaml.ts";
+import { kindOf, listAt, locate, mappingAt, type SourceDocument } from "../apps/documents.ts";
+import type { Schematic } from "../machines/schematic.ts";
+import { containsSecret } from "./detection.ts";
+import { isPlaceholder } from "./placeholders.ts";
+import { findCommitRisk } from "./plaintext-files.ts";
+import { isReference, locationOf, secretName } from "./references.ts";
+
+/** Matches the keys whose value is a secret, whatever it looks like. */
+const alwaysSecret = /^(password|passphrase|privateKey|presharedKey)$/;
+
+/** Matches an empty string, a path, a boolean, a number, a duration or prose, but not base64. */
+const harmlessValue = /^(|\/[^+=]*|true|false|\d{1,5}[smh]?|.*\s.*)$/s;
+
+/** Returns a warning for each value in a patch that looks like a plaintext secret. */
+export function plainSecretsIn(file: string, text: string): Problem[] {
+  const detail =
+    "looks like a secret, and is visible in previews, stack outputs and the state. " +
+    `Replace it with a reference: see ${docLink("guides/secrets.md")}`;
+  return scalarsIn(text)
+    .filter(looksSecret)
+    .map((scalar) => ({ path: locationOf(file, scalar), detail }));
+}
+
+function looksSecret({ value, path, isKey }: Scalar): boolean {
+  if (isKey || !value || isReference(value) || isPlaceholder(value)) return false;
+  const key = path.split(".").at(-1) ?? "";
+  if (alwaysSecret.test(key) || isSecretSetting(key, value)) return true;
+  // Environment lists have entries such as TOKEN=abc.
+  const [, variable, content = ""] = /^(\w+)=(.+)$/.exec(value) ?? [];
+  if (variable && secretName.test(variable)) return isSecretSetting(variable, content);
+  return containsSecret(value);
+}
+
+const isSecretSetting = (name: string, value: string) =>
+  (secretName.test(name) || name === "auth") && !harmlessValue.test(value);
+
+/** Returns a warning for each value in the schematics that looks like a secret. */
+export function schematicSecretWarnings(schematics: Iterable<Schematic>): Problem[] {
+  const detail =
+    "looks like a secret. Image Factory shows a schematic to anyone who knows its ID, which is " +
+    "in previews and machine configs. If Talos also takes the setting in a patch, move it there";
+  const texts = new Map([...schematics].map(({ file, text }) => [file, text]));
+  return [...texts].flatMap(([file, text]) =>
+    scalarsIn(text)
+      .filter(looksSecret)
+      .map(({ path }) => ({ path: `${file}: ${path}`, detail })),
+  );
+}
+
+/** Matches the keys of a Secret that usually accompany its secret values. */
+const publicKey = /(\.crt|\.pub|known_hosts|user(name)?|host|port|region)$/i;
+
+/** Warns of a Secret, or a kustomization's `secretGenerator`, whose values git could commit. */
+export function manifestSecretWarnings(document: SourceDocument): Problem[] {
+  const { path, content } = document;
+  const generators = listAt(content, "secretGenerator");
+  const entries =
+    kindOf(document) === "Secret"
+      ? ["data", "stringData"].flatMap((field) => Object.entries(mappingAt(content, field)))
+      : generators.flatMap((generator) => listAt(generator, "literals")).map(splitAssignment);
+  const inputs = generators
+    .flatMap((generator) => [...listAt(generator, "files"), ...listAt(generator, "envs")])
+    .map(splitAssignment)
+    .filter(([key]) => !publicKey.test(key))
+    .map(([key, file]) => resolve(dirname(path), file || key));
+
+  const files = [...(entries.some(isPlainSecret) ? [path] : []), ...inputs];
+  if (!files.some(findCommitRisk)) return [];
+  const detail =
+    "has a Secret's values in plain text, which git may commit. " +
+    `Use references or SOPS: see ${docLink("guides/secrets.md")}`;
+  return [{ path: locate(document), detail }];
+}
+
+function splitAssignment(entry: unknown): [key: string, value: string] {
+  const [key = "", ...value] = String(entry).split("=");
+  return [key, value.join("=")];
+}
+
+function isPlainSecret([key, written]: [string, unknown]): boolean {
+  const value = String(written ?? "").trim();
+  // Flux substitutes ${NAME}.
+  if (!value || isReference(value) || /\$\{\w+/.test(value)) return false;
+  return !publicKey.test(key) || containsSecret(value);
+}

@@ -1,0 +1,143 @@
+/**
+ * Reads a stack's settings as Pulumi passes them to the program, but without running Pulumi.
+ *
+ * @see https://www.pulumi.com/docs/iac/concepts/config/
+ */
+import { dirname, join, resolve } from "node:path";
+import { ConfigError, didYouMean, type Problem } from "../util/config-error.ts";
+import { UserError } from "../util/errors.ts";
+import { exists, listFolder, readExternalFile, readOptionalText } from "../util/reader.ts";
+import { isMapping, parseYaml, stringsIn } from "../util/yaml.ts";
+import { decodeSetting, isSettingKey } from "./schema.ts";
+
+/** Cluster settings have this prefix, whatever the project is called. */
+const prefix = "phoebe:";
+const topLevelKeys = ["config", "secretsprovider", "encryptedkey", "encryptionsalt", "environment"];
+
+/** Cluster settings by their keys without the prefix. Not validated yet. */
+export type Settings = Record<string, unknown>;
+
+/** A stack's config as it is written in the project's files. */
+export interface StackConfig {
+  /** The stack's values, with defaults from `Pulumi.yaml`. Secrets are still `{ secure: … }`. */
+  readonly settings: Settings;
+  /** Whether the stack imports a Pulumi ESC environment, which can add settings. */
+  readonly hasEnvironment: boolean;
+}
+
+/**
+ * Returns the project's stack files by stack name.
+ *
+ * @throws {UserError} If the project sets `stackConfigDir`.
+ */
+export function stackFiles(root: string): Map<string, string> {
+  readProject(root);
+  const files = listFolder(root, ".")
+    .map(({ name }) => name)
+    .filter((file) => /^Pulumi\..+\.yaml$/.test(file));
+  return new Map(files.map((file) => [file.slice("Pulumi.".length, -".yaml".length), file]));
+}
+
+/** Picks the cluster settings from Pulumi config, and decodes those that are JSON strings. */
+export function settingsFrom(config: Readonly<Record<string, unknown>>): Settings {
+  const settings: Settings = {};
+  for (const [qualified, value] of Object.entries(config)) {
+    if (!qualified.startsWith(prefix)) continue;
+    const key = qualified.slice(prefix.length);
+    settings[key] = typeof value === "string" ? decodeSetting(key, value) : value;
+  }
+  return settings;
+}
+
+/**
+ * Lists the values to hide among the settings that Pulumi has decrypted, with the hosts of URLs.
+ * Pulumi marks a whole list as secret if one value in it is, so those in plain text are left out.
+ */
+export function secureValuesIn(decrypted: Settings, written: StackConfig | undefined): string[] {
+  const plain = new Set(stringsIn(written?.settings));
+  return stringsIn(decrypted)
+    .filter((value) => !plain.has(value))
+    .flatMap((value) => [value, URL.parse(value)?.hostname ?? ""])
+    .filter((value) => value !== "" && !plain.has(value));
+}
+
+/** Adds the `phoebe:` prefix to each setting, for the `config` section of a stack file. */
+export const toPulumiConfig = (settings: object) =>
+  Object.fromEntries(Object.entries(settings).map(([key, value]) => [prefix + key, value]));
+
+/**
+ * Reads a stack file together with the project-level config.
+ *
+ * @param file - Relative to `root`, the folder of `Pulumi.yaml`.
+ * @throws {UserError} If the file is missing, or has keys that would be ignored.
+ */
+export function readStackConfig(root: string, file: string): StackConfig {
+  if (!exists(join(root, file))) throw new UserError(describeMissing(root, file));
+  const project = readProject(root);
+  const stack = readMapping(root, file);
+  const problems = findProblems(stack, project.name);
+  if (problems.length > 0) throw new ConfigError(file, problems);
+
+  const qualify = (config: unknown) =>
+    Object.entries(config ?? {}).map(
+      ([key, value]) => [key.includes(":") ? key : `${project.name}:${key}`, value] as const,
+    );
+  const defaults = qualify(project.config)
+    .map(
+      ([key, entry]) => [key, isMapping(entry) ? (entry.default ?? entry.value) : entry] as const,
+    )
+    .filter(([, value]) => value !== undefined);
+  return {
+    settings: settingsFrom(Object.fromEntries([...defaults, ...qualify(stack.config)])),
+    hasEnvironment: Object.keys(stack.environment ?? {}).length > 0,
+  };
+}
+
+/** Returns only the settings of {@link readStackConfig}. */
+export const readStackFile = (root: string, file: string): Settings =>
+  readStackConfig(root, file).settings;
+
+function readProject(root: string): Record<string, unknown> {
+  const project = readMapping(root, "Pulumi.yaml");
+  // Older Pulumi projects name the stack files' folder in `config` instead of `stackConfigDir`.
+  const key = typeof project.config === "string" ? "config" : "stackConfigDir";
+  if (resolve(root, String(project[key] ?? ".")) === resolve(root)) return project;
+  throw new UserError(
+    `Pulumi.yaml: ${key}: ${project[key]} is not supported. Remove it, and move the stack ` +
+      "files next to Pulumi.yaml.",
+  );
+}
+
+function readMapping(root: string, file: string): Record<string, unknown> {
+  // Only PULUMI_OPTION_CONFIG_FILE, which the user sets, names a file in another folder.
+  const text =
+    dirname(file) === "." ? readOptionalText(root, file) : readExternalFile(join(root, file));
+  const content = parseYaml(file, text?.toString() ?? "");
+  return isMapping(content) ? content : {};
+}
+
+function describeMissing(root: string, file: string): string {
+  const stacks = [...stackFiles(root).keys()];
+  if (stacks.length === 0)
+    return `${file} does not exist in ${root}. Create it with phoebe init or phoebe import.`;
+  const name = file.replace(/^Pulumi\.|\.yaml$/g, "");
+  const hint = didYouMean(name, stacks, `. The stacks are ${stacks.join(", ")}.`);
+  return `${file} does not exist${hint}`;
+}
+
+function findProblems(stack: Record<string, unknown>, projectName: unknown): Problem[] {
+  const config = stack.config ?? {};
+  if (!isMapping(config))
+    return [{ path: "config", detail: `expected a mapping of ${prefix}<key>` }];
+
+  const unknown = Object.keys(stack).filter((key) => !topLevelKeys.includes(key));
+  // Pulumi prefixes a bare key with the project's name.
+  const ignored = `${projectName}:` === prefix ? [] : Object.keys(config).filter(isSettingKey);
+  return [
+    ...unknown.map((key) => ({
+      path: key,
+      detail: `is not a known key${didYouMean(key, topLevelKeys, "; settings go under config")}`,
+    })),
+    ...ignored.map((key) => ({ path: `config.${key}`, detail: `write ${prefix}${key}` })),
+  ];
+}

@@ -1,0 +1,63 @@
+/** Kubernetes versions as machine configs state them, so that they are known without the API. */
+
+import { isOlder } from "../util/versions.ts";
+import {
+  kubernetesImagePaths as imagePaths,
+  tagPattern,
+  versionOfImage,
+} from "./kubernetes-images.ts";
+import { documentsIn, settingAt } from "./parse.ts";
+
+export { versionOfImage };
+
+/** A Kubernetes component whose image is set in the machine config. */
+export type Component = keyof typeof imagePaths;
+
+/** The components that run as static pods on control plane nodes. */
+export const staticPodComponents = [
+  "kube-apiserver",
+  "kube-controller-manager",
+  "kube-scheduler",
+] as const;
+
+/** Whether a dotted machine config path holds the image of a Kubernetes component. */
+export const isKubernetesImagePath = (path: string) =>
+  Object.values(imagePaths).flat().includes(path);
+
+/** A component's image in a machine config. Undefined if the config leaves it to Talos. */
+export const imageIn = (config: string, component: Component) =>
+  settingAt(documentsIn(config), imagePaths[component]) as string | undefined;
+
+/** A component's version in a machine config, such as `v1.35.1`. Undefined if it has none. */
+export const versionIn = (config: string, component: Component) =>
+  versionOfImage(imageIn(config, component));
+
+/** The distinct versions of the static pods in these configs, oldest first. */
+export function controlPlaneVersionsIn(configs: readonly string[]): string[] {
+  return sortVersions(
+    configs.flatMap((config) =>
+      staticPodComponents.flatMap((component) => versionIn(config, component) ?? []),
+    ),
+  );
+}
+
+/** Returns the distinct versions, oldest first. */
+export const sortVersions = (versions: readonly string[]) =>
+  [...new Set(versions)].sort((a, b) => (isOlder(a, b) ? -1 : 1));
+
+/**
+ * The declared config with the Kubernetes versions that run now. A run repairs broken nodes before
+ * it upgrades Kubernetes, and the config for that repair must not change any version.
+ *
+ * @param active - The node's config; empty for a machine that has none.
+ * @param fallback - The version of components that `active` does not name.
+ */
+export function keepKubernetesVersions(declared: string, active: string, fallback: string): string {
+  return (Object.keys(imagePaths) as Component[]).reduce((config, component) => {
+    const image = imageIn(declared, component);
+    const version = versionIn(active, component) ?? fallback;
+    if (!image || versionOfImage(image) === version) return config;
+    // A digest would override the tag.
+    return config.replaceAll(image, image.replace(tagPattern, `:${version}`).replace(/@.*/, ""));
+  }, declared);
+}

@@ -1,0 +1,221 @@
+/**
+ * Compares the volumes, kernel modules and sysctls in a machine config with a node's status. Talos
+ * accepts these settings even if it cannot carry them out, so phoebe checks that they took effect.
+ * They are called OS settings here.
+ */
+import { isDeepStrictEqual } from "node:util";
+import type { OsSettingKind, OsSettingsStatus } from "../clients/talos/diagnostics.ts";
+import { valueAt } from "../util/yaml.ts";
+import { type Documents, documentsIn } from "./parse.ts";
+
+/** A setting that Talos accepted but has not carried out. */
+export interface IneffectiveSetting {
+  /** Stable across runs and config formats, such as "sysctl vm.swappiness". */
+  readonly id: string;
+  /** Names the setting, and quotes Talos's reason. */
+  readonly message: string;
+  /** False if the setting may still take effect. */
+  readonly final: boolean;
+}
+
+/**
+ * A declared setting. `key` is its name in the node's status. The variant with `slots` stands for a
+ * volume's encryption keys.
+ */
+type Setting = { readonly id: string; readonly key: string; readonly value: unknown } & (
+  | { readonly kind: "volume" | "module" }
+  | { readonly kind: "volume"; readonly slots: readonly number[] }
+  | { readonly kind: "sysctl"; readonly file: string }
+);
+
+type Problem = { readonly reason: string; readonly final: boolean } | undefined;
+
+/** The prefix of a volume's ID in Talos, by the kind of document that declares it. */
+const volumePrefixes = {
+  UserVolumeConfig: "u-",
+  RawVolumeConfig: "r-",
+  SwapVolumeConfig: "s-",
+  ExistingVolumeConfig: "e-",
+};
+
+const parameterSources = [
+  { label: "sysctl", field: "sysctls", document: "SysctlConfig", root: "proc.sys" },
+  { label: "sysfs", field: "sysfs", document: "SysfsConfig", root: "sys" },
+];
+
+/**
+ * Matches the sysctl files that either exist from boot or never do. Other sysctl files may appear
+ * later, with a module, device or interface.
+ */
+const staticParameter = /^\/proc\/sys\/(vm|kernel|user|fs|fs\/inotify|net\/(core|ipv4))\/[^/]+$/;
+
+/** The kinds of status needed to verify a config. */
+export function osSettingKindsIn(machineConfig: string): OsSettingKind[] {
+  return [...new Set(settingsIn(documentsIn(machineConfig)).map(({ kind }) => kind))];
+}
+
+/** The IDs of the settings that are new or changed. */
+export function changedOsSettings(beforeConfig: string, afterConfig: string): string[] {
+  const before = new Map(settingsIn(documentsIn(beforeConfig)).map(({ id, value }) => [id, value]));
+  return settingsIn(documentsIn(afterConfig))
+    .filter(({ id, value }) => !isDeepStrictEqual(before.get(id), value))
+    .map(({ id }) => id);
+}
+
+/** Lists the settings that are not in effect. Kinds that `status` lacks are skipped. */
+export function findIneffectiveSettings(
+  machineConfig: string,
+  status: OsSettingsStatus,
+): IneffectiveSetting[] {
+  const documents = documentsIn(machineConfig);
+  return settingsIn(documents).flatMap((setting) => {
+    const problem = findProblem(setting, status, documents);
+    if (!problem) return [];
+    return [{ id: setting.id, message: `${setting.id}: ${problem.reason}`, final: problem.final }];
+  });
+}
+
+function findProblem(setting: Setting, status: OsSettingsStatus, documents: Documents): Problem {
+  if (setting.kind === "sysctl") return parameterProblem(setting, status);
+  if (setting.kind === "module") return moduleProblem(setting, status);
+  if ("slots" in setting) return keyProblem(setting, status);
+  return volumeProblem(setting, status, documents);
+}
+
+/**
+ * Reports encryption keys that Talos failed to add, update or remove. The failure is final, because
+ * Talos syncs keys only while it opens a volume.
+ */
+function keyProblem(
+  { key, slots }: Extract<Setting, { slots: unknown }>,
+  { volumes }: OsSettingsStatus,
+): Problem {
+  // STATE is opened with the previous boot's keys, so it still reports one that was just removed.
+  const failures = (volumes?.[key]?.failedKeySyncs ?? []).filter((failure) => {
+    const slot = /^error (?:adding|updating) key slot (\d+)/.exec(failure)?.[1];
+    return slot === undefined || slots.includes(Number(slot));
+  });
+  return failures.length > 0 ? { reason: failures.join("; "), final: true } : undefined;
+}
+
+function volumeProblem(
+  { key }: Setting,
+  { volumes }: OsSettingsStatus,
+  documents: Documents,
+): Problem {
+  if (!volumes) return undefined;
+  const { phase, error = "" } = volumes[key] ?? { phase: "not reported yet" };
+  if (phase === "ready") return undefined;
+
+  // Only a selector that matches no disk is final, because Talos retries other errors. Even that
+  // can resolve itself if the config creates a RAID array or logical volume, which appears as a
+  // disk later.
+  const createsDisks = [...documents.keys()].some((name) => /^(LVM|RAID)/.test(name));
+  const final = phase === "failed" && error.includes("no disks matched selector") && !createsDisks;
+  return { reason: error || `it is ${phase}`, final };
+}
+
+/**
+ * Reports a kernel module for which Talos logged a load error. Being absent from the loaded modules
+ * is not enough, because built-in modules and aliases are never listed.
+ */
+function moduleProblem({ key }: Setting, { modules }: OsSettingsStatus): Problem {
+  const reason = modules?.errors[key];
+  if (!reason || modules.loaded.includes(key.replaceAll("-", "_"))) return undefined;
+  return { reason, final: reason.includes("module not found") };
+}
+
+/**
+ * Reports a sysctl or sysfs parameter that does not have its declared value. Talos reports the text
+ * that it wrote, so the kernel's own formatting does not matter.
+ */
+function parameterProblem(
+  { key, value, file }: Extract<Setting, { kind: "sysctl" }>,
+  { sysctls }: OsSettingsStatus,
+): Problem {
+  if (!sysctls || sysctls.applied[key]?.trim() === value) return undefined;
+  const reason = sysctls.errors[file] ?? "Talos has not set it";
+  // A write error is not final: it may concern the previous value, if Talos has not retried yet.
+  return { reason, final: /^open .*no such file/.test(reason) && staticParameter.test(file) };
+}
+
+function settingsIn(documents: Documents): Setting[] {
+  const all = [
+    ...volumesIn(documents),
+    ...keysIn(documents),
+    ...modulesIn(documents),
+    ...parametersIn(documents),
+  ];
+  // As in Talos, a document overrides the same setting under `machine`.
+  return [...new Map(all.map((setting) => [setting.id, setting])).values()];
+}
+
+function volumesIn(documents: Documents): Setting[] {
+  return Object.entries(volumePrefixes).flatMap(([kind, prefix]) =>
+    documentsOfKind(documents, kind).map((value): Setting => {
+      const key = `${prefix}${valueAt(value, "name")}`;
+      return { kind: "volume", id: `volume ${key}`, key, value };
+    }),
+  );
+}
+
+/** The ID of the setting that holds a volume's encryption keys. */
+export const encryptionKeysIdOf = (volume: string) => `encryption keys of ${volume}`;
+
+function keysIn(documents: Documents): Setting[] {
+  const legacy = ["state", "ephemeral"].map((name) => ({
+    key: name.toUpperCase(),
+    // The v1alpha1 document has the key "".
+    value: valueAt(documents.get(""), "machine", "systemDiskEncryption", name, "keys"),
+  }));
+  const current = Object.entries({ ...volumePrefixes, VolumeConfig: "" }).flatMap(
+    ([kind, prefix]) =>
+      documentsOfKind(documents, kind).map((document) => ({
+        key: `${prefix}${valueAt(document, "name")}`,
+        value: valueAt(document, "encryption", "keys"),
+      })),
+  );
+  return [...legacy, ...current].flatMap(({ key, value }): Setting[] => {
+    if (!Array.isArray(value)) return [];
+    const slots = value.map((entry) => Number(valueAt(entry, "slot") ?? 0));
+    return [{ kind: "volume", id: encryptionKeysIdOf(key), key, value, slots }];
+  });
+}
+
+function modulesIn(documents: Documents): Setting[] {
+  const listed = valueAt(documents.get(""), "machine", "kernel", "modules") ?? [];
+  return [listed, documentsOfKind(documents, "KernelModuleConfig")].flat().map((module) => {
+    const key = String(valueAt(module, "name"));
+    const value = valueAt(module, "parameters") ?? [];
+    return { kind: "module", id: `module ${key.replaceAll("-", "_")}`, key, value };
+  });
+}
+
+function parametersIn(documents: Documents): Setting[] {
+  return parameterSources.flatMap(({ label, field, document, root }) =>
+    [valueAt(documents.get(""), "machine", field), valueAt(documents.get(document), "params")]
+      .flatMap((parameters) => Object.entries(parameters ?? {}))
+      .map(
+        ([name, value]): Setting => ({
+          kind: "sysctl",
+          id: `${label} ${name}`,
+          key: `${root}.${name}`,
+          value: String(value).trim(),
+          file: `/${toPath(root)}/${toPath(name)}`,
+        }),
+      ),
+  );
+}
+
+/**
+ * Converts a sysctl name to a relative file path. As in sysctl.d(5): if the first separator is a
+ * dot, dots and slashes are swapped.
+ */
+function toPath(name: string): string {
+  if (/^[^.]*\//.test(name)) return name;
+  return name.replace(/[./]/g, (separator) => (separator === "." ? "/" : "."));
+}
+
+function documentsOfKind(documents: Documents, kind: string): unknown[] {
+  return [...documents.values()].filter((document) => valueAt(document, "kind") === kind);
+}

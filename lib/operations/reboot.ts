@@ -1,0 +1,165 @@
+/** Reboots nodes one at a time, without changing their configs. */
+
+import { roleIn } from "../machine-config/parse.ts";
+import { changeNode, type Target } from "../rollout/actions/change.ts";
+import { persistActiveConfig, sendReboot } from "../rollout/actions/send-config.ts";
+import {
+  readSystemState,
+  resumeVerification,
+  verifyNode,
+  waitForReboot,
+} from "../rollout/actions/verify.ts";
+import type { Context } from "../rollout/model/context.ts";
+import { isControlPlane, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
+import { trackNode } from "../rollout/model/events.ts";
+import { RolloutError, waitFor, waitUpTo } from "../rollout/model/wait.ts";
+import { assertHealthyAndSettingsApplied } from "../rollout/observe/health.ts";
+import { findNode, listNodes, whyNotReady, withApi } from "../rollout/observe/kubernetes.ts";
+import { isUnverified } from "../rollout/observe/node-record.ts";
+import { mayHaveJoined, nodeObjectOf, observe } from "../rollout/observe/observe.ts";
+import { findPinRefusal } from "../rollout/observe/pin.ts";
+import { otherClusterMessage } from "../rollout/plan/node.ts";
+import { describeWrongMachine } from "../rollout/plan/node-checks.ts";
+import { RetryableError, UserError } from "../util/errors.ts";
+import { assertNonePaused } from "./wipe.ts";
+
+/**
+ * The named nodes, or all that are not paused, control plane first.
+ *
+ * @throws {UserError} If a named node is not declared, or is paused.
+ */
+export function selectNodes(nodes: readonly NodeSpec[], hostnames: readonly string[]): NodeSpec[] {
+  const declared = nodes.map(({ hostname }) => hostname);
+  const unknown = hostnames.filter((hostname) => !declared.includes(hostname));
+  if (unknown.length > 0)
+    throw new UserError(
+      `Unknown node ${unknown.join(", ")}. The nodes are ${declared.join(", ")}.`,
+    );
+
+  const selected = nodes.filter(({ hostname, paused }) =>
+    hostnames.length > 0 ? hostnames.includes(hostname) : !paused,
+  );
+  assertNonePaused(selected);
+  return selected.sort((a, b) => Number(isControlPlane(b)) - Number(isControlPlane(a)));
+}
+
+/**
+ * Reboots the selected nodes, each after its safety checks (gates) have passed. Stops at the first
+ * node that is unhealthy afterwards.
+ *
+ * @param declared - All declared nodes.
+ */
+export async function rebootNodes(
+  context: Context,
+  declared: readonly NodeSpec[],
+  selected: readonly NodeSpec[],
+): Promise<void> {
+  const peers = declared.filter(({ paused }) => !paused);
+  // Users skip the lease (the cluster-wide lock) to reboot a node while the Kubernetes API is down,
+  // so do not query the API in that case.
+  const unhealthy = context.overrides.skipGates.includes("lease")
+    ? []
+    : await verifyRecoveredNodes(context, peers);
+
+  // Unhealthy nodes go first: a reboot may fix them, and they would halt the other reboots.
+  const first = selected.filter((node) => unhealthy.includes(node));
+  for (const node of new Set([...first, ...selected])) {
+    await trackNode(context, node.hostname, (tracked) =>
+      rebootNode(tracked, node, { peers, disruption: "reboot" }),
+    );
+  }
+}
+
+/**
+ * Verifies and uncordons the nodes that an interrupted run left unfinished, if they have become
+ * healthy. Returns the nodes that are still unhealthy.
+ */
+async function verifyRecoveredNodes(context: Context, nodes: readonly NodeSpec[]) {
+  const kubeNodes = await withApi(context, listNodes);
+  const unhealthy: NodeSpec[] = [];
+  for (const node of nodes) {
+    const kubeNode = findNode(kubeNodes, node);
+    // A Node is annotated as unverified until its last change has passed the health checks.
+    if (!isUnverified(kubeNode)) {
+      if (kubeNode && whyNotReady(kubeNode)) unhealthy.push(node);
+      continue;
+    }
+    const seconds = context.cluster.nodeTimeoutSeconds / 2;
+    const check = () => assertHealthyAndSettingsApplied(context, node);
+    if (await waitUpTo(context, seconds, `${nameOf(node)} to be healthy`, check))
+      await trackNode(
+        context,
+        node.hostname,
+        (tracked) => resumeVerification(tracked, node),
+        "repair",
+      );
+    else unhealthy.push(node);
+  }
+  return unhealthy;
+}
+
+interface RebootOptions extends Pick<Target, "peers"> {
+  /** `resync` is a worker's reboot after an etcd restore, which skips the drain. */
+  readonly disruption: "reboot" | "resync";
+}
+
+/** Reboots one node into its active config, and verifies it. A staged config is discarded. */
+export async function rebootNode(
+  context: Context,
+  node: NodeSpec,
+  { peers, disruption }: RebootOptions,
+): Promise<void> {
+  const target = await waitFor(context, nameOf(node), () => readTarget(context, node, peers), {
+    hint: "To go on without it, set paused: true in its entry.",
+  });
+  const { observedNode } = target;
+  const bootId = observedNode.details?.bootId;
+
+  await changeNode(
+    context,
+    target,
+    { disruption, reboots: true, configs: [] },
+    async (recheckSafety) => {
+      await persistActiveConfig(context, node);
+      await sendReboot(context, node, bootId, recheckSafety);
+      await waitForReboot(context, node, bootId);
+      await assertSameImage(context, target);
+      if (mayHaveJoined(observedNode))
+        await verifyNode(context, node, { config: observedNode.active });
+    },
+  );
+  context.log(`${nameOf(node)} has rebooted`);
+}
+
+async function readTarget(context: Context, node: NodeSpec, peers: Target["peers"]) {
+  const refuse = (reason: string) =>
+    new RolloutError(`${nameOf(node)} was not rebooted: ${reason}.`);
+  const observed = await observe(context, [{ ...node, inDetail: true }]);
+  const observedNode = observed.nodes.get(node.hostname);
+  if (observedNode?.state === "unreachable") throw new RetryableError(observedNode.reason);
+  if (observedNode?.state === "foreign") throw refuse(otherClusterMessage);
+  if (observedNode?.state !== "configured" || observedNode.details?.installation)
+    throw refuse("Talos is not installed. Run pulumi up");
+
+  const hostname = observedNode.details?.hostname ?? "";
+  if (hostname !== node.hostname) throw refuse(describeWrongMachine(node.address, hostname));
+  const pinRefusal = findPinRefusal(node, observedNode);
+  if (pinRefusal) throw refuse(pinRefusal);
+  // The role decides which gates apply.
+  if (roleIn(observedNode.active) !== node.role) throw refuse("its role is not the declared one");
+
+  const wasUnverified = isUnverified(nodeObjectOf(observed, node));
+  // Other runs treat a change without a run ID as failed, and would remove its cordon.
+  const runId = context.thisProcess.id;
+  return { node, observedNode, api: observed.api.state, wasUnverified, peers, runId };
+}
+
+/** Fails if the reboot activated an image that an interrupted upgrade had installed. */
+async function assertSameImage(context: Context, { node, observedNode }: Target): Promise<void> {
+  const { talosVersion, schematicId } = await readSystemState(context, node);
+  if (talosVersion === observedNode.talosVersion && schematicId === observedNode.schematicId)
+    return;
+  throw new RolloutError(
+    `${nameOf(node)} came back with another image (Talos ${talosVersion}). Run pulumi up.`,
+  );
+}

@@ -1,0 +1,297 @@
+/** Removes a node permanently. Only an explicit command runs this, never Pulumi. */
+
+import pMap from "p-map";
+import type { EtcdMember } from "../clients/talos/api.ts";
+import { staticAddressesIn } from "../machine-config/network.ts";
+import { roleIn } from "../machine-config/parse.ts";
+import { tryAnnotate } from "../rollout/actions/change.ts";
+import { withGates } from "../rollout/gates/gates.ts";
+import type { Context } from "../rollout/model/context.ts";
+import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.ts";
+import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../rollout/model/wait.ts";
+import { findMemberProblems, memberName, readMembership } from "../rollout/observe/etcd.ts";
+import {
+  hostnameOf,
+  internalAddressesOf,
+  listNodes,
+  whyNotReady,
+  withApi,
+} from "../rollout/observe/kubernetes.ts";
+import { identify } from "../rollout/observe/observe.ts";
+import { providesEndpoint } from "../rollout/plan/removals.ts";
+import { normalizeAddress } from "../util/address.ts";
+import { failedAs, RetryableError } from "../util/errors.ts";
+import { docLink } from "../util/paths.ts";
+import { type AskConsent, readIdentifiedMachine, systemPartitionsOf } from "./wipe.ts";
+
+/** The arguments of `phoebe remove-node`. */
+export interface Removal {
+  readonly hostname: string;
+  /** `reset` wipes the machine. `lost` cleans up after one that is permanently gone. */
+  readonly how: "reset" | "lost";
+  /** The machine's IP address. Required if neither etcd nor Kubernetes knows the node. */
+  readonly address?: string;
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+  readonly askConsent: AskConsent;
+}
+
+/**
+ * Asks for consent, wipes the machine unless it is lost, and deletes its etcd member and its Node.
+ * If it is interrupted at any point, it can be run again.
+ *
+ * @throws {RolloutError} If etcd would lose quorum, a volume would lose its last replica, the
+ *   cluster would lose its endpoint, or a supposedly lost machine still responds.
+ */
+export async function removeNode(context: Context, removal: Removal): Promise<void> {
+  const node = await resolveNode(context, removal);
+  await assertQuorumRemains(context, node);
+
+  if (removal.how === "lost") {
+    const warnings = (await isEndpoint(context, node, "", removal.peers))
+      ? [`The cluster's endpoint is the address of ${node.hostname}. See ${endpointGuide}.`]
+      : [];
+    await removal.askConsent({ nodes: [{ ...node, partitions: [] }], warnings });
+    await assertLost(context, node);
+  } else {
+    await resetMachine(context, node, removal);
+  }
+
+  await removeMember(context, node);
+  const kubeNode = await findKubeNode(context, node.hostname);
+  if (kubeNode) {
+    const path = `/api/v1/nodes/${kubeNode.metadata.name}`;
+    await withApi(
+      context,
+      async (api) => (await api.find(path)) && api.request(path, { method: "DELETE" }),
+    );
+  }
+  context.report({ type: "changed", change: { type: "remove" } });
+  context.log(`${nameOf(node)} was removed${removal.how === "reset" ? " and reset" : ""}.`);
+}
+
+const endpointGuide = docLink("guides/edit-the-machine-config.md#change-the-endpoint");
+
+/**
+ * Whether other nodes reach the Kubernetes API only through this one.
+ *
+ * @param config - The node's active config. Empty if it is unknown.
+ */
+async function isEndpoint(
+  context: Context,
+  node: NodeRef,
+  config: string,
+  peers: readonly NodeRef[],
+): Promise<boolean> {
+  if (!isControlPlane(node)) return false;
+  const readConfigs = async () => {
+    const read = ({ address }: NodeRef) => orUnknown(context.talos.configs(address));
+    const others = [
+      ...context.cluster.controlPlane,
+      ...peers.filter((peer) => !isControlPlane(peer)),
+    ];
+    const configs = (await pMap(others, read, { concurrency: 8 })).filter((each) => !!each);
+    if (configs.length === 0) throw new RetryableError("no node answers");
+    return configs.map(({ active }) => active);
+  };
+  const remaining = await waitFor(context, "the other nodes' configs", readConfigs);
+  return providesEndpoint(node.address, config, remaining);
+}
+
+/** Finds a Node by name only, because another node may have taken over its address. */
+async function findKubeNode(context: Context, hostname: string) {
+  return (await withApi(context, listNodes)).find(
+    ({ metadata }) => hostnameOf(metadata.name) === hostname,
+  );
+}
+
+async function findMember(context: Context, hostname: string) {
+  const membership = await waitFor(context, "etcd's members", () => readMembership(context), {
+    helpTopic: "etcd",
+  });
+  return {
+    ...membership,
+    member: membership.members.find((member) => member.hostname.toLowerCase() === hostname),
+  };
+}
+
+async function resolveNode(
+  context: Context,
+  { hostname, address: givenAddress }: Removal,
+): Promise<NodeRef> {
+  const { member } = await findMember(context, hostname);
+  const kubeNode = await findKubeNode(context, hostname);
+  const address = givenAddress ?? (kubeNode && internalAddressesOf(kubeNode)[0]) ?? member?.address;
+  if (!address) {
+    throw new RolloutError(
+      `Neither etcd nor Kubernetes knows a node ${hostname}. ` +
+        "To reset a machine anyway, add --address <ip>.",
+    );
+  }
+  return { hostname, address: normalizeAddress(address), role: member ? "controlplane" : "worker" };
+}
+
+async function assertQuorumRemains(context: Context, node: NodeRef): Promise<void> {
+  const { member, members, talosEndpoint } = await findMember(context, node.hostname);
+  if (!member) return;
+
+  const others = members.filter(({ id, learner }) => id !== member.id && !learner);
+  const problems = await findMemberProblems(context, { members: others, talosEndpoint });
+  const quorum = Math.floor(others.length / 2) + 1;
+  if (others.length - problems.length >= quorum) return;
+  throw new RolloutError(
+    `Without ${memberName(member)}, etcd would lose its quorum: ${quorum} of the other ` +
+      `${others.length} members have to be healthy. ${problems.join("; ")}. See ${runbook.etcd}.`,
+  );
+}
+
+async function resetMachine(
+  context: Context,
+  target: NodeRef,
+  { peers, askConsent }: Removal,
+): Promise<void> {
+  const hint = `If its machine is permanently gone: phoebe remove-node ${target.hostname} --lost.`;
+  const machine = await waitFor(
+    context,
+    nameOf(target),
+    () => readIdentifiedMachine(context, target),
+    {
+      hint,
+    },
+  );
+  if (machine && (await isEndpoint(context, target, machine.config, peers))) {
+    throw new RolloutError(
+      `${nameOf(target)} was not reset: no other node has the address of the cluster's endpoint. ` +
+        `Declare it again, and move the endpoint first. See ${endpointGuide}.`,
+    );
+  }
+  const partitions = machine ? systemPartitionsOf(machine) : [];
+  await askConsent({ nodes: [{ ...target, partitions }], warnings: [] });
+  if (!machine) {
+    // A machine in maintenance mode has no identity, so the node may be running elsewhere.
+    return waitFor(
+      context,
+      `${target.hostname} to stop`,
+      () => assertUnreachable(context, target),
+      {
+        hint: `The machine in maintenance mode at ${target.address} may be another one.`,
+      },
+    );
+  }
+
+  // A node whose role was changed by hand runs as a worker, and still has a member in etcd.
+  const node = { ...target, role: roleIn(machine.config) };
+  const hasStaticAddress = staticAddressesIn(machine.config).includes(node.address);
+  const assertUnchanged = async () => void (await readIdentifiedMachine(context, node));
+  const cleanUp = () => tryAnnotate(context, node, () => ({ cordoned: null }));
+  // `withGates` runs the safety checks (etcd, storage and the other nodes), and drains the node.
+  await withGates(
+    context,
+    { disruption: "reset", node, peers, assertUnchanged, cleanUp },
+    async (recheckSafety) => {
+      await recheckSafety();
+      context.report({ type: "phase", phase: "resetting" });
+      context.log(`resetting ${nameOf(node)}`);
+      const error = await attempt(
+        context.talos.reset(node.address, { partitions, graceful: true }),
+      );
+      await waitFor(context, `${nameOf(node)} to enter maintenance mode`, async () => {
+        const { state } = await identify(context, node);
+        // The reset erases a static address, and the machine's next DHCP lease is unknown.
+        if (state === "unreachable" && hasStaticAddress && !error)
+          return assertAddressReleased(context, node);
+        if (state !== "maintenance") throw error ?? new RetryableError(`it is ${state}`);
+      });
+    },
+  );
+}
+
+/** Throws a `RetryableError` while Talos, etcd or Kubernetes still see the node. */
+async function assertUnreachable(context: Context, node: NodeRef): Promise<void> {
+  const sign = await findSignOfLife(context, node);
+  if (sign) throw new RetryableError(sign);
+}
+
+async function assertAddressReleased(context: Context, node: NodeRef): Promise<void> {
+  await assertUnreachable(context, node);
+  context.log(
+    `${node.hostname} accepted the reset and released its static address. ` +
+      "Check on its console that it is in maintenance mode.",
+  );
+}
+
+/**
+ * Checks that a node stays unreachable for a while. A machine that is rebooting, or that only this
+ * computer cannot reach, is not lost.
+ */
+async function assertLost(context: Context, node: NodeRef): Promise<void> {
+  const seconds = context.cluster.nodeTimeoutSeconds / 10;
+  const start = context.clock.now();
+  await waitFor(context, `${nameOf(node)} to stay silent for ${seconds} s`, async () => {
+    const sign = await findSignOfLife(context, node);
+    if (sign) {
+      throw new RolloutError(
+        `${nameOf(node)} is not lost: ${sign}. ` +
+          `To remove it: phoebe remove-node ${node.hostname} --reset. Nothing was changed.`,
+      );
+    }
+    if (context.clock.now() - start < seconds) throw new RetryableError("no sign of life so far");
+  });
+}
+
+async function findSignOfLife(context: Context, node: NodeRef): Promise<string | undefined> {
+  const { member, talosEndpoint } = await findMember(context, node.hostname);
+  const kubeNode = await findKubeNode(context, node.hostname);
+  // Also check the address that the cluster has for the node, in case `--address` is mistyped.
+  const registered =
+    (kubeNode && internalAddressesOf(kubeNode)[0]) ?? member?.address ?? node.address;
+  for (const address of new Set([node.address, normalizeAddress(registered)])) {
+    if (await isTalosReachable(context, { ...node, address }, talosEndpoint))
+      return `it answers at ${address}`;
+  }
+  if (member && (await isMemberHealthy(context, member, talosEndpoint)))
+    return "its etcd member answers";
+  return kubeNode && !whyNotReady(kubeNode)
+    ? "its Node is Ready, so its kubelet reported recently"
+    : undefined;
+}
+
+/** Asks the node's Talos API directly, and through the control plane node at `talosEndpoint`. */
+async function isTalosReachable(
+  context: Context,
+  node: NodeRef,
+  talosEndpoint: string,
+): Promise<boolean> {
+  for (const gateway of [node.address, talosEndpoint]) {
+    const answer = await attempt(context.talos.hostname(node.address, gateway));
+    if (answer === node.hostname) return true;
+    const speaksTls = failedAs(answer, "untrusted") || failedAs(answer, "certificate");
+    if (speaksTls && (await identify(context, node)).state !== "maintenance") return true;
+  }
+  return false;
+}
+
+async function isMemberHealthy(
+  context: Context,
+  member: EtcdMember,
+  talosEndpoint: string,
+): Promise<boolean> {
+  return (await findMemberProblems(context, { members: [member], talosEndpoint })).length === 0;
+}
+
+async function removeMember(context: Context, node: NodeRef): Promise<void> {
+  if (!(await findMember(context, node.hostname)).member) return;
+
+  // For "forget", the safety checks only take the cluster-wide lock and an etcd snapshot.
+  await withGates(context, { disruption: "forget", node, peers: [] }, (recheckSafety) => {
+    const remove = async () => {
+      await recheckSafety();
+      await assertQuorumRemains(context, node);
+      const { member, talosEndpoint } = await findMember(context, node.hostname);
+      if (!member) return;
+      context.log(`removing the etcd member ${memberName(member)}`);
+      await context.talos.removeEtcdMember(talosEndpoint, member.id);
+    };
+    return waitFor(context, "etcd to remove the member", remove, { helpTopic: "etcd" });
+  });
+}

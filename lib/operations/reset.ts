@@ -1,0 +1,162 @@
+/** Tears a cluster down. Only an explicit command runs this, never Pulumi. */
+
+import { roleIn } from "../machine-config/parse.ts";
+import { withLeaseIfAvailable } from "../rollout/gates/lease.ts";
+import type { Context } from "../rollout/model/context.ts";
+import { isControlPlane, type NodeSpec, nameOf, refOf } from "../rollout/model/declared.ts";
+import { trackNode } from "../rollout/model/events.ts";
+import { orUnknown, waitFor } from "../rollout/model/wait.ts";
+import { assertMembersDeclared, readMembership } from "../rollout/observe/etcd.ts";
+import { anyApiServer, findNode, listNodes } from "../rollout/observe/kubernetes.ts";
+import { locate } from "../rollout/observe/observe.ts";
+import { RetryableError } from "../util/errors.ts";
+import { assertNoUndeclaredMembers } from "./restore/lost-quorum.ts";
+import {
+  type AskConsent,
+  assertNonePaused,
+  type IdentifiedMachine,
+  maintenanceAddressOf,
+  readFromAllNodes,
+  readIdentifiedMachine,
+  saveEtcdData,
+  sendWipe,
+  systemPartitionsOf,
+  warnIfOnlyAtMaintenanceAddress,
+} from "./wipe.ts";
+
+/** The arguments of `resetCluster`. */
+export interface ResetRequest {
+  /** All declared nodes. */
+  readonly nodes: readonly NodeSpec[];
+  readonly askConsent: AskConsent;
+  /** Removes the cluster from Pulumi's state. Calling it twice has to be harmless. */
+  readonly forgetCluster: () => Promise<void>;
+}
+
+type Target = IdentifiedMachine & { readonly node: NodeSpec };
+
+/**
+ * Wipes every node into maintenance mode. Can be run again after a kill at any point.
+ *
+ * Pulumi's state and the etcd snapshots are what keeps `pulumi up` from bootstrapping a second
+ * cluster. So the state is cleared and the snapshots are archived last, once every node is in
+ * maintenance mode.
+ */
+export async function resetCluster(context: Context, request: ResetRequest): Promise<void> {
+  const { nodes } = request;
+  assertNonePaused(nodes);
+  const targets = await findTargets(context, nodes);
+  const controlPlane = targets.filter(({ node }) => isControlPlane(node));
+  await assertControlPlaneDeclared(context, controlPlane);
+  const warnings = await describeUndeclaredNodes(context, nodes);
+  // A machine that answers only at a `maintenanceAddress` may not be the declared node. The user
+  // must confirm these warnings interactively, even with --yes.
+  const identityWarnings: string[] = [];
+  for (const node of nodes.filter(({ maintenanceAddress }) => maintenanceAddress))
+    identityWarnings.push(
+      ...warnIfOnlyAtMaintenanceAddress(node, await maintenanceAddressOf(context, node)),
+    );
+  await request.askConsent({
+    nodes: nodes.map((node) => ({
+      ...refOf(node),
+      partitions:
+        targets.find((target) => target.node.hostname === node.hostname)?.partitions ?? [],
+    })),
+    warnings,
+    identityWarnings,
+  });
+
+  // The lease is the cluster-wide lock that keeps other phoebe runs out.
+  if (targets.length > 0)
+    await withLeaseIfAvailable(context, "a reset", (recheckLease) =>
+      saveAndWipe(context, targets, recheckLease),
+    );
+  for (const node of nodes)
+    await trackNode(context, node.hostname, (tracked) => waitForMaintenance(tracked, node));
+
+  await request.forgetCluster();
+  const folder = context.snapshots.archive();
+  if (folder) context.log(`moved the cluster's etcd snapshots to ${folder}`);
+}
+
+async function saveAndWipe(
+  context: Context,
+  targets: readonly Target[],
+  recheckLease: () => Promise<void>,
+): Promise<void> {
+  const controlPlane = targets.filter(({ node }) => isControlPlane(node));
+  const workers = targets.filter(({ node }) => !isControlPlane(node));
+  for (const { node } of controlPlane) {
+    if (await waitFor(context, nameOf(node), () => hasDataToSave(context, node)))
+      await saveEtcdData(context, node, "final");
+  }
+
+  // Wipe the workers first. A worker that reboots needs the control plane to issue its Talos API
+  // certificate.
+  for (const group of [workers, controlPlane]) {
+    await recheckLease();
+    await wipe(context, group);
+  }
+}
+
+async function findTargets(context: Context, nodes: readonly NodeSpec[]): Promise<Target[]> {
+  const targets = await readFromAllNodes(context, nodes, async (declared) => {
+    const machine = await readIdentifiedMachine(context, declared);
+    if (!machine) return [];
+    const node = { ...declared, role: roleIn(machine.config) };
+    return [{ ...machine, node, partitions: systemPartitionsOf(machine) }];
+  });
+  return targets.flat();
+}
+
+async function assertControlPlaneDeclared(context: Context, controlPlane: readonly Target[]) {
+  if (controlPlane.length === 0) return;
+  const membership = await orUnknown(readMembership(context));
+  if (membership) assertMembersDeclared(context, membership);
+  await assertNoUndeclaredMembers(
+    context,
+    controlPlane.map(({ node }) => node),
+    [],
+  );
+}
+
+async function describeUndeclaredNodes(context: Context, nodes: readonly NodeSpec[]) {
+  const kubeNodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+  return kubeNodes
+    .filter((kubeNode) => nodes.every((node) => findNode(kubeNodes, node) !== kubeNode))
+    .map(({ metadata }) => `${metadata.name} is not declared, and keeps its config and its data.`);
+}
+
+/**
+ * Whether a node has etcd data to back up before it is wiped. Early in a boot this throws a
+ * `RetryableError`, because the data directory looks empty until its partition is mounted.
+ */
+async function hasDataToSave({ talos, overrides }: Context, { address }: NodeSpec) {
+  // The user has turned the backup off. Return true, so that `saveEtcdData` logs that it is
+  // skipped.
+  if (overrides.skipGates.includes("snapshot")) return true;
+  const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
+  if (await talos.hasEtcdData(address)) return true;
+  if (etcd && ["Preparing", "Failed", "Finished"].includes(etcd.state)) return false;
+  throw new RetryableError(
+    "it is unknown whether it has etcd data (PHOEBE_SKIP_GATES=snapshot wipes it without a copy)",
+  );
+}
+
+async function wipe(context: Context, targets: readonly Target[]): Promise<void> {
+  for (const { node, partitions } of targets) await sendWipe(context, node, { partitions });
+  for (const { node } of targets) {
+    await waitForMaintenance(context, node);
+    context.report({ type: "changed", hostname: node.hostname, change: { type: "reset" } });
+  }
+}
+
+function waitForMaintenance(context: Context, node: NodeSpec): Promise<void> {
+  const check = async () => {
+    const { state } = await locate(context, node);
+    if (state !== "maintenance") throw new RetryableError(`it is ${state}`);
+  };
+  return waitFor(context, `${nameOf(node)} to enter maintenance mode`, check, {
+    hint: "If DHCP has given it another address, set maintenanceAddress and run this again.",
+  });
+}

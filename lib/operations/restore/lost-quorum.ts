@@ -1,0 +1,118 @@
+/**
+ * Establishes that etcd has lost quorum, and which nodes still have its data. An unreachable node
+ * is never taken as evidence of either.
+ */
+
+import { findUndeclaredControlPlane } from "../../rollout/actions/bootstrap.ts";
+import type { Context } from "../../rollout/model/context.ts";
+import { type NodeRef, type NodeSpec, nameOf } from "../../rollout/model/declared.ts";
+import { mayProbe } from "../../rollout/model/probe-subnet.ts";
+import { orUnknown, RolloutError, waitFor } from "../../rollout/model/wait.ts";
+import { RetryableError } from "../../util/errors.ts";
+import { docLink } from "../../util/paths.ts";
+import { type IdentifiedMachine, readFromAllNodes, readIdentifiedMachine } from "../wipe.ts";
+
+/** A control plane node during a restore. */
+export interface Member {
+  readonly node: NodeSpec;
+  /** The machine, if it has this cluster's config. Undefined in maintenance mode. */
+  readonly machine?: IdentifiedMachine;
+  /**
+   * - `empty`: it has no data, and waits for a cluster to join.
+   * - `stopped-without-data`: it has no data, and etcd has stopped.
+   * - `failing-with-data`: it has data, and Talos reports that etcd is failing.
+   */
+  readonly etcd: "empty" | "stopped-without-data" | "failing-with-data";
+}
+
+/** etcd works, so there is nothing to restore. */
+export class EtcdHasQuorumError extends RolloutError {}
+
+/**
+ * Reads the state of etcd on each control plane node.
+ *
+ * @throws {EtcdHasQuorumError} If any member has quorum.
+ */
+export function readMembersWithoutQuorum(
+  context: Context,
+  nodes: readonly NodeSpec[],
+): Promise<Member[]> {
+  return readFromAllNodes(context, nodes, async (node) => {
+    const machine = await readIdentifiedMachine(context, node);
+    return { node, machine, etcd: machine ? await readEtcdState(context, node) : "empty" };
+  });
+}
+
+/**
+ * Like `readMembersWithoutQuorum`, but watches for a while: after a power cut, quorum returns by
+ * itself.
+ */
+export async function confirmQuorumLost(context: Context, nodes: readonly NodeSpec[]) {
+  const members = await readMembersWithoutQuorum(context, nodes);
+  if (members.every(({ machine }) => !machine)) return members;
+
+  const seconds = context.cluster.nodeTimeoutSeconds / 10;
+  const end = context.clock.now() + seconds;
+  return waitFor(context, `etcd to stay without quorum for ${seconds} s`, async () => {
+    const isOver = context.clock.now() >= end;
+    const current = await readMembersWithoutQuorum(context, nodes);
+    if (!isOver) throw new RetryableError("no quorum so far");
+    return current;
+  });
+}
+
+async function readEtcdState(context: Context, node: NodeRef): Promise<Member["etcd"]> {
+  const { talos } = context;
+  const { address } = node;
+  const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
+  const state = etcd?.state ?? "not started";
+  if (state === "Running") {
+    // The health check is a quorum read, but it lags and flaps under load.
+    const statuses = await orUnknown(talos.etcdStatuses([address], address));
+    if (statuses?.[0]?.leaderId) throw hasQuorumError(node);
+    if (etcd?.failing) return "failing-with-data";
+    throw new RetryableError("Talos does not report its etcd as unhealthy");
+  }
+
+  const hasData = await talos.hasEtcdData(address);
+  if (state === "Failed" || state === "Finished")
+    return hasData ? "failing-with-data" : "stopped-without-data";
+  if (state === "Preparing" && !hasData) return "empty";
+  const failures = await talos.componentFailures(address, node.role);
+  if (failures.some(({ component }) => component === "etcd"))
+    return hasData ? "failing-with-data" : "stopped-without-data";
+  throw new RetryableError(`its etcd is ${state}, and may still start`);
+}
+
+const hasQuorumError = (node: NodeRef) =>
+  new EtcdHasQuorumError(
+    `etcd on ${nameOf(node)} has quorum, and a working cluster is never restored. To repair ` +
+      `one node, ` +
+      `see ${docLink("guides/add-or-replace-a-node.md")}. To discard the cluster and its ` +
+      "volumes for a snapshot, run phoebe reset first.",
+  );
+
+/**
+ * Checks that no control plane node outside the stack file is alive.
+ *
+ * @param configured - The nodes whose cluster discovery is queried.
+ * @param undeclaredMembers - Undeclared etcd members, which are probed.
+ */
+export async function assertNoUndeclaredMembers(
+  context: Context,
+  configured: readonly NodeRef[],
+  undeclaredMembers: readonly Omit<NodeRef, "role">[],
+): Promise<void> {
+  const alive = await waitFor(context, "cluster discovery", () =>
+    findUndeclaredControlPlane(context, configured),
+  );
+  for (const member of undeclaredMembers) {
+    if (!mayProbe(context, member.address)) continue;
+    if ((await context.talos.probe(member.address)) === "trusted") alive.push(nameOf(member));
+  }
+  if (alive.length === 0) return;
+  throw new RolloutError(
+    `etcd may still run on nodes that are not declared: ${[...new Set(alive)].join(", ")}. ` +
+      "Declare them. Cluster discovery forgets a dead node after 30 minutes.",
+  );
+}

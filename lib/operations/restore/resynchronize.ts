@@ -1,0 +1,94 @@
+/** The end of a restore: synchronizes the nodes with the older state that etcd now has. */
+
+import pMap from "p-map";
+import { changesBetween } from "../../machine-config/parse.ts";
+import { recordConfig } from "../../rollout/actions/await-ready.ts";
+import { readSystemState, resumeVerification } from "../../rollout/actions/verify.ts";
+import type { Context } from "../../rollout/model/context.ts";
+import { isControlPlane, type NodeSpec, nameOf } from "../../rollout/model/declared.ts";
+import { trackNode } from "../../rollout/model/events.ts";
+import { waitFor } from "../../rollout/model/wait.ts";
+import { getNode, withApi } from "../../rollout/observe/kubernetes.ts";
+import { annotate, imageIdOf, pendingChangeOf } from "../../rollout/observe/node-record.ts";
+import { rebootNode, selectNodes } from "../reboot.ts";
+
+type BootIds = Readonly<Record<string, string>>;
+
+/** Reads the boot IDs of the unpaused control plane nodes and running workers, by hostname. */
+export async function readBootIds(context: Context, nodes: readonly NodeSpec[]): Promise<BootIds> {
+  const entries = await pMap(
+    nodes,
+    async (node) => {
+      const isRunning =
+        isControlPlane(node) || (await context.talos.probe(node.address)) === "trusted";
+      return isRunning && !node.paused ? [[node.hostname, await readBootId(context, node)]] : [];
+    },
+    { concurrency: 8 },
+  );
+  return Object.fromEntries(entries.flat());
+}
+
+const readBootId = (context: Context, node: NodeSpec) =>
+  waitFor(context, nameOf(node), () => context.talos.bootId(node.address));
+
+/**
+ * Verifies the control plane, and reboots the workers: their kubelets and controllers have cached
+ * revisions that are newer than the snapshot's, and would miss every change.
+ *
+ * @param bootIds - The nodes' boot IDs from before the snapshot was sent.
+ * @see https://etcd.io/docs/v3.6/op-guide/recovery/#revision-difference
+ */
+export async function resynchronizeNodes(
+  context: Context,
+  nodes: readonly NodeSpec[],
+  bootIds: BootIds,
+): Promise<void> {
+  // All nodes that are not paused, control plane first.
+  const peers = selectNodes(nodes, []);
+  const running = peers.filter(({ hostname }) => bootIds[hostname]);
+  for (const node of running) await discardOldChange(context, node, bootIds);
+
+  for (const node of running) {
+    await trackNode(context, node.hostname, async (tracked) => {
+      if (!isControlPlane(node) && (await readBootId(context, node)) === bootIds[node.hostname])
+        // "resync" skips the drain, because the kubelet would not notice the evictions.
+        await rebootNode(tracked, node, { peers, disruption: "resync" });
+      else await resumeVerification(tracked, node);
+      await recordIfDeclared(tracked, node);
+    });
+  }
+
+  for (const { hostname } of nodes.filter((node) => !running.includes(node))) {
+    context.report({ type: "skipped", hostname });
+    context.log(`warning: ${hostname} is paused or down. If it still runs pods, reboot it`);
+  }
+}
+
+/**
+ * Removes phoebe's cordon from a Node, and the `unverified` annotation that marks a change as in
+ * progress. A snapshot that was taken during a rollout brings both back, although that rollout is
+ * over.
+ */
+function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): Promise<void> {
+  return withApi(context, async (api) => {
+    const kubeNode = await getNode(api, node);
+    // Keep the annotation if it is from a reboot that an interrupted run of this restore began.
+    const isOfThisRestore = pendingChangeOf(kubeNode)?.inventory?.bootId === bootIds[node.hostname];
+    if (kubeNode)
+      await annotate(api, kubeNode, {
+        cordoned: null,
+        image: null,
+        unverified: isOfThisRestore ? undefined : null,
+      });
+  });
+}
+
+/**
+ * Annotates the Node with its image and its config's hash, if the config is the declared one. The
+ * snapshot has older values, against which the changes made since then would look like drift.
+ */
+async function recordIfDeclared(context: Context, node: NodeSpec): Promise<void> {
+  const system = await readSystemState(context, node);
+  if (changesBetween(system.active, node.machineConfig).length === 0)
+    await recordConfig(context, node, system.active, imageIdOf(system));
+}

@@ -1,0 +1,198 @@
+/** What `restore`, `reset` and `remove-node` have in common: identifying machines to be wiped. */
+
+import pMap from "p-map";
+import type { Partition } from "../clients/talos/api.ts";
+import type { Context } from "../rollout/model/context.ts";
+import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
+import { attempt, RolloutError, retryIfAny, waitFor } from "../rollout/model/wait.ts";
+import { isUp } from "../rollout/observe/etcd.ts";
+import { locate } from "../rollout/observe/observe.ts";
+import { assertPinnedMachine, type PinnedNode } from "../rollout/observe/pin.ts";
+import { describeAmbiguity } from "../rollout/plan/addresses.ts";
+import { otherClusterMessage } from "../rollout/plan/node.ts";
+import { RetryableError } from "../util/errors.ts";
+
+/** What the user is asked to agree to. */
+export interface WipePlan {
+  readonly nodes: readonly (NodeRef & {
+    readonly partitions: readonly Partition[];
+    /** The disk that an installation erases. */
+    readonly installDisk?: string;
+  })[];
+  /** Warnings to show before asking, as complete sentences. */
+  readonly warnings: readonly string[];
+  /** Warnings about a machine's identity. They need interactive confirmation: --yes is refused. */
+  readonly identityWarnings?: readonly string[];
+}
+
+/** Rejects unless the user agrees. It can block indefinitely, so repeat all checks afterwards. */
+export type AskConsent = (plan: WipePlan) => Promise<void>;
+
+/** A machine whose CA and hostname prove that it is the expected node. It is not shutting down. */
+export interface IdentifiedMachine {
+  readonly bootId: string;
+  /** The active config, with secrets. */
+  readonly config: string;
+  readonly partitions: readonly Partition[];
+}
+
+/**
+ * Confirms a machine's identity, and reads its config and partitions. Returns undefined for a
+ * machine in maintenance mode.
+ *
+ * @throws {RolloutError} If the machine at the address is another node, another cluster's, or not
+ *   the pinned one.
+ * @throws {RetryableError} If that cannot be determined.
+ */
+export async function readIdentifiedMachine(
+  context: Context,
+  node: PinnedNode,
+): Promise<IdentifiedMachine | undefined> {
+  const { talos } = context;
+  const observedNode = await locate(context, node);
+  if (observedNode.state === "unreachable") throw new RetryableError(observedNode.reason);
+  if (observedNode.state === "foreign")
+    throw new RolloutError(`${nameOf(node)} was not reset: ${otherClusterMessage}.`);
+  // In maintenance mode too: another machine there is no evidence that the node's data is gone.
+  await assertPinnedMachine(context, node, observedNode);
+  if (observedNode.state === "maintenance") return undefined;
+
+  const bootId = await talos.bootId(node.address);
+  const [hostname, [status], partitions] = await Promise.all([
+    talos.hostname(node.address),
+    talos.machineStatuses([node.address]),
+    talos.partitions(node.address),
+  ]);
+  if (!isUp(status?.stage)) throw new RetryableError(`it is ${status?.stage}`);
+  if (hostname === node.hostname) return { bootId, config: observedNode.active, partitions };
+  throw new RolloutError(
+    `${node.hostname} was not reset: the machine at ${node.address} is the node ${hostname}. ` +
+      "Correct the address.",
+  );
+}
+
+/**
+ * Returns the address at which a node's machine answers while it is in maintenance mode.
+ *
+ * @throws {RolloutError} If there is a machine in maintenance mode at each of its two addresses.
+ */
+export async function maintenanceAddressOf(context: Context, node: NodeRef): Promise<string> {
+  const observedNode = await locate(context, node);
+  if (observedNode.state !== "maintenance") return node.address;
+  if (observedNode.isAmbiguous)
+    throw new RolloutError(`${node.hostname}: ${describeAmbiguity(node)}.`);
+  return observedNode.address ?? node.address;
+}
+
+/**
+ * Returns a warning if a node appears to be in maintenance mode, but only at `maintenanceAddress`.
+ * DHCP may have given that address to another machine, and only the user can tell.
+ */
+export function warnIfOnlyAtMaintenanceAddress(node: NodeRef, address: string): string[] {
+  if (address === node.address) return [];
+  return [
+    `${nameOf(node)} does not answer. Continue only if it is the machine in maintenance mode ` +
+      `at ${address}, and not switched off with its data.`,
+  ];
+}
+
+/** Reads from all nodes until all answer in one round. A timeout names the unreachable ones. */
+export function readFromAllNodes<Node extends NodeRef, T>(
+  context: Context,
+  nodes: readonly Node[],
+  read: (node: Node) => Promise<T>,
+): Promise<T[]> {
+  const readOnce = async () => {
+    const answers = await pMap(nodes, (node) => attempt(read(node)), { concurrency: 8 });
+    retryIfAny(
+      nodes.flatMap((node, index) => {
+        const answer = answers[index];
+        return answer instanceof RetryableError ? [`${nameOf(node)}: ${answer.message}`] : [];
+      }),
+    );
+    return answers as T[];
+  };
+  return waitFor(context, "the nodes", readOnce, {
+    hint:
+      "A silent node may still have the cluster's data. If its disk is permanently gone, " +
+      "remove its entry from the stack file. If it is in maintenance mode at another address, " +
+      "set maintenanceAddress.",
+  });
+}
+
+/**
+ * Stops a command that would change a node that is declared with `paused: true`.
+ *
+ * @throws {RolloutError} If any of these nodes is paused.
+ */
+export function assertNonePaused(nodes: readonly NodeSpec[]): void {
+  const paused = nodes.filter((node) => node.paused).map(({ hostname }) => hostname);
+  if (paused.length === 0) return;
+  throw new RolloutError(
+    `Paused nodes are never changed: ${paused.join(", ")}. Remove paused: true first.`,
+  );
+}
+
+/**
+ * The labels of Talos's system volumes. Since Talos 1.14, ETCD, CRI, KUBELET and LOG can be
+ * separate partitions.
+ */
+const systemLabels = ["STATE", "EPHEMERAL", "ETCD", "CRI", "KUBELET", "LOG"];
+
+/** What a reset to maintenance mode erases. Talos itself and user volumes stay. */
+export const systemPartitionsOf = ({ partitions }: Pick<IdentifiedMachine, "partitions">) =>
+  partitions.filter(({ label }) => systemLabels.includes(label));
+
+/**
+ * Sends a reset until it has been accepted. The node does not leave etcd.
+ *
+ * @param wipe - The partitions to erase. If the node keeps its config, also pass its current
+ *   `bootId`: a new boot ID is then the only sign that the reset has already happened.
+ * @param recheckSafety - Runs immediately before each request.
+ */
+export function sendWipe(
+  context: Context,
+  node: PinnedNode,
+  wipe: { readonly partitions: readonly Partition[]; readonly bootId?: string },
+  recheckSafety?: () => Promise<unknown>,
+): Promise<void> {
+  const { partitions, bootId } = wipe;
+  return waitFor(context, `${nameOf(node)} to accept the reset`, async () => {
+    const machine = await readIdentifiedMachine(context, node);
+    if (!machine || (bootId && machine.bootId !== bootId)) return;
+    await recheckSafety?.();
+    context.log(`wiping ${partitions.map(({ label }) => label).join(", ")} on ${node.hostname}`);
+    context.report({ type: "phase", hostname: node.hostname, phase: "resetting" });
+    await context.talos.reset(node.address, { partitions, graceful: false });
+  });
+}
+
+/**
+ * Saves one member's etcd data, even if etcd does not run. Call it for each member: without quorum,
+ * their data may differ.
+ *
+ * @returns The file's path, or undefined if `PHOEBE_SKIP_GATES` includes `snapshot`.
+ */
+export async function saveEtcdData(context: Context, node: NodeRef, label: string) {
+  const { talos, snapshots, overrides } = context;
+  if (overrides.skipGates.includes("snapshot")) {
+    context.log(`skipping the snapshot gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
+    return undefined;
+  }
+  const write = async (file: string) => {
+    // A snapshot request hangs on a member that has started without quorum.
+    const snapshot = talos
+      .etcdStatuses([node.address], node.address)
+      .then(() => talos.snapshotEtcd(node.address, file));
+    const snapshotError = await attempt(snapshot);
+    if (snapshotError) await talos.copyEtcdDatabase(node.address, file);
+  };
+  const path = await waitFor(
+    context,
+    `a copy of the etcd data on ${nameOf(node)}`,
+    () => snapshots.save(`${label}-${node.hostname}`, write),
+    { helpTopic: "etcd", hint: "To erase it without a copy, set PHOEBE_SKIP_GATES=snapshot." },
+  );
+  context.log(`saved the etcd data of ${node.hostname} as ${path}`);
+  return path;
+}

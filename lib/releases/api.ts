@@ -1,0 +1,59 @@
+/** Kubernetes API helpers for installing Helm releases and manifests. */
+
+import type { hasCrdFiles, renderChart } from "../clients/helm/charts.ts";
+import type { HelmInstall } from "../clients/helm/install.ts";
+import type { KubernetesClient } from "../clients/kubernetes/client.ts";
+import type { Metadata } from "../clients/kubernetes/types.ts";
+import type { ChartRef } from "../config/apps/types.ts";
+import { RolloutError, type WaitContext, waitFor } from "../rollout/model/wait.ts";
+import { ApiError, failedAs } from "../util/errors.ts";
+
+/** Read-only access to the Kubernetes API. */
+export type ApiReader = Pick<KubernetesClient, "get" | "find">;
+
+/** Read and write access to the Kubernetes API. */
+export type AppsApi = Pick<KubernetesClient, "get" | "find" | "request">;
+
+/** An API client, and the clock and logger for waiting on it. */
+export interface ApiContext extends WaitContext {
+  readonly api: AppsApi;
+}
+
+/** Returns the HTTP status of a failed request, or undefined if there was no answer. */
+export const statusOf = (error: unknown) => (error instanceof ApiError ? error.status : undefined);
+
+/** Whether Pulumi's Kubernetes provider, or a command that Pulumi ran, has written to an object. */
+export const isWrittenByPulumi = ({ managedFields = [] }: Metadata) =>
+  managedFields.some(({ manager }) => manager?.startsWith("pulumi"));
+
+/**
+ * Retries while the API server, a webhook or a CRD is not ready. A rejection fails at once.
+ *
+ * @param what - Completes "waiting for …".
+ */
+export function waitForApi<T>(context: WaitContext, what: string, action: () => Promise<T>) {
+  const failIfRejected = (error: Error): never => {
+    if (!failedAs(error, "rejected") || statusOf(error) === 404) throw error;
+    throw new RolloutError(`The request for ${what} was rejected: ${error.message}`);
+  };
+  return waitFor(context, what, () => action().catch(failIfRejected), { helpTopic: "api" });
+}
+
+/** The clients for installing Helm releases and manifests. */
+export interface AppsContext extends ApiContext {
+  readonly helm: {
+    install(release: HelmInstall): Promise<void>;
+    readonly renderChart: typeof renderChart;
+    readonly hasCrdFiles: typeof hasCrdFiles;
+  };
+  /** Downloads a chart unless it is cached, and returns the path of its archive. */
+  fetchChart(chart: ChartRef): Promise<string>;
+}
+
+/** A Helm release that is installed once and never upgraded (`lifecycle: bootstrap` or `crds`). */
+export interface BootstrapRelease extends Omit<HelmInstall, "labels" | "chart"> {
+  /** It is downloaded only if something has to be installed. */
+  readonly chart: ChartRef;
+  /** Where Flux looks for the release's history. Defaults to `namespace`. */
+  readonly storageNamespace?: string;
+}

@@ -1,0 +1,29 @@
+import { readKubeconfig } from "../clients/credentials.ts";
+import { hasCrdFiles, renderChart } from "../clients/helm/charts.ts";
+import { Helm } from "../clients/helm/install.ts";
+import { Kubernetes } from "../clients/kubernetes/client.ts";
+import { systemClock } from "../clients/system.ts";
+import { fetchChart } from "../config/apps/charts.ts";
+import { hostOf } from "../util/address.ts";
+import type { AppsContext } from "./api.ts";
+
+/** How long to wait for the API server, a webhook or a CRD that an operator registers. */
+const waitSeconds = 120;
+
+/** Creates the Kubernetes and Helm clients. The kubeconfig must point at a control plane node. */
+export function connect(kubeconfig: string, log: (line: string) => void = () => {}): AppsContext {
+  const { server, ...credentials } = readKubeconfig(kubeconfig);
+  const helm = new Helm(server, credentials);
+  return {
+    api: new Kubernetes(hostOf(server), credentials),
+    helm: { install: (release) => helm.install(release), renderChart, hasCrdFiles },
+    // Pulumi runs the program and its commands in the project's folder.
+    fetchChart: (chart) => fetchChart(process.cwd(), chart),
+    clock: systemClock,
+    // The retry helpers take their default timeout from this field.
+    cluster: { nodeTimeoutSeconds: waitSeconds },
+    signal: new AbortController().signal,
+    log,
+    report: () => {},
+  };
+}

@@ -1,0 +1,176 @@
+/**
+ * Creates a chart's CRDs before Flux installs the chart (`lifecycle: crds`), and upgrades the CRDs
+ * of the releases that Pulumi upgrades.
+ */
+import { parse } from "yaml";
+import type { HelmTemplate } from "../clients/helm/charts.ts";
+import type { KubernetesObject } from "../config/apps/types.ts";
+import { orUnknown, retryIfAny } from "../rollout/model/wait.ts";
+import { UserError } from "../util/errors.ts";
+import type { AppsContext, BootstrapRelease } from "./api.ts";
+import { type ApiContext, type ApiReader, waitForApi } from "./api.ts";
+import { type Crd, findPrunedFields } from "./crd-pruning.ts";
+import { createIfAbsent, isCrd, type ResourceList } from "./objects.ts";
+import { listRevisionsAnywhere, type ReleaseRef } from "./revisions.ts";
+
+type Renderable = Omit<HelmTemplate, "kubernetesVersion" | "apiVersions">;
+
+const crdPath = (name: string) => `/apis/apiextensions.k8s.io/v1/customresourcedefinitions/${name}`;
+
+/**
+ * Names the ConfigMap in which phoebe lists a release's CRDs, so that a preview can check them
+ * without downloading the chart.
+ */
+const inventoryName = ({ name }: ReleaseRef) => `phoebe-crds-${name}`;
+const inventoryPath = (release: ReleaseRef) =>
+  `/api/v1/namespaces/${release.namespace}/configmaps/${inventoryName(release)}`;
+
+/**
+ * Whether phoebe has to create CRDs for a `lifecycle: crds` release. False once Flux has installed
+ * the release, because Flux then manages its CRDs.
+ */
+export async function needsCrds(api: ApiReader, release: ReleaseRef): Promise<boolean> {
+  if ((await listRevisionsAnywhere(api, release)).length > 0) return false;
+  const inventory = await api.find<{ data?: Record<string, string> }>(inventoryPath(release));
+  if (!inventory) return true;
+  const names = Object.keys(inventory.data ?? {});
+  return (await Promise.all(names.map((name) => api.find(crdPath(name))))).includes(undefined);
+}
+
+/** Creates a chart's missing CRDs, from `crds/`, subcharts and templates. Returns how many. */
+export async function createCrds(context: AppsContext, release: BootstrapRelease): Promise<number> {
+  if (!(await waitForApi(context, "the list of CRDs", () => needsCrds(context.api, release))))
+    return 0;
+
+  const chart = await context.fetchChart(release.chart);
+  const rendered = await renderCrds(context, { ...release, chart });
+  if (rendered.length === 0)
+    context.log(`warning: with these values, the chart ${release.chart.chart} has no CRDs`);
+  const crds = rendered.map(({ crd, isTemplate }) =>
+    isTemplate ? withHelmOwnership(release, crd) : crd,
+  );
+  const created = await createIfAbsent(context, crds);
+  await waitUntilEstablished(context, crds);
+
+  await apply(context, inventoryPath(release), {
+    apiVersion: "v1",
+    kind: "ConfigMap",
+    metadata: { name: inventoryName(release) },
+    data: Object.fromEntries(crds.map(({ metadata }) => [metadata.name, ""])),
+  });
+  return created;
+}
+
+/**
+ * Applies the `crds/` of a chart and its enabled subcharts, which Helm never upgrades. A CRD with
+ * another owner is left alone: charts often bundle an older copy of a shared one.
+ *
+ * @throws {UserError} Before any change, if existing objects would lose data.
+ * @see https://helm.sh/docs/chart_best_practices/custom_resource_definitions/
+ */
+export async function upgradeCrds(context: AppsContext, release: Renderable): Promise<void> {
+  if (!(await context.helm.hasCrdFiles(release.chart))) return;
+  const rendered = await renderCrds(context, release);
+  const crds: KubernetesObject[] = [];
+  const losses: string[] = [];
+  for (const { crd } of rendered.filter(({ isTemplate }) => !isTemplate)) {
+    await waitForApi(context, `the objects of ${crd.metadata.name}`, async () => {
+      const running = await context.api.find<Crd>(crdPath(crd.metadata.name));
+      if (running && hasOtherOwner(running, release)) return;
+      if (running) losses.push(...(await findPrunedFields(context.api, running, crd as Crd)));
+      crds.push(crd);
+    });
+  }
+  if (losses.length > 0) throw new UserError(describeLosses(release, losses));
+
+  for (const crd of crds) await apply(context, crdPath(crd.metadata.name), crd);
+  await waitUntilEstablished(context, crds);
+}
+
+/**
+ * Whether a CRD comes from one of the user's `manifests/` folders, from Flux, or from another Helm
+ * release.
+ */
+function hasOtherOwner({ metadata }: Crd, { name }: ReleaseRef): boolean {
+  const keys = { ...metadata.labels, ...metadata.annotations };
+  const release = keys["meta.helm.sh/release-name"] ?? keys["helm.toolkit.fluxcd.io/name"] ?? name;
+  const isManifest =
+    "pulumi.com/patchFieldManager" in keys || "kustomize.toolkit.fluxcd.io/name" in keys;
+  return isManifest || release !== name;
+}
+
+const describeLosses = ({ namespace, name }: ReleaseRef, losses: readonly string[]) =>
+  [
+    `${namespace}/${name}: the chart's CRDs would delete these fields from existing objects:`,
+    ...losses.map((loss) => `  ${loss}`),
+    "Remove the fields, or put the version of the CRD that you want in a manifests/ folder.",
+  ].join("\n");
+
+async function renderCrds(context: AppsContext, release: Renderable) {
+  const cluster = await waitForApi(context, "API discovery", () => readCapabilities(context.api));
+  const output = await context.helm.renderChart({ ...release, ...cluster });
+
+  // Helm names the source once for each file in crds/, which may hold several documents.
+  return output.split(/^(?=# Source: )/m).flatMap((file) => {
+    const isTemplate = !/^# Source: [^/\n]+\/(charts\/[^/\n]+\/)*crds\//.test(file);
+    return file
+      .split(/^---(?=\s)/m)
+      .filter((document) => document.includes("CustomResourceDefinition"))
+      .map((text) => parse(text, { uniqueKeys: false, merge: true, prettyErrors: false }))
+      .flatMap((object): KubernetesObject[] => object?.items ?? [object ?? {}])
+      .filter(isCrd)
+      .map((crd) => ({ crd, isTemplate }));
+  });
+}
+
+async function readCapabilities(api: ApiReader) {
+  const [{ gitVersion }, { groups }] = await Promise.all([
+    api.get<{ gitVersion: string }>("/version"),
+    api.get<{ groups: { versions: { groupVersion: string }[] }[] }>("/apis"),
+  ]);
+  const lists = groups
+    .flatMap(({ versions }) => versions)
+    .map(async ({ groupVersion }) => {
+      // Like Helm, tolerate an aggregated API whose server is down.
+      const list = await orUnknown(api.get<ResourceList>(`/apis/${groupVersion}`));
+      const kinds = (list?.resources ?? []).map(({ kind }) => `${groupVersion}/${kind}`);
+      return [groupVersion, ...new Set(kinds)];
+    });
+  return { kubernetesVersion: gitVersion, apiVersions: (await Promise.all(lists)).flat() };
+}
+
+/** Adds Helm's ownership metadata, without which Helm refuses to install over the CRD. */
+function withHelmOwnership(
+  { namespace, name }: ReleaseRef,
+  crd: KubernetesObject,
+): KubernetesObject {
+  const labels = { ...crd.metadata.labels, "app.kubernetes.io/managed-by": "Helm" };
+  const annotations = {
+    ...crd.metadata.annotations,
+    "meta.helm.sh/release-name": name,
+    "meta.helm.sh/release-namespace": namespace,
+  };
+  return { ...crd, metadata: { ...crd.metadata, labels, annotations } };
+}
+
+function apply(context: ApiContext, path: string, body: KubernetesObject): Promise<unknown> {
+  return waitForApi(context, `${body.kind} ${body.metadata.name}`, () =>
+    context.api.request(`${path}?fieldManager=phoebe&force=true`, {
+      method: "PATCH",
+      patchType: "apply-patch+yaml",
+      body,
+      timeout: 60_000,
+    }),
+  );
+}
+
+async function waitUntilEstablished(context: ApiContext, crds: readonly KubernetesObject[]) {
+  type CrdStatus = { status?: { conditions?: { type: string; status: string }[] } };
+  for (const { metadata } of crds) {
+    await waitForApi(context, `the CRD ${metadata.name}`, async () => {
+      const { status } = await context.api.get<CrdStatus>(crdPath(metadata.name));
+      const condition = status?.conditions?.find(({ type }) => type === "Established");
+      retryIfAny(condition?.status === "True" ? [] : ["it is not established"]);
+    });
+  }
+}

@@ -1,0 +1,237 @@
+/**
+ * Reads the state of the declared Helm releases and manifests. A release's lifecycle says what
+ * phoebe does with it: `managed` installs and upgrades it, `bootstrap` installs it once and leaves
+ * it to Flux, and `crds` only creates its CRDs.
+ */
+import {
+  type Apps,
+  identityOf,
+  type KubernetesObject,
+  type Release,
+  releaseKeyOf,
+} from "../config/apps/types.ts";
+import { orUnknown } from "../rollout/model/wait.ts";
+import { docLink } from "../util/paths.ts";
+import { type ApiReader, statusOf } from "./api.ts";
+import { needsCrds } from "./crds.ts";
+import { objectExists } from "./objects.ts";
+import { needsInstall } from "./releases.ts";
+import {
+  decodeRevision,
+  isDeployed,
+  isPhoebeRevision,
+  listRevisions,
+  listRevisionsAnywhere,
+  type Revision,
+} from "./revisions.ts";
+import { describeChange, findUndeclaredSecrets, podNetworkChanges } from "./values.ts";
+
+/** The observed state of one declared release. It holds no Helm values. */
+export type ObservedRelease =
+  | {
+      readonly lifecycle: "managed";
+      /** The chart that runs, if the release is deployed and safe to import. */
+      readonly importable?: { readonly name: string; readonly version: string };
+    }
+  | {
+      readonly lifecycle: "bootstrap" | "crds";
+      readonly needsInstall: boolean;
+      /** Names the objects that are applied after this release, and do not exist yet. */
+      readonly missingObjects: readonly string[];
+    };
+
+/** The observed state of the declared apps. */
+export interface ObservedApps {
+  /**
+   * The releases by `<namespace>/<release>`. A missing entry means that the release could not be
+   * read, not that it is missing from the cluster.
+   */
+  readonly releases: ReadonlyMap<string, ObservedRelease>;
+  /**
+   * Names the objects that phoebe creates once, before any release, and that do not exist yet.
+   * Undefined if unknown.
+   */
+  readonly missingObjects?: readonly string[];
+  readonly warnings: readonly string[];
+  /** Changes that would break the cluster. The caller must stop before it changes anything. */
+  readonly refusals: readonly string[];
+}
+
+type DeclaredApps = Pick<Apps, "releases" | "manifests">;
+
+interface Observation {
+  readonly key: string;
+  readonly observed?: ObservedRelease;
+  readonly warnings: readonly string[];
+  readonly refusals: readonly string[];
+}
+
+/**
+ * Reads the state of the declared apps. It changes nothing, in the cluster or on disk.
+ *
+ * @param api - Undefined if no API server is reachable.
+ */
+export async function observeApps(
+  api: ApiReader | undefined,
+  stack: DeclaredApps,
+): Promise<ObservedApps> {
+  if (!api) return { releases: new Map(), warnings: [], refusals: [] };
+
+  const observe = (release: Release) =>
+    release.lifecycle === "managed"
+      ? observeManaged(api, release)
+      : observeBootstrap(api, release, stack);
+  const [{ missingObjects, warnings }, ...observations] = await Promise.all([
+    observeObjects(api, prerequisitesOf(stack).createOnly),
+    ...stack.releases.map((each) => observe(each).catch((error) => unknownRelease(each, error))),
+  ]);
+  const collect = (field: "warnings" | "refusals") =>
+    observations.flatMap((each) => each[field].map((message) => `${each.key}: ${message}`));
+  return {
+    releases: new Map(
+      observations.flatMap(({ key, observed }) => (observed ? [[key, observed]] : [])),
+    ),
+    missingObjects,
+    warnings: [...warnings, ...collect("warnings")],
+    refusals: collect("refusals"),
+  };
+}
+
+/** The state of the apps in a cluster that does not exist yet, or that has been wiped. */
+export function absentApps(stack: DeclaredApps): ObservedApps {
+  const releases = stack.releases.map((release): [string, ObservedRelease] => {
+    const { lifecycle } = release;
+    const key = releaseKeyOf(release);
+    if (lifecycle === "managed") return [key, { lifecycle }];
+    const missingObjects = objectsAfterRelease(stack, key).map(identityOf);
+    return [key, { lifecycle, needsInstall: true, missingObjects }];
+  });
+  const missingObjects = prerequisitesOf(stack).createOnly.map(identityOf);
+  return { releases: new Map(releases), missingObjects, warnings: [], refusals: [] };
+}
+
+/** Returns the `bootstrap` and `crds` releases that are known to need installing. */
+export function pendingInstalls({ releases }: DeclaredApps, apps: ObservedApps): Release[] {
+  return releases.filter((release) => {
+    const observed = apps.releases.get(releaseKeyOf(release));
+    return observed?.lifecycle !== "managed" && observed?.needsInstall;
+  });
+}
+
+/** Returns the objects that are applied after the release `<namespace>/<name>`. */
+export function objectsAfterRelease({ manifests }: DeclaredApps, key: string) {
+  return manifests.filter(({ release }) => release === key).flatMap(({ objects }) => objects);
+}
+
+/**
+ * Returns the objects that are applied before the releases. Pulumi keeps the `managed` ones up to
+ * date, and never updates the `createOnly` ones.
+ */
+export function prerequisitesOf({ manifests }: DeclaredApps) {
+  const groups = manifests.filter(({ release }) => !release);
+  return {
+    managed: groups.flatMap(({ createOnly, objects }) => (createOnly ? [] : objects)),
+    createOnly: groups.flatMap(({ createOnly, objects }) => (createOnly ? objects : [])),
+  };
+}
+
+/**
+ * Turns a read error into a warning, so that it cannot block the repair of a node. The release is
+ * checked again before it is changed.
+ */
+function unknownRelease(release: Release, error: unknown): Observation {
+  // A decoding error may quote the release's values, so only the status is shown.
+  const status = statusOf(error);
+  const warning =
+    `cannot read Helm's records${status ? ` (HTTP ${status})` : ""}, so its state is unknown. ` +
+    `Check it with helm history -n ${release.namespace} ${release.name}.`;
+  return { key: releaseKeyOf(release), warnings: [warning], refusals: [] };
+}
+
+async function observeObjects(api: ApiReader, objects: readonly KubernetesObject[]) {
+  // Tolerate read errors: a conversion webhook may be down because of a node that this run is about
+  // to repair.
+  const exists = await Promise.all(objects.map((object) => orUnknown(objectExists(api, object))));
+  const missingObjects = objects.filter((_, index) => exists[index] === false).map(identityOf);
+  const unknownObjects = objects.filter((_, index) => exists[index] === undefined).map(identityOf);
+  const warnings = [
+    ...missingObjects.map((object) => `${object} does not exist. pulumi up creates it.`),
+    ...unknownObjects.map((object) => `cannot read ${object}. Check it with kubectl get.`),
+  ];
+  return { missingObjects, warnings };
+}
+
+async function observeBootstrap(
+  api: ApiReader,
+  release: Release,
+  stack: DeclaredApps,
+): Promise<Observation> {
+  const key = releaseKeyOf(release);
+  const [{ warnings, ...install }, objects] = await Promise.all([
+    release.lifecycle === "crds" ? observeCrds(api, release) : observeInstall(api, release),
+    observeObjects(api, objectsAfterRelease(stack, key)),
+  ]);
+  const observed = { ...install, missingObjects: objects.missingObjects };
+  return { key, observed, warnings: [...warnings, ...objects.warnings], refusals: [] };
+}
+
+async function observeCrds(api: ApiReader, release: Release) {
+  const isAbsent = await needsCrds(api, release);
+  const warnings = isAbsent ? ["pulumi up creates those of its CRDs that are missing."] : [];
+  return { lifecycle: "crds", needsInstall: isAbsent, warnings } as const;
+}
+
+async function observeInstall(api: ApiReader, release: Release) {
+  const revisions = await listRevisionsAnywhere(api, release);
+  const isAbsent = needsInstall(revisions);
+  const warnings = isAbsent
+    ? ["is not installed. pulumi up installs it."]
+    : statusWarnings(revisions);
+  return { lifecycle: "bootstrap", needsInstall: isAbsent, warnings } as const;
+}
+
+async function observeManaged(api: ApiReader, release: Release): Promise<Observation> {
+  const key = releaseKeyOf(release);
+  const revisions = await listRevisions(api, release);
+  const warnings = statusWarnings(revisions);
+  const deployed = revisions.find(isDeployed);
+  if (!deployed) return { key, observed: { lifecycle: "managed" }, warnings, refusals: [] };
+
+  const content = decodeRevision(deployed);
+  const { name, version } = content.chart.metadata;
+  // phoebe's own revision has values that were once declared, unless none are: Helm then reuses
+  // those of the previous revision.
+  const wasDeclared = isPhoebeRevision(deployed.metadata) && Object.keys(release.values).length > 0;
+  const secrets = wasDeclared ? [] : findUndeclaredSecrets(content.config, release.values);
+  const changes = podNetworkChanges(content, release.values);
+  if (authorOf(deployed) === "helm-controller") warnings.push(fluxWarning(release, version));
+  if (secrets.length > 0) warnings.push(secretsWarning(secrets));
+  warnings.push(...changes.filter(({ breaking }) => !breaking).map(describeChange));
+
+  const refusals = changes.filter(({ breaking }) => breaking).map(describeChange);
+  const importable = secrets.length === 0 ? { name, version } : undefined;
+  return { key, observed: { lifecycle: "managed", importable }, warnings, refusals };
+}
+
+function authorOf({ metadata }: Revision): string {
+  if (isPhoebeRevision(metadata)) return "pulumi up";
+  return metadata.managedFields?.[0]?.manager ?? "an unknown client";
+}
+
+function statusWarnings([newest]: readonly Revision[]): string[] {
+  if (!newest || isDeployed(newest)) return [];
+  return [
+    `revision ${newest.number} by ${authorOf(newest)} has the status ${newest.status}. ` +
+      `See ${docLink("guides/troubleshoot.md#a-helm-release-is-failed-or-pending")}`,
+  ];
+}
+
+const fluxWarning = ({ folder, version }: Release, running: string) =>
+  `Flux deployed version ${running}, and pulumi up can overwrite it with ${version} and the ` +
+  `declared values. To leave it to Flux, set lifecycle: bootstrap in ${folder}/release.yaml.`;
+
+const secretsWarning = (paths: readonly string[]) =>
+  `runs with undeclared values, which may be secret: ${paths.join(", ")}. If Pulumi does not ` +
+  "manage it yet, it cannot be adopted, because previews would show them. Declare those that are " +
+  "not secret. " +
+  `See ${docLink("guides/import-a-cluster.md#secrets-in-helm-values")}`;

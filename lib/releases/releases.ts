@@ -1,0 +1,110 @@
+import type { HelmInstall } from "../clients/helm/install.ts";
+import { UserError } from "../util/errors.ts";
+import { type AppsApi, type AppsContext, type BootstrapRelease, waitForApi } from "./api.ts";
+import { upgradeCrds } from "./crds.ts";
+import {
+  decodeRevision,
+  deleteRevision,
+  installLabel,
+  isDeployed,
+  isPending,
+  isPhoebeRevision,
+  listRevisions,
+  listRevisionsAnywhere,
+  moveRevision,
+  type ReleaseRef,
+  type Revision,
+} from "./revisions.ts";
+import { describeChange, podNetworkChanges } from "./values.ts";
+
+/** What `waitForApi` reports that it is waiting for. */
+const waitDescription = "Helm's release history";
+
+/**
+ * Whether a bootstrap release has to be installed: it has no revisions, or only an unfinished first
+ * install by phoebe. Any other release belongs to someone else, even if it has failed.
+ */
+export function needsInstall(revisions: readonly Revision[]): boolean {
+  return revisions.every(
+    ({ number, status, metadata }) =>
+      number === 1 && ["failed", "pending-install"].includes(status) && isPhoebeRevision(metadata),
+  );
+}
+
+/** Installs a release if the API confirms that it is absent. Returns whether it did. */
+export async function installIfAbsent(
+  context: AppsContext,
+  release: BootstrapRelease,
+): Promise<boolean> {
+  const { api, helm } = context;
+  const revisions = await waitForApi(context, waitDescription, () =>
+    listRevisionsAnywhere(api, release),
+  );
+  if (!needsInstall(revisions)) return false;
+  const chart = await context.fetchChart(release.chart);
+
+  // Delete only Helm's record of the unfinished install, because `helm uninstall` would also delete
+  // CRDs and volumes. The new install then adopts the existing objects.
+  for (const revision of revisions) await deleteRevision(api, revision);
+  await helm.install({ ...release, chart, labels: { [installLabel]: "true" } });
+
+  // The Helm CLI cannot store a release outside its namespace, but Flux can.
+  const { namespace, storageNamespace = namespace } = release;
+  if (storageNamespace !== namespace) {
+    await waitForApi(context, waitDescription, async () => {
+      for (const revision of await listRevisions(api, release))
+        await moveRevision(api, revision, storageNamespace);
+    });
+  }
+  return true;
+}
+
+/**
+ * Deletes the pending revisions that a killed run left, because they block every Helm operation.
+ * Call it only during an update: the stack's lock then rules out another run.
+ */
+async function clearPendingRevisions(api: AppsApi, release: ReleaseRef): Promise<void> {
+  for (const revision of await listRevisions(api, release)) {
+    if (isPending(revision) && isPhoebeRevision(revision.metadata))
+      await deleteRevision(api, revision);
+  }
+}
+
+/** A release that Pulumi's Kubernetes provider installs and upgrades. */
+type ManagedRelease = Pick<HelmInstall, "namespace" | "name" | "chart" | "values">;
+
+/**
+ * Throws if the new values would break Cilium's pod network. The plan checks this too, but the
+ * release may have been unreadable during planning.
+ */
+function assertPodNetworkKept(release: ManagedRelease, revisions: readonly Revision[]): void {
+  const deployed = revisions.find(isDeployed);
+  const changes = deployed ? podNetworkChanges(decodeRevision(deployed), release.values) : [];
+  const refusals = changes.filter(({ breaking }) => breaking).map(describeChange);
+  if (refusals.length > 0)
+    throw new UserError(`${release.namespace}/${release.name}: ${refusals.join("\n")}`);
+}
+
+/**
+ * Prepares a managed release for the provider's operation. An update also upgrades its CRDs.
+ *
+ * @throws {UserError} If the provider is about to create a release that has to be imported, or to
+ * break the pod network.
+ */
+export async function prepareManagedRelease(
+  context: AppsContext,
+  release: ManagedRelease,
+  operation: "create" | "update",
+): Promise<void> {
+  const { api } = context;
+  const revisions = await waitForApi(context, waitDescription, () => listRevisions(api, release));
+  if (operation === "create" && revisions.some(isDeployed)) {
+    throw new UserError(
+      `${release.namespace}/${release.name} is already installed, but could not be adopted when ` +
+        "this run started. Resolve any warning about it, then run pulumi up again.",
+    );
+  }
+  assertPodNetworkKept(release, revisions);
+  await waitForApi(context, waitDescription, () => clearPendingRevisions(api, release));
+  if (operation === "update") await upgradeCrds(context, release);
+}

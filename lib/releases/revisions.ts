@@ -1,0 +1,112 @@
+/** Helm's release history, which Helm stores as one Secret per revision. */
+
+import { gunzipSync } from "node:zlib";
+import type { Metadata } from "../clients/kubernetes/types.ts";
+import { type ApiReader, type AppsApi, isWrittenByPulumi, statusOf } from "./api.ts";
+
+/** Identifies a Helm release. */
+export interface ReleaseRef {
+  readonly namespace: string;
+  readonly name: string;
+}
+
+/** One revision of a release. */
+export interface Revision {
+  readonly number: number;
+  /** For example `deployed`, `failed` or `pending-install`. */
+  readonly status: string;
+  readonly metadata: Metadata;
+  readonly encoded: string;
+}
+
+/** The content of a revision. Its values may hold secrets. */
+export interface RevisionContent {
+  readonly namespace: string;
+  /** The values that the user supplied. */
+  readonly config?: Record<string, unknown>;
+  readonly chart: {
+    readonly metadata: { readonly name: string; readonly version: string };
+    readonly values?: Record<string, unknown>;
+  };
+}
+
+interface SecretList {
+  readonly items: readonly {
+    readonly metadata: Metadata & { labels: { status: string; version: string } };
+    readonly data?: { readonly release: string };
+  }[];
+}
+
+/** The Helm release label that phoebe sets when it runs `helm install`. */
+export const installLabel = "installed-by-phoebe";
+
+/**
+ * Whether phoebe wrote a revision. The install label only proves that for revision 1, because Helm
+ * copies labels to later revisions, whoever upgrades the release.
+ */
+export function isPhoebeRevision(metadata: Metadata): boolean {
+  const { labels = {} } = metadata;
+  return isWrittenByPulumi(metadata) || (installLabel in labels && labels.version === "1");
+}
+
+/** Whether the operation that wrote a revision is still running or was killed. */
+export const isPending = ({ status }: Revision) => status.startsWith("pending-");
+
+/** Whether a revision is the one that runs. */
+export const isDeployed = ({ status }: Revision) => status === "deployed";
+
+/** Lists the revisions that are stored in the release's namespace, newest first. */
+export function listRevisions(api: ApiReader, { namespace, name }: ReleaseRef) {
+  return listAt(api, `/api/v1/namespaces/${namespace}/secrets`, name);
+}
+
+/** Also lists revisions in other namespaces, where Flux's `storageNamespace` may put them. */
+export async function listRevisionsAnywhere(api: ApiReader, { namespace, name }: ReleaseRef) {
+  return (await listAt(api, "/api/v1/secrets", name)).filter(
+    (revision) =>
+      revision.metadata.namespace === namespace || decodeRevision(revision).namespace === namespace,
+  );
+}
+
+async function listAt(api: ApiReader, path: string, name: string): Promise<Revision[]> {
+  const selector = encodeURIComponent(`owner=helm,name=${name}`);
+  const { items } = await api.get<SecretList>(`${path}?labelSelector=${selector}`);
+  return items
+    .map(({ metadata, data }) => ({
+      number: Number(metadata.labels.version),
+      status: metadata.labels.status,
+      metadata,
+      encoded: data?.release ?? "",
+    }))
+    .sort((a, b) => b.number - a.number);
+}
+
+/** Decodes a revision: gzipped JSON, in base64 once for Helm and once for the Secret. */
+export function decodeRevision({ encoded }: Revision): RevisionContent {
+  return JSON.parse(gunzipSync(Buffer.from(atob(encoded), "base64")).toString("utf8"));
+}
+
+/** Deletes a revision's record unless it has changed since it was read. Its objects remain. */
+export async function deleteRevision(api: AppsApi, { metadata }: Revision): Promise<void> {
+  const { namespace, name, uid, resourceVersion } = metadata;
+  await api.request(`/api/v1/namespaces/${namespace}/secrets/${name}`, {
+    method: "DELETE",
+    body: { preconditions: { uid, resourceVersion } },
+  });
+}
+
+/** Moves a revision's record to another namespace. A record that is already there is kept. */
+export async function moveRevision(api: AppsApi, revision: Revision, namespace: string) {
+  const { name, labels } = revision.metadata;
+  const body = {
+    type: "helm.sh/release.v1",
+    metadata: { name, labels },
+    data: { release: revision.encoded },
+  };
+  try {
+    await api.request(`/api/v1/namespaces/${namespace}/secrets`, { method: "POST", body });
+  } catch (error) {
+    if (statusOf(error) !== 409) throw error;
+  }
+  await deleteRevision(api, revision);
+}

@@ -1,0 +1,84 @@
+/** Compares a release's declared values with those that it runs with. */
+
+import { isDeepStrictEqual } from "node:util";
+import { docLink } from "../util/paths.ts";
+import type { RevisionContent } from "./revisions.ts";
+
+/** A port is the largest number that values commonly hold. A larger one may be a password. */
+const maxHarmlessNumber = 65_535;
+
+/**
+ * Returns the paths of the running values that are not declared and may be secret. That is all but
+ * booleans, small numbers and empty values, because a key's name does not show what it holds.
+ */
+export function findUndeclaredSecrets(running: unknown, declared: unknown, path = ""): string[] {
+  if (isDeepStrictEqual(running, declared)) return [];
+  if (typeof running === "string") return running === "" ? [] : [path];
+  if (typeof running === "number") return running > maxHarmlessNumber ? [path] : [];
+  if (typeof running !== "object" || running === null) return [];
+  const known = (declared ?? {}) as Record<string, unknown>;
+  return Object.entries(running).flatMap(([key, value]) =>
+    findUndeclaredSecrets(value, known[key], path ? `${path}.${key}` : key),
+  );
+}
+
+/** A change to a Cilium value that describes the pod network. */
+export interface PodNetworkChange {
+  readonly path: string;
+  readonly running: readonly string[];
+  readonly declared: readonly string[];
+  /** Whether it invalidates addresses that nodes and pods already have. */
+  readonly breaking: boolean;
+}
+
+/**
+ * Lists the changes to Cilium's pod network. Unset values count as the running chart's defaults.
+ *
+ * @see https://docs.cilium.io/en/stable/network/concepts/ipam/cluster-pool/
+ */
+export function podNetworkChanges(
+  { chart, config }: RevisionContent,
+  values: Record<string, unknown>,
+): PodNetworkChange[] {
+  if (chart.metadata.name !== "cilium") return [];
+
+  const read = (source: unknown, path: string) =>
+    [valueAt(source, path) ?? valueAt(chart.values, path) ?? []]
+      .flat()
+      .flatMap((value) => String(value).match(/\S+/g) ?? []);
+  const compare = (path: string, allocatesAddresses: boolean): PodNetworkChange[] => {
+    const [running, declared] = [read(config, path), read(values, path)];
+    if (isDeepStrictEqual(running, declared)) return [];
+    const breaking = allocatesAddresses && running.some((value) => !declared.includes(value));
+    return [{ path, running, declared, breaking }];
+  };
+
+  const usesPool = read(config, "ipam.mode").includes("cluster-pool");
+  const families = ["v4", "v6"].flatMap((family) => {
+    const isInUse = usesPool && !read(config, `ip${family}.enabled`).includes("false");
+    return [
+      ...compare(`ipam.operator.clusterPoolIP${family}PodCIDRList`, isInUse),
+      ...compare(`ipam.operator.clusterPoolIP${family}MaskSize`, isInUse),
+      ...compare(`ip${family}NativeRoutingCIDR`, false),
+    ];
+  });
+  return [...compare("ipam.mode", true), ...families];
+}
+
+/** Says what changes, and what to do about it. */
+export function describeChange({ path, running, declared, breaking }: PodNetworkChange): string {
+  const [from, to] = [running, declared].map((values) => values.join(", ") || "unset");
+  const advice = breaking
+    ? "Running pods would lose their network. Restore the value in values.yaml."
+    : "Running pods keep their addresses. Check that the new value still covers them.";
+  return (
+    `${path} changes from ${from} to ${to}. ${advice} ` +
+    `See ${docLink("guides/add-an-app.md#change-the-pod-network")}`
+  );
+}
+
+function valueAt(values: unknown, path: string): unknown {
+  return path
+    .split(".")
+    .reduce((value, key) => (value as Record<string, unknown> | undefined)?.[key], values);
+}

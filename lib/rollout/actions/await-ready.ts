@@ -1,0 +1,143 @@
+/** The last node check of `pulumi up`: all nodes are Ready, and new nodes' configs took effect. */
+
+import pMap from "p-map";
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { hashProtectedSettings } from "../../machine-config/impact.ts";
+import { changedOsSettings } from "../../machine-config/os-settings.ts";
+import type { Context } from "../model/context.ts";
+import { isControlPlane, nameOf } from "../model/declared.ts";
+import type { NodeEntry } from "../model/step.ts";
+import { attempt, retryIfAny, waitFor } from "../model/wait.ts";
+import { isMemberOf, readMembership } from "../observe/etcd.ts";
+import {
+  anyApiServer,
+  findNode,
+  getNode,
+  hasCni,
+  listNodes,
+  readyApiServer,
+  whyNotReady,
+  withApi,
+} from "../observe/kubernetes.ts";
+import {
+  annotate,
+  configHashesOf,
+  generationOf,
+  imageIdOf,
+  isUnverified,
+} from "../observe/node-record.ts";
+import { assertInstalled } from "./install.ts";
+import { applyNodeMetadata, readSystemState, resumeVerification, verifyConfig } from "./verify.ts";
+
+/**
+ * Waits until every unpaused node is Ready. Then verifies the new nodes, and those that are still
+ * annotated as unverified because their last change has not passed its health checks.
+ *
+ * @param expectsCni - If false and no CNI is installed, the nodes only have to join.
+ * @throws {RolloutError} Names the nodes that are not Ready in time, or that fail verification.
+ */
+export async function awaitReadyNodes(
+  context: Context,
+  declared: readonly NodeEntry[],
+  expectsCni: boolean,
+): Promise<void> {
+  const nodes = declared.filter(({ paused }) => !paused);
+  context.report({ type: "phase", phase: "verifying" });
+  const { kubeNodes, canBeReady } = await waitFor(
+    context,
+    "all nodes to be Ready",
+    () => assertAllReady(context, nodes, expectsCni),
+    {
+      helpTopic: "unhealthy",
+      hint: "Check the CNI's pods: kubectl -n kube-system get pods -o wide.",
+    },
+  );
+
+  for (const node of nodes) {
+    if (isUnverified(findNode(kubeNodes, node))) await resumeVerification(context, node);
+  }
+  // A Node has no config hash annotation until `recordConfig` has run for it.
+  const newNodes = nodes.filter((node) => configHashesOf(findNode(kubeNodes, node)).length === 0);
+  await pMap(newNodes, (node) => verifyNewNode(context, node), { concurrency: 8 });
+
+  context.log(
+    canBeReady
+      ? "all nodes are Ready"
+      : "all nodes have joined, and will be Ready once you install a CNI: this stack has none",
+  );
+}
+
+async function assertAllReady(context: Context, nodes: readonly NodeEntry[], expectsCni: boolean) {
+  const api = await anyApiServer(context);
+  const kubeNodes = await listNodes(api);
+  const canBeReady = expectsCni || (await hasCni(api));
+
+  const problems = await pMap(
+    nodes,
+    async (node) => {
+      const kubeNode = findNode(kubeNodes, node);
+      const problem = kubeNode
+        ? canBeReady && whyNotReady(kubeNode)
+        : ((await attempt(assertInstalled(context, node)))?.message ?? "it has not joined yet");
+      return problem ? [`${nameOf(node)}: ${problem}`] : [];
+    },
+    { concurrency: 8 },
+  );
+  retryIfAny(problems.flat());
+
+  const voters = (await readMembership(context)).members.filter(({ learner }) => !learner);
+  const withoutVote = nodes.filter(
+    (node) => isControlPlane(node) && !voters.some((member) => isMemberOf(node, member)),
+  );
+  retryIfAny(withoutVote.map((node) => `${nameOf(node)}: it has no vote in etcd yet`));
+  // A Node is Ready even while its API server crashes.
+  await Promise.all(
+    nodes.filter(isControlPlane).map(({ address }) => readyApiServer(context, address)),
+  );
+  return { kubeNodes, canBeReady };
+}
+
+/**
+ * Waits for a new node's volumes, kernel modules and sysctls, which the installation does not wait
+ * for. Then records its config on the Node.
+ */
+async function verifyNewNode(context: Context, node: NodeEntry): Promise<void> {
+  const system = await readSystemState(context, node);
+  const { active } = system;
+  const osSettings = changedOsSettings("", active);
+  if (osSettings.length > 0) await verifyConfig(context, node, { config: active, osSettings });
+  await recordConfig(context, node, active, imageIdOf(system));
+}
+
+/**
+ * Annotates the Node with the config's hash, for drift detection, and with its generation (the
+ * counter that users raise to allow a reinstall). Also sets a worker's labels and taints.
+ *
+ * @param image - The ID of the Talos image that the node runs, if that should be recorded too.
+ */
+export function recordConfig(
+  context: Context,
+  node: NodeEntry,
+  config: string,
+  image?: string,
+): Promise<void> {
+  return withApi(context, async (api) => {
+    const kubeNode = await getNode(api, node);
+    if (!kubeNode) return;
+    await applyNodeMetadata(api, node, kubeNode, config);
+    await annotate(api, kubeNode, {
+      configHashes: hashesAfter(kubeNode, config),
+      image,
+      generation: String(Math.max(node.generation, generationOf(kubeNode))),
+    });
+  });
+}
+
+/**
+ * Returns the new value of the config hash annotation. If another run is in the middle of changing
+ * the node, the existing hashes are kept.
+ */
+function hashesAfter(kubeNode: KubernetesNode, config: string): string {
+  const kept = isUnverified(kubeNode) ? configHashesOf(kubeNode) : [];
+  return [...new Set([...kept, hashProtectedSettings(config)])].join();
+}

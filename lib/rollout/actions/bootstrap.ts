@@ -1,0 +1,152 @@
+/**
+ * Starts etcd, once in a cluster's life. Talos only looks at one node's data, and would start a
+ * second cluster on a node that lost its disk, so every control plane node is checked first.
+ */
+
+import type { SnapshotFile } from "../../clients/talos/api.ts";
+import { failedAs, RetryableError } from "../../util/errors.ts";
+import type { Context } from "../model/context.ts";
+import { type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
+import type { NodeEntry } from "../model/step.ts";
+import { attempt, RolloutError, retryIfAny, runbook, waitFor } from "../model/wait.ts";
+import { assertMembersDeclared, holdsEtcdData, readMembership } from "../observe/etcd.ts";
+import { readyApiServer } from "../observe/kubernetes.ts";
+import { askForEtcdData } from "./install.ts";
+
+/**
+ * Starts etcd unless a node already has its data, then waits for an API server.
+ *
+ * @param existedBefore - Whether Pulumi's state records an earlier bootstrap. The nodes cannot show
+ *   this, because a wiped cluster looks like a new one.
+ * @throws {RolloutError} If there is evidence of an earlier cluster, or a wait times out.
+ */
+export async function bootstrapCluster(
+  context: Context,
+  controlPlane: readonly NodeEntry[],
+  existedBefore: boolean,
+): Promise<void> {
+  const member = await findNodeWithEtcdData(context, controlPlane);
+  if (member && !existedBefore) {
+    // etcd has data that Pulumi has no record of. The stack may be using another cluster's secrets,
+    // in which case its nodes have joined that cluster.
+    assertMembersDeclared(
+      context,
+      await waitFor(context, "etcd's members", () => readMembership(context, member), {
+        helpTopic: "etcd",
+      }),
+    );
+  }
+
+  // Every run picks the same node, because an etcd that is still starting has no data to find.
+  const first = sortByHostname(controlPlane)[0] as NodeEntry;
+  const node = member ?? first;
+  if (!member) {
+    if (first.paused)
+      throw new RolloutError(
+        `The cluster is bootstrapped on ${nameOf(first)}, which is paused. Remove paused: true.`,
+      );
+    await assertNeverExisted(context, existedBefore);
+    await startEtcd(context, node);
+  }
+  await waitFor(
+    context,
+    `the API server of ${nameOf(node)}`,
+    () => readyApiServer(context, node.address),
+    { helpTopic: "api" },
+  );
+  context.log("the API server is ready");
+}
+
+/** Returns a node that has etcd data. Undefined only if every node confirms that it has none. */
+function findNodeWithEtcdData(
+  context: Context,
+  controlPlane: readonly NodeEntry[],
+): Promise<NodeRef | undefined> {
+  const check = async () => {
+    const answers = await askForEtcdData(
+      context,
+      controlPlane.toSorted((a, b) => Number(a.paused) - Number(b.paused)),
+    );
+    const member = answers.find(({ answer }) => answer === true)?.node;
+    if (!member)
+      retryIfAny(
+        answers.flatMap(({ node, answer }) =>
+          answer instanceof RetryableError ? [`${nameOf(node)}: ${answer.message}`] : [],
+        ),
+      );
+    return member;
+  };
+  // `generation` is the counter in a node's entry that users raise to allow a reinstall.
+  const hint =
+    "A cluster is bootstrapped only when all of them answer. A node that is back in " +
+    "maintenance mode needs a higher generation.";
+  return waitFor(context, "every control plane node", check, { hint });
+}
+
+async function assertNeverExisted(context: Context, existedBefore: boolean): Promise<void> {
+  const undeclared = await waitFor(context, "cluster discovery", () =>
+    findUndeclaredControlPlane(context, context.cluster.controlPlane),
+  );
+  const snapshot = context.snapshots.newest()?.path;
+  const evidence =
+    (undeclared.length > 0 &&
+      `it may still run on nodes that are not declared: ${undeclared.join(", ")}`) ||
+    (existedBefore && "it existed before, and no declared control plane node has its data") ||
+    (snapshot && "there is a snapshot of a cluster with this name");
+  if (!evidence) return;
+
+  throw new RolloutError(
+    `Cluster ${context.cluster.name} is not bootstrapped again: ${evidence}. If a node still ` +
+      "has the data, declare it. If the data is lost, run " +
+      `phoebe restore ${snapshot ?? "<snapshot>"}, or phoebe reset to start empty. ` +
+      `See ${runbook.lostCluster}.`,
+  );
+}
+
+/** Names the undeclared control plane nodes that cluster discovery on these nodes lists. */
+export async function findUndeclaredControlPlane(
+  { talos, cluster }: Context,
+  nodes: readonly NodeRef[],
+): Promise<string[]> {
+  const discovered = await Promise.all(
+    nodes.map(({ address }) => talos.discoveredControlPlane(address)),
+  );
+  const undeclared = discovered
+    .flat()
+    .filter(
+      (peer) =>
+        !cluster.controlPlane.some(
+          ({ hostname, address }) =>
+            hostname === peer.hostname.toLowerCase() || peer.addresses.includes(address),
+        ),
+    );
+  // Any of a node's addresses may be the virtual IP, which is the wrong one to declare.
+  const names = undeclared.map(
+    ({ hostname, addresses }) => `${hostname} (${addresses.join(", ")})`,
+  );
+  return [...new Set(names)];
+}
+
+/**
+ * Bootstraps etcd on a node, optionally from a snapshot, and waits until it has data. The caller
+ * must have established that no node has etcd data.
+ */
+export async function startEtcd(
+  context: Context,
+  node: NodeRef,
+  snapshot?: SnapshotFile,
+): Promise<void> {
+  context.report({ type: "phase", phase: snapshot ? "restoring" : "bootstrapping" });
+  context.log(`starting etcd on ${nameOf(node)}${snapshot ? ` from ${snapshot.path}` : ""}`);
+  // Retried only if it certainly had no effect: a second request stops an etcd that is starting.
+  await waitFor(context, `${nameOf(node)} to accept the bootstrap`, async () => {
+    const error = await attempt(context.talos.bootstrap(node.address, snapshot));
+    if (failedAs(error, "rejected")) throw error;
+    if (error) context.log(`the bootstrap was not acknowledged: ${error.message}`);
+  });
+
+  const check = async () => {
+    if (!(await holdsEtcdData(context, node))) throw new RetryableError("it has no data yet");
+  };
+  await waitFor(context, `etcd on ${nameOf(node)}`, check, { helpTopic: "etcd" });
+}

@@ -1,0 +1,307 @@
+/**
+ * Gives a machine its first config. If Talos is already on the disk, the machine boots that version
+ * instead of installing, and cannot be upgraded in maintenance mode. So the disk is checked first.
+ */
+
+import { apiServerUrl } from "../../clients/kubernetes/client.ts";
+import type { ExistingInstallation } from "../../clients/talos/api.ts";
+import { withoutExcerpts } from "../../clients/talos/talosctl-output.ts";
+import { hashProtectedSettings } from "../../machine-config/impact.ts";
+import { changedOsSettings } from "../../machine-config/os-settings.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { RetryableError } from "../../util/errors.ts";
+import { minorOf } from "../../util/versions.ts";
+import { valueAt } from "../../util/yaml.ts";
+import type { Context } from "../model/context.ts";
+import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
+import type { Operation } from "../model/plan.ts";
+import { attempt, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
+import {
+  assertMembersDeclared,
+  findMemberProblems,
+  holdsEtcdData,
+  isMemberOf,
+  readMembership,
+} from "../observe/etcd.ts";
+import { identify, locate } from "../observe/observe.ts";
+import { assertPinnedMachine } from "../observe/pin.ts";
+import { otherClusterMessage } from "../plan/node.ts";
+import { tryAnnotate } from "./change.ts";
+import { sendConfig, sendConfigOnce } from "./send-config.ts";
+
+/** The oldest Talos that can be upgraded to the current one in a single step. */
+const oldestUpgradableTalos = "v1.12";
+
+/**
+ * Sends a machine in maintenance mode its first config.
+ *
+ * @returns `installing` if Talos is being installed, or `started` if an existing installation was
+ *   booted, which may still need an upgrade.
+ * @throws {RolloutError} If the machine is not the pinned one, its disk cannot be reused, or etcd
+ *   cannot accept another member.
+ */
+export async function installNode(
+  context: Context,
+  node: NodeSpec,
+  config: string,
+  { reinstall: isReinstall, maintenanceAddress }: Extract<Operation, { type: "install" }>,
+): Promise<"installing" | "started"> {
+  const machine = { ...node, address: maintenanceAddress ?? node.address };
+  const existing = await waitFor(context, `the disks of ${nameOf(node)}`, () =>
+    inspectDisks(context, machine),
+  );
+  const etcd = isControlPlane(node)
+    ? await checkEtcdCanGrow(context, node, existing !== undefined)
+    : "absent";
+  if (existing)
+    assertReusable(machine, existing, {
+      joinsEtcd: etcd !== "absent",
+      isRejoining: isReinstall || etcd === "knows-node",
+    });
+
+  // An older Talos cannot read the current config, and gets it after its upgrade.
+  const isOlder = existing && minorOf(existing.talosVersion) < minorOf(node.talosVersion);
+  const firstConfig = isOlder ? await context.renderForOlderTalos(node, config) : config;
+  context.log(
+    existing
+      ? `starting Talos ${existing.talosVersion} from the disk of ${node.hostname}`
+      : `installing Talos on ${node.hostname}, erasing ${node.installDisk}`,
+  );
+  context.report({ type: "phase", phase: "installing" });
+  // The machine may boot another Talos from its disk, which must not look like a manual change.
+  if (isReinstall) await tryAnnotate(context, node, () => ({ image: null }));
+  await sendFirstConfig(context, node, machine.address, firstConfig);
+  context.report({ type: "changed", change: { type: "install" } });
+
+  if (isReinstall) {
+    // The `unverified` annotation lists what the node's next health check must find. Overwrite it,
+    // so that the check does not expect the old hardware.
+    const unverified = JSON.stringify({
+      kind: "config",
+      operatorId: context.thisProcess.id,
+      effects: changedOsSettings("", config),
+    });
+    await tryAnnotate(context, node, () => ({
+      unverified,
+      // The user raised this counter to allow one reinstall. Recording it prevents a second.
+      generation: String(node.generation),
+      configHashes: hashProtectedSettings(firstConfig),
+    }));
+  }
+  if (!existing) return "installing";
+  await waitUntilUpgradable(context, node, etcd !== "absent");
+  return "started";
+}
+
+/**
+ * Checks that a machine's disk allows it to join etcd.
+ *
+ * @throws {RolloutError} If the disk holds a cluster's data, or another minor version of Talos.
+ */
+export async function assertEmptyAndInstallable(context: Context, node: NodeSpec): Promise<void> {
+  const existing = await waitFor(context, `the disks of ${nameOf(node)}`, () =>
+    inspectDisks(context, node),
+  );
+  if (existing) assertReusable(node, existing, { joinsEtcd: true, isRejoining: false });
+}
+
+/**
+ * Sends a corrected config and waits for the installation. Since Talos 1.14 a machine keeps trying
+ * to install, and accepts another config meanwhile.
+ */
+export async function finishInstall(
+  context: Context,
+  node: NodeSpec,
+  config: string,
+): Promise<void> {
+  await sendConfig(context, node, config, { mode: "no-reboot" });
+  await waitFor(context, `${nameOf(node)} to install Talos`, () => assertInstalled(context, node));
+}
+
+/**
+ * Checks that a machine runs an installed Talos.
+ *
+ * @throws {RetryableError} Describes the machine's current state.
+ */
+export async function assertInstalled(context: Context, node: NodeRef): Promise<void> {
+  const probe = await context.talos.probe(node.address);
+  const observedNode = probe === "trusted" ? undefined : await locate(context, node, probe);
+  if (observedNode?.state === "foreign") throw new RetryableError(otherClusterMessage);
+  if (observedNode?.state === "unreachable") throw new RetryableError(observedNode.reason);
+  if (observedNode?.state === "maintenance") {
+    await inspectDisks(context, { ...node, address: observedNode.address ?? node.address });
+    throw new InMaintenanceError("it is in maintenance mode");
+  }
+
+  const installation = await context.talos.pendingInstallation(node.address);
+  if (!installation) return;
+  throw new RetryableError(
+    installation.error
+      ? `it cannot install Talos: ${withoutExcerpts(installation.error)}`
+      : "it is installing Talos",
+  );
+}
+
+class InMaintenanceError extends RetryableError {}
+
+/** For each control plane node: whether it has etcd's data, or why that is unknown. */
+export function askForEtcdData(context: Context, nodes: readonly NodeRef[]) {
+  const ask = async (node: NodeRef) => {
+    await assertInstalled(context, node);
+    return holdsEtcdData(context, node);
+  };
+  return Promise.all(nodes.map(async (node) => ({ node, answer: await attempt(ask(node)) })));
+}
+
+async function inspectDisks(
+  { talos }: Context,
+  { address }: NodeRef,
+): Promise<ExistingInstallation | undefined> {
+  const existing = await talos.existingInstallation(address);
+  if (!existing || existing.bootable) return existing;
+  throw new RolloutError(
+    `The installation of Talos on ${address} was interrupted, and the machine cannot boot from ` +
+      `its disk. Wipe it: ${wipeCommand(address, existing.disk)}. Then power-cycle it, raise its ` +
+      "generation in the stack file, and run pulumi up.",
+  );
+}
+
+const wipeCommand = (address: string, disk: string) =>
+  `talosctl -n ${address} wipe disk ${disk} --insecure --skip-volume-check`;
+
+/**
+ * Waits until all other etcd members are healthy. A control plane node joins etcd as soon as it has
+ * its config, which is unsafe while a member is down.
+ *
+ * @returns `absent` if no running etcd was found, `knows-node` if etcd still lists this node as a
+ *   member, and `running` otherwise.
+ */
+async function checkEtcdCanGrow(
+  context: Context,
+  node: NodeRef,
+  hasTalosOnDisk: boolean,
+): Promise<"absent" | "running" | "knows-node"> {
+  const member = await findRunningMember(context, node, hasTalosOnDisk);
+  if (!member) return "absent";
+
+  const check = async () => {
+    const membership = await readMembership(context, member);
+    assertMembersDeclared(context, membership);
+    // Talos removes the node's former member when it joins again.
+    const others = membership.members.filter((other) => !isMemberOf(node, other));
+    retryIfAny(await findMemberProblems(context, { ...membership, members: others }));
+    return others.length < membership.members.length ? "knows-node" : "running";
+  };
+  const hint =
+    "etcd cannot add a member while another is down. Bring it back online, or remove it with " +
+    "phoebe remove-node <hostname> --lost.";
+  return waitFor(context, `etcd to accept ${nameOf(node)}`, check, { helpTopic: "etcd", hint });
+}
+
+async function findRunningMember(
+  context: Context,
+  node: NodeRef,
+  hasTalosOnDisk: boolean,
+): Promise<NodeRef | undefined> {
+  const others = context.cluster.controlPlane.filter(({ hostname }) => hostname !== node.hostname);
+  // An empty machine need not wait for peers that are being installed. With Talos on the disk,
+  // whether the machine can be reused depends on whether etcd exists.
+  const listening = await Promise.all(
+    others.map(({ address }) => context.canConnect(apiServerUrl(address))),
+  );
+  if (!hasTalosOnDisk && !listening.includes(true)) return undefined;
+
+  return waitFor(context, "the other control plane nodes", async () => {
+    const answers = await askForEtcdData(context, others);
+    const member = answers.find(({ answer }) => answer === true)?.node;
+    if (member) return member;
+    retryIfAny(
+      answers.flatMap(({ node: peer, answer }) =>
+        answer instanceof RetryableError && !(answer instanceof InMaintenanceError)
+          ? [`${nameOf(peer)}: ${answer.message}`]
+          : [],
+      ),
+    );
+    return undefined;
+  });
+}
+
+/** Refuses an existing installation that is unsafe to boot. Wiping it is left to the user. */
+function assertReusable(
+  node: NodeSpec,
+  existing: ExistingInstallation,
+  { joinsEtcd, isRejoining }: { joinsEtcd: boolean; isRejoining: boolean },
+) {
+  const { address } = node;
+  if (existing.dataPartition && isControlPlane(node) && !isRejoining) {
+    throw new RolloutError(
+      `${nameOf(node)} still has a cluster's data on its disk, and its etcd would start with ` +
+        `that. If nobody needs it, delete it: talosctl -n ${address} wipe disk ` +
+        `${existing.dataPartition} --insecure --drop-partition. Then run this again.`,
+    );
+  }
+
+  // etcd refuses a member of an older version. The failed member remains as a learner, which
+  // prevents any other member from joining.
+  const [minor, declaredMinor] = [minorOf(existing.talosVersion), minorOf(node.talosVersion)];
+  const oldest = minorOf(oldestUpgradableTalos);
+  const canUpgrade =
+    minor < declaredMinor && minor >= oldest && !existing.dataPartition && !joinsEtcd;
+  if (minor === declaredMinor) return;
+  const obstacle = canUpgrade
+    ? whyMinimalConfigFails(node, isRejoining)
+    : `cannot join a cluster with ${node.talosVersion}`;
+  if (!obstacle) return;
+  throw new RolloutError(
+    `${nameOf(node)} has Talos ${existing.talosVersion} on its disk, which ${obstacle}. Delete ` +
+      `it: ${wipeCommand(address, existing.disk)}. Then power-cycle the machine with the ISO ` +
+      `image of ${node.talosVersion}, and run this again.`,
+  );
+}
+
+/**
+ * An older Talos on the disk is first booted with a minimal config, and then upgraded. Returns the
+ * reason why that would not work for this node, if there is one. The minimal config lacks the
+ * user's patches, and on a worker it uses a throwaway CA.
+ */
+function whyMinimalConfigFails(
+  { machineConfig, address, maintenanceAddress }: NodeSpec,
+  isRejoining: boolean,
+): string | undefined {
+  if (isRejoining) return "is too old to rejoin the cluster as this node";
+  if (address === maintenanceAddress) return "would start without the static address";
+  const declaresSystemVolumes = [...documentsIn(machineConfig).values()].some((document) =>
+    valueAt(document, "kind") === "VolumeConfig"
+      ? valueAt(document, "encryption") || valueAt(document, "provisioning")
+      : valueAt(document, "machine", "systemDiskEncryption"),
+  );
+  return declaresSystemVolumes
+    ? "would create the system volumes without the declared encryption or provisioning"
+    : undefined;
+}
+
+function sendFirstConfig(
+  context: Context,
+  node: NodeSpec,
+  address: string,
+  config: string,
+): Promise<void> {
+  let wasSent = false;
+  return waitFor(context, `${nameOf(node)} to take its first config`, async () => {
+    if (wasSent && (await identify(context, node)).state === "configured") return;
+    // Another machine may have taken the address since the plan, or since the last attempt.
+    await assertPinnedMachine(context, node, { state: "maintenance", address });
+    wasSent = true;
+    await sendConfigOnce(context, { ...node, address }, config, { mode: "maintenance" });
+  });
+}
+
+function waitUntilUpgradable(context: Context, node: NodeRef, joinsEtcd: boolean): Promise<void> {
+  return waitFor(context, `${nameOf(node)} to start`, async () => {
+    const services = await context.talos.services(node.address);
+    if (!services.some(({ name, healthy }) => name === "cri" && healthy))
+      throw new RetryableError("its container runtime is not healthy yet");
+    if (joinsEtcd && !(await holdsEtcdData(context, node)))
+      throw new RetryableError("it has not joined etcd yet");
+  });
+}

@@ -1,0 +1,214 @@
+/**
+ * The ways to send a config to a node. The caller must already have passed the safety checks
+ * (gates). The `recheckSafety` callbacks repeat those checks just before a disruptive request.
+ */
+
+import type { ApplyOptions } from "../../clients/talos/api.ts";
+import { changesBetween } from "../../machine-config/parse.ts";
+import { ClientError, failedAs, RetryableError } from "../../util/errors.ts";
+import type { RecheckSafety } from "../gates/gates.ts";
+import type { Context } from "../model/context.ts";
+import { type NodeSpec, nameOf } from "../model/declared.ts";
+import { attempt, orUnknown, sleep, waitFor, waitUpTo } from "../model/wait.ts";
+import { isUp } from "../observe/etcd.ts";
+import { hideQuotedValues } from "../plan/show-changes.ts";
+import { NotAppliedError } from "./change.ts";
+
+/** The pause after an apply. Talos acknowledges a config before its controllers act on it. */
+export const settleSeconds = 3;
+
+/** How long a config stays in try mode before Talos reverts it. This is Talos's own default. */
+const tryTimeoutSeconds = 60;
+
+/**
+ * Sends a config once.
+ *
+ * @throws {NotAppliedError} If Talos rejects it, quoting Talos's reason without secrets.
+ * @throws {ClientError} If it is unknown whether the config arrived.
+ */
+export async function sendConfigOnce(
+  context: Context,
+  node: NodeSpec,
+  config: string,
+  options: ApplyOptions,
+) {
+  try {
+    await context.talos.applyConfig(node.address, config, options);
+  } catch (error) {
+    if (!(error instanceof ClientError)) throw error;
+    const reason = hideQuotedValues(error.message, [config]);
+    if (failedAs(error, "rejected"))
+      throw new NotAppliedError(`Talos on ${nameOf(node)} rejects the config: ${reason}`);
+    throw new ClientError(error.kind, reason);
+  }
+}
+
+/** Sends a config until Talos acknowledges it. Outside try mode, sending it twice is harmless. */
+export function sendConfig(
+  context: Context,
+  node: NodeSpec,
+  config: string,
+  options: ApplyOptions,
+) {
+  return waitFor(context, `${nameOf(node)} to take its config`, () =>
+    sendConfigOnce(context, node, config, options),
+  );
+}
+
+/** Whether the node's active config equals `config`, ignoring formatting. */
+export async function isActive(context: Context, node: NodeSpec, config: string): Promise<boolean> {
+  return changesBetween((await context.talos.configs(node.address)).active, config).length === 0;
+}
+
+/** Applies a config without a reboot. Each attempt passes the gates again. */
+export async function applyLive(
+  context: Context,
+  node: NodeSpec,
+  config: string,
+  recheckSafety: RecheckSafety,
+) {
+  let wasSent = false;
+  await waitFor(context, `${nameOf(node)} to take its config`, async () => {
+    if (wasSent && (await isActive(context, node, config))) return;
+    await recheckSafety();
+    wasSent = true;
+    await sendConfigOnce(context, node, config, { mode: "no-reboot" });
+  });
+}
+
+/**
+ * Makes the next boot use the active config. This discards a staged config, or confirms one in try
+ * mode; the two cases are indistinguishable. Confirming is safe because the node is reachable.
+ */
+export async function persistActiveConfig(context: Context, node: NodeSpec): Promise<void> {
+  await waitFor(context, nameOf(node), async () => {
+    const { active, persisted } = await context.talos.configs(node.address);
+    if (changesBetween(active, persisted).length === 0) return;
+
+    await sleep(context, settleSeconds);
+    if (!(await isActive(context, node, active)))
+      throw new RetryableError("its config is changing");
+    context.log(`replacing the config that ${node.hostname} would use at its next boot`);
+    await sendConfigOnce(context, node, active, { mode: "no-reboot" });
+  });
+}
+
+/**
+ * Applies a config in try mode, and confirms it over a new connection. If this process is locked
+ * out or killed, the node reverts by itself.
+ *
+ * @throws {NotAppliedError} Once a node that became unreachable has reverted.
+ */
+export async function applyWithTry(
+  context: Context,
+  node: NodeSpec,
+  previous: string,
+  config: string,
+  recheckSafety: RecheckSafety,
+) {
+  const timeoutSeconds = Math.min(
+    tryTimeoutSeconds,
+    Math.max(20, context.cluster.nodeTimeoutSeconds),
+  );
+  await waitFor(context, nameOf(node), async () => {
+    await recheckSafety();
+    // Apply the current config again first. After a boot, Talos reports no persisted config until
+    // one is applied. Without it, a later run could not tell that a config is still in try mode.
+    await sendConfigOnce(context, node, previous, { mode: "no-reboot" });
+  });
+
+  // Never sent twice: a second try would revert to the first one's config.
+  const sendError = await attempt(
+    sendConfigOnce(context, node, config, { mode: "try", timeoutSeconds }),
+  );
+  context.log(
+    `trying the config on ${node.hostname}; it reverts in ${timeoutSeconds} s unless confirmed`,
+  );
+  await sleep(context, 2 * settleSeconds);
+
+  const isConfirmed = await waitUpTo(
+    context,
+    timeoutSeconds / 2,
+    `${nameOf(node)} to answer with the new config`,
+    async () => {
+      if (!(await isActive(context, node, config)))
+        throw new RetryableError("it has its previous config");
+      await sendConfigOnce(context, node, config, { mode: "no-reboot" });
+    },
+  );
+  if (isConfirmed || (await waitForTryToEnd(context, node, config, timeoutSeconds)) === "kept")
+    return;
+
+  const cause = sendError
+    ? `did not acknowledge the new config (${sendError.message})`
+    : "was unreachable with the new config";
+  throw new NotAppliedError(
+    `${nameOf(node)} ${cause}, and has reverted to its previous one. Check the network and ` +
+      "firewall settings in the edit.",
+  );
+}
+
+function waitForTryToEnd(context: Context, node: NodeSpec, config: string, trySeconds: number) {
+  const check = async () => {
+    const { active, persisted } = await context.talos.configs(node.address);
+    if (changesBetween(active, persisted).length > 0)
+      throw new RetryableError("the try is still pending");
+    // A confirmation may have arrived although its acknowledgement did not.
+    return changesBetween(active, config).length === 0 ? "kept" : "reverted";
+  };
+  return waitFor(context, `${nameOf(node)} to revert`, check, {
+    timeoutSeconds: trySeconds + context.cluster.nodeTimeoutSeconds,
+  });
+}
+
+/** Stages a config and reboots. Returns the ID of the boot that is ending. */
+export async function stageAndReboot(
+  context: Context,
+  node: NodeSpec,
+  config: string,
+  recheckSafety: RecheckSafety,
+): Promise<string> {
+  const { talos } = context;
+  const bootId = await waitFor(context, nameOf(node), () => talos.bootId(node.address));
+  await sendConfig(context, node, config, { mode: "staged" });
+  await sendReboot(context, node, bootId, recheckSafety);
+  return bootId;
+}
+
+/** Reboots a node whose current boot has this ID. Each attempt passes the gates again. */
+export async function sendReboot(
+  context: Context,
+  node: NodeSpec,
+  bootId: string | undefined,
+  recheckSafety: RecheckSafety,
+): Promise<void> {
+  let wasSent = false;
+  await waitFor(context, `${nameOf(node)} to reboot`, async () => {
+    if (wasSent && (await isRebooting(context, node, bootId))) return;
+    await recheckSafety();
+    context.log(`rebooting ${node.hostname}`);
+    wasSent = true;
+    await context.talos.reboot(node.address);
+  });
+}
+
+/** Whether a node is shutting down or has rebooted. Use it after an unacknowledged request. */
+export async function isRebooting(
+  { talos }: Context,
+  { address }: NodeSpec,
+  bootId: string | undefined,
+) {
+  const [machine] = await talos.machineStatuses([address]);
+  return !isUp(machine?.stage) || (await talos.bootId(address)) !== bootId;
+}
+
+/** Discards a staged config if the node is reachable, so that no reboot applies it unverified. */
+export async function tryUnstage(
+  context: Context,
+  node: NodeSpec,
+  previous: string,
+): Promise<void> {
+  if (await orUnknown(isActive(context, node, previous))) {
+    await orUnknown(sendConfigOnce(context, node, previous, { mode: "no-reboot" }));
+  }
+}

@@ -1,0 +1,208 @@
+/**
+ * Upgrades the control plane's components. Each kubelet is upgraded later, when its node gets the
+ * new machine config.
+ */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { Pod } from "../../clients/kubernetes/types.ts";
+import type { KubernetesUpgrade } from "../../clients/talos/api.ts";
+import { deploysKubeProxy } from "../../machine-config/addons.ts";
+import { sortVersions, versionOfImage } from "../../machine-config/kubernetes-versions.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { RetryableError } from "../../util/errors.ts";
+import { truncate } from "../../util/redact.ts";
+import { findKubernetesUpgradeProblem } from "../../util/versions.ts";
+import { withGates } from "../gates/gates.ts";
+import type { Context } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
+import type { Approval, StepInput } from "../model/step.ts";
+import { attempt, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
+import {
+  anyApiServer,
+  listControlPlanePods,
+  readyApiServer,
+  withApi,
+} from "../observe/kubernetes.ts";
+import { type ConfiguredNode, mayHaveJoined, observe } from "../observe/observe.ts";
+import { runningKubernetesVersions } from "../plan/plan.ts";
+import { hideQuotedValues } from "../plan/show-changes.ts";
+
+interface RunningComponent {
+  readonly name: string;
+  readonly pod: string;
+  readonly image: string;
+}
+
+interface ControlPlane {
+  readonly members: readonly [NodeRef, ...NodeRef[]];
+  /** The members' active machine configs. */
+  readonly configs: readonly [string, ...string[]];
+  readonly configuredVersions: readonly string[];
+}
+
+/**
+ * Upgrades the control plane components and kube-proxy, unless they are up to date.
+ *
+ * @param approval - The permission to upgrade. Present only if the plan made at the start of this
+ *   `pulumi up` expects an upgrade, or suspends it.
+ * @throws {RolloutError} If the upgrade is unplanned, unsupported or incomplete.
+ */
+export async function upgradeKubernetes(
+  context: Context,
+  { kubernetesVersion: version }: Extract<StepInput, { kind: "kubernetes" }>,
+  approval: Approval | undefined,
+): Promise<void> {
+  // The plan suspends ("holds") the upgrade if, for example, a node is newer than declared.
+  if (approval?.held.kubernetes) return context.log("the Kubernetes upgrade is held");
+  const controlPlane = await observeControlPlane(context, approval);
+  if (!controlPlane) return;
+  if ((await findPendingUpgrade(context, controlPlane, version)) === undefined) return;
+
+  // If the plan has no upgrade, only kube-proxy may be upgraded, to finish an interrupted run.
+  if (!approval && controlPlane.configuredVersions.some((configured) => configured !== version)) {
+    throw new RolloutError(
+      "The Kubernetes upgrade was not in this run's plan. Run pulumi up again.",
+    );
+  }
+
+  const [node] = controlPlane.members;
+  const peers = approval?.peers ?? context.cluster.controlPlane;
+  // `withGates` takes the cluster-wide lock. `recheckSafety` checks etcd and the nodes' health.
+  await withGates(
+    context,
+    { disruption: "kubernetes", node, peers, newVersion: `kubernetes-${version}` },
+    async (recheckSafety) => {
+      // Read the versions again. While this run waited for the cluster-wide lock, another run may
+      // have upgraded to this version or a later one.
+      const current = (await observeControlPlane(context, approval)) ?? controlPlane;
+      const pending = await findPendingUpgrade(context, current, version);
+      if (!pending) return;
+
+      await recheckSafety();
+      await upgradeAndVerify(context, current, { ...pending, to: version });
+    },
+  );
+  context.log(`the control plane runs Kubernetes ${version}`);
+}
+
+async function upgradeAndVerify(
+  context: Context,
+  controlPlane: ControlPlane,
+  upgrade: Omit<KubernetesUpgrade, "onProgress">,
+): Promise<void> {
+  const version = upgrade.to;
+  const [{ address }] = controlPlane.members;
+  const quote = (text: string) => hideQuotedValues(text, controlPlane.configs);
+  const onProgress = (line: string) => context.log(quote(line));
+
+  context.report({ type: "phase", phase: "upgrading" });
+  const error = await attempt(context.talos.upgradeKubernetes(address, { ...upgrade, onProgress }));
+  if (error) {
+    const reason = truncate(quote(error.message), 1000);
+    throw new RolloutError(
+      `The upgrade to Kubernetes ${version} is incomplete: ${reason}. Run pulumi up again to ` +
+        "resume it.",
+    );
+  }
+  context.report({ type: "phase", phase: "verifying" });
+  await verifyUpgrade(context, controlPlane, version);
+  context.report({ type: "changed", change: { type: "kubernetes", to: version } });
+}
+
+/**
+ * Reads the control plane's members and versions. Undefined if there is no cluster yet. A planned
+ * upgrade waits for every unpaused node.
+ */
+function observeControlPlane(
+  context: Context,
+  approval: Approval | undefined,
+): Promise<ControlPlane | undefined> {
+  const nodes = context.cluster.controlPlane;
+  return waitFor(context, "the control plane", async () => {
+    const observed = await observe(context, nodes);
+    retryIfAny(
+      (approval?.peers ?? []).flatMap(({ hostname }) => {
+        const observedNode = observed.nodes.get(hostname);
+        return observedNode?.state === "unreachable" ? [`${hostname}: ${observedNode.reason}`] : [];
+      }),
+    );
+
+    const configured = (node: NodeRef) => observed.nodes.get(node.hostname) as ConfiguredNode;
+    const [first, ...others] = nodes.filter(({ hostname }) =>
+      mayHaveJoined(observed.nodes.get(hostname)),
+    );
+    const exists =
+      observed.api.state === "ready" || nodes.some((node) => configured(node).details?.joined);
+    if (!first || !exists) return undefined;
+    return {
+      members: [first, ...others],
+      configs: [configured(first).active, ...others.map((node) => configured(node).active)],
+      configuredVersions: runningKubernetesVersions(nodes, observed),
+    };
+  });
+}
+
+async function findPendingUpgrade(context: Context, controlPlane: ControlPlane, version: string) {
+  const components = await withApi(context, (api) => listComponents(api, controlPlane));
+  const versions = sortVersions([
+    ...controlPlane.configuredVersions,
+    ...components.flatMap(({ image }) => versionOfImage(image) ?? []),
+  ]);
+  if (versions.every((running) => running === version)) return undefined;
+
+  const problem = versions
+    .map((running) => findKubernetesUpgradeProblem(running, version))
+    .find(Boolean);
+  if (problem) throw new RolloutError(`Kubernetes was not changed. ${problem}.`);
+  // Keep each component's image repository, which may be in the user's own registry.
+  const repositories = Object.fromEntries(
+    components.map(({ name, image }) => [name, image.replace(/:[^/]*$/, "")]),
+  );
+  return { from: versions[0] as string, repositories };
+}
+
+async function listComponents(
+  api: KubernetesClient,
+  { configs: [config] }: ControlPlane,
+): Promise<RunningComponent[]> {
+  const pods = await listControlPlanePods(api);
+  if (pods.length === 0) throw new RetryableError("the control plane's pods are being recreated");
+  const workloads = pods.map(({ metadata, spec }) => ({
+    name: metadata.labels?.["k8s-app"] as string,
+    pod: metadata.name,
+    spec,
+  }));
+
+  // Ignore kube-proxy unless Talos deploys it: a leftover DaemonSet would never be upgraded.
+  type DaemonSet = { spec: { template: Pick<Pod, "spec"> } };
+  const proxy =
+    deploysKubeProxy(documentsIn(config)) &&
+    (await api.find<DaemonSet>("/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"));
+  if (proxy)
+    workloads.push({ name: "kube-proxy", pod: "kube-proxy", spec: proxy.spec.template.spec });
+
+  return workloads.flatMap(({ name, pod, spec }) =>
+    spec.containers
+      .filter((container) => container.name === name)
+      .map(({ image }) => ({ name, pod, image })),
+  );
+}
+
+function verifyUpgrade(
+  context: Context,
+  controlPlane: ControlPlane,
+  version: string,
+): Promise<void> {
+  const check = async () => {
+    const components = await listComponents(await anyApiServer(context), controlPlane);
+    retryIfAny(
+      components
+        .filter(({ image }) => versionOfImage(image) !== version)
+        .map(({ pod, image }) => `${pod} runs ${image}`),
+    );
+    await Promise.all(controlPlane.members.map(({ address }) => readyApiServer(context, address)));
+  };
+  return waitFor(context, `the control plane to run Kubernetes ${version}`, check, {
+    helpTopic: "api",
+  });
+}

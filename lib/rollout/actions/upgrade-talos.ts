@@ -1,0 +1,115 @@
+/** Brings a running node to the declared Talos version and schematic. */
+
+import type { RecheckSafety } from "../gates/gates.ts";
+import type { Context } from "../model/context.ts";
+import { isControlPlane, type NodeSpec, nameOf } from "../model/declared.ts";
+import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
+import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
+import { imageIdOf } from "../observe/node-record.ts";
+import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
+import { hideQuotedValues } from "../plan/show-changes.ts";
+import { changeNode, NotAppliedError, type Target, tryAnnotate } from "./change.ts";
+import { isRebooting, persistActiveConfig } from "./send-config.ts";
+import { readSystemState, verifyNode, waitForReboot } from "./verify.ts";
+
+/**
+ * Pulls the installer image, runs the safety checks, installs, reboots and verifies the node.
+ *
+ * @throws {RolloutError} If any of these fails, or the node boots its previous Talos image.
+ */
+export async function upgradeTalos(context: Context, target: Target): Promise<void> {
+  const { node, observedNode } = target;
+  if (isControlPlane(node) && mayHaveJoined(observedNode)) {
+    const membership = await waitFor(
+      context,
+      "etcd's members",
+      () => readMembership(context, node),
+      { helpTopic: "etcd" },
+    );
+    assertMembersDeclared(context, membership);
+  }
+  await pullImage(context, node);
+
+  const request = {
+    disruption: "upgrade" as const,
+    reboots: true,
+    newVersion: `talos-${node.talosVersion}`,
+    configs: [], // An upgrade applies no machine config.
+  };
+  await changeNode(context, target, request, async (recheckSafety) => {
+    await installAndReboot(context, target, recheckSafety);
+    await verifyUpgrade(context, target);
+  });
+}
+
+/** Pulls the installer before the drain, so that a registry failure evicts no pods. */
+async function pullImage(context: Context, node: NodeSpec): Promise<void> {
+  const image = node.installerImage;
+  context.report({ type: "phase", phase: "pulling" });
+  context.log(`pulling ${image}`);
+  const error = await attempt(context.talos.pullImage(node.address, image));
+  if (!error) return;
+  // Each layer of the error names the image again.
+  const cause = error.message.split(`${image}: `).at(-1) ?? "";
+  const reason = hideQuotedValues(cause, [node.machineConfig]);
+  throw new RolloutError(
+    `${nameOf(node)} was not touched, because it cannot pull ${image}: ${reason}. Can it reach ` +
+      "the registry?",
+  );
+}
+
+async function installAndReboot(
+  context: Context,
+  { node, observedNode }: Target,
+  recheckSafety: RecheckSafety,
+): Promise<void> {
+  // `force` skips Talos's own etcd quorum check.
+  const force = context.cluster.allowQuorumLoss || !mayHaveJoined(observedNode);
+  await persistActiveConfig(context, node);
+  await recheckSafety();
+
+  context.report({ type: "phase", phase: "upgrading" });
+  context.log(`installing Talos ${node.talosVersion} on ${node.hostname}, then rebooting`);
+  // Never retried: a second installation without a reboot overwrites the rollback image.
+  const error = await attempt(
+    context.talos.upgrade(node.address, node.installerImage, { kexec: node.kexec, force }),
+  );
+  if (
+    !error ||
+    (await waitFor(context, nameOf(node), () =>
+      isRebooting(context, node, observedNode.details?.bootId),
+    ))
+  )
+    return;
+  throw new NotAppliedError(
+    `${nameOf(node)} did not install ${node.installerImage}: ${error.message}. It keeps ` +
+      "running as before.",
+  );
+}
+
+async function verifyUpgrade(context: Context, target: Target): Promise<void> {
+  // If a config change follows, extension services may need it to start, so they are not checked
+  // yet.
+  const { node, observedNode, isConfiguredAfterUpgrade: ignoreExtensions } = target;
+  await waitForReboot(context, node, observedNode.details?.bootId, {
+    // Servers spend minutes in their firmware.
+    timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
+    hint: node.kexec ? undefined : "If it hangs in its firmware, set reboot: kexec in its entry.",
+  });
+  const system = await readSystemState(context, node);
+
+  // A node that booted its previous image is verified too, so that it is uncordoned.
+  if (mayHaveJoined(observedNode))
+    await verifyNode(context, node, { config: observedNode.active, ignoreExtensions });
+  if (!runsOtherImage(node, system)) {
+    if (mayHaveJoined(observedNode))
+      await tryAnnotate(context, node, () => ({ image: imageIdOf(node) }));
+    return;
+  }
+  throw new RolloutError(
+    `${nameOf(node)} came back with its previous system: Talos ${system.talosVersion}, ` +
+      `schematic ${system.schematicId.slice(0, 12)}. Either the new one did not boot, or Talos ` +
+      "reverted the installation because the shutdown failed, for example at a busy volume. See " +
+      `${runbook.unhealthy}.`,
+  );
+}

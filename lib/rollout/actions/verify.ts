@@ -1,0 +1,287 @@
+/**
+ * Checks a node's health after a change. From before the change until these checks pass, its Node
+ * has the annotation `unverified`, which also lists what to check.
+ */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import type { SystemState } from "../../clients/talos/api.ts";
+import type { ComponentFailure } from "../../clients/talos/diagnostics.ts";
+import { hashProtectedSettings } from "../../machine-config/impact.ts";
+import { versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { nodeMetadataPatch } from "../../machine-config/node-metadata.ts";
+import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
+import { failedAs, RetryableError } from "../../util/errors.ts";
+import { reportUncordoned } from "../gates/drain.ts";
+import { withGates } from "../gates/gates.ts";
+import type { Context } from "../model/context.ts";
+import { isControlPlane, type NodeRef, type NodeSpec, nameOf, refOf } from "../model/declared.ts";
+import {
+  attempt,
+  orUnknown,
+  RolloutError,
+  retryIfAny,
+  runbook,
+  type WaitOptions,
+  waitFor,
+} from "../model/wait.ts";
+import { findControlPlaneProblems } from "../observe/control-plane-health.ts";
+import { assertHealthy, type HealthOptions, readIneffectiveSettings } from "../observe/health.ts";
+import {
+  annotate,
+  configHashesOf,
+  patchNode,
+  requiredOsSettingsOf,
+} from "../observe/node-record.ts";
+import { identify, observe } from "../observe/observe.ts";
+import { reinstallAdvice } from "../plan/node.ts";
+import { describeWrongMachine } from "../plan/node-checks.ts";
+import { hideQuotedValues } from "../plan/show-changes.ts";
+
+/** What a node must satisfy to pass verification. */
+export interface ExpectedState extends HealthOptions {
+  readonly config: string;
+  /** The config that `config` replaces. A component's error may still quote its secrets. */
+  readonly replaced?: string;
+  /**
+   * The IDs of the volumes, kernel modules and sysctls that have to take effect, in addition to
+   * those listed in the Node's `unverified` annotation.
+   */
+  readonly osSettings?: readonly string[];
+  /**
+   * The component failures that existed before the change. If this is set, a failure that is not in
+   * the list fails verification immediately instead of at the timeout.
+   */
+  readonly knownFailures?: readonly ComponentFailure[];
+  /** Whether the change cannot have caused cluster-wide problems, which are then only warnings. */
+  readonly ignoreClusterProblems?: boolean;
+  /** Throws if the Node must not be uncordoned, although it is healthy. */
+  readonly assertMayUncordon?: (kubeNode: KubernetesNode) => void;
+  readonly timeoutSeconds?: number;
+}
+
+/**
+ * Waits until the node has a new boot ID.
+ *
+ * @throws {RolloutError} If it boots into maintenance mode, or does not return in time.
+ */
+export async function waitForReboot(
+  context: Context,
+  node: NodeRef,
+  previousBootId: string | undefined,
+  options?: WaitOptions,
+) {
+  const check = async () => {
+    const bootId = await context.talos.bootId(node.address).catch(async (error) => {
+      if (failedAs(error, "unavailable") || (await identify(context, node)).state !== "maintenance")
+        throw error;
+      throw new RolloutError(
+        `${nameOf(node)} came back in maintenance mode: it lost its disk, or booted from ` +
+          `another one. ${reinstallAdvice(node.address)}.`,
+      );
+    });
+    if (bootId === previousBootId) throw new RetryableError("it has not rebooted yet");
+
+    const hostname = await context.talos.hostname(node.address);
+    if (hostname !== node.hostname)
+      throw new RetryableError(describeWrongMachine(node.address, hostname));
+  };
+  context.report({ type: "phase", phase: "rebooting" });
+  await waitFor(context, `${nameOf(node)} to come back`, check, options);
+  context.report({ type: "changed", change: { type: "reboot" } });
+}
+
+/** Reads a node's Talos image and configs. It retries until the node answers. */
+export async function readSystemState(context: Context, node: NodeRef): Promise<SystemState> {
+  const read = () => context.talos.systemStates([node.address]);
+  return (await waitFor(context, nameOf(node), read))[0] as SystemState;
+}
+
+/** Waits until a node that was already unhealthy has no problems other than the known ones. */
+export function verifyNoNewProblems(
+  context: Context,
+  node: NodeRef,
+  known: readonly string[],
+  timeoutSeconds: number | undefined,
+): Promise<void> {
+  const check = async () => {
+    const { nodes } = await observe(context, [{ ...refOf(node), inDetail: true }]);
+    const current = nodes.get(node.hostname);
+    if (current?.state !== "configured") throw new RetryableError(`it is ${current?.state}`);
+    retryIfAny(current.details?.problems.filter((problem) => !known.includes(problem)) ?? []);
+  };
+  return waitFor(context, `${nameOf(node)} to recover`, check, {
+    helpTopic: "unhealthy",
+    timeoutSeconds,
+  });
+}
+
+/**
+ * Waits until a node is healthy and its config has taken effect. Then uncordons it.
+ *
+ * @throws {RolloutError} Quotes the failing component. The node stays annotated as unverified.
+ */
+export async function verifyNode(
+  context: Context,
+  node: NodeRef,
+  expected: ExpectedState,
+): Promise<void> {
+  context.report({ type: "phase", phase: "verifying" });
+  const explain = failureExplainer(context, node, expected);
+  const check = async () => {
+    const health = await attempt(assertHealthy(context, node, expected));
+    if (health instanceof RetryableError) throw await explain(health);
+
+    const { api, kubeNode } = health;
+    expected.assertMayUncordon?.(kubeNode);
+    assertKubeletCurrent(kubeNode, expected.config);
+    const clusterProblems = isControlPlane(node)
+      ? await findControlPlaneProblems(api, context.clock.now())
+      : [];
+    if (!expected.ignoreClusterProblems) retryIfAny(clusterProblems);
+    const osSettings = [...(expected.osSettings ?? []), ...requiredOsSettingsOf(kubeNode)];
+    await assertConfigEffective(context, node, { ...expected, osSettings });
+    await applyNodeMetadata(api, node, kubeNode, expected.config);
+
+    // The Node lists hashes of the configs that phoebe applied. Reduce the list to the current
+    // hash, but never add it: if it is missing, the config was changed outside phoebe.
+    const hash = hashProtectedSettings(expected.config);
+    const configHashes = configHashesOf(kubeNode).includes(hash) ? hash : undefined;
+    await annotate(api, kubeNode, { unverified: null, cordoned: null, configHashes });
+    reportUncordoned(context, node.hostname, kubeNode);
+    warnOfUnrelated(context, node, clusterProblems);
+  };
+  await waitFor(context, `${nameOf(node)} to be healthy`, check, {
+    helpTopic: "unhealthy",
+    timeoutSeconds: expected.timeoutSeconds,
+  });
+}
+
+/**
+ * Waits until a config is active, and its volumes, kernel modules and sysctls have taken effect.
+ * Unlike `verifyNode`, this needs neither Kubernetes nor a healthy node.
+ */
+export function verifyConfig(
+  context: Context,
+  node: NodeRef,
+  expected: ExpectedState,
+): Promise<void> {
+  const check = () => assertConfigEffective(context, node, expected);
+  return waitFor(context, `the config of ${nameOf(node)} to take effect`, check, {
+    helpTopic: "unhealthy",
+  });
+}
+
+/**
+ * Fails if a component cannot start with the node's config. A change made during an API outage
+ * leaves no annotation, so after an interruption nothing else would verify it.
+ */
+export async function assertComponentsStart(context: Context, node: NodeSpec): Promise<void> {
+  const [failure] = await waitFor(context, nameOf(node), () =>
+    context.talos.componentFailures(node.address, node.role),
+  );
+  if (!failure) return;
+  const reason = hideQuotedValues(failure.error, [node.machineConfig]);
+  throw new RolloutError(
+    `On ${node.hostname}, ${failure.component} cannot start with the declared config: ` +
+      `${reason}. See ${runbook.unhealthy}.`,
+  );
+}
+
+/**
+ * Verifies and uncordons a node whose change an earlier run did not finish verifying. It checks the
+ * node against its active config, which may differ from the declared one.
+ */
+export function resumeVerification(context: Context, node: NodeRef): Promise<void> {
+  // Takes the cluster-wide lock if needed, so as not to uncordon a node that another run is
+  // draining.
+  return withGates(context, { disruption: "verify", node, peers: [] }, async () => {
+    const { active } = await waitFor(context, nameOf(node), () =>
+      context.talos.configs(node.address),
+    );
+    await verifyNode(context, node, { config: active });
+  });
+}
+
+/**
+ * Sets a worker's declared labels and taints through the Kubernetes API. NodeRestriction forbids a
+ * worker to set its own taints and most well-known labels.
+ */
+export async function applyNodeMetadata(
+  api: KubernetesClient,
+  node: NodeRef,
+  kubeNode: KubernetesNode,
+  config: string,
+) {
+  const patch = isControlPlane(node) ? undefined : nodeMetadataPatch(config, kubeNode);
+  if (patch) await patchNode(api, kubeNode, patch);
+}
+
+function assertKubeletCurrent({ status }: KubernetesNode, config: string): void {
+  const { kubeletVersion } = status.nodeInfo;
+  if (
+    kubeletVersion.split("+")[0] !== (versionIn(config, "kubelet") ?? kubeletVersion.split("+")[0])
+  ) {
+    throw new RetryableError(`its kubelet still runs ${kubeletVersion}`);
+  }
+}
+
+async function assertConfigEffective(
+  context: Context,
+  node: NodeRef,
+  { config, osSettings = [] }: ExpectedState,
+) {
+  const differences = changesBetween((await context.talos.configs(node.address)).active, config);
+  if (differences.length > 0)
+    throw new RetryableError(`its config differs in ${changedPathsOf(differences).join(", ")}`);
+
+  const ineffective = await readIneffectiveSettings(context, node, config);
+  const describe = (settings: typeof ineffective) =>
+    settings.map(({ message }) => hideQuotedValues(message, [config]));
+  const required = ineffective.filter(({ id }) => osSettings.includes(id));
+  // `final` means that waiting will not help.
+  if (required.some(({ final }) => final)) {
+    throw new RolloutError(
+      `${nameOf(node)} has its config, but a part of it has not taken effect: ` +
+        `${describe(required).join("; ")}. See ${runbook.unhealthy}.`,
+    );
+  }
+  retryIfAny(describe(required));
+  warnOfUnrelated(context, node, describe(ineffective));
+}
+
+/** Logs problems that the current change has not caused, and that therefore do not fail it. */
+export function warnOfUnrelated(
+  context: Context,
+  node: NodeRef,
+  problems: readonly string[],
+): void {
+  for (const problem of problems)
+    context.log(`warning: ${node.hostname} has an earlier problem: ${problem}`);
+}
+
+/** Limits how often logs are read, because that takes several calls to a node that is starting. */
+const diagnosisIntervalSeconds = 5;
+
+/** Returns a function that adds the components' own errors to a failed health check. */
+function failureExplainer(context: Context, node: NodeRef, expected: ExpectedState) {
+  const { config, replaced = config, knownFailures } = expected;
+  let readAt = context.clock.now();
+  let failures: readonly ComponentFailure[] = [];
+  const quote = (subset: readonly ComponentFailure[]) =>
+    subset.map(({ component, error }) =>
+      hideQuotedValues(`${component} failed: ${error}`, [config, replaced]),
+    );
+  const isNew = ({ component, instance }: ComponentFailure) =>
+    knownFailures?.every((known) => known.component !== component || known.instance !== instance);
+
+  return async (symptom: RetryableError): Promise<Error> => {
+    if (context.clock.now() - readAt >= diagnosisIntervalSeconds) {
+      failures = (await orUnknown(context.talos.componentFailures(node.address, node.role))) ?? [];
+      readAt = context.clock.now();
+    }
+    if (failures.some(isNew))
+      return new RolloutError(`On ${node.hostname}, ${quote(failures.filter(isNew)).join("; ")}.`);
+    return new RetryableError([symptom.message, ...quote(failures)].join("; "));
+  };
+}

@@ -1,0 +1,433 @@
+/**
+ * Runs one step of a rollout: the work of one Pulumi `Command`, such as configuring one node.
+ *
+ * Minutes may have passed since `pulumi up` made its plan, so the step reads the cluster and plans
+ * again. The original plan reaches it as an approval, which limits how disruptive the step may be.
+ */
+
+import { changedOsSettings } from "../machine-config/os-settings.ts";
+import { RetryableError } from "../util/errors.ts";
+import { awaitReadyNodes, recordConfig } from "./actions/await-ready.ts";
+import { bootstrapCluster } from "./actions/bootstrap.ts";
+import type { Target } from "./actions/change.ts";
+import { configureNode } from "./actions/configure.ts";
+import { assertInstalled, finishInstall, installNode } from "./actions/install.ts";
+import { persistActiveConfig } from "./actions/send-config.ts";
+import { upgradeKubernetes } from "./actions/upgrade-kubernetes.ts";
+import { upgradeTalos } from "./actions/upgrade-talos.ts";
+import { assertComponentsStart, resumeVerification, verifyConfig } from "./actions/verify.ts";
+import { StalePlanError } from "./gates/gates.ts";
+import { takeSnapshot } from "./gates/snapshot.ts";
+import type { Context } from "./model/context.ts";
+import { isControlPlane, type NodeImage, type NodeSpec, nameOf } from "./model/declared.ts";
+import { trackNode } from "./model/events.ts";
+import { exceeds, impactOf, type Phase } from "./model/plan.ts";
+import type { Approval, StepInput, StepRecord } from "./model/step.ts";
+import { RolloutError, waitFor } from "./model/wait.ts";
+import { configHashesOf, imageIdOf, isUnverified } from "./observe/node-record.ts";
+import { type ConfiguredNode, nodeObjectOf, type Observed, observe } from "./observe/observe.ts";
+import { describeOperation, formatFinding } from "./plan/format.ts";
+import { type NodePlan, planNode, type Task } from "./plan/node.ts";
+import { findOutdatedKubernetes } from "./plan/plan.ts";
+
+/**
+ * Limits a step's plan-and-apply rounds. It allows for all of a node's tasks and some replanning.
+ */
+const maxRounds = 10;
+
+/**
+ * Runs one step, and returns the record that Pulumi stores for it.
+ *
+ * @param passedApproval - The approval that Pulumi passed, which may be that of an earlier run.
+ * @param previous - What this step returned when it last succeeded.
+ * @throws {RolloutError} Says what is wrong and what to do. Running the step again resumes it.
+ */
+export function applyStep(
+  context: Context,
+  input: StepInput,
+  passedApproval: Approval | undefined,
+  previous: StepRecord | undefined,
+): Promise<StepRecord> {
+  const run = (tracked: Context) => runStep(tracked, input, passedApproval, previous);
+  // The `repair` step fixes all unhealthy nodes, and reports the progress of each separately.
+  if (input.kind === "repair") return run(context);
+  return trackNode(context, "node" in input ? input.node.hostname : undefined, run, input.kind);
+}
+
+async function runStep(
+  context: Context,
+  input: StepInput,
+  passedApproval: Approval | undefined,
+  previous: StepRecord | undefined,
+): Promise<StepRecord> {
+  // Ignore an approval that this step has already used.
+  const approval = passedApproval?.runId === previous?.runId ? undefined : passedApproval;
+  const record = { runId: passedApproval?.runId };
+
+  switch (input.kind) {
+    case "repair":
+      await repairNodes(context, input, approval);
+      break;
+    case "talos":
+      await reconcileNode(context, { ...input, approval });
+      break;
+    case "config": {
+      const recordedGeneration = previous?.generation;
+      const outcome = await reconcileNode(context, { ...input, approval, recordedGeneration });
+      const generation =
+        outcome === "done"
+          ? Math.max(input.node.generation, recordedGeneration ?? 0)
+          : recordedGeneration;
+      return { ...record, generation };
+    }
+    case "kubernetes":
+      if (input.paused)
+        context.log("Kubernetes is not upgraded while a control plane node is paused");
+      else await upgradeKubernetes(context, input, approval);
+      break;
+    case "bootstrap":
+      await bootstrapCluster(context, input.controlPlane, previous !== undefined);
+      break;
+    case "ready":
+      if (approval?.blocked.length)
+        throw new RolloutError(approval.blocked.map(formatFinding).join("\n"));
+      await awaitReadyNodes(context, input.nodes, input.expectsCni);
+      break;
+    case "backup":
+      context.report({ type: "phase", phase: "backing up" });
+      await waitFor(context, "an etcd snapshot", () => takeSnapshot(context, input.label), {
+        helpTopic: "etcd",
+      });
+  }
+  return record;
+}
+
+interface NodeStep {
+  readonly kind: Phase;
+  /**
+   * The node's declaration. The `talos` step gets it without the machine config, so that editing
+   * the config does not make Pulumi run that step.
+   */
+  readonly node: NodeSpec | NodeImage;
+  readonly kubernetesVersion?: string;
+  readonly approval: Approval | undefined;
+  /** The node's generation (its reinstall counter) when this step last succeeded. */
+  readonly recordedGeneration?: number;
+  /** Runs once the node has been installed, before its other tasks. */
+  readonly afterInstall?: () => Promise<void>;
+}
+
+/** One observation of a node, and the tasks in its plan that belong to this step. */
+interface Round extends NodePlan {
+  readonly node: NodeSpec;
+  readonly observed: Observed;
+  readonly awaitsKubernetesUpgrade: boolean;
+}
+
+/** The most disruptive kind of change, such as `reboot`, that the plan allows on this node. */
+const approvedImpactOf = ({ approval, node }: NodeStep) =>
+  approval?.limits.find(({ hostname }) => hostname === node.hostname)?.impact;
+
+async function repairNodes(
+  context: Context,
+  input: Extract<StepInput, { kind: "repair" }>,
+  approval: Approval | undefined,
+): Promise<void> {
+  const queue = [...(approval?.limits ?? [])];
+  // Reinstall all nodes before upgrading any: a peer in maintenance mode would halt the upgrade of
+  // a machine that booted an older Talos from its disk.
+  const afterInstall = async () => {
+    if (queue[0]?.impact === "install") await repairNext();
+  };
+  const repairNext = async () => {
+    const hostname = queue.shift()?.hostname;
+    const node = input.nodes.find((declared) => declared.hostname === hostname);
+    if (!node) return;
+    const step = { ...input, node, approval, afterInstall };
+    await trackNode(context, hostname, (tracked) => reconcileNode(tracked, step), "repair");
+  };
+  while (queue.length > 0) await repairNext();
+}
+
+async function reconcileNode(context: Context, step: NodeStep): Promise<"done" | "skipped"> {
+  if (step.node.paused) {
+    context.log(`${step.node.hostname} is paused`);
+    return "skipped";
+  }
+
+  let hasInstalled = false;
+  for (let count = 0; count < maxRounds; count++) {
+    const round = await planRound(context, step);
+    if (!mayProceed(context, step, round)) return "skipped";
+    const [task] = round.tasks;
+    if (!task) return finishUnchanged(context, step, round);
+
+    // A planned installation permits erasing the disk only once.
+    if (hasInstalled && task.operation.type === "install")
+      throw new RolloutError(
+        `${nameOf(step.node)} is back in maintenance mode. Check its console.`,
+      );
+    hasInstalled ||= task.operation.type === "install";
+
+    const outcome = await runTask(context, step, round, task).catch((error) => {
+      if (!(error instanceof StalePlanError)) throw error;
+      context.log(`${step.node.hostname} changed meanwhile; planning again`);
+      return "replan" as const;
+    });
+    if (outcome === "installing") return "done";
+    if (outcome === "done" && round.tasks.length === 1)
+      return recordFinalConfig(context, step, round, task.config);
+  }
+  throw new RolloutError(`${nameOf(step.node)} keeps changing. Is another tool managing it?`);
+}
+
+async function finishUnchanged(context: Context, step: NodeStep, round: Round): Promise<"done"> {
+  const { node, observed } = round;
+  if (step.kind === "config" && isControlPlane(node) && nodeObjectOf(observed, node))
+    await assertComponentsStart(context, node);
+  // While the Kubernetes upgrade is held, the node keeps a config with older versions.
+  const observedNode = observed.nodes.get(node.hostname);
+  const config = observedNode?.state === "configured" ? observedNode.active : node.machineConfig;
+  return recordFinalConfig(context, step, round, config);
+}
+
+async function planRound(context: Context, step: NodeStep): Promise<Round> {
+  const { hostname } = step.node;
+  // The rest of the control plane is only needed for its Kubernetes version and its API servers.
+  const needsPeers = step.kind !== "talos" && Boolean(step.approval?.peers.length);
+  const peers = needsPeers
+    ? context.cluster.controlPlane.filter((peer) => peer.hostname !== hostname)
+    : [];
+  let answeredAt: number | undefined;
+
+  return waitFor(
+    context,
+    nameOf(step.node),
+    async () => {
+      const observed = await observe(context, [step.node, ...peers]);
+      const observedNode = observed.nodes.get(hostname);
+      if (observedNode?.state === "unreachable") {
+        answeredAt = undefined;
+        throw new RetryableError(observedNode.reason);
+      }
+      answeredAt ??= context.clock.now();
+
+      const round = planFrom(context, step, observed);
+      if (observedNode?.state === "maintenance" && mayHaveBeenInstalled(context, step, round))
+        throw new RetryableError(
+          "only Kubernetes can tell whether it was installed before, and no API server is ready",
+        );
+      // A booting machine gives incomplete answers for a few seconds, so retry briefly. After that,
+      // assume that it has joined, and let the safety checks decide whether the task needs the API.
+      const inGracePeriod =
+        context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
+      if (inGracePeriod && observedNode?.state === "configured")
+        assertObservationComplete(observedNode, round);
+      return round;
+    },
+    { hint: "To go on without it, set paused: true in its entry." },
+  );
+}
+
+function assertObservationComplete(
+  { details }: ConfiguredNode,
+  { tasks, refusals, observed }: Round,
+): void {
+  if (!details || tasks.length + refusals.length === 0) return;
+  if (details.joined === undefined) throw new RetryableError("it is unknown whether it has joined");
+  // The API server is briefly down after a boot, which must not be treated as an outage.
+  if (details.joined && observed.api.state !== "ready")
+    throw new RetryableError("no API server is ready");
+}
+
+/**
+ * Whether a machine in maintenance mode may be a former cluster member rather than a new one. Its
+ * Node object would show that, but cannot be read while the Kubernetes API is unavailable.
+ */
+function mayHaveBeenInstalled(
+  context: Context,
+  step: NodeStep,
+  { node, observed, tasks }: Round,
+): boolean {
+  if (tasks.length === 0 || step.recordedGeneration || observed.api.state === "ready") return false;
+  // An unreachable control plane node may belong to an existing cluster. When installing a worker,
+  // always assume so. When installing a control plane node, assume so only if there is an etcd
+  // snapshot, or a new cluster's nodes would wait for each other.
+  const unreachableMayBeMember = node.role === "worker" || context.snapshots.newest() !== undefined;
+  return [...observed.nodes.values()].some((peer) =>
+    peer.state === "configured"
+      ? peer.details?.joined
+      : peer.state === "unreachable" && unreachableMayBeMember,
+  );
+}
+
+function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
+  const observedNode = observed.nodes.get(step.node.hostname);
+  const machineConfig = observedNode?.state === "configured" ? observedNode.active : "";
+  // The `talos` step lacks these fields. With the active config, no config change is planned.
+  const node: NodeSpec = {
+    machineConfig,
+    generation: 0,
+    installDisk: "",
+    ...step.node,
+  };
+
+  const { kubernetesVersion, recordedGeneration } = step;
+  // Which version upgrades the original plan suspended for the whole cluster.
+  const held = step.approval?.held ?? { talos: false, kubernetes: false };
+  const outdatedKubernetes =
+    kubernetesVersion &&
+    findOutdatedKubernetes(context.cluster.controlPlane, observed, kubernetesVersion);
+  const plan = planNode(node, {
+    observed,
+    held,
+    outdatedKubernetes,
+    recordedGeneration,
+    overwriteDrift: context.overrides.overwriteDrift,
+    rotateSecrets: context.overrides.rotateSecrets,
+  });
+
+  const tasks = plan.tasks.filter((task) => isTaskOfStep(step, task));
+  // The config step handles machines in maintenance mode.
+  const blocked =
+    step.kind === "talos" && observedNode?.state === "maintenance" && !approvedImpactOf(step)
+      ? []
+      : plan.blocked;
+  return {
+    ...plan,
+    tasks,
+    blocked,
+    node,
+    observed,
+    awaitsKubernetesUpgrade: Boolean(outdatedKubernetes) && !held.kubernetes,
+  };
+}
+
+function isTaskOfStep(step: NodeStep, { operation, phase }: Task): boolean {
+  if (step.kind === "talos") return operation.type === "upgrade";
+  return step.kind === "config" || phase === "repair";
+}
+
+/**
+ * Decides whether the step may change its node. Returns false if the original plan already found
+ * the node blocked (in need of a decision by the user). The `ready` step fails the run for such
+ * nodes later.
+ *
+ * @throws {RolloutError} If the declared change is unsafe (a refusal), or the node is newly blocked
+ *   or needs unplanned work.
+ */
+function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
+  const limit = approvedImpactOf(step);
+  const stop = (reason: string) =>
+    new RolloutError(`${nameOf(step.node)} was not changed: ${reason}.`);
+  const wasPlannedAsBlocked = Boolean(step.approval?.blocked.length);
+  if (round.refusals.length > 0 || (round.blocked.length > 0 && !wasPlannedAsBlocked))
+    throw stop([...round.refusals, ...round.blocked].join(". "));
+  if (round.blocked.length > 0) {
+    context.report({ type: "skipped" });
+    context.log(`skipping ${step.node.hostname}: ${round.blocked.join(". ")}`);
+    return false;
+  }
+
+  const unplanned = round.tasks.find(({ operation }) =>
+    exceeds(impactOf(operation), limit ?? "none"),
+  );
+  if (unplanned)
+    throw stop(
+      `it now needs more than this run planned (${describeOperation(unplanned.operation)}). ` +
+        "Run pulumi up again",
+    );
+  if (round.awaitsKubernetesUpgrade && round.tasks.some(({ phase }) => phase === "config")) {
+    throw stop(
+      `the control plane does not run Kubernetes ${step.kubernetesVersion} yet. Run pulumi up`,
+    );
+  }
+  return true;
+}
+
+async function runTask(
+  context: Context,
+  step: NodeStep,
+  round: Round,
+  { operation, config, phase }: Task,
+): Promise<"done" | "replan" | "installing"> {
+  const { node } = round;
+  switch (operation.type) {
+    case "install":
+      if ((await installNode(context, node, config, operation)) === "installing") {
+        // A reinstalled cluster member must be running before another node is changed.
+        if (phase !== "repair") return "installing";
+        await waitFor(context, `${nameOf(node)} to install Talos`, () =>
+          assertInstalled(context, node),
+        );
+      }
+      await step.afterInstall?.();
+      return "replan";
+    case "finish-install":
+      context.report({ type: "phase", phase: "installing" });
+      await finishInstall(context, node, config);
+      return "replan";
+    case "upgrade":
+      await upgradeTalos(context, targetOf(step, round));
+      context.report({
+        type: "changed",
+        change: { type: "talos", from: operation.from, to: operation.to },
+      });
+      context.log(`${nameOf(node)} went from Talos ${operation.from} to ${operation.to}`);
+      return "done";
+    case "configure":
+      await configureNode(context, targetOf(step, round), config, operation);
+      context.report({ type: "changed", change: { type: "config" } });
+      context.log(`${nameOf(node)} has its new config`);
+      return "done";
+    case "verify":
+      await resumeVerification(context, node);
+      context.report({ type: "changed", change: { type: "verify" } });
+      await persistActiveConfig(context, node);
+      return "replan";
+    case "persist":
+      await persistActiveConfig(context, node);
+      return "replan";
+    case "label":
+      await recordConfig(context, node, config);
+      return "done";
+  }
+}
+
+function targetOf({ approval }: NodeStep, { node, observed }: Round): Target {
+  return {
+    node,
+    observedNode: observed.nodes.get(node.hostname) as ConfiguredNode,
+    api: observed.api.state,
+    wasUnverified: isUnverified(nodeObjectOf(observed, node)),
+    isConfiguredAfterUpgrade: approval?.configuredAfterUpgrade?.includes(node.hostname),
+    replacedOsSettings: approval?.replacedOsSettings?.[node.hostname],
+    peers: approval?.peers ?? [],
+    runId: approval?.runId,
+  };
+}
+
+async function recordFinalConfig(
+  context: Context,
+  step: NodeStep,
+  { node, observed, tasks }: Round,
+  config: string,
+): Promise<"done"> {
+  const kubeNode = nodeObjectOf(observed, node);
+  if (step.kind !== "config" || !kubeNode) return "done";
+
+  // Verify a new node's config here, because the `ready` step skips nodes whose config hash has
+  // already been recorded.
+  const wasJustInstalled = approvedImpactOf(step) === "install";
+  // A node that already had this config may have got it manually, or from an interrupted run during
+  // an API outage. Its ineffective settings are only warnings.
+  const isUnchecked =
+    wasJustInstalled || tasks.length === 0 || configHashesOf(kubeNode).length === 0;
+  const osSettings = isUnchecked ? changedOsSettings("", config) : [];
+  if (osSettings.length > 0)
+    await verifyConfig(context, node, { config, osSettings: wasJustInstalled ? osSettings : [] });
+  // While upgrades are held, the node keeps an image that is not the declared one.
+  const image = step.approval?.held.talos ? undefined : imageIdOf(node);
+  await recordConfig(context, node, config, image);
+  return "done";
+}

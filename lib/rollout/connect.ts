@@ -1,0 +1,130 @@
+/** Builds a rollout's context (its clients, clock and settings) for a real cluster. */
+import { relative, resolve } from "node:path";
+import type { Credentials } from "../clients/credentials.ts";
+import { apiServerUrl, Kubernetes } from "../clients/kubernetes/client.ts";
+import { canConnect } from "../clients/net/sockets.ts";
+import { currentProcess, systemClock } from "../clients/system.ts";
+import { Talosctl } from "../clients/talos/talosctl.ts";
+import { rotatableSecrets } from "../machine-config/immutable.ts";
+import { subnetContains } from "../util/address.ts";
+import { ClientError, UserError } from "../util/errors.ts";
+import { projectRoot } from "../util/paths.ts";
+import type { Context, Overrides } from "./model/context.ts";
+import type { ClusterSettings } from "./model/declared.ts";
+import { skippableGates } from "./model/gate-table.ts";
+import { snapshotsIn } from "./snapshot-store.ts";
+
+/** The credentials and process settings for `connect`. */
+export interface Connection {
+  readonly talos: Credentials;
+  /** Credentials for the Kubernetes API. If omitted, Talos is asked to issue them. */
+  readonly kubernetes?: Credentials;
+  readonly signal?: AbortSignal;
+  /** The default writes to standard error. */
+  readonly log?: (line: string) => void;
+  readonly env?: NodeJS.ProcessEnv;
+}
+
+/** A context whose clients talk to a real cluster. */
+export interface RealContext extends Context {
+  readonly talos: Talosctl;
+  kubernetes(address: string): Kubernetes;
+}
+
+/**
+ * Creates the clients for a cluster, without opening a connection.
+ *
+ * @throws {UserError} If an environment variable is invalid.
+ */
+export function connect(cluster: ClusterSettings, connection: Connection): RealContext {
+  const {
+    signal = new AbortController().signal,
+    env = process.env,
+    log = console.error,
+  } = connection;
+  const talos = new Talosctl(connection.talos, signal);
+  const issueCredentials = credentialIssuer(talos);
+
+  return {
+    cluster: {
+      ...cluster,
+      nodeTimeoutSeconds: readSeconds(env, "PHOEBE_NODE_TIMEOUT", cluster.nodeTimeoutSeconds),
+    },
+    overrides: readOverrides(env),
+    talos,
+    kubernetes: (address) =>
+      new Kubernetes(address, connection.kubernetes ?? (() => issueCredentials(address)), signal),
+    canConnect,
+    // A command may run in a subfolder of the project.
+    snapshots: snapshotsIn(
+      relative(".", resolve(projectRoot, cluster.backupDir)) || ".",
+      cluster.name,
+    ),
+    clock: systemClock,
+    thisProcess: currentProcess(),
+    log,
+    // Progress events are discarded here. Runs that change the cluster record them (`withJournal`).
+    report: () => {},
+    signal,
+    // The renderer is imported on demand, because it is rarely needed and slow to load.
+    renderForOlderTalos: async (node, config) =>
+      (await import("../config/machines/render.ts")).renderForOlderTalos(node, config),
+  };
+}
+
+/**
+ * Returns a function that fetches Kubernetes credentials from Talos, and caches them. Any control
+ * plane node can issue credentials, and every API server accepts them.
+ */
+function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credentials> {
+  let issued: Promise<Credentials> | undefined;
+  return async (address) => {
+    const url = apiServerUrl(address);
+    if (!issued && !(await canConnect(url)))
+      throw new ClientError("unavailable", `${url}: no connection`);
+    issued = (issued ?? Promise.reject()).catch(() => talos.kubernetesCredentials(address));
+    return issued;
+  };
+}
+
+/**
+ * Reads the user's overrides for this run from environment variables.
+ *
+ * @throws {UserError} If `PHOEBE_SKIP_GATES` names something other than a skippable safety check
+ *   (gate), or another variable is invalid.
+ */
+export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
+  const list = (value = "") => value.split(/[\s,]+/).filter(Boolean);
+  const choices = <T extends string>(name: string, verb: string, known: readonly T[]) => {
+    const chosen = list(env[name]) as T[];
+    const unknown = chosen.filter((choice) => !known.includes(choice));
+    if (unknown.length === 0) return chosen;
+    throw new UserError(
+      `${name} cannot ${verb} ${unknown.join(", ")}. It takes ${known.join(", ")}.`,
+    );
+  };
+  return {
+    skipGates: choices("PHOEBE_SKIP_GATES", "skip", skippableGates),
+    overwriteDrift: list(env.PHOEBE_OVERWRITE_DRIFT),
+    rotateSecrets: choices("PHOEBE_ROTATE_SECRETS", "change", rotatableSecrets),
+    storageTimeoutSeconds: readSeconds(env, "PHOEBE_STORAGE_TIMEOUT", 3600),
+    probeSubnet: readSubnet(env, "PHOEBE_PROBE_SUBNET"),
+  };
+}
+
+function readSubnet(env: NodeJS.ProcessEnv, name: string): string | undefined {
+  const value = env[name];
+  if (!value) return undefined;
+  const [network = ""] = value.split("/");
+  if (!subnetContains(value, network))
+    throw new UserError(`${name} must be a subnet such as 127.0.0.0/8, not "${value}".`);
+  return value;
+}
+
+function readSeconds(env: NodeJS.ProcessEnv, name: string, fallback: number): number {
+  const value = env[name];
+  if (!value) return fallback;
+  if (!/^[1-9]\d*$/.test(value))
+    throw new UserError(`${name} must be a positive number of seconds, not "${value}".`);
+  return Number(value);
+}

@@ -1,0 +1,80 @@
+/** Converts a loaded stack into the desired state that a rollout works with, as plain data. */
+
+import { identityOf, type Release, releaseKeyOf } from "../config/apps/types.ts";
+import type { DeclaredNode, OpenedStack, Stack } from "../config/load.ts";
+import { talosVersionOf } from "../config/node-versions.ts";
+import { deploysCni } from "../machine-config/addons.ts";
+import { documentsIn } from "../machine-config/parse.ts";
+import {
+  type ClusterSettings,
+  type Declared,
+  isControlPlane,
+  type NodeSpec,
+  refOf,
+  sortByHostname,
+} from "./model/declared.ts";
+
+/** Extracts the cluster-wide settings. This works before the stack's secrets have been read. */
+export function settingsOf(stack: Stack): ClusterSettings {
+  return {
+    name: stack.clusterName,
+    controlPlane: sortByHostname(stack.nodes.filter(isControlPlane)).map(refOf),
+    nodeTimeoutSeconds: stack.nodeTimeout,
+    drainTimeoutSeconds: stack.drainTimeout,
+    allowQuorumLoss: stack.allowQuorumLoss,
+    backupDir: stack.backupDir,
+  };
+}
+
+/** Extracts what the rollout needs from a stack. */
+export function declare(stack: OpenedStack): Declared {
+  const nodes = stack.nodes.map((node) => specOf(stack, node));
+  const hasTalosCni = (node: NodeSpec) =>
+    isControlPlane(node) && deploysCni(documentsIn(node.machineConfig));
+
+  return {
+    cluster: settingsOf(stack),
+    kubernetesVersion: stack.kubernetesVersion,
+    nodes,
+    findPatch: (hostname, value) =>
+      stack.nodes
+        .find((node) => node.hostname === hostname)
+        ?.patches.find(({ text }) => text.includes(value))?.file,
+    maxUnavailableWorkers: stack.maxUnavailableWorkers,
+    // Releases need a pod network, so a stack that installs any must get a CNI from somewhere. A
+    // `crds` release installs only its CRDs, and runs no pods.
+    expectsCni:
+      stack.releases.some(({ lifecycle }) => lifecycle !== "crds") || nodes.some(hasTalosCni),
+    apps: [
+      ...stack.releases.map((release) => `release ${releaseKeyOf(release)}`),
+      ...stack.manifests
+        .filter(({ createOnly }) => !createOnly)
+        .flatMap((folder) => folder.objects.map(identityOf)),
+    ].sort(),
+    localApiClients: stack.releases.flatMap(asLocalApiClient),
+  };
+}
+
+/** Reads the values with which Cilium's chart names the Kubernetes API. */
+function asLocalApiClient(release: Release): Declared["localApiClients"] {
+  const { k8sServiceHost: host, k8sServicePort: port } = release.values;
+  const isLocal = host === "localhost" || host === "127.0.0.1";
+  return isLocal ? [{ release: releaseKeyOf(release), port: Number(port) }] : [];
+}
+
+function specOf(stack: OpenedStack, node: DeclaredNode): NodeSpec {
+  const { installDisk } = node;
+  const machineConfig = stack.secretConfigs.get(node.hostname) as string;
+  return {
+    ...refOf(node),
+    talosVersion: talosVersionOf(stack, node),
+    schematicId: node.schematic.id,
+    installerImage: node.installerImage,
+    kexec: node.reboot === "kexec",
+    paused: node.paused,
+    ...(node.pin && { pin: node.pin }),
+    generation: node.generation,
+    installDisk: typeof installDisk === "string" ? installDisk : JSON.stringify(installDisk),
+    machineConfig,
+  };
+}

@@ -1,0 +1,216 @@
+/** Cordons and drains nodes, and removes the cordons that interrupted runs left behind. */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
+import { failedAs, RetryableError } from "../../util/errors.ts";
+import type { Context } from "../model/context.ts";
+import { type NodeRef, nameOf } from "../model/declared.ts";
+import { RolloutError, runbook, waitUpTo } from "../model/wait.ts";
+import {
+  anyApiServer,
+  findNode,
+  getNode,
+  hostnameOf,
+  listItems,
+  listNodes,
+  listPodsOn,
+  whyNotReady,
+  withApi,
+} from "../observe/kubernetes.ts";
+import { annotate, cordonTimeOf, hasOurCordon, hasRebooted } from "../observe/node-record.ts";
+import { findDrainBlockers, storageSystems } from "../observe/storage/health.ts";
+
+const detachTimeoutSeconds = 60;
+
+/** A completed drain. */
+export interface Drain {
+  /** Identifies the cordon under which the pods were evicted. Undefined for a manual one. */
+  readonly cordonTime: string | undefined;
+}
+
+/**
+ * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. Before a reboot, the drain
+ * is skipped if no other node can accept pods.
+ *
+ * @returns Undefined if the drain was skipped.
+ * @throws {RolloutError} Names the pods that remain. The caller removes the cordon.
+ */
+export async function drainNode(
+  context: Context,
+  node: NodeRef,
+  before: "reboot" | "reset",
+): Promise<Drain | undefined> {
+  const nodes = await withApi(context, listNodes);
+  const kubeNode = findNode(nodes, node);
+  if (
+    !kubeNode ||
+    (before === "reboot" && !nodes.some((other) => canAcceptPods(other, kubeNode)))
+  ) {
+    const reason = kubeNode ? "no other node can take its pods" : "it has no Node";
+    context.log(`not draining ${node.hostname}: ${reason}`);
+    return undefined;
+  }
+
+  context.report({ type: "phase", phase: "draining" });
+  await withApi(context, (api) => assertDrainable(context, api, node, kubeNode));
+
+  const hasManualCordon = kubeNode.spec.unschedulable && !hasOurCordon(kubeNode);
+  const keepCordoned = async (api: KubernetesClient) =>
+    hasManualCordon ? undefined : cordon(context, api, node);
+  if (!hasManualCordon) {
+    context.report({ type: "cordon", hostname: node.hostname, cordoned: true });
+    await withApi(context, keepCordoned);
+    // Log the advice now: if Pulumi kills this process, it shows the output so far.
+    context.log(`cordoned ${node.hostname}; if this is interrupted, run it again`);
+  }
+
+  // Another run can remove our cordon at any time. kubectl drain then sets one without our
+  // annotation, which would look like a manual cordon. So check it before and after each attempt.
+  context.log(`draining ${kubeNode.metadata.name}`);
+  const cordonTime = await withApi(context, async (api) => {
+    const time = await keepCordoned(api);
+    await api
+      .drain(kubeNode.metadata.name, context.cluster.drainTimeoutSeconds)
+      .catch((error: Error) => {
+        throw failedAs(error, "rejected") ? blockedError(node, error.message) : error;
+      });
+    return time;
+  });
+  await withApi(context, keepCordoned);
+
+  await waitForVolumesToDetach(context, node);
+  return { cordonTime };
+}
+
+/** Whether a Node has stayed cordoned since a drain began, so that it has got no new pods. */
+export const isStillDrained = (kubeNode: KubernetesNode, { cordonTime }: Drain) =>
+  kubeNode.spec.unschedulable === true && cordonTimeOf(kubeNode) === cordonTime;
+
+/** Sets phoebe's cordon, unless the Node has it. Returns the time of the cordon. */
+async function cordon(
+  { clock }: Context,
+  api: KubernetesClient,
+  node: NodeRef,
+): Promise<string | undefined> {
+  const kubeNode = await getNode(api, node);
+  if (!kubeNode || (kubeNode.spec.unschedulable && hasOurCordon(kubeNode)))
+    return cordonTimeOf(kubeNode);
+
+  const now = new Date(clock.now() * 1000).toISOString();
+  await annotate(api, kubeNode, { cordoned: now });
+  return now;
+}
+
+/**
+ * phoebe lists a node's disks after the drain, to check that all return after the reboot. A volume
+ * that is still attached would end up in that list. DaemonSet volumes never detach, so a timeout is
+ * not an error.
+ */
+async function waitForVolumesToDetach(context: Context, node: NodeRef): Promise<void> {
+  const check = async () => {
+    const kubeNode = await getNode(await anyApiServer(context), node);
+    const attached = kubeNode?.status.volumesAttached?.length;
+    if (attached) throw new RetryableError(`${attached} still attached`);
+  };
+  await waitUpTo(context, detachTimeoutSeconds, `the volumes of ${node.hostname} to detach`, check);
+}
+
+/** Emits an "uncordoned" progress event if the Node, as it was `before`, had phoebe's cordon. */
+export function reportUncordoned(context: Context, hostname: string, before: KubernetesNode): void {
+  if (hasOurCordon(before)) context.report({ type: "cordon", hostname, cordoned: false });
+}
+
+const blockedError = (node: NodeRef, cause: string) =>
+  new RolloutError(
+    `${nameOf(node)} cannot be drained. ${cause.replace(/\.$/, "")}. See ${runbook.drain}.`,
+  );
+
+function canAcceptPods(other: KubernetesNode, drained: KubernetesNode): boolean {
+  const taintsOf = ({ spec }: KubernetesNode) =>
+    (spec.taints ?? []).filter(({ effect }) => effect !== "PreferNoSchedule").map(({ key }) => key);
+  if (other === drained) return false;
+
+  // A node that phoebe has cordoned counts as available, so that this drain is not skipped.
+  const isAvailable = hasOurCordon(other) || (!other.spec.unschedulable && !whyNotReady(other));
+  return (
+    isAvailable &&
+    taintsOf(other).every(
+      (key) => key.startsWith("node.kubernetes.io/") || taintsOf(drained).includes(key),
+    )
+  );
+}
+
+async function assertDrainable(
+  context: Context,
+  api: KubernetesClient,
+  node: NodeRef,
+  kubeNode: KubernetesNode,
+) {
+  const pods = await listPodsOn(api, kubeNode.metadata.name);
+  for (const budget of await findBlockingBudgets(api, pods)) {
+    const reason = `the disruption budget ${budget} allows no eviction`;
+    context.log(`${reason} from ${node.hostname} now`);
+    context.report({ type: "waiting", wait: { condition: "evictions", reason, topic: "drain" } });
+  }
+  // The user can turn the storage checks off with PHOEBE_SKIP_GATES.
+  if (context.overrides.skipGates.includes("storage")) return;
+
+  const blockers = await findDrainBlockers(api, node.hostname, pods);
+  if (blockers.length > 0) throw blockedError(node, blockers.join(". "));
+}
+
+interface Budget {
+  readonly metadata: { readonly name: string; readonly namespace: string };
+  readonly spec: {
+    readonly selector?: { matchLabels?: Record<string, string>; matchExpressions?: unknown[] };
+  };
+  readonly status?: { disruptionsAllowed: number; currentHealthy: number; expectedPods: number };
+}
+
+/**
+ * Names the PodDisruptionBudgets that cover any of these pods, and that allow no eviction even
+ * though all of their pods are healthy.
+ */
+async function findBlockingBudgets(api: KubernetesClient, pods: readonly Pod[]): Promise<string[]> {
+  const isBlocking = ({ status }: Budget) =>
+    status?.disruptionsAllowed === 0 && status.currentHealthy >= status.expectedPods;
+  const applies = ({ metadata, spec: { selector } }: Budget) => {
+    if (!selector || selector.matchExpressions) return false;
+    // Skip the budgets of storage operators, which relax them during a drain.
+    if (
+      storageSystems.some(({ pdbSelectorSubstring }) =>
+        JSON.stringify(selector).includes(pdbSelectorSubstring),
+      )
+    )
+      return false;
+    const labels = Object.entries(selector.matchLabels ?? {});
+    return pods.some(
+      (pod) =>
+        pod.metadata.namespace === metadata.namespace &&
+        labels.every(([key, value]) => pod.metadata.labels?.[key] === value),
+    );
+  };
+  const budgets = await listItems<Budget>(api, "/apis/policy/v1/poddisruptionbudgets");
+  return budgets
+    .filter(isBlocking)
+    .filter(applies)
+    .map(({ metadata }) => `${metadata.namespace}/${metadata.name}`);
+}
+
+/**
+ * Removes the cordons that killed runs left behind, because they keep storage degraded. Call it
+ * only while holding the cluster-wide lock (the lease), which rules out a concurrent drain. Nodes
+ * other than `node` stay cordoned if they have rebooted and have not passed their health checks
+ * since.
+ */
+export function removeStaleCordons(context: Context, node: NodeRef): Promise<void> {
+  return withApi(context, async (api) => {
+    const nodes = await listNodes(api);
+    const target = findNode(nodes, node);
+    for (const kubeNode of nodes.filter(hasOurCordon)) {
+      if (kubeNode !== target && hasRebooted(kubeNode)) continue;
+      await annotate(api, kubeNode, { cordoned: null });
+      reportUncordoned(context, hostnameOf(kubeNode.metadata.name), kubeNode);
+    }
+  });
+}

@@ -1,0 +1,300 @@
+/** Runs the safety checks (gates) that must pass before a node is disrupted. */
+
+import pMap from "p-map";
+import { RetryableError } from "../../util/errors.ts";
+import type { Context } from "../model/context.ts";
+import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
+import { type Disruption, type Gate, gates, gateTable, type Rule } from "../model/gate-table.ts";
+import { orUnknown, RolloutError, retryIfAny, type WaitOptions, waitFor } from "../model/wait.ts";
+import {
+  assertMembersDeclared,
+  assertQuorumWithout,
+  findMemberProblems,
+  readMembership,
+} from "../observe/etcd.ts";
+import {
+  anyApiServer,
+  findNode,
+  getNode,
+  listNodes,
+  whyNotReady,
+  withApi,
+} from "../observe/kubernetes.ts";
+import { areAllApiServersDown } from "../observe/observe.ts";
+import { findLastReplicas, findStorageSystems } from "../observe/storage/health.ts";
+import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
+import { assertNotHalted } from "./halt.ts";
+import { renewLease, withLease } from "./lease.ts";
+import { ensureRecentSnapshot } from "./snapshot.ts";
+import { waitForHealthyStorage } from "./storage.ts";
+
+/** Describes the disruption that is about to happen. */
+export interface GateRequest {
+  /** The kind of change, such as `reboot`. `gateTable` has a rule for each kind and gate. */
+  readonly disruption: Disruption;
+  readonly node: NodeRef;
+  /** The declared nodes that are not paused. */
+  readonly peers: readonly NodeRef[];
+  /** The ID of the current `pulumi up`, if any. */
+  readonly runId?: string;
+  /** The version being upgraded to, such as `talos-v1.14.2`. It labels the etcd snapshot. */
+  readonly newVersion?: string;
+  /** Whether the node reboots, which stops its etcd member temporarily. */
+  readonly reboots?: boolean;
+  /** Throws a `StalePlanError` if the node has changed since it was planned. */
+  readonly assertUnchanged?: () => Promise<void>;
+  /** Runs after a failure, while the cluster-wide lock is still held. */
+  readonly cleanUp?: (error: unknown) => Promise<void>;
+}
+
+/** The cluster has changed since the action was planned, so the caller has to plan again. */
+export class StalePlanError extends RolloutError {}
+
+/** Checks the gates once more. Call it immediately before each disruptive request. */
+export type RecheckSafety = () => Promise<void>;
+
+type PeerBootIds = ReadonlyMap<NodeRef, string | undefined>;
+
+/** The cluster state on which the selection and the results of the gates are based. */
+interface GateFacts {
+  readonly hasReplicatedStorage: boolean;
+  readonly isReportedNotReady: boolean;
+  readonly drain?: Drain;
+  /** The boot IDs of the other nodes before storage was found healthy. */
+  readonly peerBootIds?: PeerBootIds;
+}
+
+/**
+ * Takes the cluster-wide lock (the lease), waits for healthy storage and drains the node, as far as
+ * the disruption requires, and then runs `act`. `act` must call `recheckSafety` immediately before
+ * each disruptive request.
+ *
+ * @throws {StalePlanError} If the node has changed since it was planned.
+ * @throws {RolloutError} If a gate does not pass in time.
+ */
+export async function withGates<T>(
+  context: Context,
+  request: GateRequest,
+  act: (recheckSafety: RecheckSafety) => Promise<T>,
+): Promise<T> {
+  const { node, disruption } = request;
+  if (disruption !== "rollback") context.report({ type: "phase", phase: "checking" });
+  let facts = await readFacts(context, request);
+  const required = selectGates(context, request, facts);
+  const recheckSafety = () => passTogether(context, checksFor(context, request, required, facts));
+
+  const prepareAndAct = async () => {
+    const waitsForStorage = required.has("storage") && facts.hasReplicatedStorage;
+    if (waitsForStorage || required.has("drain")) await recheckSafety();
+    if (waitsForStorage) {
+      if (required.has("lease")) await removeStaleCordons(context, node);
+      facts = { ...facts, peerBootIds: await readPeerBootIds(context, request) };
+      await waitForHealthyStorage(context, node);
+    }
+    if (required.has("drain")) {
+      const drain = await drainNode(context, node, disruption === "reset" ? "reset" : "reboot");
+      facts = { ...facts, drain };
+      context.report({ type: "phase", phase: "checking" });
+    }
+    return act(recheckSafety);
+  };
+  const run = () =>
+    prepareAndAct().catch(async (error) => {
+      if (!context.signal.aborted) await request.cleanUp?.(error);
+      throw error;
+    });
+  return required.has("lease") ? withLease(context, node.hostname, run) : run();
+}
+
+async function readFacts(context: Context, { disruption, node }: GateRequest): Promise<GateFacts> {
+  const rules = gates
+    .filter((gate) => !isSkipped(context, gate))
+    .map((gate) => gateTable[disruption][gate]);
+  // Only two rules need the API: "shared" depends on replicated storage, and "ready" on the Node.
+  if (!rules.includes("shared") && !rules.includes("ready"))
+    return { hasReplicatedStorage: false, isReportedNotReady: false };
+
+  return withApi(context, async (api) => {
+    const [systems, nodes] = await Promise.all([findStorageSystems(api), listNodes(api)]);
+    const kubeNode = findNode(nodes, node);
+    return {
+      hasReplicatedStorage: systems.length > 0 && nodes.some((other) => other !== kubeNode),
+      isReportedNotReady:
+        rules.includes("ready") && kubeNode !== undefined && whyNotReady(kubeNode) !== undefined,
+    };
+  });
+}
+
+const isSkipped = ({ overrides }: Context, gate: Gate) =>
+  gate !== "last-replica" && overrides.skipGates.includes(gate);
+
+function selectGates(
+  context: Context,
+  { disruption, node, newVersion }: GateRequest,
+  facts: GateFacts,
+): Set<Gate> {
+  const ruleApplies: Record<Rule, boolean> = {
+    "-": false,
+    always: true,
+    cp: isControlPlane(node),
+    shared: isControlPlane(node) || facts.hasReplicatedStorage,
+    ready: !facts.isReportedNotReady,
+    version: newVersion !== undefined,
+  };
+  const applicable = gates.filter((gate) => ruleApplies[gateTable[disruption][gate]]);
+  for (const gate of applicable.filter((gate) => isSkipped(context, gate))) {
+    context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
+  }
+  return new Set(applicable.filter((gate) => !isSkipped(context, gate)));
+}
+
+interface Check extends WaitOptions {
+  readonly what: string;
+  readonly run: () => Promise<void>;
+}
+
+/**
+ * Lists the checks that `recheckSafety` runs. etcd comes last, so that its result is the most
+ * recent.
+ */
+function checksFor(
+  context: Context,
+  request: GateRequest,
+  required: ReadonlySet<Gate>,
+  facts: GateFacts,
+): Check[] {
+  const { node, disruption, peers, runId } = request;
+  const disruptedNode = disruption === "kubernetes" ? undefined : node;
+  const checks: (Check | false)[] = [
+    required.has("snapshot") && {
+      what: "an etcd snapshot",
+      helpTopic: "etcd",
+      run: () => ensureRecentSnapshot(context, request.newVersion ?? `removing-${node.hostname}`),
+    },
+    { what: nameOf(node), run: () => assertFactsUnchanged(context, request, facts) },
+    required.has("last-replica") && {
+      what: "the volumes' replicas",
+      helpTopic: "storage",
+      run: () => assertNoLastReplica(context, node),
+    },
+    // Halts the rollout while another node is down, or still unhealthy after its last change.
+    required.has("halt") && {
+      what: "the other nodes",
+      helpTopic: "halted",
+      hint: "To go on without a node, set paused: true in its entry.",
+      run: () => assertNotHalted(context, { node: disruptedNode, peers, runId }),
+    },
+    facts.peerBootIds !== undefined && {
+      what: "the nodes that hold replicas",
+      helpTopic: "storage",
+      run: () => assertNoPeerRebooted(context, request, facts),
+    },
+    required.has("lease") && {
+      what: "the lease to be renewed",
+      helpTopic: "api",
+      run: () => renewLease(context),
+    },
+    required.has("etcd") && {
+      what: disruptedNode ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
+      helpTopic: "etcd",
+      hint: "Bring the member back, or remove its node. Pausing the node does not help.",
+      run: () => assertEtcdAllows(context, request),
+    },
+  ];
+  return checks.filter((check) => check !== false);
+}
+
+/**
+ * Waits until all checks pass in a row without a retry. Whenever a check has to wait, the results
+ * of the earlier checks are out of date, so the sequence starts again.
+ */
+async function passTogether(context: Context, checks: readonly Check[]): Promise<void> {
+  const round = async () => {
+    for (const check of checks) {
+      let attempts = 0;
+      const run = () => {
+        attempts++;
+        return check.run();
+      };
+      await waitFor(context, check.what, run, check);
+      if (attempts > 1) throw new RetryableError(`checking again after the wait for ${check.what}`);
+    }
+  };
+  await waitFor(context, "all safety checks to pass together", round, {
+    helpTopic: "halted",
+    timeoutSeconds: 2 * context.cluster.nodeTimeoutSeconds,
+  });
+}
+
+/** Checks that the facts by which the gates were selected or passed are still true. */
+async function assertFactsUnchanged(
+  context: Context,
+  { node, disruption, assertUnchanged }: GateRequest,
+  facts: GateFacts,
+) {
+  await assertUnchanged?.();
+  if (disruption === "outage") await assertOutage(context, node);
+  if (!facts.isReportedNotReady && !facts.drain) return;
+  const kubeNode = await getNode(await anyApiServer(context), node);
+  if (kubeNode && facts.drain && !isStillDrained(kubeNode, facts.drain))
+    throw new StalePlanError(`${nameOf(node)} was uncordoned after its drain. Run this again.`);
+  if (kubeNode && facts.isReportedNotReady && !whyNotReady(kubeNode))
+    throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);
+}
+
+/** Checks that every API server is still down, which is what allows skipping most gates. */
+async function assertOutage(context: Context, { address }: NodeRef): Promise<void> {
+  // The API server of an undeclared node may be serving. Only a running etcd can list such nodes,
+  // but without one, this node is already down and cannot be disrupted further.
+  const services = await context.talos.services(address);
+  if (services.some(({ name, state }) => name === "etcd" && state === "Running")) {
+    const members = await context.talos.etcdMembers(address);
+    assertMembersDeclared(context, { members, talosEndpoint: address });
+  }
+  if (!(await areAllApiServersDown(context)))
+    throw new StalePlanError("An API server is running again. Run this again.");
+}
+
+async function readPeerBootIds(
+  { talos }: Context,
+  { node, peers }: GateRequest,
+): Promise<PeerBootIds> {
+  const others = peers.filter(({ hostname }) => hostname !== node.hostname);
+  const read = async (peer: NodeRef) =>
+    [peer, await orUnknown(talos.bootId(peer.address))] as const;
+  return new Map(await pMap(others, read, { concurrency: 8 }));
+}
+
+/**
+ * Fails if another node has rebooted since the storage check, because it then has replicas to
+ * rebuild. The storage check itself cannot be repeated: the drain has degraded storage.
+ */
+async function assertNoPeerRebooted(
+  context: Context,
+  request: GateRequest,
+  { peerBootIds }: GateFacts,
+) {
+  for (const [peer, bootId] of await readPeerBootIds(context, request)) {
+    if (bootId === peerBootIds?.get(peer)) continue;
+    if (!bootId) throw new RetryableError(`${nameOf(peer)} is unreachable`);
+    throw new StalePlanError(
+      `${nameOf(peer)} may have rebooted since storage was checked. Run this again.`,
+    );
+  }
+}
+
+async function assertNoLastReplica(context: Context, node: NodeRef): Promise<void> {
+  const atRisk = await findLastReplicas(await anyApiServer(context), node.hostname);
+  if (atRisk.length > 0)
+    throw new RolloutError(`${nameOf(node)} was not reset. ${atRisk.join(". ")}.`);
+}
+
+async function assertEtcdAllows(
+  context: Context,
+  { disruption, node, reboots = false }: GateRequest,
+): Promise<void> {
+  if (disruption !== "kubernetes") return assertQuorumWithout(context, node, reboots);
+  const membership = await readMembership(context, node);
+  assertMembersDeclared(context, membership);
+  retryIfAny(await findMemberProblems(context, membership));
+}

@@ -1,0 +1,247 @@
+/**
+ * A cluster-wide lock, stored in the Lease kube-system/phoebe. Without it, two runs could both pass
+ * the etcd and storage checks, and each take a node down.
+ */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import { RetryableError } from "../../util/errors.ts";
+import type { Context } from "../model/context.ts";
+import { attempt, orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
+import { anyApiServer, withApi } from "../observe/kubernetes.ts";
+
+const collection = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
+const path = `${collection}/phoebe`;
+const descriptionKey = "phoebe.dev/holder";
+
+/** How long the lease outlives its last renewal. */
+const durationSeconds = 120;
+const renewalIntervalSeconds = 20;
+
+interface Lease {
+  readonly metadata: {
+    readonly resourceVersion?: string;
+    readonly annotations?: Record<string, string>;
+  };
+  readonly spec: { readonly holderIdentity?: string };
+}
+
+/** Runs `work` while holding the lease. Call `renewLease` right before each disruption. */
+export async function withLease<T>(
+  context: Context,
+  workingOn: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  await acquire(context, workingOn);
+  return renewWhile(context, work);
+}
+
+/**
+ * Like `withLease`, for work that also has to run on a broken cluster. It goes ahead without the
+ * lease if the API keeps failing, and does not queue behind another run.
+ *
+ * @param work - Should call `recheckLease` before it disrupts nodes.
+ * @throws {RolloutError} If a live run holds the lease.
+ */
+export async function withLeaseIfAvailable<T>(
+  context: Context,
+  workingOn: string,
+  work: (recheckLease: () => Promise<void>) => Promise<T>,
+): Promise<T> {
+  if (context.overrides.skipGates.includes("lease"))
+    context.log("skipping the lease gate, as PHOEBE_SKIP_GATES says");
+  else if (await acquireIfAvailable(context, workingOn))
+    return renewWhile(context, () => work(() => assertLeaseNotTaken(context)));
+  return work(async () => {});
+}
+
+/** Renews the acquired lease while `work` runs, and then releases it. */
+async function renewWhile<T>(context: Context, work: () => Promise<T>): Promise<T> {
+  const done = new AbortController();
+  const renewing = keepRenewing(context, done.signal);
+  try {
+    return await work();
+  } finally {
+    done.abort();
+    await renewing;
+    await release(context);
+  }
+}
+
+/**
+ * Returns a function that takes each successive read of the lease, and says whether it has expired.
+ * Clocks may differ between computers, so a lease expires once it has been seen unchanged for its
+ * duration.
+ */
+function trackExpiry({ clock }: Context): (lease: Lease | undefined) => boolean {
+  let seen = { version: "", at: 0, unchangedSeconds: 0 };
+  return (lease) => {
+    const version = lease?.metadata.resourceVersion ?? "";
+    // A longer gap between two reads is an API outage, during which the holder cannot renew. It may
+    // be rebooting the only API server.
+    const elapsed = Math.min(clock.now() - seen.at, renewalIntervalSeconds);
+    const unchangedSeconds = version === seen.version ? seen.unchangedSeconds + elapsed : 0;
+    seen = { version, at: clock.now(), unchangedSeconds };
+    return unchangedSeconds >= durationSeconds;
+  };
+}
+
+async function acquire(context: Context, workingOn: string): Promise<void> {
+  const { cluster, overrides } = context;
+  const hasExpired = trackExpiry(context);
+
+  /** Tries to take the lease. Returns undefined on success, and otherwise the current holder. */
+  const tryAcquire = async (api: KubernetesClient): Promise<string | undefined> => {
+    const lease = await api.find<Lease>(path);
+    const holder = otherHolderOf(context, lease);
+    if (holder && !hasExpired(lease)) return holder;
+
+    await claim(context, api, lease, workingOn);
+    return undefined;
+  };
+
+  // The longest that another run should need for one node.
+  const timeoutSeconds =
+    durationSeconds +
+    overrides.storageTimeoutSeconds +
+    cluster.drainTimeoutSeconds +
+    4 * cluster.nodeTimeoutSeconds;
+  const check = async () => {
+    const holder = await withApi(context, tryAcquire);
+    if (holder) throw new RetryableError(`it is held by ${holder}`);
+  };
+  await waitFor(context, "the lease", check, { timeoutSeconds, helpTopic: "lease" });
+}
+
+/** Takes a free or abandoned lease. Returns false if the API keeps failing. */
+async function acquireIfAvailable(context: Context, workingOn: string): Promise<boolean> {
+  const tryAcquire = async () => {
+    const api = await anyApiServer(context);
+    const lease = await api.find<Lease>(path);
+    if (lease) await assertAbandoned(context, lease);
+    await claim(context, api, lease, workingOn);
+  };
+
+  for (let retries = 3; ; retries--) {
+    const error = await attempt(tryAcquire());
+    if (!error) return true;
+    if (retries === 0) {
+      context.log(`continuing without the lease: ${error.message}`);
+      return false;
+    }
+    await sleep(context, 5);
+  }
+}
+
+/**
+ * Waits until another run's lease has expired.
+ *
+ * @throws {RolloutError} As soon as the lease changes, which shows that a run is alive.
+ */
+async function assertAbandoned(context: Context, lease: Lease): Promise<void> {
+  const holder = otherHolderOf(context, lease);
+  if (!holder) return;
+
+  const hasExpired = trackExpiry(context);
+  const check = async () => {
+    const current = await (await anyApiServer(context)).find<Lease>(path);
+    if (current?.metadata.resourceVersion !== lease.metadata.resourceVersion) {
+      throw new RolloutError(
+        `Another run is changing the cluster: ${holder}. Let it finish or stop it, and run this ` +
+          `again. See ${runbook.lease}.`,
+      );
+    }
+    if (!hasExpired(current)) throw new RetryableError(`it is held by ${holder}`);
+  };
+  await waitFor(context, "the lease", check, {
+    timeoutSeconds: durationSeconds + context.cluster.nodeTimeoutSeconds,
+    helpTopic: "lease",
+    hint: "If no other run is active, set PHOEBE_SKIP_GATES=lease.",
+  });
+}
+
+/** Describes the lease's holder, unless that is this process or one that has exited. */
+function otherHolderOf({ thisProcess }: Context, lease: Lease | undefined): string | undefined {
+  const holder = lease?.spec.holderIdentity;
+  if (!holder || holder === thisProcess.id || thisProcess.hasExited(holder)) return undefined;
+  return lease.metadata.annotations?.[descriptionKey] ?? holder;
+}
+
+/** Makes this process the holder. Fails if the lease has changed since it was read. */
+async function claim(
+  context: Context,
+  api: KubernetesClient,
+  lease: Lease | undefined,
+  workingOn: string,
+): Promise<void> {
+  const { thisProcess } = context;
+  const annotations = { [descriptionKey]: `${thisProcess.name}, working on ${workingOn}` };
+  const { resourceVersion } = lease?.metadata ?? {};
+  const body = leaseBody(context, { resourceVersion, annotations }, thisProcess.id);
+  await api.request(lease ? path : collection, { method: lease ? "PUT" : "POST", body });
+}
+
+/**
+ * Builds the Lease object to write. `metadata` carries the `resourceVersion` that was read, so the
+ * API server rejects the write if another process has written in between.
+ */
+function leaseBody({ clock }: Context, metadata: Lease["metadata"], holderIdentity: string) {
+  // Kubernetes's MicroTime needs six decimal places.
+  const renewTime = new Date(clock.now() * 1000).toISOString().replace("Z", "000Z");
+  return {
+    metadata: { ...metadata, name: "phoebe" },
+    spec: { holderIdentity, leaseDurationSeconds: durationSeconds, renewTime },
+  };
+}
+
+/**
+ * Extends the lease, which also confirms that this process still holds it.
+ *
+ * @throws {RolloutError} If another run has taken the lease.
+ * @throws {RetryableError} If the API does not answer.
+ */
+export async function renewLease(context: Context): Promise<void> {
+  const api = await anyApiServer(context);
+  const lease = await api.find<Lease>(path);
+  if (lease?.spec.holderIdentity !== context.thisProcess.id) {
+    throw new RolloutError(
+      "Another run has taken the lease. Run this again when it has finished. See " +
+        `${runbook.lease}.`,
+    );
+  }
+  await api.request(path, {
+    method: "PUT",
+    body: leaseBody(context, lease.metadata, context.thisProcess.id),
+  });
+}
+
+async function keepRenewing(context: Context, done: AbortSignal): Promise<void> {
+  for (;;) {
+    await context.clock.sleep(renewalIntervalSeconds, done);
+    if (done.aborted || context.signal.aborted) return;
+    // Ignore failures: the API may be down while a node reboots. If another run takes the lease,
+    // the renewal before the next disruption detects that.
+    await renewLease(context).catch(() => {});
+  }
+}
+
+/** Releases the lease. If no API server answers, the lease expires by itself. */
+async function release(context: Context): Promise<void> {
+  const releaseThrough = async (api: KubernetesClient) => {
+    const options = { isCleanup: true, timeout: 3000 };
+    const { metadata, spec } = await api.request<Lease>(path, options);
+    if (spec.holderIdentity !== context.thisProcess.id) return true;
+    await api.request(path, { ...options, method: "PUT", body: leaseBody(context, metadata, "") });
+    return true;
+  };
+  for (const { address } of context.cluster.controlPlane) {
+    if (await orUnknown(releaseThrough(context.kubernetes(address)))) return;
+  }
+}
+
+/**
+ * Like `renewLease`, but tolerates an unavailable API. A rollback needs this, because the bad
+ * config may have stopped the only API server.
+ */
+export async function assertLeaseNotTaken(context: Context): Promise<void> {
+  if (!context.overrides.skipGates.includes("lease")) await orUnknown(renewLease(context));
+}

@@ -1,0 +1,38 @@
+import { RetryableError } from "../../util/errors.ts";
+import type { ReadContext } from "../model/context.ts";
+import { nameOf } from "../model/declared.ts";
+import { attempt } from "../model/wait.ts";
+
+/** A snapshot must be under an hour old when a change starts. This leaves a ten-minute margin. */
+const maxAgeSeconds = 50 * 60;
+
+/**
+ * Takes an etcd snapshot from the first member that succeeds, and returns its path.
+ *
+ * @throws {RetryableError} With each member's error.
+ */
+export async function takeSnapshot(
+  { cluster, snapshots, talos, log }: ReadContext,
+  label: string,
+): Promise<string> {
+  const causes: string[] = [];
+  for (const node of cluster.controlPlane) {
+    log(`taking a snapshot of etcd through ${node.hostname}`);
+    const path = await attempt(
+      snapshots.save(label, (file) => talos.snapshotEtcd(node.address, file)),
+    );
+    if (!(path instanceof RetryableError)) return path;
+    causes.push(`${nameOf(node)}: ${path.message}`);
+  }
+  throw new RetryableError(`no control plane node gave an etcd snapshot (${causes.join("; ")})`);
+}
+
+/**
+ * Takes a snapshot labelled `before-<change>`, unless the newest snapshot is recent and also has a
+ * `before-` label.
+ */
+export async function ensureRecentSnapshot(context: ReadContext, change: string): Promise<void> {
+  const newest = context.snapshots.newest();
+  if (newest?.label.startsWith("before-") && newest.ageSeconds < maxAgeSeconds) return;
+  await takeSnapshot(context, `before-${change}`);
+}

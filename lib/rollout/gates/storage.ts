@@ -1,0 +1,135 @@
+/** Waits for replicated storage to be healthy. */
+
+import { RetryableError } from "../../util/errors.ts";
+import { truncate } from "../../util/redact.ts";
+import type { ReadContext } from "../model/context.ts";
+import { type NodeRef, nameOf } from "../model/declared.ts";
+import { attempt, orUnknown, runbook, sleep, TimeoutError } from "../model/wait.ts";
+import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
+import { ignoreLabel, readStorage, type StorageReport } from "../observe/storage/health.ts";
+import { abbreviate } from "../observe/storage/system.ts";
+
+type Problems = StorageReport["problems"];
+
+/** The delay before retrying a failed request, or rereading a status that is about to refresh. */
+const retrySeconds = 2;
+
+/**
+ * Waits until two readings, by default a minute apart, show healthy storage, and every periodically
+ * updated status (such as Ceph's) has been refreshed between them. One reading is not enough,
+ * because it may date from before the previous node went down.
+ *
+ * @throws {TimeoutError} After the storage timeout, or once an `until-stalled` problem has had the
+ *   same message for five minutes (less if the timeout is under an hour).
+ */
+export async function waitForHealthyStorage(context: ReadContext, node: NodeRef): Promise<void> {
+  const interval = Math.min(60, context.overrides.storageTimeoutSeconds / 60);
+  const assertProgress = trackProgress(context, node);
+  let healthyReport: StorageReport | undefined;
+
+  for (;;) {
+    const report = await attempt(anyApiServer(context).then((api) => readStorage(context, api)));
+    if (report instanceof RetryableError) {
+      await assertProgress([{ message: report.message, waitPolicy: "until-stalled" }]);
+      await sleep(context, retrySeconds);
+      continue;
+    }
+
+    const problems = report.problems.filter(({ waitPolicy }) => waitPolicy !== "no-wait");
+    if (problems.length === 0 && healthyReport) {
+      const stale = findStale(healthyReport, report);
+      // A "waiting" event without `wait` reports that the wait has ended.
+      if (stale.length === 0) return context.report({ type: "waiting" });
+      await assertProgress(stale);
+      await sleep(context, retrySeconds);
+      continue;
+    }
+
+    healthyReport = problems.length === 0 ? report : undefined;
+    await assertProgress(problems);
+    if (healthyReport)
+      context.log(
+        [
+          "storage is healthy; checking once more",
+          ...report.problems.map(({ message }) => message),
+        ].join(". "),
+      );
+    await sleep(context, interval);
+  }
+}
+
+function findStale(earlier: StorageReport, later: StorageReport): Problems {
+  return Object.entries(later.refreshedAt)
+    .filter(([name, time]) => earlier.refreshedAt[name] === time)
+    .map(([name]) => ({
+      message: `the status of ${name} has not been refreshed yet`,
+      waitPolicy: "until-timeout",
+    }));
+}
+
+/** Returns a function that logs the current problems, and throws when it is time to give up. */
+function trackProgress(context: ReadContext, node: NodeRef) {
+  const { clock, log, report, overrides } = context;
+  const limit = overrides.storageTimeoutSeconds;
+  const start = clock.now();
+  let unchangedSince = new Map<string, number>();
+  let logged = { summary: "", at: start };
+
+  return async (problems: Problems): Promise<void> => {
+    const now = clock.now();
+    const mayStall = problems.filter(({ waitPolicy }) => waitPolicy === "until-stalled");
+    unchangedSince = new Map(
+      mayStall.map(({ message }) => [message, unchangedSince.get(message) ?? now]),
+    );
+
+    const summary = abbreviate(
+      problems.map(({ message }) => message),
+      "; ",
+    );
+    const reason = truncate(summary, 400) || "healthy, checking once more";
+    report({ type: "waiting", wait: { condition: "healthy storage", reason, topic: "storage" } });
+    if (problems.length === 0) return;
+
+    const isStalled = [...unchangedSince.values()].some(
+      (since) => now - since >= Math.min(300, limit / 12),
+    );
+    if (isStalled || now - start >= limit) {
+      throw new TimeoutError(
+        `${nameOf(node)} was not touched, because storage is degraded: ${summary}. ` +
+          (await cordonAdvice(context)) +
+          `${ignoreAdvice(isStalled ? mayStall : problems)}See ${runbook.storage}.`,
+      );
+    }
+    if (summary === logged.summary && now - logged.at < 60) return;
+    log(`waiting for healthy storage: ${summary}`);
+    logged = { summary, at: now };
+  };
+}
+
+/** Names the cordoned nodes, whose replicas are often the ones that are missing. */
+async function cordonAdvice(context: ReadContext): Promise<string> {
+  const nodes = (await orUnknown(anyApiServer(context).then(listNodes))) ?? [];
+  const names = nodes.filter(({ spec }) => spec.unschedulable).map(({ metadata }) => metadata.name);
+  if (names.length === 0) return "";
+  return `These nodes are cordoned: ${names.join(", ")}. Unpause or uncordon them first. `;
+}
+
+function ignoreAdvice(problems: Problems): string {
+  const objects = problems.flatMap(({ object, system }) =>
+    object && system
+      ? [
+          {
+            namespace: object.metadata.namespace,
+            name: `${system.plural}.${system.group}/${object.metadata.name}`,
+          },
+        ]
+      : [],
+  );
+  const commands = [...Map.groupBy(objects, ({ namespace }) => namespace)].map(
+    ([namespace, group]) => {
+      const names = [...new Set(group.map(({ name }) => name))].join(" ");
+      return `kubectl label -n ${namespace} ${names} ${ignoreLabel}=true`;
+    },
+  );
+  return commands.length > 0 ? `If that is intended: ${commands.join(" && ")}. ` : "";
+}

@@ -1,0 +1,86 @@
+/**
+ * The rollout's external dependencies, such as API clients and the clock. They are passed in as a
+ * context, so that tests can replace them with a simulation.
+ */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { TalosClient, TalosQueries } from "../../clients/talos/api.ts";
+import type { ClusterSettings, NodeRef } from "./declared.ts";
+import type { ProgressEvent } from "./events.ts";
+import type { Gate } from "./gate-table.ts";
+
+/** The source of time for all waits. */
+export interface Clock {
+  /** Seconds since the Unix epoch. It never goes back. */
+  now(): number;
+  /** Resolves after the delay, or as soon as the signal is aborted. */
+  sleep(seconds: number, signal: AbortSignal): Promise<void>;
+}
+
+/** The etcd snapshots of one cluster. */
+export interface SnapshotStore {
+  newest(): { path: string; label: string; ageSeconds: number } | undefined;
+  /** Calls `write` to create a snapshot file, and returns its path. Keeps no file on failure. */
+  save(label: string, write: (file: string) => Promise<void>): Promise<string>;
+  /**
+   * Moves all snapshots to a subfolder that `newest` ignores. Returns the subfolder, or undefined
+   * if there were no snapshots.
+   */
+  archive(): string | undefined;
+}
+
+/** Identifies the phoebe process that is changing the cluster. */
+interface ProcessIdentity {
+  /** The display name, such as `ada@laptop`. */
+  readonly name: string;
+  /** Unique among all processes on all computers. */
+  readonly id: string;
+  /** Whether the process with that ID has certainly exited. */
+  hasExited(id: string): boolean;
+}
+
+/** What the user allows for one run. */
+export interface Overrides {
+  /** The safety checks to skip, from `PHOEBE_SKIP_GATES`. */
+  readonly skipGates: readonly Gate[];
+  /**
+   * The hostnames of nodes on which manual changes to volumes, keys or reboot-only settings may be
+   * overwritten.
+   */
+  readonly overwriteDrift: readonly string[];
+  /** The keys of the secrets bundle that may differ from the running ones. */
+  readonly rotateSecrets?: readonly string[];
+  readonly storageTimeoutSeconds: number;
+  /**
+   * A CIDR that limits which hosts other than declared nodes are contacted, such as a new cluster
+   * endpoint. It keeps a rehearsal from contacting the real cluster.
+   */
+  readonly probeSubnet?: string;
+}
+
+/** The clients and settings needed to observe a cluster. Its Talos client is read-only. */
+export interface ReadContext {
+  readonly cluster: ClusterSettings;
+  readonly overrides: Overrides;
+  readonly talos: TalosQueries;
+  /** The API server of the control plane node at an address. */
+  kubernetes(address: string): KubernetesClient;
+  /** Whether something accepts connections at a URL such as `https://10.0.0.8:6443`. */
+  canConnect(url: string): Promise<boolean>;
+  readonly snapshots: SnapshotStore;
+  readonly clock: Clock;
+  /** Prints one line of progress. */
+  log(line: string): void;
+  /** Records progress as data. It neither throws nor waits. */
+  report(event: ProgressEvent): void;
+  /** Aborted when the process has to exit. */
+  readonly signal: AbortSignal;
+}
+
+/** The clients and settings needed to change a cluster. */
+export interface Context extends ReadContext {
+  readonly talos: TalosClient;
+  readonly thisProcess: ProcessIdentity;
+  /** Renders a minimal config that lets an older, already installed Talos boot for its upgrade. */
+  renderForOlderTalos(node: NodeRef, machineConfig: string): Promise<string>;
+}

@@ -1,0 +1,82 @@
+/** The desired state from the user's files, as plain data that can be passed to a subprocess. */
+import type { Pin } from "../../config/pin.ts";
+import type { Role } from "../../machine-config/parse.ts";
+
+/** A declared node's name, addresses and role. */
+export interface NodeRef {
+  readonly hostname: string;
+  /** Normalized, and without brackets. */
+  readonly address: string;
+  /** The machine's address while it is in maintenance mode, if that differs from `address`. */
+  readonly maintenanceAddress?: string;
+  readonly role: Role;
+}
+
+/** A declared node with the Talos image that it should run, but without its machine config. */
+export interface NodeImage extends NodeRef {
+  readonly talosVersion: string;
+  readonly schematicId: string;
+  readonly installerImage: string;
+  /** Whether an upgrade reboots with kexec, which skips the firmware. */
+  readonly kexec: boolean;
+  /** Whether the user has excluded the node from all changes. */
+  readonly paused: boolean;
+  /** The identifiers that its machine has to report. */
+  readonly pin?: Pin;
+}
+
+/** A node's complete declaration. It holds secrets. */
+export interface NodeSpec extends NodeImage {
+  /** A counter that the user raises to allow reinstalling a node that was installed before. */
+  readonly generation: number;
+  /** A device or a selector, for display. */
+  readonly installDisk: string;
+  /** YAML, with secrets. */
+  readonly machineConfig: string;
+}
+
+/** Settings that apply to the whole cluster. */
+export interface ClusterSettings {
+  readonly name: string;
+  /** Sorted by hostname. */
+  readonly controlPlane: readonly NodeRef[];
+  readonly nodeTimeoutSeconds: number;
+  readonly drainTimeoutSeconds: number;
+  readonly allowQuorumLoss: boolean;
+  readonly backupDir: string;
+}
+
+/** The desired state of the cluster. */
+export interface Declared {
+  readonly cluster: ClusterSettings;
+  readonly kubernetesVersion: string;
+  /** In the order of the stack file. */
+  readonly nodes: readonly NodeSpec[];
+  readonly maxUnavailableWorkers: number;
+  /** Whether Talos or a release provides a CNI, without which no node becomes Ready. */
+  readonly expectsCni: boolean;
+  /** Names of the releases and objects, so that a plan can name those that were removed. */
+  readonly apps: readonly string[];
+  /** The releases that reach the Kubernetes API at a port of the node that their pods run on. */
+  readonly localApiClients: readonly { readonly release: string; readonly port: number }[];
+  /** Returns the path of the first of a node's patch files that contains `value`, for messages. */
+  readonly findPatch?: (hostname: string, value: string) => string | undefined;
+}
+
+/** Whether a node has the control plane role. */
+export const isControlPlane = ({ role }: Pick<NodeRef, "role">) => role === "controlplane";
+
+/** Copies only the fields of `NodeRef`, leaving out the config and its secrets. */
+export const refOf = ({ hostname, address, maintenanceAddress, role }: NodeRef): NodeRef => ({
+  hostname,
+  address,
+  ...(maintenanceAddress && { maintenanceAddress }),
+  role,
+});
+
+/** For messages: `c1 (10.60.0.10)`. */
+export const nameOf = ({ hostname, address }: Omit<NodeRef, "role">) => `${hostname} (${address})`;
+
+/** Returns a sorted copy, so that reordering the stack file does not show as a change in Pulumi. */
+export const sortByHostname = <T extends NodeRef>(nodes: readonly T[]) =>
+  nodes.toSorted((a, b) => (a.hostname < b.hostname ? -1 : 1));

@@ -1,0 +1,106 @@
+/** What a rollout reports while it runs. Events are plain data. */
+
+import { UserError } from "../../util/errors.ts";
+import type { StepInput } from "./step.ts";
+
+/** What is being done. `checking` covers reading the cluster's state and the safety checks. */
+export const progressPhases = [
+  "checking",
+  "pulling",
+  "draining",
+  "installing",
+  "upgrading",
+  "configuring",
+  "rebooting",
+  "verifying",
+  "rolling back",
+  "resetting",
+  "restoring",
+  "bootstrapping",
+  "backing up",
+] as const;
+
+/** The current activity on a node or on the cluster. */
+export type ProgressPhase = (typeof progressPhases)[number];
+
+/** A condition that does not hold yet. */
+export interface Wait {
+  /** Completes "waiting for …", for example `healthy storage`. */
+  readonly condition: string;
+  /** Why it does not hold, for example `Longhorn: 1 volume is rebuilding`. */
+  readonly reason: string;
+  /** The troubleshooting topic, such as `storage` or `etcd`. */
+  readonly topic: string;
+}
+
+/** A change that has been made, for the summary. */
+export type CompletedChange =
+  | { readonly type: "talos"; readonly from: string; readonly to: string }
+  | { readonly type: "kubernetes"; readonly to: string }
+  | {
+      readonly type:
+        | "install"
+        | "config"
+        | "reboot"
+        | "rollback"
+        | "verify"
+        | "reset"
+        | "remove"
+        | "restore";
+    };
+
+/** An event without a hostname is about the whole cluster. */
+export type ProgressEvent = { readonly hostname?: string } & (
+  | { readonly type: "phase"; readonly phase: ProgressPhase }
+  /** Without `wait`, the current wait has ended. */
+  | { readonly type: "waiting"; readonly wait?: Wait }
+  | { readonly type: "changed"; readonly change: CompletedChange }
+  /**
+   * Reported before a cordon is set and after it is removed, so that the summary lists every
+   * remaining cordon even if the process is killed.
+   */
+  | { readonly type: "cordon"; readonly cordoned: boolean }
+  | { readonly type: "skipped" }
+  /**
+   * `step` is the kind of Pulumi `Command` that ended, such as `talos` or `config`. The node may
+   * have work left in a later one.
+   */
+  | { readonly type: "finished"; readonly step?: StepInput["kind"] }
+  | { readonly type: "failed"; readonly error: string }
+);
+
+interface Reporting {
+  report(event: ProgressEvent): void;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Reports the start and the end of `work`, and attributes the events of its context to a node.
+ *
+ * @param hostname - Undefined for work on the whole cluster.
+ */
+export async function trackNode<C extends Reporting, T>(
+  context: C,
+  hostname: string | undefined,
+  work: (context: C) => Promise<T>,
+  step?: StepInput["kind"],
+): Promise<T> {
+  const report = (event: ProgressEvent) => context.report({ hostname, ...event });
+  report({ type: "phase", phase: "checking" });
+  try {
+    const result = await work({ ...context, report });
+    report({ type: "finished", step });
+    return result;
+  } catch (error) {
+    if (!context.signal.aborted) report({ type: "failed", error: safeMessageOf(error) });
+    throw error;
+  }
+}
+
+/**
+ * Returns a message that is safe to log. Any error but a `UserError` gets a generic message, since
+ * a parser may quote a part of a secret, which the output filter would not recognize.
+ */
+export function safeMessageOf(error: unknown): string {
+  return error instanceof UserError ? error.message : "Unexpected error. See the command's output.";
+}

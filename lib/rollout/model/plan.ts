@@ -1,0 +1,154 @@
+/** The plan: plain data, which can be serialized as JSON. */
+import type { ConfigMode } from "../../machine-config/impact.ts";
+
+/**
+ * One difference between two machine configs. `before` or `after` is absent if that config does not
+ * set the path.
+ */
+export interface ShownChange {
+  readonly path: string;
+  readonly before?: string;
+  readonly after?: string;
+  /** When it takes effect. `version` marks an image reference that only reflects an upgrade. */
+  readonly effect: "now" | "version" | "next-install" | "next-kubernetes-upgrade";
+}
+
+/**
+ * The part of a run in which an action happens. In order: repairs of unhealthy nodes, Talos
+ * upgrades of the control plane, and config changes (which include the workers' upgrades).
+ */
+export type Phase = "repair" | "talos" | "config";
+
+/** Something that is done to one node. */
+export type Operation =
+  /** Sends a machine in maintenance mode its first config, which erases `disk`. */
+  | {
+      readonly type: "install";
+      readonly disk: string;
+      readonly reinstall: boolean;
+      /** Where the machine is now, if not at its declared address. */
+      readonly maintenanceAddress?: string;
+    }
+  /** Corrects the config of a machine that has not managed to install Talos. */
+  | { readonly type: "finish-install"; readonly disk: string; readonly error?: string }
+  | {
+      readonly type: "upgrade";
+      readonly from: string;
+      readonly to: string;
+      readonly newSchematic: boolean;
+      /**
+       * The IDs of the volumes, kernel modules and sysctls that the declared config removes or
+       * changes. They need not work with the new image.
+       */
+      readonly replacedOsSettings?: readonly string[];
+    }
+  | {
+      readonly type: "configure";
+      readonly mode: ConfigMode;
+      /** Whether it can cut the connection, and is applied in try mode first. */
+      readonly tryFirst: boolean;
+      readonly changes: readonly ShownChange[];
+    }
+  /** Replaces a staged config that is not declared, or one that is still in try mode. */
+  | { readonly type: "persist" }
+  /** Sets the labels and taints that a worker may not set on itself. */
+  | { readonly type: "label" }
+  /** Runs the health checks for a change that an earlier run made but did not verify. */
+  | { readonly type: "verify" };
+
+/** An operation, with its node and the phase in which it runs. */
+export type Action = Operation & { readonly hostname: string; readonly phase: Phase };
+
+/** An entry of a plan's `refusals`, `blocked` or `warnings`. No hostnames means the cluster. */
+export interface Finding {
+  readonly hostnames: readonly string[];
+  readonly message: string;
+}
+
+/** What a run will do, and what prevents it. */
+export interface Plan {
+  /** What the declaration was compared with: the cluster, or the inputs that Pulumi recorded. */
+  readonly comparedWith: "cluster" | "record";
+  /** Every machine is in maintenance mode. */
+  readonly isNewCluster: boolean;
+  /** The hostnames of the control plane nodes that are in the cluster, reachable or not. */
+  readonly etcdMembers: readonly string[];
+  /** In the order in which they are carried out. */
+  readonly actions: readonly Action[];
+  /** Comes between the phases `talos` and `config`. It re-applies the named manifests. */
+  readonly kubernetesUpgrade?: {
+    readonly from: string;
+    readonly to: string;
+    readonly manifests: readonly string[];
+  };
+  readonly needsBootstrap: boolean;
+  readonly needsReadinessCheck: boolean;
+  /** Which version upgrades are suspended for the whole cluster. `blocked` says why. */
+  readonly held: { readonly talos: boolean; readonly kubernetes: boolean };
+  /** Paused nodes, and their pending operations. */
+  readonly paused: readonly {
+    readonly hostname: string;
+    readonly missing: readonly Operation[];
+    /** What is unknown about the node, or would prevent its operations once it is unpaused. */
+    readonly notes?: readonly string[];
+  }[];
+  /** Running nodes of which Pulumi has no record, and that need no change. */
+  readonly adopted: readonly string[];
+  /** Nodes and apps that are no longer declared. They keep running. */
+  readonly unmanaged: readonly string[];
+  /** What the planned reboots would have to wait for now. */
+  readonly storageProblems: readonly string[];
+  /** Unsafe or invalid changes. Any of them stops the run before it changes anything. */
+  readonly refusals: readonly Finding[];
+  /** These need the user's decision. The run does everything else, and then fails. */
+  readonly blocked: readonly Finding[];
+  readonly warnings: readonly Finding[];
+}
+
+/** From the least to the most disruptive. */
+const impacts = ["none", "live", "restart", "reboot", "upgrade", "install"] as const;
+
+/** How disruptive an operation is. */
+export type Impact = (typeof impacts)[number];
+
+/** Classifies an operation by how disruptive it is. */
+export function impactOf(operation: Operation): Impact {
+  switch (operation.type) {
+    case "install":
+    case "finish-install":
+      return "install";
+    case "upgrade":
+      return "upgrade";
+    case "configure":
+      return operation.mode;
+    default:
+      return "none";
+  }
+}
+
+/** Whether `impact` is more disruptive than `limit`. */
+export const exceeds = (impact: Impact, limit: Impact) =>
+  impacts.indexOf(impact) > impacts.indexOf(limit);
+
+/** The highest of these impacts, or `none` for an empty list. */
+export const mostDisruptive = (all: readonly Impact[]) =>
+  all.reduce((most, impact) => (exceeds(impact, most) ? impact : most), "none");
+
+/** Whether an operation reboots a running node. */
+export const reboots = (operation: Operation) =>
+  ["reboot", "upgrade"].includes(impactOf(operation));
+
+/** Creates a finding that concerns no particular node. */
+export const aboutCluster = (message: string): Finding => ({ hostnames: [], message });
+
+/** Adds the Helm releases' refusals and warnings to the nodes' plan. */
+export function addAppFindings(
+  plan: Plan,
+  apps: Record<"refusals" | "warnings", readonly string[]>,
+): Plan {
+  return {
+    ...plan,
+    refusals: [...plan.refusals, ...apps.refusals.map(aboutCluster)],
+    warnings: [...plan.warnings, ...apps.warnings.map(aboutCluster)],
+  };
+}

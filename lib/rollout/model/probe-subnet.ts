@@ -1,0 +1,15 @@
+import { subnetContains } from "../../util/address.ts";
+import type { ReadContext } from "./context.ts";
+
+/**
+ * Whether `PHOEBE_PROBE_SUBNET` allows contacting a host other than a declared node. It keeps a
+ * copy of a cluster away from the original, whose addresses remain in patches and snapshots.
+ */
+export function mayProbe(
+  { overrides: { probeSubnet }, log }: Pick<ReadContext, "overrides" | "log">,
+  host: string,
+): boolean {
+  if (probeSubnet === undefined || subnetContains(probeSubnet, host)) return true;
+  log(`not checking ${host}, because it is outside PHOEBE_PROBE_SUBNET`);
+  return false;
+}

@@ -1,0 +1,152 @@
+/** Helpers that retry a check until it passes or times out, and the errors that stop a rollout. */
+
+import { RetryableError, UserError } from "../../util/errors.ts";
+import { docLink } from "../../util/paths.ts";
+import { truncate } from "../../util/redact.ts";
+import type { Clock, ReadContext } from "./context.ts";
+
+/** An error that stops the rollout and is not retried. It says what is wrong and what to do. */
+export class RolloutError extends UserError {}
+
+/** A wait reached its limit. */
+export class TimeoutError extends RolloutError {}
+
+/** The troubleshooting section for each way in which a wait can end. */
+export const runbook = {
+  unreachable: docLink("guides/troubleshoot.md#a-node-is-unreachable"),
+  unhealthy: docLink("guides/troubleshoot.md#a-node-fails-verification"),
+  api: docLink("guides/troubleshoot.md#the-kubernetes-api-is-unavailable"),
+  etcd: docLink("guides/troubleshoot.md#etcd-is-unhealthy"),
+  lease: docLink("guides/troubleshoot.md#another-run-holds-the-lease"),
+  halted: docLink("guides/troubleshoot.md#the-rollout-is-halted"),
+  storage: docLink("guides/troubleshoot.md#storage-is-degraded"),
+  drain: docLink("guides/troubleshoot.md#a-node-cannot-be-drained"),
+  drift: docLink("guides/drift.md"),
+  lostCluster: docLink("guides/back-up-and-restore.md#restore-a-cluster"),
+} as const;
+
+/** The timeout of a wait, and the advice in its error. */
+export interface WaitOptions {
+  /** The default is the stack's `nodeTimeout`. */
+  readonly timeoutSeconds?: number;
+  /** The troubleshooting section to link to. The default is `unreachable`. */
+  readonly helpTopic?: keyof typeof runbook;
+  /** A sentence of advice for the timeout's message. */
+  readonly hint?: string;
+}
+
+/** The clock, logger, abort signal and default timeout that a wait needs. */
+export type WaitContext = Pick<ReadContext, "log" | "report" | "signal"> & {
+  readonly clock: Clock;
+  readonly cluster: { readonly nodeTimeoutSeconds: number };
+};
+
+const logIntervalSeconds = 15;
+
+/**
+ * Retries `check` while it throws a `RetryableError`, and logs why.
+ *
+ * @param what - Completes "waiting for …".
+ * @throws {TimeoutError} With the last cause and a link to the documentation.
+ */
+export async function waitFor<T>(
+  context: WaitContext,
+  what: string,
+  check: () => Promise<T>,
+  options: WaitOptions = {},
+): Promise<T> {
+  const {
+    timeoutSeconds = context.cluster.nodeTimeoutSeconds,
+    helpTopic = "unreachable",
+    hint,
+  } = options;
+  const start = context.clock.now();
+  const loggedAt = new Map<string, number>();
+
+  for (;;) {
+    context.signal.throwIfAborted();
+    const result = await attempt(check());
+    if (!(result instanceof RetryableError)) {
+      // A "waiting" event without `wait` reports that the wait has ended.
+      if (loggedAt.size > 0) context.report({ type: "waiting" });
+      return result;
+    }
+
+    context.signal.throwIfAborted();
+    const cause = result.message;
+    const elapsed = Math.round(context.clock.now() - start);
+    if (elapsed >= timeoutSeconds) {
+      const advice = [hint, `See ${runbook[helpTopic]}.`].filter(Boolean).join(" ");
+      throw new TimeoutError(
+        `Timed out after ${elapsed} s waiting for ${what}: ${cause}. ${advice}`,
+      );
+    }
+    const reason = truncate(cause, 400);
+    context.report({ type: "waiting", wait: { condition: what, reason, topic: helpTopic } });
+    // Long waits log less often: Pulumi keeps a command's output, and passes it to its next run.
+    if (
+      elapsed - (loggedAt.get(cause) ?? -Infinity) >=
+      Math.max(logIntervalSeconds, elapsed / 20)
+    ) {
+      context.log(`waiting for ${what}: ${reason}`);
+      loggedAt.set(cause, elapsed);
+    }
+    await sleep(context, Math.min(Math.max(0.5, elapsed / 20), 15));
+  }
+}
+
+/** Like `waitFor`, but returns false on a timeout instead of throwing. */
+export async function waitUpTo(
+  context: WaitContext,
+  timeoutSeconds: number,
+  what: string,
+  check: () => Promise<unknown>,
+): Promise<boolean> {
+  try {
+    await waitFor(context, what, check, { timeoutSeconds });
+    return true;
+  } catch (error) {
+    if (!(error instanceof TimeoutError)) throw error;
+    context.report({ type: "waiting" });
+    return false;
+  }
+}
+
+/** Pauses for `seconds`. Throws the abort reason if the run is interrupted. */
+export async function sleep({ clock, signal }: WaitContext, seconds: number): Promise<void> {
+  await clock.sleep(seconds, signal);
+  signal.throwIfAborted();
+}
+
+/** Returns a `RetryableError` instead of throwing it, so that the caller has to handle it. */
+export function attempt<T>(request: Promise<T>): Promise<T | RetryableError> {
+  return request.catch((error) => {
+    if (error instanceof RetryableError) return error;
+    throw error;
+  });
+}
+
+/** Returns undefined, which stands for "unknown", if a request fails. */
+export async function orUnknown<T>(request: Promise<T>): Promise<T | undefined> {
+  const result = await attempt(request);
+  return result instanceof RetryableError ? undefined : result;
+}
+
+/**
+ * Throws a `RetryableError` that lists the problems, if there are any, so that `waitFor` retries.
+ */
+export function retryIfAny(problems: readonly string[]): void {
+  if (problems.length > 0) throw new RetryableError(problems.join("; "));
+}
+
+/** Queries all nodes in one call. If that fails, queries each separately for a per-node error. */
+export async function askEach<T>(
+  addresses: readonly string[],
+  ask: (addresses: readonly string[]) => Promise<T[]>,
+): Promise<(T | RetryableError)[]> {
+  const batch = addresses.length > 1 ? await orUnknown(ask(addresses)) : undefined;
+  return (
+    batch ??
+    Promise.all(addresses.map((address) => attempt(ask([address]).then(([answer]) => answer as T))))
+  );
+}

@@ -1,0 +1,120 @@
+/** Reads from the Kubernetes API, through whichever API server is ready. */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
+import { ClientError, RetryableError } from "../../util/errors.ts";
+import type { ReadContext } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
+import { waitFor } from "../model/wait.ts";
+
+/**
+ * Returns a client for one control plane node's API server.
+ *
+ * @throws {ClientError} If it is not ready.
+ */
+export async function readyApiServer(context: ReadContext, address: string, timeoutMs?: number) {
+  const api = context.kubernetes(address);
+  await api.get("/readyz", timeoutMs);
+  return api;
+}
+
+/**
+ * Returns a client for the first API server to report that it is ready.
+ *
+ * @throws {ClientError} If none is ready.
+ */
+export function anyApiServer(context: ReadContext): Promise<KubernetesClient> {
+  const candidates = context.cluster.controlPlane.map(({ address }) =>
+    readyApiServer(context, address),
+  );
+  return Promise.any(candidates).catch(({ errors }: AggregateError) => {
+    const causes = errors.map(({ message }) => message).join("; ");
+    throw (
+      errors.find((error) => !(error instanceof RetryableError)) ??
+      new ClientError("unavailable", `no API server is ready (${causes})`)
+    );
+  });
+}
+
+/** Retries `use` until it succeeds, failing over between the API servers. */
+export function withApi<T>(context: ReadContext, use: (api: KubernetesClient) => Promise<T>) {
+  return waitFor(context, "the Kubernetes API", async () => use(await anyApiServer(context)), {
+    helpTopic: "api",
+  });
+}
+
+/** Returns the items of the collection at an API path. */
+export async function listItems<T>(api: KubernetesClient, path: string): Promise<T[]> {
+  return (await api.get<{ items: T[] }>(path, 30_000)).items;
+}
+
+/** Lists all Node objects. */
+export const listNodes = (api: KubernetesClient) => listItems<KubernetesNode>(api, "/api/v1/nodes");
+
+/** Lists the pods that are assigned to a node, in all namespaces. */
+export const listPodsOn = (api: KubernetesClient, nodeName: string) =>
+  listItems<Pod>(api, `/api/v1/pods?fieldSelector=spec.nodeName%3D${nodeName}`);
+
+/** Lists the API server, controller manager and scheduler pods. */
+export function listControlPlanePods(api: KubernetesClient): Promise<Pod[]> {
+  const selector = "k8s-app in (kube-apiserver,kube-controller-manager,kube-scheduler)";
+  return listItems(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);
+}
+
+/** Strips the domain, if any, from a Node's name. */
+export const hostnameOf = (nodeName: string) => nodeName.split(".")[0] as string;
+
+/** A Node's addresses of the type `InternalIP`. */
+export const internalAddressesOf = ({ status }: KubernetesNode) =>
+  (status.addresses ?? [])
+    .filter(({ type }) => type === "InternalIP")
+    .map(({ address }) => address);
+
+/** Finds a node's Node object by its name, or else by its address. */
+export function findNode(
+  nodes: readonly KubernetesNode[],
+  { hostname, address }: Omit<NodeRef, "role">,
+) {
+  return (
+    nodes.find(({ metadata }) => hostnameOf(metadata.name) === hostname) ??
+    nodes.find((node) => internalAddressesOf(node).includes(address))
+  );
+}
+
+/** Fetches a node's Node object by its name, or else by its address. Undefined if there is none. */
+export async function getNode(api: KubernetesClient, node: NodeRef) {
+  return (
+    (await api.find<KubernetesNode>(`/api/v1/nodes/${node.hostname}`)) ??
+    findNode(await listNodes(api), node)
+  );
+}
+
+/** Why Kubernetes reports a Node as NotReady; undefined if it is Ready. */
+export function whyNotReady({ status }: KubernetesNode): string | undefined {
+  const ready = status.conditions?.find(({ type }) => type === "Ready");
+  return ready?.status === "True"
+    ? undefined
+    : `its Node is NotReady: ${ready?.message || "it has not reported yet"}`;
+}
+
+/** Whether a pod's `Ready` condition is true. */
+export const isPodReady = (pod: Pod) =>
+  pod.status.conditions?.some(({ type, status }) => type === "Ready" && status === "True") === true;
+
+/** Whether a CNI plugin is installed. Until then no Node can be Ready. */
+export async function hasCni(api: KubernetesClient): Promise<boolean> {
+  type DaemonSet = {
+    spec: { template: { spec: { volumes?: { hostPath?: { path: string } }[] } } };
+  };
+  const daemonSets = await listItems<DaemonSet>(api, "/apis/apps/v1/daemonsets");
+  return daemonSets.some(({ spec }) =>
+    spec.template.spec.volumes?.some(({ hostPath }) => hostPath?.path.startsWith("/etc/cni")),
+  );
+}
+
+/**
+ * Whether a kubelet has ever reported this Node's status. The object's existence does not prove
+ * that, because users can create a Node in advance to give it labels.
+ */
+export const hasRegistered = (node: KubernetesNode | undefined) =>
+  Boolean(node?.status.nodeInfo.bootID);

@@ -1,0 +1,483 @@
+/**
+ * Reads the state of a cluster. It changes nothing and does not poll. Every request has a timeout.
+ */
+
+import pMap from "p-map";
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import type { HardwareIds, Probe, SystemState } from "../../clients/talos/api.ts";
+import { staticAddressesIn } from "../../machine-config/network.ts";
+import { changesBetween, endpointIn, roleIn } from "../../machine-config/parse.ts";
+import { hostOf } from "../../util/address.ts";
+import { ClientError, failedAs, RetryableError } from "../../util/errors.ts";
+import type { ReadContext } from "../model/context.ts";
+import { isControlPlane, type NodeImage, type NodeRef } from "../model/declared.ts";
+import { mayProbe } from "../model/probe-subnet.ts";
+import { attempt, orUnknown } from "../model/wait.ts";
+import { holdsEtcdData, isUp } from "./etcd.ts";
+import {
+  findNode,
+  hasRegistered,
+  internalAddressesOf,
+  listNodes,
+  readyApiServer,
+  whyNotReady,
+} from "./kubernetes.ts";
+import { isUnverified } from "./node-record.ts";
+import { readPinnedHardware } from "./pin.ts";
+
+/** How many nodes are queried at a time where a call cannot be batched. */
+const concurrency = 8;
+const readinessTimeoutMs = 2000;
+
+/** Facts that are only read from nodes that may need work. */
+interface NodeDetails {
+  readonly hostname: string;
+  readonly bootId: string;
+  /** Whether it is part of a bootstrapped cluster. Undefined if that is unknown. */
+  readonly joined: boolean | undefined;
+  /** What Talos or Kubernetes report as unhealthy. */
+  readonly problems: readonly string[];
+  /** Whether etcd is not running. Set only for a control plane node that has problems. */
+  readonly isEtcdDown?: boolean;
+  /** Whether the kubelet is unhealthy. Set only for a control plane node that has problems. */
+  readonly isKubeletDown?: boolean;
+  /**
+   * Whether a component, such as the kubelet, cannot start. Set only if the node needs an upgrade
+   * and has not joined the cluster.
+   */
+  readonly hasFailures?: boolean;
+  /** Present until Talos is installed. */
+  readonly installation?: { readonly error?: string };
+  /** Set only if the node needs another image. */
+  readonly secureBoot?: boolean;
+  /** Set only if the node needs another image. */
+  readonly platform?: string;
+  /** Whether the declared Kubernetes API endpoint accepts connections. Set only if it changes. */
+  readonly newEndpointAnswers?: boolean;
+}
+
+/** A machine that has a config, and accepts this cluster's credentials. */
+export interface ConfiguredNode extends SystemState {
+  readonly state: "configured";
+  /** Absent for a Ready node that runs what is declared. */
+  readonly details?: NodeDetails;
+  /** Only read for a node with a pin. */
+  readonly hardware?: HardwareIds;
+}
+
+/** A node that does not answer, is shutting down, or gives contradictory answers. */
+export interface UnreachableNode {
+  readonly state: "unreachable";
+  readonly reason: string;
+  /** The node's old address, if it still answers there and a new static address is declared. */
+  readonly movesFrom?: string;
+}
+
+/** A machine without a config. Only its address and its hardware say which node it is. */
+interface MaintenanceNode {
+  readonly state: "maintenance";
+  /** Set if the machine was found at the node's `maintenanceAddress`. */
+  readonly address?: string;
+  /** Whether both of the node's addresses answer in maintenance mode. */
+  readonly isAmbiguous?: boolean;
+  /** Only read for a node with a pin. */
+  readonly hardware?: HardwareIds;
+}
+
+/** What was found at a declared node's address. */
+export type ObservedNode =
+  | ConfiguredNode
+  | UnreachableNode
+  | MaintenanceNode
+  /** The machine belongs to another cluster: its certificate is from another CA. */
+  | { readonly state: "foreign" };
+
+/** The state of the Kubernetes API, with the Node objects if it is ready. */
+export type ObservedApi =
+  /** `address` is that of the first control plane node whose API server is ready. */
+  | { readonly state: "ready"; readonly address: string; readonly nodes: readonly KubernetesNode[] }
+  /** Talos itself reports every API server as down. */
+  | { readonly state: "down"; readonly reason: string }
+  /** No API server answered this computer. The API may still be working for other clients. */
+  | { readonly state: "unknown"; readonly reason: string };
+
+/** The cluster's state. It holds machine configs with their secrets: never print or store it. */
+export interface Observed {
+  /** By declared hostname. */
+  readonly nodes: ReadonlyMap<string, ObservedNode>;
+  readonly api: ObservedApi;
+}
+
+/** A node, with as much of its declaration as the caller has. */
+export type NodeToObserve = NodeRef &
+  Partial<NodeImage> & {
+    readonly machineConfig?: string;
+    /** Read its details even if it runs what is declared. */
+    readonly inDetail?: boolean;
+  };
+
+/** Observes these nodes and the Kubernetes API. */
+export async function observe(
+  context: ReadContext,
+  nodes: readonly NodeToObserve[],
+): Promise<Observed> {
+  return addDetails(context, nodes, await observeBasics(context, nodes));
+}
+
+/**
+ * Reads the basic state of each node (reachability, version and configs) and of the Kubernetes API.
+ * This is the first half of `observe`. It does not need the declared machine configs, so it can run
+ * while they are being rendered.
+ */
+export async function observeBasics(
+  context: ReadContext,
+  nodes: readonly NodeRef[],
+): Promise<Observed> {
+  const probes = new Map(nodes.map(({ address }) => [address, context.talos.probe(address)]));
+  const [states, api] = await Promise.all([
+    Promise.all(probes.values()).then((results) => observeNodes(context, nodes, results)),
+    observeApi(context, probes),
+  ]);
+  return { nodes: states, api };
+}
+
+async function observeNodes(
+  context: ReadContext,
+  nodes: readonly NodeRef[],
+  probes: readonly Probe[],
+) {
+  // Starting talosctl is slow, so one call queries all nodes that have a trusted certificate,
+  // through a control plane node.
+  const trusted = nodes.filter((_, index) => probes[index] === "trusted");
+  const gateway = trusted.find(isControlPlane);
+  const batch = gateway ? [gateway, ...trusted.filter((node) => node !== gateway)] : [];
+  const systems =
+    batch.length > 1
+      ? await orUnknown(context.talos.systemStates(batch.map(({ address }) => address)))
+      : [];
+
+  const states = await pMap(
+    [...nodes.entries()],
+    async ([index, node]): Promise<[string, ObservedNode]> => {
+      const system = systems?.[batch.indexOf(node)];
+      return [
+        node.hostname,
+        system ? { state: "configured", ...system } : await locate(context, node, probes[index]),
+      ];
+    },
+    { concurrency },
+  );
+  return new Map(states);
+}
+
+/**
+ * Finds a node's machine: at its `address` or, if no configured machine answers there, at its
+ * `maintenanceAddress`. DHCP may have reassigned the latter, so a machine there only counts if it
+ * is in maintenance mode.
+ */
+export async function locate(
+  context: ReadContext,
+  node: NodeRef,
+  knownProbe?: Probe,
+): Promise<ObservedNode> {
+  const probe = knownProbe ?? (await context.talos.probe(node.address));
+  const observedNode = await identify(context, node, probe);
+  const address = node.maintenanceAddress;
+  if (!address || (probe !== "unreachable" && observedNode.state !== "maintenance"))
+    return observedNode;
+
+  const { state } = await identify(context, { address });
+  if (state !== "maintenance") return observedNode;
+  return probe === "unreachable" ? { state, address } : { state, isAmbiguous: true };
+}
+
+/**
+ * Classifies the machine at an address: configured for this cluster, in maintenance mode, foreign
+ * (part of another cluster) or unreachable.
+ */
+export async function identify(
+  { talos }: ReadContext,
+  { address }: Pick<NodeRef, "address">,
+  knownProbe?: Probe,
+): Promise<ObservedNode> {
+  const probe = knownProbe ?? (await talos.probe(address));
+  if (probe === "unreachable") {
+    const proxy = talos.proxyTo?.(address);
+    return unreachable(`no answer on port 50000${proxy ? ` through the proxy ${proxy}` : ""}`);
+  }
+
+  // A machine can get its first config between any two calls, and then rejects unauthenticated
+  // ones. So the authenticated call comes last, and its result takes precedence.
+  const stage = probe === "untrusted" ? await attempt(talos.maintenanceStage(address)) : undefined;
+  if (stage === "maintenance") return { state: "maintenance" };
+  if (typeof stage === "string") return unreachable(`it is ${stage}`);
+
+  const systems = await attempt(talos.systemStates([address]));
+  if (!(systems instanceof RetryableError))
+    return { state: "configured", ...(systems[0] as SystemState) };
+  if (failedAs(stage, "untrusted") && failedAs(systems, "untrusted")) return { state: "foreign" };
+
+  const isCertificate = systems instanceof ClientError && systems.kind === "certificate";
+  return unreachable(systems.message + (isCertificate ? " (is its clock right?)" : ""));
+}
+
+const unreachable = (reason: string): ObservedNode => ({ state: "unreachable", reason });
+
+async function observeApi(
+  context: ReadContext,
+  probes: ReadonlyMap<string, Promise<Probe>>,
+): Promise<ObservedApi> {
+  const { controlPlane } = context.cluster;
+  // The short timeout is for nodes that are down. If Talos responds, retry with a longer one.
+  const connect = ({ address }: NodeRef) =>
+    readyApiServer(context, address, readinessTimeoutMs).catch(async (error) => {
+      if ((await probes.get(address)) !== "trusted") throw error;
+      return readyApiServer(context, address);
+    });
+  const servers = await Promise.all(controlPlane.map((node) => attempt(connect(node))));
+
+  const causes: string[] = [];
+  for (const [index, api] of servers.entries()) {
+    const nodes = api instanceof RetryableError ? api : await attempt(listNodes(api));
+    const { address } = controlPlane[index] as NodeRef;
+    if (!(nodes instanceof RetryableError)) return { state: "ready", address, nodes };
+    causes.push(nodes.message);
+  }
+  return { state: "unknown", reason: causes.join("; ") };
+}
+
+/** Whether Talos reports, on every control plane node, that its API server is down. */
+export async function areAllApiServersDown({ talos, cluster }: ReadContext): Promise<boolean> {
+  const isDown = async ({ address }: NodeRef) => {
+    const state = (await orUnknown(talos.apiServerState(address))) ?? "unknown";
+    if (state !== "unknown") return state === "down";
+    return (await orUnknown(talos.maintenanceStage(address))) === "maintenance";
+  };
+  return (await Promise.all(cluster.controlPlane.map(isDown))).every(Boolean);
+}
+
+/**
+ * Adds health and identity details to the result of `observeBasics`, for the nodes that may need
+ * work. This is the second half of `observe`.
+ */
+export async function addDetails(
+  context: ReadContext,
+  nodes: readonly NodeToObserve[],
+  basics: Observed,
+): Promise<Observed> {
+  const entries = await pMap(
+    nodes,
+    async (node): Promise<[string, ObservedNode]> => {
+      const found = basics.nodes.get(node.hostname) as ObservedNode;
+      const kubeNode = nodeObjectOf(basics, node);
+      if (found.state === "unreachable")
+        return [node.hostname, await explainUnreachable(context, node, found, kubeNode)];
+      const observedNode = node.pin ? await addHardware(context, node, found) : found;
+      if (observedNode.state !== "configured" || !needsDetails(node, observedNode, kubeNode))
+        return [node.hostname, observedNode];
+
+      const details = await attempt(readDetails(context, node, observedNode, kubeNode));
+      return [
+        node.hostname,
+        details instanceof RetryableError
+          ? unreachable(details.message)
+          : { ...observedNode, details },
+      ];
+    },
+    { concurrency },
+  );
+  const states = new Map(entries);
+
+  const { api } = basics;
+  const controlPlane = context.cluster.controlPlane.map(
+    ({ hostname }) => states.get(hostname)?.state,
+  );
+  const canAskTalos =
+    controlPlane.includes("configured") &&
+    controlPlane.every((state) => state === "configured" || state === "maintenance");
+  const isDown = api.state === "unknown" && canAskTalos && (await areAllApiServersDown(context));
+  return { nodes: states, api: isDown ? { ...api, state: "down" } : api };
+}
+
+/** A machine that cannot be compared with its pin counts as unreachable, so it gets no work. */
+async function addHardware(
+  context: ReadContext,
+  node: NodeToObserve,
+  found: ObservedNode,
+): Promise<ObservedNode> {
+  if (found.state !== "maintenance" && found.state !== "configured") return found;
+  const hardware = await attempt(readPinnedHardware(context, node, found));
+  return hardware instanceof RetryableError
+    ? unreachable(`its pin cannot be checked: ${hardware.message}`)
+    : { ...found, hardware };
+}
+
+/** A node's Node object; undefined if there is none, or if the API did not answer. */
+export function nodeObjectOf({ api }: Observed, node: NodeRef): KubernetesNode | undefined {
+  const kubeNode = api.state === "ready" ? findNode(api.nodes, node) : undefined;
+  return hasRegistered(kubeNode) ? kubeNode : undefined;
+}
+
+/** Whether no node answered, as in a pull request without access to the cluster. */
+export const isOffline = ({ nodes }: Observed) =>
+  [...nodes.values()].every(({ state }) => state === "unreachable");
+
+/** Whether a node is, or may be, part of a bootstrapped cluster. */
+export const mayHaveJoined = (node: ObservedNode | undefined): boolean =>
+  node?.state === "configured" && node.details?.joined !== false;
+
+/** Whether a node runs another Talos version or schematic than the declared one. */
+export const runsOtherImage = (node: NodeToObserve, observedNode: SystemState) =>
+  node.talosVersion !== undefined &&
+  (node.talosVersion !== observedNode.talosVersion ||
+    node.schematicId !== observedNode.schematicId);
+
+/**
+ * Whether a node may need work: it is not Ready, differs from its declaration, or is unverified
+ * (its last change has not passed the health checks).
+ */
+function needsDetails(
+  node: NodeToObserve,
+  observedNode: SystemState,
+  kubeNode: KubernetesNode | undefined,
+): boolean {
+  if (node.inDetail) return true;
+  if (
+    !kubeNode ||
+    whyNotReady(kubeNode) ||
+    isUnverified(kubeNode) ||
+    runsOtherImage(node, observedNode)
+  )
+    return true;
+  return changesBetween(observedNode.active, node.machineConfig ?? observedNode.active).length > 0;
+}
+
+async function readDetails(
+  context: ReadContext,
+  node: NodeToObserve,
+  observedNode: SystemState,
+  kubeNode: KubernetesNode | undefined,
+): Promise<NodeDetails> {
+  const { talos } = context;
+  const { address } = node;
+  const [hostname, bootId, [machine], variant, newEndpointAnswers] = await Promise.all([
+    talos.hostname(address),
+    talos.bootId(address),
+    talos.machineStatuses([address]),
+    runsOtherImage(node, observedNode) ? readImageVariant(context, node) : {},
+    probeNewEndpoint(context, node, observedNode),
+  ]);
+  if (!machine || !isUp(machine.stage)) throw new RetryableError(`it is ${machine?.stage}`);
+
+  // A reinstalled machine still has the Node of its predecessor, so only the boot ID proves that
+  // it has joined.
+  const hasReported = kubeNode?.status.nodeInfo.bootID === bootId;
+  const installation = hasReported ? undefined : await talos.pendingInstallation(address);
+  const joined =
+    hasReported || (!installation && (await askIfJoined(context, node, observedNode, kubeNode)));
+
+  const problems = [
+    machine.stage !== "running" && `it is ${machine.stage}`,
+    ...machine.unmetConditions
+      .filter(({ name }) => name !== "nodeReady")
+      .map(({ name, reason }) => `${name}: ${reason}`),
+    kubeNode && whyNotReady(kubeNode),
+  ].filter((problem) => typeof problem === "string");
+  const causes = problems.length > 0 ? await readCauses(context, node, observedNode, joined) : {};
+  return {
+    hostname,
+    bootId,
+    joined,
+    problems,
+    ...causes,
+    installation,
+    ...variant,
+    newEndpointAnswers,
+  };
+}
+
+/** The properties of a node's image that an upgrade has to keep. */
+async function readImageVariant({ talos }: ReadContext, { address }: NodeRef) {
+  const [secureBoot, platform] = await Promise.all([
+    talos.usesSecureBoot(address),
+    talos.platform(address),
+  ]);
+  return { secureBoot, platform };
+}
+
+/** Reads why a node is unhealthy. The plan uses this to decide which node to repair first. */
+async function readCauses(
+  { talos }: ReadContext,
+  node: NodeToObserve,
+  observedNode: SystemState,
+  joined: boolean | undefined,
+): Promise<Pick<NodeDetails, "isEtcdDown" | "isKubeletDown" | "hasFailures">> {
+  if (joined === false) {
+    if (!runsOtherImage(node, observedNode)) return {};
+    const failures = await orUnknown(talos.componentFailures(node.address, node.role));
+    return { hasFailures: Boolean(failures?.length) };
+  }
+  if (!isControlPlane(node)) return {};
+  const services = await orUnknown(talos.services(node.address));
+  return {
+    isEtcdDown: services?.every(({ name, state }) => name !== "etcd" || state !== "Running"),
+    isKubeletDown: services?.every(({ name, healthy }) => name !== "kubelet" || !healthy),
+  };
+}
+
+async function askIfJoined(
+  context: ReadContext,
+  node: NodeRef,
+  observedNode: SystemState,
+  kubeNode: KubernetesNode | undefined,
+) {
+  if (kubeNode) return true;
+  return orUnknown(hasJoined(context, { ...node, role: roleIn(observedNode.active) }));
+}
+
+/**
+ * Asks Talos whether a node is part of a bootstrapped cluster.
+ *
+ * @throws {RetryableError} If that is not known yet.
+ */
+export function hasJoined(context: ReadContext, node: NodeRef): Promise<boolean> {
+  return isControlPlane(node)
+    ? holdsEtcdData(context, node)
+    : context.talos.hasKubeletCertificate(node.address);
+}
+
+function probeNewEndpoint(
+  context: ReadContext,
+  { machineConfig }: NodeToObserve,
+  { active }: SystemState,
+) {
+  const endpoint = machineConfig && endpointIn(machineConfig);
+  if (!endpoint || endpoint === endpointIn(active)) return undefined;
+  return mayProbe(context, hostOf(endpoint)) ? context.canConnect(endpoint) : undefined;
+}
+
+/** Looks for an unreachable node at its other known addresses, to report the likely cause. */
+async function explainUnreachable(
+  { talos }: ReadContext,
+  node: NodeToObserve,
+  observedNode: UnreachableNode,
+  kubeNode: KubernetesNode | undefined,
+): Promise<UnreachableNode> {
+  const registered = kubeNode ? internalAddressesOf(kubeNode) : [];
+  if (registered.includes(node.address)) return observedNode;
+  const assignsAddress = (config = "") => staticAddressesIn(config).includes(node.address);
+  const isStatic = assignsAddress(node.machineConfig);
+
+  for (const other of registered.concat(node.maintenanceAddress ?? [])) {
+    if ((await talos.probe(other)) !== "trusted") continue;
+    if ((await orUnknown(talos.hostname(other))) !== node.hostname) continue;
+    const configs = await orUnknown(talos.configs(other));
+    const isMove = isStatic && configs && !assignsAddress(configs.active);
+    const reason = `${observedNode.reason}; it answers at ${other}`;
+    return { ...observedNode, reason, movesFrom: isMove ? other : undefined };
+  }
+
+  if (kubeNode || node.maintenanceAddress || !isStatic) return observedNode;
+  const hint = "if it is a new machine, set maintenanceAddress to its DHCP address";
+  return { ...observedNode, reason: `${observedNode.reason}; ${hint}` };
+}

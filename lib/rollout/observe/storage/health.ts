@@ -1,0 +1,126 @@
+/** Runs the health, drain and last-replica checks of all installed storage systems. */
+
+import pMap from "p-map";
+import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
+import type { Pod } from "../../../clients/kubernetes/types.ts";
+import { RetryableError } from "../../../util/errors.ts";
+import type { ReadContext } from "../../model/context.ts";
+import { attempt } from "../../model/wait.ts";
+import { listItems, listNodes, listPodsOn } from "../kubernetes.ts";
+import { ceph } from "./ceph.ts";
+import { cloudNativePg } from "./cloudnative-pg.ts";
+import { longhorn } from "./longhorn.ts";
+import type { ListResources, StorageProblem, StorageSystem } from "./system.ts";
+
+/** The supported storage systems. */
+export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNativePg];
+
+/**
+ * A label that exempts a storage object from the health check. It never exempts the object from the
+ * check that a wipe destroys no last replica.
+ */
+export const ignoreLabel = "phoebe.dev/ignore";
+
+/** The combined health of all installed storage systems. */
+export interface StorageReport {
+  readonly problems: readonly (StorageProblem & { readonly system?: StorageSystem })[];
+  /** When each periodically updated status, such as a Ceph cluster's, was last refreshed. */
+  readonly refreshedAt: Readonly<Record<string, string>>;
+}
+
+/** Returns the supported storage systems whose API groups the cluster serves. */
+export async function findStorageSystems(api: KubernetesClient): Promise<StorageSystem[]> {
+  const { groups } = await api.get<{ groups: { name: string }[] }>("/apis");
+  return storageSystems.filter(({ group }) => groups.some(({ name }) => name === group));
+}
+
+function listerFor(
+  api: KubernetesClient,
+  { group, version }: StorageSystem,
+  selector = "",
+): ListResources {
+  return (plural) =>
+    listItems(
+      api,
+      `/apis/${group}/${version}/${plural}?labelSelector=${encodeURIComponent(selector)}`,
+    );
+}
+
+/**
+ * Reads the health of all installed storage systems.
+ *
+ * @throws {RetryableError} If any system cannot be queried: an error never counts as healthy.
+ */
+export async function readStorage(
+  { clock }: ReadContext,
+  api: KubernetesClient,
+): Promise<StorageReport> {
+  const reports = await Promise.all(
+    (await findStorageSystems(api)).map(async (system) => {
+      const health = await system.readHealth(
+        listerFor(api, system, `!${ignoreLabel}`),
+        clock.now(),
+      );
+      const problems = health.problems.map((problem) => ({
+        ...problem,
+        system,
+        message: `${system.name}: ${problem.message}`,
+      }));
+      return { ...health, problems };
+    }),
+  );
+  return {
+    problems: reports.flatMap(({ problems }) => problems),
+    refreshedAt: Object.assign({}, ...reports.map(({ refreshedAt }) => refreshedAt)),
+  };
+}
+
+/** Lists the storage problems that would delay these nodes' reboots or block their drains. */
+export async function describeStorageProblems(
+  context: ReadContext,
+  api: KubernetesClient,
+  hostnames: readonly string[],
+): Promise<string[]> {
+  const blockersOf = async (hostname: string) => {
+    const blockers = await findDrainBlockers(api, hostname, await listPodsOn(api, hostname));
+    return blockers.map((blocker) => `${hostname} cannot be drained. ${blocker}`);
+  };
+  const describe = async () => {
+    if ((await findStorageSystems(api)).length === 0) return [];
+    const { problems } = await readStorage(context, api);
+    const blockers = await pMap(hostnames, blockersOf, { concurrency: 4 });
+    return [
+      ...problems
+        .filter(({ waitPolicy }) => waitPolicy !== "no-wait")
+        .map(({ message }) => message),
+      ...blockers.flat(),
+    ];
+  };
+  const result = await attempt(describe());
+  return result instanceof RetryableError ? [result.message] : result;
+}
+
+async function collectFromAllSystems(
+  api: KubernetesClient,
+  ask: (system: StorageSystem, list: ListResources) => Promise<string[]> | undefined,
+) {
+  const answers = (await findStorageSystems(api)).map(async (system) => {
+    const messages = (await ask(system, listerFor(api, system))) ?? [];
+    return messages.map((message) => `${system.name}: ${message}`);
+  });
+  return (await Promise.all(answers)).flat();
+}
+
+/** Lists the reasons why storage would block a node's drain indefinitely. */
+export const findDrainBlockers = (api: KubernetesClient, hostname: string, pods: readonly Pod[]) =>
+  collectFromAllSystems(api, (system, list) => system.findDrainBlockers?.(list, hostname, pods));
+
+/** Describes the data that wiping a node could destroy. Empty if there is none. */
+export function findLastReplicas(api: KubernetesClient, hostname: string): Promise<string[]> {
+  const listPods = (selector: string) =>
+    listItems<Pod>(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);
+  const nodes = () => listNodes(api);
+  return collectFromAllSystems(api, (system, list) =>
+    system.findLastReplicas(list, hostname, listPods, nodes),
+  );
+}

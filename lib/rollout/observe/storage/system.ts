@@ -1,0 +1,72 @@
+/** The interface to storage systems that replicate data across nodes. */
+import type { KubernetesNode, Pod } from "../../../clients/kubernetes/types.ts";
+
+/** A custom resource of a storage system. */
+export interface StorageObject {
+  readonly metadata: {
+    readonly name: string;
+    readonly namespace: string;
+    readonly annotations?: Record<string, string>;
+  };
+}
+
+/** Lists the system's objects of one resource, such as `volumes`. */
+export type ListResources = <T>(plural: string) => Promise<(T & StorageObject)[]>;
+
+/** A reason why storage is unhealthy. */
+export interface StorageProblem {
+  readonly message: string;
+  /**
+   * How long to wait for the problem to clear. `until-stalled` gives up before the timeout if the
+   * message stays the same. `no-wait` is for permanent problems, which are only reported.
+   */
+  readonly waitPolicy: "until-timeout" | "until-stalled" | "no-wait";
+  /** The object that the user can label to have it ignored. */
+  readonly object?: StorageObject;
+}
+
+/** The health of one storage system. */
+interface StorageHealth {
+  readonly problems: readonly StorageProblem[];
+  /** For statuses that are polled: when each was last refreshed, by object name. */
+  readonly refreshedAt?: Readonly<Record<string, string>>;
+}
+
+/** The checks for one storage system. Register new ones in `storageSystems` in health.ts. */
+export interface StorageSystem {
+  readonly name: string;
+  readonly group: string;
+  readonly version: string;
+  /** The plural resource name, such as `volumes`, of the objects that its problems refer to. */
+  readonly plural: string;
+  /**
+   * A substring of the selectors of this system's own PodDisruptionBudgets. They are not reported
+   * as blocking a drain, because the system relaxes them once the node is cordoned.
+   */
+  readonly pdbSelectorSubstring: string;
+  /** @param now - Seconds since the Unix epoch. */
+  readHealth(list: ListResources, now: number): Promise<StorageHealth>;
+  /** What would block a drain forever, and how to permit it. */
+  findDrainBlockers?(
+    list: ListResources,
+    hostname: string,
+    pods: readonly Pod[],
+  ): Promise<string[]>;
+  /** The data that wiping the node would destroy, and how to save it. */
+  findLastReplicas(
+    list: ListResources,
+    hostname: string,
+    listPods: (selector: string) => Promise<Pod[]>,
+    listNodes: () => Promise<KubernetesNode[]>,
+  ): Promise<string[]>;
+}
+
+/** Returns `<namespace>/<name>`. */
+export const qualifiedName = ({ metadata }: StorageObject) =>
+  `${metadata.namespace}/${metadata.name}`;
+
+/** Joins up to five items. A longer list becomes its first four "and N more". */
+export const abbreviate = (items: readonly string[], separator = ", ") =>
+  items.length > 5
+    ? `${items.slice(0, 4).join(separator)} and ${items.length - 4} more`
+    : items.join(separator);

@@ -1,0 +1,88 @@
+/** Finds declared machine configs that contradict the stack's versions, or each other. */
+import { findClusterMismatches } from "../../machine-config/immutable.ts";
+import {
+  imageIn,
+  staticPodComponents,
+  versionIn,
+} from "../../machine-config/kubernetes-versions.ts";
+import { minorOf } from "../../util/versions.ts";
+import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
+import { mayHaveJoined, type Observed } from "../observe/observe.ts";
+
+/** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
+export const maxKubeletSkew = 3;
+
+/** Returns the reasons to refuse a node's config that involve the rest of the stack. */
+export function findInconsistencies(
+  node: NodeSpec,
+  declared: Declared,
+  observed: Observed,
+): string[] {
+  const observedNode = observed.nodes.get(node.hostname);
+  if (observedNode?.state !== "configured" && observedNode?.state !== "maintenance") return [];
+  const active =
+    observedNode.state === "configured" && mayHaveJoined(observedNode)
+      ? observedNode.active
+      : undefined;
+  if (active === node.machineConfig) return [];
+
+  return [
+    ...findKubeletPin(node, active, declared.kubernetesVersion),
+    ...(active ? findUnversionedImages(node, active) : findJoinRefusals(node, declared, observed)),
+  ];
+}
+
+/**
+ * A patch may keep a kubelet at the version that it runs, as after an import. It may not change the
+ * version, because that would bypass the checks of a Kubernetes upgrade.
+ */
+function findKubeletPin(
+  { machineConfig }: NodeSpec,
+  active: string | undefined,
+  kubernetesVersion: string,
+): string[] {
+  const pinned = versionIn(machineConfig, "kubelet");
+  if (!pinned || pinned === kubernetesVersion) return [];
+
+  const skew = minorOf(kubernetesVersion) - minorOf(pinned);
+  const isAllowed = active
+    ? pinned === versionIn(active, "kubelet")
+    : skew >= 0 && skew <= maxKubeletSkew;
+  if (isAllowed) return [];
+  return [
+    `a patch pins the kubelet to ${pinned}, but kubernetesVersion is ${kubernetesVersion}. ` +
+      "Use <kubernetesVersion> as the image's tag",
+  ];
+}
+
+/** Refuses new images whose tags have no version, because no version check could apply to them. */
+function findUnversionedImages({ machineConfig }: NodeSpec, active: string): string[] {
+  return [...staticPodComponents, "kubelet" as const].flatMap((component) => {
+    const image = imageIn(machineConfig, component);
+    if (!image || image === imageIn(active, component) || versionIn(machineConfig, component))
+      return [];
+    return [`the new image of ${component} has no version. Use <kubernetesVersion> as its tag`];
+  });
+}
+
+/**
+ * Refuses a joining control plane node whose cluster-wide settings, such as the service account
+ * key, differ from the members'. Once it had joined, correcting them would be refused too.
+ */
+function findJoinRefusals(node: NodeSpec, declared: Declared, observed: Observed): string[] {
+  if (!isControlPlane(node)) return [];
+  const controlPlane = declared.nodes.filter(isControlPlane);
+  const members = controlPlane.filter(({ hostname }) =>
+    mayHaveJoined(observed.nodes.get(hostname)),
+  );
+
+  // The members of an imported cluster may disagree with each other. Matching one is enough.
+  const comparisons = (members.length > 0 ? members : controlPlane.slice(0, 1)).map((other) =>
+    findClusterMismatches(other.machineConfig, node.machineConfig).map(
+      (path) =>
+        `its ${path} differs from that of ${other.hostname}, and must be the same on all control ` +
+        "plane nodes. Set it in a patch that applies to all of them",
+    ),
+  );
+  return comparisons.some(({ length }) => length === 0) ? [] : (comparisons[0] ?? []);
+}

@@ -1,0 +1,224 @@
+/**
+ * Turns a plan into text. This module must not import npm packages, because the CI job that
+ * comments on pull requests runs without installing them.
+ */
+import {
+  type Action,
+  type Finding,
+  type Operation,
+  type Plan,
+  reboots,
+  type ShownChange,
+} from "../model/plan.ts";
+
+const maxValueLength = 160;
+
+/** Formats a plan as lines, omitting its refusals (the errors that prevent a run). */
+export function formatPlan(plan: Plan): string[] {
+  const steps = formatSteps(plan);
+  const source =
+    plan.comparedWith === "cluster"
+      ? "the cluster"
+      : "the last recorded run, because no node is reachable";
+  if (steps.length === 0 && plan.comparedWith === "record") steps.push("No changes.");
+
+  return [
+    ...(steps.length > 0 ? [`Plan for the nodes, compared with ${source}:`, ...steps] : []),
+    ...formatNotices(plan),
+  ];
+}
+
+/**
+ * Formats what needs the user's attention: storage problems, warnings, blocked nodes (skipped until
+ * the user makes a decision), and the upgrades that are held back because of them.
+ */
+export function formatNotices(plan: Plan): string[] {
+  return [
+    ...plan.storageProblems.map((problem) => `Reboots wait for healthy storage. ${problem}`),
+    ...plan.warnings.map((warning) => `Warning: ${formatFinding(warning)}`),
+    ...plan.blocked.map((block) => `Blocked: ${formatFinding(block)}`),
+    ...(plan.held.talos || plan.held.kubernetes ? ["Version upgrades are held until then."] : []),
+    ...(plan.blocked.length > 0
+      ? ["pulumi up makes the other changes that it can, and then fails."]
+      : []),
+  ];
+}
+
+/** Formats refusals as a multi-line error message. */
+export function formatRefusals(refusals: readonly Finding[]): string {
+  return [
+    "Refused. No node was changed:",
+    ...refusals.map((refusal) => `- ${formatFinding(refusal)}`),
+  ].join("\n");
+}
+
+/** Formats a finding as a sentence, prefixed with its hostnames. */
+export function formatFinding({ hostnames, message }: Finding): string {
+  const subject = hostnames.length > 0 ? `${hostnames.join(", ")}: ` : "";
+  // A message may end with a question, or with a patch to copy.
+  return `${subject}${message}${/[.?}]$/.test(message) ? "" : "."}`;
+}
+
+function formatSteps(plan: Plan): string[] {
+  const { actions, kubernetesUpgrade } = plan;
+  const names = [...[...actions, ...plan.paused].map(({ hostname }) => hostname), ...plan.adopted];
+  const width = Math.max(0, ...names.map(({ length }) => length));
+  const row = (subject: string, text: string) => `${subject.padEnd(width)}   ${text}`;
+  const shown = actions.filter((action) => !onlyFollowsUpgrade(action, actions));
+
+  return [
+    ...(kubernetesUpgrade || actions.some(({ type }) => type === "upgrade")
+      ? ["etcd snapshot"]
+      : []),
+    ...formatActions(
+      shown.filter(({ phase }) => phase !== "config"),
+      plan,
+      row,
+    ),
+    ...(kubernetesUpgrade ? formatKubernetesUpgrade(kubernetesUpgrade) : []),
+    ...formatActions(
+      shown.filter(({ phase }) => phase === "config"),
+      plan,
+      row,
+    ),
+    ...plan.paused.map(({ hostname, missing, notes = [] }) =>
+      row(
+        hostname,
+        [
+          "paused",
+          ...missing.map((operation) => `pending: ${describeOperation(operation)}`),
+          ...notes,
+        ].join("; "),
+      ),
+    ),
+    ...plan.adopted.map((hostname) => row(hostname, "already running: adopted without a change")),
+    ...plan.unmanaged.map((name) => row(name, "no longer managed; it keeps running")),
+  ];
+}
+
+/** Whether an action only updates the config's installer image after an upgrade. */
+export function onlyFollowsUpgrade(action: Action, all: readonly Action[]): boolean {
+  return (
+    action.type === "configure" &&
+    action.changes.every(({ effect }) => effect === "version") &&
+    all.some(({ type }) => type === "upgrade")
+  );
+}
+
+/** Whether a change only updates an image for an upgrade that the plan already lists. */
+function isImpliedByUpgrade({ path, before, after, effect }: ShownChange, plan: Plan): boolean {
+  if (effect === "version") return plan.actions.some(({ type }) => type === "upgrade");
+  const upgrade = plan.kubernetesUpgrade;
+  if (!upgrade || !/(apiServer|controllerManager|scheduler|proxy)(Config)?\.image$/i.test(path))
+    return false;
+  return before?.replace(upgrade.from, upgrade.to) === after;
+}
+
+function formatActions(
+  actions: readonly Action[],
+  plan: Plan,
+  row: (subject: string, text: string) => string,
+): string[] {
+  const firstWithChanges = new Map<string, string>();
+  return actions.flatMap((action) => {
+    const summary = describeOperation(action) + quorumNote(action, plan);
+    if (action.type !== "configure") return [row(action.hostname, summary)];
+
+    const changes = action.changes
+      .filter((change) => !isImpliedByUpgrade(change, plan))
+      .map((change) => `  ${formatChange(change)}`);
+    const first = firstWithChanges.get(changes.join());
+    if (first) return [row(action.hostname, `${summary}; same as ${first}`)];
+    firstWithChanges.set(changes.join(), action.hostname);
+    return [row(action.hostname, summary), ...changes];
+  });
+}
+
+const configModes = {
+  live: "applied live",
+  restart: "applied live, may restart services",
+  reboot: "reboots",
+};
+
+/** One line, such as `Talos 1.14.0 → 1.14.1: reboots`. */
+export function describeOperation(operation: Operation): string {
+  switch (operation.type) {
+    case "install": {
+      const { maintenanceAddress } = operation;
+      const location = maintenanceAddress ? ` on the machine at ${maintenanceAddress}` : "";
+      const verb = operation.reinstall ? "reinstalls" : "new: installs";
+      return `${verb} Talos${location}, erasing ${operation.disk}`;
+    }
+    case "finish-install": {
+      const cause = operation.error ? ` (it cannot install Talos: ${operation.error})` : "";
+      return `retries installing Talos, erasing ${operation.disk}${cause}`;
+    }
+    case "upgrade": {
+      const { from, to, newSchematic } = operation;
+      const parts = [
+        from !== to && `Talos ${from.slice(1)} → ${to.slice(1)}`,
+        newSchematic && "new schematic",
+      ];
+      return `${parts.filter(Boolean).join(", ")}: reboots`;
+    }
+    case "configure": {
+      const note = operation.tryFirst ? ", in try mode first" : "";
+      return `config: ${configModes[operation.mode]}${note}`;
+    }
+    case "persist":
+      return "its next boot would use an undeclared config: replaced";
+    case "label":
+      return "labels and taints: set through the Kubernetes API";
+    case "verify":
+      // An earlier run changed the node, and ended before its health checks passed.
+      return "left unverified by an earlier run: verified";
+  }
+}
+
+/** Notes on when a change takes effect. `version` is an installer image that follows an upgrade. */
+const effectNotes = {
+  now: "",
+  version: "",
+  "next-install": " (no effect until Talos is reinstalled)",
+  "next-kubernetes-upgrade":
+    " (adds objects now, updates them at the next Kubernetes upgrade, deletes none)",
+};
+
+/** Formats a config change. For example `machine.sysctls.vm.swappiness: "60" → "10"`. */
+export function formatChange({ path, before, after, effect }: ShownChange): string {
+  const [from, to] = [abbreviateValue(before), abbreviateValue(after)];
+  return `${path}: ${excerpt(from, to)} → ${excerpt(to, from)}${effectNotes[effect]}`;
+}
+
+const abbreviateValue = (value = "(unset)") =>
+  value.replace(/([0-9a-f]{8})[0-9a-f]{56}/g, "$1…").replaceAll('"(redacted)"', "(redacted)");
+
+/** Cuts a long value down to the part where it first differs from the other. */
+function excerpt(text: string, other: string): string {
+  if (text.length <= maxValueLength) return text;
+  const difference = text.split("").findIndex((character, index) => character !== other[index]);
+  const start = Math.max(0, difference - maxValueLength / 4);
+  const end = start + maxValueLength;
+  return `${start > 0 ? "…" : ""}${text.slice(start, end)}${end < text.length ? "…" : ""}`;
+}
+
+function formatKubernetesUpgrade({
+  from,
+  to,
+  manifests,
+}: NonNullable<Plan["kubernetesUpgrade"]>): string[] {
+  return [
+    `Kubernetes ${from.slice(1)} → ${to.slice(1)}: API servers one by one`,
+    ...(manifests.length > 0
+      ? [`  re-applies manifests over others' changes: ${manifests.join(", ")}`]
+      : []),
+  ];
+}
+
+function quorumNote(action: Action, { etcdMembers }: Plan): string {
+  if (!reboots(action) || !etcdMembers.includes(action.hostname)) return "";
+  const { length } = etcdMembers;
+  return length <= 2
+    ? " (the Kubernetes API is down meanwhile)"
+    : ` (etcd keeps ${length - 1} of ${length})`;
+}

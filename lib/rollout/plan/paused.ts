@@ -1,0 +1,33 @@
+/** Shows in the plan which changes a node misses because it is declared with `paused: true`. */
+
+import { versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { isOlder } from "../../util/versions.ts";
+import type { NodeSpec } from "../model/declared.ts";
+import type { Operation, Plan } from "../model/plan.ts";
+import { nodeObjectOf, type Observed } from "../observe/observe.ts";
+import type { NodePlan } from "./node.ts";
+import { runningTalosVersion } from "./talos-skew.ts";
+
+/** Lists a paused node's pending operations, and what would prevent them once it is unpaused. */
+export function describePaused(
+  { node, tasks, refusals, blocked }: NodePlan & { readonly node: NodeSpec },
+  observed: Observed,
+): Plan["paused"][number] {
+  const { hostname, talosVersion: to } = node;
+  if (observed.nodes.get(hostname)?.state !== "unreachable") {
+    // `missing` lists the operations that would run if the node were not paused.
+    const missing = tasks.map(({ operation }) => operation);
+    return { hostname, missing, notes: [...refusals, ...blocked] };
+  }
+
+  const from = runningTalosVersion(node, observed);
+  const missing: Operation[] =
+    from && isOlder(from, to) ? [{ type: "upgrade", from, to, newSchematic: false }] : [];
+  const kubelet = nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
+  const declared = versionIn(node.machineConfig, "kubelet");
+  const notes =
+    kubelet && declared && isOlder(kubelet, declared)
+      ? [`pending: kubelet ${kubelet.slice(1)} → ${declared.slice(1)}`]
+      : [];
+  return { hostname, missing, notes: [...notes, "unreachable, so its config is unknown"] };
+}

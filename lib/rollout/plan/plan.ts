@@ -1,0 +1,443 @@
+/** Decides what a run does. Pure: the same declaration and observation give the same plan. */
+
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { bootstrapManifests } from "../../machine-config/bootstrap-manifests.ts";
+import { controlPlaneVersionsIn, versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { usesKubeDocuments } from "../../machine-config/parse.ts";
+import { docLink } from "../../util/paths.ts";
+import { findKubernetesUpgradeProblem, isOlder, minorOf } from "../../util/versions.ts";
+import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
+import { type Action, aboutCluster, type Finding, type Plan, reboots } from "../model/plan.ts";
+import { runbook } from "../model/wait.ts";
+import {
+  configHashesOf,
+  hasOurCordon,
+  isUnverified,
+  unverifiedOsSettingsOf,
+} from "../observe/node-record.ts";
+import {
+  type ConfiguredNode,
+  mayHaveJoined,
+  nodeObjectOf,
+  type Observed,
+  runsOtherImage,
+} from "../observe/observe.ts";
+import { findInconsistencies, maxKubeletSkew } from "./consistency.ts";
+import { type NodePlan, planNode } from "./node.ts";
+import { findNewerVersions, type PlanInputs } from "./node-checks.ts";
+import { describePaused } from "./paused.ts";
+import { checkKubePrism, checkVirtualIps } from "./removals.ts";
+import { findTalosSkewRefusals } from "./talos-skew.ts";
+
+/** The inputs of a plan besides the declared and the observed state. */
+export interface PlanOptions {
+  /**
+   * The hostnames of nodes on which manual changes to volumes, keys or reboot-only settings may be
+   * overwritten.
+   */
+  readonly overwriteDrift?: readonly string[];
+  /** The keys of the secrets bundle that may differ from the running ones. */
+  readonly rotateSecrets?: readonly string[];
+  /** Each node's generation (its reinstall counter) in Pulumi's state, by hostname. */
+  readonly generations?: ReadonlyMap<string, number>;
+  /** Whether a snapshot or Pulumi's state shows that the cluster was once bootstrapped. */
+  readonly existedBefore?: boolean;
+}
+
+interface RunningNode {
+  readonly node: NodeSpec;
+  readonly observedNode: ConfiguredNode;
+}
+
+type PlannedNode = NodePlan & { readonly node: NodeSpec };
+
+/**
+ * Compares the declared state with the observed one. Problems are returned, not thrown: `refusals`
+ * stop the whole run, whereas `blocked` nodes are skipped until the user makes a decision.
+ */
+export function plan(declared: Declared, observed: Observed, options: PlanOptions = {}): Plan {
+  const running = runningNodes(declared, observed);
+  const members = running.filter(({ node }) => isControlPlane(node));
+  const outdatedKubernetes = findOutdatedKubernetes(
+    declared.nodes,
+    observed,
+    declared.kubernetesVersion,
+  );
+  const { held, reasons } = findHolds(declared, running, outdatedKubernetes);
+
+  const inputs = {
+    findPatch: declared.findPatch,
+    observed,
+    outdatedKubernetes,
+    held,
+    overwriteDrift: options.overwriteDrift ?? [],
+    rotateSecrets: options.rotateSecrets,
+  };
+  const all = planEachNode(declared, inputs, options);
+  const unpaused = all.filter(({ node }) => !node.paused);
+  const actions = orderActions(unpaused, observed);
+  const checks = checkCluster(declared, observed, running, actions);
+  if (options.existedBefore && hasLostEtcd(declared, observed)) checks.warnings.push(lostCluster);
+
+  return {
+    comparedWith: "cluster",
+    isNewCluster: [...observed.nodes.values()].every(({ state }) => state === "maintenance"),
+    etcdMembers: [
+      ...members.map(({ node }) => node),
+      ...unreachableMembers(declared, observed),
+    ].map(({ hostname }) => hostname),
+    actions,
+    kubernetesUpgrade: held.kubernetes
+      ? undefined
+      : planKubernetesUpgrade(declared, members, outdatedKubernetes),
+    needsBootstrap:
+      observed.api.state !== "ready" &&
+      members.every(({ observedNode }) => !observedNode.details?.joined),
+    needsReadinessCheck: unpaused.some((planned) => awaitsFirstCheck(planned, observed)),
+    held,
+    paused: all
+      .filter(({ node }) => node.paused)
+      .map((planned) => describePaused(planned, observed)),
+    adopted: [],
+    unmanaged: [],
+    storageProblems: [],
+    refusals: [...checks.refusals.map(aboutCluster), ...groupFindings(unpaused, "refusals")],
+    blocked: [...reasons, ...groupFindings(unpaused, "blocked")],
+    warnings: [...checks.warnings.map(aboutCluster), ...groupFindings(unpaused, "warnings")],
+  };
+}
+
+function planEachNode(declared: Declared, inputs: PlanInputs, options: PlanOptions): PlannedNode[] {
+  return declared.nodes.map((node) => {
+    const recordedGeneration = options.generations?.get(node.hostname);
+    const planned = planNode(node, { ...inputs, recordedGeneration });
+    const refusals = [...planned.refusals, ...findInconsistencies(node, declared, inputs.observed)];
+    return { node, ...planned, refusals };
+  });
+}
+
+/**
+ * The message for a cluster that has lost its etcd data. It is only a warning, so that the run
+ * still configures the nodes: a snapshot can only be restored on configured nodes.
+ */
+const lostCluster =
+  "this cluster existed before, and no control plane node has its data. It is not bootstrapped " +
+  `again, so pulumi up will fail. See ${runbook.lostCluster}`;
+
+function hasLostEtcd({ cluster }: Declared, { nodes }: Observed): boolean {
+  return cluster.controlPlane.every(({ hostname }) => {
+    const observedNode = nodes.get(hostname);
+    return observedNode?.state === "configured"
+      ? !mayHaveJoined(observedNode)
+      : observedNode?.state === "maintenance";
+  });
+}
+
+function runningNodes(declared: Declared, observed: Observed): RunningNode[] {
+  return declared.nodes.flatMap((node) => {
+    const observedNode = observed.nodes.get(node.hostname);
+    return observedNode?.state === "configured" && mayHaveJoined(observedNode)
+      ? [{ node, observedNode }]
+      : [];
+  });
+}
+
+/** The control plane nodes that do not answer, but have a Node object. */
+function unreachableMembers({ nodes }: Declared, observed: Observed): NodeSpec[] {
+  return nodes.filter(
+    (node) =>
+      isControlPlane(node) &&
+      observed.nodes.get(node.hostname)?.state === "unreachable" &&
+      nodeObjectOf(observed, node),
+  );
+}
+
+/** The Kubernetes versions of the observed control plane, oldest first. */
+export function runningKubernetesVersions(nodes: readonly NodeRef[], observed: Observed): string[] {
+  const configs = nodes.filter(isControlPlane).flatMap(({ hostname }) => {
+    const observedNode = observed.nodes.get(hostname);
+    return observedNode?.state === "configured" && mayHaveJoined(observedNode)
+      ? [observedNode.active]
+      : [];
+  });
+  return controlPlaneVersionsIn(configs);
+}
+
+/** The control plane's oldest version, unless all of it runs the declared one. */
+export function findOutdatedKubernetes(
+  nodes: readonly NodeRef[],
+  observed: Observed,
+  declared: string,
+) {
+  const versions = runningKubernetesVersions(nodes, observed);
+  return versions.some((version) => version !== declared) ? versions[0] : undefined;
+}
+
+/**
+ * Decides which version upgrades are held (suspended for the whole cluster). A node that is newer
+ * than declared holds Talos and Kubernetes upgrades. A paused control plane node holds the
+ * Kubernetes upgrade.
+ */
+function findHolds(
+  declared: Declared,
+  running: readonly RunningNode[],
+  outdatedKubernetes: string | undefined,
+) {
+  const hasNewerNode = running.some(
+    ({ node, observedNode }) => !node.paused && findNewerVersions(node, observedNode).length > 0,
+  );
+  const paused = outdatedKubernetes
+    ? declared.nodes.filter((node) => node.paused && isControlPlane(node))
+    : [];
+  const message =
+    "a paused control plane node holds the Kubernetes upgrade back. Remove paused: true";
+  return {
+    held: {
+      talos:
+        hasNewerNode &&
+        running.some(({ node, observedNode }) => runsOtherImage(node, observedNode)),
+      kubernetes: outdatedKubernetes !== undefined && (hasNewerNode || paused.length > 0),
+    },
+    reasons:
+      paused.length > 0 ? [{ hostnames: paused.map(({ hostname }) => hostname), message }] : [],
+  };
+}
+
+function planKubernetesUpgrade(
+  declared: Declared,
+  members: readonly RunningNode[],
+  from: string | undefined,
+) {
+  if (!from) return undefined;
+  // The upgrade precedes the config changes, so it applies the manifests of the running configs.
+  const manifests = new Set(
+    members.flatMap(({ observedNode }) => bootstrapManifests(observedNode.active)),
+  );
+  return { from, to: declared.kubernetesVersion, manifests: [...manifests] };
+}
+
+function orderActions(planned: readonly PlannedNode[], observed: Observed): Action[] {
+  const ranked = planned.flatMap(({ node, tasks }) =>
+    tasks.map(({ operation, phase }) => {
+      const action: Action = { ...operation, hostname: node.hostname, phase };
+      return {
+        action,
+        rank: actionOrder.indexOf(categoryOf(action, node, observed)),
+        roleRank: isControlPlane(node) ? 0 : 1,
+      };
+    }),
+  );
+  return ranked
+    .sort((a, b) => a.rank - b.rank || a.roleRank - b.roleRank)
+    .map(({ action }) => action);
+}
+
+/** The order of a run's actions. Each repair precedes those that depend on its success. */
+const actionOrder = [
+  // Verifying a healthy node needs nothing else, and removes its cordon.
+  "verify healthy",
+  // Reinstalls and the other repairs need a healthy etcd. Cordoned nodes keep storage degraded.
+  "repair etcd and cordoned",
+  "repair etcd",
+  "reinstall",
+  // An unhealthy node halts changes to healthy ones if its last change has not passed the health
+  // checks, or if it is a control plane node without a working kubelet. See halt.ts.
+  "repair unhealthy and cordoned",
+  "repair halting",
+  "repair cordoned",
+  "repair unhealthy",
+  "verify unhealthy",
+  "other repair",
+  // The Talos upgrades of the control plane.
+  "talos",
+  // Config changes, new nodes, and the Talos upgrades of the workers.
+  "config",
+] as const;
+type ActionCategory = (typeof actionOrder)[number];
+
+function categoryOf({ phase, type }: Action, node: NodeRef, observed: Observed): ActionCategory {
+  if (phase !== "repair") return phase;
+  if (type === "install" || type === "finish-install") return "reinstall";
+  const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
+  if (type === "verify") return details?.problems.length ? "verify unhealthy" : "verify healthy";
+  return repairCategoryOf(details, nodeObjectOf(observed, node));
+}
+
+function repairCategoryOf(
+  details: ConfiguredNode["details"],
+  kubeNode: KubernetesNode | undefined,
+): ActionCategory {
+  if (details?.isEtcdDown)
+    return hasOurCordon(kubeNode) ? "repair etcd and cordoned" : "repair etcd";
+
+  // Unverified changes to volumes, kernel modules or sysctls may have failed, so they count too.
+  const isUnhealthy = details?.problems.length || unverifiedOsSettingsOf(kubeNode).length;
+  if (hasOurCordon(kubeNode))
+    return isUnhealthy ? "repair unhealthy and cordoned" : "repair cordoned";
+  if (!isUnhealthy) return "other repair";
+  return isUnverified(kubeNode) || details?.isKubeletDown ? "repair halting" : "repair unhealthy";
+}
+
+/**
+ * Whether a node still needs its first readiness check. That check annotates the Node with a config
+ * hash, so a Node without one has not passed it.
+ */
+function awaitsFirstCheck({ node, tasks }: PlannedNode, observed: Observed): boolean {
+  if (tasks.some(({ operation }) => operation.type === "install")) return true;
+  return configHashesOf(nodeObjectOf(observed, node)).length === 0;
+}
+
+function checkCluster(
+  declared: Declared,
+  observed: Observed,
+  running: readonly RunningNode[],
+  actions: readonly Action[],
+) {
+  const declaredConfigs = declared.nodes
+    .filter(isControlPlane)
+    .map(({ machineConfig }) => machineConfig);
+  // Workers hold no virtual IP, but a paused one may still use it as its endpoint.
+  const { refusals, warnings } = checkVirtualIps(
+    running.map(({ observedNode }) => observedNode.active),
+    declaredConfigs,
+  );
+  const kubePrism = checkKubePrism(
+    running
+      .filter(({ node }) => !node.paused)
+      .map(({ node, observedNode }) => ({
+        active: observedNode.active,
+        declared: node.machineConfig,
+      })),
+    declared.localApiClients,
+  );
+
+  refusals.push(
+    ...kubePrism.refusals,
+    ...findTalosDowngrade(running),
+    ...findTalosSkewRefusals(declared.nodes, observed),
+    ...findKubernetesRefusals(declared, observed),
+  );
+  for (const version of controlPlaneVersionsIn(declaredConfigs)) {
+    if (version === declared.kubernetesVersion) continue;
+    refusals.push(
+      `a patch pins a control plane image to ${version}, but kubernetesVersion is ` +
+        `${declared.kubernetesVersion}. Make them agree`,
+    );
+  }
+
+  warnings.push(
+    ...kubePrism.warnings,
+    ...findClusterWarnings(declared, observed, running, actions),
+  );
+  return { refusals, warnings };
+}
+
+function findClusterWarnings(
+  declared: Declared,
+  observed: Observed,
+  running: readonly RunningNode[],
+  actions: readonly Action[],
+): string[] {
+  const members = running.filter(({ node }) => isControlPlane(node));
+  const edited = running.filter(
+    ({ node, observedNode }) => observedNode.active !== node.machineConfig,
+  );
+  const warnings: string[] = [];
+
+  if (
+    edited.some(
+      ({ node, observedNode }) =>
+        usesKubeDocuments(observedNode.active) !== usesKubeDocuments(node.machineConfig),
+    )
+  ) {
+    warnings.push(
+      "the configs switch between legacy keys and documents. If talosContract has changed, " +
+        "revert it: it names the Talos version that created the cluster",
+    );
+  }
+  const rebootsMember = actions.some(
+    (action) => reboots(action) && members.some(({ node }) => node.hostname === action.hostname),
+  );
+  if (
+    rebootsMember &&
+    declared.nodes.filter(isControlPlane).length === 2 &&
+    members.length === 2 &&
+    !declared.cluster.allowQuorumLoss
+  ) {
+    warnings.push(
+      "with two etcd members, pulumi up stops before the first reboot unless " +
+        "phoebe:allowQuorumLoss is true",
+    );
+  }
+  for (const { hostname } of rebootsMember ? unreachableMembers(declared, observed) : []) {
+    warnings.push(
+      `no control plane node reboots while the etcd member of ${hostname} is down, even if it is ` +
+        `paused. Bring it back, or remove it. See ${runbook.etcd}`,
+    );
+  }
+  if (members.length > 0 && observed.api.state === "unknown") {
+    warnings.push(
+      `the Kubernetes API is unreachable (${observed.api.reason}). No node is disrupted without it`,
+    );
+  }
+  return warnings;
+}
+
+/**
+ * Refuses a downgrade of all nodes. If only some nodes are newer, they are blocked, and the others
+ * can still be repaired.
+ */
+function findTalosDowngrade(running: readonly RunningNode[]): string[] {
+  const [first] = running;
+  if (
+    !first ||
+    !running.every(({ node, observedNode }) =>
+      isOlder(node.talosVersion, observedNode.talosVersion),
+    )
+  )
+    return [];
+  const version = first.observedNode.talosVersion;
+  return [
+    `Talos ${first.node.talosVersion} is older than ${version}, which runs. Set ` +
+      `phoebe:talosVersion, and any talosVersion in a node's entry, to ${version}, or see ` +
+      docLink("guides/upgrade.md#downgrade-talos"),
+  ];
+}
+
+function findKubernetesRefusals(
+  { nodes, kubernetesVersion }: Declared,
+  observed: Observed,
+): string[] {
+  const [oldest] = runningKubernetesVersions(nodes, observed);
+  if (!oldest || oldest === kubernetesVersion) return [];
+  const pathProblem = findKubernetesUpgradeProblem(oldest, kubernetesVersion);
+  if (pathProblem) return [pathProblem];
+
+  // Paused and unreachable nodes count, too.
+  return nodes.flatMap((node) => {
+    const observedNode = observed.nodes.get(node.hostname);
+    const kubelet =
+      observedNode?.state === "configured"
+        ? versionIn(observedNode.active, "kubelet")
+        : nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
+    if (!kubelet || minorOf(kubernetesVersion) - minorOf(kubelet) <= maxKubeletSkew) return [];
+    return [
+      `the kubelet of ${node.hostname} runs ${kubelet}, more than ${maxKubeletSkew} minor ` +
+        `versions behind ${kubernetesVersion}. Upgrade that node first`,
+    ];
+  });
+}
+
+/** Names each finding once, with all the nodes that it applies to. */
+function groupFindings(
+  planned: readonly PlannedNode[],
+  kind: "refusals" | "blocked" | "warnings",
+): Finding[] {
+  const findings = planned.flatMap((entry) =>
+    entry[kind].map((message) => ({ message, hostname: entry.node.hostname })),
+  );
+  return [...Map.groupBy(findings, ({ message }) => message)].map(([message, group]) => ({
+    hostnames: group.map(({ hostname }) => hostname),
+    message,
+  }));
+}

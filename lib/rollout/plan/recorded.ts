@@ -1,0 +1,168 @@
+/**
+ * Completes a preview's plan with the "record": the inputs and results that Pulumi's state holds
+ * for each step (`Command` resource). This is a second pass, because the program can only read the
+ * record through resource hooks.
+ */
+
+import type { Declared, NodeSpec } from "../model/declared.ts";
+import type { Finding, Plan } from "../model/plan.ts";
+import type { StepInput, StepRecord } from "../model/step.ts";
+import {
+  type ConfiguredNode,
+  isOffline,
+  type Observed,
+  type ObservedNode,
+} from "../observe/observe.ts";
+import { describeMove } from "./addresses.ts";
+import { type PlanOptions, plan } from "./plan.ts";
+import type { PlannedRun } from "./run.ts";
+import { hideOldValues } from "./show-changes.ts";
+
+/** The input and the result of a step's last successful run. */
+export interface RecordedStep {
+  readonly input: StepInput;
+  readonly record?: StepRecord;
+}
+
+/**
+ * Plans again, with the nodes' generations (reinstall counters) from Pulumi's state. If
+ * no node answered, as in a pull request, the nodes are assumed to run what the last run recorded.
+ */
+export function planWithRecord(
+  declared: Declared,
+  run: PlannedRun,
+  steps: readonly RecordedStep[],
+  options: PlanOptions,
+): Plan {
+  const usesRecord = isOffline(run.observed);
+  const generations = new Map(
+    steps.flatMap(({ input, record }) =>
+      input.kind === "config"
+        ? [
+            [
+              input.node.hostname,
+              record ? (record.generation ?? 0) : input.node.generation,
+            ] as const,
+          ]
+        : [],
+    ),
+  );
+  const observed = usesRecord ? observeRecord(declared, steps, generations) : run.observed;
+  const existedBefore = run.hasSnapshot || steps.some(({ input }) => input.kind === "bootstrap");
+  const result = plan(declared, observed, {
+    ...options,
+    generations,
+    existedBefore,
+  });
+
+  const mentioned = [...result.actions, ...result.paused].map(({ hostname }) => hostname);
+  mentioned.push(...result.blocked.flatMap(({ hostnames }) => hostnames));
+  // A node is adopted if it already runs, is not in Pulumi's state, and needs no change.
+  const isAdopted = (hostname: string) =>
+    observed.nodes.get(hostname)?.state === "configured" &&
+    !generations.has(hostname) &&
+    !mentioned.includes(hostname);
+  return {
+    ...hideOldValues(result, [...generations.keys()]),
+    comparedWith: usesRecord ? "record" : "cluster",
+    warnings: [
+      ...result.warnings,
+      ...(usesRecord
+        ? [...findChangedAddresses(declared, steps), ...findPausedInRecord(declared, steps)]
+        : []),
+    ],
+    storageProblems: run.plan.storageProblems,
+    adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
+    unmanaged: findUnmanaged(declared, steps),
+  };
+}
+
+/** Warns about nodes that were paused, whose steps recorded their input without applying it. */
+function findPausedInRecord(declared: Declared, steps: readonly RecordedStep[]): Plan["warnings"] {
+  const hostnames = steps
+    .flatMap(({ input }) =>
+      input.kind === "config" && input.node.paused ? input.node.hostname : [],
+    )
+    .filter((hostname) => declared.nodes.some((node) => node.hostname === hostname));
+  const message = "it was paused, and only a preview that reaches it shows what it has missed";
+  return hostnames.length > 0 ? [{ hostnames, message }] : [];
+}
+
+/**
+ * Warns about nodes whose declared address has changed since the last run. It does not refuse them,
+ * because without access to the cluster it is unknown whether they have already been moved.
+ */
+function findChangedAddresses(declared: Declared, steps: readonly RecordedStep[]): Finding[] {
+  return steps.flatMap(({ input }) => {
+    if (input.kind !== "config") return [];
+    const { hostname, address, generation } = input.node;
+    const node = declared.nodes.find((other) => other.hostname === hostname);
+    if (!node || node.address === address || node.generation > generation) return [];
+    return [{ hostnames: [hostname], message: describeMove(address, node.address) }];
+  });
+}
+
+/** Builds the cluster state that the recorded inputs imply, for when no node is reachable. */
+function observeRecord(
+  declared: Declared,
+  steps: readonly RecordedStep[],
+  generations: ReadonlyMap<string, number>,
+): Observed {
+  const inputs = steps.map(({ input }) => input);
+  // The `ready` step lists all nodes. A node's `config` step has its whole declaration, and its
+  // `talos` step, if any, has the image that it was last upgraded to.
+  const previousNodes = inputs.find((input) => input.kind === "ready")?.nodes ?? [];
+  const isDeclared = (hostname: string) =>
+    declared.nodes.some((node) => node.hostname === hostname);
+
+  const stateOf = (node: NodeSpec): ObservedNode => {
+    const nodeInputs = inputs.filter(
+      (input) => "node" in input && input.node.hostname === node.hostname,
+    );
+    const last = nodeInputs.find((input) => input.kind === "config")?.node;
+    if (last && node.generation <= (generations.get(node.hostname) as number)) {
+      return asConfigured({ ...last, ...nodeInputs.find((input) => input.kind === "talos")?.node });
+    }
+    const renamed = previousNodes.find(
+      ({ address, hostname }) => address === node.address && !isDeclared(hostname),
+    );
+    return renamed
+      ? asConfigured({ ...node, hostname: renamed.hostname })
+      : { state: "maintenance" };
+  };
+  return {
+    nodes: new Map(declared.nodes.map((node) => [node.hostname, stateOf(node)])),
+    api: { state: "ready", address: "", nodes: [] },
+  };
+}
+
+function asConfigured({
+  hostname,
+  talosVersion,
+  schematicId,
+  installerImage,
+  machineConfig,
+}: NodeSpec): ConfiguredNode {
+  const secureBoot = installerImage.includes("-secureboot/");
+  return {
+    state: "configured",
+    talosVersion,
+    schematicId,
+    active: machineConfig,
+    persisted: machineConfig,
+    details: { hostname, bootId: "", joined: true, problems: [], secureBoot },
+  };
+}
+
+/**
+ * Names the nodes and apps that are no longer declared. The `ready` step's input lists them all.
+ */
+function findUnmanaged(declared: Declared, steps: readonly RecordedStep[]): string[] {
+  const last = steps.map(({ input }) => input).find((input) => input.kind === "ready");
+  const namesIn = ({ nodes, apps }: NonNullable<typeof last> | Declared) => [
+    ...nodes.map(({ hostname }) => hostname),
+    ...apps,
+  ];
+  const current = new Set(namesIn(declared));
+  return last ? namesIn(last).filter((name) => !current.has(name)) : [];
+}

@@ -1,0 +1,280 @@
+/** Finds edits that take away an address, a port, a subnet or a volume that the cluster relies on. */
+
+import { isDeepStrictEqual } from "node:util";
+import { staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts";
+import { documentsIn, endpointIn, settingAt } from "../../machine-config/parse.ts";
+import { hostOf, subnetContains } from "../../util/address.ts";
+import { docLink } from "../../util/paths.ts";
+import { valueAt } from "../../util/yaml.ts";
+import type { Declared, NodeSpec } from "../model/declared.ts";
+import { moveGuide } from "./addresses.ts";
+
+const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
+
+const namesOf = (config: string, kind: RegExp) =>
+  [...documentsIn(config).values()].flatMap((document) =>
+    kind.test(String(valueAt(document, "kind"))) ? [String(valueAt(document, "name"))] : [],
+  );
+
+function volumesIn(config: string): string[] {
+  const mountpoints = listOf(settingAt(documentsIn(config), ["machine.disks"]))
+    .flatMap((disk) => listOf(valueAt(disk, "partitions")))
+    .map((partition) => String(valueAt(partition, "mountpoint")));
+  return [...mountpoints, ...namesOf(config, /^(User|Raw|Existing|External)VolumeConfig$/)];
+}
+
+/** The encryption keys of each volume, from legacy v1alpha1 keys and from documents. */
+function volumeKeysIn(config: string): Map<string, unknown[]> {
+  const documents = documentsIn(config);
+  const legacy = ["state", "ephemeral"].map(
+    (name) =>
+      [
+        `VolumeConfig ${name.toUpperCase()}`,
+        settingAt(documents, [`machine.systemDiskEncryption.${name}.keys`]),
+      ] as const,
+  );
+  const current = [...documents].map(
+    ([id, document]) => [id, valueAt(document, "encryption", "keys")] as const,
+  );
+  return new Map(
+    [...legacy, ...current].flatMap(([id, keys]) => (keys ? [[id, listOf(keys)]] : [])),
+  );
+}
+
+/**
+ * Returns a refusal (an error that prevents the run) for each encrypted volume whose keys would all
+ * be replaced. Talos needs one unchanged key to open a volume, before it can replace the others.
+ */
+export function findLostVolumeKeys(active: string, declared: string): string[] {
+  const declaredKeys = volumeKeysIn(declared);
+  return [...volumeKeysIn(active)].flatMap(([volume, keys]) => {
+    const kept = declaredKeys.get(volume)?.filter((key) => keys.some((old) => isSameKey(old, key)));
+    if (!kept || kept.length > 0) return [];
+    return [
+      `${volume} would lose every key that opens it. Add the new key in another slot first. ` +
+        `See ${docLink("guides/rotate-credentials.md#rotate-a-disk-encryption-key")}`,
+    ];
+  });
+}
+
+/**
+ * Whether two config entries describe the same disk encryption key. TPM options and KMS addresses
+ * are ignored, because they can change without the key changing.
+ */
+function isSameKey(...keys: [unknown, unknown]): boolean {
+  const [a, b] = keys.map((key) =>
+    JSON.stringify([
+      valueAt(key, "slot") ?? 0,
+      ["static", "nodeID", "kms", "tpm"].find((type) => valueAt(key, type)),
+      valueAt(key, "static", "passphrase"),
+      Boolean(valueAt(key, "lockToState")),
+    ]),
+  );
+  return a === b;
+}
+
+/** Pairs the documents of the volumes that are in both configs. */
+function keptVolumes(active: string, declared: string, kind: RegExp) {
+  const declaredDocuments = documentsIn(declared);
+  return [...documentsIn(active)]
+    .filter(([id]) => kind.test(id) && declaredDocuments.has(id))
+    .map(([id, before]) => ({ id, before, after: declaredDocuments.get(id) }));
+}
+
+/**
+ * Returns a refusal for each volume whose filesystem or encryption would change. Talos accepts that,
+ * and then cannot open the volume at the next boot. See format.go and encrypt.go in Talos's
+ * internal/app/machined/pkg/controllers/block/internal/volumes.
+ */
+export function findVolumeFormatChanges(active: string, declared: string): string[] {
+  const formatOf = (document: unknown) => ({
+    filesystem: valueAt(document, "filesystem", "type") ?? "xfs",
+    encryption: valueAt(document, "encryption", "provider") ?? "none",
+  });
+  const volumes = keptVolumes(active, declared, /^(User|Raw)VolumeConfig /);
+  return volumes.flatMap(({ id, before, after }) => {
+    const [from, to] = [formatOf(before), formatOf(after)];
+    return (["filesystem", "encryption"] as const)
+      .filter((setting) => from[setting] !== to[setting])
+      .map(
+        (setting) =>
+          `the ${setting} of ${id} cannot change from ${from[setting]} to ${to[setting]}, because ` +
+          "Talos could not open the existing volume. Declare a new volume, and copy the data",
+      );
+  });
+}
+
+function findProvisioningWarnings(active: string, declared: string): string[] {
+  const provisioningOf = (document: unknown) => valueAt(document, "provisioning");
+  return keptVolumes(active, declared, /^(User|Raw|Swap)?VolumeConfig /)
+    .filter(
+      ({ before, after }) => !isDeepStrictEqual(provisioningOf(before), provisioningOf(after)),
+    )
+    .map(
+      ({ id }) =>
+        `the provisioning of ${id} changes, but Talos neither moves nor shrinks an existing volume`,
+    );
+}
+
+const defaultKubePrismPort = 7445;
+
+/** The port of KubePrism, Talos's local proxy for the Kubernetes API. Undefined if it is off. */
+function kubePrismPortIn(config: string): number | undefined {
+  const documents = documentsIn(config);
+  const isEnabled =
+    documents.has("KubePrismConfig") ||
+    settingAt(documents, ["machine.features.kubePrism.enabled"]) === true;
+  const port = settingAt(documents, ["KubePrismConfig.port", "machine.features.kubePrism.port"]);
+  return isEnabled ? Number(port ?? defaultKubePrismPort) : undefined;
+}
+
+/**
+ * Reports the KubePrism ports that the edits close: as a refusal if a declared release uses the
+ * port, and otherwise as a warning.
+ */
+export function checkKubePrism(
+  edits: readonly { active: string; declared: string }[],
+  clients: Declared["localApiClients"],
+) {
+  const closedPorts = new Set(
+    edits.flatMap(({ active, declared }) => {
+      const port = kubePrismPortIn(active);
+      return port === undefined || port === kubePrismPortIn(declared) ? [] : [port];
+    }),
+  );
+  return {
+    refusals: clients
+      .filter(({ port }) => closedPorts.has(port))
+      .map(
+        ({ release, port }) =>
+          `${release} reaches the Kubernetes API through KubePrism at localhost:${port}, which ` +
+          "would be closed. Keep it until a pulumi up has changed the release's k8sServiceHost",
+      ),
+    warnings: [...closedPorts]
+      .filter((closed) => !clients.some(({ port }) => port === closed))
+      .map(
+        (port) =>
+          `KubePrism no longer listens on localhost:${port}. Check that no running pod, such as ` +
+          "the CNI, uses it",
+      ),
+  };
+}
+
+const addressesIn = (config: string) => [...virtualIpsIn(config), ...staticAddressesIn(config)];
+
+/**
+ * Whether the cluster's endpoint stops working without a node, because it is the node's address or
+ * a virtual IP that no other node can hold.
+ *
+ * @param config - The node's active config. Empty if it is unknown.
+ * @param remaining - The active configs of the other nodes.
+ */
+export function providesEndpoint(
+  address: string,
+  config: string,
+  remaining: readonly string[],
+): boolean {
+  const kept = remaining.flatMap(addressesIn);
+  const lost = [address, ...addressesIn(config)].filter((each) => !kept.includes(each));
+  return remaining.some((other) => lost.includes(hostOf(endpointIn(other) ?? "")));
+}
+
+/**
+ * Reports the virtual IPs that the declared configs remove: as a refusal if the IP is the cluster's
+ * endpoint, and otherwise as a warning. It compares the configs of all nodes at once, since any one
+ * control plane node can hold a virtual IP.
+ */
+export function checkVirtualIps(active: readonly string[], declared: readonly string[]) {
+  const kept = declared.flatMap(addressesIn);
+  const removed = [...new Set(active.flatMap(virtualIpsIn))].filter(
+    (address) => !kept.includes(address),
+  );
+  const endpoints = [...active, ...declared].map((config) => hostOf(endpointIn(config) ?? ""));
+
+  return {
+    refusals: removed
+      .filter((address) => endpoints.includes(address))
+      .map(
+        (address) =>
+          `the virtual IP ${address} is the cluster's endpoint, and no node would hold it any ` +
+          "more. Keep its patch until a pulumi up has moved the endpoint to another address",
+      ),
+    warnings: removed
+      .filter((address) => !endpoints.includes(address))
+      .map(
+        (address) =>
+          `the virtual IP ${address} is removed. Check that no DNS name or client uses it`,
+      ),
+  };
+}
+
+/**
+ * Warns if the declared config removes an address or a volume, changes a volume's provisioning, or
+ * has a kubelet or etcd subnet filter that matches none of the node's addresses.
+ *
+ * @param addresses - The addresses that the node is known to have.
+ */
+export function findRemovalWarnings(
+  node: NodeSpec,
+  active: string,
+  addresses: readonly string[],
+): string[] {
+  const declared = node.machineConfig;
+  const [staticBefore, staticAfter] = [staticAddressesIn(active), staticAddressesIn(declared)];
+  const lostAddresses = addresses.filter(
+    (address) => staticBefore.includes(address) && !staticAfter.includes(address),
+  );
+  const lostVolumes = volumesIn(active).filter((volume) => !volumesIn(declared).includes(volume));
+
+  return [
+    ...[...new Set(lostAddresses)].map(
+      (address) =>
+        `its config no longer assigns ${address}, which the node uses. ` +
+        `To move a node, see ${moveGuide}`,
+    ),
+    ...lostVolumes.map(
+      (volume) =>
+        `the volume ${volume} is removed or renamed. Its data stays on the disk, but is no ` +
+        "longer mounted, and a new name gets a new, empty volume",
+    ),
+    ...findProvisioningWarnings(active, declared),
+    ...findSubnetWarnings(active, declared, [...addresses, ...staticAfter]),
+  ];
+}
+
+const subnetSettings = [
+  "machine.kubelet.nodeIP.validSubnets",
+  "KubeNodeConfig.nodeIP.validSubnets",
+  "cluster.etcd.advertisedSubnets",
+  "cluster.etcd.listenSubnets",
+];
+
+function findSubnetWarnings(
+  active: string,
+  declared: string,
+  addresses: readonly string[],
+): string[] {
+  return subnetSettings.flatMap((path) => {
+    const subnetsIn = (config: string) =>
+      listOf(settingAt(documentsIn(config), [path])).map(String);
+    const subnets = subnetsIn(declared);
+    if (
+      subnets.join() === subnetsIn(active).join() ||
+      addresses.some((address) => selects(subnets, address))
+    )
+      return [];
+    return [`${path} matches none of the node's known addresses, such as ${addresses[0]}`];
+  });
+}
+
+/** Whether a subnet filter matches an address. Entries that begin with "!" are exclusions. */
+function selects(subnets: readonly string[], address: string): boolean {
+  const included = subnets.filter((subnet) => !subnet.startsWith("!"));
+  const isExcluded = subnets.some(
+    (subnet) => subnet.startsWith("!") && subnetContains(subnet.slice(1), address),
+  );
+  return (
+    !isExcluded &&
+    (included.length === 0 || included.some((subnet) => subnetContains(subnet, address)))
+  );
+}

@@ -1,0 +1,111 @@
+/** Reads the cluster and plans a run, for both Pulumi and the CLI. It changes nothing. */
+
+import type { ReadContext } from "../model/context.ts";
+import { type Declared, nameOf } from "../model/declared.ts";
+import { type Plan, reboots } from "../model/plan.ts";
+import { retryIfAny, waitUpTo } from "../model/wait.ts";
+import { isUnverified } from "../observe/node-record.ts";
+import {
+  addDetails,
+  isOffline,
+  nodeObjectOf,
+  type Observed,
+  observe,
+  observeBasics,
+} from "../observe/observe.ts";
+import { describeStorageProblems } from "../observe/storage/health.ts";
+import { plan } from "./plan.ts";
+import { hideOldValues } from "./show-changes.ts";
+
+/** A plan, with the observation that it is based on. */
+export interface PlannedRun {
+  readonly plan: Plan;
+  readonly observed: Observed;
+  /** Whether there is an etcd snapshot of a cluster with this name. */
+  readonly hasSnapshot?: boolean;
+}
+
+/**
+ * Observes the cluster and plans a run. A preview observes once. `up` first waits for nodes that
+ * are likely to be booting: no work can be planned for an unreachable node, and unplanned work is
+ * refused later in the run.
+ *
+ * @param basics - An observation that the caller has already started.
+ */
+export async function planRun(
+  context: ReadContext,
+  declared: Declared,
+  mode: "up" | "preview",
+  basics: Promise<Observed> = observeBasics(context, declared.nodes),
+): Promise<PlannedRun> {
+  const hasSnapshot = context.snapshots.newest() !== undefined;
+  const planFor = (observed: Observed) => ({
+    observed,
+    hasSnapshot,
+    plan: hideOldValues(
+      plan(declared, observed, { ...context.overrides, existedBefore: hasSnapshot }),
+    ),
+  });
+  let run = planFor(await addDetails(context, declared.nodes, await basics));
+  if (mode === "preview")
+    return isOffline(run.observed) ? withoutChecks(run) : addStorageProblems(context, run);
+
+  const start = context.clock.now();
+  const { nodeTimeoutSeconds } = context.cluster;
+  const reasonsToWait = () =>
+    findReasonsToWait(declared, run, context.clock.now() - start < nodeTimeoutSeconds / 10);
+  if (reasonsToWait().length === 0) return run;
+
+  await waitUpTo(context, nodeTimeoutSeconds, "the cluster", async () => {
+    run = planFor(await observe(context, declared.nodes));
+    retryIfAny(reasonsToWait());
+  });
+  return run;
+}
+
+/**
+ * Lists the reasons to observe again before planning.
+ *
+ * @param inGracePeriod - If true, waits for the API and any node; otherwise only for nodes that
+ *   have no known Node object, or are unverified (their last change has not passed its health
+ *   checks).
+ */
+function findReasonsToWait(
+  declared: Declared,
+  { observed, plan }: PlannedRun,
+  inGracePeriod: boolean,
+): string[] {
+  // Refusals are errors that stop the run anyway.
+  if (plan.refusals.length > 0) return [];
+  const { api } = observed;
+
+  const awaited = declared.nodes.flatMap((node) => {
+    const observedNode = observed.nodes.get(node.hostname);
+    if (node.paused || observedNode?.state !== "unreachable") return [];
+    const kubeNode = nodeObjectOf(observed, node);
+    const hint = kubeNode ? " (to go on without it, set paused: true)" : "";
+    const isAwaited = inGracePeriod || !kubeNode || isUnverified(kubeNode);
+    return isAwaited ? [`${nameOf(node)}: ${observedNode.reason}${hint}`] : [];
+  });
+  // Only the API knows which nodes an earlier run left unverified.
+  const awaitsApi = inGracePeriod && api.state !== "ready" && plan.etcdMembers.length > 0;
+  return awaitsApi ? [...awaited, `no API server is ready (${api.reason})`] : awaited;
+}
+
+/**
+ * Drops the bootstrap and readiness checks. A preview that reaches no node cannot tell that they
+ * have passed, and would show them as changes.
+ */
+function withoutChecks(run: PlannedRun): PlannedRun {
+  return { ...run, plan: { ...run.plan, needsBootstrap: false, needsReadinessCheck: false } };
+}
+
+async function addStorageProblems(context: ReadContext, run: PlannedRun): Promise<PlannedRun> {
+  const { api } = run.observed;
+  if (api.state !== "ready" || api.nodes.length < 2 || !run.plan.actions.some(reboots)) return run;
+  const hostnames = new Set(run.plan.actions.filter(reboots).map(({ hostname }) => hostname));
+  const storageProblems = await describeStorageProblems(context, context.kubernetes(api.address), [
+    ...hostnames,
+  ]);
+  return { ...run, plan: { ...run.plan, storageProblems } };
+}

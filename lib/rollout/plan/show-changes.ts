@@ -1,0 +1,146 @@
+/**
+ * Hides the secrets that the output filter cannot know. A config that is read from a node may hold
+ * some that the stack has never seen, so its values are hidden unless they are known to be safe. A
+ * patch may hold a literal password, which is recognized by its path or its form.
+ */
+
+import { withoutExcerpts } from "../../clients/talos/talosctl-output.ts";
+import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
+import { isKubernetesImagePath } from "../../machine-config/kubernetes-versions.ts";
+import { type Change, isForInstallation, rawDocumentsIn } from "../../machine-config/parse.ts";
+import { containsSecret, redacted, redactSuspects } from "../../util/redact.ts";
+import { isMapping, stringsIn } from "../../util/yaml.ts";
+import type { Operation, Plan, ShownChange } from "../model/plan.ts";
+
+/** Combines patterns into one that matches if any of them does. */
+const anyOf = (patterns: readonly RegExp[], flags = "") =>
+  new RegExp(patterns.map(({ source }) => source).join("|"), flags);
+
+/** Config paths that suggest a secret value. */
+const secretPath = anyOf(
+  [
+    /pass(word|phrase)|secret|token|credential|key$|\bauth\b|headers\./,
+    /\b(contents?|manifest)$|\b(env|environment|variables)\b|\bpin$/,
+  ],
+  "i",
+);
+
+/** Values that look secret: multi-line text, base64, and URLs or arguments with credentials. */
+const secretText =
+  /\n|[\w+/]{40,}=|^[\w+/]{40,}$|:\/\/[^/]*@|[?&]\w+=|(pass\w*|secret|token|key)=/i;
+
+/** Settings whose values the node publishes anyway: on its Node, in /proc or in its pod specs. */
+const publicPaths = [
+  /^machine\.(sysctls|sysfs|nodeLabels|nodeTaints|kernel\.modules\.name|install\.(disk|image))\b/,
+  /^(SysctlConfig|SysfsConfig|KubeNodeConfig\.(labels|taints)|UnattendedInstallConfig)\b/,
+  /^[A-Z]\w+\.name$/,
+  /\.(kind|apiVersion|interface|link|protocol|ingress|provider)$/,
+];
+
+/** Values that are safe to show: booleans, small quantities, and private IP addresses. */
+const harmlessText = anyOf([
+  /^(true|false|\d{1,3}|\d{1,5}(m?s|m|h|%|[KMGT]i?B?))$/,
+  /^(10|127|192\.168|172\.(1[6-9]|2\d|3[01]))(\.\d+){2,3}(\/\d+)?$/,
+]);
+
+/** Describes changes with their old and new values, as JSON with the secrets redacted. */
+export function showChanges(changes: readonly Change[]): ShownChange[] {
+  const canShowNewValue = (text: string, path: string) =>
+    !secretPath.test(path) && !secretText.test(text) && !containsSecret(text);
+
+  return changes.map((change) => {
+    const path = change.path.join(".");
+    const declaredTexts = stringsIn(change.after);
+    // A value that is replaced by a secret was probably a secret too.
+    const holdsSecret = declaredTexts.some(containsSecret);
+    const canShowOldValue = (text: string, at: string) =>
+      canShowNewValue(text, at) &&
+      (declaredTexts.includes(text) || (!holdsSecret && isPublic(text, at)));
+
+    return {
+      path: showPath(change),
+      before: JSON.stringify(mask(change.before, path, canShowOldValue)),
+      after: JSON.stringify(mask(change.after, path, canShowNewValue)),
+      effect: effectOf(change),
+    };
+  });
+}
+
+/** A removed document's name is an old value like any other, so it is shown with those. */
+function showPath({ path: [kind, ...keys], name, after }: Change): string {
+  const isRemoved = keys.length === 0 && after === undefined;
+  const suffix = !name || isRemoved ? "" : `/${containsSecret(name) ? redacted : name}`;
+  return [kind + suffix, ...keys].join(".");
+}
+
+/**
+ * Hides the text values that a plan replaces or removes. Any of them may have come from a 1Password
+ * or SOPS reference that is no longer declared. Only Pulumi's state records which ones did.
+ *
+ * @param recorded - The hostnames to leave alone, because the filter has learned their former
+ *   secrets from Pulumi's state.
+ */
+export function hideOldValues(plan: Plan, recorded: readonly string[] = []): Plan {
+  const hide = <T extends Operation>(hostname: string, operation: T): T =>
+    operation.type === "configure" && !recorded.includes(hostname)
+      ? { ...operation, changes: operation.changes.map(hideOldValue) }
+      : operation;
+  return {
+    ...plan,
+    actions: plan.actions.map((action) => hide(action.hostname, action)),
+    paused: plan.paused.map((node) => ({
+      ...node,
+      missing: node.missing.map((operation) => hide(node.hostname, operation)),
+    })),
+  };
+}
+
+function hideOldValue(change: ShownChange): ShownChange {
+  if (change.before === undefined) return change;
+  const withoutVersion = (image: string) => image.replace(/:v\d+\.\d+\.\d+$/, "");
+  const declared = stringsIn(JSON.parse(change.after ?? "null")).map(withoutVersion);
+  const isSafe = (text: string) => declared.includes(withoutVersion(text));
+  return { ...change, before: JSON.stringify(mask(JSON.parse(change.before), "", isSafe)) };
+}
+
+const isPublic = (text: string, path: string) =>
+  harmlessText.test(text) ||
+  isKubernetesImagePath(path) ||
+  publicPaths.some((pattern) => pattern.test(path));
+
+function mask(
+  value: unknown,
+  path: string,
+  isSafe: (text: string, path: string) => boolean,
+): unknown {
+  if (Array.isArray(value)) return value.map((item) => mask(item, path, isSafe));
+  if (isMapping(value)) {
+    return Object.fromEntries(
+      Object.entries(value).map(([key, item]) => [key, mask(item, `${path}.${key}`, isSafe)]),
+    );
+  }
+  if (typeof value === "string") return value === "" || isSafe(value, path) ? value : redacted;
+  return typeof value === "number" && secretPath.test(path) ? redacted : value;
+}
+
+/** When a change takes effect. `version` is the installer image, which only follows an upgrade. */
+function effectOf(change: Change): ShownChange["effect"] {
+  if (isForInstallation(change)) return change.path.at(-1) === "image" ? "version" : "next-install";
+  return isManifestChange(change) ? "next-kubernetes-upgrade" : "now";
+}
+
+/** Removes what may be secret from an error of Talos or of a component that has these configs. */
+export function hideQuotedValues(message: string, configs: readonly string[]): string {
+  const suspectedSecrets: string[] = [];
+  const collect = (text: string, path: string) => {
+    if (secretPath.test(path) || secretText.test(text))
+      suspectedSecrets.push(text, ...text.split("\n"));
+    return true;
+  };
+  // `mask` is only used to visit every string.
+  for (const config of configs) mask([...rawDocumentsIn(config).values()], "", collect);
+
+  // Replacing very short values that only look secret would garble the message.
+  const suspects = suspectedSecrets.map((text) => text.trim()).filter(({ length }) => length >= 6);
+  return withoutExcerpts(redactSuspects(message, suspects));
+}

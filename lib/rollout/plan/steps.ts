@@ -1,0 +1,206 @@
+/**
+ * Defines the steps of a run and their order. A step is a unit of work, such as upgrading one node,
+ * and becomes one Pulumi `Command` resource that runs in its own process.
+ */
+
+import { isKubernetesImagePath } from "../../machine-config/kubernetes-versions.ts";
+import {
+  type Declared,
+  isControlPlane,
+  type NodeSpec,
+  refOf,
+  sortByHostname,
+} from "../model/declared.ts";
+import { type Action, impactOf, mostDisruptive, type Plan } from "../model/plan.ts";
+import type { Approval, NodeEntry, StepInput } from "../model/step.ts";
+
+/** One step of a run, with its dependencies. */
+export interface Step {
+  readonly name: string;
+  readonly input: StepInput;
+  /** Present if the plan has work for this step. */
+  readonly approval: Approval | undefined;
+  /** The names of the steps that have to succeed first. */
+  readonly after: readonly string[];
+  /**
+   * Whether Pulumi can create the resource without starting the step's process, because the step
+   * has nothing to do or to record.
+   */
+  readonly skipCreate: boolean;
+}
+
+/**
+ * Whether this kind of step only has to run if the plan has work for it. The other kinds also run
+ * without planned work, to record their result in Pulumi's state.
+ */
+export const onlyRunsPlannedWork = ({ kind }: StepInput) =>
+  ["repair", "talos", "kubernetes"].includes(kind);
+
+type OrderedStep = Pick<Step, "name" | "input" | "after">;
+
+/** The steps of a run. Each is listed after those that it depends on. */
+export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
+  const peers = plan.isNewCluster ? [] : declared.nodes.filter(({ paused }) => !paused).map(refOf);
+
+  return orderSteps(declared, plan.isNewCluster).map((step) => {
+    const { input } = step;
+    const limits = limitsOf(input, plan);
+    const blocked = blockersOf(input, plan);
+    const hasWork = limits.length + blocked.length > 0 || hasClusterWork(input, plan);
+    return {
+      ...step,
+      approval: hasWork
+        ? {
+            runId,
+            limits,
+            peers,
+            ...describeConfigsAfterUpgrade(limits, plan),
+            held: plan.held,
+            blocked,
+          }
+        : undefined,
+      skipCreate: !hasWork && onlyRunsPlannedWork(input),
+    };
+  });
+}
+
+/**
+ * The order is: repair unhealthy nodes, upgrade Talos on each control plane node, upgrade
+ * Kubernetes, and configure each control plane node. Then bootstrap etcd, and upgrade and configure
+ * the workers. Finally, wait until all nodes are Ready, and take the first etcd snapshot.
+ */
+function orderSteps(declared: Declared, isNewCluster: boolean): OrderedStep[] {
+  const { nodes, kubernetesVersion, expectsCni, apps } = declared;
+  const controlPlane = nodes.filter(isControlPlane);
+  const configStep = (node: NodeSpec): Omit<OrderedStep, "after"> => ({
+    name: `${node.hostname}-config`,
+    input: { kind: "config", node, kubernetesVersion },
+  });
+
+  const controlPlaneConfigs = controlPlane.map(configStep);
+  const serial: Omit<OrderedStep, "after">[] = [
+    { name: "repair", input: { kind: "repair", nodes: sortByHostname(nodes), kubernetesVersion } },
+    ...controlPlane.map(talosStep),
+    kubernetesStep(controlPlane, kubernetesVersion),
+    ...controlPlaneConfigs,
+  ];
+  const workers = nodes.filter((node) => !isControlPlane(node)).map(configStep);
+
+  // A new cluster has no quorum or workloads to protect, so its machines install in parallel.
+  const dependencyOn = (step?: { name: string }) => (step && !isNewCluster ? [step.name] : []);
+  return [
+    ...serial.map((step, index) => ({ ...step, after: dependencyOn(serial[index - 1]) })),
+    {
+      name: "bootstrap",
+      input: { kind: "bootstrap", controlPlane: sortByHostname(controlPlane).map(entryOf) },
+      after: controlPlaneConfigs.map(({ name }) => name),
+    },
+    ...workers.map((step, index) => {
+      const previous = workers[index - declared.maxUnavailableWorkers];
+      return { ...step, after: previous ? [previous.name] : dependencyOn(serial.at(-1)) };
+    }),
+    {
+      name: "ready",
+      input: { kind: "ready", nodes: sortByHostname(nodes).map(entryOf), expectsCni, apps },
+      after: ["bootstrap", ...workers.map(({ name }) => name)],
+    },
+    { name: "backup", input: { kind: "backup", label: "first" }, after: ["ready"] },
+  ];
+}
+
+function talosStep(spec: NodeSpec): Omit<OrderedStep, "after"> {
+  const { talosVersion, schematicId, installerImage, kexec, paused, pin } = spec;
+  const node = { ...refOf(spec), talosVersion, schematicId, installerImage, kexec, paused, pin };
+  return { name: `${node.hostname}-talos`, input: { kind: "talos", node } };
+}
+
+function kubernetesStep(
+  controlPlane: readonly NodeSpec[],
+  kubernetesVersion: string,
+): Omit<OrderedStep, "after"> {
+  const paused = controlPlane.some((node) => node.paused);
+  return { name: "kubernetes", input: { kind: "kubernetes", kubernetesVersion, paused } };
+}
+
+function entryOf(node: NodeSpec): NodeEntry {
+  return { ...refOf(node), generation: node.generation, paused: node.paused };
+}
+
+function blockersOf(input: StepInput, { blocked }: Plan): Plan["blocked"] {
+  if (input.kind === "ready") return blocked;
+  return "node" in input
+    ? blocked.filter(({ hostnames }) => hostnames.includes(input.node.hostname))
+    : [];
+}
+
+function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
+  const belongsToStep = ({ phase, hostname, type }: Action) => {
+    if (!("node" in input)) return phase === input.kind;
+    // If a node recovers before its repair, its regular step makes the same change instead.
+    const mayBeLeftOver = phase === "repair" && (input.kind === "config" || type === "upgrade");
+    return hostname === input.node.hostname && (phase === input.kind || mayBeLeftOver);
+  };
+  const byNode = Map.groupBy(plan.actions.filter(belongsToStep), ({ hostname }) => hostname);
+  return [...byNode].map(([hostname, actions]) => ({
+    hostname,
+    impact: mostDisruptive(actions.map(impactOf)),
+  }));
+}
+
+/** Tells a step that upgrades nodes, and may not know their configs, what will follow. */
+function describeConfigsAfterUpgrade(
+  limits: Approval["limits"],
+  plan: Plan,
+): Pick<Approval, "configuredAfterUpgrade" | "replacedOsSettings"> {
+  const hostnames = limits
+    .map(({ hostname }) => hostname)
+    .filter((hostname) => isConfiguredAfterUpgrade(hostname, plan));
+  const replaced = plan.actions.flatMap((action) =>
+    action.type === "upgrade" && hostnames.includes(action.hostname)
+      ? [[action.hostname, action.replacedOsSettings] as const]
+      : [],
+  );
+  return { configuredAfterUpgrade: hostnames, replacedOsSettings: Object.fromEntries(replaced) };
+}
+
+/** Whether a node's upgrade is followed by a config change other than new image versions. */
+function isConfiguredAfterUpgrade(hostname: string, { actions }: Plan): boolean {
+  const nodeActions = actions.filter((action) => action.hostname === hostname);
+  const last = nodeActions.at(-1);
+  return (
+    nodeActions.some(({ type }) => type === "upgrade") &&
+    last?.type === "configure" &&
+    last.changes.some(({ path, effect }) => effect === "now" && !isKubernetesImagePath(path))
+  );
+}
+
+/**
+ * Whether an interrupted upgrade may have left kube-proxy outdated. The machine configs do not show
+ * which version kube-proxy runs. But kubelets are upgraded after it, so a pending change to a
+ * Kubernetes image indicates that the upgrade may be unfinished.
+ */
+function mayHaveOutdatedKubeProxy({ actions }: Plan): boolean {
+  return actions.some(
+    (action) =>
+      action.type === "configure" && action.changes.some(({ path }) => isKubernetesImagePath(path)),
+  );
+}
+
+function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
+  // A step reads only a part of the cluster, so it cannot tell that upgrades are suspended. It
+  // needs an approval to learn that, even if it has no other work.
+  const isHeld = plan.held.talos || plan.held.kubernetes;
+  switch (kind) {
+    case "kubernetes":
+      return isHeld || plan.kubernetesUpgrade !== undefined || mayHaveOutdatedKubeProxy(plan);
+    case "talos":
+    case "config":
+      return isHeld;
+    case "bootstrap":
+      return plan.needsBootstrap;
+    case "ready":
+      return plan.needsReadinessCheck;
+    default:
+      return false;
+  }
+}

@@ -1,0 +1,138 @@
+/** Turns progress into text. */
+import type { CompletedChange, ProgressEvent } from "../model/events.ts";
+import {
+  type Activity,
+  countNodes,
+  type Progress,
+  type RunProgress,
+  secondsSpent,
+  stateOf,
+} from "./state.ts";
+
+/** Formats seconds as `45s`, `3m05s` or `1h20m`. */
+export function formatDuration(seconds: number): string {
+  const whole = Math.max(0, Math.floor(seconds));
+  const minutes = Math.floor(whole / 60);
+  const remainder = (value: number) => String(value % 60).padStart(2, "0");
+  if (minutes === 0) return `${whole}s`;
+  if (minutes < 60) return `${minutes}m${remainder(whole)}s`;
+  return `${Math.floor(minutes / 60)}h${remainder(minutes)}m`;
+}
+
+/** Formats overall progress, such as `3 of 7 nodes done`. */
+export function formatCount(nodes: readonly Pick<Progress, "outcome">[]): string {
+  const { done, total } = countNodes(nodes);
+  return `${done} of ${total} ${total === 1 ? "node" : "nodes"} done`;
+}
+
+/** Pads every column to its widest cell. */
+export function alignColumns(rows: readonly (readonly string[])[]): string[] {
+  const widthOf = (column: number) => Math.max(...rows.map((row) => row[column]?.length ?? 0));
+  return rows.map((row) =>
+    row
+      .map((cell, column) => cell.padEnd(widthOf(column)))
+      .join("  ")
+      .trimEnd(),
+  );
+}
+
+const labelByWaitTopic: Readonly<Record<string, string>> = {
+  storage: "storage",
+  etcd: "etcd",
+  lease: "lease",
+  api: "API",
+  halted: "peers",
+  drain: "pods",
+  unreachable: "node",
+  unhealthy: "health",
+};
+
+/**
+ * Formats the status of a row in Pulumi's display. Omits a wait's reason, because Pulumi truncates
+ * the status to about 27 characters in a 100-column terminal.
+ */
+export function formatActivity({ phase, waitingFor }: Activity): string {
+  const condition = waitingFor && labelByWaitTopic[waitingFor.topic];
+  if (!condition) return phase;
+  return phase === "checking" ? `awaiting ${condition}` : `${phase}, awaiting ${condition}`;
+}
+
+const changeNames = {
+  install: "installation started",
+  config: "config applied",
+  reboot: "rebooted",
+  rollback: "rolled back",
+  verify: "verified",
+  reset: "reset",
+  remove: "removed",
+  restore: "etcd restored",
+};
+
+function formatChange(change: CompletedChange): string {
+  if (change.type === "kubernetes") return `Kubernetes upgraded to ${change.to}`;
+  if (change.type !== "talos") return changeNames[change.type];
+  return change.from === change.to ? "new schematic" : `Talos ${change.from} → ${change.to}`;
+}
+
+/**
+ * Returns an event's log line, if it has one. Waits and skips have none, because the code that
+ * reports them already logs them.
+ */
+export function formatEvent(event: ProgressEvent): string | undefined {
+  const subject = event.hostname ?? "cluster";
+  switch (event.type) {
+    case "phase":
+      return `${subject}: ${event.phase}`;
+    case "changed":
+      return `${subject}: ${formatChange(event.change)}`;
+    case "cordon":
+      return `${subject}: ${event.cordoned ? "cordoned" : "uncordoned"}`;
+    case "failed":
+      return `${subject}: failed: ${event.error}`;
+    default:
+      return undefined;
+  }
+}
+
+/** What happened to each node in a run that has ended, and the command that resumes it. */
+export function formatSummary(run: RunProgress, now: number, command = run.command): string[] {
+  const { nodes, cluster } = run;
+  const rowOf = (name: string, progress: Progress) => {
+    const seconds = progress.outcome === "unchanged" ? 0 : secondsSpent(progress, now);
+    const duration = seconds > 0 ? formatDuration(seconds) : "";
+    return [`  ${name}`, formatOutcome(progress), duration, formatDetails(progress)];
+  };
+  const rows = nodes.map((node) => rowOf(node.hostname, node));
+  if (formatDetails(cluster)) rows.push(rowOf("cluster", cluster));
+
+  const state = stateOf(run);
+  const cordoned = nodes.filter((node) => node.cordoned).map(({ hostname }) => hostname);
+  return [
+    `Summary: ${formatCount(nodes)} in ${formatDuration(now - run.startedAt)}`,
+    ...alignColumns(rows),
+    ...(cordoned.length > 0 ? [`Still cordoned: ${cordoned.join(", ")}.`] : []),
+    // A run that has ended while still "running" was interrupted.
+    ...(state === "running" ? [`To resume, run ${command} again.`] : []),
+    ...(state === "failed" ? [`To resume, fix the error and run ${command} again.`] : []),
+  ];
+}
+
+function formatOutcome({ outcome, activity, seconds }: Progress): string {
+  if (activity) return "interrupted";
+  if (outcome !== "pending") return outcome;
+  return seconds > 0 ? "unfinished" : "not started";
+}
+
+function formatDetails({ changes, activity, failedIn, outcome }: Progress): string {
+  const made = changes.map((change) =>
+    change.type === "install" && outcome === "done" ? "installed" : formatChange(change),
+  );
+  const phase = activity?.phase ?? failedIn;
+  return [
+    ...new Set(made),
+    phase && `stopped while ${phase}`,
+    phase === "checking" && activity?.waitingFor && `waiting for ${activity.waitingFor.condition}`,
+  ]
+    .filter(Boolean)
+    .join(", ");
+}

@@ -1,0 +1,133 @@
+/**
+ * Stores a run's journal (its progress events and its log) in local files. In `pulumi up`, each
+ * step (a `Command` resource) is a separate process, so the steps share their events through a
+ * file. Failing to read or write these files never fails the run.
+ */
+
+import { createHash, randomUUID } from "node:crypto";
+import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { redact, redactValues } from "../../util/redact.ts";
+import type { ClusterSettings } from "../model/declared.ts";
+import { applyEvent, type RunProgress, type TimedEvent } from "./state.ts";
+
+/** Relative to the project. */
+const logFolder = ".phoebe/logs";
+
+/** A run's events and its log. */
+export interface Journal {
+  /** Relative to the project. Undefined if the file could not be created. */
+  readonly logFile: string | undefined;
+  /** Appends to the log, with a timestamp on each line. */
+  log(text: string): void;
+  record(event: TimedEvent): void;
+  /** The progress after all events so far. */
+  read(): RunProgress;
+}
+
+/** The first line of a shared journal. Each further line is a `TimedEvent`. */
+interface Header {
+  readonly run: RunProgress;
+  readonly logFile: string | undefined;
+}
+
+/**
+ * Creates a run's log file below the project `root`. Events are kept in memory.
+ *
+ * @param cacheDir - A subfolder of `root` for the log, to keep it apart from those of another
+ *   cluster with the same name.
+ */
+export function createJournal(
+  root: string,
+  clusterName: string,
+  start: Omit<RunProgress, "id">,
+  cacheDir = "",
+): Journal {
+  let run = { id: randomUUID() as string, ...start };
+  const time = new Date(run.startedAt * 1000).toISOString().replace(/[-:]|\.\d+/g, "");
+  const logFile = ignoreErrors(() => {
+    const file = join(cacheDir, logFolder, `${clusterName}-${time}.log`);
+    // The log goes below `cacheDir`, but the events that steps share always go below the root.
+    for (const folder of [join(root, logFolder), join(root, cacheDir, logFolder)]) {
+      mkdirSync(folder, { recursive: true, mode: 0o700 });
+      writeFileSync(join(folder, ".gitignore"), "*\n");
+    }
+    appendFileSync(join(root, file), "", { mode: 0o600 });
+    return file;
+  });
+
+  const log = (text: string) => appendLog(root, logFile, text);
+  log(`${run.command} started by ${run.operator}`);
+  return {
+    logFile,
+    log,
+    record(event) {
+      run = applyEvent(run, event);
+    },
+    read: () => run,
+  };
+}
+
+/** Writes the file through which the steps open this journal. */
+export function shareJournal(root: string, cluster: ClusterSettings, journal: Journal): void {
+  const header: Header = { run: redactValues(journal.read()), logFile: journal.logFile };
+  ignoreErrors(() =>
+    writeFileSync(sharedPath(root, cluster), `${JSON.stringify(header)}\n`, { mode: 0o600 }),
+  );
+}
+
+/** Deletes the shared events. The log stays. */
+export function removeSharedJournal(root: string, cluster: ClusterSettings): void {
+  ignoreErrors(() => rmSync(sharedPath(root, cluster)));
+}
+
+/** Opens the journal of the current `pulumi up`. Undefined if there is none. */
+export function openSharedJournal(root: string, cluster: ClusterSettings): Journal | undefined {
+  const path = sharedPath(root, cluster);
+  // What follows the last line break is still being written.
+  const readLines = () => readFileSync(path, "utf8").split("\n").slice(0, -1);
+  const header = ignoreErrors<Header>(() => JSON.parse(readLines()[0] ?? ""));
+  if (!header) return undefined;
+
+  let { run } = header;
+  let linesRead = 1;
+  return {
+    logFile: header.logFile,
+    log: (text) => appendLog(root, header.logFile, text),
+    record: (event) =>
+      ignoreErrors(() =>
+        appendFileSync(path, `${JSON.stringify(redactValues(event))}\n`, { mode: 0o600 }),
+      ),
+    read() {
+      for (const line of ignoreErrors(readLines)?.slice(linesRead) ?? []) {
+        run = ignoreErrors(() => applyEvent(run, JSON.parse(line))) ?? run;
+        linesRead++;
+      }
+      return run;
+    },
+  };
+}
+
+/**
+ * Returns the path of the events file that the steps share. Each step derives it from the cluster's
+ * settings, because passing a per-run path as an input would make Pulumi run every step every time.
+ * Runs do not collide, because Pulumi allows one update of a stack at a time.
+ */
+function sharedPath(root: string, { name, controlPlane }: ClusterSettings): string {
+  const addresses = controlPlane.map(({ address }) => address).join();
+  const hash = createHash("sha256").update(addresses).digest("hex").slice(0, 8);
+  return join(root, logFolder, `.${name}-${hash}.jsonl`);
+}
+
+function appendLog(root: string, logFile: string | undefined, text: string): void {
+  const lines = redact(text).replace(/^/gm, `${new Date().toISOString()} `);
+  if (logFile) ignoreErrors(() => appendFileSync(join(root, logFile), `${lines}\n`));
+}
+
+function ignoreErrors<T>(operation: () => T): T | undefined {
+  try {
+    return operation();
+  } catch {
+    return undefined;
+  }
+}

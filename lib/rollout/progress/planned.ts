@@ -1,0 +1,46 @@
+/**
+ * Derives the initial progress display of `pulumi up` from its plan. `lastStep` is the kind of
+ * Pulumi `Command` whose end marks a node, or the cluster, as done.
+ */
+
+import type { Declared, NodeSpec } from "../model/declared.ts";
+import type { Plan } from "../model/plan.ts";
+import { hasOurCordon } from "../observe/node-record.ts";
+import { nodeObjectOf } from "../observe/observe.ts";
+import { onlyFollowsUpgrade } from "../plan/format.ts";
+import type { PlannedRun } from "../plan/run.ts";
+import { initialProgress, type Progress, type RunProgress } from "./state.ts";
+
+/** Marks as pending whatever the plan has work for. */
+export function plannedProgress(
+  declared: Declared,
+  { plan, observed }: PlannedRun,
+): Pick<RunProgress, "nodes" | "cluster"> {
+  return {
+    nodes: declared.nodes.map((node) => ({
+      hostname: node.hostname,
+      cordoned: hasOurCordon(nodeObjectOf(observed, node)),
+      ...plannedNodeProgress(node, plan),
+    })),
+    cluster: plan.kubernetesUpgrade
+      ? { ...initialProgress("pending"), lastStep: "kubernetes" }
+      : initialProgress("unchanged"),
+  };
+}
+
+function plannedNodeProgress({ hostname, paused }: NodeSpec, plan: Plan): Progress {
+  if (paused) return initialProgress("paused");
+
+  const actions = plan.actions.filter(
+    (action) => action.hostname === hostname && !onlyFollowsUpgrade(action, plan.actions),
+  );
+  const last = actions.at(-1);
+  if (!last) {
+    // A blocked node has a problem that needs the user's decision.
+    const isBlocked = plan.blocked.some(({ hostnames }) => hostnames.includes(hostname));
+    return initialProgress(isBlocked ? "skipped" : "unchanged");
+  }
+  // Installing a node does not wait for it to join. The final `ready` command does.
+  const joinsLater = plan.needsReadinessCheck && actions.some(({ type }) => type === "install");
+  return { ...initialProgress("pending"), lastStep: joinsLater ? "ready" : last.phase };
+}

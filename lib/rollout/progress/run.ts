@@ -1,0 +1,90 @@
+/**
+ * Records a run in a journal (its log file and progress events), publishes its progress in the
+ * cluster for `phoebe status`, and prints its summary.
+ */
+import { projectRoot } from "../../util/paths.ts";
+import type { Context } from "../model/context.ts";
+import { type ProgressEvent, safeMessageOf } from "../model/events.ts";
+import { formatEvent, formatSummary } from "./format.ts";
+import { createJournal, type Journal } from "./journal.ts";
+import { whilePublishing } from "./publish.ts";
+import { initialProgress, stateOf } from "./state.ts";
+
+/** Describes a command for its log and its summary. */
+export interface CommandRun {
+  /** What the user would run to resume, such as `phoebe reboot`. */
+  readonly command: string;
+  /** The nodes that the command will change. Each counts as done when its `trackNode` call ends. */
+  readonly hostnames: readonly string[];
+  /** The command for the remaining nodes, if `command` would repeat finished work. */
+  readonly resume?: (hostnames: string[]) => string;
+  /** The value of `--stack`. Without it, the command to resume could reach another cluster. */
+  readonly stack?: string;
+  /** The stack's `cacheDir`, which holds the log. */
+  readonly cacheDir?: string;
+  /** The project's folder. The default is the current project. */
+  readonly root?: string;
+}
+
+/** Runs a command that changes nodes: logs it, publishes its progress and prints its summary. */
+export async function withProgress<C extends Context, T>(
+  context: C,
+  { command, hostnames, resume, stack, cacheDir, root = projectRoot }: CommandRun,
+  work: (context: C) => Promise<T>,
+): Promise<T> {
+  const start = {
+    command,
+    operator: context.thisProcess.name,
+    startedAt: context.clock.now(),
+    // Until the command gets past its checks, it publishes nothing and prints no summary.
+    isTentative: true,
+    nodes: hostnames.map((hostname) => ({ hostname, ...initialProgress("pending") })),
+    cluster: initialProgress("unchanged"),
+  };
+  const journal = createJournal(root, context.cluster.name, start, cacheDir);
+  const run = (recording: C) =>
+    work(recording).catch((error) => {
+      if (!context.signal.aborted && stateOf(journal.read()) !== "failed")
+        recording.report({ type: "failed", error: safeMessageOf(error) });
+      throw error;
+    });
+
+  try {
+    return await withJournal(context, journal, run);
+  } finally {
+    const { isTentative, nodes } = journal.read();
+    const remaining = nodes.flatMap((node) => (node.outcome === "done" ? [] : node.hostname));
+    const resumeCommand = `${resume?.(remaining) ?? command}${stack ? ` --stack ${stack}` : ""}`;
+    if (!isTentative) context.log(summarize(journal, context.clock.now(), resumeCommand));
+  }
+}
+
+/** Runs `work` with a context that writes to the journal, and publishes the journal meanwhile. */
+export function withJournal<C extends Context, T>(
+  context: C,
+  journal: Journal,
+  work: (context: C) => Promise<T>,
+): Promise<T> {
+  const log = (line: string) => {
+    journal.log(line);
+    context.log(line);
+  };
+
+  let previous = "";
+  const report = (event: ProgressEvent) => {
+    // Drop repeated events: a wait reports the same event on every retry.
+    if (JSON.stringify(event) === previous) return;
+    previous = JSON.stringify(event);
+    journal.record({ ...event, at: context.clock.now() });
+    const line = formatEvent(event);
+    if (line) journal.log(line);
+  };
+  return whilePublishing(context, journal.read, () => work({ ...context, log, report }));
+}
+
+/** Ends the log with the run's summary. Returns the summary with the log's path. */
+export function summarize(journal: Journal, now: number, resumeCommand?: string): string {
+  const summary = formatSummary(journal.read(), now, resumeCommand).join("\n");
+  journal.log(summary);
+  return `${summary}\nLog: ${journal.logFile ?? "could not be written"}`;
+}

@@ -1,0 +1,144 @@
+/**
+ * The progress of a run, computed from its events. A step is one Pulumi `Command` in `pulumi up`,
+ * such as one node's upgrade. Times are seconds since the Unix epoch.
+ */
+
+import type { CompletedChange, ProgressEvent, ProgressPhase, Wait } from "../model/events.ts";
+import type { StepInput } from "../model/step.ts";
+
+/** What is happening to a node, or to the whole cluster. */
+export interface Activity {
+  readonly phase: ProgressPhase;
+  /** When the phase began. */
+  readonly since: number;
+  readonly waitingFor?: Wait;
+}
+
+/** A node is `pending` until all of its planned work is done, and `unchanged` if it has none. */
+export const outcomes = ["pending", "done", "failed", "skipped", "paused", "unchanged"] as const;
+
+/** The progress of one node, or of the work on the whole cluster. */
+export interface Progress {
+  readonly outcome: (typeof outcomes)[number];
+  readonly activity?: Activity;
+  /** The time spent in phases that have ended. */
+  readonly seconds: number;
+  /** When the work on a new node began. It installs and joins between steps, outside any phase. */
+  readonly installingSince?: number;
+  readonly changes: readonly CompletedChange[];
+  readonly failedIn?: ProgressPhase;
+  /** Whether phoebe has cordoned the node, in this run or an earlier one. */
+  readonly cordoned?: boolean;
+  /** The step of `pulumi up` that completes the planned work. */
+  readonly lastStep?: StepInput["kind"];
+}
+
+/** The progress of a node, with its name. */
+interface NodeProgress extends Progress {
+  readonly hostname: string;
+}
+
+/** One `pulumi up`, or one `phoebe` command that changes nodes. */
+export interface RunProgress {
+  readonly id: string;
+  /** For example `pulumi up`. */
+  readonly command: string;
+  /** Who started the run, such as `ada@laptop`. */
+  readonly operator: string;
+  readonly startedAt: number;
+  /** True while a command has only made checks, and may still be refused or declined. */
+  readonly isTentative?: boolean;
+  readonly nodes: readonly NodeProgress[];
+  readonly cluster: Progress;
+}
+
+/** An event with its time, in seconds since the Unix epoch. */
+export type TimedEvent = ProgressEvent & { readonly at: number };
+
+/** The progress of something that has not been started. */
+export function initialProgress(outcome: Progress["outcome"]): Progress {
+  return { outcome, seconds: 0, changes: [] };
+}
+
+/** Returns the progress after an event. Events about nodes outside the run are ignored. */
+export function applyEvent(run: RunProgress, event: TimedEvent): RunProgress {
+  // The end of the cluster-wide `ready` step also completes the new nodes that it waited for.
+  const isAffected = (node: NodeProgress) =>
+    event.hostname === undefined
+      ? event.type === "finished" && event.step === "ready" && node.lastStep === "ready"
+      : event.hostname === node.hostname;
+  return {
+    ...run,
+    isTentative: run.isTentative && !startsWork(event),
+    cluster: event.hostname === undefined ? applyToProgress(run.cluster, event) : run.cluster,
+    nodes: run.nodes.map((node) => (isAffected(node) ? applyToProgress(node, event) : node)),
+  };
+}
+
+function startsWork(event: TimedEvent): boolean {
+  if (event.type === "phase") return event.phase !== "checking";
+  // A cluster-wide wait does not count as work, because `restore` and `reset` wait for the cluster
+  // before they ask for confirmation.
+  if (event.type === "waiting") return event.hostname !== undefined;
+  return event.type !== "failed";
+}
+
+function applyToProgress<T extends Progress>(progress: T, event: TimedEvent): T {
+  const { activity, outcome, lastStep } = progress;
+  const seconds = secondsSpent(progress, event.at);
+  const idle = { ...progress, seconds, activity: undefined };
+
+  switch (event.type) {
+    case "phase":
+      if (activity?.phase === event.phase) return progress;
+      return { ...idle, activity: { phase: event.phase, since: event.at } };
+    case "waiting":
+      return { ...progress, activity: activity && { ...activity, waitingFor: event.wait } };
+    case "changed":
+      return {
+        ...progress,
+        changes: [...progress.changes, event.change],
+        installingSince:
+          event.change.type === "install" ? event.at - seconds : progress.installingSince,
+        cordoned: progress.cordoned && event.change.type !== "remove",
+      };
+    case "cordon":
+      return { ...progress, cordoned: event.cordoned };
+    case "skipped":
+      // In `pulumi up`, only the step with the planned work decides the outcome.
+      return lastStep ? progress : { ...progress, outcome: "skipped" };
+    case "finished":
+      return outcome === "pending" && event.step === lastStep ? { ...idle, outcome: "done" } : idle;
+    case "failed":
+      return { ...idle, outcome: "failed", failedIn: activity?.phase };
+  }
+}
+
+/** The time spent in all phases, including the current one, and on an installation. */
+export function secondsSpent(progress: Progress, now: number): number {
+  const { seconds, activity, outcome, installingSince } = progress;
+  if (outcome === "pending" && installingSince !== undefined) return now - installingSince;
+  return seconds + (activity ? Math.max(0, now - activity.since) : 0);
+}
+
+/** Counts the nodes that the run has work for. */
+export function countNodes(nodes: readonly Pick<Progress, "outcome">[]) {
+  const planned = nodes.filter(({ outcome }) => ["pending", "done", "failed"].includes(outcome));
+  return {
+    done: planned.filter(({ outcome }) => outcome === "done").length,
+    total: planned.length,
+  };
+}
+
+/** Derives a run's state from its events. A run that was killed stays `running`. */
+export function stateOf({ nodes, cluster }: RunProgress): "running" | "finished" | "failed" {
+  const all = [...nodes, cluster];
+  if (all.some(({ activity }) => activity)) return "running";
+  if (all.some(({ outcome }) => outcome === "failed")) return "failed";
+  return all.some(({ outcome }) => outcome === "pending") ? "running" : "finished";
+}
+
+/** Whether the run was planned to change anything, or has failed. */
+export function hasWork({ nodes, cluster }: RunProgress): boolean {
+  return countNodes([...nodes, cluster]).total > 0;
+}

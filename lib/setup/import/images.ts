@@ -1,0 +1,98 @@
+/** Works out which Talos images the imported nodes run. */
+
+import { plainSchematic } from "../../clients/talos/api.ts";
+import { parseSchematic } from "../../config/machines/schematic.ts";
+import { officialFactory } from "../../config/schema.ts";
+import type { Documents } from "../../machine-config/parse.ts";
+import { settingAt } from "../../machine-config/parse.ts";
+import type { Problem } from "../../util/config-error.ts";
+import { UserError } from "../../util/errors.ts";
+import type { SourceNode } from "./read.ts";
+
+/** Returns the installer image that a config names, or an empty string. */
+export const installerIn = (documents: Documents) =>
+  String(
+    settingAt(documents, ["UnattendedInstallConfig.installer.image", "machine.install.image"]) ??
+      "",
+  );
+
+/** Matches `<host>/[<path>/][<platform>-]installer[-secureboot]/<schematic ID>`. */
+const factoryImage = /^([^/]+)\/(?:.*\/)?(?:([\w-]+)-)?installer(-secureboot)?\/([0-9a-f]{64})/;
+
+/** Describes a node's Talos image. What the node reports wins over its config, which may be old. */
+export function talosImageOf(node: SourceNode) {
+  const image = installerIn(node.documents);
+  const [, host, platform, secure, id] = factoryImage.exec(image) ?? [];
+  return {
+    factoryHost: host,
+    talosVersion: node.talosVersion ?? /:(v\d+\.\d+\.\d+[^@]*)/.exec(image)?.[1],
+    platform: node.platform ?? platform ?? "metal",
+    secureBoot: node.secureBoot ?? secure !== undefined,
+    schematicId: node.schematic?.id ?? id ?? plainSchematic,
+  };
+}
+
+/** Downloads a text file. Undefined if the server is unreachable or answers with an error. */
+export type Download = (url: string) => Promise<string | undefined>;
+
+/**
+ * Returns the URL of the nodes' Image Factory. Tries HTTPS, then HTTP: images have no scheme.
+ *
+ * @throws {UserError} The nodes use several factories, or theirs does not answer.
+ */
+export async function findImageFactory(
+  nodes: readonly SourceNode[],
+  download: Download,
+): Promise<string> {
+  const images = nodes.map(talosImageOf).filter(({ factoryHost }) => factoryHost);
+  const hosts = [...new Set(images.map(({ factoryHost }) => factoryHost))];
+  const fix = "Add --image-factory <url>";
+  if (hosts.length > 1)
+    throw new UserError(`The nodes use several Image Factories: ${hosts.join(", ")}. ${fix}`);
+  const [host] = hosts;
+  if (!host || `https://${host}` === officialFactory) return officialFactory;
+
+  for (const url of [`https://${host}`, `http://${host}`]) {
+    const answer =
+      (await download(`${url}/schematics/${images[0]?.schematicId}`)) ??
+      (await download(`${url}/versions`));
+    if (answer !== undefined) return url;
+  }
+  throw new UserError(`The Image Factory at ${host} answers neither HTTPS nor HTTP. ${fix}`);
+}
+
+/** The nodes' schematics. Paths are relative to the stack's folder. */
+export interface Schematics {
+  /** Each node's file, by hostname. */
+  readonly paths: ReadonlyMap<string, string>;
+  readonly files: ReadonlyMap<string, string>;
+  readonly missing: readonly Problem[];
+}
+
+/** The file of the schematic that most nodes have. */
+export const mainSchematic = "schematic.yaml";
+
+/** Gets each schematic from a node or from Image Factory, and verifies it against its ID. */
+export async function findSchematics(
+  nodes: readonly SourceNode[],
+  factory: string,
+  download: Download,
+): Promise<Schematics> {
+  const groups = [...Map.groupBy(nodes, (node) => talosImageOf(node).schematicId)];
+  groups.sort(([, a], [, b]) => b.length - a.length);
+  const [paths, files] = [new Map<string, string>(), new Map<string, string>()];
+  const missing: Problem[] = [];
+
+  for (const [index, [id, members]] of groups.entries()) {
+    const path = index === 0 ? mainSchematic : `schematics/${members[0]?.hostname}.yaml`;
+    for (const { hostname } of members) paths.set(hostname, path);
+
+    const url = `${factory}/schematics/${id}`;
+    const matches = (text?: string) => text && parseSchematic(path, text).id === id;
+    const known = ["customization: {}\n", ...members.map(({ schematic }) => schematic?.text)];
+    const text = known.find(matches) ?? (await download(url));
+    if (text && matches(text)) files.set(path, text);
+    else missing.push({ path, detail: `is missing. Copy your schematic there, or save ${url}` });
+  }
+  return { paths, files, missing };
+}

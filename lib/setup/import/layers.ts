@@ -1,0 +1,299 @@
+/**
+ * Computes the patches that turn the default configs into the imported ones. Each value is written
+ * once, in the widest layer whose nodes share it. Talos's merge rules are not modelled: where a
+ * rendered config still differs, `escalate` switches to a more forceful way of writing the value.
+ *
+ * A layer is a patch folder (`global`, `controller`, `worker` or `nodes/<hostname>`), and its
+ * members are the nodes that it applies to.
+ */
+import { isDeepStrictEqual as equal } from "node:util";
+import { patchFoldersOf } from "../../config/machines/patches.ts";
+import type { Node } from "../../config/schema.ts";
+import {
+  deletion,
+  type Form,
+  isPartOf,
+  mergeDocuments,
+  type SettingName,
+  settingNames,
+} from "../../machine-config/forms.ts";
+import { type Documents, normalizeDocuments } from "../../machine-config/parse.ts";
+import { diffTrees } from "../../util/diff.ts";
+import { isMapping } from "../../util/yaml.ts";
+import { commonValue, isForControlPlane, isHardware, isNodeIdentity } from "./sharing.ts";
+
+/** A node's imported config (`wanted`), and what the stack file alone would render (`base`). */
+export interface ComparedNode extends Pick<Node, "hostname" | "role"> {
+  readonly wanted: Documents;
+  readonly base: Documents;
+  /** Whether the node has a setting as a legacy v1alpha1 key or as a separate document. */
+  readonly formOf: (name: SettingName) => Form;
+}
+
+/** The patch documents of one folder. */
+export interface Layer {
+  readonly folder: string;
+  readonly members: readonly ComparedNode[];
+  /** Deletes values that Talos would otherwise merge with those in `documents`. */
+  readonly resets: readonly object[];
+  readonly documents: readonly object[];
+}
+
+/**
+ * A document's ID and the keys that lead to a value, joined by newlines because keys may have dots.
+ * The v1alpha1 document's ID is empty, so its paths start with a newline.
+ */
+type Path = string;
+
+/** A config's leaves. A list is one leaf. */
+type Leaves = Map<Path, unknown>;
+
+/** A node while the layers are applied one after another. */
+interface PatchedNode extends ComparedNode {
+  readonly current: Leaves;
+  readonly target: Leaves;
+}
+
+interface Edit {
+  /** Each member's value before this layer. */
+  readonly before: readonly unknown[];
+  /** Undefined deletes the value. */
+  readonly value: unknown;
+}
+
+const parentOf = (path: Path) => path.slice(0, Math.max(0, path.lastIndexOf("\n")));
+const isWithin = (path: Path, outer: Path) => path === outer || path.startsWith(`${outer}\n`);
+
+/** A document, or a section such as `machine.kubelet`: the most that a patch deletes at once. */
+const isOutermost = (path: Path) => path.split("\n").length <= (path.startsWith("\n") ? 3 : 1);
+
+/** Formats a path as `machine.kubelet.image` or `LinkConfig eth0.mtu`. */
+export const toDottedPath = (path: Path) => path.trimStart().replaceAll("\n", ".");
+
+/** Searches for patches: call `layers`, render them, and `escalate` the `differences`. */
+export class PatchSolver {
+  readonly #nodes: readonly ComparedNode[];
+  readonly #futureWorker: Documents | undefined;
+  /** Default documents that are deleted and written again, to change their position. */
+  readonly #reordered: readonly string[];
+  /** Paths whose whole value is written at once, instead of key by key. */
+  readonly #atomic = new Set<Path>();
+  /** How often a value did not render as wanted, by folder and path. */
+  readonly #failures = new Map<string, number>();
+  /** The edits of the current attempt, by folder and path. */
+  readonly #edits = new Map<string, Map<Path, Edit>>();
+
+  /** @param futureWorker - A worker's base config, if the cluster has no worker. */
+  constructor(nodes: readonly ComparedNode[], futureWorker: Documents | undefined) {
+    this.#reordered = [...new Set(nodes.flatMap(reorderedDefaults))];
+    this.#nodes = nodes.map((node) => ({
+      ...node,
+      base: new Map([...node.base].filter(([id]) => !this.#reordered.includes(id))),
+    }));
+    this.#futureWorker = futureWorker;
+    // Never split a non-default document between layers: a part of it may be invalid by itself.
+    for (const id of nodes.flatMap(({ wanted }) => [...wanted.keys()]))
+      if (!this.#nodes.some(({ base }) => base.has(id))) this.#atomic.add(id);
+  }
+
+  /** Returns the current attempt, in merge order. */
+  layers(): Layer[] {
+    const nodes = this.#nodes.map((node) => ({
+      ...node,
+      current: this.#leavesOf(node.base),
+      target: this.#leavesOf(node.wanted),
+    }));
+    const folders = new Set(["global", "controller", "worker", ...nodes.flatMap(patchFoldersOf)]);
+    return [...folders].map((folder) => {
+      const members = nodes.filter((node) => patchFoldersOf(node).includes(folder));
+      const edits = this.#applyLayer(folder, members);
+      this.#edits.set(folder, edits);
+      return { folder, members, ...this.#toDocuments(folder, edits) };
+    });
+  }
+
+  /** Returns the paths in which rendered configs differ from the imported ones, by hostname. */
+  differences(rendered: ReadonlyMap<string, Documents>): Map<string, Path[]> {
+    const treeOf = (documents: Documents = new Map()) =>
+      Object.fromEntries(normalizeDocuments(documents));
+    const found = this.#nodes.map(({ hostname, wanted }): [string, Path[]] => {
+      const differences = diffTrees(treeOf(rendered.get(hostname)), treeOf(wanted));
+      return [hostname, [...new Set(differences.map(({ path }) => this.#leafOf(path)))]];
+    });
+    return new Map(found.filter(([, paths]) => paths.length > 0));
+  }
+
+  /**
+   * Selects the next strategy for each value that rendered wrongly. In order, the strategies are to
+   * write the value in full, to delete it before writing it, and to write its whole parent.
+   */
+  escalate(differences: ReadonlyMap<string, readonly Path[]>): void {
+    const failedEdits = this.#nodes.flatMap((node) =>
+      (differences.get(node.hostname) ?? []).map((path) => this.#lastEditOf(node, path)),
+    );
+    const distinct = new Map(failedEdits.map((edit) => [`${edit.folder}\n${edit.path}`, edit]));
+    for (const [key, { folder, path }] of distinct) {
+      const failures = (this.#failures.get(key) ?? 0) + 1;
+      this.#failures.set(key, failures);
+      // A value that no layer edits was lost when Talos merged one of its siblings.
+      if ((failures > 2 || !folder) && !isOutermost(path)) this.#atomic.add(parentOf(path));
+    }
+  }
+
+  /**
+   * Marks the documents that a talosctl error names, so that the next attempt writes each one
+   * whole. Returns false if there was none left to mark.
+   */
+  escalateRefused(message: string): boolean {
+    const refused = [...this.#edits.values()]
+      .flatMap((edits) => [...edits.keys()])
+      .map((path) => path.replace(/\n.*/s, ""))
+      .filter((id) => id && !this.#atomic.has(id) && message.includes(id.replace(/ .*/, "")));
+    for (const id of refused) this.#atomic.add(id);
+    return refused.length > 0;
+  }
+
+  #lastEditOf(node: ComparedNode, path: Path): { folder?: string; path: Path } {
+    const edits = patchFoldersOf(node).flatMap((folder) =>
+      [...(this.#edits.get(folder)?.keys() ?? [])].map((edited) => ({ folder, path: edited })),
+    );
+    return (
+      edits.findLast((edit) => isWithin(edit.path, path) || isWithin(path, edit.path)) ?? { path }
+    );
+  }
+
+  #leafOf(keys: readonly string[]): Path {
+    const ancestors = keys.map((_, index) => keys.slice(0, index + 1).join("\n"));
+    return ancestors.find((path) => this.#atomic.has(path)) ?? keys.join("\n");
+  }
+
+  #leavesOf(documents: Documents): Leaves {
+    const leaves: Leaves = new Map();
+    const walk = (value: unknown, path: Path): void => {
+      const children = isMapping(value) && !this.#atomic.has(path) ? Object.entries(value) : [];
+      if (children.length === 0 && !isEncodingArtifact(path, value)) leaves.set(path, value);
+      for (const [key, child] of children) walk(child, `${path}\n${key}`);
+    };
+    for (const [id, content] of documents) walk(content, id);
+    return leaves;
+  }
+
+  /** Returns a layer's edits, and advances its members' `current` values. */
+  #applyLayer(folder: string, members: readonly PatchedNode[]): Map<Path, Edit> {
+    const edits = new Map<Path, Edit>();
+    const paths = members.flatMap(({ target, current }) => [...target.keys(), ...current.keys()]);
+    for (const path of new Set(paths)) {
+      const edit = findEdit(path, members);
+      if (!edit) continue;
+      const edited = edit.value === undefined ? widenDeletion(path, members) : path;
+      if (![path, edited].every((part) => this.#isAllowedIn(folder, members, part, edit.value)))
+        continue;
+      if (folder === "global" && !this.#suitsFutureWorker(path, edit)) continue;
+
+      edits.set(edited, edit);
+      for (const { current } of members) current.set(path, edit.value);
+    }
+    return edits;
+  }
+
+  #isAllowedIn(
+    folder: string,
+    members: readonly PatchedNode[],
+    path: Path,
+    value: unknown,
+  ): boolean {
+    if (folder.startsWith("nodes/")) return true;
+    const name = toDottedPath(path);
+    if (isNodeIdentity(name, value) || (members.length === 1 && isHardware(name, value)))
+      return false;
+    // A shared deletion of this section would also delete the hostname of a node added later.
+    if (name === "machine.network") return false;
+    // A shared patch gives every member the same form of a setting (legacy key or document), so
+    // they must all use the same form already.
+    return settingNames
+      .filter((setting) => isPartOf(setting, name))
+      .every((setting) => new Set(members.map(({ formOf }) => formOf(setting))).size === 1);
+  }
+
+  /** Whether a global edit is also right for a worker that is added later. */
+  #suitsFutureWorker(path: Path, { before, value }: Edit): boolean {
+    if (!this.#futureWorker) return true;
+    const hasSameDefault = equal(this.#leavesOf(this.#futureWorker).get(path), before[0]);
+    return hasSameDefault && !isForControlPlane(toDottedPath(path), value);
+  }
+
+  #toDocuments(folder: string, edits: ReadonlyMap<Path, Edit>) {
+    const resets =
+      folder === "controller" ? this.#reordered.map((id) => documentAt(id, deletion)) : [];
+    const documents: object[] = [];
+    for (const [path, edit] of edits) {
+      const { value, resetsFirst } = chooseStrategy(edit, this.#failures.get(`${folder}\n${path}`));
+      if (resetsFirst) resets.push(documentAt(path, deletion));
+      documents.push(documentAt(path, value));
+    }
+    return { resets: mergeDocuments(resets), documents: mergeDocuments(documents) };
+  }
+}
+
+/**
+ * Whether an empty value is only Talos's encoding of an unset v1alpha1 field. That is assumed only
+ * near the top of the document, because a deeper one such as `tpm: {}` can have an effect.
+ */
+const isEncodingArtifact = (path: Path, value: unknown) =>
+  value === null ? /^(\n\w+){1,3}$/.test(path) : equal(value, {}) && /^(\n\w+){0,2}$/.test(path);
+
+const isWanted = (path: Path, members: readonly PatchedNode[]) =>
+  members.some(({ target }) => [...target.keys()].some((leaf) => isWithin(leaf, path)));
+
+function findEdit(path: Path, members: readonly PatchedNode[]): Edit | undefined {
+  const common = commonValue(
+    members.map(({ role, target }) => ({ role, value: target.get(path) })),
+  );
+  const before = members.map(({ current }) => current.get(path));
+  if (!common || before.every((value) => equal(value, common.value))) return undefined;
+  // Skip a deletion if a member lacks the value, which Talos would refuse, or if the path is an
+  // empty section that other edits will fill.
+  if (common.value === undefined && (before.includes(undefined) || isWanted(path, members)))
+    return undefined;
+  return { before, value: common.value };
+}
+
+/** Returns the outermost path around a deleted value in which no member keeps anything. */
+function widenDeletion(path: Path, members: readonly PatchedNode[]): Path {
+  if (isOutermost(path) || isWanted(parentOf(path), members)) return path;
+  return widenDeletion(parentOf(path), members);
+}
+
+/**
+ * Chooses how to write a value, given how many attempts have failed. Talos appends to most lists,
+ * so the first attempt writes only a list's new items.
+ */
+function chooseStrategy(
+  { before, value }: Edit,
+  failures = 0,
+): { value: unknown; resetsFirst?: boolean } {
+  if (value === undefined) return { value: deletion };
+  const length = Array.isArray(before[0]) ? before[0].length : 0;
+  const isAppended =
+    Array.isArray(value) && before.every((old) => equal(old, value.slice(0, length)));
+  const strategies = [...(isAppended ? [{ value: value.slice(length) }] : []), { value }];
+  return strategies[failures] ?? { value, resetsFirst: !before.includes(undefined) };
+}
+
+function documentAt(path: Path, value: unknown): object {
+  const [id = "", ...keys] = path.split("\n");
+  const [, kind, name] = /^(\S+)(?: (.*))?$/.exec(id) ?? [];
+  const content = keys.reduceRight((inner, key) => ({ [key]: inner }), value) as object;
+  return kind ? { apiVersion: "v1alpha1", kind, ...(name && { name }), ...content } : content;
+}
+
+/**
+ * Lists the default authorizer documents that must be deleted and written again to reorder them.
+ * The API server asks authorizers in document order, and a patch can only append documents.
+ */
+function reorderedDefaults({ base, wanted }: ComparedNode): string[] {
+  const authorizersIn = (documents: Documents) =>
+    [...documents.keys()].filter((id) => id.startsWith("KubeAuthorizerConfig "));
+  const kept = authorizersIn(base).filter((id) => wanted.has(id));
+  return equal(kept, authorizersIn(wanted).slice(0, kept.length)) ? [] : kept;
+}

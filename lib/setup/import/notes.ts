@@ -1,0 +1,78 @@
+/** What the user should know or check after an import. */
+import { plainSchematic } from "../../clients/talos/api.ts";
+import type { Cluster } from "../../config/schema.ts";
+import { containsSecret } from "../../config/secrets/detection.ts";
+import { deploysKubeProxy } from "../../machine-config/addons.ts";
+import { kubernetesImagePaths, versionOfImage } from "../../machine-config/kubernetes-images.ts";
+import { settingAt } from "../../machine-config/parse.ts";
+import type { Problem } from "../../util/config-error.ts";
+import { installerIn, talosImageOf } from "./images.ts";
+import type { SourceNode } from "./read.ts";
+import { endpointOf } from "./stack-values.ts";
+
+/** Returns notes about the nodes. Those with the same note are listed together. */
+export function nodeNotes(
+  cluster: Cluster,
+  nodes: readonly SourceNode[],
+  installerImages: ReadonlyMap<string, string>,
+): Problem[] {
+  const notes = nodes.flatMap((node) =>
+    [
+      ...talosNotes(cluster, node, installerImages.get(node.hostname)),
+      ...kubernetesNotes(cluster, node),
+    ].map((note) => ({ hostname: node.hostname, note })),
+  );
+  return [...Map.groupBy(notes, ({ note }) => note)].map(([detail, group]) => ({
+    path: group.map(({ hostname }) => hostname).join(", "),
+    detail,
+  }));
+}
+
+function* talosNotes(
+  cluster: Cluster,
+  node: SourceNode,
+  declaredImage?: string,
+): Generator<string> {
+  const image = installerIn(node.documents);
+  const { factoryHost, schematicId } = talosImageOf(node);
+  const isCustom = image && !factoryHost && !image.startsWith("ghcr.io/siderolabs/installer:");
+  if (isCustom && schematicId === plainSchematic) {
+    yield `installed from ${image}. Upgrades use Image Factory, so add what that image has to ` +
+      "the schematic";
+  }
+  if (!settingAt(node.documents, ["machine.install", "UnattendedInstallConfig"]))
+    yield "a patch deletes the install section, so installDisk has no effect";
+  else if (image !== declaredImage)
+    yield "pulumi up updates the config's installer image, which does not affect a running node";
+
+  const { talosVersion } = cluster.nodes.find(({ hostname }) => hostname === node.hostname) ?? {};
+  if (talosVersion) {
+    yield `already on Talos ${talosVersion}. To finish the upgrade, raise phoebe:talosVersion ` +
+      "and remove the nodes' own";
+  }
+}
+
+function* kubernetesNotes(cluster: Cluster, { role, documents }: SourceNode): Generator<string> {
+  const endpoint = endpointOf(documents);
+  if (endpoint !== cluster.endpoint) yield `a patch overrides phoebe:endpoint with ${endpoint}`;
+
+  for (const [component, paths] of Object.entries(kubernetesImagePaths)) {
+    if (role === "worker" && component !== "kubelet") continue;
+    if (component === "kube-proxy" && !deploysKubeProxy(documents)) continue;
+    const image = String(settingAt(documents, paths) ?? "Talos's default image");
+    if (versionOfImage(image) !== cluster.kubernetesVersion || image.includes("@"))
+      yield `a patch pins ${component} to ${image}. Remove that before you upgrade Kubernetes`;
+  }
+}
+
+/** Warns about files to be committed that hold a secret which could not be extracted. */
+export function plaintextNotes(
+  files: ReadonlyMap<string, string>,
+  secrets: readonly string[],
+): Problem[] {
+  const hasSecret = ([path, text]: [string, string]) =>
+    secrets.some((secret) => secret.length > 3 && text.includes(secret)) ||
+    (path.includes("/schematic") && containsSecret(text));
+  const detail = "may contain a secret in plain text. Review it before you commit it";
+  return [...files].filter(hasSecret).map(([path]) => ({ path, detail }));
+}

@@ -1,0 +1,142 @@
+/**
+ * Splits the documents of each layer (patch folder) into files, one for each topic. A setting's
+ * "form" is how it is written: as a legacy key of the v1alpha1 document, or as its own document.
+ */
+import { Document, isScalar, visit } from "yaml";
+import { type Patch, patchFoldersOf } from "../../config/machines/patches.ts";
+import type { Cluster } from "../../config/schema.ts";
+import { kubernetesVersionPlaceholder } from "../../config/secrets/placeholders.ts";
+import {
+  defaultForm,
+  documentWith,
+  formsOf,
+  mergeDocuments,
+  settingNames,
+  settingPaths,
+  settingUsagesIn,
+  valueInDocument,
+} from "../../machine-config/forms.ts";
+import { kubernetesImagePaths, versionOfImage } from "../../machine-config/kubernetes-images.ts";
+import { documentId } from "../../machine-config/parse.ts";
+import type { ComparedNode, Layer } from "./layers.ts";
+
+/** Matched in order against a document's kind, or a legacy section such as `machine.kubelet`. */
+const topics: readonly (readonly [RegExp, string])[] = [
+  [/^(machine\.network|Link|Bond|VLAN|Bridge|Dummy|DHCP|Layer2|HCloudVIP|Resolver)/, "network"],
+  [/^(Hostname|StaticHost|Wireguard|Ethernet|Rout|VRF|Network)/, "network"],
+  [/^machine\.(disks|systemDiskEncryption)|Volume|Swap|Disk|Filesystem|LVM|RAID/, "storage"],
+  [/^cluster|^machine\.(kubelet|node|pods)|^Kube/, "kubernetes"],
+];
+
+/** The header comments of clear.yaml and forms.yaml, which sort and apply before the topics. */
+const headers: Readonly<Record<string, string>> = {
+  clear: "# Talos would merge these values with the ones in the next files, not replace them.\n",
+  forms: "# Selects the legacy key or the document for these settings, and keeps their defaults.\n",
+};
+
+/** Returns the patch files in merge order, with paths relative to the patches folder. */
+export function patchFiles(layers: readonly Layer[], cluster: Cluster): Patch[] {
+  const written = new Map<string, readonly object[]>();
+  return layers.flatMap((layer) => {
+    const documents = layer.documents.map((document) =>
+      unpinImages(document, cluster.kubernetesVersion),
+    );
+    written.set(layer.folder, documents);
+    const selectors = formSelectors(layer, written, cluster.talosContract);
+    written.set(layer.folder, [...selectors, ...documents]);
+
+    const byName: Record<string, readonly object[] | undefined> = {
+      clear: layer.resets,
+      forms: selectors,
+      ...Object.groupBy(documents.flatMap(splitSections), topicOf),
+    };
+    return Object.keys(byName)
+      .filter((name) => byName[name]?.length)
+      .sort()
+      .map((name) => ({
+        file: `${layer.folder}/${name}.yaml`,
+        text: (headers[name] ?? "") + encode(byName[name] ?? []),
+      }));
+  });
+}
+
+/**
+ * Returns the content of a layer's forms.yaml. An empty legacy key or document makes phoebe render
+ * a setting in that form. One is needed where the other patches would leave the wrong form.
+ */
+function formSelectors(
+  { folder, members }: Layer,
+  written: ReadonlyMap<string, readonly object[]>,
+  contract: string,
+): object[] {
+  const [first] = members;
+  if (!first) return [];
+  const selected = formsOf(
+    settingUsagesIn(patchFoldersOf(first).flatMap((layer) => written.get(layer) ?? [])),
+  );
+  const isControlPlaneLayer = folder !== "global" && first.role === "controlplane";
+
+  return settingNames.flatMap((name) => {
+    const form = first.formOf(name);
+    const isShared = members.every(({ formOf }: ComparedNode) => formOf(name) === form);
+    if (!isShared || form === (selected[name] ?? defaultForm(name, contract))) return [];
+    if (settingPaths[name].controlPlaneOnly && !isControlPlaneLayer) return [];
+    // This document has no defaults, so a later layer writes it in full.
+    if (name === "discovery" && form === "document") return [];
+    return documentWith(settingPaths[name][form][0], null);
+  });
+}
+
+/**
+ * Replaces the version in Kubernetes image tags with a placeholder, so that images from a custom
+ * registry follow `kubernetesVersion`. Images that are pinned by digest stay unchanged.
+ */
+function unpinImages(document: object, version: string): object {
+  const overrides = Object.values(kubernetesImagePaths)
+    .flat()
+    .flatMap((path) => {
+      const image = String(valueInDocument(document, path));
+      if (versionOfImage(image) !== version || image.includes("@")) return [];
+      return documentWith(path, image.replace(`:${version}`, `:${kubernetesVersionPlaceholder}`));
+    });
+  return mergeDocuments([document, ...overrides])[0] as object;
+}
+
+/** Splits the legacy document into one for each section, such as `machine.kubelet`. */
+function splitSections(document: object): object[] {
+  if ("kind" in document) return [document];
+  return Object.entries(document).flatMap(([root, content]) =>
+    root === "machine"
+      ? Object.entries(content).map(([key, value]) => ({ [root]: { [key]: value } }))
+      : { [root]: content },
+  );
+}
+
+function topicOf(document: { kind?: string; machine?: object }): string {
+  const section = [...Object.keys(document), ...Object.keys(document.machine ?? {})].join(".");
+  return topics.find(([pattern]) => pattern.test(document.kind ?? section))?.[1] ?? "machine";
+}
+
+/**
+ * Encodes documents as YAML, sorted by kind so that importing again gives a short diff. Documents
+ * of the same kind keep their order, which can matter to Talos.
+ */
+function encode(documents: readonly object[]): string {
+  const kindOf = (document: object) => documentId(document).replace(/ .*/, "");
+  return mergeDocuments(documents)
+    .sort((a, b) => kindOf(a).localeCompare(kindOf(b), "en"))
+    .map(encodeDocument)
+    .join("---\n");
+}
+
+function encodeDocument(content: object): string {
+  // Go reads some plain scalars as YAML 1.1 does, such as 1_000 and 2026-01-02.
+  const document = new Document(content, { aliasDuplicateObjects: false, compat: "yaml-1.1" });
+  visit(document, {
+    Pair(_, { key, value }) {
+      const isFileMode = isScalar(key) && (key.value === "permissions" || key.value === "mode");
+      if (isFileMode && isScalar(value) && typeof value.value === "number") value.format = "OCT";
+    },
+  });
+  return document.toString({ lineWidth: 0 });
+}

@@ -1,0 +1,149 @@
+/** Normalizes the machine configs to import, and separates the cluster's secrets from them. */
+
+import { basename } from "node:path";
+import pMap from "p-map";
+import { stringify } from "yaml";
+import { runProgram } from "../../clients/process.ts";
+import { extractSecrets } from "../../config/machines/generate.ts";
+import { shortName } from "../../config/machines/patch-checks.ts";
+import type { Node } from "../../config/schema.ts";
+import { type Bundle, bundleSchema, privateValuesOf } from "../../config/secrets/bundle.ts";
+import { placeholdersBySecret, replaceValues } from "../../config/secrets/placeholders.ts";
+import { type Forms, formsOf, settingUsagesIn } from "../../machine-config/forms.ts";
+import type { Role } from "../../machine-config/parse.ts";
+import { type Documents, rawDocumentsIn, roleIn, settingAt } from "../../machine-config/parse.ts";
+import { parseWith } from "../../util/config-error.ts";
+import { UserError } from "../../util/errors.ts";
+import { redacted, registerSecrets } from "../../util/redact.ts";
+import { parseDocuments, scalarsIn, valueAt } from "../../util/yaml.ts";
+
+/** A machine config with its secrets. The optional facts are known only from a running node. */
+export interface FoundConfig {
+  /** The file's path, or the node's address. */
+  readonly source: string;
+  /** The machine config, as YAML. */
+  readonly text: string;
+  readonly hostname?: string;
+  readonly address?: string;
+  readonly arch?: Node["arch"];
+  readonly talosVersion?: string;
+  readonly platform?: string;
+  readonly secureBoot?: boolean;
+  /** The device that Talos is installed on. */
+  readonly systemDisk?: string;
+  /** The running image's schematic. Only newer images report its text. */
+  readonly schematic?: { readonly id: string; readonly text?: string };
+}
+
+/** A node to import. */
+export interface SourceNode extends FoundConfig {
+  readonly hostname: string;
+  /** Whether the hostname is only its file's name, which the user has to confirm. */
+  readonly isNamedAfterFile: boolean;
+  readonly role: Role;
+  /** Its config, with placeholders for the cluster's secrets. */
+  readonly documents: Documents;
+  /** Whether it has each setting as a legacy v1alpha1 key or as a separate document. */
+  readonly forms: Forms;
+}
+
+/** The nodes to import, and their cluster's secrets. */
+export interface Source {
+  readonly nodes: readonly SourceNode[];
+  /** The first control plane node, which the cluster-wide settings are taken from. */
+  readonly primary: SourceNode;
+  readonly bundle: Bundle;
+}
+
+/**
+ * Parses the machine configs, and replaces the cluster's secrets in them with placeholders.
+ *
+ * @throws {UserError} If a config is unreadable or from another cluster, or all are workers'.
+ */
+export async function readConfigs(found: readonly FoundConfig[]): Promise<Source> {
+  const configs = await pMap(found.flatMap(unwrapResources), normalize, { concurrency: 2 });
+  const controlPlane = configs.find(({ text }) => roleIn(text) === "controlplane");
+  if (!controlPlane)
+    throw new UserError("Include a control plane node: only its config has the cluster's secrets.");
+
+  const bundle = await secretsOf(controlPlane.text);
+  const primary = readNode(controlPlane, bundle, {});
+  // Where a node lacks a setting, such as a worker without labels, assume that it uses the legacy
+  // v1alpha1 key if the primary node does.
+  const legacy = Object.entries(primary.forms).filter(([, form]) => form === "legacy");
+  const nodes = configs.map((config) => readNode(config, bundle, Object.fromEntries(legacy)));
+  return { nodes, primary, bundle };
+}
+
+/** Returns the cluster's secrets from a control plane node's config. */
+export async function secretsOf(config: string): Promise<Bundle> {
+  const subject = "the secrets in the control plane's machine config";
+  const bundle = parseWith(bundleSchema, await extractSecrets(config), subject, { secret: true });
+  registerSecrets(privateValuesOf(bundle));
+  return bundle;
+}
+
+/**
+ * Extracts the active configs from the output of `talosctl get machineconfig -o yaml`, which also
+ * has the persisted ones. A plain machine config is returned unchanged.
+ */
+function unwrapResources(found: FoundConfig): FoundConfig[] {
+  if (!/^spec:/m.test(found.text)) return [found];
+  const active = parseDocuments(found.source, found.text, { secret: true })
+    .filter(({ content }) => valueAt(content, "metadata", "id") === "v1alpha1")
+    .map(({ content }) => valueAt(content, "spec"))
+    .map((spec) => ({ ...found, text: typeof spec === "string" ? spec : stringify(spec) }));
+  return active.length > 0 ? active : [found];
+}
+
+/**
+ * Re-encodes a config, so that it can be compared with rendered ones. An empty patch makes talosctl
+ * encode durations, sizes and modes as it does when rendering.
+ */
+async function normalize(found: FoundConfig): Promise<FoundConfig> {
+  const args = ["machineconfig", "patch", "/dev/stdin", "--patch", "machine: {}"];
+  try {
+    return { ...found, text: await runProgram("talosctl", args, { inputs: [found.text] }) };
+  } catch (error) {
+    const reason = withoutValues((error as Error).message, found.text);
+    throw new UserError(`talosctl cannot read ${found.source}: ${reason}`);
+  }
+}
+
+/** Removes the values that a decoding error quotes from a config, since any may be a secret. */
+function withoutValues(message: string, config: string): string {
+  const [reason = "", excerpt] = message.split(/(?<=unknown keys found during decoding:)/);
+  if (excerpt === undefined) return reason.replace(/`.*?`(?= into )/g, redacted);
+
+  const keys = new Set(scalarsIn(config).flatMap(({ isKey, value }) => (isKey ? [value] : [])));
+  const quotedKeys = excerpt.match(/[\w./-]+(?=:)/g)?.filter((word) => keys.has(word)) ?? [];
+  return `${reason} ${quotedKeys.join(", ")} (listed with their parent keys)`;
+}
+
+function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): SourceNode {
+  const placeholders = placeholdersBySecret(bundle);
+  const documents = rawDocumentsIn(replaceValues(found.text, (value) => placeholders.get(value)));
+  if (settingAt(documents, ["machine.token"]) !== "<trustdinfo.token>")
+    throw new UserError(`${found.source} belongs to another cluster: its secrets differ.`);
+
+  const hostname =
+    found.hostname ?? settingAt(documents, ["HostnameConfig.hostname", "machine.network.hostname"]);
+  const usages = settingUsagesIn(documents.values()).filter(({ value }) => value !== null);
+  return {
+    ...found,
+    hostname: shortName(String(hostname ?? basename(found.source))),
+    isNamedAfterFile: hostname === undefined,
+    role: settingAt(documents, ["machine.type"]) === "worker" ? "worker" : "controlplane",
+    documents,
+    forms: { ...inheritedForms, ...formsOf(usages) },
+  };
+}
+
+/** Returns the cluster's name as a stack file allows it. A patch keeps the original spelling. */
+export function clusterNameOf({ primary }: Source): string {
+  const name = settingAt(primary.documents, [
+    "KubeClusterConfig.clusterName",
+    "cluster.clusterName",
+  ]);
+  return shortName(String(name ?? "")).replace(/[^a-z0-9]+/g, "-");
+}

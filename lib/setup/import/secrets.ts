@@ -1,0 +1,90 @@
+/** Finds secrets in machine configs beyond the Talos secrets bundle, such as registry passwords. */
+
+import { containsSecret } from "../../config/secrets/detection.ts";
+import { isMisplacedSecret, isPlaceholder } from "../../config/secrets/placeholders.ts";
+import type { Documents } from "../../machine-config/parse.ts";
+import { registerSecrets } from "../../util/redact.ts";
+import { matchesAny } from "../../util/strings.ts";
+import { isMapping, stringsIn } from "../../util/yaml.ts";
+
+const secretPaths = [
+  /(pass(word|wd|phrase)|token|secret|credentials?|auth(key|orization)?)$/i,
+  /(api|access|auth|setup|secret|encryption|private|preshared)[-_]?key$/i,
+  /_(PASS|PSK|KEY)$/,
+  /\.(clientIdentity|ca|\w+CA|serviceAccount)\.key$/,
+  // A service's file can hold a password in any syntax: `MONITOR ups@host 1 user <password>`.
+  /^ExtensionServiceConfig .*\.configFiles\.\d+\.content$/,
+];
+
+const portOrAddress = /^(\d{1,5}|[\d.:/]*[.:/][\d.:/]*)$/;
+
+/**
+ * Replaces secrets with 1Password-style `op://` references. Equal values get the same reference, so
+ * that nodes can still share a patch.
+ */
+export class SecretExtractor {
+  /** The secrets found so far, by reference. */
+  readonly values = new Map<string, string>();
+  readonly #vault: string;
+  readonly #known: readonly string[];
+  readonly #placeholders: ReadonlyMap<string, string>;
+
+  /**
+   * @param known - Values that are secret wherever they appear.
+   * @param placeholders - The bundle's values. One becomes a reference where its placeholder would
+   *   be refused.
+   */
+  constructor(vault: string, known: readonly string[], placeholders: ReadonlyMap<string, string>) {
+    this.#placeholders = placeholders;
+    this.#vault = vault;
+    this.#known = known;
+  }
+
+  /**
+   * Returns a node's documents with each secret replaced by a reference.
+   *
+   * @param base - The node's config without patches, none of whose values is a secret.
+   */
+  extract(documents: Documents, base: Documents): Documents {
+    const defaults = new Set(stringsIn([...base.values()]));
+    const walk = (value: unknown, path: string, keys: string[]): unknown => {
+      if (Array.isArray(value))
+        return value.map((item, index) => walk(item, `${path}.${index}`, keys));
+      if (isMapping(value)) {
+        return Object.fromEntries(
+          Object.entries(value).map(([key, child]) => [
+            key,
+            walk(child, `${path}.${key}`, [...keys, key]),
+          ]),
+        );
+      }
+      if (typeof value !== "string") return value;
+      if (isMisplacedSecret(value, keys))
+        return this.#referenceFor(this.#placeholders.get(value) ?? value, path);
+      const isSecret = !defaults.has(value) && this.#isSecret(value, path);
+      return isSecret ? this.#referenceFor(value, path) : value;
+    };
+    return new Map([...documents].map(([id, content]) => [id, walk(content, id, [])]));
+  }
+
+  #isSecret(value: string, path: string): boolean {
+    if (["", "true", "false"].includes(value) || isPlaceholder(value)) return false;
+    if (matchesAny(secretPaths, path)) return true;
+    if (portOrAddress.test(value)) return false;
+    return (
+      containsSecret(value) ||
+      this.#known.some(
+        (secret) => value === secret || (secret.length > 3 && value.includes(secret)),
+      )
+    );
+  }
+
+  #referenceFor(value: string, path: string): string {
+    for (const [reference, known] of this.values) if (known === value) return reference;
+    const name = `op://${this.#vault}/patches/${path.replace(/\W+/g, "-").replace(/^-/, "")}`;
+    const reference = this.values.has(name) ? `${name}-${this.values.size + 1}` : name;
+    this.values.set(reference, value);
+    registerSecrets([value]);
+    return reference;
+  }
+}

@@ -1,0 +1,235 @@
+/**
+ * Turns a cluster's machine configs into a stack: the stack file gets what it has keys for, and
+ * patches get the rest. The result is rendered and compared with the original configs.
+ *
+ * Cluster-wide settings come from one control plane node, the `primary`. A setting's "form" is how
+ * it is written: as a legacy key of the v1alpha1 document, or as its own document.
+ */
+
+import { dirname } from "node:path";
+import { parseCluster } from "../../config/cluster.ts";
+import {
+  basePatch,
+  type Patch,
+  parsePatch,
+  patchFoldersOf,
+  withBasePatch,
+} from "../../config/machines/patches.ts";
+import { renderConfigs } from "../../config/machines/render.ts";
+import { installerImage } from "../../config/machines/schematic.ts";
+import { type Cluster, type Node, officialFactory } from "../../config/schema.ts";
+import { type Bundle, privateValuesOf } from "../../config/secrets/bundle.ts";
+import { secretsByPlaceholder } from "../../config/secrets/placeholders.ts";
+import { deploysCni, deploysKubeProxy } from "../../machine-config/addons.ts";
+import {
+  defaultForm,
+  documentWith,
+  type Forms,
+  mergeDocuments,
+} from "../../machine-config/forms.ts";
+import {
+  type Documents,
+  documentId,
+  rawDocumentsIn,
+  settingAt,
+} from "../../machine-config/parse.ts";
+import type { Problem } from "../../util/config-error.ts";
+import { UserError } from "../../util/errors.ts";
+import { findContract } from "./contract.ts";
+import { type Download, findImageFactory, findSchematics, talosImageOf } from "./images.ts";
+import { type ComparedNode, PatchSolver, toDottedPath } from "./layers.ts";
+import { nodeNotes, plaintextNotes } from "./notes.ts";
+import { patchFiles } from "./patch-files.ts";
+import type { Source, SourceNode } from "./read.ts";
+import { SecretExtractor } from "./secrets.ts";
+import { type SettingOptions, stackValuesOf } from "./stack-values.ts";
+
+/** A stack that has not been written yet. */
+export interface ImportedStack {
+  /** The settings of the stack file. */
+  readonly stack: Record<string, unknown>;
+  /** The text of each file, by its path in the stack's folder. */
+  readonly files: ReadonlyMap<string, string>;
+  readonly bundle: Bundle;
+  /** The secrets in patches, by reference. */
+  readonly values: ReadonlyMap<string, string>;
+  /** The dotted paths in which rendered configs differ from the imported ones, by hostname. */
+  readonly differences: ReadonlyMap<string, readonly string[]>;
+  /** Whether Talos deploys the CNI or kube-proxy. */
+  readonly talosDeploysNetwork: boolean;
+  /** What the user should check or complete. */
+  readonly followUps: Problem[];
+}
+
+/** The user's options, and the function that downloads schematics. */
+export interface ImportOptions extends SettingOptions {
+  readonly imageFactoryUrl?: string;
+  /** Values that are secret wherever they appear. */
+  readonly secrets?: readonly string[];
+  readonly download: Download;
+}
+
+/** Installer images by hostname. */
+type Images = ReadonlyMap<string, string>;
+
+/**
+ * The limit on attempts to find patches that reproduce the configs. Most imports need two. Each
+ * time that the solver falls back to writing a value's parent, it needs up to three more.
+ */
+const maxRounds = 12;
+
+/**
+ * Builds the stack `name` in memory.
+ *
+ * @throws {UserError} The configs are ambiguous, or describe something that a stack cannot.
+ */
+export async function importStack(
+  name: string,
+  source: Source,
+  options: ImportOptions,
+): Promise<ImportedStack> {
+  const { nodes, primary, bundle } = source;
+  const { stack, schematics } = await declareStack(name, source, options);
+  const cluster = parseCluster(stack);
+  const images = installerImagesOf(cluster, nodes);
+
+  const secrets = [...(options.secrets ?? []), ...privateValuesOf(bundle)];
+  const extractor = new SecretExtractor(name, secrets, secretsByPlaceholder(bundle));
+  const solver = await createSolver(cluster, source, images, extractor);
+  const { patches, differences } = await solve(cluster, images, solver);
+
+  const files = new Map(schematics.files);
+  for (const { file, text } of patches) files.set(`patches/${file}`, text);
+  const filesToCommit = new Map([[`Pulumi.${name}.yaml`, JSON.stringify(stack)]]);
+  for (const [path, text] of files) filesToCommit.set(`stacks/${name}/${path}`, text);
+  const followUps = [
+    ...schematics.missing.map((note) => ({ ...note, path: `stacks/${name}/${note.path}` })),
+    ...nodeNotes(cluster, nodes, images),
+    ...plaintextNotes(filesToCommit, secrets),
+  ];
+  const talosDeploysNetwork = deploysCni(primary.documents) || deploysKubeProxy(primary.documents);
+  return {
+    stack,
+    files,
+    bundle,
+    values: extractor.values,
+    differences,
+    talosDeploysNetwork,
+    followUps,
+  };
+}
+
+function installerImagesOf(cluster: Cluster, nodes: readonly SourceNode[]): Images {
+  return new Map(
+    nodes.map((node, index) => [
+      node.hostname,
+      installerImage(
+        { ...cluster, ...cluster.nodes[index] },
+        { id: talosImageOf(node).schematicId },
+      ),
+    ]),
+  );
+}
+
+async function declareStack(name: string, source: Source, options: ImportOptions) {
+  const { nodes, primary } = source;
+  const imageFactoryUrl =
+    options.imageFactoryUrl ?? (await findImageFactory(nodes, options.download));
+  const schematics = await findSchematics(nodes, imageFactoryUrl, options.download);
+  const values = {
+    ...stackValuesOf(name, source, schematics.paths, options),
+    ...(imageFactoryUrl !== officialFactory && { imageFactoryUrl }),
+  };
+  // Infer the Talos version whose defaults the configs have. "v1.0" is a placeholder, so that
+  // parsing can report a malformed option before talosctl gets it.
+  const talosContract = await findContract(
+    parseCluster({ ...values, talosContract: "v1.0" }),
+    primary,
+  );
+  return { stack: { ...values, talosContract }, schematics };
+}
+
+/**
+ * Renders each node's config without validating it, because the solver needs to see the differences
+ * of an invalid attempt in order to correct it.
+ */
+async function renderNodes(cluster: Cluster, patchesOf: (node: Node) => Patch[]) {
+  const patches = new Map(cluster.nodes.map((node) => [node.hostname, patchesOf(node)]));
+  const configs = await renderConfigs(cluster, patches, { validate: false });
+  return new Map([...configs].map(([hostname, config]) => [hostname, rawDocumentsIn(config)]));
+}
+
+async function createSolver(
+  cluster: Cluster,
+  { nodes, primary }: Source,
+  images: Images,
+  extractor: SecretExtractor,
+): Promise<PatchSolver> {
+  const renderBase = async (node: Node, forms: Forms) => {
+    const patch = basePatch(cluster, node, images.get(node.hostname) ?? "", forms);
+    const rendered = await renderNodes({ ...cluster, nodes: [node] }, () => [patch]);
+    return rendered.get(node.hostname) as Documents;
+  };
+
+  const compared: ComparedNode[] = [];
+  for (const [index, node] of cluster.nodes.entries()) {
+    const { documents, forms } = nodes[index] as SourceNode;
+    const base = await renderBase(node, forms);
+    const wanted = extractor.extract(withInstaller(documents, images.get(node.hostname)), base);
+    compared.push({
+      ...node,
+      base,
+      wanted,
+      formOf: (name) => forms[name] ?? defaultForm(name, cluster.talosContract),
+    });
+  }
+
+  const futureWorker = nodes.some(({ role }) => role === "worker")
+    ? undefined
+    : await renderBase({ ...(cluster.nodes[0] as Node), role: "worker" }, primary.forms);
+  return new PatchSolver(compared, futureWorker);
+}
+
+/**
+ * Replaces an imported config's installer image with the one that the stack generates. The imported
+ * image is often stale, and a patch that preserved it would pin the Talos version.
+ */
+function withInstaller(documents: Documents, image: string | undefined): Documents {
+  const sections = {
+    "machine.install": { image },
+    UnattendedInstallConfig: { installer: { image } },
+  };
+  const overrides = Object.entries(sections)
+    .filter(([path]) => settingAt(documents, [path]))
+    .map(([path, value]) => documentWith(path, value));
+  const merged = mergeDocuments([...documents.values(), ...overrides] as object[]);
+  return new Map(merged.map((document) => [documentId(document), document]));
+}
+
+/**
+ * Renders the solver's attempts exactly as a preview would, until nothing differs. After a failed
+ * attempt, the solver escalates: it tries a broader patch for the values that are still wrong.
+ */
+async function solve(cluster: Cluster, images: Images, solver: PatchSolver) {
+  for (let round = 1; ; round++) {
+    const patches = patchFiles(solver.layers(), cluster).map(parsePatch);
+    const rendered = await renderNodes(cluster, (node) => {
+      const layered = patches.filter(({ file }) => patchFoldersOf(node).includes(dirname(file)));
+      return withBasePatch(cluster, node, images.get(node.hostname) ?? "", layered);
+    }).catch((error) => {
+      if (!(error instanceof UserError)) throw error;
+      if (solver.escalateRefused(error.message)) return undefined;
+      throw new UserError(`The configs cannot be expressed as patches:\n${error.message}`);
+    });
+    if (!rendered) continue;
+
+    const remaining = solver.differences(rendered);
+    if (remaining.size === 0 || round >= maxRounds) {
+      const differences = new Map(
+        [...remaining].map(([hostname, paths]) => [hostname, paths.map(toDottedPath)]),
+      );
+      return { patches, differences };
+    }
+    solver.escalate(remaining);
+  }
+}

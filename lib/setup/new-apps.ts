@@ -1,0 +1,75 @@
+/** The apps folder that `phoebe init` and `phoebe import` write in a Flux repository. */
+
+import { join } from "node:path";
+import { stringify } from "yaml";
+import { docLink } from "../util/paths.ts";
+import { cniName, discoverFlux, type FluxProposal } from "./discover-flux.ts";
+import { schemaComment, starterApps } from "./project.ts";
+
+/** The files of a new apps folder, and what to tell the user about them. */
+export interface NewApps {
+  /** By path in `stacks/<name>/`. */
+  readonly files: readonly [path: string, text: string][];
+  readonly notes: readonly string[];
+  /** Whether Flux's files declare the CNI. */
+  readonly hasCni: boolean;
+}
+
+/** Returns references to the repository's Flux manifests, if it has any. */
+export function fluxApps(root: string, clusterName: string): NewApps {
+  const proposal = discoverFlux(root, clusterName);
+  const apps = formatProposal(root, proposal);
+  if (!proposal || proposal.found.some((name) => name.includes("flux"))) return apps;
+  const note = "No release installs Flux itself. After a rebuild, bootstrap it as you did before.";
+  return { ...apps, notes: [...apps.notes, note] };
+}
+
+/** Like {@link fluxApps}, plus a CNI, CoreDNS and Flux where the repository declares none. */
+export function appsForNewCluster(root: string, clusterName: string): NewApps {
+  const proposal = discoverFlux(root, clusterName);
+  const apps = formatProposal(root, proposal);
+  if (!proposal) return { ...apps, files: starterApps(root) };
+
+  const starters = {
+    "kube-system/cilium": cniName,
+    "kube-system/coredns": /coredns$/,
+    "flux-system/flux2": /flux/,
+  };
+  const missing = Object.entries(starters)
+    .filter(([, pattern]) => !proposal.found.some((name) => pattern.test(name)))
+    .map(([key]) => key);
+  const isDeclared = (key: string) => missing.includes(key) || proposal.releases.has(key);
+  // Drop a default release's `after` dependency if the stack will not have that release.
+  const files = missing
+    .flatMap((key) => starterApps(root, `apps/${key}/**/*.yaml`))
+    .map(([path, text]): [string, string] => [
+      path,
+      text.replace(/^after: \[(.*)\]\n/m, (line, key) => (isDeclared(key) ? line : "")),
+    ]);
+  const notes = missing.map(
+    (key) => `${key} was not found in Flux's files, so it gets phoebe's defaults.`,
+  );
+  return { ...apps, files: [...apps.files, ...files], notes: [...apps.notes, ...notes] };
+}
+
+function formatProposal(root: string, proposal: FluxProposal | undefined): NewApps {
+  if (!proposal) return { files: [], notes: [], hasCni: false };
+  const { releases, flux, found, omissions } = proposal;
+  const format = (path: string, schema: "release" | "flux", content: object): [string, string] => [
+    path,
+    schemaComment(root, join("stacks/<name>", path), schema) + stringify(content, { lineWidth: 0 }),
+  ];
+
+  const files = [...releases].map(([key, release]) =>
+    format(`apps/${key}/release.yaml`, "release", release),
+  );
+  if (Object.values(flux).some(Boolean)) files.push(format("apps/flux.yaml", "flux", flux));
+  const summary =
+    `Found Flux's files, and read ${releases.size} of ${found.length} bootstrap releases. ` +
+    `Review the stack's apps/ folder: see ${docLink("guides/use-your-flux-repository.md")}`;
+  return {
+    files,
+    notes: [summary, ...omissions],
+    hasCni: found.some((name) => cniName.test(name)),
+  };
+}

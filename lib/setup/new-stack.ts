@@ -1,0 +1,290 @@
+/** The defaults that `phoebe init` suggests, and the stack files that it generates. */
+import { Document, type Scalar, stringify, type YAMLMap } from "yaml";
+import { apiServerPort } from "../clients/credentials.ts";
+import { parseCluster } from "../config/cluster.ts";
+import { type Pin, suggestPin } from "../config/pin.ts";
+import type { Node } from "../config/schema.ts";
+import { toPulumiConfig } from "../config/settings.ts";
+import type { Role } from "../machine-config/parse.ts";
+import { hostPort } from "../util/address.ts";
+import { projectRoot } from "../util/paths.ts";
+import type { Extension } from "./extensions.ts";
+import { schemaComment } from "./project.ts";
+
+/** Talos's DiscoveredVolume: a partition or a whole disk. `name` is the filesystem type. */
+export interface Volume {
+  readonly id?: string;
+  readonly type: string;
+  readonly parent?: string;
+  readonly name?: string;
+  readonly label?: string;
+  readonly partition_label?: string;
+}
+
+/** Talos's Disk resource, with the volumes on it. `size` is in bytes. */
+export interface Disk {
+  readonly id: string;
+  readonly dev_path: string;
+  readonly size: number;
+  readonly transport?: string;
+  readonly model?: string;
+  readonly serial?: string;
+  readonly wwid?: string;
+  readonly bus_path?: string;
+  readonly rotational?: boolean;
+  readonly readonly?: boolean;
+  readonly cdrom?: boolean;
+  readonly volumes: readonly Volume[];
+}
+
+/** A machine in maintenance mode. */
+export interface Machine {
+  readonly address: string;
+  /** The Talos version that it booted. */
+  readonly talosVersion: string;
+  /** The address with its prefix length, such as 192.168.1.57/24. */
+  readonly network: string;
+  /** The default gateway on that network, if there is one. */
+  readonly gateway?: string;
+  readonly nameservers: readonly string[];
+  readonly arch: Node["arch"];
+  /** Its model, processor and memory, for display. */
+  readonly title: string;
+  readonly disks: readonly Disk[];
+  /** The MAC address of the interface that has `address`. */
+  readonly mac: string;
+  /** What it could be pinned by, as it reports it. `mac` is only set if it is permanent. */
+  readonly identifiers: Pin;
+  /** The schematic of the image that it booted. */
+  readonly image: { customization?: { systemExtensions?: { officialExtensions?: string[] } } };
+  readonly extensions: readonly Extension[];
+}
+
+/** Whether Talos is installed on a disk. */
+export const hasTalos = ({ volumes }: Disk) =>
+  volumes.some((volume) => volume.partition_label === "META");
+
+/** Names the partitions and filesystems that installing Talos on a disk would erase. */
+export function dataOn(disk: Disk): string[] {
+  if (hasTalos(disk)) return [];
+  return disk.volumes.flatMap(({ type, name, label, partition_label }) => {
+    if (type === "partition") return [partition_label || label || name || "a partition"];
+    return name && name !== "gpt" ? [label || name] : [];
+  });
+}
+
+/** Whether a disk is a hard disk or an SD card, whose write latency is too high for etcd. */
+const isSlow = ({ rotational, transport }: Disk) => rotational || transport === "mmc";
+
+/** The minimum and recommended disk sizes in Talos's system requirements, in bytes. */
+const minimumDiskSize = 10e9;
+const recommendedDiskSize = 100e9;
+
+function isInstallable({ transport, readonly, cdrom, size, volumes }: Disk): boolean {
+  const isInternal = Boolean(transport) && transport !== "usb";
+  const isBootMedium = volumes.some(({ label }) => label?.startsWith("TALOS_"));
+  return isInternal && !readonly && !cdrom && !isBootMedium && size >= minimumDiskSize;
+}
+
+/** Returns the possible install disks, best first: empty, fast, and no larger than needed. */
+export function rankInstallDisks(disks: readonly Disk[]): Disk[] {
+  // If any disk has Talos, the installer does not run, whichever disk is declared.
+  const candidates = disks.some(hasTalos) ? disks.filter(hasTalos) : disks;
+  const penalty = (disk: Disk) =>
+    (dataOn(disk).length > 0 ? 4 : 0) +
+    (isSlow(disk) ? 2 : 0) +
+    (disk.size < recommendedDiskSize ? 1 : 0);
+  return candidates
+    .filter(isInstallable)
+    .sort((a, b) => penalty(a) - penalty(b) || a.size - b.size);
+}
+
+/** Returns an `installDisk` value. It avoids device names, which can change between boots. */
+export function selectorOf(disk: Disk, disks: readonly Disk[]): string {
+  const uniqueKey = (["serial", "wwid", "bus_path"] as const).find(
+    (key) => disk[key] && !disks.some((other) => other !== disk && other[key] === disk[key]),
+  );
+  return uniqueKey ? `disk.${uniqueKey} == ${JSON.stringify(disk[uniqueKey])}` : disk.dev_path;
+}
+
+/** Picks three control plane machines if possible, or else one. Fast disks are preferred. */
+export function suggestControlPlane<T extends Pick<Machine, "disks">>(machines: readonly T[]): T[] {
+  const hasFastDisk = ({ disks }: T) =>
+    rankInstallDisks(disks)
+      .slice(0, 1)
+      .some((disk) => !isSlow(disk));
+  const best = machines
+    .toSorted((a, b) => Number(hasFastDisk(b)) - Number(hasFastDisk(a)))
+    .slice(0, machines.length < 3 ? 1 : 3);
+  return machines.filter((machine) => best.includes(machine));
+}
+
+/** The user's answers to `phoebe init`. */
+export interface NewStack {
+  readonly name: string;
+  readonly nodes: readonly {
+    readonly hostname: string;
+    readonly role: Role;
+    readonly machine: Machine;
+    readonly disk: Disk;
+    /** An address in the machine's network. Without one, the node keeps using DHCP. */
+    readonly staticAddress?: string;
+  }[];
+  /** The control plane's virtual IP. */
+  readonly vip: string | undefined;
+  readonly versions: {
+    readonly talosVersion: string;
+    /** The Talos minor version that machine configs are generated for. */
+    readonly talosContract: string;
+    readonly kubernetesVersion: string;
+  };
+  /** An existing secrets file. The default is talsecret.yaml in the stack's directory. */
+  readonly secrets: string | undefined;
+}
+
+type NewNode = NewStack["nodes"][number];
+type FileEntry = [path: string, text: string];
+
+/**
+ * Generates a stack without writing it.
+ *
+ * @returns The text of the stack file, and the files of `stacks/<name>/` by relative path.
+ */
+export function generateStackFiles(stack: NewStack): {
+  stackFile: string;
+  files: Map<string, string>;
+} {
+  const sharesSchematic =
+    new Set(stack.nodes.map(({ machine }) => schematicFor(machine))).size === 1;
+  const schematics = stack.nodes.map(
+    ({ hostname, machine }): FileEntry => [
+      sharesSchematic ? "schematic.yaml" : `schematics/${hostname}.yaml`,
+      schematicFor(machine),
+    ],
+  );
+  const settings = settingsOf(stack, sharesSchematic);
+  parseCluster(settings);
+  return {
+    stackFile: formatStackFile(settings, stack),
+    files: new Map([...schematics, ...patchesFor(stack)]),
+  };
+}
+
+/** Returns a new stack's settings. Undefined values are omitted from the stack file. */
+function settingsOf({ name, nodes, vip, versions, secrets }: NewStack, sharesSchematic: boolean) {
+  const folder = `stacks/${name}`;
+  const entries = nodes.map(({ hostname, role, machine, disk, staticAddress }) => {
+    const address = staticAddress ?? machine.address;
+    const others = nodes.flatMap((node) =>
+      node.machine === machine ? [] : node.machine.identifiers,
+    );
+    return {
+      hostname,
+      role,
+      address,
+      maintenanceAddress: address === machine.address ? undefined : machine.address,
+      pin: suggestPin(machine.identifiers, others),
+      arch: machine.arch === "amd64" ? undefined : machine.arch,
+      installDisk: selectorOf(disk, machine.disks),
+      schematic: sharesSchematic ? undefined : `${folder}/schematics/${hostname}.yaml`,
+    };
+  });
+  const controlPlane = entries.filter(({ role }) => role === "controlplane");
+  return {
+    clusterName: name,
+    endpoint: `https://${hostPort(vip ?? controlPlane[0]?.address ?? "", apiServerPort)}`,
+    ...versions,
+    nodes: entries,
+    // Explicit, so that adding a worker later does not taint the control plane.
+    allowSchedulingOnControlPlanes: controlPlane.length === nodes.length || undefined,
+    secrets: secrets ?? `${folder}/talsecret.yaml`,
+    patches: `${folder}/patches`,
+    apps: `${folder}/apps`,
+    schematic: sharesSchematic ? `${folder}/schematic.yaml` : undefined,
+  };
+}
+
+function formatStackFile(settings: object, { name, nodes }: NewStack): string {
+  const document = new Document({ config: toPulumiConfig(settings) });
+  for (const [index, { machine, disk }] of nodes.entries()) {
+    const entry = document.getIn(["config", "phoebe:nodes", index]) as YAMLMap;
+    entry.commentBefore = ` ${machine.title}`;
+    (entry.get("installDisk", true) as Scalar).comment = ` ${describeDisk(disk)}`;
+    // Pulumi's YAML parser takes more texts for numbers than ours does, such as 2024_0117.
+    const serial = entry.getIn(["pin", "serial"], true) as Scalar | undefined;
+    if (serial) serial.type = "QUOTE_DOUBLE";
+  }
+  return (
+    schemaComment(projectRoot, `Pulumi.${name}.yaml`, "phoebe") +
+    document.toString({ lineWidth: 0 })
+  );
+}
+
+/** Returns a description such as "Samsung SSD 980, 500 GB". */
+export function describeDisk({ model, size, transport }: Disk): string {
+  const rounded = size < 1e12 ? `${Math.round(size / 1e9)} GB` : `${(size / 1e12).toFixed(1)} TB`;
+  return [model, rounded, transport === "usb" && "USB"].filter(Boolean).join(", ");
+}
+
+/** Adds the suggested extensions to the booted image's schematic, which has the board's overlay. */
+function schematicFor({ image, extensions }: Machine): string {
+  const chosen = image.customization?.systemExtensions?.officialExtensions ?? [];
+  const names = [...new Set([...chosen, ...extensions.map(({ name }) => name)])];
+  const document = new Document({ ...image, customization: { ...image.customization } });
+  const path = ["customization", "systemExtensions", "officialExtensions"];
+  if (names.length > 0) document.setIn(path, document.createNode(names));
+  for (const [index, name] of names.entries()) {
+    const why =
+      extensions.find((extension) => extension.name === name)?.why ??
+      "in the image that the machine booted";
+    Object.assign(document.getIn([...path, index], true) as object, { comment: ` ${why}` });
+  }
+  return document.toString({ lineWidth: 0 });
+}
+
+/** The alias of each node's interface, so that shared patches need no kernel names. */
+const linkName = "lan";
+
+const nvidiaDocuments = [
+  ...["nvidia", "nvidia_uvm", "nvidia_drm", "nvidia_modeset"].map((name) => ({
+    kind: "KernelModuleConfig",
+    name,
+  })),
+  { kind: "SysctlConfig", params: { "net.core.bpf_jit_harden": "1" } },
+];
+
+function* patchesFor({ nodes, vip }: NewStack): Generator<FileEntry> {
+  for (const node of nodes) {
+    const folder = `nodes/${node.hostname}`;
+    const comment = `Other patches refer to this interface as ${linkName}.`;
+    yield patchFile(`${folder}/network`, comment, networkDocuments(node));
+    if (node.machine.extensions.some(({ name }) => name.includes("nvidia")))
+      yield patchFile(`${folder}/gpu`, "Required by the NVIDIA driver.", nvidiaDocuments);
+  }
+  if (vip) {
+    const document = { kind: "Layer2VIPConfig", name: vip, link: linkName };
+    yield patchFile("controller/vip", "The virtual IP of the cluster's endpoint.", [document]);
+  }
+}
+
+function networkDocuments({ machine, staticAddress }: NewNode): object[] {
+  const { mac, network, gateway, nameservers } = machine;
+  const selector = { match: `mac(link.permanent_addr) == "${mac}"` };
+  const alias = { kind: "LinkAliasConfig", name: linkName, selector };
+  if (!staticAddress) return [alias];
+
+  // Configuring a link turns DHCP off, so the lease's gateway and DNS servers become static too.
+  const link = {
+    kind: "LinkConfig",
+    name: linkName,
+    addresses: [{ address: `${staticAddress}/${network.split("/")[1]}` }],
+    routes: gateway ? [{ gateway }] : undefined,
+  };
+  const dns = { kind: "ResolverConfig", nameservers: nameservers.map((address) => ({ address })) };
+  return nameservers.length > 0 ? [alias, link, dns] : [alias, link];
+}
+
+function patchFile(name: string, comment: string, documents: readonly object[]): FileEntry {
+  const texts = documents.map((document) => stringify({ apiVersion: "v1alpha1", ...document }));
+  return [`patches/${name}.yaml`, `# ${comment}\n${texts.join("---\n")}`];
+}

@@ -1,0 +1,110 @@
+/** The files that make a folder a Pulumi project which uses the phoebe package. */
+import { existsSync, globSync, writeFileSync } from "node:fs";
+import { dirname, join, relative } from "node:path";
+import { UserError } from "../util/errors.ts";
+import { addIgnorePatterns } from "../util/git.ts";
+import { packageRoot } from "../util/paths.ts";
+import { readOptionalText, readText } from "../util/reader.ts";
+
+const projectFile = `name: phoebe
+description: Talos Linux clusters
+main: index.ts
+runtime:
+  name: nodejs
+  options:
+    # Node.js runs TypeScript itself. The import checks that it is new enough.
+    typescript: false
+    nodeargs: --import=phoebe/check-nodejs
+`;
+
+const programSource = `import { loadStack, TalosCluster } from "phoebe";
+
+const stack = await loadStack();
+const cluster = new TalosCluster("cluster", { stack });
+
+export const { kubeconfig, talosconfig, etcdSnapshot } = cluster;
+`;
+
+const ignorePatterns = [
+  "node_modules",
+  ".lab/",
+  ".charts/",
+  ".factory/",
+  "/backups/",
+  "/kubeconfig",
+  "/talosconfig",
+];
+
+function readManifest(root: string): { type?: string } {
+  const text = readOptionalText(root, "package.json") ?? "{}";
+  try {
+    return { ...JSON.parse(text) };
+  } catch (error) {
+    throw new UserError(`package.json is not valid JSON: ${(error as Error).message}`);
+  }
+}
+
+/**
+ * Checks that a folder is a Pulumi project, or can safely become one.
+ *
+ * @throws {UserError} If a new project would overwrite or break code that is in the folder.
+ */
+export function assertProjectFits(root: string): void {
+  if (existsSync(join(root, "Pulumi.yaml"))) return;
+  const remedy = "Install phoebe in a folder of its own, and run the command there.";
+  if ((readOptionalText(root, "index.ts") ?? programSource) !== programSource)
+    throw new UserError(`${join(root, "index.ts")} already exists. ${remedy}`);
+
+  if (readManifest(root).type === "module") return;
+  const [script] = globSync("**/*.{js,ts}", { cwd: root, exclude: ["**/node_modules"] });
+  if (script)
+    throw new UserError(
+      `phoebe needs "type": "module" in package.json, which could break ${script}. ${remedy}`,
+    );
+}
+
+/**
+ * Creates the project unless the folder has a `Pulumi.yaml`, and completes its `.gitignore`.
+ *
+ * @throws {UserError} See {@link assertProjectFits}.
+ */
+export function writeProject(root: string): void {
+  assertProjectFits(root);
+  addIgnorePatterns(root, ignorePatterns);
+  if (existsSync(join(root, "Pulumi.yaml"))) return;
+
+  const manifest = { private: true, ...readManifest(root), type: "module" };
+  writeFileSync(join(root, "package.json"), `${JSON.stringify(manifest, undefined, 2)}\n`);
+  writeFileSync(join(root, "index.ts"), programSource);
+  // Written last, so that an interrupted run is completed by the next one.
+  writeFileSync(join(root, "Pulumi.yaml"), projectFile);
+}
+
+/**
+ * Returns the first line of a YAML file, which gives editors its JSON Schema.
+ *
+ * @param file - The YAML file's path, relative to `root`.
+ */
+export function schemaComment(
+  root: string,
+  file: string,
+  schema: "phoebe" | "release" | "flux",
+): string {
+  // Some package managers link the package from a path that includes its version.
+  const linked = join(root, "node_modules/phoebe/dist");
+  const path = join(existsSync(linked) ? linked : packageRoot, `schemas/${schema}.schema.json`);
+  return `# yaml-language-server: $schema=${relative(dirname(join(root, file)), path)}\n`;
+}
+
+/** Returns the Cilium, CoreDNS and Flux releases of a new stack, by path in `stacks/<name>/`. */
+export function starterApps(
+  root: string,
+  pattern = "apps/**/*.yaml",
+): [path: string, text: string][] {
+  return globSync(pattern, { cwd: packageRoot }).map((path) => [
+    path,
+    readText(packageRoot, path).replace(/^# yaml-language-server: .*\n/, () =>
+      schemaComment(root, join("stacks/<name>", path), "release"),
+    ),
+  ]);
+}

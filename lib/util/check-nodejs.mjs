@@ -1,0 +1,43 @@
+// Loaded before the Pulumi program and the CLI. It is plain JavaScript, so that an old Node.js
+// can still run it and explain the problem.
+import { existsSync } from "node:fs";
+import module from "node:module";
+import { fileURLToPath } from "node:url";
+
+const nodeModules = fileURLToPath(new URL("../../node_modules", import.meta.url));
+
+// Keep this in sync with `engines` in package.json. These versions run TypeScript without a flag.
+const [major, minor] = process.versions.node.split(".").map(Number);
+const isSupported = major >= 24 || (major === 22 && minor >= 18);
+
+if (!isSupported) {
+  const bundled = `${nodeModules}/node-linux-${process.arch}/bin`;
+  const fix = existsSync(bundled)
+    ? `To use the one that npm installed: export PATH="${bundled}:$PATH"`
+    : "Install it from https://nodejs.org";
+  process.stderr.write(
+    "phoebe needs Node.js 22 (22.18 or later), or 24 or later. " +
+      `${process.execPath} is ${process.versions.node}.\n${fix}\n`,
+  );
+  process.exit(1);
+}
+
+// The user's Pulumi program may create real machines, so a lab (a simulated cluster) runs another
+// one through the undocumented PULUMI_LANGUAGE_NODEJS_RUN_PATH. Stop if Pulumi has ignored that.
+const isLabLauncher = (path = "") => /\/lab\/run-program\.[jt]s$/.test(path);
+const isLabProgram =
+  process.argv.includes("--monitor") && isLabLauncher(process.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH);
+if (isLabProgram && !isLabLauncher(process.argv[1])) {
+  process.stderr.write(
+    "This version of Pulumi would run the project's own program in the lab. " +
+      "Use the lab's pulumi, which phoebe lab env puts on the PATH.\n",
+  );
+  process.exit(1);
+}
+
+// Compiled code is kept between runs, which halves the time that Node.js takes to start.
+module.enableCompileCache(`${nodeModules}/.cache/node`);
+
+// Unlike Go, the gRPC library of Pulumi's SDK applies https_proxy to loopback addresses too. It
+// would send the unencrypted connection to the engine, with its secrets, to the proxy.
+process.env.no_grpc_proxy = `127.0.0.1,${process.env.no_grpc_proxy ?? process.env.no_proxy ?? ""}`;

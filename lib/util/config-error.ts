@@ -1,0 +1,179 @@
+/** Validation errors that say what is wrong, where, and how to fix it. */
+
+import { closest, distance } from "fastest-levenshtein";
+import type { z } from "zod";
+import { UserError } from "./errors.ts";
+import { truncate } from "./redact.ts";
+
+/** Longer values are truncated in messages. */
+const maxValueLength = 200;
+
+/** One validation error or warning. It is printed as `<path>: <value>: <detail>`. */
+export interface Problem {
+  /** A key such as `nodes[0].address`, or a file and line. */
+  path: string;
+  /** The offending value. Omit it if it may be secret. */
+  value?: unknown;
+  /** What is wrong, and how to fix it. */
+  detail: string;
+}
+
+/** All problems found in one subject, which is usually a file. */
+export class ConfigError extends UserError {
+  readonly problems: readonly Problem[];
+
+  constructor(subject: string, problems: readonly Problem[]) {
+    const count = problems.length === 1 ? "one problem" : `${problems.length} problems`;
+    super(`${subject}: ${count}\n${problems.map(formatProblem).join("\n")}`);
+    this.problems = problems;
+  }
+}
+
+function formatProblem({ path, value, detail }: Problem): string {
+  if (value === undefined) return `  ${path}: ${detail}`;
+  return `  ${path}: ${truncate(JSON.stringify(value), maxValueLength)}: ${detail}`;
+}
+
+/**
+ * Collects the UserErrors of independent checks, so that they are reported together.
+ * Any other error is a bug and is rethrown immediately.
+ */
+export class ErrorCollector {
+  readonly #messages = new Set<string>();
+
+  /** Returns the function's result, or records its UserError and returns undefined. */
+  collect<T>(action: () => T): T | undefined {
+    try {
+      return action();
+    } catch (error) {
+      return this.#record(error);
+    }
+  }
+
+  /** Returns the promise's value, or records its UserError and returns undefined. */
+  collectAsync<T>(promise: Promise<T>): Promise<T | undefined> {
+    return promise.catch((error) => this.#record(error));
+  }
+
+  /** @throws {UserError} With every recorded message, if there is any. */
+  throwIfAny(): void {
+    if (this.#messages.size > 0) throw new UserError([...this.#messages].join("\n"));
+  }
+
+  #record(error: unknown): undefined {
+    if (!(error instanceof UserError)) throw error;
+    this.#messages.add(error.message);
+  }
+}
+
+/**
+ * Validates a value against a schema.
+ *
+ * @param file - Where the value came from, for the error message.
+ * @param options.secret - Keeps the input's values out of the error message.
+ * @throws {ConfigError} Lists every violation.
+ */
+export function parseWith<S extends z.ZodType>(
+  schema: S,
+  input: unknown,
+  file: string,
+  { secret = false }: { secret?: boolean } = {},
+): z.output<S> {
+  const result = schema.safeParse(input);
+  if (result.success) return result.data;
+
+  const problems = result.error.issues
+    .flatMap(expandUnion)
+    .flatMap((issue) =>
+      issue.code === "unrecognized_keys"
+        ? describeUnknownKeys(issue, schema, secret)
+        : describeInvalidValue(issue, input, secret),
+    );
+  throw new ConfigError(file, problems);
+}
+
+/** Replaces "matches no alternative" with the issues of the alternative that matched in part. */
+function expandUnion(issue: z.core.$ZodIssue): z.core.$ZodIssue[] {
+  if (issue.code !== "invalid_union") return [issue];
+  const intended = issue.errors.find((branch) => branch.some(({ path }) => path.length > 0));
+  return intended?.map((inner) => ({ ...inner, path: [...issue.path, ...inner.path] })) ?? [issue];
+}
+
+function describeUnknownKeys(
+  { path, keys }: z.core.$ZodIssueUnrecognizedKeys,
+  schema: z.ZodType,
+  secret: boolean,
+): Problem[] {
+  const validKeys = keysAt(schema, path);
+  return keys.map((key) => {
+    // A missing colon can turn a secret value into a key. In a secret file, an unknown key is
+    // therefore shown only if it resembles a valid key.
+    const mayBeSecret = secret && !findSimilar(key, validKeys);
+    const hint = didYouMean(key, validKeys, `; valid keys: ${validKeys.join(", ")}`);
+    return {
+      path: formatKeyPath(mayBeSecret ? path : [...path, key]) || "the file",
+      detail: `is not a known key${hint}`,
+    };
+  });
+}
+
+function describeInvalidValue(issue: z.core.$ZodIssue, input: unknown, secret: boolean): Problem {
+  const path = formatKeyPath(issue.path) || "the file";
+  const value = issue.path.reduce<unknown>(
+    (parent, key) => (parent as Record<PropertyKey, unknown> | null | undefined)?.[key],
+    input,
+  );
+  const detail = issue.message
+    .replace(/^Invalid (input|option): /, "")
+    .replace(/, received undefined$/, "");
+
+  if (value === undefined) return { path, detail: `is missing: ${detail}` };
+  return secret ? { path, detail } : { path, value, detail };
+}
+
+/** Formats `["nodes", 0, "address"]` as `nodes[0].address`. */
+export function formatKeyPath(path: readonly PropertyKey[]): string {
+  return path.reduce<string>((text, key) => {
+    if (typeof key === "number") return `${text}[${key}]`;
+    return text ? `${text}.${String(key)}` : String(key);
+  }, "");
+}
+
+/** The properties by which zod's object, array, union and wrapper schemas expose their children. */
+interface SchemaNode {
+  shape?: Record<string, SchemaNode>;
+  element?: SchemaNode;
+  options?: SchemaNode[];
+  unwrap?: () => SchemaNode;
+}
+
+/** Returns the keys that a schema allows in the object at a path. */
+function keysAt(schema: z.ZodType, path: readonly PropertyKey[]): string[] {
+  let candidates = alternativesOf(schema as SchemaNode);
+  for (const key of path) {
+    candidates = candidates.flatMap(({ element, shape }) =>
+      alternativesOf(typeof key === "number" ? element : shape?.[String(key)]),
+    );
+  }
+  return candidates.flatMap(({ shape = {} }) => Object.keys(shape));
+}
+
+/** Flattens unions and strips wrappers such as `optional()`. */
+function alternativesOf(schema: SchemaNode | undefined): SchemaNode[] {
+  if (!schema) return [];
+  if (schema.shape || schema.element) return [schema];
+  return schema.options?.flatMap(alternativesOf) ?? alternativesOf(schema.unwrap?.());
+}
+
+/** Returns "; did you mean <candidate>?" if the word looks like a typo, or else `fallback`. */
+export function didYouMean(word: string, candidates: readonly string[], fallback = ""): string {
+  const similar = findSimilar(word, candidates);
+  return similar ? `; did you mean ${similar}?` : fallback;
+}
+
+function findSimilar(word: string, candidates: readonly string[]): string | undefined {
+  if (candidates.length === 0) return undefined;
+  const best = closest(word.toLowerCase(), candidates);
+  const maxEdits = Math.max(2, word.length / 3);
+  return distance(word.toLowerCase(), best.toLowerCase()) <= maxEdits ? best : undefined;
+}

@@ -1,0 +1,173 @@
+import { chmodSync, existsSync, readFileSync, symlinkSync } from "node:fs";
+import { createServer } from "node:http";
+import { join } from "node:path";
+import { execa } from "execa";
+import { describe, expect, test } from "vitest";
+import { parse } from "yaml";
+import { newestTalosVersion } from "../../../../cli/ci/command.ts";
+import { formatComment, postComment } from "../../../../cli/ci/comment.ts";
+import { packageScript } from "../../../../lib/util/paths.ts";
+import { project, stackFile } from "../../../project.ts";
+import { listen } from "../../../proxies.ts";
+import { planWith, upgrade } from "../../rollout/plan/plans.ts";
+import { cliProject } from "../phoebe.ts";
+
+const phoebe = (cwd: string, args: string[], env: Record<string, string> = {}) =>
+  execa(process.execPath, [packageScript("cli/main.ts"), ...args], { cwd, env, reject: false });
+const stackWith = (version: string) => `config:\n  phoebe:talosVersion: ${version}\n`;
+
+describe("the version of talosctl", () => {
+  test("is the newest of any stack or node", () => {
+    const newer = `${stackWith("v1.9.0")}  phoebe:nodes: [{ talosVersion: v1.15.0-beta.1 }]\n`;
+    const root = project({ "Pulumi.a.yaml": stackWith("v1.14.1"), "Pulumi.b.yaml": newer });
+    expect(newestTalosVersion(root)).toBe("v1.15.0-beta.1");
+  });
+
+  test("cannot inject a path into the download URL", () => {
+    const root = project({ "Pulumi.a.yaml": stackWith("v9.0.0/../../../../other/repo/v1") });
+    expect(() => newestTalosVersion(root)).toThrow("is not a version");
+  });
+});
+
+test("ci check saves an invalid stack's errors, and fails", async () => {
+  const root = project({ "Pulumi.a.yaml": stackWith("v1.14.1") });
+  expect((await phoebe(root, ["ci", "check", "out", "--base", "HEAD"])).exitCode).toBe(1);
+  expect(readFileSync(join(root, "out/validation.txt"), "utf8")).toContain("endpoint");
+  expect(existsSync(join(root, "out/rendered.diff"))).toBe(false);
+});
+
+test("ci preview refuses symlinks that leave the repository, even broken ones", async () => {
+  const cwd = project({ "a/b/.keep": "" });
+  symlinkSync(join(project(), "talsecret.yaml"), join(cwd, "values.yaml"));
+  symlinkSync("../..", join(cwd, "a/b/up"));
+  symlinkSync("a/b/up/../../created-by-a-login.json", join(cwd, "Pulumi.json"));
+  symlinkSync("schematic.yaml", join(cwd, "inside.yaml"));
+  symlinkSync("ignored/talosconfig", join(cwd, "broken-inside"));
+  await execa("git", ["init"], { cwd });
+  await execa("git", ["add", "."], { cwd });
+  const { stderr } = await phoebe(cwd, ["ci", "preview", "out"]);
+  expect(stderr.split("\n")).toEqual([
+    "Pulumi.json leads outside the git repository",
+    "values.yaml leads outside the git repository",
+  ]);
+});
+
+test("by default, ci preview does not let a stack run a command to fetch its secrets", async () => {
+  const root = project({ pulumi: '#!/bin/sh\necho "$PHOEBE_ALLOWED_SECRETS_COMMAND"\n' });
+  chmodSync(join(root, "pulumi"), 0o755);
+  await phoebe(root, ["ci", "preview", "out"], { PATH: root, PHOEBE_ALLOWED_SECRETS_COMMAND: "" });
+  expect(readFileSync(join(root, "out/preview.txt"), "utf8")).toBe("[]\n");
+});
+
+describe("ci preview with an encrypted setting", () => {
+  const endpoint = "https://hidden.example:6443";
+  const config = { "phoebe:endpoint": { value: endpoint, secret: true } };
+
+  async function previewAndComment(configScript: string) {
+    const pulumi = `
+      if [ "$1" = config ]; then ${configScript}; exit; fi
+      echo "certSANs: hidden.example"
+      exit 1`;
+    const files = { "Pulumi.home.yaml": stackFile({ endpoint: { secure: "v1:a:b" } }) };
+    const { run } = cliProject(files, { pulumi });
+    const { stdout: log } = await run("ci", "preview", "out", "--stack", "home");
+    return { log, comment: (await run("ci", "comment", "out")).stdout };
+  }
+
+  test("keeps its value out of the job's log and the comment", async () => {
+    const { log, comment } = await previewAndComment(`echo '${JSON.stringify(config)}'`);
+    expect(log + comment).not.toContain("hidden.example");
+    expect(log).toContain("certSANs: (redacted)");
+    expect(comment).toContain("certSANs: (redacted)");
+  });
+
+  test("does not run if the value to hide cannot be read", async () => {
+    expect((await previewAndComment("false")).comment).toContain("no results");
+  });
+});
+
+describe("the pull request comment", () => {
+  const commentOn = (json: string) =>
+    formatComment({ "preview.txt": "1 to update", "rehearsal.txt": "Passed", "plan.json": json });
+
+  test("sends approvers to the diff, then shows the plan and the rehearsal", () => {
+    const plan = planWith({ actions: [{ ...upgrade, hostname: "c1", phase: "talos" }] });
+    expect(commentOn(JSON.stringify(plan))).toMatch(
+      /Files changed.*c1 +Talos 1.14.1 → 1.14.2: reboots.*Passed.*1 to update/s,
+    );
+  });
+
+  test("shows why a change is refused", () => {
+    const plan = planWith({ refusals: [{ hostnames: ["c1"], message: "a node keeps its role" }] });
+    expect(commentOn(JSON.stringify(plan))).toMatch(/Refused.*\n- c1: a node keeps its role/);
+  });
+
+  test("says that no node changes only if it can read the plan", () => {
+    expect(commentOn(JSON.stringify(planWith({})))).toContain("No node changes.");
+    for (const json of ["{", "{}"]) expect(commentOn(json)).toContain("The plan cannot be read.");
+  });
+
+  test("keeps output with backticks inside its code block", () => {
+    const comment = formatComment({ "preview.txt": "`````\n# not a heading" });
+    expect(comment).toContain("````diff\n```\n# not a heading\n````\n");
+  });
+
+  test.each(["+a line\n", "`"])("fits GitHub's limit with long output of %j", (text) => {
+    expect(formatComment({ "preview.txt": text.repeat(100_000) }).length).toBeLessThan(65_536);
+  });
+
+  test.each([
+    ["replaces the project's earlier comment", "talos/", "Bot", "PATCH /issues/comments/3"],
+    ["leaves another project's comment", "other/", "Bot", "POST /issues/7/comments"],
+    ["leaves a person's comment", "talos/", "User", "POST /issues/7/comments"],
+  ])("%s", async (_, prefix, type, expected) => {
+    const requests: string[] = [];
+    const server = createServer(({ method, url }, response) => {
+      requests.push(`${method} ${url}`);
+      response.end(
+        JSON.stringify([{ id: 3, body: `<!-- phoebe: /${prefix} -->`, user: { type } }]),
+      );
+    });
+
+    const repositoryUrl = `http://127.0.0.1:${await listen(server)}`;
+    await postComment({ repositoryUrl, number: "7", token: "token" }, "talos/", "text");
+    expect(requests.at(-1)).toBe(expected);
+  });
+});
+
+describe("phoebe integrate", () => {
+  async function integrate(files: Record<string, string> = {}) {
+    const gitRoot = project({ "talos/Pulumi.home.yaml": stackWith("v1.14.3"), ...files });
+    await execa("git", ["init", gitRoot]);
+    const { stdout } = await phoebe(join(gitRoot, "talos"), [
+      "integrate",
+      "github",
+      "renovate",
+      "mise",
+    ]);
+    return { stdout, read: (path: string) => readFileSync(join(gitRoot, path), "utf8") };
+  }
+
+  test("writes files for the project's folder and stack", async () => {
+    const { read } = await integrate();
+    const workflow = ".github/workflows/phoebe-talos.yaml";
+    expect(parse(read(workflow))).toMatchObject({
+      on: { pull_request: { paths: ["talos/**", workflow] } },
+      env: { STACK: "home" },
+      defaults: { run: { "working-directory": "talos/" } },
+    });
+    expect(read("talos/mise.toml")).toContain('talosctl = "1.14.3"');
+    expect(read("renovate.json")).not.toContain("lab/");
+    const [pattern] = JSON.parse(read("renovate.json")).customManagers[0].matchStrings;
+    expect(stackWith("v1.14.3").match(pattern)?.groups?.currentValue).toBe("v1.14.3");
+  });
+
+  test.each([".renovaterc.json5", ".github/renovate.json5", "renovate.json"])(
+    "keeps existing files, and writes a preset for %s",
+    async (config) => {
+      const { stdout, read } = await integrate({ [config]: "{}", "talos/mise.toml": "# mine" });
+      expect([read(config), read("talos/mise.toml")]).toEqual(["{}", "# mine"]);
+      expect(stdout).toContain(`//talos/renovate-preset" to "extends" in ${config}`);
+    },
+  );
+});

@@ -1,0 +1,71 @@
+import "reflect-metadata"; // the x509 library needs this to be loaded first
+import { KeyObject, webcrypto } from "node:crypto";
+import { once } from "node:events";
+import { createServer as createHttpsServer } from "node:https";
+import { type AddressInfo, createServer } from "node:net";
+import * as x509 from "@peculiar/x509";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { Kubernetes } from "../../../../lib/clients/kubernetes/client.ts";
+
+test("a request to an API server that never answers times out", async () => {
+  const server = createServer(() => {}).listen(6443, "127.77.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  expect((server.address() as AddressInfo).port).toBe(6443);
+  const kubernetes = new Kubernetes("127.77.0.1", { ca: "", crt: "", key: "" });
+  await expect(kubernetes.get("/readyz", 300)).rejects.toThrow(
+    "https://127.77.0.1:6443: timed out",
+  );
+});
+
+test("an error quotes the API server, and only a 404 means that an object is absent", async () => {
+  const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+  const pair = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
+  const extensions = [
+    new x509.SubjectAlternativeNameExtension([{ type: "ip", value: "127.77.0.2" }]),
+  ];
+  const certificate = await x509.X509CertificateGenerator.createSelfSigned(
+    { keys: pair, signingAlgorithm: algorithm, extensions },
+    webcrypto as never,
+  );
+  const key = KeyObject.from(pair.privateKey).export({ format: "pem", type: "pkcs8" });
+  const answers: Record<string, [number, string]> = {
+    "/api/v1/nodes": [
+      403,
+      JSON.stringify({ kind: "Status", message: 'nodes is forbidden: User "x" cannot list it' }),
+    ],
+    "/cold": [429, "storage is (re)initializing"],
+    "/readyz": [500, "[+]ping ok\n[-]etcd failed: reason withheld\nreadyz check failed\n"],
+  };
+  const server = createHttpsServer(
+    { key, cert: certificate.toString("pem") },
+    ({ url = "" }, response) => {
+      const [status, text] = answers[url] ?? [404, "{}"];
+      if (status === 429) answers[url] = [200, "warm"];
+      response.writeHead(status, status === 429 ? { "retry-after": "1" } : {}).end(text);
+    },
+  ).listen(6443, "127.77.0.2");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const kubernetes = new Kubernetes("127.77.0.2", {
+    ca: Buffer.from(certificate.toString("pem")).toString("base64"),
+    crt: "",
+    key: "",
+  });
+  await expect(kubernetes.find("/api/v1/nodes")).rejects.toThrow(
+    '/api/v1/nodes answers 403: nodes is forbidden: User "x" cannot list it',
+  );
+  await expect(kubernetes.get("/readyz")).rejects.toThrow("/readyz answers 500: etcd fails");
+  expect(await kubernetes.find("/api/v1/nowhere")).toBeUndefined();
+  expect(await kubernetes.get("/cold"), "a 429 is retried").toBe("warm");
+});
+
+test("listing all objects skips a resource type that fails, unless strict is set", async () => {
+  const kubernetes = new Kubernetes("127.77.0.3", { ca: "", crt: "", key: "" });
+  vi.spyOn(kubernetes, "request").mockImplementation(async (path) => {
+    if (path === "/api/v1/pods") throw new Error("timed out");
+    return { groups: [], resources: [{ name: "pods", kind: "Pod", verbs: ["list"] }] };
+  });
+  expect(await kubernetes.inventory()).toEqual([]);
+  await expect(kubernetes.inventory({ strict: true })).rejects.toThrow("timed out");
+});

@@ -1,0 +1,72 @@
+/** The exact talosctl commands that reboot a node, erase its data or change etcd. */
+import { beforeEach, expect, test, vi } from "vitest";
+import { runProgram } from "../../../../lib/clients/process.ts";
+import { Talosctl } from "../../../../lib/clients/talos/talosctl.ts";
+
+vi.mock("../../../../lib/clients/process.ts", async (original) => ({
+  ...(await original<object>()),
+  runProgram: vi.fn(),
+}));
+
+const talos = new Talosctl({ ca: "ca", crt: "crt", key: "key" });
+const node = "192.0.2.1";
+const partitions = [{ label: "EPHEMERAL", device: "/dev/sda4" }];
+const commands = () => vi.mocked(runProgram).mock.calls.map(([, args]) => args.join(" "));
+
+beforeEach(() => void vi.mocked(runProgram).mockReset().mockResolvedValue(""));
+
+test.each<[string, () => Promise<unknown>, string]>([
+  ["a reboot", () => talos.reboot(node), "reboot --wait=false"],
+  [
+    "an upgrade",
+    () => talos.upgrade(node, "installer", { kexec: true, force: false }),
+    "upgrade --image installer --drain=false --wait=false",
+  ],
+  [
+    "a forced upgrade",
+    () => talos.upgrade(node, "installer", { kexec: true, force: true }),
+    "upgrade --image installer --drain=false --wait=false --force",
+  ],
+  [
+    "a reset that leaves etcd",
+    () => talos.reset(node, { partitions, graceful: true }),
+    "reset --graceful=true --reboot --wait=false --system-labels-to-wipe=EPHEMERAL",
+  ],
+  [
+    "a reset without quorum",
+    () => talos.reset(node, { partitions, graceful: false }),
+    "reset --graceful=false --reboot --wait=false --system-labels-to-wipe=EPHEMERAL",
+  ],
+  ["a first bootstrap", () => talos.bootstrap(node), "bootstrap"],
+  [
+    "a bootstrap from a snapshot",
+    () => talos.bootstrap(node, { path: "a.db", hasChecksum: true }),
+    "bootstrap --recover-from=a.db --recover-skip-hash-check=false",
+  ],
+  [
+    "a bootstrap from a copied database",
+    () => talos.bootstrap(node, { path: "a.db", hasChecksum: false }),
+    "bootstrap --recover-from=a.db --recover-skip-hash-check=true",
+  ],
+  ["a member's removal", () => talos.removeEtcdMember(node, "ab12"), "etcd remove-member ab12"],
+  [
+    "staging a config",
+    () => talos.applyConfig(node, "", { mode: "staged" }),
+    "apply-config --file /dev/stdin --mode=staged",
+  ],
+])("%s is one command, sent to that node only", async (_, send, command) => {
+  await send();
+  expect(commands()).toEqual([
+    `${command} --nodes ${node} --endpoints ${node} --talosconfig /dev/fd/3`,
+  ]);
+});
+
+test("a reset without partitions is not sent, because it would wipe the whole disk", async () => {
+  await expect(talos.reset(node, { partitions: [], graceful: false })).rejects.toThrow();
+  expect(commands()).toEqual([]);
+});
+
+test("a directory that cannot be listed does not count as empty", async () => {
+  vi.mocked(runProgram).mockRejectedValue(new Error("permission denied"));
+  await expect(talos.listDirectory(node, "/var/lib/rook")).rejects.toThrow("permission denied");
+});

@@ -1,0 +1,52 @@
+/** A git repository with Flux manifests in `apps/` and a project in `talos/`. */
+import { join } from "node:path";
+import { stringify } from "yaml";
+import { git, project } from "../../../../project.ts";
+
+/** File contents by path. `undefined` omits a default file. */
+export type Files = Record<string, string | undefined>;
+
+/** The folder of the release tools/greeter. */
+export const app = "apps/tools/greeter/app";
+
+/** Returns the YAML of a HelmRelease whose chart is the OCIRepository "greeter". */
+export const helmRelease = (spec: object = {}, metadata: object = {}) =>
+  stringify({
+    apiVersion: "helm.toolkit.fluxcd.io/v2",
+    kind: "HelmRelease",
+    metadata: { name: "greeter", ...metadata },
+    spec: { chartRef: { kind: "OCIRepository", name: "greeter" }, ...spec },
+  });
+
+/** Returns the YAML of a source called "greeter". */
+export const source = (spec: object = {}, kind = "OCIRepository") =>
+  stringify({
+    kind,
+    metadata: { name: "greeter" },
+    spec: { url: "oci://registry.example/charts/greeter", ref: { tag: "1.2.3" }, ...spec },
+  });
+
+/** Returns the YAML of a Flux Kustomization, by default for `app`. */
+export const fluxKustomization = (spec: object = {}, metadata: object = {}) =>
+  stringify({
+    apiVersion: "kustomize.toolkit.fluxcd.io/v1",
+    kind: "Kustomization",
+    metadata: { name: "sync", ...metadata },
+    spec: { path: `./${app}`, sourceRef: { name: "flux-system" }, ...spec },
+  });
+
+/** Returns a reference to a post-build variable. */
+export const variable = (expression: string) => `\${${expression}}`;
+
+/** Creates the repository, and returns the project's folder. */
+export function fluxProject(files: Files = {}): string {
+  const gitRoot = project({
+    "apps/kube-system/cilium/release.yaml": undefined,
+    "talos/Pulumi.yaml": "",
+    "apps/tools/sources.yaml": source(),
+    [`${app}/helmrelease.yaml`]: helmRelease(),
+    ...files,
+  });
+  git(gitRoot, "init", "--quiet");
+  return join(gitRoot, "talos");
+}

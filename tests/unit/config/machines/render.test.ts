@@ -1,0 +1,245 @@
+/**
+ * Machine configs are first rendered with placeholders such as `<name>` and op:// references, and
+ * then filled with the secrets. The contract is the Talos version that they are generated for.
+ * `defaultSettings` has the control plane node c1 and the worker w1.
+ */
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { parseCluster } from "../../../../lib/config/cluster.ts";
+import { readStack } from "../../../../lib/config/load.ts";
+import { generateSecrets } from "../../../../lib/config/machines/generate.ts";
+import { fillConfig, renderConfigs } from "../../../../lib/config/machines/render.ts";
+import type { Cluster } from "../../../../lib/config/schema.ts";
+import { bundleValues } from "../../../../lib/config/secrets/bundle.ts";
+import { readStackFile, stackFiles } from "../../../../lib/config/settings.ts";
+import { defaultSettings, project } from "../../../project.ts";
+import { generateWithTalosctl, parseConfig } from "../../../talosctl.ts";
+
+const root = join(import.meta.dirname, "../../../..");
+// Shared, because its RSA key takes about a second to generate.
+const bundle = await generateSecrets("v1.14");
+const cluster = parseCluster(defaultSettings);
+const patches = (text: string) =>
+  new Map(cluster.nodes.map(({ hostname }) => [hostname, [{ file: "patches/a.yaml", text }]]));
+
+test.each([...stackFiles(root)])(
+  "each node of %s gets what talosctl generates with the real secrets",
+  async (_, file) => {
+    const stack = await readStack(root, file, readStackFile(root, file));
+    for (const node of stack.nodes) {
+      const rendered = stack.configs.get(node.hostname) ?? "";
+      for (const [key, secret] of bundleValues(bundle)) expect(rendered, key).not.toContain(secret);
+      const config = await fillConfig(node, rendered, bundle, new Map());
+      const texts = node.patches.map(({ text }) => text);
+      expect(parseConfig(config)).toEqual(
+        parseConfig(
+          await generateWithTalosctl(stack as unknown as Cluster, node.role, texts, bundle),
+        ),
+      );
+    }
+  },
+);
+
+describe("a secret in a patch", () => {
+  const reference = "op://vault/wg/key";
+  const value = Buffer.alloc(32, 7).toString("base64");
+  const patch = (key: string) =>
+    `machine:
+  network: { interfaces: [{ interface: wg0, wireguard: { privateKey: "${key}" } }] }`;
+
+  test("stays a reference until the config is filled", async () => {
+    const configs = await renderConfigs(cluster, patches(patch(reference)));
+    const rendered = configs.get("w1") ?? "";
+    expect(rendered).toContain(reference);
+    const config = await fillConfig(
+      { hostname: "w1", role: "worker" },
+      rendered,
+      bundle,
+      new Map([[reference, value]]),
+    );
+    expect(parseConfig(config)).toEqual(
+      parseConfig(await generateWithTalosctl(cluster, "worker", [patch(value)], bundle)),
+    );
+  });
+
+  test("is not replaced inside a longer value", async () => {
+    const configs = await renderConfigs(
+      cluster,
+      patches(`machine: { env: { A: 'say "<name>" twice' } }`),
+    );
+    const filled = await fillConfig(
+      { hostname: "w1", role: "worker" },
+      configs.get("w1") ?? "",
+      bundle,
+      new Map(),
+    );
+    expect(filled).toContain('say "<name>" twice');
+  });
+
+  test("is accepted where Talos requires base64", async () => {
+    const configs = await renderConfigs(
+      cluster,
+      patches(`cluster: { acceptedCAs: [{ crt: "${reference}" }] }`),
+    );
+    expect(configs.get("c1")).toContain(reference);
+  });
+
+  test("is validated once its value is known", async () => {
+    const configs = await renderConfigs(cluster, patches(patch(reference)));
+    const filled = fillConfig(
+      { hostname: "w1", role: "worker" },
+      configs.get("w1") ?? "",
+      bundle,
+      new Map([[reference, "hunter2"]]),
+    );
+    await expect(filled).rejects.toThrow(/^w1: talosctl validate refuses the machine config/);
+  });
+});
+
+describe("the placeholder of one of the cluster's secrets", () => {
+  const registry = (name: string) =>
+    `{apiVersion: v1alpha1, kind: RegistryTLSConfig, name: ${name}}`;
+
+  test.each([
+    ["a name", registry('"<certs.os.key>"'), "<certs.os.key> in RegistryTLSConfig.name"],
+    ["a name, with an escape", registry('"\x3ccerts.os.key>"'), "<certs.os.key> in Registry"],
+    ["a key", "machine: { env: { <trustdinfo.token>: a } }", "cannot be a key"],
+    ["a long key", "machine: { env: { <certs.k8s.key>: a } }", "as a key of machine.env"],
+    [
+      "an annotation, with an escape and a line break",
+      'machine: { nodeAnnotations: { a: "\\x3ccerts.os.key>\\n" } }',
+      "nodeAnnotations.a",
+    ],
+    ["a label", "machine: { nodeLabels: { token: <trustdinfo.token> } }", "nodeLabels.token"],
+    ["an annotation", "machine: { nodeAnnotations: { a: <cluster.secret> } }", "nodeAnnotations.a"],
+    ["any other field", "machine: { certSANs: [<secrets.bootstraptoken>] }", "machine.certSANs"],
+    [
+      "an annotation, through an alias",
+      "machine: { env: { TOKEN: &a <trustdinfo.token> }, nodeAnnotations: { a: *a } }",
+      "nodeAnnotations.a",
+    ],
+  ])("is refused in %s", async (_, text, message) => {
+    await expect(renderConfigs(cluster, patches(text))).rejects.toThrow(message);
+  });
+
+  test.each([
+    "machine: { files: [{ op: create, path: /var/a, content: <certs.etcd.key> }] }",
+    "machine: { nodeAnnotations: { id: <cluster.id>, ca: <certs.k8s.crt> } }",
+  ])("is accepted in a file, and anywhere if it is public: %s", async (text) => {
+    expect((await renderConfigs(cluster, patches(text))).size).toBeGreaterThan(0);
+  });
+});
+
+test("an AES-CBC encryption key is never dropped silently", async () => {
+  const bundle = await generateSecrets("v1.2");
+  expect(bundle.secrets.aescbcencryptionsecret).toBeTruthy();
+  const config = async (talosContract: string) => {
+    const configs = await renderConfigs({ ...cluster, talosContract }, patches("machine: {}"));
+    return fillConfig(
+      { hostname: "c1", role: "controlplane" },
+      configs.get("c1") ?? "",
+      bundle,
+      new Map(),
+    );
+  };
+  expect(await config("v1.2")).toContain(bundle.secrets.aescbcencryptionsecret);
+  await expect(config("v1.13")).rejects.toThrow(/<?secrets.(aescbc|secretbox)encryptionsecret/);
+});
+
+test("kernel arguments that an upgrade would lose cause a warning", async () => {
+  const files = {
+    "patches/global/install.yaml": "machine: { install: { extraKernelArgs: [net.ifnames=0] } }\n",
+  };
+  const read = (talosContract: string) =>
+    readStack(project(files), "Pulumi.home.yaml", { ...defaultSettings, talosContract });
+  expect((await read("v1.11")).warnings).toEqual([
+    expect.stringMatching(
+      /^machine.install.extraKernelArgs of c1, w1: is lost when Talos is upgraded/,
+    ),
+  ]);
+  await expect(read("v1.13")).rejects.toThrow("talosctl validate refuses");
+});
+
+describe("a mistake in a patch is reported with its file and a fix", () => {
+  test.each<[string, string, string, RegExp]>([
+    ["a misspelt key", "v1.13", "machine: { kubelet: { extraConfg: {} } }", /extraConfg/],
+    [
+      "a JSON patch",
+      "v1.13",
+      "- op: remove\n  path: /cluster/apiServer/admissionControl",
+      /^\S+ JSON6902 .*\$patch: delete/,
+    ],
+    [
+      "a hostname",
+      "v1.11",
+      "machine: { network: { hostname: a } }",
+      /renames c1 to a\. .* remove it from the patch/,
+    ],
+    [
+      "a hostname in HostnameConfig",
+      "v1.14",
+      "apiVersion: v1alpha1\nkind: HostnameConfig\nhostname: a",
+      /renames c1 to a\./,
+    ],
+    [
+      "another role",
+      "v1.13",
+      "machine: { type: worker }",
+      /makes c1 a worker\. .* remove it from the patch/,
+    ],
+    [
+      "a port",
+      "v1.13",
+      "cluster: { controlPlane: { localAPIServerPort: 443 } }",
+      /to port 443\. .* at port 6443/,
+    ],
+    [
+      "a port in KubeAPIServerConfig",
+      "v1.14",
+      "apiVersion: v1alpha1\nkind: KubeAPIServerConfig\napiPort: 443",
+      /to port 443\./,
+    ],
+  ])("%s, with contract %s", async (_, talosContract, text, message) => {
+    const read = readStack(project({ "patches/controller/a.yaml": text }), "Pulumi.home.yaml", {
+      ...defaultSettings,
+      talosContract,
+    });
+    await expect(read).rejects.toThrow(/^patches\/controller\/a\.yaml: /);
+    await expect(read).rejects.toThrow(message);
+  });
+});
+
+test("a patch may exceed the size limit of a command-line argument", async () => {
+  const contents = `kind: ConfigMap\n${"# 0123456789\n".repeat(20_000)}`;
+  const configs = await renderConfigs(
+    cluster,
+    patches(`cluster: { inlineManifests: [{ name: a, contents: ${JSON.stringify(contents)} }] }`),
+  );
+  expect(parseConfig(configs.get("c1") ?? "")[0]).toMatchObject({
+    cluster: { inlineManifests: [{ contents }] },
+  });
+});
+
+test.each(["", "# a: b\n", "---\n# a: b\n", "---\n---\n# a: b\n", "{}\n", "---\nnull\n"])(
+  "a patch of %j is ignored",
+  async (text) => {
+    const { nodes } = await readStack(
+      project({ "patches/global/a.yaml": text }),
+      "Pulumi.home.yaml",
+      defaultSettings,
+    );
+    // Only the patch generated from the node's settings and the test project's default remain.
+    expect(nodes[0]?.patches.map(({ file }) => file)).toEqual([
+      expect.stringContaining("c1's entry"),
+      "patches/global/time.yaml",
+    ]);
+  },
+);
+
+test("a talosctl that is older than the declared Talos is refused", async () => {
+  const newer = renderConfigs(
+    { ...cluster, talosVersion: "v1.99.0" },
+    patches("machine: { sysctls: { a: b } }"),
+  );
+  await expect(newer).rejects.toThrow(/talosctl v\d\S+ is too old. Install v1\.99 or newer/);
+});

@@ -1,0 +1,59 @@
+import { describe, expect, test } from "vitest";
+import { parseSchematic } from "../../../../lib/config/machines/schematic.ts";
+
+const emptyId = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
+
+describe("the ID matches Image Factory's", () => {
+  test.each([
+    ["", emptyId],
+    ["customization: {}", emptyId],
+    ["customization:\n  # extraKernelArgs: []\noverlay:\n", emptyId],
+    [
+      "customization: { extraKernelArgs: [], systemExtensions: { officialExtensions: [] } }",
+      emptyId,
+    ],
+    [
+      "customization: { extraKernelArgs: [noapic, nolapic] }",
+      "9cba8e32753f91a16c1837ab8abf356af021706ef284aef07380780177d9a06c",
+    ],
+    [
+      "customization: { meta: [{ value: foo, key: 0xa }] }",
+      "d308a2a5ee2277bed5fbaa104fcbc8d59122abfa737df987a95b4ca763459a7f",
+    ],
+    [
+      "overlay: { name: rpi_generic, image: siderolabs/sbc-raspberrypi }",
+      "ee21ef4a5ef808a9b7484cc0dda0f25075021691c8c09a276591eedb638ea1f9",
+    ],
+    [
+      "customization: { secureboot: { includeWellKnownCertificates: true } }",
+      "fa8e05f142a851d3ee568eb0a8e5841eaf6b0ebc8df9a63df16ac5ed2c04f3e6",
+    ],
+    [
+      "customization: { meta: [{ key: 10, value: " +
+        '"addresses:\\n  - address: 192.168.1.101/24\\nlinks: []\\n" }] }',
+      "5cafb467d3f2600383259c828bea9d556041ad39b5a4caff106e9bd19ed423bd",
+    ],
+    [
+      "customization: { diskImage: { sectorSize: 4096 } }",
+      "92833e9ddd9bb9e11b2464fa5525429f01866306d52ebd882ee08d7918f6d1ea",
+    ],
+  ])("%s", (text, id) => {
+    expect(parseSchematic("schematic.yaml", text).id).toBe(id);
+  });
+});
+
+test("ambiguous strings are quoted as Image Factory quotes them", () => {
+  const { text } = parseSchematic(
+    "schematic.yaml",
+    'customization: { extraKernelArgs: ["on", "12:30", "iommu=pt"] }',
+  );
+  expect(text).toBe(
+    'customization:\n    extraKernelArgs:\n        - "on"\n        - "12:30"\n        - iommu=pt\n',
+  );
+});
+
+test("an unknown key is refused, as the factory would", () => {
+  expect(() => parseSchematic("schematic.yaml", "customization: { extraKernelArg: [x] }")).toThrow(
+    "did you mean extraKernelArgs?",
+  );
+});

@@ -1,0 +1,36 @@
+import { expect, onTestFinished, test, vi } from "vitest";
+import { connect } from "../../../../lib/config/secrets/onepassword.ts";
+import { startSocksProxy } from "../../../proxies.ts";
+
+/** The content of a well-formed service account token that belongs to no account. */
+const account = {
+  signInAddress: "example.1password.com",
+  email: "nobody@example.org",
+  secretKey: "A3-AAAAAA-AAAAAA-AAAAA-AAAAA-AAAAA-AAAAA",
+  srpX: "1".repeat(64),
+  muk: {
+    alg: "A256GCM",
+    ext: true,
+    k: "A".repeat(43),
+    key_ops: ["encrypt", "decrypt"],
+    kty: "oct",
+    kid: "mp",
+  },
+  userAuth: { method: "SRPg-4096", alg: "PBES2g-HS256", iterations: 650_000, salt: "A".repeat(22) },
+  throttleSecret: { seed: "1".repeat(64), uuid: "A".repeat(26) },
+  deviceUuid: "a".repeat(26),
+};
+
+test("the 1Password SDK connects through the proxy", async () => {
+  const refuse = vi.fn(() => undefined);
+  vi.stubEnv("HTTPS_PROXY", await startSocksProxy(refuse)).stubEnv("NO_PROXY", "localhost");
+  const directFetch = vi.fn().mockRejectedValue(new Error("bypassed the proxy"));
+  vi.stubGlobal("fetch", directFetch);
+  onTestFinished(() => void vi.unstubAllEnvs().unstubAllGlobals());
+  const token = `ops_${Buffer.from(JSON.stringify(account)).toString("base64url")}`;
+
+  await expect(connect({ OP_SERVICE_ACCOUNT_TOKEN: token })).rejects.toThrow("sending request");
+
+  expect(refuse).toHaveBeenCalledWith(account.signInAddress);
+  expect(globalThis.fetch).toBe(directFetch);
+});

@@ -1,0 +1,198 @@
+/**
+ * How the rollout reads and rewrites machine configs. A config's "live part" has only the changes
+ * that need no reboot. "Protected" settings are those whose manual changes phoebe undoes only with
+ * consent.
+ */
+import { beforeAll, describe, expect, test } from "vitest";
+import { stringify } from "yaml";
+import { runProgram } from "../../../lib/clients/process.ts";
+import { parseCluster } from "../../../lib/config/cluster.ts";
+import { generateSecrets } from "../../../lib/config/machines/generate.ts";
+import { type Bundle, bundleValues } from "../../../lib/config/secrets/bundle.ts";
+import { hashProtectedSettings, livePartOf, needsTry } from "../../../lib/machine-config/impact.ts";
+import {
+  controlPlaneVersionsIn,
+  keepKubernetesVersions,
+} from "../../../lib/machine-config/kubernetes-versions.ts";
+import { changesBetween } from "../../../lib/machine-config/parse.ts";
+import type { NodeSpec } from "../../../lib/rollout/model/declared.ts";
+import { checkFirstAddress } from "../../../lib/rollout/plan/addresses.ts";
+import {
+  checkKubePrism,
+  checkVirtualIps,
+  findRemovalWarnings,
+} from "../../../lib/rollout/plan/removals.ts";
+import { showChanges } from "../../../lib/rollout/plan/show-changes.ts";
+import { defaultSettings } from "../../project.ts";
+import { generateWithTalosctl, parseConfig } from "../../talosctl.ts";
+
+const yaml = (...contents: object[]) => contents.map((content) => stringify(content)).join("---\n");
+
+let bundle: Bundle;
+beforeAll(async () => {
+  // This version's keys are quick to generate.
+  bundle = await generateSecrets("v1.6");
+});
+
+describe.each(["v1.13", "v1.14"])(
+  "a config that talosctl generates for Talos %s",
+  (talosContract) => {
+    const document = (kind: string, content: object) =>
+      `---\n${yaml({ apiVersion: "v1alpha1", kind, ...content })}`;
+    const firewall = document("NetworkDefaultActionConfig", { ingress: "block" });
+    const environment = document("EnvironmentConfig", { variables: { A: "1" } });
+    let active: string;
+
+    beforeAll(async () => {
+      const patch = yaml({
+        machine: {
+          files: [{ path: "/var/old", op: "create", permissions: 0o644, content: "a\n b\n" }],
+        },
+        cluster: { etcd: { extraArgs: { "election-timeout": "5000" } } },
+      });
+      active = await generateWithTalosctl(
+        parseCluster({ ...defaultSettings, talosContract }),
+        "controlplane",
+        [patch],
+        bundle,
+      );
+    });
+
+    test("has the KubePrism port that a release may rely on", () => {
+      const cilium = { release: "kube-system/cilium", port: 7445 };
+      const refusalsFor = (declared: string) =>
+        checkKubePrism([{ active, declared }], [cilium]).refusals;
+      expect(refusalsFor(active + firewall)).toEqual([]);
+      expect(refusalsFor(active.replace("port: 7445", "port: 7446"))).toHaveLength(1);
+    });
+
+    test("has a valid live part, without the changes that need a reboot", async () => {
+      const edited = active
+        .replace("/var/old", "/var/new")
+        .replace('"5000"', '"6000"')
+        .replace("machine:\n", "machine:\n    env: { B: b }\n");
+      const live = livePartOf(active, edited + environment + firewall, `${talosContract}.1`);
+      expect(parseConfig(live)).toEqual(parseConfig(active + firewall));
+      await runProgram("talosctl", ["validate", "--mode=metal", "--config=/dev/stdin"], {
+        inputs: [live],
+      });
+    });
+
+    test("keeps a document in its live part if removing that needs a reboot", () => {
+      const live = livePartOf(active + environment, active + firewall, `${talosContract}.1`);
+      expect(parseConfig(live)).toEqual(parseConfig(active + firewall + environment));
+    });
+
+    test("can be rewritten to keep each component's running Kubernetes version", () => {
+      const old = active.replaceAll(defaultSettings.kubernetesVersion, "v1.36.1");
+      const halfUpgraded = old.replace("kube-apiserver:v1.36.1", "kube-apiserver:v1.37.3");
+      expect(controlPlaneVersionsIn([halfUpgraded])).toEqual(["v1.36.1", "v1.37.3"]);
+      expect(keepKubernetesVersions(active, halfUpgraded, "v1.36.1")).toBe(halfUpgraded);
+      expect(keepKubernetesVersions(active, "", "v1.36.1")).toBe(old);
+    });
+
+    test("shows none of its keys and tokens in a plan", () => {
+      const shown = JSON.stringify(
+        showChanges([...changesBetween("", active), ...changesBetween(active, "")]),
+      );
+      for (const [path, secret] of bundleValues(bundle))
+        expect(shown.includes(secret), path).toBe(false);
+      expect(shown).not.toContain("PRIVATE KEY");
+    });
+
+    test("has protected environment variables, but unprotected versions and firewall", () => {
+      const hash = hashProtectedSettings(active);
+      expect(
+        hashProtectedSettings(
+          active.replaceAll(defaultSettings.kubernetesVersion, "v1.36.1") + firewall,
+        ),
+      ).toBe(hash);
+      expect(hashProtectedSettings(active + environment)).not.toBe(hash);
+    });
+  },
+);
+
+test.each([
+  ["machine.network.interfaces", true],
+  ["machine.sysctls.net.ipv4.conf.all.rp_filter", true],
+  ["FutureConfig", true],
+  ["machine.sysctls.vm.swappiness", false],
+  ["cluster.apiServer.extraArgs", false],
+])("a change to %s needs try mode: %s", (path, expected) => {
+  expect(needsTry([{ path: path.split("."), before: "0", after: "1" }], "v1.14.1")).toBe(expected);
+});
+
+describe("a change to an address or volume that the cluster depends on", () => {
+  const address = "192.0.2.11";
+  const nodeWith = (content: object) => ({ address, machineConfig: yaml(content) }) as NodeSpec;
+  const device = (content: object) => ({ machine: { network: { interfaces: [content] } } });
+  const link = (ip: string) => ({
+    kind: "LinkConfig",
+    name: "eth0",
+    addresses: [{ address: `${ip}/24` }],
+  });
+  const subnets = (...validSubnets: string[]) => ({
+    kind: "KubeNodeConfig",
+    nodeIP: { validSubnets },
+  });
+  const warningsFor = (before: object, after: object) =>
+    findRemovalWarnings(nodeWith(after), yaml(before), [address, "2001:db8::1"]);
+
+  test.each([
+    ["a document", { kind: "Layer2VIPConfig", name: "192.0.2.100" }],
+    ["a VLAN", device({ vlans: [{ vip: { ip: "192.0.2.100" } }] })],
+  ])("the endpoint's virtual IP in %s has to stay on some node", (_, vip) => {
+    const check = (host: string, ...remaining: object[]) => {
+      const cluster = { kind: "KubeClusterConfig", endpoint: `https://${host}:6443` };
+      return checkVirtualIps([yaml(cluster, vip)], [yaml(cluster), yaml(cluster, ...remaining)]);
+    };
+    expect(check("192.0.2.100").refusals).toHaveLength(1);
+    expect(check("192.0.2.100", vip)).toEqual({ refusals: [], warnings: [] });
+    expect(check("example.org")).toEqual({
+      refusals: [],
+      warnings: [expect.stringContaining("DNS")],
+    });
+  });
+
+  test.each([
+    ["no longer assigns 192.0.2.11", link(address), link("192.0.2.12")],
+    [
+      "volume /var/a is removed",
+      { machine: { disks: [{ partitions: [{ mountpoint: "/var/a" }] }] } },
+      {},
+    ],
+    ["validSubnets matches none", {}, subnets("192.0.2.0/24", `!${address}`)],
+    [
+      "advertisedSubnets matches none",
+      {},
+      { cluster: { etcd: { advertisedSubnets: ["198.51.100.0/24"] } } },
+    ],
+  ])("gets a warning: %s", (warning, before, after) => {
+    expect(warningsFor(before, after)).toEqual([expect.stringContaining(warning)]);
+  });
+
+  test.each([
+    [
+      "an address that moves to a document",
+      device({ addresses: [`${address}/24`] }),
+      link(address),
+    ],
+    ["a matching subnet", {}, subnets("2001:db8::/32")],
+    ["an exclusion of other addresses", {}, subnets("!198.51.100.0/24")],
+  ])("gets no warning for %s", (_, before, after) => {
+    expect(warningsFor(before, after)).toEqual([]);
+  });
+
+  test("an initial config that moves a machine away from its address gets a warning", () => {
+    expect(checkFirstAddress(nodeWith(link("192.0.2.12")), address)).toHaveProperty("warning");
+    expect(checkFirstAddress(nodeWith(link(address)), address)).toEqual({});
+  });
+});
+
+test("an IPv6 virtual IP is recognized as the endpoint in any spelling", () => {
+  const base =
+    "version: v1alpha1\ncluster: { controlPlane: { endpoint: 'https://[fd00::8]:6443' } }\n";
+  const withVip = (name: string) => `${base}---\nkind: Layer2VIPConfig\nname: ${name}\n`;
+  expect(checkVirtualIps([withVip("FD00:0::8")], [base]).refusals).toHaveLength(1);
+  expect(checkVirtualIps([withVip("FD00:0::8")], [withVip("fd00::8")]).refusals).toEqual([]);
+});

@@ -1,0 +1,197 @@
+/** Tests the detection of machine config changes that would break a running cluster. */
+import { describe, expect, test } from "vitest";
+import { stringify } from "yaml";
+import { generateConfig, generateSecrets } from "../../../lib/config/machines/generate.ts";
+import { type Bundle, bundleValues } from "../../../lib/config/secrets/bundle.ts";
+import { findImmutableChanges, rotatableSecrets } from "../../../lib/machine-config/immutable.ts";
+
+const endpoint = "https://10.0.0.8:6443";
+const yaml = (...documents: object[]) =>
+  documents.map((document) => stringify(document)).join("---\n");
+/** The same cluster with v1alpha1 keys, and with the documents of Talos 1.14. */
+const legacyConfig = ({ pods = "10.244.0.0/16", url = endpoint, extraArgs = {}, key = "a" } = {}) =>
+  yaml({
+    machine: { type: "controlplane" },
+    cluster: {
+      controlPlane: { endpoint: url },
+      network: { podSubnets: [pods] },
+      apiServer: { extraArgs },
+      secretboxEncryptionSecret: `${key.repeat(43)}=`,
+    },
+  });
+const documentConfig = ({
+  pods = "10.244.0.0/16",
+  url = endpoint,
+  accepted = {},
+  keys = ["a"],
+} = {}) =>
+  yaml(
+    { machine: { type: "controlplane" } },
+    { kind: "KubeClusterConfig", endpoint: url },
+    { kind: "KubeNetworkConfig", podSubnets: [pods] },
+    { kind: "KubeServiceAccountConfig", issuer: { issuerURL: url }, accepted },
+    {
+      kind: "KubeEtcdEncryptionConfig",
+      config: {
+        resources: [{ providers: keys.map((key) => ({ secretbox: `${key.repeat(43)}=` })) }],
+      },
+    },
+  );
+
+test("moving settings to Talos 1.14 documents is not a change", () => {
+  expect(findImmutableChanges(legacyConfig(), documentConfig())).toEqual([]);
+});
+
+test("a CA is compared by its content, not by its encoding", () => {
+  const pem = (body: string) => `-----BEGIN CERTIFICATE-----\n${body}\n`;
+  const legacy = yaml({ cluster: { ca: { crt: btoa(pem("a")) } } });
+  const document = (cert: string) => yaml({ kind: "KubeAPIServerCAConfig", issuingCA: { cert } });
+  expect(findImmutableChanges(legacy, document(pem("a")))).toEqual([]);
+  expect(findImmutableChanges(legacy, document(pem("b")))).toHaveLength(1);
+});
+
+test("the message names both values and the patch file", () => {
+  const [problem, ...others] = findImmutableChanges(
+    documentConfig(),
+    documentConfig({ pods: "10.42.0.0/16" }),
+    {
+      fileWith: (value) => `the file with ${value}`,
+    },
+  );
+  expect(problem).toMatch(/^the pod subnets cannot change/);
+  expect(problem).toContain(
+    "It is 10.244.0.0/16, and 10.42.0.0/16 is declared in the file with 10.42.0.0/16",
+  );
+  expect(others).toEqual([]);
+});
+
+describe("changing the endpoint", () => {
+  const url = "https://10.0.0.9:6443";
+
+  test("is refused until a patch accepts the old token issuer", () => {
+    const [problem = ""] = findImmutableChanges(documentConfig(), documentConfig({ url }));
+    expect(problem).toContain(`accepted: {issuers: ["${endpoint}"]`);
+    expect(
+      findImmutableChanges(
+        documentConfig(),
+        documentConfig({ url, accepted: { issuers: [endpoint] } }),
+      ),
+    ).toEqual([]);
+  });
+
+  test("in a v1alpha1 config requires keeping the old token issuer", () => {
+    expect(findImmutableChanges(legacyConfig(), legacyConfig({ url }))).toEqual([
+      expect.stringContaining(`service-account-issuer: "${endpoint}"`),
+    ]);
+    expect(
+      findImmutableChanges(
+        legacyConfig(),
+        legacyConfig({ url, extraArgs: { "service-account-issuer": endpoint } }),
+      ),
+    ).toEqual([]);
+  });
+});
+
+test("the encryption key of Secrets can be rotated, but not replaced in one step", () => {
+  expect(findImmutableChanges(legacyConfig(), legacyConfig({ key: "b" }))).toEqual([
+    expect.stringContaining("Secrets are encrypted with a key"),
+  ]);
+  expect(findImmutableChanges(documentConfig(), documentConfig({ keys: ["b", "a"] }))).toEqual([]);
+  expect(
+    findImmutableChanges(documentConfig({ keys: ["b", "a"] }), documentConfig({ keys: ["b"] })),
+  ).toEqual([]);
+});
+
+test.each([
+  [
+    "cluster: { network: { serviceSubnets: [%s] } }",
+    "10.96.0.0/12",
+    "10.43.0.0/16",
+    /Service subnets cannot change/,
+  ],
+  [
+    "cluster: { network: { dnsDomain: %s } }",
+    "cluster.local",
+    "home.arpa",
+    /DNS domain cannot change/,
+  ],
+  [
+    "cluster: { controllerManager: { extraArgs: { %s } } }",
+    "",
+    "node-cidr-mask-size: '25'",
+    /node-cidr-mask-size cannot change/,
+  ],
+  [
+    "cluster: { apiServer: { extraArgs: { %s } } }",
+    "",
+    "etcd-prefix: /new",
+    /etcd-prefix cannot change/,
+  ],
+  [
+    "{ kind: VolumeConfig, name: EPHEMERAL, %s }",
+    "",
+    "encryption: { provider: luks2 }",
+    /encryption of EPHEMERAL/,
+  ],
+])("%s is immutable", (template, before, after, reason) => {
+  expect(
+    findImmutableChanges(template.replace("%s", before), template.replace("%s", after)),
+  ).toEqual([expect.stringMatching(reason)]);
+});
+
+test("another spelling of an IPv6 subnet is not a change", () => {
+  expect(
+    findImmutableChanges(
+      legacyConfig({ pods: "FD00:0::/56" }),
+      documentConfig({ pods: "fd00::/56" }),
+    ),
+  ).toEqual([]);
+});
+
+describe.each(["v1.13", "v1.14"])("with the contract %s", async (talosContract) => {
+  // This version's keys are quick to generate.
+  const [ours, foreign] = await Promise.all([generateSecrets("v1.6"), generateSecrets("v1.6")]);
+  const options = { clusterName: "home", endpoint, kubernetesVersion: "v1.35.1", talosContract };
+  const render = (bundle: Bundle) =>
+    generateConfig({ ...options, role: "controlplane" }, bundle, []);
+  const active = await render(ours);
+
+  /** Takes one value from the other cluster. A certificate and its key go together. */
+  function withForeign(key: string): Bundle {
+    const [group, name] = key.split(".") as [keyof Bundle, never];
+    return { ...ours, [group]: { ...ours[group], [name]: foreign[group][name] } };
+  }
+
+  const keys = bundleValues(ours).map(([key]) => key.replace(/\.(crt|key)$/, ""));
+  test.each([...new Set(keys)])("another cluster's %s is refused", async (key) => {
+    const declared = await render(withForeign(key));
+    const refusals = findImmutableChanges(active, declared);
+    expect(refusals).toHaveLength(1);
+    for (const [name, value] of [ours, foreign].flatMap(bundleValues))
+      if (name !== "cluster.id") expect(refusals[0]).not.toContain(value);
+
+    // Consent covers only the secret that it names, and only one that can be rotated.
+    const withConsent = (rotateSecrets: string[]) =>
+      findImmutableChanges(active, declared, { rotateSecrets });
+    expect(withConsent(rotatableSecrets.filter((other) => other !== key))).toEqual(refusals);
+    expect(withConsent([key])).toEqual(rotatableSecrets.includes(key) ? [] : refusals);
+  });
+});
+
+const secretbox = { secretboxEncryptionSecret: `${"a".repeat(43)}=` };
+
+test.each([
+  (key?: string) => yaml({ cluster: { aescbcEncryptionSecret: key, ...secretbox } }),
+  (secret?: string) =>
+    yaml({
+      kind: "KubeEtcdEncryptionConfig",
+      config: { resources: [{ providers: [secretbox, { aescbc: { keys: [{ secret }] } }] }] },
+    }),
+])("a secondary AES-CBC key is replaced or dropped only with consent (%#)", (config) => {
+  const rotateSecrets = ["secrets.aescbcencryptionsecret"];
+  const active = config(`${"b".repeat(43)}=`);
+  for (const declared of [config(`${"c".repeat(43)}=`), config()]) {
+    expect(findImmutableChanges(active, declared)).toEqual([expect.stringContaining("AES-CBC")]);
+    expect(findImmutableChanges(active, declared, { rotateSecrets })).toEqual([]);
+  }
+});

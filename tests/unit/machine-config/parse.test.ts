@@ -1,0 +1,149 @@
+import { describe, expect, test } from "vitest";
+import { stringify } from "yaml";
+import {
+  changedPathsOf,
+  changesBetween,
+  changesNeedingReboot,
+  restartsNothing,
+} from "../../../lib/machine-config/parse.ts";
+
+const base = {
+  version: "v1alpha1",
+  machine: { type: "worker", sysctls: { "vm.max": "1" } },
+  cluster: { id: "x" },
+};
+const yaml = (...documents: unknown[]) =>
+  documents.map((document) => stringify(document)).join("---\n");
+const machine = (more: object) => ({ ...base, machine: { ...base.machine, ...more } });
+const pathsNeedingReboot = (talos: string, before: unknown[], after: unknown[]) =>
+  changedPathsOf(changesNeedingReboot(changesBetween(yaml(...before), yaml(...after)), talos));
+
+test("unset fields and the order of documents are not changes", () => {
+  const document = { kind: "VolumeConfig", name: "x" };
+  expect(
+    changesBetween(
+      yaml(base, document),
+      yaml(document, machine({ files: [], env: {}, udev: null })),
+    ),
+  ).toEqual([]);
+});
+
+test("fields that only some Talos versions write out are not changes", () => {
+  const verbose = machine({
+    certSANs: [],
+    registries: {},
+    ca: { crt: "x", key: "" },
+    kubelet: { nodeIP: {}, extraArgs: {} },
+    network: { interfaces: [{ interface: "eth0", vlans: [{ vlanId: 2, routes: [] }] }] },
+  });
+  const terse = machine({
+    ca: { crt: "x" },
+    network: { interfaces: [{ interface: "eth0", vlans: [{ vlanId: 2 }] }] },
+  });
+  expect(changesBetween(yaml(verbose), yaml(terse))).toEqual([]);
+});
+
+describe("a meaningful empty value is a change", () => {
+  const encryption = (key: object) => ({ provider: "luks2", keys: [{ slot: 0, ...key }] });
+  const [nodeID, tpm] = [encryption({ nodeID: {} }), encryption({ tpm: {} })];
+  const volume = { kind: "VolumeConfig", name: "STATE" };
+  const node = { kind: "KubeNodeConfig" };
+
+  test.each<[string, object, object]>([
+    ["machine.nodeLabels.excluded", base, machine({ nodeLabels: { excluded: "" } })],
+    ["machine.kubelet.extraArgs", base, machine({ kubelet: { extraArgs: { flag: "" } } })],
+    ["machine.kubelet.extraConfig", base, machine({ kubelet: { extraConfig: { eviction: {} } } })],
+    [
+      "machine.systemDiskEncryption.state",
+      machine({ systemDiskEncryption: { state: nodeID } }),
+      machine({ systemDiskEncryption: { state: tpm } }),
+    ],
+    ["KubeNodeConfig.labels.excluded", node, { ...node, labels: { excluded: "" } }],
+    [
+      "VolumeConfig.encryption.keys",
+      { ...volume, encryption: nodeID },
+      { ...volume, encryption: tpm },
+    ],
+  ])("%s", (path, before, after) => {
+    expect(changedPathsOf(changesBetween(yaml(before), yaml(after)))).toEqual([path]);
+    expect(changedPathsOf(changesBetween(yaml(after), yaml(before)))).toEqual([path]);
+  });
+});
+
+test("a change in a named document includes the document's name", () => {
+  const link = (mtu: number) => yaml(base, { kind: "LinkConfig", name: "eth0", mtu });
+  expect(changesBetween(link(1500), link(9000))).toEqual([
+    { path: ["LinkConfig", "mtu"], name: "eth0", before: 1500, after: 9000 },
+  ]);
+  expect(changesBetween(yaml(base), link(1500))).toMatchObject([
+    { path: ["LinkConfig"], name: "eth0" },
+  ]);
+});
+
+test("a change is reported by its path, without its value", () => {
+  const changes = changesBetween(
+    yaml(base),
+    yaml(machine({ registries: { config: { "ghcr.io": { auth: { password: "hunter2" } } } } })),
+  );
+  expect(changedPathsOf(changes)).toEqual(["machine.registries.config"]);
+});
+
+describe("changes that need a reboot", () => {
+  test("files, which Talos writes at boot", () => {
+    expect(
+      pathsNeedingReboot(
+        "v1.14.0",
+        [base],
+        [machine({ files: [{ path: "/var/x", content: "x" }] })],
+      ),
+    ).toEqual(["machine.files"]);
+  });
+
+  test("unknown settings, up to Talos 1.13", () => {
+    expect(pathsNeedingReboot("v1.13.3", [base], [machine({ unknown: true })])).toEqual([
+      "machine.unknown",
+    ]);
+    expect(pathsNeedingReboot("v1.14.0", [base], [machine({ unknown: true })])).toEqual([]);
+    expect(pathsNeedingReboot("v1.14.0", [base], [base, { kind: "UnknownConfig" }])).toEqual([]);
+  });
+
+  test.each<[string, object]>([
+    ["sysctls", { sysctls: { a: "b" } }],
+    ["a kubelet", { kubelet: { image: "k:v2" } }],
+    ["an installer image", { install: { image: "i" } }],
+  ])("do not include %s", (_, more) => {
+    expect(pathsNeedingReboot("v1.14.0", [base], [machine(more)])).toEqual([]);
+  });
+
+  test("removing a kernel module, but not adding one", () => {
+    const modules = (...names: string[]) =>
+      machine({ kernel: { modules: names.map((name) => ({ name })) } });
+    expect(pathsNeedingReboot("v1.14.0", [modules("zfs")], [modules("nbd", "zfs")])).toEqual([]);
+    expect(pathsNeedingReboot("v1.14.0", [modules("zfs", "nbd")], [modules("zfs")])).toEqual([
+      "machine.kernel.modules",
+    ]);
+  });
+
+  test("a volume's encryption, and not its size", () => {
+    const volume = (more: object) => ({ kind: "VolumeConfig", name: "EPHEMERAL", ...more });
+    expect(
+      pathsNeedingReboot("v1.14.0", [base], [base, volume({ encryption: { provider: "luks2" } })]),
+    ).toEqual(["VolumeConfig"]);
+    expect(
+      pathsNeedingReboot("v1.14.0", [base], [base, volume({ provisioning: { maxSize: "1GiB" } })]),
+    ).toEqual([]);
+  });
+
+  test("credentials of a registry, up to Talos 1.13", () => {
+    const config = machine({ registries: { config: { "ghcr.io": { auth: { username: "x" } } } } });
+    expect(pathsNeedingReboot("v1.13.3", [base], [config])).toEqual(["machine.registries.config"]);
+    expect(pathsNeedingReboot("v1.14.0", [base], [config])).toEqual([]);
+  });
+});
+
+test("a new label restarts no service, but a new kubelet image does", () => {
+  const isNonDisruptive = (more: object) =>
+    restartsNothing(changesBetween(yaml(base), yaml(machine(more))));
+  expect(isNonDisruptive({ nodeLabels: { a: "b" } })).toBe(true);
+  expect(isNonDisruptive({ nodeLabels: { a: "b" }, kubelet: { image: "k:v2" } })).toBe(false);
+});

@@ -1,0 +1,193 @@
+/**
+ * Pulumi installs and upgrades a "managed" Helm release. phoebe installs a "bootstrap" release
+ * once, and Flux then owns it. The `by…` fixtures set who wrote a Helm revision: Flux, phoebe's
+ * install step or Pulumi's Kubernetes provider. Every revision has version 2.0.0 of Cilium's chart.
+ */
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { parse } from "yaml";
+import { chartFolder } from "../../../lib/config/apps/charts.ts";
+import type { Release } from "../../../lib/config/apps/types.ts";
+import { writeChartIndex } from "../../../lib/releases/chart-index.ts";
+import { observeApps } from "../../../lib/releases/observe.ts";
+import { prepareManagedRelease } from "../../../lib/releases/releases.ts";
+import { listAppRemovalCommands } from "../../../lib/releases/removal-commands.ts";
+import {
+  byFlux,
+  byInstallStep,
+  byProvider,
+  declaredRelease,
+  fakeClients,
+  httpError,
+  revision,
+  secret,
+} from "./fixtures.ts";
+
+const stackWith = (overrides?: Partial<Release>) => ({
+  clusterName: "home",
+  releases: [declaredRelease(overrides)],
+  manifests: [{ release: "system/app", objects: [secret] }],
+});
+const observe = (revisions: Parameters<typeof fakeClients>[0], overrides?: Partial<Release>) =>
+  observeApps(fakeClients(revisions).api, stackWith(overrides));
+const bootstrap = { lifecycle: "bootstrap" } as const;
+
+test("observing reports Helm's pending records and does not delete them", async () => {
+  const { api } = fakeClients([revision(1, "pending-install", byProvider)]);
+  const { warnings } = await observeApps(api, stackWith());
+  expect(warnings.join()).toContain("revision 1 by pulumi up has the status pending-install");
+  expect(api.request).not.toHaveBeenCalled();
+});
+
+test("without an API server, releases are unknown", async () => {
+  expect((await observeApps(undefined, stackWith(bootstrap))).releases.size).toBe(0);
+});
+
+test.each(["managed", "bootstrap"] as const)(
+  "an unreadable %s release is unknown",
+  async (lifecycle) => {
+    const { api } = fakeClients();
+    api.get.mockRejectedValue(httpError(429));
+    expect(await observeApps(api, stackWith({ lifecycle }))).toEqual({
+      releases: new Map(),
+      missingObjects: [],
+      warnings: [expect.stringContaining("system/app: cannot read Helm's records (HTTP 429)")],
+      refusals: [],
+    });
+  },
+);
+
+test("an empty cluster needs a bootstrap release and its objects", async () => {
+  expect((await observe([], bootstrap)).releases.get("system/app")).toEqual({
+    ...bootstrap,
+    needsInstall: true,
+    missingObjects: ["Secret/system/git"],
+  });
+});
+
+test("an unreadable object does not count as missing", async () => {
+  const { api } = fakeClients([revision(1, "deployed")]);
+  api.find.mockRejectedValue(httpError(500));
+  const { releases, warnings } = await observeApps(api, stackWith(bootstrap));
+  expect(releases.get("system/app")).toMatchObject({ missingObjects: [] });
+  expect(warnings).toEqual([expect.stringContaining("cannot read Secret/system/git")]);
+});
+
+test("a bootstrap release that failed under Flux is only reported", async () => {
+  const { releases, warnings } = await observe([revision(4, "failed", byFlux)], bootstrap);
+  expect(releases.get("system/app")).toMatchObject({ needsInstall: false });
+  expect(warnings[0]).toContain("revision 4 by helm-controller has the status failed");
+});
+
+test("a managed release that Flux has upgraded gets a warning", async () => {
+  const { warnings } = await observe([revision(2, "deployed", byFlux)]);
+  expect(warnings.join()).toMatch(/Flux deployed version 2.0.0.*lifecycle: bootstrap/);
+});
+
+test("a release with undeclared secrets is not imported, and they are not shown", async () => {
+  const { releases, warnings } = await observe([
+    revision(1, "deployed", { config: { password: "hunter2" } }),
+  ]);
+  expect(releases.get("system/app")).toEqual({ lifecycle: "managed" });
+  expect(warnings.join()).toContain("password");
+  expect(warnings.join()).not.toContain("hunter2");
+});
+
+test("editing the values of a release that Pulumi deployed gives no warning", async () => {
+  const deployed = revision(1, "deployed", { ...byProvider, config: { mode: "old" } });
+  const { releases, warnings } = await observe([deployed], { values: { mode: "new" } });
+  expect(releases.get("system/app")).toHaveProperty("importable.version", "2.0.0");
+  expect(warnings).toEqual([]);
+});
+
+test("values that Helm may have reused in Pulumi's revision are not imported", async () => {
+  const deployed = revision(2, "deployed", { ...byProvider, config: { url: "hunter2" } });
+  const { releases } = await observe([deployed], { values: {} });
+  expect(releases.get("system/app")).toEqual({ lifecycle: "managed" });
+});
+
+test("the repository index lists a chart only if its declared version is deployed", async () => {
+  const root = mkdtempSync(join(tmpdir(), "index-"));
+  onTestFinished(() => rmSync(root, { recursive: true }));
+  const read = () =>
+    parse(readFileSync(join(root, `${chartFolder(stackWith())}-index.yaml`), "utf8"));
+  const observed = await observe([revision(1, "deployed")]);
+
+  writeChartIndex(root, stackWith({ version: "2.0.0" }), observed);
+  expect(read().entries).toMatchObject({ cilium: [{ name: "system_app.tgz", version: "2.0.0" }] });
+
+  writeChartIndex(root, stackWith({ version: "2.0.1" }), observed);
+  expect(read().entries).toEqual({});
+});
+
+describe("Cilium's pod network", () => {
+  const operator = (values: object) => ({ ipam: { operator: values } });
+  const pool = (cidrs: unknown) => operator({ clusterPoolIPv4PodCIDRList: cidrs });
+  const fromNodes = (cidr: string) => ({ ipam: { ...pool([cidr]).ipam, mode: "kubernetes" } });
+  const [a, b] = ["10.42.0.0/16", "10.43.0.0/16"];
+
+  // Columns: title, deployed values, declared values, number of refusals, number of warnings.
+  test.each([
+    ["refuses another pod CIDR", pool([a]), pool([b]), 1, 0],
+    ["refuses falling back to the default CIDR", pool([a]), {}, 1, 0],
+    ["refuses another mask size", {}, operator({ clusterPoolIPv4MaskSize: 25 }), 1, 0],
+    ["refuses another IPAM mode", {}, { ipam: { mode: "kubernetes" } }, 1, 0],
+    ["warns about an additional CIDR", pool([a]), pool([a, b]), 0, 1],
+    ["warns about a pool that is not in use", fromNodes(a), fromNodes(b), 0, 1],
+    ["warns about a native routing CIDR", {}, { ipv4NativeRoutingCIDR: b }, 0, 1],
+    ["accepts spelling out the default", {}, pool("10.0.0.0/8"), 0, 0],
+  ])("%s", async (_, config, values, refusals, warnings) => {
+    const observed = await observe([revision(1, "deployed", { config })], { values });
+    const aboutNetwork = observed.warnings.filter((each) => each.includes("Running pods"));
+    expect([observed.refusals.length, aboutNetwork.length]).toEqual([refusals, warnings]);
+  });
+
+  test("is checked again before an update", async () => {
+    const clients = fakeClients([revision(1, "deployed", { config: pool([a]) })]);
+    const update = (cidrs: string[]) =>
+      prepareManagedRelease(clients, declaredRelease({ values: pool(cidrs) }), "update");
+    await update([a, b]);
+    await expect(update([b])).rejects.toThrow("Running pods would lose their network");
+  });
+
+  test("is not compared for a bootstrap release, whose values are not applied", async () => {
+    const observed = await observe([revision(1, "deployed")], { ...bootstrap, values: pool([b]) });
+    expect(observed.refusals).toEqual([]);
+  });
+});
+
+describe("removal is suggested", () => {
+  const item = (metadata: object, plural = "secrets") => ({
+    plural,
+    kind: "Secret",
+    metadata: { ...secret.metadata, managedFields: [byProvider], ...metadata },
+  });
+  const emptyStack = { releases: [], manifests: [] };
+  const installedByPhoebe = {
+    inventory: async () => [item({}), item(revision(1, "deployed", byInstallStep).metadata)],
+  };
+
+  test("for undeclared apps that phoebe installed", async () => {
+    expect(await listAppRemovalCommands(installedByPhoebe, emptyStack)).toEqual([
+      "helm uninstall -n system app",
+      "kubectl delete -n system secrets git",
+    ]);
+  });
+
+  test("never for declared apps", async () => {
+    expect(await listAppRemovalCommands(installedByPhoebe, stackWith())).toEqual([]);
+  });
+
+  test("never for namespaces or for what others manage", async () => {
+    const inventory = async () => [
+      item({ namespace: undefined }, "namespaces"),
+      item({ managedFields: undefined }),
+      item({ annotations: { "meta.helm.sh/release-name": "app" } }),
+      item({ labels: { "kustomize.toolkit.fluxcd.io/name": "flux-system" } }),
+      item(revision(2, "deployed", byFlux).metadata),
+    ];
+    expect(await listAppRemovalCommands({ inventory }, emptyStack)).toEqual([]);
+  });
+});

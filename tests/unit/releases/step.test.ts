@@ -1,0 +1,165 @@
+/**
+ * Pulumi installs and upgrades a "managed" Helm release. phoebe installs a "bootstrap" release
+ * once, and Flux then owns it. The `by…` fixtures set who wrote a Helm revision: Flux, phoebe's
+ * install step or Pulumi's Kubernetes provider.
+ */
+import { describe, expect, test } from "vitest";
+import { prepareManagedRelease } from "../../../lib/releases/releases.ts";
+import { runAppTask } from "../../../lib/releases/step.ts";
+import {
+  byFlux,
+  byInstallStep,
+  byProvider,
+  declaredRelease,
+  fakeClients,
+  httpError,
+  revision,
+  secret,
+} from "./fixtures.ts";
+
+const release = { namespace: "system", name: "app", chart: "a.tgz", values: {}, timeoutSeconds: 9 };
+const deletionOf = (number: number) => [
+  `/api/v1/namespaces/system/secrets/app.v${number}`,
+  { method: "DELETE", body: { preconditions: { uid: "uid", resourceVersion: "7" } } },
+];
+
+describe("a bootstrap release", () => {
+  const task = { kind: "release", release: { ...release, chart: declaredRelease() } } as const;
+
+  test("has its Helm Secret moved to Flux's storageNamespace", async () => {
+    const revisions: ReturnType<typeof revision>[] = [];
+    const clients = fakeClients(revisions);
+    clients.helm.install.mockImplementation(() => revisions.push(revision(1, "deployed")));
+    await runAppTask(clients, { ...task, release: { ...task.release, storageNamespace: "flux" } });
+    expect(clients.api.request.mock.calls).toMatchObject([
+      ["/api/v1/namespaces/flux/secrets", { method: "POST", body: { data: revisions[0]?.data } }],
+      deletionOf(1),
+    ]);
+  });
+
+  test("is installed if it is absent, even if another namespace has the same name", async () => {
+    const clients = fakeClients([revision(1, "deployed", { storedIn: "b", namespace: "b" })]);
+    await runAppTask(clients, task);
+    expect(clients.helm.install.mock.calls).toEqual([[{ ...release, ...byInstallStep }]]);
+    expect(clients.api.request).not.toHaveBeenCalled();
+  });
+
+  test.each([
+    ["failed", revision(1, "failed", byInstallStep)],
+    ["was killed", revision(1, "pending-install", byInstallStep)],
+    ["by Pulumi's provider failed", revision(1, "failed", byProvider)],
+  ])("is installed again if its install %s", async (_, first) => {
+    const clients = fakeClients([first]);
+    await runAppTask(clients, task);
+    expect(clients.api.request.mock.calls).toEqual([deletionOf(1)]);
+    expect(clients.helm.install).toHaveBeenCalledOnce();
+  });
+
+  test.each([
+    ["it is deployed", [revision(1, "deployed", byInstallStep)]],
+    [
+      "Flux's upgrade failed",
+      [revision(1, "failed", byInstallStep), revision(2, "failed", byFlux)],
+    ],
+    ["Flux is upgrading it", [revision(8, "pending-upgrade", byFlux)]],
+    ["someone else's install failed", [revision(1, "failed")]],
+    ["someone else is installing it", [revision(1, "pending-install")]],
+    ["Flux stores it elsewhere", [revision(1, "deployed", { storedIn: "flux-system" })]],
+  ])("is left alone if %s", async (_, revisions) => {
+    const clients = fakeClients(revisions);
+    await runAppTask(clients, task);
+    expect(clients.api.request).not.toHaveBeenCalled();
+    expect(clients.fetchChart).not.toHaveBeenCalled();
+    expect(clients.helm.install).not.toHaveBeenCalled();
+  });
+
+  test.each([new Error("timeout"), httpError(403), httpError(404)])(
+    "is not installed unless the API confirms its absence (%#)",
+    async (error) => {
+      const clients = fakeClients();
+      clients.api.get.mockRejectedValue(error);
+      await expect(runAppTask(clients, task)).rejects.toThrow(error.message);
+      expect(clients.helm.install).not.toHaveBeenCalled();
+    },
+  );
+
+  test("is installed after a transient error", async () => {
+    const clients = fakeClients();
+    clients.api.get.mockRejectedValueOnce(httpError(429));
+    expect(await runAppTask(clients, task)).toBe("Installed.");
+  });
+});
+
+describe("an object of a bootstrap release", () => {
+  const pool = { ...secret, apiVersion: "example.org/v1", kind: "Pool" };
+  const create = (clients: ReturnType<typeof fakeClients>, ...objects: (typeof secret)[]) =>
+    runAppTask(clients, { kind: "objects", objects });
+
+  test("is created if it is absent, after the CRDs", async () => {
+    const crd = { ...secret, apiVersion: "crds/v1", kind: "CustomResourceDefinition" };
+    const clients = fakeClients([], {
+      "/apis/crds/v1": { resources: [{ name: "crds", kind: crd.kind }] },
+    });
+    await create(clients, secret, crd);
+    expect(clients.api.request.mock.calls).toEqual([
+      [expect.stringContaining("/apis/crds/v1/crds?"), { method: "POST", body: crd }],
+      [expect.stringContaining("/namespaces/system/secrets?"), { method: "POST", body: secret }],
+    ]);
+  });
+
+  test("is left alone if it exists, even if its API version is no longer served", async () => {
+    const clients = fakeClients([], {
+      "/api/v1/namespaces/system/secrets/git": {},
+      "/apis/example.org": {
+        versions: [{ groupVersion: "example.org/v3" }, { groupVersion: "example.org/v2" }],
+      },
+      "/apis/example.org/v2": { resources: [{ name: "pools", kind: "Pool" }] },
+      "/apis/example.org/v2/pools/git": {},
+    });
+    await create(clients, secret, pool);
+    expect(clients.api.request).not.toHaveBeenCalled();
+  });
+
+  test("is left alone if someone else creates it first", async () => {
+    const clients = fakeClients();
+    clients.api.request.mockRejectedValue(httpError(409));
+    expect(await create(clients, secret)).toContain("Created 0 of 1");
+  });
+
+  test("fails if its kind never appears", async () => {
+    await expect(create(fakeClients(), pool)).rejects.toThrow(/Pool git: .*does not serve/);
+  });
+
+  test("is not quoted in an error if it is a Secret", async () => {
+    const clients = fakeClients();
+    clients.api.request.mockRejectedValue(httpError(422, "hunter2"));
+    await expect(create(clients, secret)).rejects.toThrow(
+      "git was rejected: the API server answered 422. Check",
+    );
+  });
+});
+
+describe("a managed release", () => {
+  test("has only Pulumi's own pending revisions deleted before an update", async () => {
+    const clients = fakeClients([
+      revision(1, "deployed", byProvider),
+      revision(2, "pending-upgrade", byProvider),
+      revision(3, "pending-upgrade", byFlux),
+    ]);
+    await prepareManagedRelease(clients, release, "update");
+    expect(clients.api.request.mock.calls).toEqual([deletionOf(2)]);
+  });
+
+  test("can be created after a killed install", async () => {
+    const clients = fakeClients([revision(1, "pending-install", byProvider)]);
+    await prepareManagedRelease(clients, release, "create");
+    expect(clients.api.request.mock.calls).toEqual([deletionOf(1)]);
+  });
+
+  test("is not created over a deployed release", async () => {
+    const clients = fakeClients([revision(1, "deployed")]);
+    await expect(prepareManagedRelease(clients, release, "create")).rejects.toThrow(
+      "already installed",
+    );
+  });
+});

@@ -1,0 +1,123 @@
+/** What the plan in `pulumi preview` shows, and which secrets it hides. */
+
+import { describe, expect, test } from "vitest";
+import { type Action, addAppFindings } from "../../../../lib/rollout/model/plan.ts";
+import { formatChange, formatPlan } from "../../../../lib/rollout/plan/format.ts";
+import { hideQuotedValues, showChanges } from "../../../../lib/rollout/plan/show-changes.ts";
+import { registerSecrets } from "../../../../lib/util/redact.ts";
+import { planWith, upgrade } from "./plans.ts";
+
+describe("a plan", () => {
+  /**
+   * A config change that takes effect "now", or only reflects a "version" upgrade and is hidden.
+   */
+  const configure = (hostname: string, effect: "now" | "version"): Action => ({
+    type: "configure",
+    hostname,
+    phase: "config",
+    mode: "restart",
+    tryFirst: true,
+    changes: [{ path: "a.b", after: "1", effect }],
+  });
+
+  test("is short, and in the order of the rollout", () => {
+    const plan = planWith({
+      etcdMembers: ["c1", "c2", "c3"],
+      kubernetesUpgrade: { from: "v1.35.1", to: "v1.36.0", manifests: [] },
+      actions: [
+        { ...upgrade, newSchematic: true, hostname: "c1", phase: "talos" },
+        configure("c1", "version"),
+        configure("w1", "now"),
+        configure("w2", "now"),
+      ],
+    });
+    expect(formatPlan(plan).slice(1)).toEqual([
+      "etcd snapshot",
+      "c1   Talos 1.14.1 → 1.14.2, new schematic: reboots (etcd keeps 2 of 3)",
+      "Kubernetes 1.35.1 → 1.36.0: API servers one by one",
+      "w1   config: applied live, may restart services, in try mode first",
+      "  a.b: (unset) → 1",
+      "w2   config: applied live, may restart services, in try mode first; same as w1",
+    ]);
+  });
+
+  test("includes the errors and warnings about Helm releases", () => {
+    const plan = addAppFindings(planWith({}), { refusals: ["no"], warnings: ["is it right?"] });
+    expect(plan.refusals).toEqual([{ hostnames: [], message: "no" }]);
+    expect(formatPlan(plan)).toEqual(["Warning: is it right?"]);
+  });
+});
+
+describe("a change", () => {
+  registerSecrets(["from-vault"]);
+  /** Formats a change for a stack whose only known secret is "from-vault". */
+  const show = (path: string, before: unknown, after: unknown) =>
+    showChanges([{ path: path.split("."), before, after }])
+      .map(formatChange)
+      .join();
+
+  test.each([
+    ["machine.nodeLabels.rack", "a", "", '"a" → ""'],
+    ["machine.time.servers", ["10.0.0.1", "a"], ["a"], '["10.0.0.1","a"] → ["a"]'],
+    ["LinkConfig.mtu", 1500, 9000, "1500 → 9000"],
+    ["machine.install.disk", "/dev/sda", "/dev/sdb", "no effect until Talos is reinstalled"],
+    ["cluster.inlineManifests", undefined, [{ name: "a" }], "at the next Kubernetes upgrade"],
+  ])("to %s shows its values and when it takes effect", (path, before, after, shown) => {
+    expect(show(path, before, after)).toContain(shown);
+  });
+
+  test("shows where two long values differ", () => {
+    const names = Array.from({ length: 30 }, (_, index) => `host-${index}.example.org`);
+    const line = show(
+      "machine.certSANs",
+      [...names, "10.0.0.1", ...names],
+      [...names, "10.0.0.2", ...names],
+    );
+    expect(line).toMatch(/10\.0\.0\.1.* → .*10\.0\.0\.2/);
+    expect(line.length).toBeLessThan(400);
+  });
+
+  test.each([
+    ["machine.token", "hunter2"],
+    ["machine.env.ANYTHING", "hunter2"],
+    ["machine.files", [{ content: "hunter2" }]],
+    ["cluster.inlineManifests", [{ contents: "hunter2" }]],
+    ["cluster.extraManifestHeaders.Authorization", "Bearer hunter2"],
+    ["KubeExternalManifestConfig", { headers: { "X-Access": "hunter2" } }],
+    ["KubeInlineManifestConfig.manifest", "{kind: Secret, stringData: {a: hunter2}}"],
+    ["ExtensionServiceConfig", { environment: ["A=hunter2"] }],
+    ["RegistryAuthConfig.password", 271828],
+    ["WireguardConfig", { peers: [{ presharedKey: "hunter2" }] }],
+    ["machine.logging.destinations", [{ endpoint: "tcp://user:hunter2@example.org" }]],
+    ["SideroLinkConfig.apiUrl", "https://example.org/?jointoken=hunter2"],
+    ["machine.nodeLabels.a", "from-vault"],
+  ])("to %s hides its secret on both sides", (path, value) => {
+    expect(show(path, value, value)).not.toMatch(/hunter2|271828|from-vault/);
+  });
+
+  test("hides the value of an unknown setting that only the node has", () => {
+    expect(show("FutureConfig", { note: "hunter2" }, undefined)).toContain('{"note":(redacted)}');
+  });
+
+  test("hides a document's name that is a secret, however common the word", () => {
+    registerSecrets(["vault"]);
+    const change = { path: ["RegistryTLSConfig", "ca"], name: "vault", before: 1, after: 2 };
+    expect(showChanges([change])[0]?.path).toBe("RegistryTLSConfig/(redacted).ca");
+  });
+
+  test("hides the value that a secret replaces, even in a setting that is normally shown", () => {
+    expect(show("machine.nodeLabels.a", "hunter2", "from-vault")).not.toContain("hunter2");
+  });
+});
+
+test.each([
+  ['"LOG" is wrong near "abc.def": fix it', '"LOG" is wrong near "(redacted)": fix it'],
+  ["cannot parse second line", "cannot parse (redacted)"],
+  ['bad value "a\\"b"', 'bad value "(redacted)"'],
+  ["cannot unmarshal `abc.d...` into int", "cannot unmarshal (redacted) into int"],
+  ["needs a reboot, diff:\n- by-hand", "needs a reboot, diff: (redacted)"],
+])("only the secrets in an error are redacted: %j", (message, shown) => {
+  const config = 'machine: { token: abc.def, files: [{ content: "first line\\nsecond line" }] }';
+  registerSecrets(['a"b']);
+  expect(hideQuotedValues(message, [config])).toBe(shown);
+});

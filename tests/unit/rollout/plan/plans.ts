@@ -1,0 +1,28 @@
+import type { Plan } from "../../../../lib/rollout/model/plan.ts";
+
+/** A planned upgrade to the next patch release of Talos. */
+export const upgrade = {
+  type: "upgrade",
+  from: "v1.14.1",
+  to: "v1.14.2",
+  newSchematic: false,
+} as const;
+
+/** A plan that is empty except for these fields. */
+export const planWith = (fields: Partial<Plan>): Plan => ({
+  comparedWith: "cluster",
+  isNewCluster: false,
+  etcdMembers: [],
+  actions: [],
+  needsBootstrap: false,
+  needsReadinessCheck: false,
+  held: { talos: false, kubernetes: false },
+  paused: [],
+  adopted: [],
+  unmanaged: [],
+  storageProblems: [],
+  refusals: [],
+  blocked: [],
+  warnings: [],
+  ...fields,
+});

@@ -1,0 +1,48 @@
+/**
+ * Changes to disk encryption keys. Talos accepts a config even if it cannot apply a volume's keys,
+ * so they are checked afterwards. A `final` failure is one that waiting does not fix.
+ */
+import { describe, expect, test } from "vitest";
+import { readOsSettings, type TalosReader } from "../../../../lib/clients/talos/diagnostics.ts";
+import {
+  changedOsSettings,
+  findIneffectiveSettings,
+} from "../../../../lib/machine-config/os-settings.ts";
+import { findLostVolumeKeys } from "../../../../lib/rollout/plan/removals.ts";
+
+const configFormats = {
+  document: (keys: string) =>
+    `{ kind: VolumeConfig, name: STATE, encryption: { keys: [${keys}] } }`,
+  v1alpha1: (keys: string) => `machine: { systemDiskEncryption: { state: { keys: [${keys}] } } }`,
+};
+const nodeId = "{ slot: 0, nodeID: {} }";
+const tpm = "{ slot: 1, tpm: {} }";
+
+describe.each(Object.entries(configFormats))("in the %s format", (_, config) => {
+  test.each([
+    [nodeId, "{ slot: 0, tpm: {} }"],
+    ["{ slot: 0, static: { passphrase: a } }", "{ slot: 0, static: { passphrase: b } }"],
+  ])("replacing the only key %s by %s is refused", (before, after) => {
+    expect(findLostVolumeKeys(config(before), config(after))).toEqual([
+      expect.stringContaining("STATE would lose every key"),
+    ]);
+  });
+
+  test("an edit fails if Talos cannot add an encryption key that is still declared", async () => {
+    const spec = {
+      phase: "ready",
+      encryptionFailedSyncs: ["error adding key slot 1 *keys.TPM: none"],
+    };
+    const talos = { get: async () => [{ metadata: { id: "STATE" }, spec }] };
+    const status = await readOsSettings(talos as unknown as TalosReader, "", ["volume"]);
+    const both = config(`${nodeId}, ${tpm}`);
+    const [id] = changedOsSettings(config(nodeId), both);
+    expect(findIneffectiveSettings(both, status)).toMatchObject([{ id, final: true }]);
+    expect(findIneffectiveSettings(config(nodeId), status)).toEqual([]);
+  });
+
+  test("a key can be rotated in two runs", () => {
+    expect(findLostVolumeKeys(config(nodeId), config(`${nodeId}, ${tpm}`))).toEqual([]);
+    expect(findLostVolumeKeys(config(`${nodeId}, ${tpm}`), config(tpm))).toEqual([]);
+  });
+});

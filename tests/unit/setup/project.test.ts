@@ -1,0 +1,54 @@
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { writeProject } from "../../../lib/setup/project.ts";
+import { findProjectRoot } from "../../../lib/util/paths.ts";
+import { project } from "../../project.ts";
+
+describe("findProjectRoot", () => {
+  test("finds Pulumi.yaml from a subfolder", () => {
+    const root = project({ "Pulumi.yaml": "" });
+    expect(findProjectRoot(join(root, "patches/global"))).toBe(root);
+  });
+
+  test.each(["package.json", ".git"])("does not look above a %s", (boundary) => {
+    const root = project({ "Pulumi.yaml": "", [`talos/${boundary}`]: "" });
+    expect(findProjectRoot(join(root, "talos"))).toBe(join(root, "talos"));
+  });
+});
+
+describe("writeProject", () => {
+  test("keeps the user's dependencies and ignore patterns", () => {
+    const root = project({
+      "package.json": '{ "type": "commonjs", "dependencies": { "phoebe": "1" } }',
+      "node_modules/phoebe/index.js": "",
+      ".gitignore": "mine",
+    });
+    writeProject(root);
+    const read = (file: string) => readFileSync(join(root, file), "utf8");
+    expect(JSON.parse(read("package.json"))).toMatchObject({
+      type: "module",
+      dependencies: { phoebe: "1" },
+    });
+    expect(read(".gitignore")).toMatch(/^mine\n.*\.lab\//s);
+  });
+
+  test.each(["index.ts", "lab/program.ts"])("writes the same program as %s", (file) => {
+    const root = project();
+    writeProject(root);
+    const ours = readFileSync(file, "utf8").replace(/\.+\/components\/index\.ts/, "phoebe");
+    expect(ours).toContain(readFileSync(join(root, "index.ts"), "utf8"));
+  });
+
+  test("keeps the program of an existing project", () => {
+    const root = project({ "Pulumi.yaml": "name: mine", "index.ts": "// mine" });
+    writeProject(root);
+    expect(readFileSync(join(root, "index.ts"), "utf8")).toBe("// mine");
+  });
+
+  test.each(["index.ts", "tools/script.js"])("refuses a folder that has %s", (file) => {
+    const root = project({ [file]: "// mine" });
+    expect(() => writeProject(root)).toThrow("a folder of its own");
+    expect(existsSync(join(root, "Pulumi.yaml"))).toBe(false);
+  });
+});

@@ -1,0 +1,220 @@
+/**
+ * Tests how the rollout uses environment variables, files, processes and sockets. A gate is a
+ * safety check, and a step is the process that Pulumi starts for one part of the rollout.
+ */
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { readdirSync, statSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { basename, join } from "node:path";
+import { text } from "node:stream/consumers";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { currentProcess } from "../../../lib/clients/system.ts";
+import { connect, readOverrides } from "../../../lib/rollout/connect.ts";
+import type { ClusterSettings } from "../../../lib/rollout/model/declared.ts";
+import type { StepInput } from "../../../lib/rollout/model/step.ts";
+import { snapshotsIn } from "../../../lib/rollout/snapshot-store.ts";
+import { ClientError } from "../../../lib/util/errors.ts";
+import { project } from "../../project.ts";
+
+vi.mock("node:os", async (original) => ({
+  ...(await original<object>()),
+  userInfo() {
+    throw new Error("uv_os_get_passwd returned ENOENT");
+  },
+}));
+
+const credentials = { ca: "", crt: "", key: "" };
+const cluster: ClusterSettings = {
+  name: "home",
+  controlPlane: [{ hostname: "c1", address: "127.77.0.9", role: "controlplane" }],
+  nodeTimeoutSeconds: 60,
+  drainTimeoutSeconds: 60,
+  allowQuorumLoss: false,
+  backupDir: "backups",
+};
+
+describe("the environment", () => {
+  test("skips no gate and overwrites no drift by default", () => {
+    expect(readOverrides({})).toMatchObject({ skipGates: [], overwriteDrift: [] });
+  });
+
+  test("sets the gates to skip, the nodes to overwrite and the timeouts", () => {
+    const env = {
+      PHOEBE_SKIP_GATES: "etcd, drain",
+      PHOEBE_OVERWRITE_DRIFT: "c1",
+      PHOEBE_STORAGE_TIMEOUT: "9",
+      PHOEBE_NODE_TIMEOUT: "5",
+    };
+    expect(connect(cluster, { talos: credentials, env })).toMatchObject({
+      cluster: { nodeTimeoutSeconds: 5 },
+      overrides: { skipGates: ["etcd", "drain"], overwriteDrift: ["c1"], storageTimeoutSeconds: 9 },
+    });
+  });
+
+  test.each([
+    ["PHOEBE_SKIP_GATES", "last-replica"],
+    ["PHOEBE_SKIP_GATES", "all"],
+    ["PHOEBE_ROTATE_SECRETS", "certs.os.key"],
+    ["PHOEBE_STORAGE_TIMEOUT", "0"],
+    ["PHOEBE_STORAGE_TIMEOUT", "1h"],
+  ])("cannot set %s=%s", (name, value) => {
+    expect(() => readOverrides({ [name]: value })).toThrow(new RegExp(`${name}.*${value}`));
+  });
+});
+
+test("Kubernetes credentials are issued once, and only for a listening server", async () => {
+  const context = connect(cluster, { talos: credentials });
+  const issue = vi
+    .spyOn(context.talos, "kubernetesCredentials")
+    .mockRejectedValueOnce(new ClientError("unavailable", "not yet"))
+    .mockResolvedValue(credentials);
+  const request = () =>
+    expect(context.kubernetes("127.77.0.3").get("/")).rejects.toThrow(ClientError);
+  await request();
+  expect(issue).not.toHaveBeenCalled();
+
+  const server = createServer((socket) => socket.destroy()).listen(6443, "127.77.0.3");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  for (let count = 0; count < 3; count++) await request();
+  // One call failed, and the result of the second was reused.
+  expect(issue).toHaveBeenCalledTimes(2);
+});
+
+describe("the process that holds the rollout's Lease", () => {
+  const withUnusedPid = ({ id }: { id: string }) =>
+    id.replace(`/${process.pid}/`, `/${spawnSync("true").pid}/`);
+
+  test("with the same hostname in another PID namespace never counts as exited", () => {
+    // The argument identifies the PID namespace.
+    const [current, other] = [currentProcess("a"), currentProcess("b")];
+    expect(other.name).toBe(current.name);
+    expect(current.hasExited(withUnusedPid(other))).toBe(false);
+  });
+
+  test.runIf(process.platform === "linux")(
+    "in the same PID namespace has exited once its PID is gone",
+    () => {
+      const [current, other] = [currentProcess(), currentProcess()];
+      expect(current.id).toMatch(/pid:\[\d+\]/);
+      expect([current.hasExited(other.id), current.hasExited(withUnusedPid(other))]).toEqual([
+        false,
+        true,
+      ]);
+    },
+  );
+
+  test("has a name under a UID without a passwd entry", () => {
+    expect(currentProcess().name).toMatch(/^uid-\d+@/);
+  });
+});
+
+describe("an etcd snapshot", () => {
+  test.each(["other/folder", "patches", "."])(
+    "in %s is private, and ignored by git from its first byte",
+    async (folder) => {
+      const cwd = project();
+      const untracked = () =>
+        String(execFileSync("git", ["status", "--porcelain", "-uall"], { cwd }));
+      execFileSync("git", ["init", "--quiet"], { cwd });
+      const store = snapshotsIn(join(cwd, folder), "home");
+      const path = await store.save("first", async (file) => {
+        for (const name of [`${file}.part`, file]) writeFileSync(name, "");
+        expect(untracked()).not.toContain("home-");
+      });
+      expect(untracked()).not.toContain("home-");
+      expect(statSync(path).mode & 0o777).toBe(0o600);
+      expect(store.newest()).toMatchObject({ path, label: "first" });
+    },
+  );
+
+  test("that fails leaves no file", async () => {
+    const folder = join(project(), "backups");
+    const saving = snapshotsIn(folder, "home").save("first", async (file) => {
+      writeFileSync(file, "");
+      throw new Error("wrong checksum");
+    });
+    await expect(saving).rejects.toThrow("wrong checksum");
+    expect(readdirSync(folder)).toEqual([".gitignore"]);
+  });
+
+  test("is looked up by cluster name, and dated by the timestamp in its file name", () => {
+    const names = [
+      "home-20200101T000000Z-first.db",
+      "home-20200201T000000Z-by-hand.db",
+      "home-20200301T000000Z-killed.db.1",
+      "home-lab-20210101T000000Z-first.db",
+    ];
+    const folder = project(Object.fromEntries(names.map((name) => [name, ""])));
+    const newest = snapshotsIn(folder, "home").newest();
+    expect(basename(newest?.path ?? "")).toBe("home-20200201T000000Z-by-hand.db");
+    expect(newest?.ageSeconds).toBeGreaterThan(3600);
+    expect(snapshotsIn(folder, "lab").newest()).toBeUndefined();
+    expect(snapshotsIn(join(folder, "none"), "home").newest()).toBeUndefined();
+  });
+});
+
+describe("a step's process", () => {
+  // Keeps waiting for the cluster to be ready, because nothing listens at its address.
+  const waiting: StepInput = { kind: "ready", nodes: [], expectsCni: true, apps: [] };
+  const step = '"$NODE" lib/steps/node-step.ts';
+
+  function start(input: StepInput, variables = {}, command = `exec ${step}`) {
+    const env = {
+      ...process.env,
+      NODE: process.execPath,
+      NODE_COMPILE_CACHE: "node_modules/.cache/node",
+      ...variables,
+    };
+    const child = spawn("sh", ["-c", command], { env });
+    onTestFinished(() => void child.kill("SIGKILL"));
+    child.stdin.end(JSON.stringify({ cluster, input, credentials, secrets: ["from-the-vault"] }));
+    const finish = async () => {
+      const [stdout, stderr, [code]] = await Promise.all([
+        text(child.stdout),
+        text(child.stderr),
+        once(child, "exit"),
+      ]);
+      return { stdout, stderr, code };
+    };
+    return { child, finish };
+  }
+
+  test("prints only its JSON result on standard output", async () => {
+    const { finish } = start(
+      { kind: "kubernetes", kubernetesVersion: "", paused: true },
+      { RUN: '{"runId":"a"}' },
+    );
+    expect(await finish()).toMatchObject({ code: 0, stdout: '{"runId":"a"}\n' });
+  });
+
+  test("says what it waits for, and fails with advice instead of a stack trace", async () => {
+    const { code, stderr } = await start(waiting, { PHOEBE_NODE_TIMEOUT: "1" }).finish();
+    expect(stderr).toMatch(/^waiting for .*\nTimed out .*no connection.*troubleshoot.md#\S+\n$/);
+    expect(code).toBe(1);
+  });
+
+  test("hides the secrets that it was given", async () => {
+    const { stderr } = await start(waiting, { PHOEBE_NODE_TIMEOUT: "from-the-vault" }).finish();
+    expect(stderr).toContain('seconds, not "(redacted)"');
+  });
+
+  test("exits on SIGINT", async () => {
+    const { child, finish } = start(waiting);
+    await once(child.stderr, "readable");
+    child.kill("SIGINT");
+    expect(await finish()).toMatchObject({
+      code: 130,
+      stderr: expect.stringContaining("Interrupted"),
+    });
+  });
+
+  test("exits when the engine is killed, although the plugin lives on", async () => {
+    // The outer shell acts as Pulumi's engine, and the inner one as the command plugin.
+    const { child, finish } = start(waiting, {}, `sh -c '${step}; true'; true`);
+    await once(child.stderr, "readable");
+    child.kill("SIGKILL");
+    expect((await finish()).stderr).toContain("Pulumi has exited");
+  });
+});

@@ -1,0 +1,145 @@
+import { execa } from "execa";
+import { beforeEach, describe, expect, test } from "vitest";
+import { validateConfig } from "../../../lib/config/machines/generate.ts";
+import { connect } from "../../../lib/config/secrets/onepassword.ts";
+import { ConfigError } from "../../../lib/util/config-error.ts";
+import { packageScript } from "../../../lib/util/paths.ts";
+import {
+  redact,
+  redactValues,
+  registerPublicValues,
+  registerSecrets,
+  resetFilter,
+} from "../../../lib/util/redact.ts";
+
+beforeEach(resetFilter);
+
+const base64 = (text: string) => Buffer.from(text).toString("base64");
+
+describe("a secret is hidden", () => {
+  const secret = 'hunter2 "&" more';
+
+  test.each([
+    ["verbatim", secret],
+    ["as JSON", JSON.stringify(secret).slice(1, -1)],
+    ["in a URL", encodeURIComponent(secret)],
+    ["in base64", base64(secret)],
+  ])("%s", (_, text) => {
+    registerSecrets([secret]);
+    expect(redact(`a${text}z`)).toBe("a(redacted)z");
+  });
+
+  test.each(["me:", "you:", "them:"])("in base64 together with %j", (user) => {
+    registerSecrets([secret]);
+    expect(redact(base64(`${user}${secret}!`))).toMatch(/^.{4,8}\(redacted\).{1,6}$/);
+  });
+
+  test("decoded and indented, if it is a key in base64", () => {
+    const lines = ["-----BEGIN KEY-----", "first-line-of-the-key", "other-line-of-the-key"];
+    registerSecrets([base64(lines.join("\n"))]);
+    expect(redact(lines.join("\n  "))).toBe("-----BEGIN KEY-----\n  (redacted)\n  (redacted)");
+  });
+
+  test("after its lines were joined", () => {
+    registerSecrets(["a:\n\n  hunter2\n"]);
+    expect(redact("bad value: a:   hunter2")).toBe("bad value: (redacted)");
+  });
+
+  test("where it overlaps another", () => {
+    registerSecrets(["first-shared", "shared-second"]);
+    expect(redact("a first-shared-second z")).toBe("a (redacted) z");
+  });
+
+  test("in an error that truncates long values", () => {
+    const long = `hunter2${"x".repeat(300)}`;
+    registerSecrets([long]);
+    const problem = { path: "apps", value: ["public", long], detail: "is invalid" };
+    expect(new ConfigError("a", [problem]).message).toContain('["public","(redacted)"]');
+  });
+
+  test("if it is a 1Password token that ends with a newline", async () => {
+    await connect({ OP_SERVICE_ACCOUNT_TOKEN: "hunter2\n" }).catch(() => {});
+    expect(redact("bad token hunter2")).toBe("bad token (redacted)");
+  });
+
+  /** talosctl quotes an invalid label value in full, with escapes. */
+  const asLabel = (value: string) => ({ machine: { type: "worker", nodeLabels: { a: value } } });
+  /** talosctl quotes only the first seven characters of a long value of the wrong type. */
+  const asBoolean = (value: string) => ({ debug: value });
+
+  test.each([
+    ["contains another secret", "admin:hunter2", asLabel],
+    ["talosctl escapes", 'hunter2"', asLabel],
+    ["talosctl truncates", "hunter2-and-more", asBoolean],
+  ])("in a validation error, if it is one that %s", async (_, value, toConfig) => {
+    registerSecrets(["admin", value]);
+    const config = JSON.stringify({ version: "v1alpha1", ...toConfig(value) });
+
+    const message = redact(String(await validateConfig(config, "metal").catch(String)));
+
+    expect(message).not.toContain("hunter2");
+    expect(message).toContain("(redacted)");
+  });
+});
+
+describe("a short or common value", () => {
+  const values = ["a", "1", '"', ",", "\n", "true", "node", "worker", "controlplane", "10.0.0.1"];
+
+  test("does not garble a message", () => {
+    registerSecrets(values);
+    const message = 'No node was changed: w1 (10.0.0.11) is a worker, "not" a controlplane.\n';
+    expect(redact(message)).toBe(message);
+  });
+
+  test.each(['name "admin" is wrong', "username: admin", "USER=admin\n"])(
+    "is hidden where it stands as a value: %j",
+    (message) => {
+      registerSecrets(["admin"]);
+      expect(redact(message)).toBe(message.replace("admin", "(redacted)"));
+    },
+  );
+
+  test("leaves the structure of JSON alone", () => {
+    registerSecrets(values);
+    const data = { node: "w1", role: "worker", paused: true, count: 1 };
+    expect(redactValues(data)).toEqual(data);
+  });
+});
+
+test("a value that the repository shows is no secret, unless it already was one", () => {
+  registerSecrets(["hidden.example"]);
+  registerPublicValues(["hidden.example", "home-ops"]);
+  registerSecrets(["home-ops"]);
+  expect(redact("home-ops at hidden.example")).toBe("home-ops at (redacted)");
+});
+
+describe("a process that filters its output", () => {
+  const run = (code: string) => {
+    const setup = `
+      import { filterOutput, printJson } from "${packageScript("lib/util/output.ts")}";
+      import { registerSecrets } from "${packageScript("lib/util/redact.ts")}";
+      filterOutput();
+      const secret = process.env.SECRET;
+      registerSecrets([secret, "true", "valid"]);`;
+    const env = { SECRET: "hunter2" };
+    return execa(process.execPath, ["--input-type=module", "--eval", setup + code], {
+      env,
+      reject: false,
+    });
+  };
+
+  test("hides a secret on both streams, and in the trace of a crash", async () => {
+    const { stdout, stderr, exitCode } = await run(`
+      console.log(secret);
+      process.stderr.write(Buffer.from(secret + "\\n"));
+      await Promise.reject(new TypeError(secret));`);
+    expect(stdout).toBe("(redacted)");
+    expect(stderr).toMatch(/^\(redacted\)\nTypeError: \(redacted\)\n +at /);
+    expect(exitCode).toBe(1);
+  });
+
+  test("prints valid JSON", async () => {
+    const { stdout } = await run("printJson({ error: secret, valid: true }, 2);");
+    expect(JSON.parse(stdout)).toEqual({ error: "(redacted)", valid: true });
+  });
+});
