@@ -4,7 +4,7 @@ import { dirname, join, relative } from "node:path";
 import { UserError } from "../clients/errors.ts";
 import { addIgnorePatterns } from "./git.ts";
 import { packageRoot } from "./paths.ts";
-import { readOptionalText, readText } from "./reader.ts";
+import { readExternalFile, readOptionalText } from "./reader.ts";
 
 const projectFile = `name: phoebe
 description: Talos Linux clusters
@@ -103,8 +103,10 @@ export function starterApps(
 ): [path: string, text: string][] {
   return globSync(pattern, { cwd: packageRoot }).map((path) => [
     path,
-    readText(packageRoot, path).replace(/^# yaml-language-server: .*\n/, () =>
-      schemaComment(root, join("stacks/<name>", path), "release"),
-    ),
+    readExternalFile(join(packageRoot, path))
+      .toString()
+      .replace(/^# yaml-language-server: .*\n/, () =>
+        schemaComment(root, join("stacks/<name>", path), "release"),
+      ),
   ]);
 }
