@@ -10,7 +10,10 @@ import { project } from "../../project.ts";
 import { app, fluxKustomization, fluxProject, helmRelease, variable } from "./flux/fixtures.ts";
 
 /** Prints an object with its arguments, its environment and the files that it was given. */
-const reportInput = `printf 'input: '; { echo "$@"; env; cat "$2"/../*/*; } | base64 | tr -d '\\n'`;
+const reportInput = `
+  for folder; do :; done # The last argument.
+  printf 'input: '
+  { echo "$@"; env; cat "$folder"/../*/*; } | base64 | tr -d '\\n'`;
 
 function useKubectl(script: string): void {
   const folder = project();
@@ -40,7 +43,9 @@ test.each([
     `{ commonAnnotations: { a: "a\nsops:\n  mac: ENC[" }, ${generator}, metadata: { name: "\nb" } }`,
   ],
 ])("kustomize does not get what %s hides from phoebe", (_, text) => {
-  expect(build(text)).not.toContain("/proc/self/environ");
+  const input = build(text);
+  expect(input).toMatch(/namePrefix|commonAnnotations/);
+  expect(input).not.toContain("/proc/self/environ");
 });
 
 test("kustomize gets no credentials, keeps its load restriction, and leaves no files", () => {
