@@ -141,8 +141,15 @@ test("one planned installation does not erase a disk twice", async () => {
 });
 
 describe("phoebe reboot refuses a machine", () => {
+  test("that is still installing Talos", async () => {
+    const sim = await smallCluster();
+    sim.addNode("w2");
+    sim.inject("installFails", "w2");
+    await sim.up();
+    expectStopped(await sim.reboot("w2"), "Talos is not installed");
+  });
+
   test.each<[string, (sim: Simulation) => unknown]>([
-    ["is not installed", () => rewriteTalos("pendingInstallation", () => ({ error: undefined }))],
     ["is the node w9", () => rewriteTalos("hostname", () => "w9")],
     [
       "belongs to another cluster",

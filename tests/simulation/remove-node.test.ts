@@ -77,7 +77,7 @@ describe("--reset", () => {
     ]);
   });
 
-  test("takes a snapshot before it wipes a control plane node that etcd does not list", async () => {
+  test("takes a snapshot first, even if etcd does not list the control plane node", async () => {
     const sim = await Simulation.running();
     sim.cluster.removeMember(sim.machine("c3"));
     await expectSuccess(sim, sim.removeNode("c3", "reset"));

@@ -54,9 +54,9 @@ describe("confirming a wipe", () => {
       warnings: ["No checksum."],
       identityWarnings: ["c2 does not answer."],
     });
-    expect(write.mock.calls.join()).toMatch(
-      /c1.*erases \/dev\/sda5 \(ETCD\).*c2.*erasing \/dev\/sdb.*Pods stop.*No checksum.*c2 does not/s,
-    );
+    const shown = write.mock.calls.join();
+    expect(shown).toMatch(/c1.*erases \/dev\/sda5 \(ETCD\).*c2.*erasing \/dev\/sdb/s);
+    expect(shown).toMatch(/Pods stop.*No checksum.*c2 does not answer/s);
   });
 
   test("fails the operation that asked, unless the user agrees", async () => {
