@@ -1,6 +1,8 @@
 /** `phoebe restore`: brings back a cluster whose etcd has permanently lost quorum. */
-import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+
+import { existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
+import { z } from "zod";
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { prepareBackupDir } from "../lib/config/backup-dir.ts";
 import { connectStack } from "../lib/operations/plan-stack.ts";
@@ -8,7 +10,10 @@ import { type RestoreRequest, restoreCluster } from "../lib/operations/restore/r
 import { verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
 import { declare } from "../lib/rollout/declare.ts";
 import { withProgress } from "../lib/rollout/progress/run.ts";
+import { parseWith } from "../lib/util/config-error.ts";
+import { readArgument } from "../lib/util/files.ts";
 import { projectRoot } from "../lib/util/paths.ts";
+import { parseYaml } from "../lib/util/yaml.ts";
 import { promptForConsent } from "./consent.ts";
 import { openSelectedStack } from "./stack.ts";
 
@@ -54,7 +59,7 @@ export async function restore(
 /** Keeps a restore's progress in a file, so that an interrupted run can resume. */
 function recordStoreAt(path: string): RestoreRequest["recordStore"] {
   return {
-    read: () => (existsSync(path) ? JSON.parse(readFileSync(path, "utf8")) : undefined),
+    read: () => (existsSync(path) ? readRecord(path) : undefined),
     write(record) {
       if (!record) return rmSync(path, { force: true });
       prepareBackupDir(dirname(path), basename(path));
@@ -63,3 +68,11 @@ function recordStoreAt(path: string): RestoreRequest["recordStore"] {
     },
   };
 }
+
+const recordSchema = z.object({
+  snapshotHash: z.string(),
+  bootIds: z.record(z.string(), z.string()),
+});
+
+const readRecord = (path: string) =>
+  parseWith(recordSchema, parseYaml(path, readArgument(path)), path);

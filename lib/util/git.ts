@@ -6,11 +6,11 @@ import { UserError } from "./errors.ts";
 import { readIfPresent } from "./files.ts";
 
 /** Runs git without throwing. `status` is null if git is not installed. */
-function runGit(cwd: string, ...args: string[]): { status: number | null; stdout: string } {
+function runGit(cwd: string, ...args: string[]) {
   // The default buffer would silently truncate the output in a large repository.
   const maxBuffer = Number.POSITIVE_INFINITY;
-  const { status, stdout } = spawnSync("git", args, { cwd, encoding: "utf8", maxBuffer });
-  return { status, stdout: stdout ?? "" };
+  const { status, stdout, stderr } = spawnSync("git", args, { cwd, encoding: "utf8", maxBuffer });
+  return { status, stdout: stdout ?? "", stderr: stderr ?? "git cannot be run. Install it." };
 }
 
 /** Whether git confirms that it ignores a path. A tracked file is never ignored. */
@@ -24,11 +24,16 @@ export function matchesIndex(folder: string, paths: readonly string[]): boolean 
   return status === 0 && stdout.split("\n").every((line) => line === "" || line[1] === " ");
 }
 
-/** Returns the result of `git ls-files`, which is empty outside a repository. */
+/**
+ * Returns the result of `git ls-files`, which is empty outside a repository.
+ *
+ * @throws {UserError} If git fails in a repository, as it does in one that another user owns.
+ */
 export function listFiles(folder: string, ...args: string[]): string[] {
-  return runGit(folder, "ls-files", "-z", ...args)
-    .stdout.split("\0")
-    .filter(Boolean);
+  const { status, stdout, stderr } = runGit(folder, "ls-files", "-z", ...args);
+  if (status !== 0 && existsSync(join(findGitRoot(folder), ".git")))
+    throw new UserError(`Cannot list the files in ${folder}: ${stderr.trim()}`);
+  return stdout.split("\0").filter(Boolean);
 }
 
 /** Adds patterns to a folder's .gitignore, and keeps what is already there. */

@@ -52,6 +52,11 @@ test("ci preview refuses symlinks that leave the repository, even broken ones", 
   ]);
 });
 
+test("ci preview does not run if git cannot list the links", async () => {
+  const { stderr } = await phoebe(project({ ".git/HEAD": "damaged" }), ["ci", "preview", "out"]);
+  expect(stderr).toMatch(/^Cannot list the files in .*not a git repository/);
+});
+
 test("by default, ci preview does not let a stack run a command to fetch its secrets", async () => {
   const root = project({ pulumi: '#!/bin/sh\necho "$PHOEBE_ALLOWED_SECRETS_COMMAND"\n' });
   chmodSync(join(root, "pulumi"), 0o755);
