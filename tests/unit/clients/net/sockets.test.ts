@@ -220,7 +220,7 @@ test("plain HTTP is sent to an HTTP proxy without a tunnel", async () => {
 test("only the two proxy-aware modules open connections", () => {
   const opensConnection =
     /\bfetch\(|"node:http[s2]?"|\b(connect|createConnection)\b.*"node:(net|tls)"/;
-  const files = globSync("{cli,clients,components,config,rollout}/**/*.ts").filter((file) =>
+  const files = globSync("{cli,components,lib}/**/*.ts").filter((file) =>
     opensConnection.test(readFileSync(file, "utf8")),
   );
   expect(files.sort()).toEqual(["lib/clients/net/http.ts", "lib/clients/net/sockets.ts"]);
