@@ -8,6 +8,8 @@ import { expect, test } from "vitest";
 import { exitCodes } from "../../cli/exit-codes.ts";
 import { Lab, nodes, step } from "./lab.ts";
 import { waitForOutput } from "./processes.ts";
+import { adoptApps, filesToAdopt } from "./scenarios/adopt-apps.ts";
+import { installBootstrapRelease } from "./scenarios/bootstrap-release.ts";
 
 const manifest = (kind: string, name: string, fields = "", apiVersion = "v1") =>
   `apiVersion: ${apiVersion}\nkind: ${kind}\nmetadata: { name: ${name} }\n${fields}`;
@@ -25,6 +27,7 @@ test("manifests and releases are updated, retained and adopted", async () => {
     nodes: nodes("apps", "10.132.0", { controlPlane: 1 }),
   };
   const files = {
+    ...filesToAdopt,
     "apps/web/manifests/map.yaml": manifest("ConfigMap", "map", "data: { a: '1' }\n"),
     "apps/web/manifests/secret.yaml": manifest(
       "Secret",
@@ -165,4 +168,7 @@ test("manifests and releases are updated, retained and adopted", async () => {
     expect(exitCode, all).toBe(0);
     expect(await helmRevisions()).toBe(before);
   });
+
+  await installBootstrapRelease(lab);
+  await adoptApps(lab);
 });

@@ -1,4 +1,7 @@
-/** A new user's first steps: `phoebe lab`, a second run, a refused destroy and a lost state. */
+/**
+ * A new user's first steps: `phoebe lab`, a second run, a refused destroy and a lost state. The
+ * cluster then goes through config changes and a restore.
+ */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -7,8 +10,10 @@ import { type Bundle, bundleValues } from "../../config/secrets.ts";
 import { expectAdoptedAfterStateLoss } from "./assertions.ts";
 import { Lab, nodes, root, step, virtualIpPatch } from "./lab.ts";
 import { listProcesses } from "./processes.ts";
+import { changeConfigs } from "./scenarios/config-changes.ts";
+import { restoreAfterQuorumLoss } from "./scenarios/restore.ts";
 
-test("bare machines become a cluster with Flux, and no secret leaks", async () => {
+test("a cluster with Flux comes up without a leak, is reconfigured and is restored", async () => {
   // The lab generates values for the secret references in this patch and this manifest.
   const files = {
     ...virtualIpPatch("10.102.0.8"),
@@ -90,6 +95,8 @@ test("bare machines become a cluster with Flux, and no secret leaks", async () =
   });
 
   await step("adopts the cluster after the state is lost", () => expectAdoptedAfterStateLoss(lab));
+  await changeConfigs(lab);
+  await restoreAfterQuorumLoss(lab);
 });
 
 /** Returns the secrets bundle and the values of secret references, as [name, value] pairs. */

@@ -4,10 +4,11 @@ import { expectAdoptedAfterStateLoss } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
 import { Lab, nodes, step } from "./lab.ts";
 
-test("a stack without apps comes up, and can be adopted", async () => {
+test("a stack without apps comes up, and only its own stack can adopt it", async () => {
+  const declared = nodes("own", "10.151.0", { controlPlane: 1, workers: 1 });
   const lab = await Lab.start("external-cni", {
     endpoint: "https://10.151.0.11:6443",
-    nodes: nodes("own", "10.151.0", { controlPlane: 1, workers: 1 }),
+    nodes: declared,
     apps: [],
   });
   await step("pulumi up does not wait for an undeclared CNI", async () => {
@@ -29,4 +30,15 @@ test("a stack without apps comes up, and can be adopted", async () => {
   });
 
   await step("adopts the cluster after the state is lost", () => expectAdoptedAfterStateLoss(lab));
+
+  await step("a second stack with the same secrets stops at the first one's etcd", async () => {
+    const second = nodes("twin", "10.152.0", { controlPlane: 1 });
+    await lab.configure({ endpoint: "https://10.152.0.11:6443", nodes: [...declared, ...second] });
+    // The second stack has the same secrets, an empty state and a machine on the same network.
+    await lab.configure({ nodes: second });
+    await lab.deleteState();
+    expect(await lab.expectUpFails()).toMatch(
+      /etcd has members that are not declared here: own-c1/,
+    );
+  });
 });

@@ -255,8 +255,9 @@ export class Lab {
   }
 
   /** Runs `pulumi up`, which must fail, and returns its output. */
-  async expectUpFails(nodeTimeoutSeconds = 25): Promise<string> {
+  async expectUpFails(nodeTimeoutSeconds = 25, env: Record<string, string> = {}): Promise<string> {
     const { exitCode, all: text } = await this.spawnUp({
+      ...env,
       PHOEBE_NODE_TIMEOUT: String(nodeTimeoutSeconds),
     });
     if (exitCode === 0) throw new Error(`pulumi up succeeded:\n${text}`);

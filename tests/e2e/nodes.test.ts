@@ -1,24 +1,36 @@
-/** Adding and removing nodes. Only `phoebe remove-node` wipes one, never a Pulumi deletion. */
+/**
+ * Adding and removing nodes. Only `phoebe remove-node` wipes one, never a Pulumi deletion. The
+ * machines have been in other clusters: the lab fault `used@<version>` puts that version of Talos
+ * on a machine's disk, without a config.
+ */
+import { cpSync } from "node:fs";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { exitCodes } from "../../cli/exit-codes.ts";
-import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
+import { Lab, type LabNode, nodes, step, virtualIpPatch } from "./lab.ts";
 
 const [c1, c2, c3, c4, w1] = nodes("node", "10.110.0", { controlPlane: 4, workers: 1 });
 const ready = (...names: string[]) => Object.fromEntries(names.map((name) => [name, "Ready"]));
 const removeNode = (lab: Lab, ...args: string[]) =>
   lab.spawn("phoebe", ["remove-node", "--yes", ...args]);
 
-test("nodes are removed and replaced", async () => {
+test("used machines become nodes, which are removed and replaced", async () => {
   const settings = {
     endpoint: "https://10.110.0.8:6443",
     nodes: [c1, c2, c3, w1],
     // The default would change when the only worker is removed.
     allowSchedulingOnControlPlanes: true,
-    nodeTimeout: 100,
+    nodeTimeout: 180,
   };
   const lab = await Lab.start("nodes", settings, { files: virtualIpPatch("10.110.0.8") });
-  await step("brings up the cluster", () => lab.up());
-  await lab.writeCredentials();
+
+  await step("machines with an old Talos version or schematic form a cluster", async () => {
+    for (const name of ["node-c1", "node-w1"]) await lab.fault(name, "used@v1.14.0");
+    for (const name of ["node-c2", "node-c3"]) await lab.fault(name, "used@v1.13.3");
+    await lab.up();
+    await lab.writeCredentials();
+    await expectHealthy(lab);
+  });
 
   await step("replacing every Pulumi resource changes no node", async () => {
     const before = await lab.machines();
@@ -32,6 +44,51 @@ test("nodes are removed and replaced", async () => {
     expect((await lab.up()).changes.replaced).toBe(replaceable.length);
     expect(await lab.machines()).toEqual(before);
     expect(Object.values(await lab.nodeStatuses())).toEqual(Array(4).fill("Ready"));
+  });
+
+  await step("a control plane node with a worker's config is refused", async () => {
+    // Someone applies a worker's config to the wrong node.
+    const config = await lab.machineConfig("10.110.0.21");
+    lab.write("worker.yaml", config.replaceAll("node-w1", "node-c3"));
+    const { bootID } = await lab.machine("node-c3");
+    await lab.talosctl(
+      "10.110.0.13",
+      "apply-config",
+      "--mode=staged",
+      "--file",
+      lab.path("worker.yaml"),
+    );
+    await lab.talosctl("10.110.0.13", "reboot", "--wait=false");
+    await expect
+      .poll(async () => (await lab.machine("node-c3")).bootID !== bootID, { timeout: 30_000 })
+      .toBe(true);
+
+    const status = async () => (await lab.spawn("phoebe", ["status"])).all;
+    await expect.poll(status, { timeout: 60_000 }).toMatch(/node-c3.*(worker|machine\.type)/);
+    expect(await lab.expectUpFails()).toMatch(
+      /node-c3.*a node's role cannot change.*Remove its entry.*remove-node/s,
+    );
+  });
+
+  await step("that node can be removed", async () => {
+    await lab.configure({ nodes: [c1, c2, w1] });
+    await lab.up();
+    await lab.run("phoebe", "remove-node", "node-c3", "--reset", "--yes");
+  });
+
+  await step("an older minor version is refused until the disk is wiped", async () => {
+    await lab.configure({ nodes: [c1, c2, c3, w1] });
+    await lab.fault("node-c3", "used@v1.13.3");
+    await runSuggestedFix(lab, /talosctl (-n \S+ wipe disk .*? --skip-volume-check)/);
+    await lab.power("node-c3", "off");
+    await lab.power("node-c3", "on");
+  });
+
+  await step("the removed node can be added again", async () => {
+    await lab.up();
+    const members = await lab.talosctl("10.110.0.11", "etcd", "members");
+    expect(members.match(/node-c\d/g)?.sort()).toEqual(["node-c1", "node-c2", "node-c3"]);
+    await expectHealthy(lab);
   });
 
   await step("a node that is no longer declared keeps running", async () => {
@@ -54,9 +111,16 @@ test("nodes are removed and replaced", async () => {
     expect(await lab.machine("node-w1")).toMatchObject({ stage: "maintenance" });
   });
 
+  await step("another cluster's data is refused until its partition is wiped", async () => {
+    cpSync(await createDiskWithData(c4 as LabNode), join(lab.folder, "machines/node-c4"), {
+      recursive: true,
+    });
+    await lab.configure({ nodes: [c1, c2, c3, c4] });
+    await runSuggestedFix(lab, /talosctl (-n \S+ wipe disk .*? --drop-partition)/);
+  });
+
   await step("no control plane node is installed while an etcd member is down", async () => {
     await lab.power("node-c3", "off");
-    await lab.configure({ nodes: [c1, c2, c3, c4] });
     expect(await lab.expectUpFails(10)).toMatch(/node-c3/);
     expect(await lab.machine("node-c4")).toMatchObject({ configured: false });
     await lab.configure({ nodes: [c1, c2, c4] });
@@ -72,23 +136,50 @@ test("nodes are removed and replaced", async () => {
     await lab.up();
     expect(await lab.nodeStatuses()).toEqual(ready("node-c1", "node-c2", "node-c4"));
   });
+
+  await step("the replacement was upgraded from its older patch version", async () => {
+    expect(await lab.machine("node-c4")).toMatchObject({ talosVersion: "v1.14.1" });
+    await expectHealthy(lab);
+  });
 });
 
-test("a second stack with the same secrets stops when it finds the first one's etcd", async () => {
-  const [first, second] = [
-    nodes("one", "10.111.0", { controlPlane: 1 }),
-    nodes("two", "10.112.0", { controlPlane: 1 }),
-  ];
+async function expectHealthy(lab: Lab): Promise<void> {
+  const status = await lab.spawn("phoebe", ["status"]);
+  expect(status.exitCode, status.all).toBe(0);
+}
 
-  const lab = await Lab.start("twins", {
-    endpoint: "https://10.111.0.11:6443",
-    nodes: first,
+/**
+ * Installs a node in another cluster, and then erases its config but not its data.
+ *
+ * @returns The machine's folder.
+ */
+async function createDiskWithData(node: LabNode): Promise<string> {
+  const lab = await Lab.start("other-cluster", {
+    endpoint: `https://${node.address}:6443`,
+    nodes: [node],
+    talosVersion: "v1.14.0",
+    apps: [],
   });
   await lab.up();
-  await lab.configure({ endpoint: "https://10.112.0.11:6443", nodes: [...first, ...second] });
-  // The second stack has the same secrets, an empty state and a machine on the same network.
-  await lab.configure({ nodes: second });
-  await lab.run("pulumi", "stack", "rm", "--yes", "--force", "--preserve-config");
-  await lab.command("start");
-  expect(await lab.expectUpFails()).toMatch(/etcd has members that are not declared here: one-c1/);
-});
+  await lab.writeCredentials();
+  await lab.talosctl(
+    node.address,
+    "reset",
+    "--system-labels-to-wipe=STATE",
+    "--reboot",
+    "--graceful=false",
+    "--wait=false",
+  );
+  await expect
+    .poll(async () => (await lab.machine(node.hostname)).stage, { timeout: 20_000 })
+    .toBe("maintenance");
+  await lab.stop();
+  return join(lab.folder, "machines", node.hostname);
+}
+
+/** Expects `pulumi up` to fail, and runs the talosctl command that its error suggests. */
+async function runSuggestedFix(lab: Lab, command: RegExp): Promise<void> {
+  const output = await lab.expectUpFails();
+  const [, args = expect.unreachable(output)] = command.exec(output) ?? [];
+  await lab.run("talosctl", ...args.split(" "));
+}

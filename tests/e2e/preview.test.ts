@@ -1,9 +1,12 @@
-/** A preview's plan matches what then happens to the machines. */
-import { chmodSync, existsSync } from "node:fs";
-import { join } from "node:path";
+/**
+ * A preview's plan matches what then happens to the machines. The cluster, which has the newest
+ * config format, then goes through a key rotation and bad edits.
+ */
 import { expect, test } from "vitest";
 import { configDocument } from "./fixtures.ts";
-import { Lab, nodes, root, step } from "./lab.ts";
+import { Lab, nodes, step } from "./lab.ts";
+import { rotateEncryptionKey } from "./scenarios/rotation.ts";
+import { makeBadEdits } from "./scenarios/safe-config.ts";
 
 const [c1, w1] = nodes("plan", "10.140.0", { controlPlane: 1, workers: 1 });
 
@@ -33,7 +36,7 @@ async function expectPlanApplied(lab: Lab, ...patterns: RegExp[]): Promise<void>
   expect(await lab.machines(), plan).toMatchObject(expected);
 }
 
-test("a preview predicts every reboot and upgrade", async () => {
+test("a preview predicts every reboot and upgrade, and a bad edit does no harm", async () => {
   const lab = await Lab.start("preview", {
     endpoint: "https://10.140.0.11:6443",
     nodes: [c1, w1],
@@ -78,38 +81,8 @@ test("a preview predicts every reboot and upgrade", async () => {
       /plan-c1 .*the Kubernetes API is down meanwhile/,
     );
   });
-});
 
-test("an untested Talos version is installed with a warning", async () => {
-  const newer = {
-    talosVersion: "v1.15.0",
-    talosContract: "v1.14",
-  };
-  const lab = await Lab.start("newer", {
-    endpoint: "https://10.141.0.11:6443",
-    nodes: nodes("newer", "10.141.0", { controlPlane: 1 }),
-    ...newer,
-  });
-  // phoebe refuses a talosctl that is older than Talos, so fake its version.
-  const talosctl = (process.env.PATH ?? "")
-    .split(":")
-    .map((folder) => join(folder, "talosctl"))
-    .find(existsSync);
-  lab.write(
-    "talosctl",
-    `#!/bin/sh
-[ "$1" = version ] && [ "$2" = --client ] && exec echo "Tag: v1.15.0"
-exec ${talosctl} "$@"
-`,
-  );
-  chmodSync(join(root, lab.path("talosctl")), 0o755);
-  const searchPath = [join(root, lab.path(".")), join(lab.folder, "commands"), process.env.PATH];
-  const { text } = await lab.up({ PATH: searchPath.join(":") });
-  expect(text).toMatch(
-    /talosVersion: v1\.15\.0 is newer than v1\.14, the newest version that phoebe is tested with/,
-  );
-  expect(await lab.machine("newer-c1")).toMatchObject({
-    talosVersion: "v1.15.0",
-    configured: true,
-  });
+  await lab.writeCredentials();
+  await rotateEncryptionKey(lab);
+  await makeBadEdits(lab);
 });

@@ -9,7 +9,7 @@ import { Lab, nodes, step, toLoopback } from "./lab.ts";
 import { SimulatedStorage } from "./storage.ts";
 
 const rebuildMs = 4000;
-const labNodes = nodes("far", "10.200.0", { controlPlane: 3 });
+const labNodes = nodes("far", "10.200.0", { controlPlane: 1, workers: 2 });
 
 /**
  * Multicast addresses that are reserved for documentation (RFC 6676). The kernel refuses TCP

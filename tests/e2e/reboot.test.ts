@@ -1,19 +1,84 @@
-/** Reboots, and what can go wrong during them. */
+/**
+ * Reboots and what can go wrong during them, canaries (nodes that get a new Talos version first),
+ * paused nodes and `phoebe reset`.
+ */
+import { globSync } from "node:fs";
 import { expect, test } from "vitest";
+import { overlappingDowntimes } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
-import { Lab, type LabNode, nodes, step } from "./lab.ts";
+import { Lab, nodes, step } from "./lab.ts";
 
 /** Long enough for a healthy node to return on a busy computer. */
 const nodeTimeoutSeconds = 45;
 
-test("a failed reboot stops the rollout", async () => {
-  const [controlPlane, ...workers] = nodes("boot", "10.114.0", { controlPlane: 1, workers: 4 });
-  // The faults are on workers, which reboot at a fraction of a control plane node's CPU cost.
-  const declared = [{ ...(controlPlane as LabNode), talosVersion: "v1.14.2" }, ...workers];
+// The faults are on workers, which reboot at a fraction of a control plane node's CPU cost.
+const declared = nodes("boot", "10.114.0", { controlPlane: 1, workers: 4 });
+const [c1, w1, w2, w3, w4] = declared;
+const [older, newer] = ["v1.14.1", "v1.14.2"];
+
+test("a cluster is rebooted, upgraded in stages despite faults, reset and recreated", async () => {
   const lab = await Lab.start("reboot", { endpoint: "https://10.114.0.11:6443", nodes: declared });
+  const versions = async () => (await lab.machines()).map(({ talosVersion }) => talosVersion);
+  const backups = (pattern: string) => globSync(`backups/${pattern}`, { cwd: lab.folder });
+  const expectReady = async () =>
+    expect(Object.values(await lab.nodeStatuses())).toEqual(Array(5).fill("Ready"));
   await step("brings up the cluster", () => lab.up());
   await lab.writeCredentials();
 
+  await step("phoebe reboot reboots one node at a time", async () => {
+    await lab.run("phoebe", "reboot");
+    const machines = await lab.machines();
+    expect(machines.map(({ outages }) => outages.length)).toEqual([1, 1, 1, 1, 1]);
+    expect(overlappingDowntimes(machines)).toEqual([]);
+    await expectReady();
+  });
+
+  await step("a canary worker is upgraded alone, after a snapshot", async () => {
+    await lab.configure({ nodes: [c1, w1, w2, w3, { ...w4, talosVersion: newer }] });
+    await lab.up();
+    expect(await versions()).toEqual([older, older, older, older, newer]);
+    expect(backups(`*before-talos-${newer}.db`)).toHaveLength(1);
+  });
+
+  await step("the rest follow, except paused workers, of which one is switched off", async () => {
+    const paused = [w1, w2, w3].map((node) => ({ ...node, paused: true }));
+    await lab.configure({ talosVersion: newer, nodes: [c1, ...paused, w4] });
+    await lab.power("boot-w3", "off");
+    await lab.up();
+    expect((await lab.machines()).map(({ upgrades }) => upgrades)).toEqual([1, 0, 0, 0, 1]);
+    expect((await lab.spawn("phoebe", ["status"])).all).toMatch(
+      /boot-w3 +paused; pending: Talos 1.14.1 → 1.14.2/,
+    );
+  });
+
+  await lab.power("boot-w3", "on");
+  await lab.configure({ nodes: declared });
+  await upgradeWorkersDespiteFaults(lab);
+  expect(await versions(), "the paused workers catch up").toEqual(Array(5).fill(newer));
+
+  await step("without a terminal, phoebe reset needs --yes", async () => {
+    const { exitCode, all } = await lab.spawn("phoebe", ["reset"]);
+    expect(exitCode).toBe(1);
+    expect(all).toMatch(/Cluster reboot.*boot-w3.*erases \/dev\/sda.*--yes/s);
+    await lab.kubectl("create", "configmap", "old");
+  });
+
+  await step("phoebe reset wipes all nodes, and keeps the snapshots", async () => {
+    await lab.run("phoebe", "reset", "--yes");
+    expect((await lab.machines()).map(({ stage }) => stage)).toEqual(Array(5).fill("maintenance"));
+    // One snapshot each from the bring-up, the upgrade and the reset.
+    expect(backups("reboot-reset-*/*.db")).toHaveLength(3);
+  });
+
+  await step("pulumi up creates an empty cluster from the same files", async () => {
+    await lab.up();
+    await expectReady();
+    expect(await lab.kubectl("get", "configmaps", "--output=name")).not.toContain("old");
+  });
+});
+
+/** Upgrades boot-w1 to boot-w3. Each fault stops the rollout. */
+async function upgradeWorkersDespiteFaults(lab: Lab): Promise<void> {
   await lab.apply(workload("DaemonSet", "driver", { tolerations: [{ operator: "Exists" }] }));
   await lab.kubectl(
     "rollout",
@@ -25,9 +90,8 @@ test("a failed reboot stops the rollout", async () => {
 
   const upgraded = async () =>
     (await lab.machines())
-      .filter(({ name, talosVersion }) => name !== "boot-c1" && talosVersion === "v1.14.2")
+      .filter(({ name, talosVersion }) => /w[1-3]/.test(name) && talosVersion === newer)
       .map(({ name }) => name);
-  await lab.configure({ talosVersion: "v1.14.2" });
   for (const [fault, message] of [
     ["lose-disk", /boot-w1 .* since it rebooted it lacks the disk \/dev\/\w+ \(Simulated/],
     ["driver-fails", /boot-w1 .* since it rebooted it lacks a ready pod of default\/driver/],
@@ -60,7 +124,7 @@ test("a failed reboot stops the rollout", async () => {
 
   await step("a half-finished upgrade is previewed as the nodes that remain", async () => {
     const pending = (await lab.preview()).match(/boot-\w\d(?= +Talos 1\.14\.1 → 1\.14\.2)/g);
-    expect(new Set(pending)).toEqual(new Set(["boot-w2", "boot-w3", "boot-w4"]));
+    expect(new Set(pending)).toEqual(new Set(["boot-w2", "boot-w3"]));
   });
 
   await step("a failed shutdown reverts the installation", async () => {
@@ -71,23 +135,25 @@ test("a failed reboot stops the rollout", async () => {
     expect(await upgraded()).toEqual(["boot-w1"]);
   });
 
-  await step("a hang in the firmware stops the run, and kexec avoids it", async () => {
-    await lab.fault("boot-w3", "cold-boot-fails");
+  await step("a hang in the firmware stops the run", async () => {
+    await lab.fault("boot-w2", "cold-boot-fails");
     // phoebe allows the firmware three times the node timeout.
     expect(await lab.expectUpFails(20)).toMatch(
-      /boot-w3 .* to come back.*set reboot: kexec in its entry/,
+      /boot-w2 .* to come back.*set reboot: kexec in its entry/,
     );
-    await lab.fault("boot-w3", "clear");
-    await lab.fault("boot-w4", "cold-boot-fails");
-    const kexec = (node: LabNode) =>
-      node.hostname === "boot-w4" ? { ...node, reboot: "kexec" } : node;
-    await lab.kubectl("cordon", "boot-w4");
-    await lab.configure({ nodes: declared.map(kexec) });
-    await lab.up();
-    expect(await upgraded()).toHaveLength(4);
-    expect(await lab.nodeStatuses(), "a manual cordon is kept").toMatchObject({
-      "boot-w3": "Ready",
-      "boot-w4": "Ready, cordoned",
-    });
+    await lab.fault("boot-w2", "clear");
   });
-});
+
+  await step("kexec avoids that hang", async () => {
+    await lab.fault("boot-w3", "cold-boot-fails");
+    await lab.kubectl("cordon", "boot-w3");
+    await lab.configure({ nodes: [c1, w1, w2, { ...w3, reboot: "kexec" }, w4] });
+    await lab.up();
+    expect(await upgraded()).toHaveLength(3);
+    expect(await lab.nodeStatuses(), "a manual cordon is kept").toMatchObject({
+      "boot-w2": "Ready",
+      "boot-w3": "Ready, cordoned",
+    });
+    await lab.fault("boot-w3", "clear");
+  });
+}

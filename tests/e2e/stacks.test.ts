@@ -1,12 +1,14 @@
 /** This repository's stacks come up with all patches applied, and a second run changes nothing. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { inc } from "semver";
 import { expect, onTestFinished, test } from "vitest";
 import { parseAllDocuments } from "yaml";
 import { readStackFile } from "../../config/stack-config.ts";
 import { expectAdoptedAfterStateLoss } from "./assertions.ts";
-import { Lab, root, step } from "./lab.ts";
+import { Lab, type LabNode, root, step } from "./lab.ts";
 import { findLabProcesses } from "./processes.ts";
+import { upgradeDespiteFaults } from "./scenarios/faults.ts";
 import { TrafficClient } from "./traffic-client.ts";
 
 const documents = (text: string) =>
@@ -64,11 +66,14 @@ test("Pulumi.phoebe.yaml runs one node behind a Cilium load balancer", async () 
   await step("adopts the cluster after the state is lost", () => expectAdoptedAfterStateLoss(lab));
 });
 
-test("Pulumi.homelab.yaml runs three control plane nodes of two architectures", async () => {
+test("Pulumi.homelab.yaml runs two architectures, and is upgraded despite faults", async () => {
   const lab = await Lab.start("homelab", {}, { stack: "homelab" });
   await step("homelab comes up", () => lab.up());
   await lab.writeCredentials();
   await expectPatches(lab, "stacks/homelab/patches", "192.168.1.103");
   expect(await lab.nodeStatuses()).toEqual({ intel: "Ready", m1: "Ready", ryzen: "Ready" });
   await lab.expectNoChanges();
+
+  const { nodes, talosVersion } = readStackFile(root, "Pulumi.homelab.yaml");
+  await upgradeDespiteFaults(lab, nodes as LabNode[], `v${inc(String(talosVersion), "patch")}`);
 });

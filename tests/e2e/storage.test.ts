@@ -1,9 +1,15 @@
-/** A node is disrupted only while replicated storage is healthy. */
-import { expect, test } from "vitest";
+/**
+ * A node is disrupted only while replicated storage is healthy. A rollout can be followed while it
+ * waits, and leaves a summary and a log however it ends.
+ */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import type { StackStatus } from "../../cli/status/read.ts";
 import { overlappingDowntimes } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
-import { Lab, nodes, step, toLoopback } from "./lab.ts";
-import { killUpAt } from "./processes.ts";
+import { Lab, nodes, root, step, toLoopback } from "./lab.ts";
+import { killUpAt, waitForOutput } from "./processes.ts";
 import { longhornObject, postgres, postgresCrd, SimulatedStorage } from "./storage.ts";
 
 /** How long a rebuild takes after a node returns. REBUILD_SECONDS=120 is realistic. */
@@ -15,7 +21,7 @@ const rebuildMs = Number(process.env.REBUILD_SECONDS ?? 10) * 1000;
 const env = { PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 12) / 1000) };
 
 test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 150 }, async () => {
-  const declared = nodes("data", "10.116.0", { controlPlane: 1, workers: 2 });
+  const declared = nodes("data", "10.116.0", { controlPlane: 1, workers: 3 });
   const versions = { talosVersion: "v1.14.0", talosContract: "v1.14" };
   const lab = await Lab.start("storage", {
     endpoint: "https://10.116.0.11:6443",
@@ -23,7 +29,11 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
     maxUnavailableWorkers: 2,
     ...versions,
   });
-  await step("brings up the cluster", () => lab.up());
+  await step("a bring-up ends with a summary", async () => {
+    expect((await lab.up()).text).toMatch(
+      /Summary: 4 of 4 nodes done[\s\S]*data-w3 +done .* installed/,
+    );
+  });
   await lab.writeCredentials();
   const storage = new SimulatedStorage(lab, toLoopback("10.116.0.11"), rebuildMs);
   const countNodesOn = async (version: string) =>
@@ -32,20 +42,28 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
     const { exitCode, all } = await lab.spawnUp(env);
     expect(exitCode, all).not.toBe(0);
     expect(Object.values(await lab.nodeStatuses()), "nothing is cordoned").toEqual(
-      Array(3).fill("Ready"),
+      Array(4).fill("Ready"),
     );
     return all;
   };
 
   await lab.configure({ talosVersion: "v1.14.1" });
-  await step("an API error does not count as healthy", async () => {
+  const failure = await step("an API error does not count as healthy", async () => {
     await storage.applyCrds(postgresCrd({ fails: false }));
     await lab.apply(postgres("db", 3));
     await storage.applyCrds(postgresCrd({ fails: true }));
-    expect(await expectUpBlocked()).toMatch(
+    const output = await expectUpBlocked();
+    expect(output).toMatch(
       /data-c1 .* storage is degraded: .*\/clusters\S* answers \d+: .*corrupt object/,
     );
     await storage.applyCrds(postgresCrd({ fails: false }));
+    return output;
+  });
+
+  await step("a failure is in the summary and in the log", async () => {
+    expect(failure).toMatch(/data-c1 +failed .*\s+data-w1 +not started/);
+    const log = readFileSync(join(root, /Log: (\S+)/.exec(failure)?.[1] ?? ""), "utf8");
+    expect(log).toMatch(/^\d{4}-\S+Z data-c1: failed: .*storage is degraded/m);
   });
 
   await step("a stuck volume fails the run, and the suggested label excludes it", async () => {
@@ -64,31 +82,48 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
     await lab.kubectl(...command.split(" "));
   });
 
+  // Upgrade one worker at a time, so that data-w2 and data-w3 are left for the last run.
+  await lab.configure({ maxUnavailableWorkers: 1 });
+  await watchAndInterrupt(lab, storage);
+
   await step("a run that is killed during a drain leaves a cordon", async () => {
-    await blockDrain(lab, "data-w1");
-    // Upgrade one worker at a time, so that data-w2 is left for the next run.
-    await lab.configure({ maxUnavailableWorkers: 1 });
-    await killUpAt(lab, /default\/slow allows no eviction from data-w1.*draining data-w1/s, env);
-    expect(await lab.nodeStatuses()).toMatchObject({ "data-w1": "Ready, cordoned" });
+    await blockDrain(lab, "data-w2");
+    await killUpAt(lab, /default\/slow allows no eviction from data-w2.*draining data-w2/s, env);
+    expect(await lab.nodeStatuses()).toMatchObject({
+      "data-w1": "Ready",
+      "data-w2": "Ready, cordoned",
+    });
 
     // Delete the killed run's Lease. upgrade.test.ts covers taking it over.
     await lab.kubectl("delete", "lease", "phoebe", "--namespace=kube-system");
     await lab.kubectl("delete", "poddisruptionbudget", "slow", "--namespace=default");
   });
 
-  await step("the next run resumes, and parallel workers wait for each rebuild", async () => {
-    await lab.configure({ maxUnavailableWorkers: 2 });
-    expect((await lab.up(env)).text).toContain(
-      "waiting for healthy storage: Longhorn: 1 volume is rebuilding, 2 GiB left",
-    );
-    expect(overlappingDowntimes(await lab.machines(), rebuildMs)).toEqual([]);
-    expect(await countNodesOn("v1.14.1")).toBe(3);
+  const summary = await step(
+    "the next run resumes, and parallel workers wait for each rebuild",
+    async () => {
+      await lab.configure({ maxUnavailableWorkers: 2 });
+      const { text } = await lab.up(env);
+      expect(text).toContain(
+        "waiting for healthy storage: Longhorn: 1 volume is rebuilding, 2 GiB left",
+      );
+      expect(overlappingDowntimes(await lab.machines(), rebuildMs)).toEqual([]);
+      expect(await countNodesOn("v1.14.1")).toBe(4);
+      return text;
+    },
+  );
+
+  await step("the summary and status show that the rollout has finished", async () => {
+    expect(summary).toMatch(/data-w3 +done .*Talos v1.14.0 → v1.14.1/);
+    expect(summary).not.toMatch(/Still cordoned|To resume/);
+    const status: StackStatus = JSON.parse(await lab.run("phoebe", "status", "--json"));
+    expect(status.rollout).toMatchObject({ command: "pulumi up", state: "finished" });
   });
 
   storage.isRebuildPaused = true;
-  await lab.configure({ nodes: declared.slice(0, 2) });
+  await lab.configure({ nodes: declared.slice(0, 3) });
   const removeWorker = (env: Record<string, string>) =>
-    lab.spawn("phoebe", ["remove-node", "data-w2", "--reset", "--yes"], { env });
+    lab.spawn("phoebe", ["remove-node", "data-w3", "--reset", "--yes"], { env });
 
   for (const [system, problem] of [
     ["CloudNativePG", /not touched.*CloudNativePG: default\/db: 2 of 3 instances ready/],
@@ -97,16 +132,50 @@ test("no node is disrupted while storage is degraded", { timeout: rebuildMs * 15
     await step(`degraded ${system} blocks remove-node`, async () => {
       await storage.install(system);
       expect((await removeWorker({ PHOEBE_STORAGE_TIMEOUT: "6" })).all).toMatch(problem);
-      expect(await lab.nodeStatuses()).toMatchObject({ "data-w2": "Ready" });
+      expect(await lab.nodeStatuses()).toMatchObject({ "data-w3": "Ready" });
     });
   }
 
   await step("PHOEBE_SKIP_GATES skips the storage check", async () => {
     const { exitCode, all } = await removeWorker({ PHOEBE_SKIP_GATES: "storage" });
-    expect(all).toContain("skipping the storage gate for data-w2");
+    expect(all).toContain("skipping the storage gate for data-w3");
     expect(exitCode, all).toBe(0);
   });
 });
+
+/** Follows the upgrade of data-c1, and presses Ctrl-C during that of data-w1. */
+async function watchAndInterrupt(lab: Lab, storage: SimulatedStorage): Promise<void> {
+  const watcher = lab.spawn("phoebe", ["status", "--watch"]);
+  onTestFinished(() => void watcher.kill());
+  await waitForOutput(watcher, /0 of 4 nodes done/);
+  storage.isRebuildPaused = true;
+  // The longer timeout gives the watcher time to show the wait.
+  const run = lab.spawnUp({ PHOEBE_STORAGE_TIMEOUT: String((rebuildMs * 30) / 1000) });
+
+  await step("Pulumi and status --watch show what a node waits for", async () => {
+    await Promise.all([
+      waitForOutput(run, /TalosNode data-c1 .*awaiting storage/),
+      waitForOutput(watcher, /data-c1 +v1.14.0 → v1.14.1 .* checking +\w+ +healthy storage/),
+    ]);
+    storage.isRebuildPaused = false;
+  });
+
+  await step("after Ctrl-C, the cordoned node is named and --watch shows stale data", async () => {
+    await waitForOutput(run, /installing Talos v1.14.1 on data-w1/);
+    const isStale = waitForOutput(
+      watcher,
+      /1 of 4 nodes done, no report for[\s\S]*data-w1 .* unknown/,
+    );
+    run.kill("SIGINT");
+    const { all } = await run;
+    expect(all).toContain("signal: killed");
+    expect(all).toMatch(/Still cordoned: data-w1\..*\s+To resume, run pulumi up again/);
+    expect((await lab.nodeStatuses())["data-w1"]).toContain("cordoned");
+    await isStale;
+    watcher.kill("SIGINT");
+    expect((await watcher).exitCode).toBe(130);
+  });
+}
 
 /** Runs a pod on a node, with a PodDisruptionBudget named `slow` that forbids its eviction. */
 async function blockDrain(lab: Lab, hostname: string): Promise<void> {

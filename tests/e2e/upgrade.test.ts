@@ -26,6 +26,17 @@ const killPoints = [
   /installing Talos .* on up-w1/,
 ];
 
+const manifestsPatch = "patches/controller/manifests.yaml";
+
+/** Returns a patch with inline manifests, which a Kubernetes upgrade applies again. */
+function inlineNamespaces(...names: string[]): string {
+  const inlineManifests = names.map((name) => ({
+    name,
+    contents: JSON.stringify({ apiVersion: "v1", kind: "Namespace", metadata: { name } }),
+  }));
+  return JSON.stringify({ cluster: { inlineManifests } });
+}
+
 test("an upgrade resumes after each kill, and loses no acknowledged write", async () => {
   const settings = {
     endpoint: "https://10.121.0.8:6443",
@@ -33,8 +44,18 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
     ...older,
   };
   const lab = await Lab.start("upgrade", settings, { files: virtualIpPatch("10.121.0.8") });
+  lab.write(manifestsPatch, inlineNamespaces("kept", "removed"));
   await step("brings up the older versions", () => lab.up());
   await lab.writeCredentials();
+
+  const phase = () => lab.kubectl("get", "namespace/removed", "--output=jsonpath={.status.phase}");
+  await step("the preview says when a removed inline manifest takes effect", async () => {
+    await expect.poll(phase, { timeout: 60_000 }).toBe("Active");
+    lab.write(manifestsPatch, inlineNamespaces("kept"));
+    expect(await lab.preview()).toMatch(/inlineManifests.*next Kubernetes upgrade/);
+    await lab.up();
+  });
+
   const client = new TrafficClient(lab.read("kubeconfig.lab"));
   await client.start();
   onTestFinished(async () => void (await client.stop()));
@@ -44,11 +65,17 @@ test("an upgrade resumes after each kill, and loses no acknowledged write", asyn
     "customization: { systemExtensions: { officialExtensions: [siderolabs/iscsi-tools] } }\n",
   );
   await lab.configure(newer);
+  await step("the preview names the manifests that the upgrade applies again", async () => {
+    const preview = await lab.preview();
+    expect(preview).toContain("Kubernetes 1.36.3 → 1.37.3: API servers one by one");
+    expect(preview).toMatch(/re-applies.*: kept$/im);
+  });
   for (const pattern of killPoints) {
     await step(`killed at ${pattern}`, () => killUpAt(lab, pattern));
   }
   await step("the last run finishes it", () => lab.up());
   await lab.expectNoChanges();
+  expect(await phase(), "the objects of a removed inline manifest are kept").toBe("Active");
 
   const machines = await lab.machines();
   expect(machines.map(({ talosVersion }) => talosVersion)).toEqual(

@@ -51,7 +51,7 @@ test("messages name pages through docLink, which finds them in an installed pack
 });
 
 test("comments name pages and headings that exist", () => {
-  const files = [...sourceFiles, ...globSync([".github/**/*.yaml", "tests/e2e/*.ts"])];
+  const files = [...sourceFiles, ...globSync([".github/**/*.yaml", "tests/e2e/**/*.ts"])];
   expect(files.flatMap((file) => captures(read(file), pagePath)).filter(isBroken)).toEqual([]);
 });
 

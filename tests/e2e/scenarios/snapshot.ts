@@ -1,9 +1,9 @@
 /** `phoebe lab --snapshot` restores a cluster's data, and `pulumi up` adopts the result. */
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { expect, test } from "vitest";
-import { Lab, nodes, root, step } from "./lab.ts";
-import { copyRepository } from "./repository.ts";
+import { expect } from "vitest";
+import { Lab, root, step } from "../lab.ts";
+import { copyRepository } from "../repository.ts";
 
 const bookCrd = (conversion: object) => ({
   apiVersion: "apiextensions.k8s.io/v1",
@@ -39,21 +39,15 @@ const webhook = {
   ],
 };
 
-test("a snapshot is restored in a lab of another clone", async () => {
-  const settings = {
-    endpoint: "https://10.156.0.11:6443",
-    nodes: nodes("snap", "10.156.0", { controlPlane: 1, workers: 1 }),
-  };
-  const source = await Lab.start("snapshot", settings);
-  await source.up();
-  await source.writeCredentials();
+/** Adds data to a cluster with the worker life-w1, and returns the path of its snapshot. */
+export function takeSnapshot(source: Lab): Promise<string> {
   const books = Array.from({ length: 25 }, (_, index) => ({
     apiVersion: "example.org/v1",
     kind: "Book",
     metadata: { name: `book-${index}`, namespace: "default" },
   }));
-  const snapshot = await step("backs up custom resources, a Secret and webhooks", async () => {
-    await source.kubectl("label", "node", "snap-w1", "disk=fast");
+  return step("backs up custom resources, a Secret and webhooks", async () => {
+    await source.kubectl("label", "node", "life-w1", "disk=fast");
     await source.apply(bookCrd({ strategy: "None" }));
     await source.kubectl("wait", "--for=condition=Established", "crd/books.example.org");
     await source.apply(...books, {
@@ -75,6 +69,10 @@ test("a snapshot is restored in a lab of another clone", async () => {
     await source.kubectl("delete", "books.v1.example.org", "book-3", "--namespace=default");
     return path;
   });
+}
+
+/** Starts a lab again from the result of {@link takeSnapshot}. */
+export async function rewind(source: Lab, snapshot: string): Promise<void> {
   await step("rewinds the lab to its own snapshot", async () => {
     await source.command("start", "--snapshot", snapshot);
     expect(
@@ -83,8 +81,19 @@ test("a snapshot is restored in a lab of another clone", async () => {
         .split("\n"),
     ).toHaveLength(25);
   });
-  await source.stop();
+}
 
+/**
+ * Restores the result of {@link takeSnapshot} in another clone of this repository.
+ *
+ * @param source - It must be stopped, because the new lab has the same addresses.
+ * @param settings - The stack settings of `source`.
+ */
+export async function restoreInClone(
+  source: Lab,
+  settings: object,
+  snapshot: string,
+): Promise<void> {
   const checkout = await copyRepository();
   const [file, rightSecrets, wrongSecrets] = [
     "kept.db",
@@ -113,23 +122,23 @@ test("a snapshot is restored in a lab of another clone", async () => {
   await step("adopts the cluster", async () => {
     await lab.up();
     await lab.writeCredentials();
+    expect(await lab.nodeStatuses()).toEqual({ "life-c1": "Ready", "life-w1": "Ready" });
+    expect(await lab.kubectl("get", "nodes", "--selector=disk=fast", "--output=name")).toBe(
+      "node/life-w1",
+    );
+    expect(
+      (await lab.kubectl("get", "books.v2.example.org", "--namespace=default", "--output=name"))
+        .trim()
+        .split("\n"),
+    ).toHaveLength(25);
+    expect(
+      await lab.kubectl(
+        "get",
+        "secret",
+        "kept",
+        "--namespace=default",
+        "--output=jsonpath={.data.a}",
+      ),
+    ).toBe(btoa("b"));
   });
-  expect(await lab.nodeStatuses()).toEqual({ "snap-c1": "Ready", "snap-w1": "Ready" });
-  expect(await lab.kubectl("get", "nodes", "--selector=disk=fast", "--output=name")).toBe(
-    "node/snap-w1",
-  );
-  expect(
-    (await lab.kubectl("get", "books.v2.example.org", "--namespace=default", "--output=name"))
-      .trim()
-      .split("\n"),
-  ).toHaveLength(25);
-  expect(
-    await lab.kubectl(
-      "get",
-      "secret",
-      "kept",
-      "--namespace=default",
-      "--output=jsonpath={.data.a}",
-    ),
-  ).toBe(btoa("b"));
-});
+}

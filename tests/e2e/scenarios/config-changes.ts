@@ -1,17 +1,12 @@
 /** Config changes on a running cluster. One that breaks a node never reaches the next node. */
-import { expect, test } from "vitest";
-import { exitCodes } from "../../cli/exit-codes.ts";
-import { Lab, nodes, step, virtualIpPatch } from "./lab.ts";
-import { killUpAt } from "./processes.ts";
+import { expect } from "vitest";
+import { exitCodes } from "../../../cli/exit-codes.ts";
+import { type Lab, step } from "../lab.ts";
+import { killUpAt } from "../processes.ts";
 
-test("config changes are applied, rolled back and repaired", async () => {
-  const settings = {
-    endpoint: "https://10.130.0.8:6443",
-    nodes: nodes("conf", "10.130.0", { controlPlane: 3, workers: 1 }),
-  };
-  const lab = await Lab.start("config-changes", settings, { files: virtualIpPatch("10.130.0.8") });
-  await step("brings up the cluster", () => lab.up());
-  await lab.writeCredentials();
+/** Needs the nodes first-c1 to first-c3 and first-w1, and `talosContract` v1.13. */
+export async function changeConfigs(lab: Lab): Promise<void> {
+  const [c2, w1] = [await lab.machine("first-c2"), await lab.machine("first-w1")];
   const boots = async () => (await lab.machines()).map((machine) => machine.boots);
   const before = await boots();
 
@@ -43,7 +38,7 @@ test("config changes are applied, rolled back and repaired", async () => {
     );
     const output = await lab.expectUpFails(120);
     expect(output).toMatch(
-      /conf-c1 .* failed verification with its new config \(cluster\.etcd\.extraArgs/,
+      /first-c1 .* failed verification with its new config \(cluster\.etcd\.extraArgs/,
     );
     expect(output).toMatch(/was rolled back.*etcd failed: .*no-such-argument/);
     const bootsExceptC1 = (await boots()).slice(1);
@@ -66,9 +61,9 @@ test("config changes are applied, rolled back and repaired", async () => {
       'cluster: { apiServer: { extraArgs: { no-such-argument: "1" } } }\n',
     );
 
-    await killUpAt(lab, /conf-c1 .* to be healthy/);
-    expect(await lab.expectUpFails(30)).toMatch(/conf-c1 .* to be healthy: .*kube-apiserver/);
-    expect(await lab.machineConfig("10.130.0.12")).not.toContain("no-such-argument");
+    await killUpAt(lab, /first-c1 .* to be healthy/);
+    expect(await lab.expectUpFails(30)).toMatch(/first-c1 .* to be healthy: .*kube-apiserver/);
+    expect(await lab.machineConfig(c2.address)).not.toContain("no-such-argument");
   });
 
   await step("reverting that edit repairs the node", async () => {
@@ -76,7 +71,7 @@ test("config changes are applied, rolled back and repaired", async () => {
       "patches/controller/api.yaml",
       'cluster: { apiServer: { extraArgs: { max-requests-inflight: "401" } } }\n',
     );
-    expect(await lab.preview()).toMatch(/conf-c1 +config: applied live/);
+    expect(await lab.preview()).toMatch(/first-c1 +config: applied live/);
     await lab.up();
     expect(Object.values(await lab.nodeStatuses())).toEqual(["Ready", "Ready", "Ready", "Ready"]);
     expect((await lab.spawn("phoebe", ["status"])).exitCode).toBe(0);
@@ -86,7 +81,7 @@ test("config changes are applied, rolled back and repaired", async () => {
 
   await step("a manual change is previewed, repaired and then unchanged", async () => {
     await lab.talosctl(
-      "10.130.0.21",
+      w1.address,
       "patch",
       "machineconfig",
       "--mode=no-reboot",
@@ -100,10 +95,10 @@ test("config changes are applied, rolled back and repaired", async () => {
     ]);
     for (const args of [["preview"], ["up", "--yes"]]) {
       expect(await lab.run("pulumi", ...args, "--non-interactive")).toMatch(
-        /conf-w1 +config: applied live\s+machine.sysctls.vm.swappiness: "10" → \(unset\)/,
+        /first-w1 +config: applied live\s+machine.sysctls.vm.swappiness: "10" → \(unset\)/,
       );
     }
     await lab.expectNoChanges();
     expect((await lab.spawn("phoebe", ["status"])).exitCode).toBe(0);
   });
-});
+}

@@ -4,8 +4,8 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, test } from "vitest";
-import { Lab, nodes, root, step } from "./lab.ts";
+import { expect } from "vitest";
+import { type Lab, root, step } from "../lab.ts";
 
 const folder = "apps/flux-system/flux2";
 const inNamespace = "--namespace=flux-system";
@@ -14,18 +14,8 @@ const releaseFile = (lifecycle: string) =>
     .replace(/^after:.*$/m, "")
     .replace("lifecycle: bootstrap", `lifecycle: ${lifecycle}`);
 
-test("a bootstrap release is installed once, and external upgrades are kept", async () => {
-  const settings = {
-    endpoint: "https://10.177.0.11:6443",
-    nodes: nodes("once", "10.177.0", { controlPlane: 1 }),
-  };
-  const files = {
-    [`${folder}/release.yaml`]: releaseFile("bootstrap"),
-    [`${folder}/values.yaml`]: "notificationController: { create: false }\n",
-    [`${folder}/after/sync.yaml`]:
-      "{ apiVersion: v1, kind: ConfigMap, metadata: { name: sync }, data: { branch: main } }\n",
-  };
-  const lab = await Lab.start("once", settings, { files });
+/** Installs Flux in a cluster whose only node is apps-c1. */
+export async function installBootstrapRelease(lab: Lab): Promise<void> {
   const pulumi = (...args: string[]) => lab.run("pulumi", ...args, "--non-interactive");
   const kubectl = (...args: string[]) => lab.kubectl(...args, inNamespace);
   const branch = () => kubectl("get", "configmap/sync", "--output=jsonpath={.data.branch}");
@@ -45,8 +35,16 @@ test("a bootstrap release is installed once, and external upgrades are kept", as
     return lab.run("helm", "upgrade", "flux2", chart, inNamespace, values);
   };
 
-  await step("it is installed", () => lab.up());
-  await lab.writeCredentials();
+  await step("a bootstrap release is installed", async () => {
+    lab.write(`${folder}/release.yaml`, releaseFile("bootstrap"));
+    lab.write(`${folder}/values.yaml`, "notificationController: { create: false }\n");
+    lab.write(
+      `${folder}/after/sync.yaml`,
+      "{ apiVersion: v1, kind: ConfigMap, metadata: { name: sync }, data: { branch: main } }\n",
+    );
+    await lab.configure({}); // Makes the lab provide the chart.
+    await lab.up();
+  });
 
   await step("a killed install is finished, and a missing object is created", async () => {
     const before = await readCrdUids();
@@ -74,9 +72,9 @@ test("a bootstrap release is installed once, and external upgrades are kept", as
   await step("a preview without access to the cluster shows no changes", async () => {
     // Changed values do not count, because the release is only installed once.
     lab.write(`${folder}/values.yaml`, "notificationController: { create: false }\nnote: new\n");
-    await lab.fault("once-c1", "drop"); // Takes the node's network down.
+    await lab.fault("apps-c1", "drop"); // Takes the node's network down.
     await pulumi("preview", "--expect-no-changes");
-    await lab.fault("once-c1", "clear");
+    await lab.fault("apps-c1", "clear");
     await expect.poll(() => kubectl("get", "--raw=/readyz"), { timeout: 120_000 }).toBe("ok");
   });
 
@@ -96,4 +94,4 @@ test("a bootstrap release is installed once, and external upgrades are kept", as
     await pulumi("up", "--refresh", "--yes", "--skip-preview");
     expect([await revisionStatuses(), await readCrdUids()]).toEqual(before);
   });
-});
+}

@@ -1,6 +1,6 @@
 /**
  * A lab (a cluster of simulated machines) leaves no processes behind, however it ends, and can be
- * started again.
+ * started again, also from a snapshot. Its Pulumi plugins behave as phoebe expects.
  */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -8,15 +8,18 @@ import { execa } from "execa";
 import { expect, test } from "vitest";
 import { Lab, nodes, root, step } from "./lab.ts";
 import { findLabProcesses } from "./processes.ts";
+import { exercisePlugins } from "./scenarios/plugins.ts";
+import { restoreInClone, rewind, takeSnapshot } from "./scenarios/snapshot.ts";
 
 const expectNoProcesses = (lab: Lab) =>
   expect.poll(() => findLabProcesses(lab), { timeout: 10_000 }).toEqual([]);
 
-test("a killed lab leaves no processes and keeps its cluster", async () => {
-  const lab = await Lab.start("life", {
+test("a lab leaves no processes, and its cluster survives a kill and a restore", async () => {
+  const settings = {
     endpoint: "https://10.155.0.11:6443",
-    nodes: nodes("life", "10.155.0", { controlPlane: 1 }),
-  });
+    nodes: nodes("life", "10.155.0", { controlPlane: 1, workers: 1 }),
+  };
+  const lab = await Lab.start("life", settings);
 
   await step("killing phoebe lab stops Pulumi", async () => {
     const args = ["cli/main.ts", "lab", "--dir", lab.folder, "--stack", "lab"];
@@ -37,8 +40,12 @@ test("a killed lab leaves no processes and keeps its cluster", async () => {
     await lab.run("pulumi", "cancel", "--yes");
   });
 
+  await step("the next run brings up the cluster", () => lab.up());
+  await lab.writeCredentials();
+  await exercisePlugins(lab);
+  const snapshot = await takeSnapshot(lab);
+
   await step("killing the simulator stops etcd and Kubernetes", async () => {
-    await lab.up();
     expect(findLabProcesses(lab, "kube-apiserver")).toHaveLength(1);
     for (const { pid } of findLabProcesses(lab, "bin/machines")) process.kill(pid, "SIGKILL");
     await expectNoProcesses(lab);
@@ -52,9 +59,13 @@ test("a killed lab leaves no processes and keeps its cluster", async () => {
       .toBe("running");
   });
 
+  await rewind(lab, snapshot);
+
   await step("a stopped lab keeps its disks", async () => {
     await lab.stop();
     await expectNoProcesses(lab);
-    expect(readdirSync(join(lab.folder, "machines"))).toEqual(["life-c1"]);
+    expect(readdirSync(join(lab.folder, "machines"))).toEqual(["life-c1", "life-w1"]);
   });
+
+  await restoreInClone(lab, settings, snapshot);
 });

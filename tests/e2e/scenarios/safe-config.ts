@@ -1,24 +1,16 @@
 /** Edits that Talos rejects, accepts without effect, or that would lock the user out. */
-import { expect, test } from "vitest";
-import { configDocument } from "./fixtures.ts";
-import { Lab, nodes, step } from "./lab.ts";
-import { killUpAt } from "./processes.ts";
+import { expect } from "vitest";
+import { configDocument } from "../fixtures.ts";
+import { type Lab, step } from "../lab.ts";
+import { killUpAt } from "../processes.ts";
 
-test("a bad edit leaves the node on its previous config", async () => {
-  const settings = {
-    endpoint: "https://10.171.0.11:6443",
-    nodes: nodes("safe", "10.171.0", { controlPlane: 1, workers: 1 }),
-    talosContract: "v1.14",
-  };
-  const lab = await Lab.start("safe-config", settings);
-  await lab.up();
-  await lab.writeCredentials();
-
+/** Needs the nodes plan-c1 and plan-w1, and `talosContract` v1.14. It leaves both switched off. */
+export async function makeBadEdits(lab: Lab): Promise<void> {
+  const { address, boots } = await lab.machine("plan-w1");
   const edit = (...documents: string[]) =>
     lab.write("patches/worker/edit.yaml", documents.join("---\n"));
-  const workerConfig = () => lab.machineConfig("10.171.0.21");
+  const workerConfig = () => lab.machineConfig(address);
   const original = await workerConfig();
-  const { boots } = await lab.machine("safe-w1");
 
   await step("an edit that Talos rejects needs no rollback", async () => {
     edit(configDocument("VolumeConfig", { name: "LOG", provisioning: { maxSize: "1GiB" } }));
@@ -35,16 +27,16 @@ test("a bad edit leaves the node on its previous config", async () => {
 
   await step("an edit that cuts the connection is reverted", async () => {
     edit(configDocument("NetworkDefaultActionConfig", { ingress: "block" }));
-    expect(await lab.expectUpFails(20)).toMatch(/safe-w1 .* has reverted to its previous one/);
+    expect(await lab.expectUpFails(20)).toMatch(/plan-w1 .* has reverted to its previous one/);
     expect(await workerConfig()).toBe(original);
   });
 
   await step("that edit is reverted even if the run is killed", async () => {
-    await killUpAt(lab, /trying the config on safe-w1/, { PHOEBE_NODE_TIMEOUT: "20" });
+    await killUpAt(lab, /trying the config on plan-w1/, { PHOEBE_NODE_TIMEOUT: "20" });
     await expect
       .poll(() => workerConfig().catch(String), { timeout: 90_000, interval: 2000 })
       .toBe(original);
-    expect(await lab.machine("safe-w1")).toMatchObject({ boots });
+    expect(await lab.machine("plan-w1")).toMatchObject({ boots });
   });
 
   await step("a valid edit of network, environment, labels and taints is applied", async () => {
@@ -56,7 +48,7 @@ test("a bad edit leaves the node on its previous config", async () => {
         taints: { gpu: "true:NoSchedule" },
       }),
     );
-    expect((await lab.up()).text).toMatch(/trying the config on safe-w1[\s\S]*rebooting safe-w1/);
+    expect((await lab.up()).text).toMatch(/trying the config on plan-w1[\s\S]*rebooting plan-w1/);
     const taints = await lab.kubectl(
       "get",
       "nodes",
@@ -78,10 +70,10 @@ test("a bad edit leaves the node on its previous config", async () => {
   });
 
   await step("without access to the cluster, a preview compares with Pulumi's state", async () => {
-    for (const name of ["safe-c1", "safe-w1"]) await lab.power(name, "off");
+    for (const name of ["plan-c1", "plan-w1"]) await lab.power(name, "off");
     const preview = await lab.preview();
     expect(preview).toMatch(
-      /compared with the last recorded run.*\s+safe-c1 +config: .*\s+KubeAPIServerConfig.extraArgs/,
+      /compared with the last recorded run.*\s+plan-c1 +config: .*\s+KubeAPIServerConfig.extraArgs/,
     );
   });
-});
+}

@@ -1,19 +1,13 @@
 /** `phoebe backup` and `phoebe restore`, with real etcd snapshots. */
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { expect, test } from "vitest";
-import { verifySnapshot } from "../../rollout/recovery/snapshot-file.ts";
-import { Lab, nodes, step } from "./lab.ts";
-import { waitForOutput } from "./processes.ts";
+import { expect } from "vitest";
+import { verifySnapshot } from "../../../rollout/recovery/snapshot-file.ts";
+import { type Lab, step } from "../lab.ts";
+import { waitForOutput } from "../processes.ts";
 
-test("a cluster that has lost quorum is restored with its data", async () => {
-  const lab = await Lab.start("restore", {
-    endpoint: "https://10.145.0.13:6443",
-    nodes: nodes("rest", "10.145.0", { controlPlane: 3, workers: 1 }),
-    nodeTimeout: 120,
-  });
-  await step("brings up the cluster", () => lab.up());
-  await lab.writeCredentials();
+/** Needs the nodes first-c1 to first-c3 and first-w1. */
+export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
   await lab.kubectl("create", "secret", "generic", "kept", "--from-literal=answer=42");
   const volume = {
     apiVersion: "v1",
@@ -29,7 +23,7 @@ test("a cluster that has lost quorum is restored with its data", async () => {
   await lab.kubectl("create", "--filename", lab.path("volume.json"));
 
   const snapshot = await step("a backup works with one node off", async () => {
-    await lab.power("rest-c1", "off");
+    await lab.power("first-c1", "off");
     return (await lab.run("phoebe", "backup")).trim();
   });
   const restore = () => lab.spawn("phoebe", ["restore", snapshot, "--yes"]);
@@ -40,30 +34,30 @@ test("a cluster that has lost quorum is restored with its data", async () => {
   });
 
   await step("after two disks are lost, restore refuses to erase a local volume", async () => {
-    for (const name of ["rest-c1", "rest-c2"]) await lab.power(name, "wipe");
-    const photo = join(lab.folder, "machines/rest-c3/ephemeral/photos/1.jpg");
+    for (const name of ["first-c1", "first-c2"]) await lab.power(name, "wipe");
+    const photo = join(lab.folder, "machines/first-c3/ephemeral/photos/1.jpg");
     mkdirSync(dirname(photo));
     writeFileSync(photo, "");
-    expect((await restore()).all).toMatch(/Nothing was erased.*rest-c3.*\/var\/photos/s);
+    expect((await restore()).all).toMatch(/Nothing was erased.*first-c3.*\/var\/photos/s);
     rmSync(photo);
   });
 
   await step("the surviving node's etcd data was saved, and is usable", async () => {
     const folder = join(lab.folder, "backups");
-    const rescued = readdirSync(folder).find((name) => name.endsWith("rescued-rest-c3.db"));
+    const rescued = readdirSync(folder).find((name) => name.endsWith("rescued-first-c3.db"));
     expect((await verifySnapshot(join(folder, `${rescued}`))).members).toHaveLength(3);
   });
 
   await step("the restore is killed after etcd has started, and resumes", async () => {
-    const { bootID } = await lab.machine("rest-w1");
+    const { bootID } = await lab.machine("first-w1");
     const killed = restore();
     await waitForOutput(killed, /waiting for (the Kubernetes API|.* to be healthy)/);
     killed.kill("SIGKILL");
-    expect((await killed).all).toMatch(/rest-c3.*\n +erases \/dev\/\w+ \(EPHEMERAL\)\n/);
+    expect((await killed).all).toMatch(/first-c3.*\n +erases \/dev\/\w+ \(EPHEMERAL\)\n/);
 
     const { exitCode, all } = await restore();
     expect(exitCode, all).toBe(0);
-    expect((await lab.machine("rest-w1")).bootID).not.toBe(bootID);
+    expect((await lab.machine("first-w1")).bootID).not.toBe(bootID);
   });
 
   await step("the data is back, and pulumi up changes no node", async () => {
@@ -76,4 +70,4 @@ test("a cluster that has lost quorum is restored with its data", async () => {
     await lab.run("pulumi", "up", "--refresh", "--yes", "--skip-preview");
     expect(await lab.machines()).toEqual(before);
   });
-});
+}

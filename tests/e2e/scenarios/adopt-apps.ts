@@ -1,27 +1,24 @@
 /**
  * Adopting existing releases and objects, which depends on how Pulumi's Kubernetes plugin behaves.
  */
-import { expect, test } from "vitest";
-import { Lab, nodes, step } from "./lab.ts";
+import { expect } from "vitest";
+import { type Lab, step } from "../lab.ts";
 
 const secretWith = (data: string) =>
   `{ apiVersion: v1, kind: Secret, metadata: { name: login }, stringData: { ${data} } }`;
-const secretFile = "apps/web/manifests/secret.yaml";
+const secretFile = "apps/shop/manifests/secret.yaml";
 const releaseFile = "apps/kube-system/cilium/release.yaml";
 
-test("without Pulumi's state, Helm releases and objects are adopted and then updated", async () => {
-  const settings = {
-    endpoint: "https://10.210.0.11:6443",
-    nodes: nodes("adopt", "10.210.0", { controlPlane: 1 }),
-  };
-  const files = {
-    [secretFile]: secretWith("kept: op://lab/web/kept, removed: op://lab/web/removed"),
-    "apps/kube-system/cilium/after/pool.yaml":
-      "{ apiVersion: cilium.io/v2, kind: CiliumLoadBalancerIPPool, metadata: { name: pool } }",
-  };
-  const lab = await Lab.start("adopt-apps", settings, { files });
-  await lab.up();
-  await lab.writeCredentials();
+/** The files that the cluster must be brought up with. */
+export const filesToAdopt = {
+  [secretFile]: secretWith("kept: op://lab/web/kept, removed: op://lab/web/removed"),
+};
+
+/**
+ * Needs the only node apps-c1, {@link filesToAdopt}, a cluster-scoped custom resource, and Cilium
+ * as the only managed release. It leaves the node switched off.
+ */
+export async function adoptApps(lab: Lab): Promise<void> {
   await lab.deleteState();
 
   await step("the preview imports a matching release without updating it", async () => {
@@ -40,12 +37,12 @@ test("without Pulumi's state, Helm releases and objects are adopted and then upd
     expect
       .soft(await lab.run("helm", "list", "--namespace=kube-system"))
       .toContain("cilium-1.99.0");
-    const secret = await lab.kubectl("get", "secret/login", "--namespace=web", "--output=json");
+    const secret = await lab.kubectl("get", "secret/login", "--namespace=shop", "--output=json");
     expect.soft(Object.keys(JSON.parse(secret).data)).toEqual(["kept"]);
   });
 
   await step("an offline preview replaces no cluster-scoped custom resource", async () => {
-    await lab.power("adopt-c1", "off");
+    await lab.power("apps-c1", "off");
     expect(await lab.preview()).not.toMatch(/to (replace|update)/);
   });
-});
+}

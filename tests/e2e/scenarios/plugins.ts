@@ -5,8 +5,8 @@
 import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, test } from "vitest";
-import { Lab, nodes, step } from "./lab.ts";
+import { expect } from "vitest";
+import { type Lab, step } from "../lab.ts";
 
 const chart = {
   "Chart.yaml": "apiVersion: v2\nname: simple\nversion: 1.2.3\n",
@@ -64,13 +64,8 @@ const release = (values: object, timeout = 0) =>
     values,
   });
 
-test("the plugins handle commands, objects and releases as phoebe expects", async () => {
-  const lab = await Lab.start("plugins", {
-    endpoint: "https://10.154.0.11:6443",
-    nodes: nodes("plug", "10.154.0", { controlPlane: 1 }),
-  });
-  await lab.up();
-  await lab.writeCredentials();
+/** Runs a Pulumi program of its own in the lab's cluster, in the namespace `plug`. */
+export async function exercisePlugins(lab: Lab): Promise<void> {
   const folder = join(lab.folder, "program");
   mkdirSync(join(folder, "simple/templates"), { recursive: true });
   for (const [file, text] of Object.entries(chart))
@@ -155,4 +150,4 @@ test("the plugins handle commands, objects and releases as phoebe expects", asyn
     await lab.kubectl("delete", "configmap", "map", "--namespace=plug");
     expect((await pulumi("refresh", "--yes", "--skip-preview")).all).toMatch(/1 deleted/);
   });
-});
+}
