@@ -1,5 +1,7 @@
 import { globSync, readFileSync } from "node:fs";
+import { basename } from "node:path";
 import { defineConfig } from "vitest/config";
+import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 const fastTests = "tests/{unit,simulation}/**/*.test.ts";
 
@@ -10,6 +12,36 @@ const isolatedTests = globSync(fastTests, { cwd: import.meta.dirname }).filter((
 
 // The timeouts allow for a busy machine.
 const fastTimeouts = { testTimeout: 60_000, hookTimeout: 60_000 };
+
+/** The end-to-end files that take longest, in descending order. */
+const longestFiles = [
+  "bring-up",
+  "upgrade",
+  "reboot",
+  "nodes",
+  "stacks",
+  "rehearse",
+  "package",
+  "preview",
+  "storage",
+  "acceptance",
+  "apps",
+  "lab",
+];
+
+/**
+ * Starts the longest files first, so that the workers finish together. In a fresh clone,
+ * Vitest would go by file size.
+ */
+class LongestFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const weightOf = ({ moduleId, project }: TestSpecification) =>
+      project.name === "e2e"
+        ? longestFiles.toReversed().indexOf(basename(moduleId, ".test.ts"))
+        : -1;
+    return (await super.sort(files)).toSorted((a, b) => weightOf(b) - weightOf(a));
+  }
+}
 
 export default defineConfig({
   test: {
@@ -28,12 +60,12 @@ export default defineConfig({
       },
       { extends: true, test: { name: "unit-isolated", include: isolatedTests, ...fastTimeouts } },
       {
-        // Two labs run in parallel, each in its own loopback subnet.
+        // Labs run in parallel, each in its own loopback subnet.
         extends: true,
         test: {
           name: "e2e",
           include: ["tests/e2e/*.test.ts"],
-          // With two labs on two cores, more threads in Pulumi, talosctl and Helm only cost CPU.
+          // With several labs on two cores, more threads in Pulumi, talosctl and Helm only cost CPU.
           env: { GOMAXPROCS: "1" },
           testTimeout: 1_500_000,
           hookTimeout: 120_000,
@@ -55,7 +87,8 @@ export default defineConfig({
       reporter: ["text", "html"],
       thresholds: { branches: 90 },
     },
-    // The tests must pass on two cores, where more workers would only compete for CPU.
+    // On two cores, more workers for the fast tests would only compete for CPU.
     maxWorkers: 2,
+    sequence: { sequencer: LongestFirst },
   },
 });

@@ -1,5 +1,5 @@
 /**
- * Runs a suite's stages in order and prints a summary: `node tests/run.ts <suite> [stage...]`.
+ * Runs a suite's stages and prints a summary: `node tests/run.ts <suite> [stage...]`.
  * Each stage gets only the tools that it uses.
  */
 import { dirname, join } from "node:path";
@@ -14,6 +14,11 @@ interface Stage {
   readonly tools?: keyof typeof toolFolders;
   /** The stage is skipped unless this environment variable is set. */
   readonly requires?: string;
+  /**
+   * Background stages run beside the others, on the CPU time that those leave while they wait.
+   * Their output is printed when they end.
+   */
+  readonly background?: boolean;
 }
 
 const toolFolders = {
@@ -34,51 +39,63 @@ const suites: Record<string, Record<string, Stage>> = {
   },
   // The Go and SDK checks are here because they compile Talos, Kubernetes and Pulumi.
   e2e: {
-    vet: { command: go("vet") },
-    staticcheck: { command: go("tool", "staticcheck") },
-    sdk: { command: ["node", "scripts/generate-sdk.ts", "--check"] },
-    go: { command: go("test"), tools: "lab" },
-    e2e: { command: vitest("e2e"), tools: "lab" },
+    vet: { command: go("vet"), background: true },
+    staticcheck: { command: go("tool", "staticcheck"), background: true },
+    sdk: { command: ["node", "scripts/generate-sdk.ts", "--check"], background: true },
+    // The vet that `go test` includes would analyze every dependency a second time.
+    go: { command: go("test", "-vet=off"), tools: "lab" },
+    // A lab often waits for a boot or a timeout, so it takes three to keep two cores busy.
+    e2e: { command: vitest("e2e", "--maxWorkers=3"), tools: "lab" },
   },
   coverage: { coverage: { command: vitest("unit*", "--coverage"), tools: "talosctl" } },
   bench: { bench: { command: vitest("bench"), tools: "lab" } },
 };
 
-/** Returns whether a command succeeded. A signal ends this process once the command has exited. */
-async function execute({ command: [program, ...args], tools }: Stage): Promise<boolean> {
+const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+/** The signal that this process has received. No command starts after it. */
+let received: NodeJS.Signals | undefined;
+
+/** Returns whether a command succeeded. Signals are forwarded to it. */
+async function execute({ command, tools, background }: Stage): Promise<boolean> {
   const env = {
-    ...(program === "go" ? goEnvironment : {}),
+    ...(command[0] === "go" ? goEnvironment : {}),
     ...(tools ? { PATH: `${toolFolders[tools]}:${process.env.PATH}`, LAB_TOOLS: toolCache } : {}),
   };
-  const stdio = ["ignore", "inherit", "inherit"] as const;
+  const [program, ...args] = background ? (["nice", "-n19", ...command] as const) : command;
+  const output = background ? "pipe" : "inherit";
   const child = execa(program, args, {
     cwd: root,
     env,
-    stdio,
+    stdio: ["ignore", output, output],
+    all: true,
     reject: false,
     forceKillAfterDelay: false,
   });
 
-  let received: NodeJS.Signals | undefined;
   const forward = (signal: NodeJS.Signals) => {
     received = signal;
     child.kill(signal);
   };
-  const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
   for (const signal of signals) process.on(signal, forward);
-  const { failed, shortMessage } = await child;
+  const { failed, shortMessage, all } = await child;
   for (const signal of signals) process.off(signal, forward);
 
-  if (received) process.kill(process.pid, received);
+  if (all) console.log(all);
   if (failed) console.error(shortMessage);
   return !failed;
+}
+
+/** Ends this process in the way that a forwarded signal would have. */
+function exitIfSignaled(): void {
+  if (received) process.kill(process.pid, received);
 }
 
 async function prepareTools(stages: readonly Stage[]): Promise<void> {
   if (stages.some(({ tools }) => tools === "talosctl")) await ensureTools([talosctl()]);
   if (!stages.some(({ tools }) => tools === "lab")) return;
-  if (!(await execute({ command: ["node", "cli/main.ts", "lab", "build", "--all"] })))
-    process.exit(1);
+  const isBuilt = await execute({ command: ["node", "cli/main.ts", "lab", "build", "--all"] });
+  exitIfSignaled();
+  if (!isBuilt) process.exit(1);
 }
 
 /** Runs a stage and returns its line of the summary. */
@@ -106,6 +123,12 @@ const suite = lookUp(suites, suiteName);
 const names = requested.length > 0 ? requested : Object.keys(suite);
 await prepareTools(names.map((name) => lookUp(suite, name)));
 
-const summary: string[] = [];
-for (const name of names) summary.push(await runStage(name, lookUp(suite, name)));
-console.log(`\n${summary.join("\n")}`);
+const summary = new Map<string, string>();
+async function runInOrder(stages: readonly string[]): Promise<void> {
+  for (const name of stages)
+    if (!received) summary.set(name, await runStage(name, lookUp(suite, name)));
+}
+const lanes = Map.groupBy(names, (name) => lookUp(suite, name).background);
+await Promise.all([...lanes.values()].map(runInOrder));
+exitIfSignaled();
+console.log(`\n${names.map((name) => summary.get(name)).join("\n")}`);
