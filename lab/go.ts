@@ -7,7 +7,9 @@ import type { GoSource } from "./tools.ts";
 
 /** Use this for every Go command: different flags would miss Go's build cache. */
 export const goEnvironment = {
-  GOFLAGS: "-trimpath -buildvcs=false -gcflags=all=-dwarf=false",
+  // -l turns inlining off, which saves a fifth of the compile time. The standard library keeps it,
+  // because the tools spend most of their time there.
+  GOFLAGS: "-trimpath -buildvcs=false '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false",
   // Collecting garbage only at the memory limit saves a quarter of the compile time.
   GOGC: "off",
   GOMEMLIMIT: "1500MiB",
