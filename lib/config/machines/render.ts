@@ -27,6 +27,7 @@ import { UserError } from "../../util/errors.ts";
 import { writeAtomically } from "../../util/files.ts";
 import { packageScript, projectRoot } from "../../util/paths.ts";
 import { readExternalFile } from "../../util/reader.ts";
+import { redacted } from "../../util/redact.ts";
 import { sha256 } from "../../util/strings.ts";
 import { minorOf } from "../../util/versions.ts";
 import { replaceScalars } from "../../util/yaml.ts";
@@ -249,11 +250,20 @@ export async function fillConfig(
   }
   if ([...used].some(isReference)) {
     await validateConfig(config, platform).catch(({ message }: Error) => {
-      throw new UserError(`${hostname}: ${message}`);
+      throw new UserError(`${hostname}: ${hideFilledText(message, rendered)}`);
     });
   }
   return config;
 }
+
+/**
+ * Hides what a message quotes, unless the config had it before it was filled. Talos may quote only
+ * a part of a value, such as what follows a colon, which the output filter would not recognize.
+ */
+const hideFilledText = (message: string, rendered: string) =>
+  message.replace(/"(?:[^"\\]|\\.)*"|`[^`]*`/g, (quoted) =>
+    rendered.includes(quoted.slice(1, -1)) ? quoted : redacted,
+  );
 
 /**
  * Renders a minimal config that Talos 1.12 and 1.13 accept, so that such a machine can be upgraded

@@ -94,6 +94,16 @@ describe("a secret in a patch", () => {
     );
     await expect(filled).rejects.toThrow(/^w1: talosctl validate refuses the machine config/);
   });
+
+  test("is not quoted in part by an error, unlike the patch's own text", async () => {
+    const taints = `machine: { nodeTaints: { a: "${reference}", b: "c:Misspelt" } }`;
+    const rendered = (await renderConfigs(cluster, patches(taints))).get("c1") ?? "";
+    const node = { hostname: "c1", role: "controlplane" } as const;
+    const values = new Map([[reference, "robot:hunter2"]]);
+    const error = await fillConfig(node, rendered, bundle, values).catch(String);
+    expect(error).toContain('invalid taint effect: "Misspelt"');
+    expect(error).not.toContain("hunter2");
+  });
 });
 
 describe("the placeholder of one of the cluster's secrets", () => {
