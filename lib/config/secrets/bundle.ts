@@ -103,6 +103,8 @@ export function readSecretsFile(
   const bundle = parseWith(bundleSchema, content, file, { secret: true });
   const literals = bundleValues(bundle).filter(([, value]) => !isReference(value));
   const hasPlaintext = literals.some(([key]) => !isPublicValue(key));
+  // Commands that need no secrets can still meet these, if another file repeats or includes them.
+  registerSecrets(privateValuesOf(bundle).filter((value) => !isReference(value)));
   if (hasPlaintext) assertKeptOutOfGit(root, file);
   assertUsable(file, literals);
   return { file, text, warnings: hasPlaintext ? fileModeWarnings(root, file) : [] };

@@ -16,6 +16,7 @@ import {
   readSecretsFile,
 } from "../../../../lib/config/secrets/bundle.ts";
 import { referencesIn } from "../../../../lib/config/secrets/references.ts";
+import { redact, resetFilter } from "../../../../lib/util/redact.ts";
 import { replaceScalars } from "../../../../lib/util/yaml.ts";
 import { defaultSettings, git, project, secretsFile } from "../../../project.ts";
 
@@ -176,6 +177,14 @@ test("errors in a secrets file do not reveal its values", () => {
   expect(() =>
     readSecretsFile(project({ "talsecret.yaml": "a: hunter2: b" }), "talsecret.yaml"),
   ).not.toThrow(/hunter/);
+});
+
+test("validating a secrets file gives its plaintext to the filter, but not its references", () => {
+  const reference = "op://vault/item/token";
+  const text = stringify({ ...plainBundle, trustdinfo: { token: reference } });
+  resetFilter();
+  readSecretsFile(project({ "talsecret.yaml": text }), "talsecret.yaml");
+  expect(redact(`${plainBundle.certs.os.key} ${reference}`)).toBe(`(redacted) ${reference}`);
 });
 
 test("a key that does not belong to its certificate is refused", async () => {
