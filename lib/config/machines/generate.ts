@@ -42,11 +42,19 @@ export async function generateConfig(
     });
   } catch (error) {
     if (!(error instanceof UserError)) throw error;
-    throw new UserError(
-      withAdvice(error.message.replace(/^.*error patching [a-z ]+ configs?: /, "")),
-    );
+    const reason = error.message.replace(/^.*error patching [a-z ]+ configs?: /, "");
+    throw new UserError(withAdvice(withoutUnknownValues(reason)));
   }
 }
+
+/**
+ * Keeps only the keys of what talosctl cannot decode. It prints their values too, and the file may
+ * be another stack's secrets file, which the output filter does not know.
+ */
+const withoutUnknownValues = (message: string) =>
+  message.replace(/(?<=unknown keys found during decoding:).*/s, (yaml) =>
+    ["", ...(yaml.match(/(?<!\S)\S+:(?!\S)/g) ?? [])].join(" "),
+  );
 
 /**
  * Runs `talosctl validate`.

@@ -173,6 +173,7 @@ test("kernel arguments that an upgrade would lose cause a warning", async () => 
 describe("a mistake in a patch is reported with its file and a fix", () => {
   test.each<[string, string, string, RegExp]>([
     ["a misspelt key", "v1.13", "machine: { kubelet: { extraConfg: {} } }", /extraConfg/],
+    ["a secrets file", "v1.13", "cluster: {}\ncerts:\n  os:\n    key: a", /: certs: os: key:$/],
     [
       "a JSON patch",
       "v1.13",
