@@ -26,7 +26,7 @@ export const isReference = (value: unknown): value is string =>
 
 /** Blanks the `sops` section of each YAML document. Line numbers are preserved. */
 export function withoutSopsMetadata(text: string): string {
-  return text.replace(/^sops:\n(?:[ \t].*\n?|\n)*/gm, (block) =>
+  return text.replace(/^sops:\r?\n(?:[ \t].*\r?\n?|\r?\n)*/gm, (block) =>
     block.includes(" mac: ENC[") ? block.replace(/.+/g, "") : block,
   );
 }

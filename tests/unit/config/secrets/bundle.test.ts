@@ -165,6 +165,11 @@ function storedValue(reference: string): string {
   );
 }
 
+test("a SOPS file may have the line endings of a Windows checkout", () => {
+  const text = encrypted("s.yaml", plainBundle)["s.yaml"]?.replaceAll("\n", "\r\n");
+  expect(readSecretsFile(project({ "s.yaml": text }), "s.yaml").text).not.toContain("recipient");
+});
+
 test("errors in a secrets file do not reveal its values", () => {
   const wrong = stringify({
     ...plainBundle,
