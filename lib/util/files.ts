@@ -1,7 +1,7 @@
 /** File system helpers. What a stack or a Flux repository names is read by `reader.ts` instead. */
 // biome-ignore-all lint/style/noRestrictedImports: These paths do not come from a file.
 import { randomUUID } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { getSystemErrorMap } from "node:util";
 import { UserError } from "./errors.ts";
@@ -21,8 +21,14 @@ export class UnreadableError extends UserError {
 export function writeAtomically(path: string, content: string | Buffer, mode?: number): void {
   mkdirSync(dirname(path), { recursive: true });
   const temporary = `${path}.${randomUUID()}`;
-  writeFileSync(temporary, content, { mode });
-  renameSync(temporary, path);
+  try {
+    writeFileSync(temporary, content, { mode });
+    renameSync(temporary, path);
+  } catch (error) {
+    // It may hold credentials, under a name that git does not ignore.
+    rmSync(temporary, { force: true });
+    throw error;
+  }
 }
 
 /** Writes files by their paths relative to a folder, and creates any missing folders. */
