@@ -91,8 +91,9 @@ export function readSecretsFile(
   const path = resolve(root, file);
   if (!existsSync(path)) {
     const detail =
-      `there is no such file. For a new cluster, run talosctl gen secrets -o ${file}. For a ` +
-      "running one, use phoebe import. To run a command, set { command: [program, argument, …] }";
+      "there is no such file. For a running cluster, copy it from your backup, or use phoebe " +
+      `import. For a new one, run talosctl gen secrets -o ${file}. To run a command, set ` +
+      "{ command: [program, argument, …] }";
     throw new ConfigError("configuration", [{ path: "secrets", value: file, detail }]);
   }
 

@@ -309,7 +309,7 @@ test("validation only warns if a git-ignored secrets file is missing, as in CI",
   git(root, "init", "--quiet");
   const { warnings } = await readStack(root, "Pulumi.home.yaml", defaultSettings);
   expect(warnings).toEqual([expect.stringContaining("talsecret.yaml: is not on this computer")]);
-  await expect(openSecrets(root, "talsecret.yaml", [])).rejects.toThrow("there is no such file");
+  await expect(openSecrets(root, "talsecret.yaml", [])).rejects.toThrow("copy it from your backup");
 });
 
 test("a syntax error in patch-secrets.json does not reveal its content", async () => {
