@@ -4,14 +4,15 @@ import { existsSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import pMap from "p-map";
-import { ErrorCollector, type Problem } from "../util/config-error.ts";
+import { ConfigError, ErrorCollector, type Problem } from "../util/config-error.ts";
 import { isIgnored } from "../util/git.ts";
-import { containsSecret, registerPublicValues } from "../util/redact.ts";
+import { containsSecret, quotesAny, registerPublicValues } from "../util/redact.ts";
 import { minorOf } from "../util/versions.ts";
 import { fetchCharts } from "./apps/charts.ts";
 import { fillManifests } from "./apps/manifests.ts";
 import { readApps } from "./apps/read.ts";
 import type { Apps } from "./apps/types.ts";
+import { identityOf } from "./apps/types.ts";
 import { clusterWarnings, parseCluster } from "./cluster.ts";
 import { checkTalosApps } from "./machines/addon-checks.ts";
 import { type Patch, patchWarnings, readPatches } from "./machines/patches.ts";
@@ -209,6 +210,7 @@ export async function openStack(
     charts ? checkExtensions(root, stack) : [],
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
   ]);
+  assertBundleNotInApps(stack, bundle);
   onSecrets?.(bundle);
 
   const referenced = inPatches.flatMap(({ reference }) => values.get(reference) ?? []);
@@ -220,6 +222,28 @@ export async function openStack(
     manifests: fillManifests(stack.manifests, values),
     warnings: [...stack.warnings, ...extensions],
   };
+}
+
+/**
+ * Pulumi shows and stores Helm values, and objects other than Secrets, without phoebe's filter. A
+ * link or a ConfigMap generator can put the plaintext secrets file there.
+ */
+function assertBundleNotInApps({ releases, manifests, namespaces }: Apps, bundle: Bundle): void {
+  const objects = manifests
+    .flatMap((group) => group.objects)
+    .filter(({ kind }) => kind !== "Secret");
+  const inputs = [
+    ...releases.map(({ folder, values }) => [`the values of ${folder}`, values] as const),
+    ...objects.map((object) => [identityOf(object), object] as const),
+    ...namespaces.map((namespace) => [`Namespace/${namespace.name}`, namespace] as const),
+  ];
+  const secrets = privateValuesOf(bundle);
+  if (!quotesAny(JSON.stringify(inputs), secrets)) return;
+  const detail = "would show one of the cluster's secrets in previews. Only a Secret can hold one";
+  const problems = inputs
+    .filter(([, content]) => quotesAny(JSON.stringify(content), secrets))
+    .map(([path]) => ({ path, detail }));
+  throw new ConfigError("apps", problems);
 }
 
 /** Returns the machine configs with their secrets, by hostname. */

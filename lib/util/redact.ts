@@ -43,6 +43,10 @@ export function resetFilter(): void {
 export const containsSecret = (value: string) =>
   secrets.has(value) || spellings.has(value) || findSecrets(value).length > 0;
 
+/** Whether a text has any of these long secrets, in any form that the filter recognizes. */
+export const quotesAny = (text: string, values: readonly string[]) =>
+  values.flatMap(spellingsOf).some((spelling) => text.includes(spelling));
+
 /** Replaces the registered secrets in a text. For JSON, use {@link redactValues}. */
 export function redact(text: string): string {
   return replaceRanges(text, findSecrets(text));

@@ -3,7 +3,7 @@
  * patch in turn (a value, a key or a name) gets a reference or a placeholder. The stack is then
  * loaded and planned, and no output or file may have any part of a marker.
  */
-import { globSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { chmodSync, globSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import * as pulumi from "@pulumi/pulumi";
 import { beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -80,8 +80,9 @@ function projectWith(patch: string): string {
   const root = project({
     "Pulumi.home.yaml": stackFile({ nodes, apps: [], endpoint: { secure: "v1:a:b" } }),
     "patches/global/time.yaml": patch,
+    "talsecret.yaml": stringify(bundle),
   });
-  writeFileSync(join(root, "talsecret.yaml"), stringify(bundle), { mode: 0o600 });
+  chmodSync(join(root, "talsecret.yaml"), 0o600);
 
   const settings = {
     ...defaultSettings,
@@ -213,4 +214,26 @@ describe("no output reveals a secret", () => {
 test("the outputs do quote the positions, so the cases above could fail", async () => {
   const output = await outputsOf(patches[0]?.replace("a.example", markers.sops) ?? "");
   expect(evidence.some((part) => output.includes(part))).toBe(true);
+});
+
+test.each([
+  ["Helm values", "apps/kube-system/cilium/values.yaml", (text: string) => text],
+  [
+    "a ConfigMap, in base64",
+    "apps/default/manifests/a.yaml",
+    (text: string) =>
+      stringify({
+        apiVersion: "v1",
+        kind: "ConfigMap",
+        metadata: { name: "a" },
+        binaryData: { a: btoa(text) },
+      }),
+  ],
+])("the secrets file is refused as %s, which Pulumi would show", async (_, file, toContent) => {
+  const root = project({
+    "talsecret.yaml": stringify(bundle),
+    [file]: toContent(stringify(bundle)),
+  });
+  const stack = await readStack(root, "Pulumi.home.yaml", defaultSettings);
+  await expect(openStack(root, stack, { charts: false })).rejects.toThrow("Only a Secret can hold");
 });
