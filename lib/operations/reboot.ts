@@ -12,10 +12,10 @@ import {
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { trackNode } from "../rollout/model/events.ts";
+import { isUnverified } from "../rollout/model/node-state.ts";
 import { RolloutError, waitFor, waitUpTo } from "../rollout/model/wait.ts";
 import { assertHealthyAndSettingsApplied } from "../rollout/observe/health.ts";
 import { findNode, listNodes, whyNotReady, withApi } from "../rollout/observe/kubernetes.ts";
-import { isUnverified } from "../rollout/observe/node-record.ts";
 import { mayHaveJoined, nodeObjectOf, observe } from "../rollout/observe/observe.ts";
 import { findPinRefusal } from "../rollout/observe/pin.ts";
 import { otherClusterMessage } from "../rollout/plan/node.ts";

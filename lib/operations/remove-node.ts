@@ -4,10 +4,11 @@ import pMap from "p-map";
 import type { EtcdMember } from "../clients/talos/api.ts";
 import { staticAddressesIn } from "../machine-config/network.ts";
 import { roleIn } from "../machine-config/parse.ts";
-import { tryAnnotate } from "../rollout/actions/change.ts";
+import { tryTransition } from "../rollout/actions/change.ts";
 import { withGates } from "../rollout/gates/gates.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.ts";
+import { uncordon } from "../rollout/model/node-state.ts";
 import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../rollout/model/wait.ts";
 import { findMemberProblems, memberName, readMembership } from "../rollout/observe/etcd.ts";
 import {
@@ -183,7 +184,7 @@ async function resetMachine(
   const node = { ...target, role: roleIn(machine.config) };
   const hasStaticAddress = staticAddressesIn(machine.config).includes(node.address);
   const assertUnchanged = async () => void (await readIdentifiedMachine(context, node));
-  const cleanUp = () => tryAnnotate(context, node, () => ({ cordoned: null }));
+  const cleanUp = () => tryTransition(context, node, uncordon);
   // `withGates` runs the safety checks (etcd, storage and the other nodes), and drains the node.
   await withGates(
     context,

@@ -7,6 +7,7 @@ import type { KubernetesNode } from "../clients/kubernetes/types.ts";
 import { changesBetween } from "../machine-config/parse.ts";
 import type { ReadContext } from "../rollout/model/context.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../rollout/model/declared.ts";
+import { hasOurCordon } from "../rollout/model/node-state.ts";
 import type { Plan } from "../rollout/model/plan.ts";
 import { attempt, orUnknown } from "../rollout/model/wait.ts";
 import {
@@ -21,7 +22,6 @@ import {
   readMembership,
 } from "../rollout/observe/etcd.ts";
 import { findNode, readyApiServer, whyNotReady } from "../rollout/observe/kubernetes.ts";
-import { hasOurCordon } from "../rollout/observe/node-record.ts";
 import {
   type ConfiguredNode,
   nodeObjectOf,

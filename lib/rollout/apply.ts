@@ -21,10 +21,10 @@ import { takeSnapshot } from "./gates/snapshot.ts";
 import type { Context } from "./model/context.ts";
 import { isControlPlane, type NodeImage, type NodeSpec, nameOf } from "./model/declared.ts";
 import { trackNode } from "./model/events.ts";
+import { hasRecordedConfig, isUnverified } from "./model/node-state.ts";
 import { exceeds, impactOf, type Phase } from "./model/plan.ts";
 import type { Approval, StepInput, StepRecord } from "./model/step.ts";
 import { RolloutError, waitFor } from "./model/wait.ts";
-import { configHashesOf, imageIdOf, isUnverified } from "./observe/node-record.ts";
 import { type ConfiguredNode, nodeObjectOf, type Observed, observe } from "./observe/observe.ts";
 import { describeOperation, formatFinding } from "./plan/format.ts";
 import { type NodePlan, planNode, type Task } from "./plan/node.ts";
@@ -421,13 +421,12 @@ async function recordFinalConfig(
   const wasJustInstalled = approvedImpactOf(step) === "install";
   // A node that already had this config may have got it manually, or from an interrupted run during
   // an API outage. Its ineffective settings are only warnings.
-  const isUnchecked =
-    wasJustInstalled || tasks.length === 0 || configHashesOf(kubeNode).length === 0;
+  const isUnchecked = wasJustInstalled || tasks.length === 0 || !hasRecordedConfig(kubeNode);
   const osSettings = isUnchecked ? changedOsSettings("", config) : [];
   if (osSettings.length > 0)
     await verifyConfig(context, node, { config, osSettings: wasJustInstalled ? osSettings : [] });
   // While upgrades are held, the node keeps an image that is not the declared one.
-  const image = step.approval?.held.talos ? undefined : imageIdOf(node);
+  const image = step.approval?.held.talos ? undefined : node;
   await recordConfig(context, node, config, image);
   return "done";
 }

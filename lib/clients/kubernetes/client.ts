@@ -44,6 +44,11 @@ export interface KubernetesClient {
   drain(nodeName: string, timeoutSeconds: number): Promise<void>;
 }
 
+/** Applies a JSON merge patch to a Node. */
+export async function patchNode(api: KubernetesClient, name: string, body: object): Promise<void> {
+  await api.request(`/api/v1/nodes/${name}`, { method: "PATCH", body });
+}
+
 /**
  * Returns the URL of one control plane node's API server. It is reachable before the cluster's
  * shared endpoint is.

@@ -7,9 +7,9 @@ import { readSystemState, resumeVerification } from "../../rollout/actions/verif
 import type { Context } from "../../rollout/model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../../rollout/model/declared.ts";
 import { trackNode } from "../../rollout/model/events.ts";
+import { applyTransition, discardRestoredChange } from "../../rollout/model/node-state.ts";
 import { waitFor } from "../../rollout/model/wait.ts";
 import { getNode, withApi } from "../../rollout/observe/kubernetes.ts";
-import { annotate, imageIdOf, pendingChangeOf } from "../../rollout/observe/node-record.ts";
 import { rebootNode, selectNodes } from "../reboot.ts";
 
 type BootIds = Readonly<Record<string, string>>;
@@ -64,22 +64,11 @@ export async function resynchronizeNodes(
   }
 }
 
-/**
- * Removes phoebe's cordon from a Node, and the `unverified` annotation that marks a change as in
- * progress. A snapshot that was taken during a rollout brings both back, although that rollout is
- * over.
- */
 function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): Promise<void> {
   return withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
-    // Keep the annotation if it is from a reboot that an interrupted run of this restore began.
-    const isOfThisRestore = pendingChangeOf(kubeNode)?.inventory?.bootId === bootIds[node.hostname];
     if (kubeNode)
-      await annotate(api, kubeNode, {
-        cordoned: null,
-        image: null,
-        unverified: isOfThisRestore ? undefined : null,
-      });
+      await applyTransition(api, kubeNode, discardRestoredChange(bootIds[node.hostname]));
   });
 }
 
@@ -90,5 +79,5 @@ function discardOldChange(context: Context, node: NodeSpec, bootIds: BootIds): P
 async function recordIfDeclared(context: Context, node: NodeSpec): Promise<void> {
   const system = await readSystemState(context, node);
   if (changesBetween(system.active, node.machineConfig).length === 0)
-    await recordConfig(context, node, system.active, imageIdOf(system));
+    await recordConfig(context, node, system.active, system);
 }

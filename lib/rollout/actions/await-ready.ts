@@ -1,11 +1,15 @@
 /** The last node check of `pulumi up`: all nodes are Ready, and new nodes' configs took effect. */
 
 import pMap from "p-map";
-import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
-import { hashProtectedSettings } from "../../machine-config/impact.ts";
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import type { Context } from "../model/context.ts";
-import { isControlPlane, nameOf } from "../model/declared.ts";
+import { isControlPlane, type NodeImage, nameOf } from "../model/declared.ts";
+import {
+  applyTransition,
+  hasRecordedConfig,
+  isUnverified,
+  recordRunning,
+} from "../model/node-state.ts";
 import type { NodeEntry } from "../model/step.ts";
 import { attempt, retryIfAny, waitFor } from "../model/wait.ts";
 import { isMemberOf, readMembership } from "../observe/etcd.ts";
@@ -19,19 +23,11 @@ import {
   whyNotReady,
   withApi,
 } from "../observe/kubernetes.ts";
-import {
-  annotate,
-  configHashesOf,
-  generationOf,
-  imageIdOf,
-  isUnverified,
-} from "../observe/node-record.ts";
 import { assertInstalled } from "./install.ts";
 import { applyNodeMetadata, readSystemState, resumeVerification, verifyConfig } from "./verify.ts";
 
 /**
- * Waits until every unpaused node is Ready. Then verifies the new nodes, and those that are still
- * annotated as unverified because their last change has not passed its health checks.
+ * Waits until every unpaused node is Ready. Then verifies the new nodes, and the unverified ones.
  *
  * @param expectsCni - If false and no CNI is installed, the nodes only have to join.
  * @throws {RolloutError} Names the nodes that are not Ready in time, or that fail verification.
@@ -56,8 +52,7 @@ export async function awaitReadyNodes(
   for (const node of nodes) {
     if (isUnverified(findNode(kubeNodes, node))) await resumeVerification(context, node);
   }
-  // A Node has no config hash annotation until `recordConfig` has run for it.
-  const newNodes = nodes.filter((node) => configHashesOf(findNode(kubeNodes, node)).length === 0);
+  const newNodes = nodes.filter((node) => !hasRecordedConfig(findNode(kubeNodes, node)));
   await pMap(newNodes, (node) => verifyNewNode(context, node), { concurrency: 8 });
 
   context.log(
@@ -106,38 +101,25 @@ async function verifyNewNode(context: Context, node: NodeEntry): Promise<void> {
   const { active } = system;
   const osSettings = changedOsSettings("", active);
   if (osSettings.length > 0) await verifyConfig(context, node, { config: active, osSettings });
-  await recordConfig(context, node, active, imageIdOf(system));
+  await recordConfig(context, node, active, system);
 }
 
 /**
- * Annotates the Node with the config's hash, for drift detection, and with its generation (the
- * counter that users raise to allow a reinstall). Also sets a worker's labels and taints.
+ * Records a node's config and generation on its Node. Also sets a worker's labels and taints.
  *
- * @param image - The ID of the Talos image that the node runs, if that should be recorded too.
+ * @param image - The Talos image that the node runs, if that should be recorded too.
  */
 export function recordConfig(
   context: Context,
   node: NodeEntry,
   config: string,
-  image?: string,
+  image?: Pick<NodeImage, "talosVersion" | "schematicId">,
 ): Promise<void> {
   return withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
     if (!kubeNode) return;
     await applyNodeMetadata(api, node, kubeNode, config);
-    await annotate(api, kubeNode, {
-      configHashes: hashesAfter(kubeNode, config),
-      image,
-      generation: String(Math.max(node.generation, generationOf(kubeNode))),
-    });
+    const { generation } = node;
+    await applyTransition(api, kubeNode, recordRunning({ config, image, generation }));
   });
-}
-
-/**
- * Returns the new value of the config hash annotation. If another run is in the middle of changing
- * the node, the existing hashes are kept.
- */
-function hashesAfter(kubeNode: KubernetesNode, config: string): string {
-  const kept = isUnverified(kubeNode) ? configHashesOf(kubeNode) : [];
-  return [...new Set([...kept, hashProtectedSettings(config)])].join();
 }

@@ -4,26 +4,26 @@
  * can tell that a change failed or was interrupted.
  */
 
-import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
-import { hashProtectedSettings } from "../../machine-config/impact.ts";
-import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { reportUncordoned } from "../gates/drain.ts";
 import { type GateRequest, type RecheckSafety, StalePlanError, withGates } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
+import {
+  applyTransition,
+  beginChange,
+  cancelChange,
+  failChange,
+  failUnrecordedChange,
+  type OwnChange,
+  type PendingChange,
+  pendingChangeOf,
+  type Transition,
+} from "../model/node-state.ts";
 import { orUnknown, RolloutError, waitFor } from "../model/wait.ts";
 import { isUp } from "../observe/etcd.ts";
 import { takeInventory } from "../observe/health.ts";
 import { anyApiServer, getNode, listNodes, whyNotReady, withApi } from "../observe/kubernetes.ts";
-import {
-  type AnnotationUpdate,
-  annotate,
-  configHashesOf,
-  hasRebooted,
-  type PendingChange,
-  pendingChangeOf,
-} from "../observe/node-record.ts";
 import {
   type ConfiguredNode,
   hasJoined,
@@ -80,7 +80,7 @@ export async function changeNode(
     return changeBeforeJoining(context, target, request, act);
 
   const { node, peers, runId } = target;
-  const state: ChangeState = { isRecorded: false, hasBegun: false };
+  const state: ChangeState = { wasRecorded: false, hasBegun: false };
   const isApiDown = target.api !== "ready";
   // Three kinds of change must work without the Kubernetes API: those that restart nothing
   // ("live"), those that repair the API ("outage"), and those for which the user skips the
@@ -97,7 +97,7 @@ export async function changeNode(
     const mayBeBack = isApiDown && !state.hasBegun;
     if (mayBeBack && (await orUnknown(anyApiServer(context).then(listNodes)))) throw apiIsBack();
     await assertMachineUnchanged(context, target, state.hasBegun ? request.configs : []);
-    if (state.isRecorded) await assertChangeIsOurs(context, node);
+    if (state.wasRecorded) await assertChangeIsOurs(context, node);
   };
   const run = async (recheckSafety: RecheckSafety) => {
     if (!isApiDown) await recordPendingChange(context, target, request, state);
@@ -109,9 +109,11 @@ export async function changeNode(
 
   const cleanUp = (error: unknown) => {
     const mayHaveChanged = state.hasBegun && !(error instanceof NotAppliedError);
-    return isApiDown && mayHaveChanged
+    const { thisProcess } = context;
+    if (!mayHaveChanged) return tryTransition(context, node, cancelChange(thisProcess, state));
+    return isApiDown
       ? recordFailedChange(context, target, request)
-      : cleanUpAfterFailure(context, node, state, mayHaveChanged);
+      : tryTransition(context, node, failChange(thisProcess.id));
   };
   await withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
 }
@@ -151,7 +153,7 @@ function changeBeforeJoining(
 
 interface ChangeState {
   /** Whether this run has annotated the Node with the pending change. */
-  isRecorded: boolean;
+  wasRecorded: boolean;
   /** Whether a disruptive request may have been sent. */
   hasBegun: boolean;
   /** The change that an earlier run began on this node and did not verify, if any. */
@@ -195,149 +197,51 @@ export const takenOverError = (node: NodeRef) =>
     `Another run is working on ${nameOf(node)}. Run this again when it has finished.`,
   );
 
-/**
- * Annotates the Node with this process's ID (`operatorId`) and with what to verify afterwards: the
- * changed volumes, kernel modules and sysctls (`effects`), and everything that must return after a
- * reboot (`inventory`).
- */
+/** Records the change, with everything that must return after its reboot. */
 async function recordPendingChange(
   context: Context,
-  { node, observedNode, runId, replacedOsSettings }: Target,
+  target: Target,
   request: ChangeRequest,
   state: ChangeState,
 ) {
-  const operatorId = context.thisProcess.id;
-  state.inherited = pendingChangeOf(await withApi(context, (api) => getNode(api, node)));
+  const { node, observedNode, runId, replacedOsSettings } = target;
+  const inherited = pendingChangeOf(await withApi(context, (api) => getNode(api, node)));
+  state.inherited = inherited;
 
   await withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
     if (!kubeNode) return;
     const canTakeInventory = request.reboots && !whyNotReady(kubeNode);
     const options = { config: observedNode.active, replacedOsSettings };
-    const pending: PendingChange = {
-      ...describeChange(observedNode, request, state.inherited),
-      operatorId,
-      runId,
-      inventory:
-        state.inherited?.inventory ??
-        (canTakeInventory ? await takeInventory(context, api, node, kubeNode, options) : undefined),
-    };
-    await annotate(api, kubeNode, annotationsFor(pending, kubeNode, observedNode, request));
-    state.isRecorded = true;
+    const inventory =
+      inherited?.inventory ??
+      (canTakeInventory ? await takeInventory(context, api, node, kubeNode, options) : undefined);
+    const change = ownChangeOf(context, target, request);
+    await applyTransition(api, kubeNode, beginChange(change, { runId, inherited, inventory }));
+    state.wasRecorded = true;
   });
 }
 
-/**
- * Annotates the Node after a failed change that began without the Kubernetes API, or without a
- * Node. Both may be there now, and the next run would otherwise treat the node as verified.
- */
-function recordFailedChange(
-  context: Context,
-  { node, observedNode }: Target,
-  request: ChangeRequest,
-): Promise<void> {
-  return tryAnnotate(context, node, (kubeNode) => {
-    const earlier = pendingChangeOf(kubeNode);
-    const pending: PendingChange = {
-      operatorId: context.thisProcess.id,
-      ...earlier,
-      ...describeChange(observedNode, request, earlier),
-    };
-    return annotationsFor(pending, kubeNode, observedNode, request);
-  });
-}
+const recordFailedChange = (context: Context, target: Target, request: ChangeRequest) =>
+  tryTransition(context, target.node, failUnrecordedChange(ownChangeOf(context, target, request)));
 
-/** Marks a Node as unverified, and keeps the change from looking like a manual one. */
-function annotationsFor(
-  pending: PendingChange,
-  kubeNode: KubernetesNode,
-  { active }: ConfiguredNode,
-  { disruption, configs }: ChangeRequest,
-): AnnotationUpdate {
-  return {
-    unverified: JSON.stringify(pending),
-    configHashes: extendHashes(kubeNode, active, configs),
-    // Until an upgrade is verified, the node may run either image.
-    image: disruption === "upgrade" ? null : undefined,
-  };
-}
-
-/** Returns a change's kind and what it affects, including what an earlier one left unverified. */
-function describeChange(
-  { active }: ConfiguredNode,
-  { disruption, configs }: ChangeRequest,
-  earlier: PendingChange | undefined,
-): Pick<PendingChange, "kind" | "effects"> {
-  const changedSettings = configs.flatMap((config) => changedOsSettings(active, config));
-  return {
-    kind: disruption === "upgrade" ? "upgrade" : "config",
-    effects: [...new Set([...(earlier?.effects ?? []), ...changedSettings])],
-  };
-}
-
-/** Adds the new configs' hashes, so that no config looks like drift if the run is killed. */
-function extendHashes(
-  kubeNode: KubernetesNode,
-  active: string,
-  configs: readonly string[],
-): string | undefined {
-  if (configs.length === 0) return undefined;
-  const known = configHashesOf(kubeNode);
-  const previous = known.length > 0 ? known : [hashProtectedSettings(active)];
-  return [...new Set([...previous, ...configs.map(hashProtectedSettings)])].join();
-}
-
-/**
- * Updates the Node's annotations after a failure. If the node was not changed, it is uncordoned.
- * Otherwise it stays unverified, and the run ID is removed from its annotation. Workers that this
- * run updates in parallel then treat it as failed rather than in progress, and stop too.
- */
-async function cleanUpAfterFailure(
-  context: Context,
-  node: NodeRef,
-  state: ChangeState,
-  mayHaveChanged: boolean,
-) {
-  await tryAnnotate(context, node, (kubeNode) => {
-    const pending = pendingChangeOf(kubeNode);
-    const isOurs = pending?.operatorId === context.thisProcess.id;
-    if (state.isRecorded && !isOurs) return {};
-    if (mayHaveChanged) {
-      return isOurs ? { unverified: JSON.stringify({ ...pending, runId: undefined }) } : {};
-    }
-    return restoreEarlierChange(context, kubeNode, isOurs ? state.inherited : pending);
-  });
-}
-
-/** Returns the annotation update that undoes this run's changes to a Node's annotations. */
-function restoreEarlierChange(
+function ownChangeOf(
   { thisProcess }: Context,
-  kubeNode: KubernetesNode,
-  earlier: PendingChange | undefined,
-): AnnotationUpdate {
-  if (!earlier) return { unverified: null, cordoned: null };
-  const isOurs = pendingChangeOf(kubeNode)?.operatorId === thisProcess.id;
-  // The run that began the earlier change may still be relying on the cordon.
-  const isAbandoned = !earlier.runId || thisProcess.hasExited(earlier.operatorId);
-  return {
-    unverified: JSON.stringify(earlier),
-    cordoned: isOurs && isAbandoned && !hasRebooted(kubeNode) ? null : undefined,
-  };
+  { observedNode }: Target,
+  { disruption, configs }: ChangeRequest,
+): OwnChange {
+  const kind = disruption === "upgrade" ? "upgrade" : "config";
+  return { kind, operatorId: thisProcess.id, active: observedNode.active, configs };
 }
 
-/** Annotates a Node, ignoring API failures. Use it only for updates that the next run repeats. */
-export async function tryAnnotate(
-  context: Context,
-  node: NodeRef,
-  update: (kubeNode: KubernetesNode) => AnnotationUpdate,
-) {
+/** Writes a transition, ignoring API failures. Use it only for those that the next run repeats. */
+export async function tryTransition(context: Context, node: NodeRef, transition: Transition) {
   const send = async () => {
     const api = await anyApiServer(context);
     const kubeNode = await getNode(api, node);
     if (!kubeNode) return;
-    const values = update(kubeNode);
-    await annotate(api, kubeNode, values);
-    if (values.cordoned === null) reportUncordoned(context, node.hostname, kubeNode);
+    const { uncordoned } = await applyTransition(api, kubeNode, transition);
+    if (uncordoned) reportUncordoned(context, node.hostname, kubeNode);
   };
   await orUnknown(send());
 }

@@ -5,12 +5,7 @@
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { ComponentFailure } from "../../clients/talos/diagnostics.ts";
 import type { ConfigMode } from "../../machine-config/impact.ts";
-import {
-  effectiveChanges,
-  hashProtectedSettings,
-  leavesServicesAlone,
-  livePartOf,
-} from "../../machine-config/impact.ts";
+import { effectiveChanges, leavesServicesAlone, livePartOf } from "../../machine-config/impact.ts";
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { changedOsSettings, encryptionKeysIdOf } from "../../machine-config/os-settings.ts";
 import {
@@ -23,11 +18,16 @@ import { type RecheckSafety, StalePlanError, withGates } from "../gates/gates.ts
 import { assertLeaseNotTaken } from "../gates/lease.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, nameOf } from "../model/declared.ts";
+import {
+  completeOwnChange,
+  hasOurCordon,
+  pendingChangeOf,
+  recordOutageRepair,
+} from "../model/node-state.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
 import { anyApiServer, getNode, hasRegistered } from "../observe/kubernetes.ts";
-import { hasOurCordon, pendingChangeOf } from "../observe/node-record.ts";
 import { hasJoined, mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
-import { changeNode, type Target, takenOverError, tryAnnotate } from "./change.ts";
+import { changeNode, type Target, takenOverError, tryTransition } from "./change.ts";
 import {
   applyLive,
   applyWithTry,
@@ -99,9 +99,7 @@ export async function configureNode(
   await changeNode(context, target, request, (recheckSafety) =>
     applyAndVerify(context, change, recheckSafety),
   );
-  // The config's hash, used for drift detection, could not be recorded while the API was down.
-  if (isOutage)
-    await tryAnnotate(context, node, () => ({ configHashes: hashProtectedSettings(config) }));
+  if (isOutage) await tryTransition(context, node, recordOutageRepair(config));
 }
 
 /** Names the version that a config changes, if any. Such a change needs an etcd snapshot. */
@@ -261,10 +259,7 @@ async function verify(context: Context, change: ConfigChange, expected: Expected
   await verifyConfig(context, node, expected);
   if (!isHarmless) await verifyNoNewProblems(context, node, problems, expected.timeoutSeconds);
   warnOfUnrelated(context, node, problems);
-  // Remove the annotation that marks a change as in progress, if this process set it.
-  await tryAnnotate(context, node, (kubeNode) =>
-    pendingChangeOf(kubeNode)?.operatorId === context.thisProcess.id ? { unverified: null } : {},
-  );
+  await tryTransition(context, node, completeOwnChange(context.thisProcess.id));
 }
 
 /** Rolls back. Returns the error to throw, which says whether the rollback worked. */

@@ -6,14 +6,13 @@
 import { apiServerUrl } from "../../clients/kubernetes/client.ts";
 import type { ExistingInstallation } from "../../clients/talos/api.ts";
 import { withoutExcerpts } from "../../clients/talos/talosctl-output.ts";
-import { hashProtectedSettings } from "../../machine-config/impact.ts";
-import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { minorOf } from "../../util/versions.ts";
 import { valueAt } from "../../util/yaml.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
+import { forgetImage, recordReinstall } from "../model/node-state.ts";
 import type { Operation } from "../model/plan.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
 import {
@@ -26,7 +25,7 @@ import {
 import { identify, locate } from "../observe/observe.ts";
 import { assertPinnedMachine } from "../observe/pin.ts";
 import { otherClusterMessage } from "../plan/node.ts";
-import { tryAnnotate } from "./change.ts";
+import { tryTransition } from "./change.ts";
 import { sendConfig, sendConfigOnce } from "./send-config.ts";
 
 /** The oldest Talos that can be upgraded to the current one in a single step. */
@@ -68,25 +67,13 @@ export async function installNode(
       : `installing Talos on ${node.hostname}, erasing ${node.installDisk}`,
   );
   context.report({ type: "phase", phase: "installing" });
-  // The machine may boot another Talos from its disk, which must not look like a manual change.
-  if (isReinstall) await tryAnnotate(context, node, () => ({ image: null }));
+  if (isReinstall) await tryTransition(context, node, forgetImage);
   await sendFirstConfig(context, node, machine.address, firstConfig);
   context.report({ type: "changed", change: { type: "install" } });
 
   if (isReinstall) {
-    // The `unverified` annotation lists what the node's next health check must find. Overwrite it,
-    // so that the check does not expect the old hardware.
-    const unverified = JSON.stringify({
-      kind: "config",
-      operatorId: context.thisProcess.id,
-      effects: changedOsSettings("", config),
-    });
-    await tryAnnotate(context, node, () => ({
-      unverified,
-      // The user raised this counter to allow one reinstall. Recording it prevents a second.
-      generation: String(node.generation),
-      configHashes: hashProtectedSettings(firstConfig),
-    }));
+    const reinstall = { operatorId: context.thisProcess.id, generation: node.generation };
+    await tryTransition(context, node, recordReinstall({ ...reinstall, config, firstConfig }));
   }
   if (!existing) return "installing";
   await waitUntilUpgradable(context, node, etcd !== "absent");

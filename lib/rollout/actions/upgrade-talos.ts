@@ -3,12 +3,12 @@
 import type { RecheckSafety } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../model/declared.ts";
+import { recordImage } from "../model/node-state.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
-import { imageIdOf } from "../observe/node-record.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
-import { changeNode, NotAppliedError, type Target, tryAnnotate } from "./change.ts";
+import { changeNode, NotAppliedError, type Target, tryTransition } from "./change.ts";
 import { isRebooting, persistActiveConfig } from "./send-config.ts";
 import { readSystemState, verifyNode, waitForReboot } from "./verify.ts";
 
@@ -102,8 +102,7 @@ async function verifyUpgrade(context: Context, target: Target): Promise<void> {
   if (mayHaveJoined(observedNode))
     await verifyNode(context, node, { config: observedNode.active, ignoreExtensions });
   if (!runsOtherImage(node, system)) {
-    if (mayHaveJoined(observedNode))
-      await tryAnnotate(context, node, () => ({ image: imageIdOf(node) }));
+    if (mayHaveJoined(observedNode)) await tryTransition(context, node, recordImage(node));
     return;
   }
   throw new RolloutError(

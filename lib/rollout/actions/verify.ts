@@ -3,11 +3,10 @@
  * has the annotation `unverified`, which also lists what to check.
  */
 
-import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import { type KubernetesClient, patchNode } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { SystemState } from "../../clients/talos/api.ts";
 import type { ComponentFailure } from "../../clients/talos/diagnostics.ts";
-import { hashProtectedSettings } from "../../machine-config/impact.ts";
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { nodeMetadataPatch } from "../../machine-config/node-metadata.ts";
 import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
@@ -16,6 +15,7 @@ import { reportUncordoned } from "../gates/drain.ts";
 import { withGates } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf, refOf } from "../model/declared.ts";
+import { applyTransition, completeChange, requiredOsSettingsOf } from "../model/node-state.ts";
 import {
   attempt,
   orUnknown,
@@ -27,12 +27,6 @@ import {
 } from "../model/wait.ts";
 import { findControlPlaneProblems } from "../observe/control-plane-health.ts";
 import { assertHealthy, type HealthOptions, readIneffectiveSettings } from "../observe/health.ts";
-import {
-  annotate,
-  configHashesOf,
-  patchNode,
-  requiredOsSettingsOf,
-} from "../observe/node-record.ts";
 import { identify, observe } from "../observe/observe.ts";
 import { reinstallAdvice } from "../plan/node.ts";
 import { describeWrongMachine } from "../plan/node-checks.ts";
@@ -143,11 +137,7 @@ export async function verifyNode(
     await assertConfigEffective(context, node, { ...expected, osSettings });
     await applyNodeMetadata(api, node, kubeNode, expected.config);
 
-    // The Node lists hashes of the configs that phoebe applied. Reduce the list to the current
-    // hash, but never add it: if it is missing, the config was changed outside phoebe.
-    const hash = hashProtectedSettings(expected.config);
-    const configHashes = configHashesOf(kubeNode).includes(hash) ? hash : undefined;
-    await annotate(api, kubeNode, { unverified: null, cordoned: null, configHashes });
+    await applyTransition(api, kubeNode, completeChange(expected.config));
     reportUncordoned(context, node.hostname, kubeNode);
     warnOfUnrelated(context, node, clusterProblems);
   };
@@ -214,7 +204,7 @@ export async function applyNodeMetadata(
   config: string,
 ) {
   const patch = isControlPlane(node) ? undefined : nodeMetadataPatch(config, kubeNode);
-  if (patch) await patchNode(api, kubeNode, patch);
+  if (patch) await patchNode(api, kubeNode.metadata.name, patch);
 }
 
 function assertKubeletCurrent({ status }: KubernetesNode, config: string): void {

@@ -5,6 +5,14 @@ import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
+import {
+  applyTransition,
+  cordon,
+  hasOurCordon,
+  hasRebooted,
+  nodeStateOf,
+  uncordon,
+} from "../model/node-state.ts";
 import { RolloutError, runbook, waitUpTo } from "../model/wait.ts";
 import {
   anyApiServer,
@@ -17,7 +25,6 @@ import {
   whyNotReady,
   withApi,
 } from "../observe/kubernetes.ts";
-import { annotate, cordonTimeOf, hasOurCordon, hasRebooted } from "../observe/node-record.ts";
 import { findDrainBlockers, storageSystems } from "../observe/storage/health.ts";
 
 const detachTimeoutSeconds = 60;
@@ -56,7 +63,7 @@ export async function drainNode(
 
   const hasManualCordon = kubeNode.spec.unschedulable && !hasOurCordon(kubeNode);
   const keepCordoned = async (api: KubernetesClient) =>
-    hasManualCordon ? undefined : cordon(context, api, node);
+    hasManualCordon ? undefined : ensureCordoned(context, api, node);
   if (!hasManualCordon) {
     context.report({ type: "cordon", hostname: node.hostname, cordoned: true });
     await withApi(context, keepCordoned);
@@ -84,20 +91,20 @@ export async function drainNode(
 
 /** Whether a Node has stayed cordoned since a drain began, so that it has got no new pods. */
 export const isStillDrained = (kubeNode: KubernetesNode, { cordonTime }: Drain) =>
-  kubeNode.spec.unschedulable === true && cordonTimeOf(kubeNode) === cordonTime;
+  kubeNode.spec.unschedulable === true && nodeStateOf(kubeNode).cordonTime === cordonTime;
 
 /** Sets phoebe's cordon, unless the Node has it. Returns the time of the cordon. */
-async function cordon(
+async function ensureCordoned(
   { clock }: Context,
   api: KubernetesClient,
   node: NodeRef,
 ): Promise<string | undefined> {
   const kubeNode = await getNode(api, node);
   if (!kubeNode || (kubeNode.spec.unschedulable && hasOurCordon(kubeNode)))
-    return cordonTimeOf(kubeNode);
+    return nodeStateOf(kubeNode).cordonTime;
 
   const now = new Date(clock.now() * 1000).toISOString();
-  await annotate(api, kubeNode, { cordoned: now });
+  await applyTransition(api, kubeNode, cordon(now));
   return now;
 }
 
@@ -209,7 +216,7 @@ export function removeStaleCordons(context: Context, node: NodeRef): Promise<voi
     const target = findNode(nodes, node);
     for (const kubeNode of nodes.filter(hasOurCordon)) {
       if (kubeNode !== target && hasRebooted(kubeNode)) continue;
-      await annotate(api, kubeNode, { cordoned: null });
+      await applyTransition(api, kubeNode, uncordon);
       reportUncordoned(context, hostnameOf(kubeNode.metadata.name), kubeNode);
     }
   });

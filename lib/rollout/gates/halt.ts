@@ -8,10 +8,10 @@ import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { ClientError, RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
+import { hasRebooted, isChangingInRun, isUnverified } from "../model/node-state.ts";
 import { attempt, retryIfAny } from "../model/wait.ts";
 import { assertHealthyAndSettingsApplied } from "../observe/health.ts";
 import { anyApiServer, findNode, hasRegistered, listNodes } from "../observe/kubernetes.ts";
-import { hasRebooted, isUnverified, pendingChangeOf } from "../observe/node-record.ts";
 import { locate } from "../observe/observe.ts";
 
 interface Scope {
@@ -42,7 +42,7 @@ export async function assertNotHalted(
     runId !== undefined &&
     node?.role === "worker" &&
     !isControlPlane(peer) &&
-    pendingChangeOf(findNode(kubeNodes, peer))?.runId === runId;
+    isChangingInRun(findNode(kubeNodes, peer), runId);
 
   const others = peers.filter(
     (peer) => peer.hostname !== node?.hostname && !isParallelWorker(peer),

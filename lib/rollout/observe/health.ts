@@ -12,6 +12,13 @@ import {
 import { RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import {
+  discardChangeCommand,
+  hasRebooted,
+  type Inventory,
+  pendingChangeOf,
+  requiredOsSettingsOf,
+} from "../model/node-state.ts";
 import { retryIfAny } from "../model/wait.ts";
 import {
   anyApiServer,
@@ -22,13 +29,6 @@ import {
   readyApiServer,
   whyNotReady,
 } from "./kubernetes.ts";
-import {
-  annotations,
-  hasRebooted,
-  type Inventory,
-  pendingChangeOf,
-  requiredOsSettingsOf,
-} from "./node-record.ts";
 
 /** What a health check tolerates. */
 export interface HealthOptions {
@@ -203,7 +203,7 @@ async function assertInventoryComplete(
   if (missing.length === 0) return;
   throw new RetryableError(
     `since it rebooted it lacks ${missing.join(", ")} (if that is intended, run this before the ` +
-      `wait ends: kubectl annotate node ${kubeNode.metadata.name} ${annotations.unverified}-)`,
+      `wait ends: ${discardChangeCommand(kubeNode)})`,
   );
 }
 

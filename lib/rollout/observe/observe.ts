@@ -11,6 +11,7 @@ import { hostOf } from "../../util/address.ts";
 import { ClientError, failedAs, RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "../model/declared.ts";
+import { isUnverified } from "../model/node-state.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
@@ -22,7 +23,6 @@ import {
   readyApiServer,
   whyNotReady,
 } from "./kubernetes.ts";
-import { isUnverified } from "./node-record.ts";
 import { readPinnedHardware } from "./pin.ts";
 
 /** How many nodes are queried at a time where a call cannot be batched. */

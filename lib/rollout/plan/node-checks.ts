@@ -2,7 +2,7 @@
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { findImmutableChanges, roleChangeRefusal } from "../../machine-config/immutable.ts";
-import { hashProtectedSettings, protectedChanges } from "../../machine-config/impact.ts";
+import { protectedChanges } from "../../machine-config/impact.ts";
 import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { changedPathsOf, changesBetween, endpointIn, roleIn } from "../../machine-config/parse.ts";
 import {
@@ -12,9 +12,9 @@ import {
   minorOf,
 } from "../../util/versions.ts";
 import type { Declared, NodeSpec } from "../model/declared.ts";
+import { hasConfigDrifted, isRecordedImage } from "../model/node-state.ts";
 import type { Plan } from "../model/plan.ts";
 import { runbook } from "../model/wait.ts";
-import { configHashesOf, imageIdOf, recordedImageOf } from "../observe/node-record.ts";
 import {
   type ConfiguredNode,
   mayHaveJoined,
@@ -150,8 +150,7 @@ export function findImageDrift(
 ): string[] {
   const { talosVersion, schematicId } = observedNode;
   if (!kubeNode || !runsOtherImage(node, observedNode)) return [];
-  if (recordedImageOf(kubeNode) !== imageIdOf(node) || overwriteDrift.includes(node.hostname))
-    return [];
+  if (!isRecordedImage(kubeNode, node) || overwriteDrift.includes(node.hostname)) return [];
   // `findNewerVersions` reports a newer version, which no consent can undo.
   if (isOlder(node.talosVersion, talosVersion)) return [];
   return [
@@ -176,12 +175,8 @@ export function findProtectedDrift(
     changesBetween(observedNode.active, node.machineConfig),
     observedNode.talosVersion,
   );
-  const applied = configHashesOf(kubernetesNode);
-  // phoebe annotates a Node with hashes of the configs it applied. A node without them is being
-  // adopted, so its differences are the user's edits rather than drift.
-  if (changes.length === 0 || applied.length === 0 || overwriteDrift.includes(node.hostname))
-    return [];
-  if (applied.includes(hashProtectedSettings(observedNode.active))) return [];
+  if (changes.length === 0 || overwriteDrift.includes(node.hostname)) return [];
+  if (!hasConfigDrifted(kubernetesNode, observedNode.active)) return [];
   return [
     `it was changed outside phoebe, and differs in ${changedPathsOf(changes).join(", ")}. ` +
       `Undoing that needs a reboot or touches a volume or a key. ${consentAdvice(node)}`,
@@ -197,8 +192,7 @@ export function findDeclaredDrift(
   { active, talosVersion }: ConfiguredNode,
   kubeNode: KubernetesNode | undefined,
 ): string[] {
-  const applied = configHashesOf(kubeNode);
-  if (applied.length === 0 || applied.includes(hashProtectedSettings(active))) return [];
+  if (!hasConfigDrifted(kubeNode, active)) return [];
   if (protectedChanges(changesBetween(active, machineConfig), talosVersion).length > 0) return [];
   return [
     "it was changed outside phoebe, in a way that the stack declares. That may need a reboot to " +

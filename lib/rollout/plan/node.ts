@@ -9,15 +9,15 @@ import { nodeMetadataPatch } from "../../machine-config/node-metadata.ts";
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
-import type { Operation, Phase } from "../model/plan.ts";
-import { internalAddressesOf } from "../observe/kubernetes.ts";
 import {
-  generationOf,
   hasRebooted,
   isUnverified,
+  nodeStateOf,
   pendingChangeOf,
   unverifiedOsSettingsOf,
-} from "../observe/node-record.ts";
+} from "../model/node-state.ts";
+import type { Operation, Phase } from "../model/plan.ts";
+import { internalAddressesOf } from "../observe/kubernetes.ts";
 import {
   type ConfiguredNode,
   nodeObjectOf,
@@ -104,7 +104,7 @@ export const reinstallAdvice = (address: string) =>
 function planInstall(node: NodeSpec, address: string, inputs: PlanInputs): NodePlan {
   const kubeNode = nodeObjectOf(inputs.observed, node);
   const installedGeneration = Math.max(
-    kubeNode ? generationOf(kubeNode) : 0,
+    kubeNode ? nodeStateOf(kubeNode).generation : 0,
     inputs.recordedGeneration ?? 0,
   );
   const addressWarning =
@@ -251,7 +251,7 @@ function planRepair(
   // touched volumes, modules or sysctls, or if the node has problems without having rebooted.
   const suspectsConfig =
     Boolean(unverifiedOsSettingsOf(kubeNode).length) ||
-    (Boolean(observedNode.details?.problems.length) && !(kubeNode && hasRebooted(kubeNode)));
+    (Boolean(observedNode.details?.problems.length) && !hasRebooted(kubeNode));
   const resumesUpgrade =
     upgrade !== undefined &&
     unverified &&

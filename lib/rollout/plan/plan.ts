@@ -7,14 +7,14 @@ import { usesKubeDocuments } from "../../machine-config/parse.ts";
 import { docLink } from "../../util/paths.ts";
 import { findKubernetesUpgradeProblem, isOlder, minorOf } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
-import { type Action, aboutCluster, type Finding, type Plan, reboots } from "../model/plan.ts";
-import { runbook } from "../model/wait.ts";
 import {
-  configHashesOf,
   hasOurCordon,
+  hasRecordedConfig,
   isUnverified,
   unverifiedOsSettingsOf,
-} from "../observe/node-record.ts";
+} from "../model/node-state.ts";
+import { type Action, aboutCluster, type Finding, type Plan, reboots } from "../model/plan.ts";
+import { runbook } from "../model/wait.ts";
 import {
   type ConfiguredNode,
   mayHaveJoined,
@@ -278,13 +278,10 @@ function repairCategoryOf(
   return isUnverified(kubeNode) || details?.isKubeletDown ? "repair halting" : "repair unhealthy";
 }
 
-/**
- * Whether a node still needs its first readiness check. That check annotates the Node with a config
- * hash, so a Node without one has not passed it.
- */
+/** Whether a node still needs its first readiness check, which records its config. */
 function awaitsFirstCheck({ node, tasks }: PlannedNode, observed: Observed): boolean {
   if (tasks.some(({ operation }) => operation.type === "install")) return true;
-  return configHashesOf(nodeObjectOf(observed, node)).length === 0;
+  return !hasRecordedConfig(nodeObjectOf(observed, node));
 }
 
 function checkCluster(

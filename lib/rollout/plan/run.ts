@@ -2,9 +2,9 @@
 
 import type { ReadContext } from "../model/context.ts";
 import { type Declared, nameOf } from "../model/declared.ts";
+import { isUnverified } from "../model/node-state.ts";
 import { type Plan, reboots } from "../model/plan.ts";
 import { retryIfAny, waitUpTo } from "../model/wait.ts";
-import { isUnverified } from "../observe/node-record.ts";
 import {
   addDetails,
   isOffline,

@@ -4,8 +4,8 @@
  */
 
 import type { Declared, NodeSpec } from "../model/declared.ts";
+import { hasOurCordon } from "../model/node-state.ts";
 import type { Plan } from "../model/plan.ts";
-import { hasOurCordon } from "../observe/node-record.ts";
 import { nodeObjectOf } from "../observe/observe.ts";
 import { onlyFollowsUpgrade } from "../plan/format.ts";
 import type { PlannedRun } from "../plan/run.ts";
