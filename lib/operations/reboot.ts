@@ -1,7 +1,7 @@
 /** Reboots nodes one at a time, without changing their configs. */
 
 import { roleIn } from "../machine-config/parse.ts";
-import { changeNode, type Target } from "../rollout/actions/change.ts";
+import { beforeChangeOf, type ChangeTarget, changeNode } from "../rollout/actions/change.ts";
 import { persistActiveConfig, sendReboot } from "../rollout/actions/send-config.ts";
 import {
   readSystemState,
@@ -16,8 +16,9 @@ import { isUnverified } from "../rollout/model/node-state.ts";
 import { RolloutError, waitFor, waitUpTo } from "../rollout/model/wait.ts";
 import { assertHealthyAndSettingsApplied } from "../rollout/observe/health.ts";
 import { findNode, listNodes, whyNotReady, withApi } from "../rollout/observe/kubernetes.ts";
-import { mayHaveJoined, nodeObjectOf, observe } from "../rollout/observe/observe.ts";
+import { nodeObjectOf, observe } from "../rollout/observe/observe.ts";
 import { findPinRefusal } from "../rollout/observe/pin.ts";
+import { selectRebootVerification } from "../rollout/plan/change-verification.ts";
 import { otherClusterMessage } from "../rollout/plan/node.ts";
 import { describeWrongMachine } from "../rollout/plan/node-checks.ts";
 import { RetryableError, UserError } from "../util/errors.ts";
@@ -98,7 +99,7 @@ async function verifyRecoveredNodes(context: Context, nodes: readonly NodeSpec[]
   return unhealthy;
 }
 
-interface RebootOptions extends Pick<Target, "peers"> {
+interface RebootOptions extends Pick<ChangeTarget, "peers"> {
   /** `resync` is a worker's reboot after an etcd restore, which skips the drain. */
   readonly disruption: "reboot" | "resync";
 }
@@ -124,14 +125,14 @@ export async function rebootNode(
       await sendReboot(context, node, bootId, recheckSafety);
       await waitForReboot(context, node, bootId);
       await assertSameImage(context, target);
-      if (mayHaveJoined(observedNode))
+      if (selectRebootVerification(beforeChangeOf(target), "nothing") !== "image-only")
         await verifyNode(context, node, { config: observedNode.active });
     },
   );
   context.log(`${nameOf(node)} has rebooted`);
 }
 
-async function readTarget(context: Context, node: NodeSpec, peers: Target["peers"]) {
+async function readTarget(context: Context, node: NodeSpec, peers: ChangeTarget["peers"]) {
   const refuse = (reason: string) =>
     new RolloutError(`${nameOf(node)} was not rebooted: ${reason}.`);
   const observed = await observe(context, [{ ...node, inDetail: true }]);
@@ -155,7 +156,10 @@ async function readTarget(context: Context, node: NodeSpec, peers: Target["peers
 }
 
 /** Fails if the reboot activated an image that an interrupted upgrade had installed. */
-async function assertSameImage(context: Context, { node, observedNode }: Target): Promise<void> {
+async function assertSameImage(
+  context: Context,
+  { node, observedNode }: ChangeTarget,
+): Promise<void> {
   const { talosVersion, schematicId } = await readSystemState(context, node);
   if (talosVersion === observedNode.talosVersion && schematicId === observedNode.schematicId)
     return;

@@ -9,7 +9,7 @@ import { changedOsSettings } from "../machine-config/os-settings.ts";
 import { RetryableError } from "../util/errors.ts";
 import { awaitReadyNodes, recordConfig } from "./actions/await-ready.ts";
 import { bootstrapCluster } from "./actions/bootstrap.ts";
-import type { Target } from "./actions/change.ts";
+import type { ChangeTarget } from "./actions/change.ts";
 import { configureNode } from "./actions/configure.ts";
 import { assertInstalled, finishInstall, installNode } from "./actions/install.ts";
 import { persistActiveConfig } from "./actions/send-config.ts";
@@ -394,14 +394,13 @@ async function runTask(
   }
 }
 
-function targetOf({ approval }: NodeStep, { node, observed }: Round): Target {
+function targetOf({ approval }: NodeStep, { node, observed }: Round): ChangeTarget {
   return {
     node,
     observedNode: observed.nodes.get(node.hostname) as ConfiguredNode,
     api: observed.api.state,
     wasUnverified: isUnverified(nodeObjectOf(observed, node)),
-    isConfiguredAfterUpgrade: approval?.configuredAfterUpgrade?.includes(node.hostname),
-    replacedOsSettings: approval?.replacedOsSettings?.[node.hostname],
+    configAfterUpgrade: approval?.configsAfterUpgrade[node.hostname],
     peers: approval?.peers ?? [],
     runId: approval?.runId,
   };

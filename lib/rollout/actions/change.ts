@@ -1,7 +1,6 @@
 /**
- * Wraps each change to a running node in safety checks (gates). The Node is annotated as
- * "unverified" from before the change until it has passed its health checks, so that a later run
- * can tell that a change failed or was interrupted.
+ * Wraps each change to a running node in its gates, and records it on the Node, so that a later run
+ * can tell that it failed or was interrupted.
  */
 
 import { changesBetween } from "../../machine-config/parse.ts";
@@ -20,6 +19,7 @@ import {
   pendingChangeOf,
   type Transition,
 } from "../model/node-state.ts";
+import type { ConfigAfterUpgrade } from "../model/step.ts";
 import { orUnknown, RolloutError, waitFor } from "../model/wait.ts";
 import { isUp } from "../observe/etcd.ts";
 import { takeInventory } from "../observe/health.ts";
@@ -30,30 +30,39 @@ import {
   mayHaveJoined,
   type ObservedApi,
 } from "../observe/observe.ts";
+import { type BeforeChange, type Gating, selectGating } from "../plan/change-verification.ts";
 
 /** The node to change, and its state at the time when the change was planned. */
-export interface Target {
+export interface ChangeTarget {
   readonly node: NodeSpec;
-  /** The node's observed state. */
   readonly observedNode: ConfiguredNode;
-  /** The observed state of the Kubernetes API. */
   readonly api: ObservedApi["state"];
-  /** Whether an earlier change to the node had not passed verification. */
   readonly wasUnverified: boolean;
-  /**
-   * Whether a config change follows the node's upgrade. If so, its extension services are only
-   * verified after that change, because they may need the new config to start.
-   */
-  readonly isConfiguredAfterUpgrade?: boolean;
-  /** The IDs of the volumes, kernel modules and sysctls which that config change replaces. */
-  readonly replacedOsSettings?: readonly string[];
+  /** Present if the run upgrades the node, and then changes its config. */
+  readonly configAfterUpgrade?: ConfigAfterUpgrade;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
   /** The ID of the `pulumi up` or the command that makes the change. */
   readonly runId: string | undefined;
 }
 
-/** Describes a change, so that the right safety gates are selected. */
+/** Reduces a target to what decides how its change is gated, verified and rolled back. */
+export function beforeChangeOf({
+  node,
+  observedNode,
+  api,
+  wasUnverified,
+}: ChangeTarget): BeforeChange {
+  return {
+    role: node.role,
+    api,
+    mayHaveJoined: mayHaveJoined(observedNode),
+    hadProblems: Boolean(observedNode.details?.problems.length),
+    wasUnverified,
+  };
+}
+
+/** Describes a change, so that the right gates are selected. */
 export interface ChangeRequest extends Pick<GateRequest, "disruption" | "newVersion" | "reboots"> {
   /** The configs that the change will make active. */
   readonly configs: readonly string[];
@@ -62,60 +71,60 @@ export interface ChangeRequest extends Pick<GateRequest, "disruption" | "newVers
 /** A change failed before it had any effect, so the node can be uncordoned. */
 export class NotAppliedError extends RolloutError {}
 
+/** How far a change has got, which decides what it checks, and what its failure leaves behind. */
+interface Attempt {
+  readonly gating: Exclude<Gating, "postponed">;
+  /** Whether `beginChange` has been written to the Node. */
+  wasRecorded: boolean;
+  /** Whether a disruptive request may have been sent. */
+  hasBegun: boolean;
+  /** The change that an earlier run began on this node and did not verify, if any. */
+  inherited?: PendingChange;
+}
+
 /**
- * Passes the gates, annotates the Node as unverified, and runs `act`. `act` must end with
- * `verifyNode`, which removes the annotation. For a node that has not joined a cluster, both the
- * gates and the annotation are skipped.
+ * Passes the gates and records the change, as far as `selectGating` says, and runs `act`. `act` must
+ * end with a verification, which completes the change.
  *
  * @param act - Must call `recheckSafety`, which checks the gates again, before each disruptive
  *   request.
+ * @throws {StalePlanError} If the node, or the Kubernetes API, is no longer as it was planned.
  */
 export async function changeNode(
   context: Context,
-  target: Target,
+  target: ChangeTarget,
   request: ChangeRequest,
   act: (recheckSafety: RecheckSafety) => Promise<void>,
 ): Promise<void> {
-  if (!mayHaveJoined(target.observedNode))
-    return changeBeforeJoining(context, target, request, act);
-
   const { node, peers, runId } = target;
-  const state: ChangeState = { wasRecorded: false, hasBegun: false };
-  const isApiDown = target.api !== "ready";
-  // Three kinds of change must work without the Kubernetes API: those that restart nothing
-  // ("live"), those that repair the API ("outage"), and those for which the user skips the
-  // cluster-wide lock (the lease).
-  const needsNoApi =
-    ["live", "outage"].includes(request.disruption) ||
-    context.overrides.skipGates.includes("lease");
-  if (isApiDown && !needsNoApi) {
+  const gating = selectGating(
+    request.disruption,
+    beforeChangeOf(target),
+    context.overrides.skipGates,
+  );
+  if (gating === "postponed") {
     await withApi(context, listNodes);
     throw apiIsBack();
   }
 
-  const assertUnchanged = async () => {
-    const mayBeBack = isApiDown && !state.hasBegun;
-    if (mayBeBack && (await orUnknown(anyApiServer(context).then(listNodes)))) throw apiIsBack();
-    await assertMachineUnchanged(context, target, state.hasBegun ? request.configs : []);
-    if (state.wasRecorded) await assertChangeIsOurs(context, node);
-  };
+  const attempt: Attempt = { gating, wasRecorded: false, hasBegun: false };
+  const assertUnchanged = () => assertAsPlanned(context, target, request, attempt);
+  const cleanUp = (error: unknown) => recordFailure(context, target, request, attempt, error);
   const run = async (recheckSafety: RecheckSafety) => {
-    if (!isApiDown) await recordPendingChange(context, target, request, state);
+    if (gating === "gated-and-recorded")
+      await recordPendingChange(context, target, request, attempt);
     await act(async () => {
       await recheckSafety();
-      state.hasBegun = true;
+      attempt.hasBegun = true;
     });
   };
 
-  const cleanUp = (error: unknown) => {
-    const mayHaveChanged = state.hasBegun && !(error instanceof NotAppliedError);
-    const { thisProcess } = context;
-    if (!mayHaveChanged) return tryTransition(context, node, cancelChange(thisProcess, state));
-    return isApiDown
-      ? recordFailedChange(context, target, request)
-      : tryTransition(context, node, failChange(thisProcess.id));
-  };
-  await withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
+  if (gating !== "ungated")
+    return withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
+  await run(() => waitFor(context, nameOf(node), assertUnchanged)).catch(async (error) => {
+    if (!context.signal.aborted) await cleanUp(error);
+    throw error;
+  });
 }
 
 /**
@@ -125,39 +134,21 @@ export async function changeNode(
 const apiIsBack = () =>
   new StalePlanError("The Kubernetes API is available again. Run this again.");
 
-/**
- * Changes a node that has not joined the cluster. It can join at any time, for example during an
- * image pull, and from then on the safety gates apply.
- */
-function changeBeforeJoining(
+/** Checks that the machine, and the reason for its kind of gating, are as they were planned. */
+async function assertAsPlanned(
   context: Context,
-  target: Target,
+  target: ChangeTarget,
   request: ChangeRequest,
-  act: (recheckSafety: RecheckSafety) => Promise<void>,
+  { gating, hasBegun, wasRecorded }: Attempt,
 ): Promise<void> {
   const { node } = target;
-  let hasBegun = false;
-  const check = async () => {
-    await assertMachineUnchanged(context, target, hasBegun ? request.configs : []);
-    if (await hasJoined(context, node))
-      throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
-    hasBegun = true;
-  };
-  return act(() => waitFor(context, nameOf(node), check)).catch(async (error) => {
-    // If the node has joined meanwhile, later runs must see that its change failed.
-    if (hasBegun && !(error instanceof NotAppliedError) && !context.signal.aborted)
-      await recordFailedChange(context, target, request);
-    throw error;
-  });
-}
-
-interface ChangeState {
-  /** Whether this run has annotated the Node with the pending change. */
-  wasRecorded: boolean;
-  /** Whether a disruptive request may have been sent. */
-  hasBegun: boolean;
-  /** The change that an earlier run began on this node and did not verify, if any. */
-  inherited?: PendingChange;
+  const mayBeBack = gating === "gated-only" && !hasBegun;
+  if (mayBeBack && (await orUnknown(anyApiServer(context).then(listNodes)))) throw apiIsBack();
+  await assertMachineUnchanged(context, target, hasBegun ? request.configs : []);
+  // A node can join at any time, for example during an image pull. From then on the gates apply.
+  if (gating === "ungated" && (await hasJoined(context, node)))
+    throw new StalePlanError(`${nameOf(node)} has joined the cluster. Run this again.`);
+  if (wasRecorded) await assertChangeIsOurs(context, node);
 }
 
 /**
@@ -167,7 +158,7 @@ interface ChangeState {
  */
 async function assertMachineUnchanged(
   { talos }: Context,
-  { node, observedNode }: Target,
+  { node, observedNode }: ChangeTarget,
   sentConfigs: readonly string[],
 ): Promise<void> {
   const [{ active }, bootId, [machine]] = await Promise.all([
@@ -200,34 +191,53 @@ export const takenOverError = (node: NodeRef) =>
 /** Records the change, with everything that must return after its reboot. */
 async function recordPendingChange(
   context: Context,
-  target: Target,
+  target: ChangeTarget,
   request: ChangeRequest,
-  state: ChangeState,
+  attempt: Attempt,
 ) {
-  const { node, observedNode, runId, replacedOsSettings } = target;
+  const { node, observedNode, runId, configAfterUpgrade } = target;
   const inherited = pendingChangeOf(await withApi(context, (api) => getNode(api, node)));
-  state.inherited = inherited;
+  attempt.inherited = inherited;
 
   await withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
     if (!kubeNode) return;
     const canTakeInventory = request.reboots && !whyNotReady(kubeNode);
-    const options = { config: observedNode.active, replacedOsSettings };
+    const options = {
+      config: observedNode.active,
+      replacedOsSettings: configAfterUpgrade?.replacedOsSettings,
+    };
     const inventory =
       inherited?.inventory ??
       (canTakeInventory ? await takeInventory(context, api, node, kubeNode, options) : undefined);
     const change = ownChangeOf(context, target, request);
     await applyTransition(api, kubeNode, beginChange(change, { runId, inherited, inventory }));
-    state.wasRecorded = true;
+    attempt.wasRecorded = true;
   });
 }
 
-const recordFailedChange = (context: Context, target: Target, request: ChangeRequest) =>
-  tryTransition(context, target.node, failUnrecordedChange(ownChangeOf(context, target, request)));
+/** Leaves the node `failed` if it may have changed, and otherwise as it was before. */
+async function recordFailure(
+  context: Context,
+  target: ChangeTarget,
+  request: ChangeRequest,
+  attempt: Attempt,
+  error: unknown,
+): Promise<void> {
+  const write = (transition: Transition) => tryTransition(context, target.node, transition);
+  const mayHaveChanged = attempt.hasBegun && !(error instanceof NotAppliedError);
+  if (mayHaveChanged) {
+    await write(
+      attempt.gating === "gated-and-recorded"
+        ? failChange(context.thisProcess.id)
+        : failUnrecordedChange(ownChangeOf(context, target, request)),
+    );
+  } else if (attempt.gating !== "ungated") await write(cancelChange(context.thisProcess, attempt));
+}
 
 function ownChangeOf(
   { thisProcess }: Context,
-  { observedNode }: Target,
+  { observedNode }: ChangeTarget,
   { disruption, configs }: ChangeRequest,
 ): OwnChange {
   const kind = disruption === "upgrade" ? "upgrade" : "config";

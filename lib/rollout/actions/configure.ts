@@ -1,13 +1,13 @@
 /**
- * Changes the machine config of a running node: validates it with a dry run, passes the safety
- * checks (gates), applies it, and verifies the node or rolls it back.
+ * Changes the machine config of a running node. `plan/change-verification.ts` decides how, and this
+ * file carries that out.
  */
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { ComponentFailure } from "../../clients/talos/diagnostics.ts";
 import type { ConfigMode } from "../../machine-config/impact.ts";
-import { effectiveChanges, leavesServicesAlone, livePartOf } from "../../machine-config/impact.ts";
+import { effectiveChanges, leavesServicesAlone } from "../../machine-config/impact.ts";
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
-import { changedOsSettings, encryptionKeysIdOf } from "../../machine-config/os-settings.ts";
+import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import {
   changedPathsOf,
   changesBetween,
@@ -27,7 +27,26 @@ import {
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
 import { anyApiServer, getNode, hasRegistered } from "../observe/kubernetes.ts";
 import { hasJoined, mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
-import { changeNode, type Target, takenOverError, tryTransition } from "./change.ts";
+import {
+  type AppliedConfig,
+  type Delivery,
+  isOnlyWorse,
+  type Patience,
+  rollbackPatience,
+  selectDelivery,
+  selectDisruption,
+  selectPatience,
+  selectRollback,
+  selectRollbackRule,
+  selectVerification,
+} from "../plan/change-verification.ts";
+import {
+  beforeChangeOf,
+  type ChangeTarget,
+  changeNode,
+  takenOverError,
+  tryTransition,
+} from "./change.ts";
 import {
   applyLive,
   applyWithTry,
@@ -46,61 +65,61 @@ import {
   warnOfUnrelated,
 } from "./verify.ts";
 
-/** The kubelet waits up to five minutes before it restarts a container that has crashed. */
-const maxBackOffSeconds = 300;
-
-interface ConfigChange extends Target {
+/** A node, the config that it gets, and what that disrupts. */
+interface ConfigChange extends ChangeTarget {
   readonly config: string;
   readonly mode: ConfigMode;
-  /**
-   * The config to apply in Talos's try mode first: the new config, without any changes that need a
-   * reboot. Undefined if try mode is not needed.
-   */
-  readonly tryConfig: string | undefined;
 }
 
 /**
- * Applies a machine config to a running node and verifies it. If verification fails, the node is
- * rolled back, unless it was already failing and the change has not made that worse.
+ * Validates a machine config on a running node, passes the gates, applies it, and verifies the node
+ * or rolls it back.
  *
  * @throws {RolloutError} If Talos rejects the config, a gate does not pass, or verification fails.
  */
 export async function configureNode(
   context: Context,
-  target: Target,
+  target: ChangeTarget,
   config: string,
-  { mode, tryFirst }: { mode: ConfigMode; tryFirst: boolean },
+  planned: { mode: ConfigMode; tryFirst: boolean },
 ) {
   const { node, observedNode } = target;
-  const paths = changedPathsOf(changesBetween(observedNode.active, config)).join(", ");
-  context.log(`changing ${paths} on ${node.hostname}`);
+  const { mode } = planned;
+  const change = { ...target, config, mode };
+  context.log(`changing ${describePaths(change)} on ${node.hostname}`);
   // If only installation settings change, such as the install disk, there is nothing to verify.
   if (effectiveChanges(observedNode.active, config).length === 0)
     return applyLive(context, node, config, () => assertConfigUnchanged(context, target));
 
-  const reboots = mode === "reboot";
-  const livePart =
-    reboots && tryFirst
-      ? livePartOf(observedNode.active, config, observedNode.talosVersion)
-      : config;
-  await sendConfig(context, node, config, { mode: reboots ? "staged" : "no-reboot", dryRun: true });
-  if (livePart !== config)
-    await sendConfig(context, node, livePart, { mode: "no-reboot", dryRun: true });
+  const before = beforeChangeOf(target);
+  const delivery = selectDelivery(planned, observedNode, config);
+  await validate(context, change, delivery);
 
-  // Repairing a control plane whose API servers are all down skips the gates that need the API.
-  const isOutage = target.api === "down" && isControlPlane(node) && mode !== "live";
   const request = {
-    disruption: isOutage ? ("outage" as const) : mode,
-    reboots,
+    disruption: selectDisruption(mode, before),
+    reboots: mode === "reboot",
     newVersion: findNewVersion(observedNode.active, config),
-    configs: [livePart, config],
+    configs: delivery.method === "try-then-reboot" ? [delivery.livePart, config] : [config],
   };
-  const change = { ...target, config, mode, tryConfig: tryFirst ? livePart : undefined };
-  await changeNode(context, target, request, (recheckSafety) =>
-    applyAndVerify(context, change, recheckSafety),
-  );
-  if (isOutage) await tryTransition(context, node, recordOutageRepair(config));
+  await changeNode(context, target, request, async (recheckSafety) => {
+    const knownFailures = mode === "live" ? undefined : await tryReadFailures(context, change);
+    await apply(context, change, delivery, recheckSafety);
+    try {
+      const patience = selectPatience(mode, before, knownFailures);
+      await verify(context, change, "forward", patience, knownFailures);
+    } catch (error) {
+      if (!(error instanceof RolloutError) || context.signal.aborted) throw error;
+      throw (await shouldRollBack(context, change, knownFailures))
+        ? await rollBackAfter(context, change, error)
+        : notRolledBack(error);
+    }
+  });
+  if (request.disruption === "outage")
+    await tryTransition(context, node, recordOutageRepair(config));
 }
+
+const describePaths = ({ observedNode, config }: ConfigChange) =>
+  changedPathsOf(changesBetween(observedNode.active, config)).join(", ");
 
 /** Names the version that a config changes, if any. Such a change needs an etcd snapshot. */
 function findNewVersion(active: string, config: string): string | undefined {
@@ -112,52 +131,129 @@ function findNewVersion(active: string, config: string): string | undefined {
 
 async function assertConfigUnchanged(
   context: Context,
-  { node, observedNode }: Target,
+  { node, observedNode }: ChangeTarget,
 ): Promise<void> {
   if (!(await isActive(context, node, observedNode.active)))
     throw new StalePlanError(`${nameOf(node)} has changed since it was planned. Run this again.`);
 }
 
-async function applyAndVerify(
+/** Asks Talos, in a dry run, whether it accepts each config that will be sent. */
+async function validate(
+  context: Context,
+  { node, config, mode }: ConfigChange,
+  delivery: Delivery,
+): Promise<void> {
+  await sendConfig(context, node, config, {
+    mode: mode === "reboot" ? "staged" : "no-reboot",
+    dryRun: true,
+  });
+  if (delivery.method === "try-then-reboot" && delivery.livePart !== config)
+    await sendConfig(context, node, delivery.livePart, { mode: "no-reboot", dryRun: true });
+}
+
+/** Sends the config, and waits until the node is back if it reboots. */
+async function apply(
   context: Context,
   change: ConfigChange,
+  delivery: Delivery,
   recheckSafety: RecheckSafety,
 ): Promise<void> {
-  const { node, observedNode, config, mode } = change;
-  const knownFailures =
-    mode === "live"
-      ? undefined
-      : await orUnknown(context.talos.componentFailures(node.address, node.role));
-  const wasBroken = Boolean(knownFailures?.length) || change.api === "down";
-  // `knownFailures` misses a crash-looping pod that happened to be running when it was read. That
-  // pod's next crash must not be blamed on the new config.
-  const mayBeCrashLooping = mayHaveCrashLoop(change);
-  const backOffSeconds = wasBroken || mayBeCrashLooping ? maxBackOffSeconds : 0;
+  const { node, config, mode } = change;
+  const { active } = change.observedNode;
+  const rebootFrom = async (current: string) => {
+    const bootId = await stageAndReboot(context, node, config, recheckSafety).catch(
+      async (error) => {
+        if (!context.signal.aborted) await tryUnstage(context, node, current);
+        throw error;
+      },
+    );
+    await waitForReboot(context, node, bootId);
+  };
 
   context.report({ type: "phase", phase: "configuring" });
-  const previousBootId = await apply(context, change, recheckSafety);
-  // A node that does not come back cannot be rolled back.
-  if (previousBootId) await waitForReboot(context, node, previousBootId);
-
-  try {
-    await verify(context, change, {
-      config,
-      replaced: observedNode.active,
-      osSettings: changedOsSettings(observedNode.active, config),
-      knownFailures: mayBeCrashLooping && !previousBootId ? undefined : knownFailures,
-      assertMayUncordon: (kubeNode) => assertNotDrainedByOther(context, change, kubeNode),
-      timeoutSeconds: context.cluster.nodeTimeoutSeconds + backOffSeconds,
-    });
-  } catch (error) {
-    if (!(error instanceof RolloutError) || context.signal.aborted) throw error;
-    assertNotDrainedByOther(context, change, await tryGetNode(context, change));
-    const isPreviousBetter = !wasBroken || (await hasOnlyGotWorse(context, change, knownFailures));
-    throw isPreviousBetter ? await rollBackAfter(context, change, error) : notRolledBack(error);
+  switch (delivery.method) {
+    case "apply":
+      await applyLive(context, node, config, recheckSafety);
+      if (mode === "restart") await sleep(context, settleSeconds);
+      return;
+    case "try":
+      return applyWithTry(context, node, active, config, recheckSafety);
+    case "stage-and-reboot":
+      // Another run may have changed the node during the drain. Staging would undo that change.
+      await waitFor(context, nameOf(node), () => assertConfigUnchanged(context, change));
+      return rebootFrom(active);
+    case "try-then-reboot":
+      await applyWithTry(context, node, active, delivery.livePart, recheckSafety);
+      return rebootFrom(delivery.livePart);
   }
 }
 
+/** Verifies the node after the change, or after its rollback. */
+async function verify(
+  context: Context,
+  change: ConfigChange,
+  direction: AppliedConfig["direction"],
+  { extraSeconds, failsFast }: Patience,
+  knownFailures?: readonly ComponentFailure[],
+): Promise<void> {
+  const { node, observedNode, config, mode, configAfterUpgrade } = change;
+  const { active } = observedNode;
+  const applied: AppliedConfig = {
+    direction,
+    mode,
+    isHarmless: leavesServicesAlone(changesBetween(active, config)),
+    hasJoined: await hasJoinedByNow(context, change),
+    followsUpgrade: configAfterUpgrade !== undefined && !runsOtherImage(node, observedNode),
+  };
+  const expected: ExpectedState = {
+    ...(direction === "forward"
+      ? { config, replaced: active, osSettings: changedOsSettings(active, config) }
+      : { config: active, replaced: config }),
+    knownFailures: failsFast ? knownFailures : undefined,
+    assertMayUncordon: (kubeNode) => assertNotDrainedByOther(context, change, kubeNode),
+    timeoutSeconds: context.cluster.nodeTimeoutSeconds + extraSeconds,
+  };
+
+  const verification = selectVerification(applied, beforeChangeOf(change));
+  switch (verification) {
+    case "full":
+      return verifyNode(context, node, expected);
+    case "full-except-cluster":
+      return verifyNode(context, node, { ...expected, ignoreClusterProblems: true });
+    case "config-only":
+      return verifyConfig(context, node, expected);
+    case "no-new-problems":
+    case "config-with-warnings": {
+      const problems = observedNode.details?.problems ?? [];
+      await verifyConfig(context, node, expected);
+      if (verification === "no-new-problems")
+        await verifyNoNewProblems(context, node, problems, expected.timeoutSeconds);
+      warnOfUnrelated(context, node, problems);
+      return tryTransition(context, node, completeOwnChange(context.thisProcess.id));
+    }
+    default:
+      verification satisfies never;
+  }
+}
+
+async function hasJoinedByNow(context: Context, change: ConfigChange): Promise<boolean> {
+  const { node, observedNode, mode } = change;
+  // If the node's boot had halted, the observation could not determine whether it has joined.
+  const joined =
+    observedNode.details?.joined ??
+    (await waitFor(context, nameOf(node), () => hasJoined(context, node), {
+      helpTopic: "unhealthy",
+    }));
+  // It may also have joined between the last check and its reboot.
+  return joined || (mode === "reboot" && hasRegistered(await tryGetNode(context, change)));
+}
+
+/** Reads which components cannot start. Undefined if the node does not answer. */
+const tryReadFailures = ({ talos }: Context, { node }: ChangeTarget) =>
+  orUnknown(talos.componentFailures(node.address, node.role));
+
 /** Reads the node's Node object. Undefined if there is none, or if the API does not answer. */
-const tryGetNode = (context: Context, { node }: Target) =>
+const tryGetNode = (context: Context, { node }: ChangeTarget) =>
   orUnknown(anyApiServer(context).then((api) => getNode(api, node)));
 
 /**
@@ -175,9 +271,16 @@ function assertNotDrainedByOther(
   if (operatorId !== thisProcess.id) throw takenOverError(node);
 }
 
-function mayHaveCrashLoop({ node, observedNode, wasUnverified, api }: Target): boolean {
-  const hasProblems = Boolean(observedNode.details?.problems.length);
-  return wasUnverified || api !== "ready" || (isControlPlane(node) && hasProblems);
+/** @throws {RolloutError} If another run has taken the node over. */
+async function shouldRollBack(
+  context: Context,
+  change: ConfigChange,
+  knownFailures: readonly ComponentFailure[] | undefined,
+): Promise<boolean> {
+  assertNotDrainedByOther(context, change, await tryGetNode(context, change));
+  const rule = selectRollbackRule(beforeChangeOf(change), knownFailures);
+  if (rule !== "if-only-worse") return rule === "always";
+  return isOnlyWorse(knownFailures, await tryReadFailures(context, change));
 }
 
 const notRolledBack = (failure: RolloutError) =>
@@ -186,91 +289,13 @@ const notRolledBack = (failure: RolloutError) =>
       `too. See ${runbook.halted}.`,
   );
 
-/**
- * Whether a change to a failing node has broken another component, and has repaired none. Only then
- * is the previous config known to be the better one.
- */
-async function hasOnlyGotWorse(
-  context: Context,
-  { node, api }: ConfigChange,
-  before: readonly ComponentFailure[] = [],
-): Promise<boolean> {
-  if (api === "down") return false;
-  const after = (await orUnknown(context.talos.componentFailures(node.address, node.role))) ?? [];
-  const namesOf = (failures: readonly ComponentFailure[]) =>
-    new Set(failures.map(({ component }) => component));
-  const [old, current] = [namesOf(before), namesOf(after)];
-  return current.size > old.size && [...old].every((component) => current.has(component));
-}
-
-/** Sends the config. Returns the ID of the previous boot, if the node is rebooting. */
-async function apply(
-  context: Context,
-  change: ConfigChange,
-  recheckSafety: RecheckSafety,
-): Promise<string | undefined> {
-  const { node, observedNode, config, mode, tryConfig } = change;
-  if (tryConfig) await applyWithTry(context, node, observedNode.active, tryConfig, recheckSafety);
-
-  if (mode === "reboot") {
-    // Another run may have changed the node during the drain. Staging would undo that change.
-    if (!tryConfig)
-      await waitFor(context, nameOf(node), () => assertConfigUnchanged(context, change));
-    return stageAndReboot(context, node, config, recheckSafety).catch(async (error) => {
-      if (!context.signal.aborted)
-        await tryUnstage(context, node, tryConfig ?? observedNode.active);
-      throw error;
-    });
-  }
-  if (!tryConfig) {
-    await applyLive(context, node, config, recheckSafety);
-    if (mode === "restart") await sleep(context, settleSeconds);
-  }
-  return undefined;
-}
-
-/** Verifies the node after the change, or after its rollback. */
-async function verify(context: Context, change: ConfigChange, expected: ExpectedState) {
-  const { node, observedNode, config, mode, api, wasUnverified, isConfiguredAfterUpgrade } = change;
-  // If the node's boot had halted, the observation could not determine whether it has joined.
-  const joined =
-    observedNode.details?.joined ??
-    (await waitFor(context, nameOf(node), () => hasJoined(context, node), {
-      helpTopic: "unhealthy",
-    }));
-  // It may also have joined between the last check and its reboot.
-  if (!joined && !(mode === "reboot" && hasRegistered(await tryGetNode(context, change))))
-    return verifyConfig(context, node, expected);
-
-  const problems = observedNode.details?.problems ?? [];
-  // The full health checks are still owed if an earlier change never passed them (`wasUnverified`),
-  // or if an upgrade deferred some of them until this config change.
-  const isVerificationDue =
-    wasUnverified || (isConfiguredAfterUpgrade && !runsOtherImage(node, observedNode));
-  if (isVerificationDue || mode === "reboot") return verifyNode(context, node, expected);
-
-  const isHarmless = leavesServicesAlone(changesBetween(observedNode.active, config));
-  const wasHealthy = api === "ready" && problems.length === 0;
-  // A rollback cannot make a node healthier than it was before the change.
-  const restoresUnhealthyNode = expected.config === observedNode.active && problems.length > 0;
-  if (wasHealthy || !(isHarmless || restoresUnhealthyNode))
-    return verifyNode(context, node, { ...expected, ignoreClusterProblems: isHarmless });
-
-  await verifyConfig(context, node, expected);
-  if (!isHarmless) await verifyNoNewProblems(context, node, problems, expected.timeoutSeconds);
-  warnOfUnrelated(context, node, problems);
-  await tryTransition(context, node, completeOwnChange(context.thisProcess.id));
-}
-
 /** Rolls back. Returns the error to throw, which says whether the rollback worked. */
 async function rollBackAfter(
   context: Context,
   change: ConfigChange,
   failure: RolloutError,
 ): Promise<RolloutError> {
-  const { node, observedNode, config } = change;
-  const paths = changedPathsOf(changesBetween(observedNode.active, config)).join(", ");
-  const summary = `${nameOf(node)} failed verification with its new config (${paths})`;
+  const summary = `${nameOf(change.node)} failed verification with its new config (${describePaths(change)})`;
   context.report({ type: "phase", phase: "rolling back" });
   context.log(`${failure.message} Rolling back`);
 
@@ -290,7 +315,7 @@ async function rollBackAfter(
 }
 
 async function rollBack(context: Context, change: ConfigChange): Promise<void> {
-  const { node, observedNode, peers, config } = change;
+  const { node, observedNode, peers, config, mode } = change;
   const previous = observedNode.active;
   if (!(await waitFor(context, nameOf(node), () => isActive(context, node, config)))) {
     throw new RolloutError("It does not run the config that this run applied.");
@@ -303,12 +328,11 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
   )
     throw new RolloutError("It has joined the cluster with this config.");
 
-  // At boot, Talos unlocks the STATE partition with the keys of the last active config, not the
-  // staged one. So if those keys changed, the previous config is applied live before the reboot.
-  const restoresStateKeys = changedOsSettings(config, previous).includes(
-    encryptionKeysIdOf("STATE"),
-  );
-  if (change.mode === "reboot") {
+  const method = selectRollback(mode, { failed: config, previous });
+  if (method === "apply") {
+    await sendConfig(context, node, previous, { mode: "no-reboot" });
+    await sleep(context, settleSeconds);
+  } else {
     const request = {
       disruption: "rollback" as const,
       node,
@@ -317,7 +341,7 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
       assertUnchanged: isControlPlane(node) ? () => assertLeaseNotTaken(context) : undefined,
     };
     const reboot = async (recheckSafety: RecheckSafety) => {
-      if (restoresStateKeys) {
+      if (method === "apply-then-reboot") {
         await applyLive(context, node, previous, recheckSafety);
         await sleep(context, settleSeconds);
       }
@@ -327,14 +351,6 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
       ? withGates(context, request, reboot)
       : reboot(async () => {}));
     await waitForReboot(context, node, bootId);
-  } else {
-    await sendConfig(context, node, previous, { mode: "no-reboot" });
-    await sleep(context, settleSeconds);
   }
-  await verify(context, change, {
-    config: previous,
-    replaced: config,
-    assertMayUncordon: (kubeNode) => assertNotDrainedByOther(context, change, kubeNode),
-    timeoutSeconds: context.cluster.nodeTimeoutSeconds + maxBackOffSeconds,
-  });
+  await verify(context, change, "rollback", rollbackPatience);
 }

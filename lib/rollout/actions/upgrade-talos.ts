@@ -7,17 +7,24 @@ import { recordImage } from "../model/node-state.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
+import { selectRebootVerification } from "../plan/change-verification.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
-import { changeNode, NotAppliedError, type Target, tryTransition } from "./change.ts";
+import {
+  beforeChangeOf,
+  type ChangeTarget,
+  changeNode,
+  NotAppliedError,
+  tryTransition,
+} from "./change.ts";
 import { isRebooting, persistActiveConfig } from "./send-config.ts";
 import { readSystemState, verifyNode, waitForReboot } from "./verify.ts";
 
 /**
- * Pulls the installer image, runs the safety checks, installs, reboots and verifies the node.
+ * Pulls the installer image, passes the gates, installs, reboots and verifies the node.
  *
  * @throws {RolloutError} If any of these fails, or the node boots its previous Talos image.
  */
-export async function upgradeTalos(context: Context, target: Target): Promise<void> {
+export async function upgradeTalos(context: Context, target: ChangeTarget): Promise<void> {
   const { node, observedNode } = target;
   if (isControlPlane(node) && mayHaveJoined(observedNode)) {
     const membership = await waitFor(
@@ -60,7 +67,7 @@ async function pullImage(context: Context, node: NodeSpec): Promise<void> {
 
 async function installAndReboot(
   context: Context,
-  { node, observedNode }: Target,
+  { node, observedNode }: ChangeTarget,
   recheckSafety: RecheckSafety,
 ): Promise<void> {
   // `force` skips Talos's own etcd quorum check.
@@ -87,10 +94,8 @@ async function installAndReboot(
   );
 }
 
-async function verifyUpgrade(context: Context, target: Target): Promise<void> {
-  // If a config change follows, extension services may need it to start, so they are not checked
-  // yet.
-  const { node, observedNode, isConfiguredAfterUpgrade: ignoreExtensions } = target;
+async function verifyUpgrade(context: Context, target: ChangeTarget): Promise<void> {
+  const { node, observedNode, configAfterUpgrade } = target;
   await waitForReboot(context, node, observedNode.details?.bootId, {
     // Servers spend minutes in their firmware.
     timeoutSeconds: 3 * context.cluster.nodeTimeoutSeconds,
@@ -98,9 +103,13 @@ async function verifyUpgrade(context: Context, target: Target): Promise<void> {
   });
   const system = await readSystemState(context, node);
 
+  const next = configAfterUpgrade ? "config-change" : "nothing";
+  const verification = selectRebootVerification(beforeChangeOf(target), next);
   // A node that booted its previous image is verified too, so that it is uncordoned.
-  if (mayHaveJoined(observedNode))
+  if (verification !== "image-only") {
+    const ignoreExtensions = verification === "full-except-extensions";
     await verifyNode(context, node, { config: observedNode.active, ignoreExtensions });
+  }
   if (!runsOtherImage(node, system)) {
     if (mayHaveJoined(observedNode)) await tryTransition(context, node, recordImage(node));
     return;

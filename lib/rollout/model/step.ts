@@ -32,10 +32,13 @@ export type StepInput =
     }
   | { readonly kind: "backup"; readonly label: string };
 
-/**
- * What the plan made at the start of `pulumi up` allows a step to do. It is computed from the plan,
- * not entered by the user. A step without an approval only checks and records.
- */
+/** The config change that follows a node's upgrade. The step that upgrades may not know it. */
+export interface ConfigAfterUpgrade {
+  /** The IDs of the volumes, kernel modules and sysctls that need not survive the upgrade. */
+  readonly replacedOsSettings: readonly string[];
+}
+
+/** What the run's plan allows a step to do, and what the step cannot observe by itself. */
 export interface Approval {
   /** Unique per run, so that Pulumi runs the step although its input is unchanged. */
   readonly runId: string;
@@ -43,16 +46,10 @@ export interface Approval {
   readonly limits: readonly { readonly hostname: string; readonly impact: Impact }[];
   /** The nodes that are not paused. Empty for a new cluster. */
   readonly peers: readonly NodeRef[];
-  /** The nodes that get a config change after their upgrade, which new extensions may need. */
-  readonly configuredAfterUpgrade?: readonly string[];
-  /** By hostname: the IDs of the volumes, kernel modules and sysctls which that change replaces. */
-  readonly replacedOsSettings?: Readonly<Record<string, readonly string[] | undefined>>;
-  /** Which version upgrades are suspended for the whole cluster. */
+  /** By hostname, for the nodes whose upgrade is followed by a config change. */
+  readonly configsAfterUpgrade: Readonly<Record<string, ConfigAfterUpgrade>>;
   readonly held: Plan["held"];
-  /**
-   * Problems that need the user's decision. A node's step skips a node that has one, and the
-   * `ready` step then fails the run with these messages.
-   */
+  /** A node's step skips a blocked node. The `ready` step then fails with these messages. */
   readonly blocked: Plan["blocked"];
 }
 
@@ -60,9 +57,6 @@ export interface Approval {
 export interface StepRecord {
   /** The ID of the last approval. Pulumi may pass that approval again, and it is then ignored. */
   readonly runId?: string;
-  /**
-   * The node's generation (the counter that users raise to allow a reinstall) when it was last
-   * installed or found running.
-   */
+  /** The node's generation when it was last installed or found running. */
   readonly generation?: number;
 }

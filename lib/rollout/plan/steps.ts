@@ -1,7 +1,4 @@
-/**
- * Defines the steps of a run and their order. A step is a unit of work, such as upgrading one node,
- * and becomes one Pulumi `Command` resource that runs in its own process.
- */
+/** Defines the steps of a run and their order. */
 
 import { isKubernetesImagePath } from "../../machine-config/kubernetes-versions.ts";
 import {
@@ -54,7 +51,7 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
             runId,
             limits,
             peers,
-            ...describeConfigsAfterUpgrade(limits, plan),
+            configsAfterUpgrade: findConfigsAfterUpgrade(limits, plan),
             held: plan.held,
             blocked,
           }
@@ -147,20 +144,19 @@ function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
   }));
 }
 
-/** Tells a step that upgrades nodes, and may not know their configs, what will follow. */
-function describeConfigsAfterUpgrade(
+function findConfigsAfterUpgrade(
   limits: Approval["limits"],
   plan: Plan,
-): Pick<Approval, "configuredAfterUpgrade" | "replacedOsSettings"> {
+): Approval["configsAfterUpgrade"] {
   const hostnames = limits
     .map(({ hostname }) => hostname)
     .filter((hostname) => isConfiguredAfterUpgrade(hostname, plan));
-  const replaced = plan.actions.flatMap((action) =>
+  const entries = plan.actions.flatMap((action) =>
     action.type === "upgrade" && hostnames.includes(action.hostname)
-      ? [[action.hostname, action.replacedOsSettings] as const]
+      ? [[action.hostname, { replacedOsSettings: action.replacedOsSettings ?? [] }] as const]
       : [],
   );
-  return { configuredAfterUpgrade: hostnames, replacedOsSettings: Object.fromEntries(replaced) };
+  return Object.fromEntries(entries);
 }
 
 /** Whether a node's upgrade is followed by a config change other than new image versions. */
