@@ -19,8 +19,7 @@ import { findNode, listNodes, whyNotReady, withApi } from "../rollout/observe/ku
 import { nodeObjectOf, observe } from "../rollout/observe/observe.ts";
 import { findPinRefusal } from "../rollout/observe/pin.ts";
 import { selectRebootVerification } from "../rollout/plan/change-verification.ts";
-import { otherClusterMessage } from "../rollout/plan/node.ts";
-import { describeWrongMachine } from "../rollout/plan/node-checks.ts";
+import { describeWrongMachine, otherClusterMessage } from "../rollout/plan/identity.ts";
 import { RetryableError, UserError } from "../util/errors.ts";
 import { assertNonePaused } from "./wipe.ts";
 

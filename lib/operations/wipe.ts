@@ -9,7 +9,7 @@ import { isUp } from "../rollout/observe/etcd.ts";
 import { locate } from "../rollout/observe/observe.ts";
 import { assertPinnedMachine, type PinnedNode } from "../rollout/observe/pin.ts";
 import { describeAmbiguity } from "../rollout/plan/addresses.ts";
-import { otherClusterMessage } from "../rollout/plan/node.ts";
+import { otherClusterMessage } from "../rollout/plan/identity.ts";
 import { RetryableError } from "../util/errors.ts";
 
 /** What the user is asked to agree to. */

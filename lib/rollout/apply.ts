@@ -1,5 +1,5 @@
 /**
- * Runs one step of a rollout: the work of one Pulumi `Command`, such as configuring one node.
+ * Runs one step of a rollout.
  *
  * Minutes may have passed since `pulumi up` made its plan, so the step reads the cluster and plans
  * again. The original plan reaches it as an approval, which limits how disruptive the step may be.
@@ -28,7 +28,7 @@ import { RolloutError, waitFor } from "./model/wait.ts";
 import { type ConfiguredNode, nodeObjectOf, type Observed, observe } from "./observe/observe.ts";
 import { describeOperation, formatFinding } from "./plan/format.ts";
 import { type NodePlan, planNode, type Task } from "./plan/node.ts";
-import { findOutdatedKubernetes } from "./plan/plan.ts";
+import { findOutdatedKubernetes } from "./plan/running.ts";
 
 /**
  * Limits a step's plan-and-apply rounds. It allows for all of a node's tasks and some replanning.
@@ -111,7 +111,7 @@ interface NodeStep {
   readonly node: NodeSpec | NodeImage;
   readonly kubernetesVersion?: string;
   readonly approval: Approval | undefined;
-  /** The node's generation (its reinstall counter) when this step last succeeded. */
+  /** The node's generation when this step last succeeded. */
   readonly recordedGeneration?: number;
   /** Runs once the node has been installed, before its other tasks. */
   readonly afterInstall?: () => Promise<void>;
@@ -218,7 +218,7 @@ async function planRound(context: Context, step: NodeStep): Promise<Round> {
           "only Kubernetes can tell whether it was installed before, and no API server is ready",
         );
       // A booting machine gives incomplete answers for a few seconds, so retry briefly. After that,
-      // assume that it has joined, and let the safety checks decide whether the task needs the API.
+      // assume that it has joined, and let the gates decide whether the task needs the API.
       const inGracePeriod =
         context.clock.now() - answeredAt < context.cluster.nodeTimeoutSeconds / 10;
       if (inGracePeriod && observedNode?.state === "configured")
@@ -273,7 +273,6 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
   };
 
   const { kubernetesVersion, recordedGeneration } = step;
-  // Which version upgrades the original plan suspended for the whole cluster.
   const held = step.approval?.held ?? { talos: false, kubernetes: false };
   const outdatedKubernetes =
     kubernetesVersion &&
@@ -310,11 +309,10 @@ function isTaskOfStep(step: NodeStep, { operation, phase }: Task): boolean {
 
 /**
  * Decides whether the step may change its node. Returns false if the original plan already found
- * the node blocked (in need of a decision by the user). The `ready` step fails the run for such
- * nodes later.
+ * the node blocked. The `ready` step fails the run for such nodes later.
  *
- * @throws {RolloutError} If the declared change is unsafe (a refusal), or the node is newly blocked
- *   or needs unplanned work.
+ * @throws {RolloutError} If the edit is refused, or the node is newly blocked or needs unplanned
+ *   work.
  */
 function mayProceed(context: Context, step: NodeStep, round: Round): boolean {
   const limit = approvedImpactOf(step);

@@ -24,7 +24,7 @@ import {
 } from "../observe/etcd.ts";
 import { identify, locate } from "../observe/observe.ts";
 import { assertPinnedMachine } from "../observe/pin.ts";
-import { otherClusterMessage } from "../plan/node.ts";
+import { otherClusterMessage } from "../plan/identity.ts";
 import { tryTransition } from "./change.ts";
 import { sendConfig, sendConfigOnce } from "./send-config.ts";
 

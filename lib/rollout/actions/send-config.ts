@@ -1,6 +1,6 @@
 /**
- * The ways to send a config to a node. The caller must already have passed the safety checks
- * (gates). The `recheckSafety` callbacks repeat those checks just before a disruptive request.
+ * The ways to send a config to a node. The caller must already have passed the gates. The
+ * `recheckSafety` callbacks repeat them just before a disruptive request.
  */
 
 import type { ApplyOptions } from "../../clients/talos/api.ts";

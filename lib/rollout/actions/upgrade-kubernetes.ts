@@ -24,7 +24,7 @@ import {
   withApi,
 } from "../observe/kubernetes.ts";
 import { type ConfiguredNode, mayHaveJoined, observe } from "../observe/observe.ts";
-import { runningKubernetesVersions } from "../plan/plan.ts";
+import { runningKubernetesVersions } from "../plan/running.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
 
 interface RunningComponent {
@@ -52,7 +52,6 @@ export async function upgradeKubernetes(
   { kubernetesVersion: version }: Extract<StepInput, { kind: "kubernetes" }>,
   approval: Approval | undefined,
 ): Promise<void> {
-  // The plan suspends ("holds") the upgrade if, for example, a node is newer than declared.
   if (approval?.held.kubernetes) return context.log("the Kubernetes upgrade is held");
   const controlPlane = await observeControlPlane(context, approval);
   if (!controlPlane) return;

@@ -28,8 +28,7 @@ import {
 import { findControlPlaneProblems } from "../observe/control-plane-health.ts";
 import { assertHealthy, type HealthOptions, readIneffectiveSettings } from "../observe/health.ts";
 import { identify, observe } from "../observe/observe.ts";
-import { reinstallAdvice } from "../plan/node.ts";
-import { describeWrongMachine } from "../plan/node-checks.ts";
+import { describeWrongMachine, reinstallAdvice } from "../plan/identity.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
 
 /** What a node must satisfy to pass verification. */

@@ -7,9 +7,11 @@ import {
   staticAddressesIn,
   staticCidrsIn,
 } from "../../machine-config/network.ts";
+import { endpointIn } from "../../machine-config/parse.ts";
 import { subnetContains } from "../../util/address.ts";
 import { docLink } from "../../util/paths.ts";
 import type { NodeRef, NodeSpec } from "../model/declared.ts";
+import type { ConfiguredNode } from "../observe/observe.ts";
 
 /** The page that explains how to change a node's address. */
 export const moveGuide = docLink("guides/static-addresses.md#move-a-running-node");
@@ -74,4 +76,17 @@ export function findMoveRefusals({ machineConfig, address }: NodeSpec, active: s
   // A DHCP reservation may still provide the address. If not, try mode reverts the change.
   if (!replacement || enablesDhcp(machineConfig)) return [];
   return [describeMove(address, addressOfCidr(replacement))];
+}
+
+/** Refuses a new endpoint of the Kubernetes API that does not accept connections yet. */
+export function findUnreachableEndpoint(
+  { machineConfig }: NodeSpec,
+  { details }: ConfiguredNode,
+): string[] {
+  if (details?.newEndpointAnswers !== false) return [];
+  return [
+    `the new endpoint ${endpointIn(machineConfig)} is unreachable. First provide that ` +
+      "address by a virtual IP, a Service or a load balancer and run pulumi up; then move the " +
+      "endpoint",
+  ];
 }

@@ -1,6 +1,7 @@
 /** Finds declared machine configs that contradict the stack's versions, or each other. */
 import { findClusterMismatches } from "../../machine-config/immutable.ts";
 import {
+  controlPlaneVersionsIn,
   imageIn,
   staticPodComponents,
   versionIn,
@@ -8,35 +9,25 @@ import {
 import { minorOf } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
 import { mayHaveJoined, type Observed } from "../observe/observe.ts";
+import { maxKubeletSkew } from "./version-checks.ts";
 
-/** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
-export const maxKubeletSkew = 3;
-
-/** Returns the reasons to refuse a node's config that involve the rest of the stack. */
-export function findInconsistencies(
-  node: NodeSpec,
-  declared: Declared,
-  observed: Observed,
-): string[] {
-  const observedNode = observed.nodes.get(node.hostname);
-  if (observedNode?.state !== "configured" && observedNode?.state !== "maintenance") return [];
-  const active =
-    observedNode.state === "configured" && mayHaveJoined(observedNode)
-      ? observedNode.active
-      : undefined;
-  if (active === node.machineConfig) return [];
-
-  return [
-    ...findKubeletPin(node, active, declared.kubernetesVersion),
-    ...(active ? findUnversionedImages(node, active) : findJoinRefusals(node, declared, observed)),
-  ];
+/** Refuses control plane images whose version is not `kubernetesVersion`. */
+export function findControlPlanePins({ nodes, kubernetesVersion }: Declared): string[] {
+  const configs = nodes.filter(isControlPlane).map(({ machineConfig }) => machineConfig);
+  return controlPlaneVersionsIn(configs)
+    .filter((version) => version !== kubernetesVersion)
+    .map(
+      (version) =>
+        `a patch pins a control plane image to ${version}, but kubernetesVersion is ` +
+        `${kubernetesVersion}. Make them agree`,
+    );
 }
 
 /**
  * A patch may keep a kubelet at the version that it runs, as after an import. It may not change the
  * version, because that would bypass the checks of a Kubernetes upgrade.
  */
-function findKubeletPin(
+export function findKubeletPin(
   { machineConfig }: NodeSpec,
   active: string | undefined,
   kubernetesVersion: string,
@@ -56,7 +47,7 @@ function findKubeletPin(
 }
 
 /** Refuses new images whose tags have no version, because no version check could apply to them. */
-function findUnversionedImages({ machineConfig }: NodeSpec, active: string): string[] {
+export function findUnversionedImages({ machineConfig }: NodeSpec, active: string): string[] {
   return [...staticPodComponents, "kubelet" as const].flatMap((component) => {
     const image = imageIn(machineConfig, component);
     if (!image || image === imageIn(active, component) || versionIn(machineConfig, component))
@@ -69,7 +60,7 @@ function findUnversionedImages({ machineConfig }: NodeSpec, active: string): str
  * Refuses a joining control plane node whose cluster-wide settings, such as the service account
  * key, differ from the members'. Once it had joined, correcting them would be refused too.
  */
-function findJoinRefusals(node: NodeSpec, declared: Declared, observed: Observed): string[] {
+export function findJoinRefusals(node: NodeSpec, declared: Declared, observed: Observed): string[] {
   if (!isControlPlane(node)) return [];
   const controlPlane = declared.nodes.filter(isControlPlane);
   const members = controlPlane.filter(({ hostname }) =>

@@ -1,7 +1,4 @@
-/**
- * Plans the tasks for one node. The Pulumi program does this for every node. Each node's step (its
- * Pulumi `Command`) does it again just before changing the node.
- */
+/** Plans the tasks for one node: in the program, and again in the node's step. */
 
 import { effectiveChanges, modeOf, needsTry } from "../../machine-config/impact.ts";
 import { keepKubernetesVersions } from "../../machine-config/kubernetes-versions.ts";
@@ -12,7 +9,6 @@ import { isControlPlane, type NodeSpec } from "../model/declared.ts";
 import {
   hasRebooted,
   isUnverified,
-  nodeStateOf,
   pendingChangeOf,
   unverifiedOsSettingsOf,
 } from "../model/node-state.ts";
@@ -25,28 +21,14 @@ import {
   type ObservedNode,
   runsOtherImage,
 } from "../observe/observe.ts";
-import { findPinRefusal } from "../observe/pin.ts";
-import {
-  checkFirstAddress,
-  describeAmbiguity,
-  describeMove,
-  describeStaleDhcpLease,
-} from "./addresses.ts";
-import {
-  findDeclaredDrift,
-  findImageDrift,
-  findNewerVersions,
-  findProtectedDrift,
-  findRefusals,
-  type PlanInputs,
-} from "./node-checks.ts";
+import { checkFirstAddress, describeStaleDhcpLease } from "./addresses.ts";
+import { findDeclaredDrift } from "./drift.ts";
+import { installedGenerationOf, type PlanInputs } from "./inputs.ts";
+import { judgeNode } from "./refusals.ts";
 import { findRemovalWarnings } from "./removals.ts";
 import { hideQuotedValues, showChanges } from "./show-changes.ts";
 
-/**
- * One operation on a node, and the phase of the run in which it happens: `repair` for unhealthy
- * nodes, then `talos` for control plane upgrades, then `config` for everything else.
- */
+/** One operation on a node, and the phase of the run in which it happens. */
 export interface Task {
   readonly operation: Operation;
   readonly phase: Phase;
@@ -54,10 +36,7 @@ export interface Task {
   readonly config: string;
 }
 
-/**
- * A node's tasks in order. `refusals` are errors that stop the whole run. `blocked` lists problems
- * that need the user's decision, and skip only this node.
- */
+/** A node's tasks in order, and the messages about it. */
 export interface NodePlan {
   readonly tasks: readonly Task[];
   readonly refusals: readonly string[];
@@ -69,19 +48,17 @@ const emptyPlan: NodePlan = { tasks: [], refusals: [], blocked: [], warnings: []
 
 /** Plans a node's tasks, without side effects. A refused or blocked node has none. */
 export function planNode(node: NodeSpec, inputs: PlanInputs): NodePlan {
-  const observedNode = inputs.observed.nodes.get(node.hostname) as ObservedNode;
-  const wrongMachine = "hardware" in observedNode && findPinRefusal(node, observedNode);
-  if (wrongMachine) return { ...emptyPlan, refusals: [wrongMachine] };
+  const objection = judgeNode(node, inputs);
+  if (objection?.type === "refused") return { ...emptyPlan, refusals: objection.messages };
+  if (objection?.type === "blocked") return { ...emptyPlan, blocked: objection.messages };
 
+  const observedNode = inputs.observed.nodes.get(node.hostname) as ObservedNode;
   switch (observedNode.state) {
     case "unreachable":
-      if (observedNode.movesFrom)
-        return { ...emptyPlan, refusals: [describeMove(observedNode.movesFrom, node.address)] };
       return { ...emptyPlan, warnings: [unreachableWarning(observedNode.reason)] };
     case "foreign":
-      return { ...emptyPlan, refusals: [otherClusterMessage] };
+      return emptyPlan;
     case "maintenance":
-      if (observedNode.isAmbiguous) return { ...emptyPlan, refusals: [describeAmbiguity(node)] };
       return planInstall(node, observedNode.address ?? node.address, inputs);
     case "configured":
       return planConfigured(node, observedNode, inputs);
@@ -91,38 +68,16 @@ export function planNode(node: NodeSpec, inputs: PlanInputs): NodePlan {
 const unreachableWarning = (reason: string) =>
   `unreachable (${reason}). No healthy node is disrupted until it is back, or has paused: true`;
 
-/** The refusal for a machine whose certificate is from another CA. */
-export const otherClusterMessage =
-  "the machine belongs to another cluster: its certificate is from another CA. Check the " +
-  "address, and that these are the cluster's own secrets. To reuse the machine, reset it there";
-
-/** Explains how to consent to reinstalling the machine at an address. */
-export const reinstallAdvice = (address: string) =>
-  `To reinstall it, check installDisk (talosctl -n ${address} get disks --insecure) and raise ` +
-  "its generation in the stack file";
-
 function planInstall(node: NodeSpec, address: string, inputs: PlanInputs): NodePlan {
-  const kubeNode = nodeObjectOf(inputs.observed, node);
-  const installedGeneration = Math.max(
-    kubeNode ? nodeStateOf(kubeNode).generation : 0,
-    inputs.recordedGeneration ?? 0,
-  );
+  const reinstall = installedGenerationOf(node, inputs) > 0;
   const addressWarning =
-    installedGeneration > 0 && address !== node.address ? describeStaleDhcpLease(node) : undefined;
-  if (node.generation <= installedGeneration) {
-    const state = addressWarning ? `but ${addressWarning}` : "and is now in maintenance mode";
-    const advice = `${reinstallAdvice(address)} to ${installedGeneration + 1}`;
-    return { ...emptyPlan, blocked: [`it was installed before, ${state}. ${advice}`] };
-  }
-
-  const { refusal, warning } = checkFirstAddress(node, address);
-  if (refusal) return { ...emptyPlan, refusals: [refusal] };
-
+    reinstall && address !== node.address ? describeStaleDhcpLease(node) : undefined;
+  const { warning } = checkFirstAddress(node, address);
   const operation: Operation = {
     type: "install",
     ...(address !== node.address && { maintenanceAddress: address }),
     disk: node.installDisk,
-    reinstall: installedGeneration > 0,
+    reinstall,
   };
   return {
     ...emptyPlan,
@@ -152,9 +107,6 @@ function planConfigured(
   inputs: PlanInputs,
 ): NodePlan {
   const kubeNode = nodeObjectOf(inputs.observed, node);
-  const refusals = findRefusals(node, observedNode, inputs);
-  if (refusals.length > 0) return { ...emptyPlan, refusals };
-
   const installation = observedNode.details?.installation;
   if (installation) {
     const operation: Operation = {
@@ -164,13 +116,6 @@ function planConfigured(
     };
     return { ...emptyPlan, tasks: firstConfigTasks(node, operation, inputs) };
   }
-
-  const blocked = [
-    ...findNewerVersions(node, observedNode),
-    ...findImageDrift(node, observedNode, kubeNode, inputs),
-    ...findProtectedDrift(node, observedNode, kubeNode, inputs),
-  ];
-  if (blocked.length > 0) return { ...emptyPlan, blocked };
 
   const addresses = [node.address, ...(kubeNode ? internalAddressesOf(kubeNode) : [])];
   const warnings =
@@ -234,8 +179,8 @@ function planUpgrade(node: NodeSpec, observedNode: ConfiguredNode): Operation | 
 }
 
 /**
- * Plans the repair of a node that is unhealthy, or unverified (its last change has not passed the
- * health checks). Repairs run before any healthy node is changed.
+ * Plans the repair of a node that is unhealthy or unverified. Repairs run before any healthy node
+ * is changed.
  */
 function planRepair(
   node: NodeSpec,
@@ -260,7 +205,7 @@ function planRepair(
   const config = repairConfig(node, observedNode.active, inputs);
   if (!resumesUpgrade && effectiveChanges(observedNode.active, config).length > 0) {
     return {
-      operation: planConfigChange(node, observedNode.active, config, observedNode.talosVersion),
+      operation: planConfigChange(observedNode.active, config, observedNode.talosVersion),
       phase: "repair",
       config,
     };
@@ -297,17 +242,10 @@ function remainingConfigTasks(
 ): Task[] {
   const config = finalConfig(node, active, inputs);
   if (changesBetween(active, config).length === 0) return [];
-  return [
-    { operation: planConfigChange(node, active, config, talosVersion), phase: "config", config },
-  ];
+  return [{ operation: planConfigChange(active, config, talosVersion), phase: "config", config }];
 }
 
-function planConfigChange(
-  _node: NodeSpec,
-  active: string,
-  target: string,
-  talosVersion: string,
-): Operation {
+function planConfigChange(active: string, target: string, talosVersion: string): Operation {
   const changes = changesBetween(active, target);
   return {
     type: "configure",

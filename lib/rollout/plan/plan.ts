@@ -2,10 +2,7 @@
 
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { bootstrapManifests } from "../../machine-config/bootstrap-manifests.ts";
-import { controlPlaneVersionsIn, versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { usesKubeDocuments } from "../../machine-config/parse.ts";
-import { docLink } from "../../util/paths.ts";
-import { findKubernetesUpgradeProblem, isOlder, minorOf } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
 import {
   hasOurCordon,
@@ -20,14 +17,13 @@ import {
   mayHaveJoined,
   nodeObjectOf,
   type Observed,
-  runsOtherImage,
 } from "../observe/observe.ts";
-import { findInconsistencies, maxKubeletSkew } from "./consistency.ts";
+import type { PlanInputs } from "./inputs.ts";
+import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
 import { type NodePlan, planNode } from "./node.ts";
-import { findNewerVersions, type PlanInputs } from "./node-checks.ts";
 import { describePaused } from "./paused.ts";
-import { checkKubePrism, checkVirtualIps } from "./removals.ts";
-import { findTalosSkewRefusals } from "./talos-skew.ts";
+import { findClusterRefusals, findHolds, findStackRefusals } from "./refusals.ts";
+import { findOutdatedKubernetes, type RunningNode, runningNodes } from "./running.ts";
 
 /** The inputs of a plan besides the declared and the observed state. */
 export interface PlanOptions {
@@ -38,23 +34,15 @@ export interface PlanOptions {
   readonly overwriteDrift?: readonly string[];
   /** The keys of the secrets bundle that may differ from the running ones. */
   readonly rotateSecrets?: readonly string[];
-  /** Each node's generation (its reinstall counter) in Pulumi's state, by hostname. */
+  /** Each node's generation in Pulumi's state, by hostname. */
   readonly generations?: ReadonlyMap<string, number>;
   /** Whether a snapshot or Pulumi's state shows that the cluster was once bootstrapped. */
   readonly existedBefore?: boolean;
 }
 
-interface RunningNode {
-  readonly node: NodeSpec;
-  readonly observedNode: ConfiguredNode;
-}
-
 type PlannedNode = NodePlan & { readonly node: NodeSpec };
 
-/**
- * Compares the declared state with the observed one. Problems are returned, not thrown: `refusals`
- * stop the whole run, whereas `blocked` nodes are skipped until the user makes a decision.
- */
+/** Compares the declared state with the observed one. Problems are returned, not thrown. */
 export function plan(declared: Declared, observed: Observed, options: PlanOptions = {}): Plan {
   const running = runningNodes(declared, observed);
   const members = running.filter(({ node }) => isControlPlane(node));
@@ -76,8 +64,8 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
   const all = planEachNode(declared, inputs, options);
   const unpaused = all.filter(({ node }) => !node.paused);
   const actions = orderActions(unpaused, observed);
-  const checks = checkCluster(declared, observed, running, actions);
-  if (options.existedBefore && hasLostEtcd(declared, observed)) checks.warnings.push(lostCluster);
+  const warnings = findClusterWarnings(declared, observed, running, actions);
+  if (options.existedBefore && hasLostEtcd(declared, observed)) warnings.push(lostCluster);
 
   return {
     comparedWith: "cluster",
@@ -101,9 +89,12 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     adopted: [],
     unmanaged: [],
     storageProblems: [],
-    refusals: [...checks.refusals.map(aboutCluster), ...groupFindings(unpaused, "refusals")],
+    refusals: [
+      ...findClusterRefusals(declared, observed).map(aboutCluster),
+      ...groupFindings(unpaused, "refusals"),
+    ],
     blocked: [...reasons, ...groupFindings(unpaused, "blocked")],
-    warnings: [...checks.warnings.map(aboutCluster), ...groupFindings(unpaused, "warnings")],
+    warnings: [...warnings.map(aboutCluster), ...groupFindings(unpaused, "warnings")],
   };
 }
 
@@ -111,7 +102,7 @@ function planEachNode(declared: Declared, inputs: PlanInputs, options: PlanOptio
   return declared.nodes.map((node) => {
     const recordedGeneration = options.generations?.get(node.hostname);
     const planned = planNode(node, { ...inputs, recordedGeneration });
-    const refusals = [...planned.refusals, ...findInconsistencies(node, declared, inputs.observed)];
+    const refusals = [...planned.refusals, ...findStackRefusals(node, declared, inputs.observed)];
     return { node, ...planned, refusals };
   });
 }
@@ -133,15 +124,6 @@ function hasLostEtcd({ cluster }: Declared, { nodes }: Observed): boolean {
   });
 }
 
-function runningNodes(declared: Declared, observed: Observed): RunningNode[] {
-  return declared.nodes.flatMap((node) => {
-    const observedNode = observed.nodes.get(node.hostname);
-    return observedNode?.state === "configured" && mayHaveJoined(observedNode)
-      ? [{ node, observedNode }]
-      : [];
-  });
-}
-
 /** The control plane nodes that do not answer, but have a Node object. */
 function unreachableMembers({ nodes }: Declared, observed: Observed): NodeSpec[] {
   return nodes.filter(
@@ -150,57 +132,6 @@ function unreachableMembers({ nodes }: Declared, observed: Observed): NodeSpec[]
       observed.nodes.get(node.hostname)?.state === "unreachable" &&
       nodeObjectOf(observed, node),
   );
-}
-
-/** The Kubernetes versions of the observed control plane, oldest first. */
-export function runningKubernetesVersions(nodes: readonly NodeRef[], observed: Observed): string[] {
-  const configs = nodes.filter(isControlPlane).flatMap(({ hostname }) => {
-    const observedNode = observed.nodes.get(hostname);
-    return observedNode?.state === "configured" && mayHaveJoined(observedNode)
-      ? [observedNode.active]
-      : [];
-  });
-  return controlPlaneVersionsIn(configs);
-}
-
-/** The control plane's oldest version, unless all of it runs the declared one. */
-export function findOutdatedKubernetes(
-  nodes: readonly NodeRef[],
-  observed: Observed,
-  declared: string,
-) {
-  const versions = runningKubernetesVersions(nodes, observed);
-  return versions.some((version) => version !== declared) ? versions[0] : undefined;
-}
-
-/**
- * Decides which version upgrades are held (suspended for the whole cluster). A node that is newer
- * than declared holds Talos and Kubernetes upgrades. A paused control plane node holds the
- * Kubernetes upgrade.
- */
-function findHolds(
-  declared: Declared,
-  running: readonly RunningNode[],
-  outdatedKubernetes: string | undefined,
-) {
-  const hasNewerNode = running.some(
-    ({ node, observedNode }) => !node.paused && findNewerVersions(node, observedNode).length > 0,
-  );
-  const paused = outdatedKubernetes
-    ? declared.nodes.filter((node) => node.paused && isControlPlane(node))
-    : [];
-  const message =
-    "a paused control plane node holds the Kubernetes upgrade back. Remove paused: true";
-  return {
-    held: {
-      talos:
-        hasNewerNode &&
-        running.some(({ node, observedNode }) => runsOtherImage(node, observedNode)),
-      kubernetes: outdatedKubernetes !== undefined && (hasNewerNode || paused.length > 0),
-    },
-    reasons:
-      paused.length > 0 ? [{ hostnames: paused.map(({ hostname }) => hostname), message }] : [],
-  };
 }
 
 function planKubernetesUpgrade(
@@ -284,51 +215,6 @@ function awaitsFirstCheck({ node, tasks }: PlannedNode, observed: Observed): boo
   return !hasRecordedConfig(nodeObjectOf(observed, node));
 }
 
-function checkCluster(
-  declared: Declared,
-  observed: Observed,
-  running: readonly RunningNode[],
-  actions: readonly Action[],
-) {
-  const declaredConfigs = declared.nodes
-    .filter(isControlPlane)
-    .map(({ machineConfig }) => machineConfig);
-  // Workers hold no virtual IP, but a paused one may still use it as its endpoint.
-  const { refusals, warnings } = checkVirtualIps(
-    running.map(({ observedNode }) => observedNode.active),
-    declaredConfigs,
-  );
-  const kubePrism = checkKubePrism(
-    running
-      .filter(({ node }) => !node.paused)
-      .map(({ node, observedNode }) => ({
-        active: observedNode.active,
-        declared: node.machineConfig,
-      })),
-    declared.localApiClients,
-  );
-
-  refusals.push(
-    ...kubePrism.refusals,
-    ...findTalosDowngrade(running),
-    ...findTalosSkewRefusals(declared.nodes, observed),
-    ...findKubernetesRefusals(declared, observed),
-  );
-  for (const version of controlPlaneVersionsIn(declaredConfigs)) {
-    if (version === declared.kubernetesVersion) continue;
-    refusals.push(
-      `a patch pins a control plane image to ${version}, but kubernetesVersion is ` +
-        `${declared.kubernetesVersion}. Make them agree`,
-    );
-  }
-
-  warnings.push(
-    ...kubePrism.warnings,
-    ...findClusterWarnings(declared, observed, running, actions),
-  );
-  return { refusals, warnings };
-}
-
 function findClusterWarnings(
   declared: Declared,
   observed: Observed,
@@ -339,7 +225,10 @@ function findClusterWarnings(
   const edited = running.filter(
     ({ node, observedNode }) => observedNode.active !== node.machineConfig,
   );
-  const warnings: string[] = [];
+  const warnings = [
+    ...checkRemovedVirtualIps(declared, running).warnings,
+    ...checkClosedPorts(declared, running).warnings,
+  ];
 
   if (
     edited.some(
@@ -378,51 +267,6 @@ function findClusterWarnings(
     );
   }
   return warnings;
-}
-
-/**
- * Refuses a downgrade of all nodes. If only some nodes are newer, they are blocked, and the others
- * can still be repaired.
- */
-function findTalosDowngrade(running: readonly RunningNode[]): string[] {
-  const [first] = running;
-  if (
-    !first ||
-    !running.every(({ node, observedNode }) =>
-      isOlder(node.talosVersion, observedNode.talosVersion),
-    )
-  )
-    return [];
-  const version = first.observedNode.talosVersion;
-  return [
-    `Talos ${first.node.talosVersion} is older than ${version}, which runs. Set ` +
-      `phoebe:talosVersion, and any talosVersion in a node's entry, to ${version}, or see ` +
-      docLink("guides/upgrade.md#downgrade-talos"),
-  ];
-}
-
-function findKubernetesRefusals(
-  { nodes, kubernetesVersion }: Declared,
-  observed: Observed,
-): string[] {
-  const [oldest] = runningKubernetesVersions(nodes, observed);
-  if (!oldest || oldest === kubernetesVersion) return [];
-  const pathProblem = findKubernetesUpgradeProblem(oldest, kubernetesVersion);
-  if (pathProblem) return [pathProblem];
-
-  // Paused and unreachable nodes count, too.
-  return nodes.flatMap((node) => {
-    const observedNode = observed.nodes.get(node.hostname);
-    const kubelet =
-      observedNode?.state === "configured"
-        ? versionIn(observedNode.active, "kubelet")
-        : nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
-    if (!kubelet || minorOf(kubernetesVersion) - minorOf(kubelet) <= maxKubeletSkew) return [];
-    return [
-      `the kubelet of ${node.hostname} runs ${kubelet}, more than ${maxKubeletSkew} minor ` +
-        `versions behind ${kubernetesVersion}. Upgrade that node first`,
-    ];
-  });
 }
 
 /** Names each finding once, with all the nodes that it applies to. */

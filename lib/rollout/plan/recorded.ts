@@ -1,7 +1,7 @@
 /**
  * Completes a preview's plan with the "record": the inputs and results that Pulumi's state holds
- * for each step (`Command` resource). This is a second pass, because the program can only read the
- * record through resource hooks.
+ * for each step. This is a second pass, because the program can only read the record through
+ * resource hooks.
  */
 
 import type { Declared, NodeSpec } from "../model/declared.ts";
@@ -25,8 +25,8 @@ export interface RecordedStep {
 }
 
 /**
- * Plans again, with the nodes' generations (reinstall counters) from Pulumi's state. If
- * no node answered, as in a pull request, the nodes are assumed to run what the last run recorded.
+ * Plans again, with the nodes' generations from Pulumi's state. If no node answered, as in a pull
+ * request, the nodes are assumed to run what the last run recorded.
  */
 export function planWithRecord(
   declared: Declared,

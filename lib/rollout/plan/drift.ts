@@ -1,0 +1,69 @@
+/** Finds changes that were made outside phoebe, by comparing a node with what its Node records. */
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import { protectedChanges } from "../../machine-config/impact.ts";
+import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
+import { isOlder } from "../../util/versions.ts";
+import type { NodeSpec } from "../model/declared.ts";
+import { hasConfigDrifted, isRecordedImage } from "../model/node-state.ts";
+import { runbook } from "../model/wait.ts";
+import { type ConfiguredNode, runsOtherImage } from "../observe/observe.ts";
+
+/**
+ * Reports a node that ran the declared Talos image, and no longer does, as after `talosctl
+ * rollback`. That may have been an emergency fix, so phoebe needs consent to upgrade it again.
+ */
+export function findImageDrift(
+  node: NodeSpec,
+  observedNode: ConfiguredNode,
+  kubeNode: KubernetesNode | undefined,
+): string[] {
+  const { talosVersion, schematicId } = observedNode;
+  if (!kubeNode || !runsOtherImage(node, observedNode)) return [];
+  if (!isRecordedImage(kubeNode, node)) return [];
+  // `findNewerVersions` reports a newer version, which no consent can undo.
+  if (isOlder(node.talosVersion, talosVersion)) return [];
+  return [
+    `it was changed outside phoebe to Talos ${talosVersion} with the schematic ` +
+      `${schematicId.slice(0, 12) || "of a custom image"}. Undoing that needs a reboot. ` +
+      consentAdvice(node),
+  ];
+}
+
+const consentAdvice = ({ hostname }: NodeSpec) =>
+  `Declare the change, or consent with PHOEBE_OVERWRITE_DRIFT=${hostname} pulumi up. ` +
+  `See ${runbook.drift}`;
+
+/** Reports manual changes to volumes, keys or reboot-only settings that need consent to undo. */
+export function findProtectedDrift(
+  node: NodeSpec,
+  observedNode: ConfiguredNode,
+  kubeNode: KubernetesNode | undefined,
+): string[] {
+  const changes = protectedChanges(
+    changesBetween(observedNode.active, node.machineConfig),
+    observedNode.talosVersion,
+  );
+  if (changes.length === 0) return [];
+  if (!hasConfigDrifted(kubeNode, observedNode.active)) return [];
+  return [
+    `it was changed outside phoebe, and differs in ${changedPathsOf(changes).join(", ")}. ` +
+      `Undoing that needs a reboot or touches a volume or a key. ${consentAdvice(node)}`,
+  ];
+}
+
+/**
+ * Warns about a manual change to a protected setting that the stack now declares. Talos applies a
+ * reboot-only setting without a reboot, and does not report that it has no effect yet.
+ */
+export function findDeclaredDrift(
+  { hostname, machineConfig }: NodeSpec,
+  { active, talosVersion }: ConfiguredNode,
+  kubeNode: KubernetesNode | undefined,
+): string[] {
+  if (!hasConfigDrifted(kubeNode, active)) return [];
+  if (protectedChanges(changesBetween(active, machineConfig), talosVersion).length > 0) return [];
+  return [
+    "it was changed outside phoebe, in a way that the stack declares. That may need a reboot to " +
+      `take effect. Unless it has rebooted since, run phoebe reboot ${hostname}`,
+  ];
+}

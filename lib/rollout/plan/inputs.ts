@@ -1,0 +1,25 @@
+/** What the plan of one node is made from. */
+import type { Declared, NodeRef } from "../model/declared.ts";
+import { nodeStateOf } from "../model/node-state.ts";
+import type { Plan } from "../model/plan.ts";
+import { nodeObjectOf, type Observed } from "../observe/observe.ts";
+
+/** What a node's plan depends on besides its declaration. */
+export interface PlanInputs extends Pick<Declared, "findPatch"> {
+  readonly observed: Observed;
+  /** The control plane's oldest Kubernetes version, while it is not yet at the declared one. */
+  readonly outdatedKubernetes: string | undefined;
+  readonly held: Plan["held"];
+  /** The hostnames of the nodes whose manual changes the user allows phoebe to revert. */
+  readonly overwriteDrift: readonly string[];
+  /** The keys of the secrets bundle that may differ from the running ones. */
+  readonly rotateSecrets?: readonly string[];
+  /** The node's generation, as Pulumi last recorded it. */
+  readonly recordedGeneration?: number;
+}
+
+/** The generation with which a node was last installed. Zero if nothing records an installation. */
+export function installedGenerationOf(node: NodeRef, inputs: PlanInputs): number {
+  const kubeNode = nodeObjectOf(inputs.observed, node);
+  return Math.max(kubeNode ? nodeStateOf(kubeNode).generation : 0, inputs.recordedGeneration ?? 0);
+}

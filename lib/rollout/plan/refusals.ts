@@ -1,0 +1,233 @@
+/**
+ * Why an edit is refused, or a node is blocked: every check that the plan makes, in order. They are
+ * pure, and each returns its messages, or none.
+ *
+ * 1. `findClusterRefusals`: all nodes together.
+ * 2. `judgeNode`: each node against its machine. Its step repeats this just before it acts.
+ * 3. `findStackRefusals`: each node's config against the rest of the stack.
+ * 4. `findHolds`: the upgrades that are held.
+ *
+ * What the plan cannot know is checked elsewhere:
+ *
+ * - Before it, `readStack` (config/load.ts) rejects invalid files, naming the file and line.
+ * - Beside it, `observeApps` (releases/observe.ts) refuses a change of the CNI's pod network.
+ * - After it, a step stops if it needs more than its approval (`mayProceed` in apply.ts), if Talos
+ *   rejects the config in a dry run (actions/configure.ts), if a disk cannot be reused
+ *   (actions/install.ts), or if a gate does not pass (model/gate-table.ts).
+ */
+import { findImmutableChanges } from "../../machine-config/immutable.ts";
+import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
+import {
+  type ConfiguredNode,
+  mayHaveJoined,
+  nodeObjectOf,
+  type Observed,
+  type ObservedNode,
+  runsOtherImage,
+} from "../observe/observe.ts";
+import { findPinRefusal } from "../observe/pin.ts";
+import {
+  checkFirstAddress,
+  describeAmbiguity,
+  describeMove,
+  findMoveRefusals,
+  findUnreachableEndpoint,
+} from "./addresses.ts";
+import {
+  findControlPlanePins,
+  findJoinRefusals,
+  findKubeletPin,
+  findUnversionedImages,
+} from "./consistency.ts";
+import { findImageDrift, findProtectedDrift } from "./drift.ts";
+import {
+  describeWrongMachine,
+  findRoleChange,
+  findUnapprovedReinstall,
+  otherClusterMessage,
+} from "./identity.ts";
+import { installedGenerationOf, type PlanInputs } from "./inputs.ts";
+import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
+import { findLostVolumeKeys, findVolumeFormatChanges } from "./removals.ts";
+import { type RunningNode, runningNodes } from "./running.ts";
+import {
+  findKubernetesRefusals,
+  findNewerVersions,
+  findTalosDowngrade,
+  findTalosSkewRefusals,
+  findUpgradeRefusals,
+} from "./version-checks.ts";
+
+/** Lists the refusals that concern the cluster as a whole. */
+export function findClusterRefusals(declared: Declared, observed: Observed): string[] {
+  const running = runningNodes(declared, observed);
+  return [
+    // The virtual IP that is the cluster's endpoint is removed.
+    ...checkRemovedVirtualIps(declared, running).refusals,
+    // KubePrism's port is closed while a release uses it.
+    ...checkClosedPorts(declared, running).refusals,
+    // The declared Talos is older than that of every node.
+    ...findTalosDowngrade(running),
+    // Paused or new control plane nodes would be too many Talos versions apart.
+    ...findTalosSkewRefusals(declared.nodes, observed),
+    // Kubernetes is downgraded, skips a minor version, or leaves a kubelet too far behind.
+    ...findKubernetesRefusals(declared, observed),
+    // A patch pins a control plane image to another version than kubernetesVersion.
+    ...findControlPlanePins(declared),
+  ];
+}
+
+/** Why a node gets no work. */
+export interface Objection {
+  readonly type: "refused" | "blocked";
+  readonly messages: readonly string[];
+}
+
+const objection = (type: Objection["type"], messages: readonly (string | undefined)[]) => {
+  const found = messages.filter((message) => message !== undefined);
+  return found.length > 0 ? { type, messages: found } : undefined;
+};
+const refuse = (...messages: (string | undefined)[]) => objection("refused", messages);
+const block = (...messages: string[]) => objection("blocked", messages);
+
+/** Returns the first objection to planning work for a node. Undefined if there is none. */
+export function judgeNode(node: NodeSpec, inputs: PlanInputs): Objection | undefined {
+  const machine = inputs.observed.nodes.get(node.hostname) as ObservedNode;
+  switch (machine.state) {
+    case "unreachable":
+      // It still answers at its old address, and the edit would move it.
+      return refuse(machine.movesFrom && describeMove(machine.movesFrom, node.address));
+    case "foreign":
+      return refuse(otherClusterMessage);
+    case "maintenance": {
+      const address = machine.address ?? node.address;
+      return (
+        // Its hardware is not what the node's entry pins.
+        refuse(findPinRefusal(node, machine)) ??
+        // Machines answer at both `address` and `maintenanceAddress`.
+        refuse(machine.isAmbiguous ? describeAmbiguity(node) : undefined) ??
+        // It was installed before, and its generation was not raised.
+        block(...findUnapprovedReinstall(node, address, installedGenerationOf(node, inputs))) ??
+        // Its first config would not give it its declared address.
+        refuse(checkFirstAddress(node, address).refusal)
+      );
+    }
+    case "configured":
+      return refuse(findPinRefusal(node, machine)) ?? judgeConfigured(node, machine, inputs);
+  }
+}
+
+function judgeConfigured(
+  node: NodeSpec,
+  machine: ConfiguredNode,
+  inputs: PlanInputs,
+): Objection | undefined {
+  const hostname = machine.details?.hostname ?? node.hostname;
+  // It is another node of this cluster, or the edit renames it.
+  if (hostname !== node.hostname) return refuse(describeWrongMachine(node.address, hostname));
+  // A machine that is still installing Talos has nothing to protect.
+  if (machine.details?.installation) return undefined;
+
+  const refusal = refuse(
+    // The upgrade skips a minor version, does not support the running Kubernetes, or changes the
+    // platform or SecureBoot.
+    ...findUpgradeRefusals(node, machine),
+    ...findConfigRefusals(node, machine, inputs),
+  );
+  if (refusal) return refusal;
+
+  // It runs a newer Talos or Kubernetes than is declared. No consent overrides that.
+  const newerVersions = findNewerVersions(node, machine);
+  if (inputs.overwriteDrift.includes(node.hostname)) return block(...newerVersions);
+  const kubeNode = nodeObjectOf(inputs.observed, node);
+  return block(
+    ...newerVersions,
+    // Its Talos image was changed outside phoebe.
+    ...findImageDrift(node, machine, kubeNode),
+    // A volume, a key or a setting that needs a reboot was changed outside phoebe.
+    ...findProtectedDrift(node, machine, kubeNode),
+  );
+}
+
+function findConfigRefusals(
+  node: NodeSpec,
+  machine: ConfiguredNode,
+  { findPatch, rotateSecrets }: PlanInputs,
+): string[] {
+  const { active } = machine;
+  const declared = node.machineConfig;
+  if (active === declared) return [];
+  // Another role changes most of the config, which need not be listed too.
+  const roleChange = findRoleChange(node, machine);
+  if (roleChange.length > 0) return roleChange;
+  // Nothing depends on the config of a node that has not joined.
+  if (!mayHaveJoined(machine)) return [];
+
+  return [
+    // A setting that cannot change does, such as a CA, a subnet or the key that encrypts Secrets.
+    ...findImmutableChanges(active, declared, {
+      fileWith: (value) => findPatch?.(node.hostname, value),
+      rotateSecrets,
+    }),
+    // The address at which the node is reached is replaced.
+    ...findMoveRefusals(node, active),
+    // An encrypted volume loses all of its keys.
+    ...findLostVolumeKeys(active, declared),
+    // An existing volume gets another filesystem or encryption.
+    ...findVolumeFormatChanges(active, declared),
+    // The cluster's endpoint moves to an address that does not answer.
+    ...findUnreachableEndpoint(node, machine),
+  ];
+}
+
+/** Lists the refusals of a node's new config that involve the rest of the stack. */
+export function findStackRefusals(
+  node: NodeSpec,
+  declared: Declared,
+  observed: Observed,
+): string[] {
+  const machine = observed.nodes.get(node.hostname);
+  if (machine?.state !== "configured" && machine?.state !== "maintenance") return [];
+  const active =
+    machine.state === "configured" && mayHaveJoined(machine) ? machine.active : undefined;
+  if (active === node.machineConfig) return [];
+
+  return [
+    // A patch changes the kubelet's version to another than kubernetesVersion.
+    ...findKubeletPin(node, active, declared.kubernetesVersion),
+    // A member gets a Kubernetes image whose tag has no version.
+    ...(active ? findUnversionedImages(node, active) : []),
+    // A joining control plane node differs from the members in a cluster-wide setting.
+    ...(active ? [] : findJoinRefusals(node, declared, observed)),
+  ];
+}
+
+/**
+ * Decides which version upgrades are held. A node that is newer
+ * than declared holds Talos and Kubernetes upgrades. A paused control plane node holds the
+ * Kubernetes upgrade.
+ */
+export function findHolds(
+  declared: Declared,
+  running: readonly RunningNode[],
+  outdatedKubernetes: string | undefined,
+) {
+  const hasNewerNode = running.some(
+    ({ node, observedNode }) => !node.paused && findNewerVersions(node, observedNode).length > 0,
+  );
+  const paused = outdatedKubernetes
+    ? declared.nodes.filter((node) => node.paused && isControlPlane(node))
+    : [];
+  const message =
+    "a paused control plane node holds the Kubernetes upgrade back. Remove paused: true";
+  return {
+    held: {
+      talos:
+        hasNewerNode &&
+        running.some(({ node, observedNode }) => runsOtherImage(node, observedNode)),
+      kubernetes: outdatedKubernetes !== undefined && (hasNewerNode || paused.length > 0),
+    },
+    reasons:
+      paused.length > 0 ? [{ hostnames: paused.map(({ hostname }) => hostname), message }] : [],
+  };
+}

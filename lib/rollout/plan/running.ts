@@ -1,0 +1,58 @@
+/** Which nodes are in the cluster, and which versions they run. */
+import { controlPlaneVersionsIn } from "../../machine-config/kubernetes-versions.ts";
+import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
+import {
+  type ConfiguredNode,
+  mayHaveJoined,
+  nodeObjectOf,
+  type Observed,
+} from "../observe/observe.ts";
+
+/** A node that answers, and may have joined the cluster. */
+export interface RunningNode {
+  readonly node: NodeSpec;
+  readonly observedNode: ConfiguredNode;
+}
+
+/** The running nodes, in the order of the stack file. */
+export function runningNodes(declared: Declared, observed: Observed): RunningNode[] {
+  return declared.nodes.flatMap((node) => {
+    const observedNode = observed.nodes.get(node.hostname);
+    return observedNode?.state === "configured" && mayHaveJoined(observedNode)
+      ? [{ node, observedNode }]
+      : [];
+  });
+}
+
+/**
+ * Returns the Talos version that a cluster member runs. For an unreachable node, this is the
+ * version that its kubelet reported last.
+ */
+export function runningTalosVersion(node: NodeSpec, observed: Observed): string | undefined {
+  const observedNode = observed.nodes.get(node.hostname);
+  if (observedNode?.state === "configured")
+    return mayHaveJoined(observedNode) ? observedNode.talosVersion : undefined;
+  if (observedNode?.state !== "unreachable") return undefined;
+  return /^Talos \((v.+)\)$/.exec(nodeObjectOf(observed, node)?.status.nodeInfo.osImage ?? "")?.[1];
+}
+
+/** The Kubernetes versions of the observed control plane, oldest first. */
+export function runningKubernetesVersions(nodes: readonly NodeRef[], observed: Observed): string[] {
+  const configs = nodes.filter(isControlPlane).flatMap(({ hostname }) => {
+    const observedNode = observed.nodes.get(hostname);
+    return observedNode?.state === "configured" && mayHaveJoined(observedNode)
+      ? [observedNode.active]
+      : [];
+  });
+  return controlPlaneVersionsIn(configs);
+}
+
+/** The control plane's oldest version, unless all of it runs the declared one. */
+export function findOutdatedKubernetes(
+  nodes: readonly NodeRef[],
+  observed: Observed,
+  declared: string,
+) {
+  const versions = runningKubernetesVersions(nodes, observed);
+  return versions.some((version) => version !== declared) ? versions[0] : undefined;
+}

@@ -1,0 +1,178 @@
+/** Checks the declared Talos and Kubernetes versions against those that run. */
+import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
+import { docLink } from "../../util/paths.ts";
+import {
+  findIncompatibility,
+  findKubernetesUpgradeProblem,
+  findTalosUpgradeProblem,
+  isOlder,
+  minorOf,
+} from "../../util/versions.ts";
+import { type Declared, isControlPlane, type NodeSpec } from "../model/declared.ts";
+import {
+  type ConfiguredNode,
+  mayHaveJoined,
+  nodeObjectOf,
+  type Observed,
+  runsOtherImage,
+} from "../observe/observe.ts";
+import { type RunningNode, runningKubernetesVersions, runningTalosVersion } from "./running.ts";
+
+/** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
+export const maxKubeletSkew = 3;
+
+/** Refuses an upgrade that Talos does not support, or that changes the platform or SecureBoot. */
+export function findUpgradeRefusals(node: NodeSpec, observedNode: ConfiguredNode): string[] {
+  if (!runsOtherImage(node, observedNode) || isOlder(node.talosVersion, observedNode.talosVersion))
+    return [];
+  // A machine that has not joined a cluster has no data to migrate, and may skip a version.
+  const refusals = mayHaveJoined(observedNode)
+    ? [findTalosUpgradeProblem(observedNode.talosVersion, node.talosVersion)]
+    : [];
+
+  // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
+  const kubelet = versionIn(observedNode.active, "kubelet");
+  if (kubelet && minorOf(observedNode.talosVersion) !== minorOf(node.talosVersion)) {
+    refusals.push(
+      findIncompatibility(node.talosVersion, kubelet)?.concat(
+        `, and ${kubelet} runs: upgrade Kubernetes first`,
+      ),
+    );
+  }
+
+  const { secureBoot, platform } = observedNode.details ?? {};
+  if (platform !== undefined && !node.installerImage.includes(`/${platform}-installer`)) {
+    refusals.push(
+      `it runs on the platform ${platform}, and the upgrade would install another platform's ` +
+        `image. Set platform to ${platform}, or reinstall the machine`,
+    );
+  }
+  if (secureBoot !== undefined && secureBoot !== node.installerImage.includes("-secureboot/")) {
+    refusals.push(
+      `it was installed ${secureBoot ? "with" : "without"} SecureBoot, which no upgrade changes. ` +
+        `Set secureBoot to ${secureBoot}, or reinstall the machine`,
+    );
+  }
+  return refusals.filter((refusal) => refusal !== undefined);
+}
+
+/**
+ * Reports running versions that are newer than the declared ones, because phoebe never downgrades.
+ * Either another tool upgraded the node, or the checkout is stale.
+ */
+export function findNewerVersions(node: NodeSpec, observedNode: ConfiguredNode): string[] {
+  const advice = (product: string, key: string, running: string, declared: string) =>
+    `it runs ${product} ${running}, which is newer than the declared ${declared}. phoebe does ` +
+    `not downgrade: set phoebe:${key} to ${running}`;
+
+  const messages = isOlder(node.talosVersion, observedNode.talosVersion)
+    ? [
+        advice("Talos", "talosVersion", observedNode.talosVersion, node.talosVersion).concat(
+          ", or talosVersion in this node's entry",
+        ),
+      ]
+    : [];
+  if (observedNode.active === node.machineConfig || !mayHaveJoined(observedNode)) return messages;
+
+  for (const component of [...staticPodComponents, "kubelet"] as const) {
+    const [running, declared] = [
+      versionIn(observedNode.active, component),
+      versionIn(node.machineConfig, component),
+    ];
+    if (running && declared && isOlder(declared, running)) {
+      return [...messages, advice("Kubernetes", "kubernetesVersion", running, declared)];
+    }
+  }
+  return messages;
+}
+
+/**
+ * Refuses a downgrade of all nodes. If only some nodes are newer, they are blocked, and the others
+ * can still be repaired.
+ */
+export function findTalosDowngrade(running: readonly RunningNode[]): string[] {
+  const [first] = running;
+  if (
+    !first ||
+    !running.every(({ node, observedNode }) =>
+      isOlder(node.talosVersion, observedNode.talosVersion),
+    )
+  )
+    return [];
+  const version = first.observedNode.talosVersion;
+  return [
+    `Talos ${first.node.talosVersion} is older than ${version}, which runs. Set ` +
+      `phoebe:talosVersion, and any talosVersion in a node's entry, to ${version}, or see ` +
+      docLink("guides/upgrade.md#downgrade-talos"),
+  ];
+}
+
+/** Refuses an unsupported Kubernetes upgrade, and one that leaves a kubelet too far behind. */
+export function findKubernetesRefusals(
+  { nodes, kubernetesVersion }: Declared,
+  observed: Observed,
+): string[] {
+  const [oldest] = runningKubernetesVersions(nodes, observed);
+  if (!oldest || oldest === kubernetesVersion) return [];
+  const pathProblem = findKubernetesUpgradeProblem(oldest, kubernetesVersion);
+  if (pathProblem) return [pathProblem];
+
+  // Paused and unreachable nodes count, too.
+  return nodes.flatMap((node) => {
+    const observedNode = observed.nodes.get(node.hostname);
+    const kubelet =
+      observedNode?.state === "configured"
+        ? versionIn(observedNode.active, "kubelet")
+        : nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
+    if (!kubelet || minorOf(kubernetesVersion) - minorOf(kubelet) <= maxKubeletSkew) return [];
+    return [
+      `the kubelet of ${node.hostname} runs ${kubelet}, more than ${maxKubeletSkew} minor ` +
+        `versions behind ${kubernetesVersion}. Upgrade that node first`,
+    ];
+  });
+}
+
+/**
+ * Refuses Talos versions that would put the control plane nodes too far apart. Each minor version
+ * of Talos may bring a new minor version of etcd, which limits their skew.
+ */
+export function findTalosSkewRefusals(nodes: readonly NodeSpec[], observed: Observed): string[] {
+  const controlPlane = nodes.filter(isControlPlane);
+  const members = controlPlane.flatMap((node) => {
+    const version = runningTalosVersion(node, observed);
+    return version ? [{ ...node, version }] : [];
+  });
+  const newestDeclaredMinor = Math.max(
+    ...controlPlane.map(({ talosVersion }) => minorOf(talosVersion)),
+  );
+  const leftBehind = members.filter(
+    ({ paused, version }) => paused && newestDeclaredMinor - minorOf(version) > 1,
+  );
+
+  // Existing members are upgraded before a new one is installed, so compare with the versions that
+  // they will have by then.
+  const oldestMemberMinor = Math.min(
+    ...members.map(({ version, talosVersion, paused }) =>
+      Math.max(minorOf(version), paused ? 0 : minorOf(talosVersion)),
+    ),
+  );
+  const tooOld = controlPlane.filter(
+    ({ hostname, paused, talosVersion }) =>
+      observed.nodes.get(hostname)?.state === "maintenance" &&
+      !paused &&
+      members.length > 0 &&
+      minorOf(talosVersion) < oldestMemberMinor,
+  );
+  return [
+    ...leftBehind.map(
+      ({ hostname, version }) =>
+        `${hostname} is paused at Talos ${version}, and would fall more than one minor version ` +
+        "behind the other control plane nodes. Upgrade it first",
+    ),
+    ...tooOld.map(
+      ({ hostname, talosVersion }) =>
+        `${hostname} cannot join etcd with Talos ${talosVersion}, an older minor version than ` +
+        "that of all members. Raise its talosVersion",
+    ),
+  ];
+}
