@@ -83,8 +83,8 @@ interface Attempt {
 }
 
 /**
- * Passes the gates and records the change, as far as `selectGating` says, and runs `act`. `act` must
- * end with a verification, which completes the change.
+ * Passes the gates and records the change, as far as `selectGating` says, and runs `act`. `act`
+ * must end with a verification, which completes the change.
  *
  * @param act - Must call `recheckSafety`, which checks the gates again, before each disruptive
  *   request.

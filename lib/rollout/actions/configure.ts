@@ -295,7 +295,8 @@ async function rollBackAfter(
   change: ConfigChange,
   failure: RolloutError,
 ): Promise<RolloutError> {
-  const summary = `${nameOf(change.node)} failed verification with its new config (${describePaths(change)})`;
+  const paths = describePaths(change);
+  const summary = `${nameOf(change.node)} failed verification with its new config (${paths})`;
   context.report({ type: "phase", phase: "rolling back" });
   context.log(`${failure.message} Rolling back`);
 

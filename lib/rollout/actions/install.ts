@@ -58,7 +58,8 @@ export async function installNode(
       isRejoining: isReinstall || etcd === "knows-node",
     });
 
-  // An older Talos cannot read the current config, and gets it after its upgrade.
+  // An older Talos cannot read the current config. Until its upgrade it gets a minimal one, with
+  // which it does not join etcd.
   const isOlder = existing && minorOf(existing.talosVersion) < minorOf(node.talosVersion);
   const firstConfig = isOlder ? await context.renderForOlderTalos(node, config) : config;
   context.log(

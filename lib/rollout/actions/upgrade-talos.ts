@@ -77,6 +77,8 @@ async function installAndReboot(
 
   context.report({ type: "phase", phase: "upgrading" });
   context.log(`installing Talos ${node.talosVersion} on ${node.hostname}, then rebooting`);
+  // Unlike a config change, an upgrade reboots through the firmware by default. Otherwise a version
+  // that boots only by kexec would be discovered at the next power failure, on all nodes at once.
   // Never retried: a second installation without a reboot overwrites the rollback image.
   const error = await attempt(
     context.talos.upgrade(node.address, node.installerImage, { kexec: node.kexec, force }),

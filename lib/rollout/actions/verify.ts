@@ -31,16 +31,20 @@ import { identify, observe } from "../observe/observe.ts";
 import { describeWrongMachine, reinstallAdvice } from "../plan/identity.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
 
-/** What a node must satisfy to pass verification. */
-export interface ExpectedState extends HealthOptions {
+/** A config that has to be active and effective. */
+interface ExpectedConfig {
   readonly config: string;
+  /** The IDs of the volumes, kernel modules and sysctls that have to take effect. */
+  readonly osSettings?: readonly string[];
+}
+
+/**
+ * What a node must satisfy to pass full verification, besides what its pending change lists.
+ * plan/change-verification.ts selects the verification for each change.
+ */
+export interface ExpectedState extends ExpectedConfig, HealthOptions {
   /** The config that `config` replaces. A component's error may still quote its secrets. */
   readonly replaced?: string;
-  /**
-   * The IDs of the volumes, kernel modules and sysctls that have to take effect, in addition to
-   * those listed in the Node's `unverified` annotation.
-   */
-  readonly osSettings?: readonly string[];
   /**
    * The component failures that existed before the change. If this is set, a failure that is not in
    * the list fails verification immediately instead of at the timeout.
@@ -153,7 +157,7 @@ export async function verifyNode(
 export function verifyConfig(
   context: Context,
   node: NodeRef,
-  expected: ExpectedState,
+  expected: ExpectedConfig,
 ): Promise<void> {
   const check = () => assertConfigEffective(context, node, expected);
   return waitFor(context, `the config of ${nameOf(node)} to take effect`, check, {
@@ -218,7 +222,7 @@ function assertKubeletCurrent({ status }: KubernetesNode, config: string): void 
 async function assertConfigEffective(
   context: Context,
   node: NodeRef,
-  { config, osSettings = [] }: ExpectedState,
+  { config, osSettings = [] }: ExpectedConfig,
 ) {
   const differences = changesBetween((await context.talos.configs(node.address)).active, config);
   if (differences.length > 0)

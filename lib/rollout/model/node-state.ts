@@ -398,8 +398,8 @@ const withHashesOf = (configs: readonly string[], hashes: readonly string[]) =>
 // Writing the state
 
 /**
- * Writes a transition to a Node, unless it changes nothing. Setting or removing phoebe's cordon also
- * sets `spec.unschedulable`, in the same request.
+ * Writes a transition to a Node, unless it changes nothing. Setting or removing phoebe's cordon
+ * also sets `spec.unschedulable`, in the same request.
  *
  * @returns Whether that removed phoebe's cordon.
  */

@@ -1,7 +1,7 @@
 /**
- * How a change to a running node is gated, sent, verified and rolled back. These decisions are pure.
- * `actions/change.ts`, `configure.ts` and `upgrade-talos.ts` carry them out, and `actions/verify.ts`
- * does the waiting.
+ * How a change to a running node is gated, sent, verified and rolled back. These decisions are
+ * pure. `actions/change.ts`, `configure.ts` and `upgrade-talos.ts` carry them out, and
+ * `actions/verify.ts` does the waiting.
  *
  *               config change                         Talos upgrade               phoebe reboot
  *   gates       selectDisruption, selectGating        selectGating                selectGating
@@ -89,8 +89,8 @@ export function selectDelivery(
 // Verification
 
 /**
- * What a node must satisfy after a config change. Its config is "effective" once it is active, and the
- * volumes, kernel modules and sysctls that were changed have taken effect.
+ * What a node must satisfy after a config change. Its config is "effective" once it is active, and
+ * the volumes, kernel modules and sysctls that were changed have taken effect.
  */
 export type Verification =
   /**

@@ -10,7 +10,8 @@ import { type ConfiguredNode, runsOtherImage } from "../observe/observe.ts";
 
 /**
  * Reports a node that ran the declared Talos image, and no longer does, as after `talosctl
- * rollback`. That may have been an emergency fix, so phoebe needs consent to upgrade it again.
+ * rollback`. That may have been an emergency fix, so phoebe needs consent to upgrade it again. A
+ * new version in the stack is an explicit request, and needs none.
  */
 export function findImageDrift(
   node: NodeSpec,

@@ -27,7 +27,8 @@ export function findRoleChange(node: NodeSpec, { active }: ConfiguredNode): stri
 }
 
 /**
- * Reports a machine in maintenance mode that was installed before, unless its generation was raised.
+ * Reports a machine in maintenance mode that was installed before, unless its generation was
+ * raised.
  *
  * @param address - Where the machine answers now.
  * @param installedGeneration - Zero if nothing records an installation.

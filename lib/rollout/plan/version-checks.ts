@@ -40,6 +40,8 @@ export function findUpgradeRefusals(node: NodeSpec, observedNode: ConfiguredNode
     );
   }
 
+  // An offline preview knows no platform. Pulumi's state records the declared one, so comparing
+  // with that would refuse a correction.
   const { secureBoot, platform } = observedNode.details ?? {};
   if (platform !== undefined && !node.installerImage.includes(`/${platform}-installer`)) {
     refusals.push(

@@ -1,0 +1,272 @@
+/** Parses a Node's annotations into states, and applies each transition to a fake API server. */
+import { describe, expect, test } from "vitest";
+import type { KubernetesClient } from "../../../../lib/clients/kubernetes/client.ts";
+import type { KubernetesNode } from "../../../../lib/clients/kubernetes/types.ts";
+import { hashProtectedSettings } from "../../../../lib/machine-config/impact.ts";
+import { changedOsSettings } from "../../../../lib/machine-config/os-settings.ts";
+import {
+  applyTransition,
+  beginChange,
+  cancelChange,
+  completeChange,
+  completeOwnChange,
+  cordon,
+  discardRestoredChange,
+  failChange,
+  failUnrecordedChange,
+  forgetImage,
+  hasConfigDrifted,
+  isChangingInRun,
+  isUnverified,
+  nodeStateOf,
+  type OwnChange,
+  recordImage,
+  recordOutageRepair,
+  recordReinstall,
+  recordRunning,
+  requiredOsSettingsOf,
+  type Transition,
+  uncordon,
+} from "../../../../lib/rollout/model/node-state.ts";
+
+/** Annotations, without their prefix. An object stands for its JSON. */
+type Annotations = Record<string, string | object | null>;
+
+const prefix = "phoebe.dev/";
+
+function nodeWith(values: Annotations): KubernetesNode {
+  const entries = Object.entries(values).map(([key, value]) => [
+    prefix + key,
+    typeof value === "string" ? value : JSON.stringify(value),
+  ]);
+  return {
+    metadata: { name: "w1", annotations: Object.fromEntries(entries) },
+    spec: {},
+    status: { nodeInfo: { bootID: "this-boot", kubeletVersion: "v1.36.0" } },
+  };
+}
+
+/** Applies a transition, and returns its result and the bodies of its requests. */
+async function send(before: Annotations, transition: Transition) {
+  const bodies: { metadata: { annotations: Record<string, string | null> }; spec?: object }[] = [];
+  const request = async (_: string, { body }: { body: never }) => void bodies.push(body);
+  const api = { request } as unknown as KubernetesClient;
+  return { ...(await applyTransition(api, nodeWith(before), transition)), bodies };
+}
+
+const oldConfig = "machine: { token: a }";
+const newConfig = "machine: { token: b, sysctls: { vm.swappiness: '1' } }";
+const [oldHash, newHash] = [hashProtectedSettings(oldConfig), hashProtectedSettings(newConfig)];
+const effects = changedOsSettings(oldConfig, newConfig);
+const image = { schematicId: "abc", talosVersion: "v1.14.1" };
+const inventory = {
+  bootId: "this-boot",
+  disks: {},
+  resources: [],
+  daemonSets: {},
+  osSettings: ["working"],
+};
+const rebooted = { ...inventory, bootId: "last-boot" };
+
+const pendingBy = (operatorId: string, runId?: string) => ({
+  kind: "config" as const,
+  operatorId,
+  effects: ["earlier"],
+  runId,
+});
+const [ours, theirs, theirFailure] = [
+  pendingBy("us", "run"),
+  pendingBy("them", "other"),
+  pendingBy("them"),
+];
+
+const settled = { "config-hashes": oldHash, image: "abc:v1.14.0", generation: "2" };
+const draining = { ...settled, cordoned: "noon" };
+const changing = { ...draining, "config-hashes": `${oldHash},${newHash}`, unverified: ours };
+const takenOver = { ...changing, unverified: theirs };
+
+describe("parsing", () => {
+  test.each<[string, Annotations, string, boolean]>([
+    ["no annotations", {}, "unrecorded", false],
+    ["an image alone", { image: "abc:v1.14.0" }, "unrecorded", false],
+    ["a config hash", settled, "settled", false],
+    ["a cordon", draining, "draining", true],
+    ["a cordon and no hash", { cordoned: "noon" }, "draining", true],
+    ["a change with a run", changing, "changing", true],
+    ["a change and no hash", { unverified: ours }, "changing", true],
+    ["a change without a run", { ...draining, unverified: theirFailure }, "failed", true],
+    ["a change that is not JSON", { ...settled, unverified: "{" }, "failed", true],
+    ["an empty change", { ...settled, unverified: "" }, "failed", true],
+    ["a null change", { ...settled, unverified: "null" }, "failed", true],
+  ])("a Node with %s", (_, annotations, state, unverified) => {
+    const node = nodeWith(annotations);
+    expect([nodeStateOf(node).state, isUnverified(node)]).toEqual([state, unverified]);
+  });
+
+  test("a node without a Node is unrecorded, in its first generation", () => {
+    expect(nodeStateOf(undefined)).toMatchObject({ state: "unrecorded", generation: 1 });
+  });
+
+  test("every annotation is read", () => {
+    expect(nodeStateOf(nodeWith(changing))).toEqual({
+      state: "changing",
+      change: ours,
+      configHashes: [oldHash, newHash],
+      imageId: "abc:v1.14.0",
+      generation: 2,
+      cordonTime: "noon",
+      hasRebooted: false,
+    });
+  });
+
+  test.each([
+    ["without an inventory", undefined, ["earlier"]],
+    ["before the reboot", inventory, ["earlier"]],
+    ["after the reboot", rebooted, ["earlier", "working"]],
+  ])("the settings that are required %s", (_, taken, required) => {
+    expect(requiredOsSettingsOf(nodeWith({ unverified: { ...ours, inventory: taken } }))).toEqual(
+      required,
+    );
+  });
+
+  test.each<[string, Annotations, boolean]>([
+    ["an adopted node", {}, false],
+    ["a node that was given it", changing, false],
+    ["a node that was given another", settled, true],
+  ])("whether a config is drift on %s", (_, annotations, expected) => {
+    expect(hasConfigDrifted(nodeWith(annotations), newConfig)).toBe(expected);
+  });
+
+  test("a change belongs only to its own run, until it fails", () => {
+    const nodes = [ours, theirs, pendingBy("us")].map((unverified) => nodeWith({ unverified }));
+    expect(nodes.map((node) => isChangingInRun(node, "run"))).toEqual([true, false, false]);
+  });
+});
+
+describe("transitions", () => {
+  const edit: OwnChange = {
+    kind: "config",
+    operatorId: "us",
+    active: oldConfig,
+    configs: [newConfig],
+  };
+  const upgrade: OwnChange = { ...edit, kind: "upgrade", configs: [] };
+  const begun = { kind: "config", operatorId: "us", runId: "run", effects };
+  const bothHashes = { "config-hashes": `${oldHash},${newHash}` };
+  const ended = { unverified: null, cordoned: null };
+  const cancel = (attempt: Parameters<typeof cancelChange>[1], exited = "") =>
+    cancelChange({ id: "us", hasExited: (id) => id === exited }, attempt);
+  const running = { config: newConfig, image: undefined, generation: 1 };
+
+  // biome-ignore format: a table
+  const rows: [name: string, before: Annotations, transition: Transition, written: Annotations, state: string][] = [
+    ["cordon", settled, cordon("noon"), { cordoned: "noon" }, "draining"],
+    ["uncordon", draining, uncordon, { cordoned: null }, "settled"],
+    ["uncordon keeps a change", changing, uncordon, { cordoned: null }, "changing"],
+
+    ["beginChange adds the new hash", draining, beginChange(edit, { runId: "run" }),
+      { unverified: begun, ...bothHashes }, "changing"],
+    ["beginChange records an adopted node's config too", {}, beginChange(edit, { runId: "run" }),
+      { unverified: begun, ...bothHashes }, "changing"],
+    ["beginChange does not legitimize drift", { "config-hashes": "x" },
+      beginChange(edit, { runId: "run" }),
+      { unverified: begun, "config-hashes": `x,${newHash}` }, "changing"],
+    ["beginChange inherits effects", { ...changing, unverified: theirFailure },
+      beginChange(edit, { runId: "run", inherited: theirFailure }),
+      { unverified: { ...begun, effects: ["earlier", ...effects] } }, "changing"],
+    ["beginChange of an upgrade forgets the image, and records no config", { image: "old" },
+      beginChange(upgrade, { runId: "run", inventory }),
+      { unverified: { ...begun, kind: "upgrade", effects: [], inventory }, image: null },
+      "changing"],
+
+    ["completeChange keeps only the current hash", takenOver, completeChange(newConfig),
+      { ...ended, "config-hashes": newHash }, "settled"],
+    ["completeChange does not legitimize drift", draining, completeChange(newConfig),
+      { cordoned: null }, "settled"],
+    ["completeOwnChange keeps the cordon", changing, completeOwnChange("us"),
+      { unverified: null }, "draining"],
+    ["completeOwnChange keeps another's change", takenOver, completeOwnChange("us"),
+      {}, "changing"],
+
+    ["failChange", changing, failChange("us"), { unverified: pendingBy("us") }, "failed"],
+    ["failChange keeps another's change", takenOver, failChange("us"), {}, "changing"],
+    ["failChange does not undo a verification", settled, failChange("us"), {}, "settled"],
+    ["failUnrecordedChange", settled, failUnrecordedChange(edit),
+      { unverified: { ...begun, runId: undefined }, ...bothHashes }, "failed"],
+    ["failUnrecordedChange adds to another's change", takenOver, failUnrecordedChange(edit),
+      { unverified: { ...theirs, effects: ["earlier", ...effects] } }, "changing"],
+
+    ["cancelChange", changing, cancel({ wasRecorded: true }), ended, "settled"],
+    ["cancelChange after a drain", draining, cancel({ wasRecorded: false }),
+      { cordoned: null }, "settled"],
+    ["cancelChange after a takeover", takenOver, cancel({ wasRecorded: true }), {}, "changing"],
+    ["cancelChange keeps a cordon that was set after a takeover", draining,
+      cancel({ wasRecorded: true }), {}, "draining"],
+    ["cancelChange keeps the cordon of a change that it did not replace",
+      { ...changing, unverified: theirFailure }, cancel({ wasRecorded: false }), {}, "failed"],
+    ["cancelChange restores a failed change", changing,
+      cancel({ wasRecorded: true, inherited: theirFailure }),
+      { unverified: theirFailure, cordoned: null }, "failed"],
+    ["cancelChange keeps the cordon of a live run", changing,
+      cancel({ wasRecorded: true, inherited: theirs }), { unverified: theirs }, "changing"],
+    ["cancelChange removes the cordon of a killed run", changing,
+      cancel({ wasRecorded: true, inherited: theirs }, "them"),
+      { unverified: theirs, cordoned: null }, "changing"],
+    ["cancelChange keeps the cordon of a node that has rebooted",
+      { ...changing, unverified: { ...ours, inventory: rebooted } },
+      cancel({ wasRecorded: true, inherited: theirFailure }),
+      { unverified: theirFailure }, "failed"],
+
+    ["recordRunning", {}, recordRunning({ ...running, image }),
+      { "config-hashes": newHash, image: "abc:v1.14.1", generation: "1" }, "settled"],
+    ["recordRunning replaces the hash, and never lowers the generation", settled,
+      recordRunning(running), { "config-hashes": newHash }, "settled"],
+    ["recordRunning keeps an unverified node's hashes", draining, recordRunning(running),
+      bothHashes, "draining"],
+    ["recordOutageRepair", settled, recordOutageRepair(newConfig),
+      { "config-hashes": newHash }, "settled"],
+    ["recordImage", settled, recordImage(image), { image: "abc:v1.14.1" }, "settled"],
+    ["forgetImage", settled, forgetImage, { image: null }, "settled"],
+    ["recordReinstall drops the old inventory", { ...changing, unverified: { ...theirs, inventory } },
+      recordReinstall({ operatorId: "us", generation: 3, config: newConfig, firstConfig: oldConfig }),
+      { unverified: { ...begun, runId: undefined }, generation: "3", "config-hashes": oldHash },
+      "failed"],
+
+    ["discardRestoredChange", { ...changing, unverified: { ...theirs, inventory: rebooted } },
+      discardRestoredChange("this-boot"), { ...ended, image: null }, "settled"],
+    ["discardRestoredChange keeps the restore's own reboot",
+      { ...changing, unverified: { ...theirs, inventory } }, discardRestoredChange("this-boot"),
+      { cordoned: null, image: null }, "changing"],
+  ];
+
+  test.each(rows)("%s", async (_, before, transition, expected, state) => {
+    const { bodies } = await send(before, transition);
+    const written = Object.fromEntries(
+      Object.entries(bodies[0]?.metadata.annotations ?? {}).map(([key, value]) => [
+        key.slice(prefix.length),
+        value?.startsWith("{") ? JSON.parse(value) : value,
+      ]),
+    );
+    const after = Object.entries({ ...before, ...written }).filter(([, value]) => value !== null);
+
+    expect(written).toEqual(expected);
+    expect(nodeStateOf(nodeWith(Object.fromEntries(after) as Annotations)).state).toBe(state);
+  });
+});
+
+test.each<[string, Annotations, Transition, unknown[], boolean]>([
+  ["cordon makes a Node unschedulable", settled, cordon("noon"), [{ unschedulable: true }], false],
+  ["cordon undoes kubectl uncordon", draining, cordon("noon"), [{ unschedulable: true }], false],
+  ["uncordon makes it schedulable", draining, uncordon, [{ unschedulable: null }], true],
+  ["uncordon sends nothing without phoebe's cordon", settled, uncordon, [], false],
+  [
+    "a manual cordon outlasts a change",
+    { unverified: ours },
+    completeChange(oldConfig),
+    [undefined],
+    false,
+  ],
+])("%s", async (_, before, transition, specs, expected) => {
+  const { bodies, uncordoned } = await send(before, transition);
+  expect([bodies.map(({ spec }) => spec), uncordoned]).toEqual([specs, expected]);
+});
