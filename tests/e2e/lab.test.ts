@@ -19,7 +19,7 @@ test("a lab leaves no processes, and its cluster survives a kill and a restore",
     endpoint: "https://10.155.0.11:6443",
     nodes: nodes("life", "10.155.0", { controlPlane: 1, workers: 1 }),
   };
-  const lab = await Lab.start("life", settings);
+  const lab = await Lab.start("life", { ...settings, nodes: settings.nodes.slice(0, 1) });
 
   await step("killing phoebe lab stops Pulumi", async () => {
     const args = ["cli/main.ts", "lab", "--dir", lab.folder, "--stack", "lab"];
@@ -43,7 +43,6 @@ test("a lab leaves no processes, and its cluster survives a kill and a restore",
   await step("the next run brings up the cluster", () => lab.up());
   await lab.writeCredentials();
   await exercisePlugins(lab);
-  const snapshot = await takeSnapshot(lab);
 
   await step("killing the simulator stops etcd and Kubernetes", async () => {
     expect(findLabProcesses(lab, "kube-apiserver")).toHaveLength(1);
@@ -59,6 +58,11 @@ test("a lab leaves no processes, and its cluster survives a kill and a restore",
       .toBe("running");
   });
 
+  await step("a worker joins it", async () => {
+    await lab.configure(settings);
+    await lab.up();
+  });
+  const snapshot = await takeSnapshot(lab);
   await rewind(lab, snapshot);
 
   await step("a stopped lab keeps its disks", async () => {
