@@ -13,6 +13,7 @@ import {
   withoutSopsMetadata,
 } from "../lib/config/secrets/references.ts";
 import { readStackFile, type Settings } from "../lib/config/settings.ts";
+import { pathOf } from "../lib/machine-config/lookup.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { readText } from "../lib/util/reader.ts";
 import { scalarsIn } from "../lib/util/yaml.ts";
@@ -67,8 +68,9 @@ async function readEncryptionKeys(request: SecretsRequest, snapshot: string) {
   const settings = isFromLab ? readStackFile(origin, stackFile) : request.snapshotStackSettings;
 
   // During a key rotation, a patch holds the second key.
+  const kindLine = new RegExp(`^kind: ${pathOf("secretEncryption", "document")}$`, "m");
   const references = readPatchFiles(request)
-    .filter(({ text }) => /^kind: KubeEtcdEncryptionConfig$/m.test(text))
+    .filter(({ text }) => kindLine.test(text))
     .flatMap(({ path, text }) => referencesIn(path, text));
   const { bundle, values } = await openSecrets(
     projectRoot,

@@ -6,6 +6,7 @@ import { httpFetch } from "../../lib/clients/net/http.ts";
 import { runProgram } from "../../lib/clients/process.ts";
 import { checkTools } from "../../lib/config/check-tools.ts";
 import { hostnamePattern } from "../../lib/config/schema.ts";
+import { pathOf } from "../../lib/machine-config/lookup.ts";
 import { clusterNameOf, type FoundConfig, readConfigs } from "../../lib/setup/import/read.ts";
 import { importStack } from "../../lib/setup/import/stack.ts";
 import { inspectTarget } from "../../lib/setup/import/target.ts";
@@ -83,6 +84,11 @@ function readFiles(paths: readonly string[]): Findings {
   return { configs: paths.flatMap(readPath), notes: [fileImportNote] };
 }
 
+/** Finds the key that every machine config has, in YAML, in JSON, or in YAML within a string. */
+const machineSection = new RegExp(
+  String.raw`(^|\\n|[\s"])${pathOf("machineSection", "legacy")}"?:`,
+);
+
 function readPath(path: string): FoundConfig[] {
   if (!existsSync(path)) throw new UserError(`${path} does not exist.`);
   const read = (source: string) => ({ source, text: readArgument(source) });
@@ -93,7 +99,7 @@ function readPath(path: string): FoundConfig[] {
     .sort()
     .map((file) => read(join(path, file)))
     // The folder may also hold a talosconfig or a secrets file.
-    .filter(({ text }) => /(^|\\n|[\s"])machine"?:/.test(text));
+    .filter(({ text }) => machineSection.test(text));
   if (configs.length === 0) throw new UserError(`${path} contains no machine configs.`);
   return configs;
 }

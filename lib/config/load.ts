@@ -4,6 +4,9 @@ import { existsSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import pMap from "p-map";
+import { pathOf } from "../machine-config/lookup.ts";
+import { documentsIn } from "../machine-config/parse.ts";
+import { readSetting } from "../machine-config/read.ts";
 import { ConfigError, ErrorCollector, type Problem } from "../util/config-error.ts";
 import { isIgnored } from "../util/git.ts";
 import { containsSecret, quotesAny, registerPublicValues } from "../util/redact.ts";
@@ -140,7 +143,8 @@ async function readReferencedFiles(
   const configs = references && (await errors.collectAsync(renderConfigs(cluster, patches)));
   if (configs)
     errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
-  if (configs && apps) errors.collect(() => checkTalosApps(configs, patches, apps.releases));
+  if (configs && apps)
+    errors.collect(() => checkTalosApps(cluster.nodes, configs, patches, apps.releases));
   if (apps) errors.collect(() => checkRemovedApis(cluster.kubernetesVersion, apps.locations));
   errors.throwIfAny();
   if (!schematics || !patches || !apps || !configs)
@@ -173,14 +177,15 @@ function kernelArgumentWarnings(
   { talosContract }: Cluster,
   configs: ReadonlyMap<string, string>,
 ): Problem[] {
+  if (minorOf(talosContract) >= minorOf("v1.12")) return [];
   const affected = [...configs]
-    .filter(([, config]) => /^ {8}extraKernelArgs:/m.test(config))
+    .filter(([, config]) => readSetting(documentsIn(config), "kernelArguments"))
     .map(([hostname]) => hostname);
-  if (affected.length === 0 || minorOf(talosContract) >= minorOf("v1.12")) return [];
+  if (affected.length === 0) return [];
   const detail =
     "is lost when Talos is upgraded. Before that, move it to customization.extraKernelArgs " +
     "in the schematic, and set machine.install.grubUseUKICmdline to true";
-  return [{ path: `machine.install.extraKernelArgs of ${affected.join(", ")}`, detail }];
+  return [{ path: `${pathOf("kernelArguments", "legacy")} of ${affected.join(", ")}`, detail }];
 }
 
 /** The options of `openStack`. */

@@ -1,18 +1,17 @@
 /** The add-ons that a machine config has Talos deploy. */
-import { type Documents, settingAt } from "./parse.ts";
+import { type Documents, readSetting } from "./read.ts";
 
 /** Whether a control plane node's machine config has Talos deploy a CNI. */
 export const deploysCni = (config: Documents) =>
-  settingAt(config, ["KubeFlannelCNIConfig"]) !== undefined ||
-  (settingAt(config, ["cluster.network"]) !== undefined &&
-    settingAt(config, ["cluster.network.cni.name"]) !== "none");
+  readSetting(config, "cni", "document") !== undefined ||
+  (readSetting(config, "podNetwork", "legacy") !== undefined &&
+    readSetting(config, "cniName") !== "none");
+
+const isSwitchedOn = (config: Documents, name: "proxySwitch" | "coreDnsSwitch") =>
+  readSetting(config, name, "document") !== false && readSetting(config, name, "legacy") !== true;
 
 /** Whether Talos deploys kube-proxy. */
-export const deploysKubeProxy = (config: Documents) =>
-  settingAt(config, ["KubeProxyConfig.enabled"]) !== false &&
-  settingAt(config, ["cluster.proxy.disabled"]) !== true;
+export const deploysKubeProxy = (config: Documents) => isSwitchedOn(config, "proxySwitch");
 
 /** Whether Talos deploys CoreDNS. */
-export const deploysCoreDns = (config: Documents) =>
-  settingAt(config, ["KubeCoreDNSConfig.enabled"]) !== false &&
-  settingAt(config, ["cluster.coreDNS.disabled"]) !== true;
+export const deploysCoreDns = (config: Documents) => isSwitchedOn(config, "coreDnsSwitch");

@@ -4,23 +4,10 @@
  * fields that the manifest sets, whoever manages them.
  */
 
-import { valueAt } from "../util/yaml.ts";
 import { deploysCni, deploysCoreDns, deploysKubeProxy } from "./addons.ts";
+import { factAbout } from "./lookup.ts";
 import { type Change, documentsIn } from "./parse.ts";
-
-const manifestPaths = [
-  "cluster.inlineManifests",
-  "cluster.extraManifests",
-  "cluster.extraManifestHeaders",
-  "cluster.network.cni",
-  "cluster.proxy",
-  "cluster.coreDNS",
-  "KubeInlineManifestConfig",
-  "KubeExternalManifestConfig",
-  "KubeFlannelCNIConfig",
-  "KubeProxyConfig",
-  "KubeCoreDNSConfig",
-];
+import { readAll, readSetting } from "./read.ts";
 
 /**
  * Names the manifests that a Kubernetes upgrade re-applies, except for the RBAC rules and the
@@ -30,22 +17,14 @@ const manifestPaths = [
  */
 export function bootstrapManifests(machineConfig: string): string[] {
   const documents = documentsIn(machineConfig);
-  const v1alpha1 = documents.get(""); // the only document without a kind
-  const cluster = valueAt(v1alpha1, "cluster");
-  const listAt = (...keys: string[]) => [valueAt(cluster, ...keys) ?? []].flat();
-  const hasCustomCni = valueAt(cluster, "network", "cni", "name") === "custom";
-  const manifestDocuments = [...documents.values()].filter((document) =>
-    /^Kube(Inline|External)ManifestConfig$/.test(String(valueAt(document, "kind"))),
-  );
+  const hasCustomCni = readSetting(documents, "cniName") === "custom";
 
   return [
     ...(deploysCni(documents) && !hasCustomCni ? ["Flannel"] : []),
     ...(deploysKubeProxy(documents) ? ["kube-proxy"] : []),
     ...(deploysCoreDns(documents) ? ["CoreDNS"] : []),
-    ...[...listAt("network", "cni", "urls"), ...listAt("extraManifests")].map(shortenUrl),
-    ...[...listAt("inlineManifests"), ...manifestDocuments].map((manifest) =>
-      String(valueAt(manifest, "name")),
-    ),
+    ...readAll(documents, "unnamedManifestUrls").map(shortenUrl),
+    ...readAll(documents, "manifestNames").map(String),
   ];
 }
 
@@ -54,7 +33,7 @@ export function bootstrapManifests(machineConfig: string): string[] {
  * change only with the next Kubernetes upgrade.
  */
 export function isManifestChange({ path }: Change): boolean {
-  return manifestPaths.some((prefix) => `${path.join(".")}.`.startsWith(`${prefix}.`));
+  return factAbout(path, "manifest") === true;
 }
 
 /** Keeps the host and the file name, because the rest of a URL may hold credentials. */

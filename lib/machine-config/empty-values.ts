@@ -3,38 +3,24 @@
  *
  * Talos versions disagree on which unset fields of the v1alpha1 document they write out, such as
  * `certSANs: []` or `registries: {}`. That document gains no new fields, so its meaningful empty
- * values can be listed. All other documents are compared as they are written.
+ * values are in `settings.ts`.
+ * All other documents are compared as they are written.
  *
  * @see https://github.com/siderolabs/talos/blob/v1.14.1/pkg/machinery/config/types/v1alpha1
  */
 
-import { matchesAny } from "../util/strings.ts";
 import { isMapping } from "../util/yaml.ts";
+import { factAbout, isStatedAt, type KeyPath } from "./lookup.ts";
+import { anywhere } from "./settings.ts";
 
-/** Maps and embedded objects, whose content Talos passes on verbatim. */
-const freeFormFields = [
-  /^machine\.(nodeLabels|nodeAnnotations|nodeTaints|sysctls|sysfs|pods|baseRuntimeSpecOverrides)$/,
-  /^machine\.kubelet\.(extraConfig|credentialProviderConfig)$/,
-  /^machine\.seccompProfiles\.value$/,
-  /^cluster\.apiServer\.(auditPolicy|admissionControl\.configuration)$/,
-  /^cluster\.apiServer\.authorizationConfig\.webhook$/,
-  /^cluster\.scheduler\.config$/,
-  /\.(env|extraArgs|extraTags|extraManifestHeaders)$/,
-];
-
-/** Sections that have an effect by being present. */
-const markerFields = [
-  /^machine\.systemDiskEncryption\.\w+\.keys\./,
-  /^machine\.network\.interfaces\.(bond|bridge|wireguard|deviceSelector)$/,
-  /^machine\.install\.diskSelector$/,
-  /^machine\.registries\.mirrors\./,
-];
+const isFreeForm = (path: KeyPath) =>
+  factAbout(path, "freeForm") || anywhere.freeForm.test(path.join("."));
 
 /** Returns the v1alpha1 document without the empty values that Talos treats as unset. */
-export function withoutUnsetFields(value: unknown, path = ""): unknown {
+export function withoutUnsetFields(value: unknown, path: KeyPath = []): unknown {
   if (value === null || value === "") return undefined;
   if (typeof value !== "object") return value;
-  if (matchesAny(freeFormFields, path)) return Object.keys(value).length > 0 ? value : undefined;
+  if (isFreeForm(path)) return Object.keys(value).length > 0 ? value : undefined;
 
   if (Array.isArray(value)) {
     const items = value.map((item) =>
@@ -44,8 +30,8 @@ export function withoutUnsetFields(value: unknown, path = ""): unknown {
   }
 
   const fields = Object.entries(value)
-    .map(([key, field]) => [key, withoutUnsetFields(field, path ? `${path}.${key}` : key)])
+    .map(([key, field]) => [key, withoutUnsetFields(field, [...path, key])])
     .filter(([, field]) => field !== undefined);
-  const isSet = fields.length > 0 || matchesAny(markerFields, path);
+  const isSet = fields.length > 0 || isStatedAt(path, "countsIfEmpty");
   return isSet ? Object.fromEntries(fields) : undefined;
 }

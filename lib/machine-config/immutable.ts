@@ -3,22 +3,13 @@
 import { isDeepStrictEqual } from "node:util";
 import { normalizeAddress } from "../util/address.ts";
 import { docLink } from "../util/paths.ts";
-import { stringsIn, valueAt } from "../util/yaml.ts";
-import { type Documents, documentsIn, settingAt } from "./parse.ts";
+import { stringsIn } from "../util/yaml.ts";
+import { pathOf, pathsOf } from "./lookup.ts";
+import { documentsIn } from "./parse.ts";
+import { type Documents, readAll, readSetting, valueAtPath } from "./read.ts";
+import { type SettingWith, settings } from "./settings.ts";
 
-interface ImmutableSetting {
-  /** Its path in the v1alpha1 document, and in the document that replaces that. */
-  readonly paths: readonly string[];
-  readonly reason: string;
-  /** Messages must not show the value. */
-  readonly secret?: true;
-  /** Setting or unsetting it is also a change. */
-  readonly optional?: true;
-  /** It may differ between the nodes of a cluster. */
-  readonly perNode?: true;
-  /** Its key in the secrets bundle, if the user may change it by naming that key. */
-  readonly rotatable?: string;
-}
+type ImmutableSetting = SettingWith<"immutable">;
 
 /** The refusal of a role change, with the steps to take instead. */
 export const roleChangeRefusal =
@@ -27,96 +18,55 @@ export const roleChangeRefusal =
 
 const secretsHint = "Check that phoebe:secrets names this cluster's secrets";
 
-const nodeMaskFlag = (flag: string): ImmutableSetting => ({
-  paths: [
-    `cluster.controllerManager.extraArgs.${flag}`,
-    `KubeControllerManagerConfig.extraArgs.${flag}`,
-  ],
-  reason: `${flag} cannot change, because the nodes' pod CIDRs are already allocated`,
-  optional: true,
-});
-
-const certificateAuthority = (name: string, ...paths: string[]): ImmutableSetting => ({
-  paths,
-  reason:
-    `the ${name} CA differs from the running one. ${secretsHint}. ` +
-    `To rotate it, see ${docLink("guides/rotate-credentials.md")}`,
-  secret: true,
-});
-
 const rotationHint = (key: string) =>
   `${secretsHint}. To change it on purpose, set PHOEBE_ROTATE_SECRETS=${key}: ` +
   `see ${docLink("guides/rotate-credentials.md#rotate-a-token-or-the-cluster-secret")}`;
 
-const sharedSecret = (key: string, ...paths: string[]): ImmutableSetting => ({
-  paths,
-  reason: `the secret ${key} differs from the running one. ${rotationHint(key)}`,
-  secret: true,
-  rotatable: key,
-});
+const nodeMaskFlag = (flag: string) =>
+  `${flag} cannot change, because the nodes' pod CIDRs are already allocated`;
 
-const volumeEncryption = (label: string): ImmutableSetting => ({
-  paths: [
-    `machine.systemDiskEncryption.${label.toLowerCase()}.provider`,
-    `VolumeConfig ${label}.encryption.provider`,
-  ],
-  reason:
-    `the encryption of ${label} cannot change, because Talos could not mount the existing ` +
-    "partition. Remove the node and add it again",
-  optional: true,
-  perNode: true,
-});
+const certificateAuthority = (name: string) =>
+  `the ${name} CA differs from the running one. ${secretsHint}. ` +
+  `To rotate it, see ${docLink("guides/rotate-credentials.md")}`;
 
-const immutableSettings: readonly ImmutableSetting[] = [
-  { paths: ["machine.type"], reason: roleChangeRefusal, perNode: true },
-  {
-    paths: ["machine.network.hostname", "HostnameConfig.hostname"],
-    reason: "the hostname cannot change, because it identifies the node in Kubernetes and etcd",
-    perNode: true,
-  },
-  {
-    paths: ["cluster.network.podSubnets", "KubeNetworkConfig.podSubnets"],
-    reason: "the pod subnets cannot change, because the nodes' pod CIDRs are allocated from them",
-  },
-  {
-    paths: ["cluster.network.serviceSubnets", "KubeNetworkConfig.serviceSubnets"],
-    reason: "the Service subnets cannot change, because pods reach the API at an address in them",
-  },
-  {
-    paths: ["cluster.network.dnsDomain", "KubeNetworkConfig.dnsDomain"],
-    reason: "the DNS domain cannot change, because running pods could no longer resolve Services",
-  },
-  nodeMaskFlag("node-cidr-mask-size"),
-  nodeMaskFlag("node-cidr-mask-size-ipv4"),
-  nodeMaskFlag("node-cidr-mask-size-ipv6"),
-  {
-    paths: ["cluster.apiServer.extraArgs.etcd-prefix", "KubeAPIServerConfig.extraArgs.etcd-prefix"],
-    reason: "etcd-prefix cannot change, because Kubernetes would find none of its objects",
-    optional: true,
-  },
-  {
-    paths: ["cluster.id", "DiscoveryIdentityConfig.clusterID"],
-    reason: `the cluster ID cannot change, because node discovery uses it. ${secretsHint}`,
-  },
-  sharedSecret("cluster.secret", "cluster.secret", "DiscoveryIdentityConfig.clusterSecret"),
-  sharedSecret("secrets.bootstraptoken", "cluster.token"),
-  sharedSecret("trustdinfo.token", "machine.token"),
-  certificateAuthority("Talos API", "machine.ca.crt"),
-  certificateAuthority("Kubernetes", "cluster.ca.crt", "KubeAPIServerCAConfig.issuingCA.cert"),
-  certificateAuthority(
-    "aggregator",
-    "cluster.aggregatorCA.crt",
-    "KubeAggregatorCAConfig.issuingCA.cert",
-  ),
-  certificateAuthority("etcd", "cluster.etcd.ca.crt"),
-  {
-    paths: ["cluster.serviceAccount.key", "KubeServiceAccountConfig.issuer.privateKey"],
-    reason: `the service account key cannot change: it signed every pod's token. ${secretsHint}`,
-    secret: true,
-  },
-  volumeEncryption("STATE"),
-  volumeEncryption("EPHEMERAL"),
-];
+function sharedSecret(name: ImmutableSetting): string {
+  const { rotatable: key = name } = settings[name].immutable;
+  return `the secret ${key} differs from the running one. ${rotationHint(key)}`;
+}
+
+const volumeEncryption = (label: string) =>
+  `the encryption of ${label} cannot change, because Talos could not mount the existing ` +
+  "partition. Remove the node and add it again";
+
+/** Why each setting that `settings.ts` marks as immutable is so, in the order of the refusals. */
+const reasons: Record<ImmutableSetting, string> = {
+  role: roleChangeRefusal,
+  hostname: "the hostname cannot change, because it identifies the node in Kubernetes and etcd",
+  podSubnets: "the pod subnets cannot change, because the nodes' pod CIDRs are allocated from them",
+  serviceSubnets:
+    "the Service subnets cannot change, because pods reach the API at an address in them",
+  dnsDomain: "the DNS domain cannot change, because running pods could no longer resolve Services",
+  nodeMaskSize: nodeMaskFlag("node-cidr-mask-size"),
+  nodeMaskSizeIpv4: nodeMaskFlag("node-cidr-mask-size-ipv4"),
+  nodeMaskSizeIpv6: nodeMaskFlag("node-cidr-mask-size-ipv6"),
+  etcdPrefix: "etcd-prefix cannot change, because Kubernetes would find none of its objects",
+  clusterId: `the cluster ID cannot change, because node discovery uses it. ${secretsHint}`,
+  clusterSecret: sharedSecret("clusterSecret"),
+  bootstrapToken: sharedSecret("bootstrapToken"),
+  machineToken: sharedSecret("machineToken"),
+  talosCaCertificate: certificateAuthority("Talos API"),
+  kubernetesCaCertificate: certificateAuthority("Kubernetes"),
+  aggregatorCaCertificate: certificateAuthority("aggregator"),
+  etcdCaCertificate: certificateAuthority("etcd"),
+  serviceAccountKey: `the service account key cannot change: it signed every pod's token. ${secretsHint}`,
+  stateEncryption: volumeEncryption("STATE"),
+  ephemeralEncryption: volumeEncryption("EPHEMERAL"),
+};
+
+const immutableSettings = (Object.keys(reasons) as ImmutableSetting[]).map((name) => {
+  const { immutable, secret } = settings[name];
+  return { name, ...immutable, isKeyMaterial: secret ?? immutable.certificate };
+});
 
 const aescbcKey = "secrets.aescbcencryptionsecret";
 
@@ -143,10 +93,11 @@ export function findImmutableChanges(
   const changed = immutableSettings
     .filter(({ rotatable }) => !rotatable || !rotateSecrets.includes(rotatable))
     .filter((setting) => differsIn(setting, before, after));
-  const refusals = changed.map(({ paths, reason, secret }) => {
-    if (secret) return reason;
+  const refusals = changed.map(({ name, isKeyMaterial }) => {
+    const reason = reasons[name];
+    if (isKeyMaterial) return reason;
 
-    const [from, to] = [settingAt(before, paths), settingAt(after, paths)];
+    const [from, to] = [readSetting(before, name), readSetting(after, name)];
     const file = fileWith?.(formatValue([to].flat()[0]));
     const source = file ? ` in ${file}` : "";
     return `${reason}. It is ${formatValue(from)}, and ${formatValue(to)} is declared${source}`;
@@ -167,13 +118,20 @@ export function findClusterMismatches(reference: string, config: string): string
   const [expected, actual] = [documentsIn(reference), documentsIn(config)];
   return immutableSettings
     .filter((setting) => !setting.perNode && differsIn(setting, expected, actual))
-    .map(({ paths }) => paths.find((path) => settingAt(actual, [path])) ?? (paths[0] as string));
+    .map(
+      ({ name }) =>
+        pathsOf(name).find((path) => valueAtPath(actual, path)) ?? pathOf(name, "legacy"),
+    );
 }
 
-function differsIn({ paths, secret, optional }: ImmutableSetting, a: Documents, b: Documents) {
-  const [first, second] = [settingAt(a, paths), settingAt(b, paths)];
+function differsIn(
+  { name, isKeyMaterial, optional }: (typeof immutableSettings)[number],
+  a: Documents,
+  b: Documents,
+) {
+  const [first, second] = [readSetting(a, name), readSetting(b, name)];
   if (!optional && (first === undefined || second === undefined)) return false;
-  if (secret) return toPem(first) !== toPem(second);
+  if (isKeyMaterial) return toPem(first) !== toPem(second);
   return !isDeepStrictEqual(normalizeSubnets(first), normalizeSubnets(second));
 }
 
@@ -187,14 +145,9 @@ function normalizeSubnets(value: unknown): unknown {
 
 /** Refuses a config that drops the key which encrypts Secrets in etcd. It may become secondary. */
 function checkEncryptionKey(before: Documents, declared: string): string[] {
-  const paths = [
-    "cluster.secretboxEncryptionSecret",
-    "cluster.aescbcEncryptionSecret",
-    "KubeEtcdEncryptionConfig.config",
-  ];
-  const primaryKey = paths
-    .flatMap((path) => stringsIn(settingAt(before, [path])))
-    .find((text) => /^[\w+/]{43}=$/.test(text)); // 32 bytes in base64
+  const primaryKey = stringsIn(readAll(before, "secretEncryption")).find((text) =>
+    /^[\w+/]{43}=$/.test(text),
+  ); // 32 bytes in base64
   if (!primaryKey || declared.includes(primaryKey) || !/secretbox|aescbc/.test(declared)) return [];
   return [
     "Secrets are encrypted with a key that is no longer declared, and would become unreadable. " +
@@ -207,12 +160,7 @@ function checkEncryptionKey(before: Documents, declared: string): string[] {
  * secretbox key too, each Secret keeps its old encryption until it is written again.
  */
 function checkAescbcKey(before: Documents, declared: string): string[] {
-  const listAt = (value: unknown, ...path: string[]) => [valueAt(value, ...path) ?? []].flat();
-  const inDocument = listAt(before.get("KubeEtcdEncryptionConfig"), "config", "resources")
-    .flatMap((resource) => listAt(resource, "providers"))
-    .flatMap((provider) => listAt(provider, "aescbc", "keys"))
-    .map((key) => valueAt(key, "secret"));
-  const keys = stringsIn([settingAt(before, ["cluster.aescbcEncryptionSecret"]), inDocument]);
+  const keys = stringsIn(readAll(before, "aescbcKeys"));
   if (keys.every((key) => declared.includes(key))) return [];
   return [
     "older Secrets may be encrypted with an AES-CBC key that is no longer declared. " +
@@ -225,12 +173,12 @@ function checkAescbcKey(before: Documents, declared: string): string[] {
  * defaults to the cluster's endpoint, so changing the endpoint also changes the issuer.
  */
 function checkIssuer(before: Documents, after: Documents): string[] {
-  if (settingAt(after, ["machine.type"]) === "worker") return [];
+  if (readSetting(after, "role") === "worker") return [];
   const [issuer] = issuersIn(before);
   const accepted = issuersIn(after);
   if (!issuer || accepted.length === 0 || accepted.includes(issuer)) return [];
 
-  const patch = after.has("KubeServiceAccountConfig")
+  const patch = readSetting(after, "serviceAccount", "document")
     ? "{apiVersion: v1alpha1, kind: KubeServiceAccountConfig, " +
       `accepted: {issuers: ["${issuer}"], audiences: ["${issuer}"]}}`
     : "cluster: {apiServer: {extraArgs: " +
@@ -243,12 +191,9 @@ function checkIssuer(before: Documents, after: Documents): string[] {
 
 /** Returns the issuer of new tokens, followed by the other accepted issuers. */
 function issuersIn(documents: Documents): string[] {
-  const current = settingAt(documents, [
-    "cluster.apiServer.extraArgs.service-account-issuer",
-    "KubeServiceAccountConfig.issuer.issuerURL",
-    "cluster.controlPlane.endpoint",
-  ]);
-  return stringsIn([current, settingAt(documents, ["KubeServiceAccountConfig.accepted.issuers"])]);
+  const current =
+    readSetting(documents, "tokenIssuer") ?? readSetting(documents, "endpoint", "legacy");
+  return stringsIn([current, readSetting(documents, "acceptedTokenIssuers")]);
 }
 
 /** Returns PEM text. v1alpha1 keys hold it in base64, and the newer documents as plain text. */

@@ -1,14 +1,11 @@
 /** What a difference between two machine configs means for a running node. */
 import { createHash } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
 import { type Document, parseAllDocuments } from "yaml";
-import { isMapping } from "../util/yaml.ts";
-import {
-  type Change,
-  changesBetween,
-  changesNeedingReboot,
-  isForInstallation,
-  restartsNothing,
-} from "./parse.ts";
+import { minorOf } from "../util/versions.ts";
+import { isMapping, valueAt } from "../util/yaml.ts";
+import { factAbout, factsBelow, isWithin } from "./lookup.ts";
+import { type Change, changesBetween } from "./parse.ts";
 
 /** Classifies changes: they apply live, may restart services, or need a reboot on this Talos. */
 export function modeOf(changes: readonly Change[], talosVersion: string): ConfigMode {
@@ -16,20 +13,51 @@ export function modeOf(changes: readonly Change[], talosVersion: string): Config
   return restartsNothing(changes) && !changes.some(canCutConnection) ? "live" : "restart";
 }
 
-/** Settings that restart something, but that the Talos API's connections do not depend on. */
-const independentOfNetwork = [
-  /^cluster\.(?!discovery)/,
-  /^machine\.(kubelet|registries|nodeTaints|pods|time|controlPlane|seccompProfiles)\b/,
-  /^(Kube(?!Span)|Registry|TimeSync|\w*VolumeConfig)/,
-];
+/**
+ * Returns the changes that take effect only after a reboot. Talos 1.14 accepts every change without
+ * reporting which those are. Older versions refuse live changes that are not on their allowlist.
+ */
+export function changesNeedingReboot(changes: readonly Change[], talosVersion: string): Change[] {
+  const acceptsEveryChange = minorOf(talosVersion) >= minorOf("v1.14");
+  const applies = ({ until = talosVersion }: { until?: string }) =>
+    minorOf(talosVersion) <= minorOf(until);
+
+  return changes.filter((change) => {
+    const { path, before, after } = change;
+    const rule = factAbout(path, "readAtBoot");
+    if (rule && applies(rule)) return rule.unless !== "added" || !onlyAdds(change);
+    if (!isInSeparateDocument(change))
+      return !acceptsEveryChange && !factAbout(path, "appliedLive");
+
+    // A document that is added or removed is one change, so compare the parts that matter.
+    return factsBelow(path, "readAtBoot").some(
+      ({ pattern, value }) =>
+        applies(value) &&
+        !isDeepStrictEqual(valueAt(before, ...pattern), valueAt(after, ...pattern)),
+    );
+  });
+}
+
+const isInSeparateDocument = ({ path: [first = ""] }: Change) => /^[A-Z]/.test(first);
+
+function onlyAdds({ before, after }: Change): boolean {
+  if (before === undefined) return true;
+  if (!Array.isArray(before) || !Array.isArray(after)) return false;
+  return before.every((old) => after.some((item) => isDeepStrictEqual(old, item)));
+}
+
+/** Whether only the installer reads the changed setting, so that a running node is unaffected. */
+export const isForInstallation = ({ path }: Change) => factAbout(path, "forInstaller") === true;
+
+/** Whether the changes neither restart a service nor touch the network. */
+export const restartsNothing = (changes: readonly Change[]) =>
+  changes.every(({ path }) => factAbout(path, "restartsNothing"));
 
 /** Whether a change may make the Talos API unreachable. True for unknown settings. */
-function canCutConnection(change: Change): boolean {
-  const path = change.path.join(".");
-  if (/^(machine\.(sysctls|sysfs)|SysctlConfig|SysfsConfig)/.test(path)) {
-    return /\bnet[./]/.test(JSON.stringify([path, change.before, change.after]));
-  }
-  return !restartsNothing([change]) && !independentOfNetwork.some((pattern) => pattern.test(path));
+function canCutConnection({ path, before, after }: Change): boolean {
+  if (isWithin(path, "kernelParameters"))
+    return /\bnet[./]/.test(JSON.stringify([path.join("."), before, after]));
+  return !factAbout(path, "restartsNothing") && !factAbout(path, "keepsConnections");
 }
 
 /** Whether an edit cannot affect the health of a node's services, for better or for worse. */
@@ -37,7 +65,7 @@ export function leavesServicesAlone(changes: readonly Change[]): boolean {
   return changes.every(
     (change) =>
       isForInstallation(change) ||
-      change.path[0] === "UserVolumeConfig" ||
+      isWithin(change.path, "userVolumes") ||
       (restartsNothing([change]) && !canCutConnection(change)),
   );
 }
@@ -52,10 +80,9 @@ export function needsTry(changes: readonly Change[], talosVersion: string): bool
 export function livePartOf(active: string, target: string, talosVersion: string): string {
   const [before, result] = [parseByName(active), parseByName(target)];
 
-  for (const { path, name } of changesNeedingReboot(changesBetween(active, target), talosVersion)) {
-    // A path starts with a document's kind, or with `machine` or `cluster` in the v1alpha1
-    // document.
-    const isSeparateDocument = /^[A-Z]/.test(path[0] as string);
+  for (const change of changesNeedingReboot(changesBetween(active, target), talosVersion)) {
+    const { path, name } = change;
+    const isSeparateDocument = isInSeparateDocument(change);
     const id = isSeparateDocument ? documentId(path[0], name) : "";
     const [source, destination] = [before.get(id), result.get(id)];
     // Half of a setting may be invalid, so whole documents and sections are kept as they were.
@@ -83,12 +110,6 @@ function parseByName(config: string): Map<string, Document> {
   );
 }
 
-const volumesAndKeys = [
-  /^(\w*Volume\w*Config|machine\.(disks|systemDiskEncryption))\b/,
-  /^(machine|cluster)\.(\w*(ca|CA|CAs)|serviceAccount|\w*[sS]ecret|token|etcd\.ca)\b/,
-  /^(\w*CAConfig|KubeEtcdEncryptionConfig|KubeServiceAccountConfig|DiscoveryIdentityConfig)\b/,
-];
-
 /**
  * Selects the changes to protected settings: volumes, keys, CAs, and anything that needs a reboot.
  * If someone has changed these by hand, phoebe reverts them only with the user's consent.
@@ -96,9 +117,7 @@ const volumesAndKeys = [
 export function protectedChanges(changes: readonly Change[], talosVersion: string): Change[] {
   const needingReboot = changesNeedingReboot(changes, talosVersion);
   return changes.filter(
-    (change) =>
-      needingReboot.includes(change) ||
-      volumesAndKeys.some((pattern) => pattern.test(change.path.join("."))),
+    (change) => needingReboot.includes(change) || factAbout(change.path, "protected"),
   );
 }
 

@@ -1,16 +1,14 @@
 /** The Kubernetes images in a machine config. */
+import type { SettingName } from "./settings.ts";
 
-/** The paths of each component's image: its v1alpha1 key, then its Talos 1.14 document. */
-export const kubernetesImagePaths = {
-  "kube-apiserver": ["cluster.apiServer.image", "KubeAPIServerConfig.image"],
-  "kube-controller-manager": [
-    "cluster.controllerManager.image",
-    "KubeControllerManagerConfig.image",
-  ],
-  "kube-scheduler": ["cluster.scheduler.image", "KubeSchedulerConfig.image"],
-  "kube-proxy": ["cluster.proxy.image", "KubeProxyConfig.image"],
-  kubelet: ["machine.kubelet.image", "KubeletConfig.image"],
-};
+/** The setting that holds each component's image. */
+export const imageSettings = {
+  "kube-apiserver": "apiServerImage",
+  "kube-controller-manager": "controllerManagerImage",
+  "kube-scheduler": "schedulerImage",
+  "kube-proxy": "proxyImage",
+  kubelet: "kubeletImage",
+} as const satisfies Record<string, SettingName>;
 
 /** Captures the version in an image's tag, without a suffix such as `-fat`. */
 export const tagPattern = /:(v\d+\.\d+\.\d+(?:-(?:alpha|beta|rc)\.\d+)?)/;

@@ -1,17 +1,15 @@
 /** Kubernetes versions as machine configs state them, so that they are known without the API. */
 
 import { isOlder } from "../util/versions.ts";
-import {
-  kubernetesImagePaths as imagePaths,
-  tagPattern,
-  versionOfImage,
-} from "./kubernetes-images.ts";
-import { documentsIn, settingAt } from "./parse.ts";
+import { imageSettings, tagPattern, versionOfImage } from "./kubernetes-images.ts";
+import { pathsOf } from "./lookup.ts";
+import { documentsIn } from "./parse.ts";
+import { readSetting } from "./read.ts";
 
 export { versionOfImage };
 
 /** A Kubernetes component whose image is set in the machine config. */
-export type Component = keyof typeof imagePaths;
+export type Component = keyof typeof imageSettings;
 
 /** The components that run as static pods on control plane nodes. */
 export const staticPodComponents = [
@@ -22,11 +20,11 @@ export const staticPodComponents = [
 
 /** Whether a dotted machine config path holds the image of a Kubernetes component. */
 export const isKubernetesImagePath = (path: string) =>
-  Object.values(imagePaths).flat().includes(path);
+  Object.values(imageSettings).some((name) => pathsOf(name).includes(path));
 
 /** A component's image in a machine config. Undefined if the config leaves it to Talos. */
 export const imageIn = (config: string, component: Component) =>
-  settingAt(documentsIn(config), imagePaths[component]) as string | undefined;
+  readSetting(documentsIn(config), imageSettings[component]) as string | undefined;
 
 /** A component's version in a machine config, such as `v1.35.1`. Undefined if it has none. */
 export const versionIn = (config: string, component: Component) =>
@@ -53,7 +51,7 @@ export const sortVersions = (versions: readonly string[]) =>
  * @param fallback - The version of components that `active` does not name.
  */
 export function keepKubernetesVersions(declared: string, active: string, fallback: string): string {
-  return (Object.keys(imagePaths) as Component[]).reduce((config, component) => {
+  return (Object.keys(imageSettings) as Component[]).reduce((config, component) => {
     const image = imageIn(declared, component);
     const version = versionIn(active, component) ?? fallback;
     if (!image || versionOfImage(image) === version) return config;

@@ -5,8 +5,9 @@
  * refuses it if it changes a taint or a restricted label, so an administrator has to make that
  * change. Talos's annotations record which keys came from the machine config.
  */
-import { parse } from "yaml";
-import { valueAt } from "../util/yaml.ts";
+
+import { documentsIn } from "./parse.ts";
+import { readSetting } from "./read.ts";
 
 type Values = Readonly<Record<string, string>>;
 
@@ -117,32 +118,10 @@ function encodeKeys(keys: readonly string[]): string | null {
   return keys.length > 0 ? JSON.stringify([...new Set(keys)].sort()) : null;
 }
 
-/**
- * Reads the node labels and taints from a machine config. Parses as little as possible, because a
- * preview does this for every worker.
- */
 function declaredMetadata(machineConfig: string) {
-  const documents = machineConfig
-    .split(/^---(?=\s)/m)
-    .filter((text) => /KubeNodeConfig|node(Labels|Taints)/.test(text))
-    .map((text): unknown =>
-      parse(trimMainDocument(text), { logLevel: "error", prettyErrors: false }),
-    );
-  const nodeConfig = documents.find((document) => valueAt(document, "kind") === "KubeNodeConfig");
-  const main = documents.find((document) => valueAt(document, "machine"));
-
-  const read = (field: string, machineField: string) => {
-    const values = nodeConfig ? valueAt(nodeConfig, field) : valueAt(main, "machine", machineField);
+  const read = (name: "nodeLabels" | "nodeTaints") => {
+    const values = readSetting(documentsIn(machineConfig), name);
     return new Map(Object.entries(values ?? {}).map(([key, value]) => [key, String(value ?? "")]));
   };
-  return { labels: read("labels", "nodeLabels"), taints: read("taints", "nodeTaints") };
-}
-
-/** Reduces the v1alpha1 document, as talosctl formats it, to its labels and taints. */
-function trimMainDocument(text: string): string {
-  const match = /^machine:\n(( +)\w.*(?:\n(?:[ #].*)?$)*)/m.exec(text);
-  if (!match) return text;
-  const [, body = "", indent] = match;
-  const fields = body.split(new RegExp(`^(?=${indent}\\w)`, "m"));
-  return `machine:\n${fields.filter((field) => /^ +node(Labels|Taints):/.test(field)).join("")}`;
+  return { labels: read("nodeLabels"), taints: read("nodeTaints") };
 }

@@ -6,7 +6,9 @@
 import { isDeepStrictEqual } from "node:util";
 import type { OsSettingKind, OsSettingsStatus } from "../clients/talos/diagnostics.ts";
 import { valueAt } from "../util/yaml.ts";
-import { type Documents, documentsIn } from "./parse.ts";
+import { documentsIn } from "./parse.ts";
+import { type Documents, readAll, readByDocument } from "./read.ts";
+import { declaredVolumes, volumeIdOf, volumeKeysIn } from "./volumes.ts";
 
 /** A setting that Talos accepted but has not carried out. */
 export interface IneffectiveSetting {
@@ -22,7 +24,7 @@ export interface IneffectiveSetting {
  * A declared setting. `key` is its name in the node's status. The variant with `slots` stands for a
  * volume's encryption keys.
  */
-type Setting = { readonly id: string; readonly key: string; readonly value: unknown } & (
+type OsSetting = { readonly id: string; readonly key: string; readonly value: unknown } & (
   | { readonly kind: "volume" | "module" }
   | { readonly kind: "volume"; readonly slots: readonly number[] }
   | { readonly kind: "sysctl"; readonly file: string }
@@ -30,18 +32,10 @@ type Setting = { readonly id: string; readonly key: string; readonly value: unkn
 
 type Problem = { readonly reason: string; readonly final: boolean } | undefined;
 
-/** The prefix of a volume's ID in Talos, by the kind of document that declares it. */
-const volumePrefixes = {
-  UserVolumeConfig: "u-",
-  RawVolumeConfig: "r-",
-  SwapVolumeConfig: "s-",
-  ExistingVolumeConfig: "e-",
-};
-
 const parameterSources = [
-  { label: "sysctl", field: "sysctls", document: "SysctlConfig", root: "proc.sys" },
-  { label: "sysfs", field: "sysfs", document: "SysfsConfig", root: "sys" },
-];
+  { label: "sysctl", setting: "sysctls", root: "proc.sys" },
+  { label: "sysfs", setting: "sysfs", root: "sys" },
+] as const;
 
 /**
  * Matches the sysctl files that either exist from boot or never do. Other sysctl files may appear
@@ -75,7 +69,7 @@ export function findIneffectiveSettings(
   });
 }
 
-function findProblem(setting: Setting, status: OsSettingsStatus, documents: Documents): Problem {
+function findProblem(setting: OsSetting, status: OsSettingsStatus, documents: Documents): Problem {
   if (setting.kind === "sysctl") return parameterProblem(setting, status);
   if (setting.kind === "module") return moduleProblem(setting, status);
   if ("slots" in setting) return keyProblem(setting, status);
@@ -87,7 +81,7 @@ function findProblem(setting: Setting, status: OsSettingsStatus, documents: Docu
  * Talos syncs keys only while it opens a volume.
  */
 function keyProblem(
-  { key, slots }: Extract<Setting, { slots: unknown }>,
+  { key, slots }: Extract<OsSetting, { slots: unknown }>,
   { volumes }: OsSettingsStatus,
 ): Problem {
   // STATE is opened with the previous boot's keys, so it still reports one that was just removed.
@@ -99,7 +93,7 @@ function keyProblem(
 }
 
 function volumeProblem(
-  { key }: Setting,
+  { key }: OsSetting,
   { volumes }: OsSettingsStatus,
   documents: Documents,
 ): Problem {
@@ -110,7 +104,7 @@ function volumeProblem(
   // Only a selector that matches no disk is final, because Talos retries other errors. Even that
   // can resolve itself if the config creates a RAID array or logical volume, which appears as a
   // disk later.
-  const createsDisks = [...documents.keys()].some((name) => /^(LVM|RAID)/.test(name));
+  const createsDisks = readAll(documents, "virtualDisks").length > 0;
   const final = phase === "failed" && error.includes("no disks matched selector") && !createsDisks;
   return { reason: error || `it is ${phase}`, final };
 }
@@ -119,7 +113,7 @@ function volumeProblem(
  * Reports a kernel module for which Talos logged a load error. Being absent from the loaded modules
  * is not enough, because built-in modules and aliases are never listed.
  */
-function moduleProblem({ key }: Setting, { modules }: OsSettingsStatus): Problem {
+function moduleProblem({ key }: OsSetting, { modules }: OsSettingsStatus): Problem {
   const reason = modules?.errors[key];
   if (!reason || modules.loaded.includes(key.replaceAll("-", "_"))) return undefined;
   return { reason, final: reason.includes("module not found") };
@@ -130,7 +124,7 @@ function moduleProblem({ key }: Setting, { modules }: OsSettingsStatus): Problem
  * that it wrote, so the kernel's own formatting does not matter.
  */
 function parameterProblem(
-  { key, value, file }: Extract<Setting, { kind: "sysctl" }>,
+  { key, value, file }: Extract<OsSetting, { kind: "sysctl" }>,
   { sysctls }: OsSettingsStatus,
 ): Problem {
   if (!sysctls || sysctls.applied[key]?.trim() === value) return undefined;
@@ -139,21 +133,21 @@ function parameterProblem(
   return { reason, final: /^open .*no such file/.test(reason) && staticParameter.test(file) };
 }
 
-function settingsIn(documents: Documents): Setting[] {
+function settingsIn(documents: Documents): OsSetting[] {
   const all = [
     ...volumesIn(documents),
     ...keysIn(documents),
     ...modulesIn(documents),
     ...parametersIn(documents),
   ];
-  // As in Talos, a document overrides the same setting under `machine`.
+  // As in Talos, a document overrides the legacy form of the same setting.
   return [...new Map(all.map((setting) => [setting.id, setting])).values()];
 }
 
-function volumesIn(documents: Documents): Setting[] {
-  return Object.entries(volumePrefixes).flatMap(([kind, prefix]) =>
-    documentsOfKind(documents, kind).map((value): Setting => {
-      const key = `${prefix}${valueAt(value, "name")}`;
+function volumesIn(documents: Documents): OsSetting[] {
+  return declaredVolumes.flatMap((name) =>
+    [...readByDocument(documents, name)].map(([documentId, value]): OsSetting => {
+      const key = volumeIdOf(documentId);
       return { kind: "volume", id: `volume ${key}`, key, value };
     }),
   );
@@ -162,41 +156,28 @@ function volumesIn(documents: Documents): Setting[] {
 /** The ID of the setting that holds a volume's encryption keys. */
 export const encryptionKeysIdOf = (volume: string) => `encryption keys of ${volume}`;
 
-function keysIn(documents: Documents): Setting[] {
-  const legacy = ["state", "ephemeral"].map((name) => ({
-    key: name.toUpperCase(),
-    // The v1alpha1 document has the key "".
-    value: valueAt(documents.get(""), "machine", "systemDiskEncryption", name, "keys"),
-  }));
-  const current = Object.entries({ ...volumePrefixes, VolumeConfig: "" }).flatMap(
-    ([kind, prefix]) =>
-      documentsOfKind(documents, kind).map((document) => ({
-        key: `${prefix}${valueAt(document, "name")}`,
-        value: valueAt(document, "encryption", "keys"),
-      })),
-  );
-  return [...legacy, ...current].flatMap(({ key, value }): Setting[] => {
-    if (!Array.isArray(value)) return [];
+function keysIn(documents: Documents): OsSetting[] {
+  return [...volumeKeysIn(documents)].map(([documentId, value]) => {
+    const key = volumeIdOf(documentId);
     const slots = value.map((entry) => Number(valueAt(entry, "slot") ?? 0));
-    return [{ kind: "volume", id: encryptionKeysIdOf(key), key, value, slots }];
+    return { kind: "volume", id: encryptionKeysIdOf(key), key, value, slots };
   });
 }
 
-function modulesIn(documents: Documents): Setting[] {
-  const listed = valueAt(documents.get(""), "machine", "kernel", "modules") ?? [];
-  return [listed, documentsOfKind(documents, "KernelModuleConfig")].flat().map((module) => {
+function modulesIn(documents: Documents): OsSetting[] {
+  return readAll(documents, "kernelModules").map((module) => {
     const key = String(valueAt(module, "name"));
     const value = valueAt(module, "parameters") ?? [];
     return { kind: "module", id: `module ${key.replaceAll("-", "_")}`, key, value };
   });
 }
 
-function parametersIn(documents: Documents): Setting[] {
-  return parameterSources.flatMap(({ label, field, document, root }) =>
-    [valueAt(documents.get(""), "machine", field), valueAt(documents.get(document), "params")]
+function parametersIn(documents: Documents): OsSetting[] {
+  return parameterSources.flatMap(({ label, setting, root }) =>
+    readAll(documents, setting)
       .flatMap((parameters) => Object.entries(parameters ?? {}))
       .map(
-        ([name, value]): Setting => ({
+        ([name, value]): OsSetting => ({
           kind: "sysctl",
           id: `${label} ${name}`,
           key: `${root}.${name}`,
@@ -214,8 +195,4 @@ function parametersIn(documents: Documents): Setting[] {
 function toPath(name: string): string {
   if (/^[^.]*\//.test(name)) return name;
   return name.replace(/[./]/g, (separator) => (separator === "." ? "/" : "."));
-}
-
-function documentsOfKind(documents: Documents, kind: string): unknown[] {
-  return [...documents.values()].filter((document) => valueAt(document, "kind") === kind);
 }

@@ -1,14 +1,9 @@
-/** Parses and compares machine configs, and classifies their differences. */
-import { isDeepStrictEqual } from "node:util";
+/** Parses and compares machine configs. */
 import { type Document, parseAllDocuments, visit } from "yaml";
 import { type Difference, diffTrees } from "../util/diff.ts";
-import { minorOf } from "../util/versions.ts";
-import { isMapping, valueAt } from "../util/yaml.ts";
+import { isMapping } from "../util/yaml.ts";
 import { withoutUnsetFields } from "./empty-values.ts";
-import liveChanges from "./live-changes.json" with { type: "json" };
-
-/** A machine config's documents by `kind` or `kind name`. The v1alpha1 document has the key "". */
-export type Documents = ReadonlyMap<string, unknown>;
+import { type Documents, readSetting } from "./read.ts";
 
 /** A value in which two machine configs differ. Outside v1alpha1, `path` starts with the kind. */
 export interface Change extends Difference {
@@ -91,114 +86,21 @@ const parseChunk = memoize((text: string): unknown[] =>
   }),
 );
 
-/**
- * Returns the value at the first of several dotted paths that is set in a machine config.
- *
- * @param paths - Each is in the v1alpha1 document (`machine.type`), or starts with a document's
- *   kind and optional name (`VolumeConfig STATE.encryption`).
- */
-export function settingAt(documents: Documents, paths: readonly string[]): unknown {
-  for (const path of paths) {
-    const [first = "", ...rest] = path.split(".");
-    const isDocument = /^[A-Z]/.test(first);
-    const value = isDocument
-      ? valueAt(documents.get(first), ...rest)
-      : valueAt(documents.get(""), first, ...rest);
-    if (value !== undefined) return value;
-  }
-  return undefined;
-}
-
 /** Whether a machine config uses the Kubernetes documents that Talos 1.14 introduced. */
 export const usesKubeDocuments = (machineConfig: string) =>
-  documentsIn(machineConfig).has("KubeClusterConfig");
+  readSetting(documentsIn(machineConfig), "nameAndEndpoint", "document") !== undefined;
 
 /** Returns a machine config's role. The legacy type `init` counts as control plane. */
 export const roleIn = (machineConfig: string): Role =>
-  settingAt(documentsIn(machineConfig), ["machine.type"]) === "worker" ? "worker" : "controlplane";
+  readSetting(documentsIn(machineConfig), "role") === "worker" ? "worker" : "controlplane";
 
 /** Returns the URL of the Kubernetes API in a machine config. */
 export const endpointIn = (machineConfig: string) =>
-  settingAt(documentsIn(machineConfig), [
-    "cluster.controlPlane.endpoint",
-    "KubeClusterConfig.endpoint",
-  ]) as string | undefined;
+  readSetting(documentsIn(machineConfig), "endpoint") as string | undefined;
 
 /** Returns the changed paths, cut to three keys. Values are left out: any may be a secret. */
 export function changedPathsOf(changes: readonly Change[]): string[] {
   return [...new Set(changes.map(({ path }) => path.slice(0, 3).join(".")))];
-}
-
-/** A setting that Talos reads only at boot. */
-interface RebootRule {
-  /** A dotted path, in which `*` matches any key. */
-  readonly at: string;
-  /** `added` if additions take effect immediately. */
-  readonly unless?: string;
-  /** The last Talos minor version to which the rule applies. */
-  readonly until?: string;
-}
-
-/**
- * Returns the changes that take effect only after a reboot. Talos 1.14 accepts every change without
- * reporting which those are. Older versions refuse live changes that are not on their allowlist.
- */
-export function changesNeedingReboot(changes: readonly Change[], talosVersion: string): Change[] {
-  const acceptsEveryChange = minorOf(talosVersion) >= minorOf("v1.14");
-  const rules = (liveChanges.readAtBoot.rules as readonly RebootRule[]).filter(
-    ({ until }) => !until || minorOf(talosVersion) <= minorOf(until),
-  );
-  return changes.filter((change) => {
-    const { path } = change;
-    const rule = rules.find(
-      ({ at }) => covers(at, path) || (path.length === 1 && at.startsWith(`${path[0]}.`)),
-    );
-    if (rule) return requiresReboot(rule, change);
-    const isDocument = /^[A-Z]/.test(path[0] ?? "");
-    return (
-      !isDocument &&
-      !acceptsEveryChange &&
-      !liveChanges.appliedLive.paths.some((pattern) => covers(pattern, path))
-    );
-  });
-}
-
-/** Whether only the installer reads the changed setting, so that a running node is unaffected. */
-export const isForInstallation = ({ path }: Change) =>
-  /^(machine\.install|UnattendedInstallConfig)\b/.test(path.join("."));
-
-/** Whether the changes neither restart a service nor touch the network. */
-export function restartsNothing(changes: readonly Change[]): boolean {
-  return changes.every(({ path }) =>
-    liveChanges.nonDisruptive.paths.some((pattern) => covers(pattern, path)),
-  );
-}
-
-/** Whether a path is at or below a dotted pattern, in which `*` matches any key. */
-function covers(pattern: string, path: readonly string[]): boolean {
-  // Most patterns are ruled out without splitting them. None has `*` in its first two keys.
-  const [first = "", second = ""] = path;
-  if (
-    !pattern.startsWith(first) ||
-    (pattern !== first && !pattern.startsWith(second, first.length + 1))
-  )
-    return false;
-  return pattern
-    .split(".")
-    .every((key, i) => (key === "*" ? path[i] !== undefined : key === path[i]));
-}
-
-function requiresReboot({ at, unless }: RebootRule, { path, before, after }: Change): boolean {
-  const [, part = ""] = at.split(".");
-  // A whole document was added or removed, so compare only the rule's part of it.
-  if (at.split(".").length > path.length) {
-    const partOf = (content: unknown) => (isMapping(content) ? content[part] : undefined);
-    return !isDeepStrictEqual(partOf(before), partOf(after));
-  }
-  if (unless !== "added") return true;
-  if (before === undefined) return false;
-  if (!Array.isArray(before) || !Array.isArray(after)) return true;
-  return before.some((old) => !after.some((item) => isDeepStrictEqual(old, item)));
 }
 
 /** Whether a node runs etcd and the Kubernetes control plane. */

@@ -1,30 +1,33 @@
 /** Checks that no release repeats an add-on that Talos deploys itself. */
 import { deploysCni, deploysCoreDns, deploysKubeProxy } from "../../machine-config/addons.ts";
+import { pathsOf } from "../../machine-config/lookup.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
+import type { SettingName } from "../../machine-config/settings.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
 import type { Release } from "../apps/types.ts";
+import type { Node } from "../schema.ts";
 import type { Patch } from "./patches.ts";
 
 const addOns = [
   {
     name: "a CNI",
     isDeployed: deploysCni,
-    keyPattern: "cni|KubeFlannelCNIConfig",
+    setting: "cni",
     isReplacedBy: ({ cni }: Release) => cni,
   },
   {
     name: "kube-proxy",
     isDeployed: deploysKubeProxy,
-    keyPattern: "proxy|KubeProxyConfig",
+    setting: "proxy",
     isReplacedBy: ({ values }: Release) => String(values.kubeProxyReplacement) === "true",
   },
   {
     name: "CoreDNS",
     isDeployed: deploysCoreDns,
-    keyPattern: "coreDNS|KubeCoreDNSConfig",
+    setting: "coreDns",
     isReplacedBy: ({ chart }: Release) => chart === "coredns",
   },
-];
+] as const;
 
 /**
  * Refuses add-ons that both Talos and a release would deploy. Both maps are by hostname.
@@ -32,19 +35,19 @@ const addOns = [
  * @throws {ConfigError} Names the patch that enables each.
  */
 export function checkTalosApps(
+  nodes: readonly Node[],
   configs: ReadonlyMap<string, string>,
   patches: ReadonlyMap<string, readonly Patch[]>,
   releases: readonly Release[],
 ): void {
   const installed = releases.filter(({ lifecycle }) => lifecycle !== "crds");
-  const controlPlane = [...configs].filter(([, config]) => /^ +type: controlplane$/m.test(config));
   const problems = new Map<string, Problem>();
-  for (const [hostname, config] of controlPlane) {
-    const documents = documentsIn(config);
-    for (const { name, isDeployed, keyPattern, isReplacedBy } of addOns) {
+  for (const { hostname } of nodes.filter(({ role }) => role === "controlplane")) {
+    const documents = documentsIn(configs.get(hostname) ?? "");
+    for (const { name, isDeployed, setting, isReplacedBy } of addOns) {
       const release = installed.find(isReplacedBy);
       if (!release || !isDeployed(documents)) continue;
-      const path = findEnablingPatch(patches.get(hostname) ?? [], keyPattern);
+      const path = findEnablingPatch(patches.get(hostname) ?? [], setting);
       const detail = `Talos deploys ${name}, which ${release.folder} replaces. Remove one of them`;
       problems.set(path + name, { path, detail });
     }
@@ -52,8 +55,9 @@ export function checkTalosApps(
   if (problems.size > 0) throw new ConfigError("patches and apps", [...problems.values()]);
 }
 
-function findEnablingPatch(patches: readonly Patch[], keyPattern: string): string {
-  const setting = new RegExp(`^[^#\\n]*\\b(${keyPattern})\\b`, "m");
+function findEnablingPatch(patches: readonly Patch[], name: SettingName): string {
+  const keys = pathsOf(name).map((path) => path.split(".").at(-1));
+  const setting = new RegExp(`^[^#\\n]*\\b(${keys.join("|")})\\b`, "m");
   // The first patch is phoebe's own, which disables every add-on.
   return patches.slice(1).findLast(({ text }) => setting.test(text))?.file ?? "Talos's default";
 }

@@ -4,10 +4,11 @@ import { apiServerPort } from "../../clients/credentials.ts";
 import {
   defaultForm,
   documentSince,
-  settingPaths,
   type Usage,
   valueInDocument,
 } from "../../machine-config/forms.ts";
+import { pathOf, pathsOf, settingsWith } from "../../machine-config/lookup.ts";
+import { type SettingName, settings } from "../../machine-config/settings.ts";
 import { docLink } from "../../util/paths.ts";
 import { isMapping } from "../../util/yaml.ts";
 import type { Node } from "../schema.ts";
@@ -22,37 +23,13 @@ interface PatchFile {
   readonly documents: readonly unknown[];
 }
 
-/** What to use instead of legacy v1alpha1 keys that Talos's newer documents renamed or dropped. */
-const replacements: Readonly<Record<string, string>> = {
-  "machine.kubelet.extraMounts":
-    "a UserVolumeConfig, which the kubelet sees at /var/mnt/<name> (KubeletConfig has no mounts)",
-  "machine.kubelet.extraConfig": "KubeletConfig.config",
-  "machine.kubelet.credentialProviderConfig": "KubeCredentialProviderConfig",
-  "machine.kubelet.nodeIP": "KubeNodeConfig.nodeIP",
-  "machine.kubelet.registerWithFQDN": "KubeNodeConfig.registerWithFQDN",
-  "machine.kubelet.skipNodeRegistration": "KubeNodeConfig.skipNodeRegistration",
-  "machine.nodeLabels": "KubeNodeConfig.labels",
-  "machine.nodeAnnotations": "KubeNodeConfig.annotations",
-  "machine.nodeTaints": "KubeNodeConfig.taints",
-  "machine.install.disk": "installDisk in the stack file",
-  "machine.install.diskSelector": "installDisk in the stack file",
-  "machine.install.wipe": "UnattendedInstallConfig.provisioning.wipe",
-  "machine.install.extraKernelArgs": "customization.extraKernelArgs in the schematic",
-  "machine.install.extensions": "customization.systemExtensions in the schematic",
-  "machine.network.nameservers": "ResolverConfig.nameservers",
-  "machine.network.searchDomains": "ResolverConfig.searchDomains.domains",
-  "machine.network.disableSearchDomain": "ResolverConfig.searchDomains.disableDefault",
-  "cluster.allowSchedulingOnControlPlanes": "allowSchedulingOnControlPlanes in the stack file",
-  "cluster.allowSchedulingOnMasters": "allowSchedulingOnControlPlanes in the stack file",
-  "cluster.serviceAccount": "KubeServiceAccountConfig",
-  "cluster.apiServer.certSANs": "KubeAPIServerConfig.certExtraSANs",
-  "cluster.apiServer.admissionControl": "KubeAdmissionControlConfig",
-  "cluster.apiServer.auditPolicy": "KubeAuditPolicyConfig",
-  "cluster.apiServer.authorizationConfig": "KubeAuthorizerConfig",
-  "cluster.network.cni": "KubeFlannelCNIConfig for Flannel, or nothing for another CNI",
-  "cluster.proxy.disabled": "KubeProxyConfig.enabled",
-  "cluster.coreDNS.disabled": "KubeCoreDNSConfig.enabled",
-};
+/** Returns what to use instead of a legacy key that Talos's newer documents renamed or dropped. */
+function replacementOf(path: string): string | undefined {
+  const name = [...settingsWith("instead"), ...settingsWith("renamed")].find((each) =>
+    pathsOf(each, "legacy").includes(path),
+  );
+  return name && (settings[name].instead ?? pathOf(name, "document"));
+}
 
 /** The guide to a setting's two forms: a legacy v1alpha1 key, or a document of its own. */
 export const legacyKeysGuide = docLink(
@@ -76,7 +53,7 @@ export function findFormProblems(usages: readonly FileUsage[], talosVersion: str
       if (defaultForm(name, talosVersion) === "document") return [];
       return (
         `${file}: ${path} needs Talos ${documentSince(name)}, but talosVersion is ` +
-        `${talosVersion}. Use ${settingPaths[name].legacy[0]}, or upgrade Talos first`
+        `${talosVersion}. Use ${pathOf(name, "legacy")}, or upgrade Talos first`
       );
     }
     const document = notDeleted.find((other) => other.name === name && other.form === "document");
@@ -86,8 +63,8 @@ export function findFormProblems(usages: readonly FileUsage[], talosVersion: str
 
 function describeConflict({ name, file, path, value }: FileUsage, document: FileUsage): string {
   const keys = isMapping(value) ? Object.keys(value).map((key) => `${path}.${key}`) : [];
-  const advice = (path in replacements || keys.length === 0 ? [path] : keys).map(
-    (key) => `${key} with ${replacements[key] ?? settingPaths[name].document[0]}`,
+  const advice = (replacementOf(path) || keys.length === 0 ? [path] : keys).map(
+    (key) => `${key} with ${replacementOf(key) ?? pathOf(name, "document")}`,
   );
   return (
     `${file}: Talos refuses ${path} beside ${document.path} (${document.file}). Replace ` +
@@ -100,8 +77,8 @@ export function findIdentityProblems(
   { hostname, role }: Pick<Node, "hostname" | "role">,
   patches: readonly PatchFile[],
 ): string[] {
-  const check = (paths: string[], describe: (value: string) => string | false) => {
-    const last = findLastValue(patches, paths);
+  const check = (name: SettingName, describe: (value: string) => string | false) => {
+    const last = findLastValue(patches, pathsOf(name));
     const problem = last && !isMapping(last.value) && describe(String(last.value));
     return problem ? [`${last.file}: ${problem}`] : [];
   };
@@ -109,16 +86,13 @@ export function findIdentityProblems(
 
   return [
     ...check(
-      ["machine.network.hostname", "HostnameConfig.hostname"],
+      "hostname",
       (name) =>
         shortName(name) !== hostname && `renames ${hostname} to ${name}. The hostname ${fix}`,
     ),
+    ...check("role", (type) => type !== role && `makes ${hostname} a ${type}. The role ${fix}`),
     ...check(
-      ["machine.type"],
-      (type) => type !== role && `makes ${hostname} a ${type}. The role ${fix}`,
-    ),
-    ...check(
-      ["cluster.controlPlane.localAPIServerPort", "KubeAPIServerConfig.apiPort"],
+      "apiServerPort",
       (port) =>
         Number(port) !== apiServerPort &&
         `moves the API server to port ${port}. phoebe connects to each API server at port ` +

@@ -1,21 +1,20 @@
-/**
- * Reads the user's Talos patches, and derives each node's base patch from the stack file. A
- * setting's "form" is how it is written: as a legacy v1alpha1 key, or as its own document. A
- * "layer" is a folder of patches, such as `global`.
- */
+/** Reads the user's Talos patches, and derives each node's base patch from the stack file. */
 import { dirname, join } from "node:path";
 import {
   defaultForm,
   deletion,
+  documentsWith,
   documentWith,
-  type Form,
   type Forms,
   formsOf,
   mergeDocuments,
-  type SettingName,
+  type SettingValues,
   settingUsagesIn,
+  type TwoFormSetting,
   valueInDocument,
 } from "../../machine-config/forms.ts";
+import { pathOf } from "../../machine-config/lookup.ts";
+import type { Form } from "../../machine-config/settings.ts";
 import { ConfigError, didYouMean, ErrorCollector, type Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { exists, isFolder, listFolder, readText } from "../../util/reader.ts";
@@ -184,11 +183,11 @@ function keepInstallDisk(
   { hostname, installDisk }: Node,
   patches: readonly ParsedPatch[],
 ): Patch[] {
-  const kind = "UnattendedInstallConfig";
+  const kind = pathOf("install", "document");
   const usages = patches.flatMap((patch) => patch.usages).filter(({ path }) => path === kind);
   if (usages.at(-1)?.isDeletion ?? true) return [];
 
-  const path = `${kind}.provisioning.diskSelector.match`;
+  const path = pathOf("installDiskSelector", "document");
   const patched = usages.map(({ value }) => valueInDocument(value, path)).findLast(Boolean);
   const text = patchText([documentWith(path, patched ?? diskExpression(installDisk))]);
   return [{ file: `the installDisk of ${hostname}`, text }];
@@ -200,7 +199,7 @@ function keepInstallDisk(
  */
 function installDiskUsages({ hostname, installDisk }: Node): FileUsage[] {
   if (isDevice(installDisk)) return [];
-  const path = typeof installDisk === "string" ? "UnattendedInstallConfig" : "machine.install";
+  const path = pathOf("install", typeof installDisk === "string" ? "document" : "legacy");
   const file = `the installDisk of ${hostname}`;
   return settingUsagesIn([documentWith(path, {})]).map((usage) => ({ ...usage, file }));
 }
@@ -214,13 +213,14 @@ export function basePatch(
   installerImage: string,
   forms: Forms,
 ): Patch {
-  const values = Object.entries(baseValues(cluster, node, installerImage)).flatMap(
+  const documents = Object.entries(baseValues(cluster, node, installerImage)).flatMap(
     ([key, byForm]) => {
-      const name = key as SettingName;
-      return Object.entries(byForm[forms[name] ?? defaultForm(name, cluster.talosContract)]);
+      const name = key as TwoFormSetting;
+      const form = forms[name] ?? defaultForm(name, cluster.talosContract);
+      return documentsWith(form, byForm[form]);
     },
   );
-  const text = patchText(values.map(([path, value]) => documentWith(path, value)));
+  const text = patchText(documents);
   return { file: `${node.hostname}'s entry in the stack file`, text, forms };
 }
 
@@ -230,8 +230,8 @@ export const patchText = (documents: readonly object[]) =>
     .map((document) => `${JSON.stringify(document)}\n`)
     .join("---\n");
 
-/** Values by setting, form and dotted path. */
-type BaseValues = Partial<Record<SettingName, Record<Form, object>>>;
+/** What to write in each form, by the setting whose form decides between them. */
+type BaseValues = Partial<Record<TwoFormSetting, Record<Form, SettingValues>>>;
 
 /**
  * Returns the values of a node's base patch, both as legacy keys and as documents. Talos's Flannel,
@@ -240,27 +240,20 @@ type BaseValues = Partial<Record<SettingName, Record<Form, object>>>;
 function baseValues(
   cluster: Cluster,
   { role, hostname, installDisk }: Node,
-  image: string,
+  installerImage: string,
 ): BaseValues {
   // With a selector, delete the default disk that talosctl generates.
   const disk =
     typeof installDisk === "string"
-      ? { disk: installDisk }
-      : { disk: deletion, diskSelector: installDisk };
-  const provisioning = { diskSelector: { match: diskExpression(installDisk) } };
+      ? { installDevice: installDisk }
+      : { installDevice: deletion, installDiskSelector: installDisk };
   const common: BaseValues = {
-    hostname: {
-      legacy: { "machine.network.hostname": hostname },
-      document: { HostnameConfig: { auto: "off", hostname } },
-    },
+    hostnameSource: { legacy: { hostname }, document: { automaticHostname: "off", hostname } },
     install: {
-      legacy: { "machine.install": { image, ...disk } },
-      document: { UnattendedInstallConfig: { installer: { image }, provisioning } },
+      legacy: { installerImage, ...disk },
+      document: { installerImage, installDiskSelector: diskExpression(installDisk) },
     },
-    network: {
-      legacy: { "cluster.network.cni.name": "none" },
-      document: { KubeFlannelCNIConfig: deletion },
-    },
+    podNetwork: { legacy: { cniName: "none" }, document: { cni: deletion } },
   };
   if (role === "worker") return common;
   return {
@@ -271,20 +264,14 @@ function baseValues(
 }
 
 const disabledAddons: BaseValues = {
-  proxy: {
-    legacy: { "cluster.proxy.disabled": true },
-    document: { "KubeProxyConfig.enabled": false },
-  },
-  coreDns: {
-    legacy: { "cluster.coreDNS.disabled": true },
-    document: { "KubeCoreDNSConfig.enabled": false },
-  },
+  proxy: { legacy: { proxySwitch: true }, document: { proxySwitch: false } },
+  coreDns: { legacy: { coreDnsSwitch: true }, document: { coreDnsSwitch: false } },
 };
 
 const schedulable: BaseValues = {
   node: {
-    legacy: { "cluster.allowSchedulingOnControlPlanes": true },
-    document: { "KubeNodeConfig.taints": { [controlPlaneTaint]: deletion } },
+    legacy: { schedulingOnControlPlanes: true },
+    document: { nodeTaints: { [controlPlaneTaint]: deletion } },
   },
 };
 

@@ -1,6 +1,8 @@
 /** Finds feature gates, flags and APIs that the declared Kubernetes version has removed. */
 
-import { documentsIn, settingAt } from "../../machine-config/parse.ts";
+import { pathsOf } from "../../machine-config/lookup.ts";
+import { documentsIn } from "../../machine-config/parse.ts";
+import { valueAtPath } from "../../machine-config/read.ts";
 import { ConfigError, type Problem } from "../../util/config-error.ts";
 import { minorOf } from "../../util/versions.ts";
 import type { KubernetesObject } from "../apps/types.ts";
@@ -44,19 +46,14 @@ const removedKeys = [
   ...new Set(Object.values(removedByMinor).flatMap((names) => Object.keys(names).map(bareNameOf))),
 ];
 
-/** The machine config paths that hold flags or feature gates, and the component of each. */
-const componentsByPath = {
-  "cluster.apiServer.extraArgs": "kube-apiserver",
-  "cluster.controllerManager.extraArgs": "kube-controller-manager",
-  "cluster.scheduler.extraArgs": "kube-scheduler",
-  "machine.kubelet.extraArgs": "kubelet",
-  "machine.kubelet.extraConfig.featureGates": "kubelet",
-  "KubeAPIServerConfig.extraArgs": "kube-apiserver",
-  "KubeControllerManagerConfig.extraArgs": "kube-controller-manager",
-  "KubeSchedulerConfig.extraArgs": "kube-scheduler",
-  "KubeletConfig.extraArgs": "kubelet",
-  "KubeletConfig.config.featureGates": "kubelet",
-};
+/** The settings that hold flags or feature gates, and the component of each. */
+const flagSettings = [
+  ["apiServerFlags", "kube-apiserver"],
+  ["controllerManagerFlags", "kube-controller-manager"],
+  ["schedulerFlags", "kube-scheduler"],
+  ["kubeletFlags", "kubelet"],
+  ["kubeletFeatureGates", "kubelet"],
+] as const;
 
 /**
  * Checks machine configs for removed flags and feature gates. Both maps are keyed by hostname.
@@ -96,9 +93,12 @@ function findPatch(key: string, patches: readonly Patch[] = []): string | undefi
 /** Lists a machine config's flags and feature gates. `name` has the format of the table's keys. */
 function settingsIn(config: string): { path: string; component: string; name: string }[] {
   const documents = documentsIn(config);
-  return Object.entries(componentsByPath).flatMap(([path, component]) =>
-    Object.entries(settingAt(documents, [path]) ?? {}).flatMap(([key, value]) => {
-      if (path.endsWith("featureGates")) return [{ path, component, name: `${key}=${value}` }];
+  const places = flagSettings.flatMap(([setting, component]) =>
+    pathsOf(setting).map((path) => ({ setting, component, path })),
+  );
+  return places.flatMap(({ setting, component, path }) =>
+    Object.entries(valueAtPath(documents, path) ?? {}).flatMap(([key, value]) => {
+      if (setting === "kubeletFeatureGates") return [{ path, component, name: `${key}=${value}` }];
       const gates = key === "feature-gates" ? String(value).split(",") : [];
       const names = [`${component} --${key}`, ...gates];
       return names.map((name) => ({ path: `${path}.${key}`, component, name }));

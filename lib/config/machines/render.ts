@@ -10,18 +10,15 @@ import {
   contractWithForm,
   defaultForm,
   deletion,
+  documentsWith,
   documentWith,
-  type Form,
   type Forms,
   generatedPaths,
   settingsInNonDefaultForm,
 } from "../../machine-config/forms.ts";
-import {
-  type Documents,
-  endpointIn,
-  rawDocumentsIn,
-  settingAt,
-} from "../../machine-config/parse.ts";
+import { endpointIn, rawDocumentsIn } from "../../machine-config/parse.ts";
+import { type Documents, valueAtPath } from "../../machine-config/read.ts";
+import type { Form } from "../../machine-config/settings.ts";
 import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { writeAtomically } from "../../util/files.ts";
@@ -92,9 +89,8 @@ export const renderDefaults = async (options: RenderOptions): Promise<Documents>
   rawDocumentsIn(await renderCached(options, []));
 
 /**
- * Returns a patch that rewrites Talos's defaults in the "form" in which the user's patches have
- * each setting: as a legacy v1alpha1 key, or as its own document. Talos refuses a setting that is
- * in both. The default form depends on `talosContract`, the version that configs are generated for.
+ * Returns a patch that rewrites Talos's defaults in the form in which the user's patches have each
+ * setting, because Talos refuses a setting that is in both.
  */
 async function convertDefaults(options: RenderOptions, forms: Forms): Promise<Patch[]> {
   const documents: object[] = [];
@@ -107,7 +103,7 @@ async function convertDefaults(options: RenderOptions, forms: Forms): Promise<Pa
 
     defaults[to] ??= await renderDefaults({ ...options, talosContract: contractWithForm[to] });
     for (const path of generatedPaths(name, to)) {
-      const value = settingAt(defaults[to], [path]);
+      const value = valueAtPath(defaults[to], path);
       if (value !== undefined) documents.push(documentWith(path, value));
     }
   }
@@ -125,9 +121,12 @@ const digestOf = (value: unknown, encoding: "hex" | "base64" = "hex") =>
 /** A part of every cache key, which changes whenever talosctl or the rendering code changes. */
 const rendererDigest = once(() => {
   const talosctl = findTool("talosctl");
-  const sources = ["machines/render", "machines/generate", "secrets/placeholders"].map((name) =>
-    readExternalFile(packageScript(`lib/config/${name}.ts`)).toString(),
-  );
+  const sources = [
+    "config/machines/render",
+    "config/machines/generate",
+    "config/secrets/placeholders",
+    "machine-config/settings",
+  ].map((name) => readExternalFile(packageScript(`lib/${name}.ts`)).toString());
   return digestOf([talosctl && statSync(talosctl).mtimeMs, sources]);
 });
 
@@ -287,7 +286,7 @@ export async function renderForOlderTalos(
   const config = await generateConfig(
     { clusterName: hostname, endpoint, talosContract, kubernetesVersion: "v1.35.0", role },
     secrets,
-    [patchText([documentWith("HostnameConfig", { auto: "off", hostname })])],
+    [patchText(documentsWith("document", { automaticHostname: "off", hostname }))],
   );
   return config.replaceAll(throwaway.certs.os.crt, real.certs.os.crt);
 }

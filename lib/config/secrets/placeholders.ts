@@ -1,6 +1,7 @@
 /** Placeholders such as `<certs.os.key>`, which stand for the cluster's secrets in configs. */
 
 import { rawDocumentsIn } from "../../machine-config/parse.ts";
+import { anywhere } from "../../machine-config/settings.ts";
 import { UserError } from "../../util/errors.ts";
 import { docLink } from "../../util/paths.ts";
 import { quoteScalar } from "../../util/yaml.ts";
@@ -15,8 +16,6 @@ export const isPlaceholder = (value: string) =>
 
 /** The fields that are meant for a credential, or for a file that holds one. */
 const credentialField = /(key|token|secret|password|contents?)$/i;
-/** Mappings whose keys the user chooses, and which a node publishes. */
-const publishedMapping = /^(node)?(labels|annotations|taints|sysctls|sysfs|params)$/i;
 
 /**
  * Whether a value is the placeholder of a secret, in a field that is not meant for one. Talos and
@@ -26,7 +25,8 @@ const publishedMapping = /^(node)?(labels|annotations|taints|sysctls|sysfs|param
  */
 export function isMisplacedSecret(value: string, path: readonly string[]): boolean {
   if (!isPlaceholder(value) || isPublicValue(value.replace(/^<|(, PEM)?>$/g, ""))) return false;
-  return !credentialField.test(path.at(-1) ?? "") || path.some((key) => publishedMapping.test(key));
+  const isPublished = path.some((key) => anywhere.publishedMapping.test(key));
+  return isPublished || !credentialField.test(path.at(-1) ?? "");
 }
 
 /**

@@ -6,6 +6,7 @@
 import { createDecipheriv } from "node:crypto";
 import { xsalsa20poly1305 } from "@noble/ciphers/salsa.js";
 import { documentsIn } from "../../machine-config/parse.ts";
+import { readAll, readSetting } from "../../machine-config/read.ts";
 import { valueAt } from "../../util/yaml.ts";
 
 /**
@@ -65,20 +66,16 @@ interface Key {
   readonly secret: unknown;
 }
 
-interface EncryptedResource {
-  readonly providers?: readonly Partial<Record<Provider, { keys?: Key[] }>>[];
-}
-
 function keysIn(machineConfig: string, provider: Provider): Key[] {
   const documents = documentsIn(machineConfig);
-  const resources = valueAt(documents.get("KubeEtcdEncryptionConfig"), "config", "resources");
-  if (resources) {
-    return (resources as EncryptedResource[])
-      .flatMap(({ providers = [] }) => providers)
-      .flatMap((entry) => entry[provider]?.keys ?? []);
-  }
-  // In configs generated for Talos before v1.14, the keys have fixed names that Talos assigns. They
-  // are in the v1alpha1 document, whose map key is "".
-  const secret = valueAt(documents.get(""), "cluster", `${provider}EncryptionSecret`);
-  return [{ name: provider === "secretbox" ? "key2" : "key1", secret }];
+  const providers = readAll(documents, "encryptionProviders");
+  if (providers.length > 0)
+    return providers.flatMap((entry) => (valueAt(entry, provider, "keys") ?? []) as Key[]);
+
+  // In the legacy form, the keys have fixed names that Talos assigns.
+  return {
+    secretbox: [{ name: "key2", secret: readSetting(documents, "secretboxKey") }],
+    aescbc: [{ name: "key1", secret: readSetting(documents, "aescbcKeys", "legacy") }],
+    aesgcm: [],
+  }[provider];
 }

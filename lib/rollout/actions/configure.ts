@@ -8,12 +8,8 @@ import type { ConfigMode } from "../../machine-config/impact.ts";
 import { effectiveChanges, leavesServicesAlone } from "../../machine-config/impact.ts";
 import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
-import {
-  changedPathsOf,
-  changesBetween,
-  documentsIn,
-  settingAt,
-} from "../../machine-config/parse.ts";
+import { changedPathsOf, changesBetween, documentsIn } from "../../machine-config/parse.ts";
+import { readSetting } from "../../machine-config/read.ts";
 import { type RecheckSafety, StalePlanError, withGates } from "../gates/gates.ts";
 import { assertLeaseNotTaken } from "../gates/lease.ts";
 import type { Context } from "../model/context.ts";
@@ -125,7 +121,7 @@ const describePaths = ({ observedNode, config }: ConfigChange) =>
 function findNewVersion(active: string, config: string): string | undefined {
   const kubelet = versionIn(config, "kubelet");
   if (kubelet !== versionIn(active, "kubelet")) return `kubelet-${kubelet}`;
-  const etcdImageIn = (text: string) => settingAt(documentsIn(text), ["cluster.etcd.image"]);
+  const etcdImageIn = (text: string) => readSetting(documentsIn(text), "etcdImage");
   return etcdImageIn(config) === etcdImageIn(active) ? undefined : "etcd-image";
 }
 

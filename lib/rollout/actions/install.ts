@@ -7,9 +7,9 @@ import { apiServerUrl } from "../../clients/kubernetes/client.ts";
 import type { ExistingInstallation } from "../../clients/talos/api.ts";
 import { withoutExcerpts } from "../../clients/talos/talosctl-output.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
+import { readAll } from "../../machine-config/read.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { minorOf } from "../../util/versions.ts";
-import { valueAt } from "../../util/yaml.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
 import { forgetImage, recordReinstall } from "../model/node-state.ts";
@@ -258,11 +258,8 @@ function whyMinimalConfigFails(
 ): string | undefined {
   if (isRejoining) return "is too old to rejoin the cluster as this node";
   if (address === maintenanceAddress) return "would start without the static address";
-  const declaresSystemVolumes = [...documentsIn(machineConfig).values()].some((document) =>
-    valueAt(document, "kind") === "VolumeConfig"
-      ? valueAt(document, "encryption") || valueAt(document, "provisioning")
-      : valueAt(document, "machine", "systemDiskEncryption"),
-  );
+  const declaresSystemVolumes =
+    readAll(documentsIn(machineConfig), "systemVolumeLayout").length > 0;
   return declaresSystemVolumes
     ? "would create the system volumes without the declared encryption or provisioning"
     : undefined;

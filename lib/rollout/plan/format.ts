@@ -2,6 +2,9 @@
  * Turns a plan into text. This module must not import npm packages, because the CI job that
  * comments on pull requests runs without installing them.
  */
+
+import { imageSettings } from "../../machine-config/kubernetes-images.ts";
+import { pathsOf } from "../../machine-config/lookup.ts";
 import {
   type Action,
   type Finding,
@@ -109,8 +112,10 @@ export function onlyFollowsUpgrade(action: Action, all: readonly Action[]): bool
 function isImpliedByUpgrade({ path, before, after, effect }: ShownChange, plan: Plan): boolean {
   if (effect === "version") return plan.actions.some(({ type }) => type === "upgrade");
   const upgrade = plan.kubernetesUpgrade;
-  if (!upgrade || !/(apiServer|controllerManager|scheduler|proxy)(Config)?\.image$/i.test(path))
-    return false;
+  const isUpgradedImage = Object.values(imageSettings).some(
+    (name) => name !== "kubeletImage" && pathsOf(name).includes(path),
+  );
+  if (!upgrade || !isUpgradedImage) return false;
   return before?.replace(upgrade.from, upgrade.to) === after;
 }
 

@@ -1,8 +1,12 @@
 /** Finds edits that take away an address, a port, a subnet or a volume that the cluster relies on. */
 
 import { isDeepStrictEqual } from "node:util";
+import { pathsOf } from "../../machine-config/lookup.ts";
 import { staticAddressesIn, virtualIpsIn } from "../../machine-config/network.ts";
-import { documentsIn, endpointIn, settingAt } from "../../machine-config/parse.ts";
+import { documentsIn, endpointIn } from "../../machine-config/parse.ts";
+import { readAll, readByDocument, readSetting, valueAtPath } from "../../machine-config/read.ts";
+import type { SettingName } from "../../machine-config/settings.ts";
+import { volumeKeysIn } from "../../machine-config/volumes.ts";
 import { hostOf, subnetContains } from "../../util/address.ts";
 import { docLink } from "../../util/paths.ts";
 import { valueAt } from "../../util/yaml.ts";
@@ -11,43 +15,15 @@ import { moveGuide } from "./addresses.ts";
 
 const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
 
-const namesOf = (config: string, kind: RegExp) =>
-  [...documentsIn(config).values()].flatMap((document) =>
-    kind.test(String(valueAt(document, "kind"))) ? [String(valueAt(document, "name"))] : [],
-  );
-
-function volumesIn(config: string): string[] {
-  const mountpoints = listOf(settingAt(documentsIn(config), ["machine.disks"]))
-    .flatMap((disk) => listOf(valueAt(disk, "partitions")))
-    .map((partition) => String(valueAt(partition, "mountpoint")));
-  return [...mountpoints, ...namesOf(config, /^(User|Raw|Existing|External)VolumeConfig$/)];
-}
-
-/** The encryption keys of each volume, from legacy v1alpha1 keys and from documents. */
-function volumeKeysIn(config: string): Map<string, unknown[]> {
-  const documents = documentsIn(config);
-  const legacy = ["state", "ephemeral"].map(
-    (name) =>
-      [
-        `VolumeConfig ${name.toUpperCase()}`,
-        settingAt(documents, [`machine.systemDiskEncryption.${name}.keys`]),
-      ] as const,
-  );
-  const current = [...documents].map(
-    ([id, document]) => [id, valueAt(document, "encryption", "keys")] as const,
-  );
-  return new Map(
-    [...legacy, ...current].flatMap(([id, keys]) => (keys ? [[id, listOf(keys)]] : [])),
-  );
-}
+const volumesIn = (config: string) => readAll(documentsIn(config), "dataVolumeNames").map(String);
 
 /**
  * Returns a refusal (an error that prevents the run) for each encrypted volume whose keys would all
  * be replaced. Talos needs one unchanged key to open a volume, before it can replace the others.
  */
 export function findLostVolumeKeys(active: string, declared: string): string[] {
-  const declaredKeys = volumeKeysIn(declared);
-  return [...volumeKeysIn(active)].flatMap(([volume, keys]) => {
+  const declaredKeys = volumeKeysIn(documentsIn(declared));
+  return [...volumeKeysIn(documentsIn(active))].flatMap(([volume, keys]) => {
     const kept = declaredKeys.get(volume)?.filter((key) => keys.some((old) => isSameKey(old, key)));
     if (!kept || kept.length > 0) return [];
     return [
@@ -73,12 +49,12 @@ function isSameKey(...keys: [unknown, unknown]): boolean {
   return a === b;
 }
 
-/** Pairs the documents of the volumes that are in both configs. */
-function keptVolumes(active: string, declared: string, kind: RegExp) {
-  const declaredDocuments = documentsIn(declared);
-  return [...documentsIn(active)]
-    .filter(([id]) => kind.test(id) && declaredDocuments.has(id))
-    .map(([id, before]) => ({ id, before, after: declaredDocuments.get(id) }));
+/** Lists the volumes that are in both configs, and whose setting differs between them. */
+function changedVolumes(active: string, declared: string, name: SettingName, unset?: string) {
+  const wanted = readByDocument(documentsIn(declared), name);
+  return [...readByDocument(documentsIn(active), name)]
+    .map(([id, value]) => ({ id, from: value ?? unset, to: wanted.get(id) ?? unset }))
+    .filter(({ id, from, to }) => wanted.has(id) && !isDeepStrictEqual(from, to));
 }
 
 /**
@@ -87,33 +63,23 @@ function keptVolumes(active: string, declared: string, kind: RegExp) {
  * internal/app/machined/pkg/controllers/block/internal/volumes.
  */
 export function findVolumeFormatChanges(active: string, declared: string): string[] {
-  const formatOf = (document: unknown) => ({
-    filesystem: valueAt(document, "filesystem", "type") ?? "xfs",
-    encryption: valueAt(document, "encryption", "provider") ?? "none",
-  });
-  const volumes = keptVolumes(active, declared, /^(User|Raw)VolumeConfig /);
-  return volumes.flatMap(({ id, before, after }) => {
-    const [from, to] = [formatOf(before), formatOf(after)];
-    return (["filesystem", "encryption"] as const)
-      .filter((setting) => from[setting] !== to[setting])
-      .map(
-        (setting) =>
-          `the ${setting} of ${id} cannot change from ${from[setting]} to ${to[setting]}, because ` +
-          "Talos could not open the existing volume. Declare a new volume, and copy the data",
-      );
-  });
+  const refuse = (subject: string, name: SettingName, unset: string) =>
+    changedVolumes(active, declared, name, unset).map(
+      ({ id, from, to }) =>
+        `the ${subject} of ${id} cannot change from ${from} to ${to}, because ` +
+        "Talos could not open the existing volume. Declare a new volume, and copy the data",
+    );
+  return [
+    ...refuse("filesystem", "dataVolumeFilesystem", "xfs"),
+    ...refuse("encryption", "dataVolumeEncryption", "none"),
+  ];
 }
 
 function findProvisioningWarnings(active: string, declared: string): string[] {
-  const provisioningOf = (document: unknown) => valueAt(document, "provisioning");
-  return keptVolumes(active, declared, /^(User|Raw|Swap)?VolumeConfig /)
-    .filter(
-      ({ before, after }) => !isDeepStrictEqual(provisioningOf(before), provisioningOf(after)),
-    )
-    .map(
-      ({ id }) =>
-        `the provisioning of ${id} changes, but Talos neither moves nor shrinks an existing volume`,
-    );
+  return changedVolumes(active, declared, "volumeProvisioning").map(
+    ({ id }) =>
+      `the provisioning of ${id} changes, but Talos neither moves nor shrinks an existing volume`,
+  );
 }
 
 const defaultKubePrismPort = 7445;
@@ -122,9 +88,9 @@ const defaultKubePrismPort = 7445;
 function kubePrismPortIn(config: string): number | undefined {
   const documents = documentsIn(config);
   const isEnabled =
-    documents.has("KubePrismConfig") ||
-    settingAt(documents, ["machine.features.kubePrism.enabled"]) === true;
-  const port = settingAt(documents, ["KubePrismConfig.port", "machine.features.kubePrism.port"]);
+    readSetting(documents, "kubePrism", "document") !== undefined ||
+    readSetting(documents, "kubePrismEnabled") === true;
+  const port = readSetting(documents, "kubePrismPort");
   return isEnabled ? Number(port ?? defaultKubePrismPort) : undefined;
 }
 
@@ -242,21 +208,14 @@ export function findRemovalWarnings(
   ];
 }
 
-const subnetSettings = [
-  "machine.kubelet.nodeIP.validSubnets",
-  "KubeNodeConfig.nodeIP.validSubnets",
-  "cluster.etcd.advertisedSubnets",
-  "cluster.etcd.listenSubnets",
-];
-
 function findSubnetWarnings(
   active: string,
   declared: string,
   addresses: readonly string[],
 ): string[] {
-  return subnetSettings.flatMap((path) => {
+  return [...pathsOf("nodeIpSubnets"), ...pathsOf("etcdSubnets")].flatMap((path) => {
     const subnetsIn = (config: string) =>
-      listOf(settingAt(documentsIn(config), [path])).map(String);
+      listOf(valueAtPath(documentsIn(config), path)).map(String);
     const subnets = subnetsIn(declared);
     if (
       subnets.join() === subnetsIn(active).join() ||

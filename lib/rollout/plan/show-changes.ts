@@ -6,8 +6,10 @@
 
 import { withoutExcerpts } from "../../clients/talos/talosctl-output.ts";
 import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
-import { isKubernetesImagePath } from "../../machine-config/kubernetes-versions.ts";
-import { type Change, isForInstallation, rawDocumentsIn } from "../../machine-config/parse.ts";
+import { isForInstallation } from "../../machine-config/impact.ts";
+import { factAbout, isWithin } from "../../machine-config/lookup.ts";
+import { type Change, rawDocumentsIn } from "../../machine-config/parse.ts";
+import { anywhere } from "../../machine-config/settings.ts";
 import { containsSecret, redacted, redactSuspects } from "../../util/redact.ts";
 import { isMapping, stringsIn } from "../../util/yaml.ts";
 import type { Operation, Plan, ShownChange } from "../model/plan.ts";
@@ -28,14 +30,6 @@ const secretPath = anyOf(
 /** Values that look secret: multi-line text, base64, and URLs or arguments with credentials. */
 const secretText =
   /\n|[\w+/]{40,}=|^[\w+/]{40,}$|:\/\/[^/]*@|[?&]\w+=|(pass\w*|secret|token|key)=/i;
-
-/** Settings whose values the node publishes anyway: on its Node, in /proc or in its pod specs. */
-const publicPaths = [
-  /^machine\.(sysctls|sysfs|nodeLabels|nodeTaints|kernel\.modules\.name|install\.(disk|image))\b/,
-  /^(SysctlConfig|SysfsConfig|KubeNodeConfig\.(labels|taints)|UnattendedInstallConfig)\b/,
-  /^[A-Z]\w+\.name$/,
-  /\.(kind|apiVersion|interface|link|protocol|ingress|provider)$/,
-];
 
 /** Values that are safe to show: booleans, small quantities, and private IP addresses. */
 const harmlessText = anyOf([
@@ -104,9 +98,7 @@ function hideOldValue(change: ShownChange): ShownChange {
 }
 
 const isPublic = (text: string, path: string) =>
-  harmlessText.test(text) ||
-  isKubernetesImagePath(path) ||
-  publicPaths.some((pattern) => pattern.test(path));
+  harmlessText.test(text) || factAbout(path.split("."), "public") || anywhere.public.test(path);
 
 function mask(
   value: unknown,
@@ -125,7 +117,8 @@ function mask(
 
 /** When a change takes effect. `version` is the installer image, which only follows an upgrade. */
 function effectOf(change: Change): ShownChange["effect"] {
-  if (isForInstallation(change)) return change.path.at(-1) === "image" ? "version" : "next-install";
+  if (isForInstallation(change))
+    return isWithin(change.path, "installerImage") ? "version" : "next-install";
   return isManifestChange(change) ? "next-kubernetes-upgrade" : "now";
 }
 

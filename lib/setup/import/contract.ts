@@ -4,10 +4,10 @@ import { renderDefaults } from "../../config/machines/render.ts";
 import type { Cluster } from "../../config/schema.ts";
 import {
   contractWithForm,
-  type Form,
   isPartOf,
   settingsInNonDefaultForm,
 } from "../../machine-config/forms.ts";
+import type { Form } from "../../machine-config/settings.ts";
 import { diffTrees } from "../../util/diff.ts";
 import type { SourceNode } from "./read.ts";
 
@@ -25,9 +25,8 @@ export async function findContract(
     return differences.map(({ path }) => path.filter(Boolean).join("."));
   };
 
-  // Counts the differing paths. A setting has two forms: a legacy v1alpha1 key, or a separate
-  // document. If the node uses the form that this contract does not generate, that counts once, and
-  // its values are compared with the defaults of a contract that does.
+  // Counts the differing paths. A setting in the form that this contract does not generate counts
+  // once, and its values are compared with the defaults of a contract that does.
   const distanceTo = async (contract: string) => {
     const inOtherForm = settingsInNonDefaultForm(forms, contract, role);
     const paths = new Set(

@@ -3,18 +3,14 @@
 import { plainSchematic } from "../../clients/talos/api.ts";
 import { parseSchematic } from "../../config/machines/schematic.ts";
 import { officialFactory } from "../../config/schema.ts";
-import type { Documents } from "../../machine-config/parse.ts";
-import { settingAt } from "../../machine-config/parse.ts";
+import { type Documents, readSetting } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import type { SourceNode } from "./read.ts";
 
 /** Returns the installer image that a config names, or an empty string. */
 export const installerIn = (documents: Documents) =>
-  String(
-    settingAt(documents, ["UnattendedInstallConfig.installer.image", "machine.install.image"]) ??
-      "",
-  );
+  String(readSetting(documents, "installerImage") ?? "");
 
 /** Matches `<host>/[<path>/][<platform>-]installer[-secureboot]/<schematic ID>`. */
 const factoryImage = /^([^/]+)\/(?:.*\/)?(?:([\w-]+)-)?installer(-secureboot)?\/([0-9a-f]{64})/;

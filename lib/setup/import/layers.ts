@@ -2,22 +2,21 @@
  * Computes the patches that turn the default configs into the imported ones. Each value is written
  * once, in the widest layer whose nodes share it. Talos's merge rules are not modelled: where a
  * rendered config still differs, `escalate` switches to a more forceful way of writing the value.
- *
- * A layer is a patch folder (`global`, `controller`, `worker` or `nodes/<hostname>`), and its
- * members are the nodes that it applies to.
  */
 import { isDeepStrictEqual as equal } from "node:util";
 import { patchFoldersOf } from "../../config/machines/patches.ts";
 import type { Node } from "../../config/schema.ts";
 import {
   deletion,
-  type Form,
   isPartOf,
   mergeDocuments,
-  type SettingName,
-  settingNames,
+  type TwoFormSetting,
+  twoFormSettings,
 } from "../../machine-config/forms.ts";
-import { type Documents, normalizeDocuments } from "../../machine-config/parse.ts";
+import type { KeyPath } from "../../machine-config/lookup.ts";
+import { normalizeDocuments } from "../../machine-config/parse.ts";
+import { type Documents, kindOf, readByDocument } from "../../machine-config/read.ts";
+import type { Form } from "../../machine-config/settings.ts";
 import { diffTrees } from "../../util/diff.ts";
 import { isMapping } from "../../util/yaml.ts";
 import { commonValue, isForControlPlane, isHardware, isNodeIdentity } from "./sharing.ts";
@@ -27,7 +26,7 @@ export interface ComparedNode extends Pick<Node, "hostname" | "role"> {
   readonly wanted: Documents;
   readonly base: Documents;
   /** Whether the node has a setting as a legacy v1alpha1 key or as a separate document. */
-  readonly formOf: (name: SettingName) => Form;
+  readonly formOf: (name: TwoFormSetting) => Form;
 }
 
 /** The patch documents of one folder. */
@@ -69,6 +68,11 @@ const isOutermost = (path: Path) => path.split("\n").length <= (path.startsWith(
 
 /** Formats a path as `machine.kubelet.image` or `LinkConfig eth0.mtu`. */
 export const toDottedPath = (path: Path) => path.trimStart().replaceAll("\n", ".");
+
+function toKeyPath(path: Path): KeyPath {
+  const [id, ...keys] = path.split("\n");
+  return id ? [kindOf(id), ...keys] : keys;
+}
 
 /** Searches for patches: call `layers`, render them, and `escalate` the `differences`. */
 export class PatchSolver {
@@ -203,15 +207,13 @@ export class PatchSolver {
     value: unknown,
   ): boolean {
     if (folder.startsWith("nodes/")) return true;
-    const name = toDottedPath(path);
-    if (isNodeIdentity(name, value) || (members.length === 1 && isHardware(name, value)))
+    const keys = toKeyPath(path);
+    if (isNodeIdentity(keys, value) || (members.length === 1 && isHardware(keys, value)))
       return false;
-    // A shared deletion of this section would also delete the hostname of a node added later.
-    if (name === "machine.network") return false;
     // A shared patch gives every member the same form of a setting (legacy key or document), so
     // they must all use the same form already.
-    return settingNames
-      .filter((setting) => isPartOf(setting, name))
+    return twoFormSettings
+      .filter((setting) => isPartOf(setting, toDottedPath(path)))
       .every((setting) => new Set(members.map(({ formOf }) => formOf(setting))).size === 1);
   }
 
@@ -219,7 +221,7 @@ export class PatchSolver {
   #suitsFutureWorker(path: Path, { before, value }: Edit): boolean {
     if (!this.#futureWorker) return true;
     const hasSameDefault = equal(this.#leavesOf(this.#futureWorker).get(path), before[0]);
-    return hasSameDefault && !isForControlPlane(toDottedPath(path), value);
+    return hasSameDefault && !isForControlPlane(toKeyPath(path), value);
   }
 
   #toDocuments(folder: string, edits: ReadonlyMap<Path, Edit>) {
@@ -292,8 +294,9 @@ function documentAt(path: Path, value: unknown): object {
  * The API server asks authorizers in document order, and a patch can only append documents.
  */
 function reorderedDefaults({ base, wanted }: ComparedNode): string[] {
-  const authorizersIn = (documents: Documents) =>
-    [...documents.keys()].filter((id) => id.startsWith("KubeAuthorizerConfig "));
+  const authorizersIn = (documents: Documents) => [
+    ...readByDocument(documents, "authorizers").keys(),
+  ];
   const kept = authorizersIn(base).filter((id) => wanted.has(id));
   return equal(kept, authorizersIn(wanted).slice(0, kept.length)) ? [] : kept;
 }

@@ -3,8 +3,8 @@ import { plainSchematic } from "../../clients/talos/api.ts";
 import type { Cluster } from "../../config/schema.ts";
 import { containsSecret } from "../../config/secrets/detection.ts";
 import { deploysKubeProxy } from "../../machine-config/addons.ts";
-import { kubernetesImagePaths, versionOfImage } from "../../machine-config/kubernetes-images.ts";
-import { settingAt } from "../../machine-config/parse.ts";
+import { imageSettings, versionOfImage } from "../../machine-config/kubernetes-images.ts";
+import { readSetting } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
 import { installerIn, talosImageOf } from "./images.ts";
 import type { SourceNode } from "./read.ts";
@@ -40,7 +40,7 @@ function* talosNotes(
     yield `installed from ${image}. Upgrades use Image Factory, so add what that image has to ` +
       "the schematic";
   }
-  if (!settingAt(node.documents, ["machine.install", "UnattendedInstallConfig"]))
+  if (!readSetting(node.documents, "install"))
     yield "a patch deletes the install section, so installDisk has no effect";
   else if (image !== declaredImage)
     yield "pulumi up updates the config's installer image, which does not affect a running node";
@@ -56,10 +56,10 @@ function* kubernetesNotes(cluster: Cluster, { role, documents }: SourceNode): Ge
   const endpoint = endpointOf(documents);
   if (endpoint !== cluster.endpoint) yield `a patch overrides phoebe:endpoint with ${endpoint}`;
 
-  for (const [component, paths] of Object.entries(kubernetesImagePaths)) {
+  for (const [component, setting] of Object.entries(imageSettings)) {
     if (role === "worker" && component !== "kubelet") continue;
     if (component === "kube-proxy" && !deploysKubeProxy(documents)) continue;
-    const image = String(settingAt(documents, paths) ?? "Talos's default image");
+    const image = String(readSetting(documents, setting) ?? "Talos's default image");
     if (versionOfImage(image) !== cluster.kubernetesVersion || image.includes("@"))
       yield `a patch pins ${component} to ${image}. Remove that before you upgrade Kubernetes`;
   }

@@ -1,7 +1,4 @@
-/**
- * Splits the documents of each layer (patch folder) into files, one for each topic. A setting's
- * "form" is how it is written: as a legacy key of the v1alpha1 document, or as its own document.
- */
+/** Splits the documents of each layer into files, one for each topic. */
 import { Document, isScalar, visit } from "yaml";
 import { type Patch, patchFoldersOf } from "../../config/machines/patches.ts";
 import type { Cluster } from "../../config/schema.ts";
@@ -11,22 +8,16 @@ import {
   documentWith,
   formsOf,
   mergeDocuments,
-  settingNames,
-  settingPaths,
   settingUsagesIn,
+  twoFormSettings,
   valueInDocument,
 } from "../../machine-config/forms.ts";
-import { kubernetesImagePaths, versionOfImage } from "../../machine-config/kubernetes-images.ts";
+import { imageSettings, versionOfImage } from "../../machine-config/kubernetes-images.ts";
+import { factAbout, pathOf, pathsOf } from "../../machine-config/lookup.ts";
 import { documentId } from "../../machine-config/parse.ts";
+import { settings } from "../../machine-config/settings.ts";
+import { valueAt } from "../../util/yaml.ts";
 import type { ComparedNode, Layer } from "./layers.ts";
-
-/** Matched in order against a document's kind, or a legacy section such as `machine.kubelet`. */
-const topics: readonly (readonly [RegExp, string])[] = [
-  [/^(machine\.network|Link|Bond|VLAN|Bridge|Dummy|DHCP|Layer2|HCloudVIP|Resolver)/, "network"],
-  [/^(Hostname|StaticHost|Wireguard|Ethernet|Rout|VRF|Network)/, "network"],
-  [/^machine\.(disks|systemDiskEncryption)|Volume|Swap|Disk|Filesystem|LVM|RAID/, "storage"],
-  [/^cluster|^machine\.(kubelet|node|pods)|^Kube/, "kubernetes"],
-];
 
 /** The header comments of clear.yaml and forms.yaml, which sort and apply before the topics. */
 const headers: Readonly<Record<string, string>> = {
@@ -76,14 +67,14 @@ function formSelectors(
   );
   const isControlPlaneLayer = folder !== "global" && first.role === "controlplane";
 
-  return settingNames.flatMap((name) => {
+  return twoFormSettings.flatMap((name) => {
     const form = first.formOf(name);
     const isShared = members.every(({ formOf }: ComparedNode) => formOf(name) === form);
     if (!isShared || form === (selected[name] ?? defaultForm(name, contract))) return [];
-    if (settingPaths[name].controlPlaneOnly && !isControlPlaneLayer) return [];
+    if (settings[name].forms.controlPlaneOnly && !isControlPlaneLayer) return [];
     // This document has no defaults, so a later layer writes it in full.
     if (name === "discovery" && form === "document") return [];
-    return documentWith(settingPaths[name][form][0], null);
+    return documentWith(pathOf(name, form), null);
   });
 }
 
@@ -92,8 +83,8 @@ function formSelectors(
  * registry follow `kubernetesVersion`. Images that are pinned by digest stay unchanged.
  */
 function unpinImages(document: object, version: string): object {
-  const overrides = Object.values(kubernetesImagePaths)
-    .flat()
+  const overrides = Object.values(imageSettings)
+    .flatMap((name) => pathsOf(name))
     .flatMap((path) => {
       const image = String(valueInDocument(document, path));
       if (versionOfImage(image) !== version || image.includes("@")) return [];
@@ -102,19 +93,24 @@ function unpinImages(document: object, version: string): object {
   return mergeDocuments([document, ...overrides])[0] as object;
 }
 
+const machineSection = pathOf("machineSection", "legacy");
+
 /** Splits the legacy document into one for each section, such as `machine.kubelet`. */
 function splitSections(document: object): object[] {
   if ("kind" in document) return [document];
   return Object.entries(document).flatMap(([root, content]) =>
-    root === "machine"
+    root === machineSection
       ? Object.entries(content).map(([key, value]) => ({ [root]: { [key]: value } }))
       : { [root]: content },
   );
 }
 
-function topicOf(document: { kind?: string; machine?: object }): string {
-  const section = [...Object.keys(document), ...Object.keys(document.machine ?? {})].join(".");
-  return topics.find(([pattern]) => pattern.test(document.kind ?? section))?.[1] ?? "machine";
+function topicOf(document: object): string {
+  const section = [
+    ...Object.keys(document),
+    ...Object.keys(valueAt(document, machineSection) ?? {}),
+  ];
+  return factAbout("kind" in document ? [String(document.kind)] : section, "topic") ?? "machine";
 }
 
 /**

@@ -10,8 +10,9 @@ import type { Node } from "../../config/schema.ts";
 import { type Bundle, bundleSchema, privateValuesOf } from "../../config/secrets/bundle.ts";
 import { placeholdersBySecret, replaceValues } from "../../config/secrets/placeholders.ts";
 import { type Forms, formsOf, settingUsagesIn } from "../../machine-config/forms.ts";
-import type { Role } from "../../machine-config/parse.ts";
-import { type Documents, rawDocumentsIn, roleIn, settingAt } from "../../machine-config/parse.ts";
+import { pathOf } from "../../machine-config/lookup.ts";
+import { type Role, rawDocumentsIn, roleIn } from "../../machine-config/parse.ts";
+import { type Documents, readSetting } from "../../machine-config/read.ts";
 import { parseWith } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { redacted, registerSecrets } from "../../util/redact.ts";
@@ -101,7 +102,8 @@ function unwrapResources(found: FoundConfig): FoundConfig[] {
  * encode durations, sizes and modes as it does when rendering.
  */
 async function normalize(found: FoundConfig): Promise<FoundConfig> {
-  const args = ["machineconfig", "patch", "/dev/stdin", "--patch", "machine: {}"];
+  const emptyPatch = `${pathOf("machineSection", "legacy")}: {}`;
+  const args = ["machineconfig", "patch", "/dev/stdin", "--patch", emptyPatch];
   try {
     return { ...found, text: await runProgram("talosctl", args, { inputs: [found.text] }) };
   } catch (error) {
@@ -123,17 +125,16 @@ function withoutValues(message: string, config: string): string {
 function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): SourceNode {
   const placeholders = placeholdersBySecret(bundle);
   const documents = rawDocumentsIn(replaceValues(found.text, (value) => placeholders.get(value)));
-  if (settingAt(documents, ["machine.token"]) !== "<trustdinfo.token>")
+  if (readSetting(documents, "machineToken") !== "<trustdinfo.token>")
     throw new UserError(`${found.source} belongs to another cluster: its secrets differ.`);
 
-  const hostname =
-    found.hostname ?? settingAt(documents, ["HostnameConfig.hostname", "machine.network.hostname"]);
+  const hostname = found.hostname ?? readSetting(documents, "hostname");
   const usages = settingUsagesIn(documents.values()).filter(({ value }) => value !== null);
   return {
     ...found,
     hostname: shortName(String(hostname ?? basename(found.source))),
     isNamedAfterFile: hostname === undefined,
-    role: settingAt(documents, ["machine.type"]) === "worker" ? "worker" : "controlplane",
+    role: readSetting(documents, "role") === "worker" ? "worker" : "controlplane",
     documents,
     forms: { ...inheritedForms, ...formsOf(usages) },
   };
@@ -141,9 +142,6 @@ function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): So
 
 /** Returns the cluster's name as a stack file allows it. A patch keeps the original spelling. */
 export function clusterNameOf({ primary }: Source): string {
-  const name = settingAt(primary.documents, [
-    "KubeClusterConfig.clusterName",
-    "cluster.clusterName",
-  ]);
+  const name = readSetting(primary.documents, "clusterName");
   return shortName(String(name ?? "")).replace(/[^a-z0-9]+/g, "-");
 }

@@ -2,7 +2,9 @@
 
 import { containsSecret } from "../../config/secrets/detection.ts";
 import { isMisplacedSecret, isPlaceholder } from "../../config/secrets/placeholders.ts";
-import type { Documents } from "../../machine-config/parse.ts";
+import { factAbout, type KeyPath } from "../../machine-config/lookup.ts";
+import { type Documents, kindOf } from "../../machine-config/read.ts";
+import { anywhere } from "../../machine-config/settings.ts";
 import { registerSecrets } from "../../util/redact.ts";
 import { matchesAny } from "../../util/strings.ts";
 import { isMapping, stringsIn } from "../../util/yaml.ts";
@@ -11,9 +13,7 @@ const secretPaths = [
   /(pass(word|wd|phrase)|token|secret|credentials?|auth(key|orization)?)$/i,
   /(api|access|auth|setup|secret|encryption|private|preshared)[-_]?key$/i,
   /_(PASS|PSK|KEY)$/,
-  /\.(clientIdentity|ca|\w+CA|serviceAccount)\.key$/,
-  // A service's file can hold a password in any syntax: `MONITOR ups@host 1 user <password>`.
-  /^ExtensionServiceConfig .*\.configFiles\.\d+\.content$/,
+  anywhere.secret,
 ];
 
 const portOrAddress = /^(\d{1,5}|[\d.:/]*[.:/][\d.:/]*)$/;
@@ -47,7 +47,7 @@ export class SecretExtractor {
    */
   extract(documents: Documents, base: Documents): Documents {
     const defaults = new Set(stringsIn([...base.values()]));
-    const walk = (value: unknown, path: string, keys: string[]): unknown => {
+    const walk = (value: unknown, path: string, keys: KeyPath): unknown => {
       if (Array.isArray(value))
         return value.map((item, index) => walk(item, `${path}.${index}`, keys));
       if (isMapping(value)) {
@@ -61,15 +61,17 @@ export class SecretExtractor {
       if (typeof value !== "string") return value;
       if (isMisplacedSecret(value, keys))
         return this.#referenceFor(this.#placeholders.get(value) ?? value, path);
-      const isSecret = !defaults.has(value) && this.#isSecret(value, path);
+      const isSecret = !defaults.has(value) && this.#isSecret(value, path, keys);
       return isSecret ? this.#referenceFor(value, path) : value;
     };
-    return new Map([...documents].map(([id, content]) => [id, walk(content, id, [])]));
+    return new Map(
+      [...documents].map(([id, content]) => [id, walk(content, id, id ? [kindOf(id)] : [])]),
+    );
   }
 
-  #isSecret(value: string, path: string): boolean {
+  #isSecret(value: string, path: string, keys: KeyPath): boolean {
     if (["", "true", "false"].includes(value) || isPlaceholder(value)) return false;
-    if (matchesAny(secretPaths, path)) return true;
+    if (factAbout(keys, "secret") || matchesAny(secretPaths, path)) return true;
     if (portOrAddress.test(value)) return false;
     return (
       containsSecret(value) ||

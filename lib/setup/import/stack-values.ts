@@ -1,11 +1,10 @@
 /** Derives the stack file's settings from machine configs, and reports what is ambiguous. */
 import { isIP } from "node:net";
 import { controlPlaneTaint, diskExpression } from "../../config/machines/patches.ts";
-import { defaultForm, settingNames } from "../../machine-config/forms.ts";
-import { kubernetesImagePaths, versionOfImage } from "../../machine-config/kubernetes-images.ts";
+import { defaultForm, twoFormSettings } from "../../machine-config/forms.ts";
+import { versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import { enablesDhcp, staticAddressesIn } from "../../machine-config/network.ts";
-import type { Documents } from "../../machine-config/parse.ts";
-import { settingAt } from "../../machine-config/parse.ts";
+import { type Documents, readSetting } from "../../machine-config/read.ts";
 import { normalizeAddress } from "../../util/address.ts";
 import { ErrorCollector } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
@@ -117,29 +116,26 @@ function checkHostnames(
 
 /** Returns a config's endpoint as `https://host:port`. */
 export function endpointOf(documents: Documents): string {
-  const endpoint = settingAt(documents, [
-    "KubeClusterConfig.endpoint",
-    "cluster.controlPlane.endpoint",
-  ]);
+  const endpoint = readSetting(documents, "endpoint");
   const url = URL.parse(String(endpoint));
   if (!url) throw new UserError("A machine config has no Kubernetes endpoint.");
   return `https://${url.hostname}:${url.port || 443}`;
 }
 
 function isSchedulable(documents: Documents): boolean {
-  if (documents.has("KubeNodeConfig"))
-    return valueAt(documents.get("KubeNodeConfig"), "taints", controlPlaneTaint) === undefined;
-  const paths = ["cluster.allowSchedulingOnControlPlanes", "cluster.allowSchedulingOnMasters"];
-  return settingAt(documents, paths) === true;
+  if (readSetting(documents, "node", "document"))
+    return valueAt(readSetting(documents, "nodeTaints"), controlPlaneTaint) === undefined;
+  return readSetting(documents, "schedulingOnControlPlanes") === true;
 }
 
 function kubernetesVersionOf(nodes: readonly SourceNode[], options: SettingOptions): string {
   if (options.kubernetesVersion) return options.kubernetesVersion;
-  const paths = [...kubernetesImagePaths["kube-apiserver"], ...kubernetesImagePaths.kubelet];
+  const imageIn = (documents: Documents) =>
+    readSetting(documents, "apiServerImage") ?? readSetting(documents, "kubeletImage");
   const versions = new Set(
     nodes
       .filter(({ role }) => role === "controlplane")
-      .flatMap(({ documents }) => versionOfImage(String(settingAt(documents, paths))) ?? []),
+      .flatMap(({ documents }) => versionOfImage(String(imageIn(documents))) ?? []),
   );
   const [version] = versions;
   if (version && versions.size === 1) return version;
@@ -164,7 +160,7 @@ function talosVersionOf(
   // version does not support the Kubernetes version, or one of the config's document kinds.
   const isStale =
     (kubernetesVersion && findIncompatibility(tag, kubernetesVersion)) ||
-    settingNames.some(
+    twoFormSettings.some(
       (name) => node.forms[name] === "document" && defaultForm(name, tag) === "legacy",
     );
   if (!isStale) return tag;
@@ -197,11 +193,8 @@ function installDiskOf(
   { hostname, documents, systemDisk }: SourceNode,
   { installDisks }: SettingOptions,
 ): unknown {
-  const configured = settingAt(documents, [
-    "machine.install.diskSelector",
-    "machine.install.disk",
-    "UnattendedInstallConfig.provisioning.diskSelector.match",
-  ]);
+  const configured =
+    readSetting(documents, "installDiskSelector") ?? readSetting(documents, "installDevice");
   const device = /"(\/dev\/[^"]+)"/.exec(String(configured))?.[1];
   if (device && diskExpression(device) === configured) return device;
 

@@ -2,8 +2,7 @@
  * Turns a cluster's machine configs into a stack: the stack file gets what it has keys for, and
  * patches get the rest. The result is rendered and compared with the original configs.
  *
- * Cluster-wide settings come from one control plane node, the `primary`. A setting's "form" is how
- * it is written: as a legacy key of the v1alpha1 document, or as its own document.
+ * Cluster-wide settings come from one control plane node, the `primary`.
  */
 
 import { dirname } from "node:path";
@@ -23,16 +22,13 @@ import { secretsByPlaceholder } from "../../config/secrets/placeholders.ts";
 import { deploysCni, deploysKubeProxy } from "../../machine-config/addons.ts";
 import {
   defaultForm,
-  documentWith,
+  documentsWith,
   type Forms,
   mergeDocuments,
 } from "../../machine-config/forms.ts";
-import {
-  type Documents,
-  documentId,
-  rawDocumentsIn,
-  settingAt,
-} from "../../machine-config/parse.ts";
+import { bothForms } from "../../machine-config/lookup.ts";
+import { documentId, rawDocumentsIn } from "../../machine-config/parse.ts";
+import { type Documents, readSetting } from "../../machine-config/read.ts";
 import type { Problem } from "../../util/config-error.ts";
 import { UserError } from "../../util/errors.ts";
 import { findContract } from "./contract.ts";
@@ -195,13 +191,9 @@ async function createSolver(
  * image is often stale, and a patch that preserved it would pin the Talos version.
  */
 function withInstaller(documents: Documents, image: string | undefined): Documents {
-  const sections = {
-    "machine.install": { image },
-    UnattendedInstallConfig: { installer: { image } },
-  };
-  const overrides = Object.entries(sections)
-    .filter(([path]) => settingAt(documents, [path]))
-    .map(([path, value]) => documentWith(path, value));
+  const overrides = bothForms
+    .filter((form) => readSetting(documents, "install", form))
+    .flatMap((form) => documentsWith(form, { installerImage: image }));
   const merged = mergeDocuments([...documents.values(), ...overrides] as object[]);
   return new Map(merged.map((document) => [documentId(document), document]));
 }

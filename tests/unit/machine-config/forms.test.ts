@@ -7,13 +7,10 @@ import { stringify } from "yaml";
 import { readStack } from "../../../lib/config/load.ts";
 import { patchText } from "../../../lib/config/machines/patches.ts";
 import { replaceValues } from "../../../lib/config/secrets/placeholders.ts";
-import {
-  documentWith,
-  type Form,
-  settingNames,
-  settingPaths,
-} from "../../../lib/machine-config/forms.ts";
+import { documentWith, twoFormSettings } from "../../../lib/machine-config/forms.ts";
+import { pathOf } from "../../../lib/machine-config/lookup.ts";
 import { changedPathsOf, changesBetween, documentsIn } from "../../../lib/machine-config/parse.ts";
+import type { Form } from "../../../lib/machine-config/settings.ts";
 import { defaultSettings, project } from "../../project.ts";
 
 async function render(stack: object, ...patches: string[]): Promise<string> {
@@ -40,9 +37,9 @@ test.each<[Form, string, string]>([
   "the %s form on contract %s has the defaults of %s",
   async (form, talosContract, otherContract) => {
     // A patch selects a form by mentioning any one of its paths.
-    const formSelectingPatches = settingNames
-      .filter((name) => name !== "discovery" && name !== "hostname")
-      .map((name) => documentWith(settingPaths[name][form][0], null));
+    const formSelectingPatches = twoFormSettings
+      .filter((name) => name !== "discovery" && name !== "hostnameSource")
+      .map((name) => documentWith(pathOf(name, form), null));
     formSelectingPatches.push(
       documentWith("DiscoveryServiceConfig default.endpoint", "https://a.example/"),
     );

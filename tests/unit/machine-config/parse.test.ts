@@ -1,11 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
-import {
-  changedPathsOf,
-  changesBetween,
-  changesNeedingReboot,
-  restartsNothing,
-} from "../../../lib/machine-config/parse.ts";
+import { changesNeedingReboot, restartsNothing } from "../../../lib/machine-config/impact.ts";
+import { changedPathsOf, changesBetween } from "../../../lib/machine-config/parse.ts";
 
 const base = {
   version: "v1alpha1",

@@ -10,8 +10,8 @@ import {
   changedPathsOf,
   changesBetween,
   documentsIn,
-  settingAt,
 } from "../../../../lib/machine-config/parse.ts";
+import { valueAtPath } from "../../../../lib/machine-config/read.ts";
 import { type FoundConfig, readConfigs } from "../../../../lib/setup/import/read.ts";
 import { type ImportOptions, importStack } from "../../../../lib/setup/import/stack.ts";
 import { inspectTarget } from "../../../../lib/setup/import/target.ts";
@@ -133,7 +133,10 @@ async function expectValidWithUpgradeAndNewNodes(
   }
   for (const { hostname } of addedNodes) {
     const config = configs.get(hostname) ?? "";
-    const setting = (...paths: string[]) => settingAt(documentsIn(config), paths);
+    const setting = (...paths: string[]) =>
+      paths
+        .map((path) => valueAtPath(documentsIn(config), path))
+        .find((value) => value !== undefined);
     expect(setting("HostnameConfig.hostname", "machine.network.hostname")).toBe(hostname);
     expect(setting("machine.install.diskSelector")).toBeUndefined();
     expect(config).toContain("/dev/vdz");

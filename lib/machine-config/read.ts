@@ -1,0 +1,61 @@
+/** Reads settings from a parsed machine config, by their names in `settings.ts`. */
+import { valueAt } from "../util/yaml.ts";
+import { matchesKey, pathsOf } from "./lookup.ts";
+import type { Form, SettingName } from "./settings.ts";
+
+/** A machine config's documents by `kind` or `kind name`. The v1alpha1 document has the key "". */
+export type Documents = ReadonlyMap<string, unknown>;
+
+/** Returns the kind in a key of {@link Documents}. */
+export const kindOf = (id: string) => id.replace(/ .*/s, "");
+
+/** Returns the value at a dotted path from the table, which has no `*` and crosses no list. */
+export function valueAtPath(documents: Documents, path: string): unknown {
+  const [first = "", ...rest] = path.split(".");
+  return /^[A-Z]/.test(first)
+    ? valueAt(documents.get(first), ...rest)
+    : valueAt(documents.get(""), first, ...rest);
+}
+
+/**
+ * Returns the value of a setting that a config has at most once, or undefined if it is unset.
+ *
+ * @param form - Reads only this form.
+ */
+export function readSetting(documents: Documents, name: SettingName, form?: Form): unknown {
+  return pathsOf(name, form)
+    .map((path) => valueAtPath(documents, path))
+    .find((value) => value !== undefined && value !== null);
+}
+
+/** Returns all values of a setting that can be in several list items or documents, legacy first. */
+export function readAll(documents: Documents, name: SettingName): unknown[] {
+  const legacy = pathsOf(name, "legacy").map((path) => follow(documents.get(""), path.split(".")));
+  return [...legacy, ...readByDocument(documents, name).values()]
+    .flat()
+    .filter((value) => value !== undefined && value !== null);
+}
+
+/**
+ * Returns a setting's value in each document that can have it, by the document's key. The value is
+ * undefined where it is unset. If the row has several paths in one document, it is a list of them.
+ */
+export function readByDocument(documents: Documents, name: SettingName): Map<string, unknown> {
+  const paths = pathsOf(name, "document").map((path) => path.split("."));
+  return new Map(
+    [...documents].flatMap(([id, content]) => {
+      const values = paths
+        .filter(([first = ""]) => first === id || matchesKey(first, kindOf(id)))
+        .map(([, ...keys]) => follow(content, keys));
+      return values.length === 0 ? [] : [[id, values.length > 1 ? values.flat() : values[0]]];
+    }),
+  );
+}
+
+/** Follows keys into a value. Below a list, it returns a list of what each item has. */
+function follow(value: unknown, keys: readonly string[]): unknown {
+  const [key, ...rest] = keys;
+  if (key === undefined) return value;
+  if (Array.isArray(value)) return value.flatMap((item) => follow(item, keys));
+  return follow(valueAt(value, key), rest);
+}
