@@ -3,8 +3,7 @@
  *
  * Talos versions disagree on which unset fields of the v1alpha1 document they write out, such as
  * `certSANs: []` or `registries: {}`. That document gains no new fields, so its meaningful empty
- * values are in `settings.ts`.
- * All other documents are compared as they are written.
+ * values are in `settings.ts`. All other documents are compared as they are written.
  *
  * @see https://github.com/siderolabs/talos/blob/v1.14.1/pkg/machinery/config/types/v1alpha1
  */

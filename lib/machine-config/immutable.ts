@@ -58,7 +58,8 @@ const reasons: Record<ImmutableSetting, string> = {
   kubernetesCaCertificate: certificateAuthority("Kubernetes"),
   aggregatorCaCertificate: certificateAuthority("aggregator"),
   etcdCaCertificate: certificateAuthority("etcd"),
-  serviceAccountKey: `the service account key cannot change: it signed every pod's token. ${secretsHint}`,
+  serviceAccountKey:
+    "the service account key cannot change: " + `it signed every pod's token. ${secretsHint}`,
   stateEncryption: volumeEncryption("STATE"),
   ephemeralEncryption: volumeEncryption("EPHEMERAL"),
 };

@@ -1,6 +1,8 @@
 /**
  * Where Talos keeps each setting of a machine config, and what is true of it. No other code spells
  * out a path or a document's kind: it names a row, or asks for a fact about a path (`lookup.ts`).
+ * `read.ts` reads a row's value from a config. Only the fields of a value that was read, such as an
+ * encryption key's `slot`, are named where they are used.
  *
  * A fact about a path also holds below it. Rows go from the general to the particular, and where
  * two state the same fact about a path, the later one wins. A setting without a row has no facts,
@@ -83,7 +85,7 @@ export interface Facts {
   readonly hardware?: true;
   /** It is refused, wrong or useless on a worker, so `phoebe import` keeps it from future ones. */
   readonly forControlPlane?: Holds;
-  /** The patch file that `phoebe import` puts it in. The default is machine.yaml. */
+  /** The patch file that `phoebe import` puts it in. The default is `machine`. */
   readonly topic?: "network" | "storage" | "kubernetes";
 }
 
