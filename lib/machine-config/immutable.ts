@@ -34,6 +34,8 @@ function sharedSecret(name: ImmutableSetting): string {
   return `the secret ${key} differs from the running one. ${rotationHint(key)}`;
 }
 
+const signingKey = "the service account key cannot change: it signed every pod's token";
+
 const volumeEncryption = (label: string) =>
   `the encryption of ${label} cannot change, because Talos could not mount the existing ` +
   "partition. Remove the node and add it again";
@@ -58,8 +60,7 @@ const reasons: Record<ImmutableSetting, string> = {
   kubernetesCaCertificate: certificateAuthority("Kubernetes"),
   aggregatorCaCertificate: certificateAuthority("aggregator"),
   etcdCaCertificate: certificateAuthority("etcd"),
-  serviceAccountKey:
-    "the service account key cannot change: " + `it signed every pod's token. ${secretsHint}`,
+  serviceAccountKey: `${signingKey}. ${secretsHint}`,
   stateEncryption: volumeEncryption("STATE"),
   ephemeralEncryption: volumeEncryption("EPHEMERAL"),
 };
