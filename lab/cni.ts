@@ -3,7 +3,7 @@ import { readApps } from "../lib/config/apps/read.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import { bootstrapManifests } from "../lib/machine-config/bootstrap-manifests.ts";
 import { retryIfAny, waitFor } from "../lib/rollout/model/wait.ts";
-import { hasCni, listNodes, whyNotReady } from "../lib/rollout/observe/kubernetes.ts";
+import { hasCni, isNodeReady, listNodes } from "../lib/rollout/observe/kubernetes.ts";
 import { connectToLab, type LabConnection, type LabStack } from "./connect.ts";
 
 /** A simulated node becomes Ready once a pod that mounts this folder runs on it. */
@@ -75,7 +75,8 @@ async function installIfMissing({ stack, context, node, api }: LabConnection): P
 }
 
 function waitForReadyNodes({ context, api }: LabConnection): Promise<void> {
-  return waitFor(context, "all nodes to be Ready", async () =>
-    retryIfAny((await listNodes(api)).flatMap((node) => whyNotReady(node) || [])),
-  );
+  return waitFor(context, "all nodes to be Ready", async () => {
+    const notReady = (await listNodes(api)).filter((node) => !isNodeReady(node));
+    retryIfAny(notReady.map(({ metadata }) => `${metadata.name} is NotReady`));
+  });
 }

@@ -63,7 +63,7 @@ async function isInMaintenance(talos: Talosctl, address: string): Promise<boolea
     return status?.spec.stage === "maintenance";
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
-    const isConfigured = /certificate|tls:/i.test(error.message);
+    const isConfigured = error.kind === "untrusted" || error.kind === "certificate";
     console.error(
       `Skipping ${address}: ${isConfigured ? "it belongs to a cluster" : error.message}`,
     );

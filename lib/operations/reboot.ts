@@ -14,8 +14,9 @@ import { isControlPlane, type NodeSpec, nameOf } from "../rollout/model/declared
 import { trackNode } from "../rollout/model/events.ts";
 import { isUnverified } from "../rollout/model/node-state.ts";
 import { RolloutError, waitFor, waitUpTo } from "../rollout/model/wait.ts";
-import { assertHealthyAndSettingsApplied } from "../rollout/observe/health.ts";
-import { findNode, listNodes, whyNotReady, withApi } from "../rollout/observe/kubernetes.ts";
+import { checkNodeAndSettings } from "../rollout/observe/check-node.ts";
+import { retryUnlessMet } from "../rollout/observe/health.ts";
+import { findNode, isNodeReady, listNodes, withApi } from "../rollout/observe/kubernetes.ts";
 import { nodeObjectOf, observe } from "../rollout/observe/observe.ts";
 import { findPinRefusal } from "../rollout/observe/pin.ts";
 import { selectRebootVerification } from "../rollout/plan/change-verification.ts";
@@ -81,11 +82,11 @@ async function verifyRecoveredNodes(context: Context, nodes: readonly NodeSpec[]
     const kubeNode = findNode(kubeNodes, node);
     // A Node is annotated as unverified until its last change has passed the health checks.
     if (!isUnverified(kubeNode)) {
-      if (kubeNode && whyNotReady(kubeNode)) unhealthy.push(node);
+      if (kubeNode && !isNodeReady(kubeNode)) unhealthy.push(node);
       continue;
     }
     const seconds = context.cluster.nodeTimeoutSeconds / 2;
-    const check = () => assertHealthyAndSettingsApplied(context, node);
+    const check = async () => retryUnlessMet(await checkNodeAndSettings(context, node));
     if (await waitUpTo(context, seconds, `${nameOf(node)} to be healthy`, check))
       await trackNode(
         context,

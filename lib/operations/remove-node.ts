@@ -10,12 +10,13 @@ import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.ts";
 import { uncordon } from "../rollout/model/node-state.ts";
 import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../rollout/model/wait.ts";
-import { findMemberProblems, memberName, readMembership } from "../rollout/observe/etcd.ts";
+import { checkMembers, memberName, readMembership } from "../rollout/observe/etcd.ts";
+import { messagesOf, unmet } from "../rollout/observe/health.ts";
 import {
   hostnameOf,
   internalAddressesOf,
+  isNodeReady,
   listNodes,
-  whyNotReady,
   withApi,
 } from "../rollout/observe/kubernetes.ts";
 import { identify } from "../rollout/observe/observe.ts";
@@ -137,12 +138,13 @@ async function assertQuorumRemains(context: Context, node: NodeRef): Promise<voi
   if (!member) return;
 
   const others = members.filter(({ id, learner }) => id !== member.id && !learner);
-  const problems = await findMemberProblems(context, { members: others, talosEndpoint });
+  const problems = unmet(await checkMembers(context, { members: others, talosEndpoint }));
   const quorum = Math.floor(others.length / 2) + 1;
   if (others.length - problems.length >= quorum) return;
   throw new RolloutError(
     `Without ${memberName(member)}, etcd would lose its quorum: ${quorum} of the other ` +
-      `${others.length} members have to be healthy. ${problems.join("; ")}. See ${runbook.etcd}.`,
+      `${others.length} members have to be healthy. ${messagesOf(problems).join("; ")}. ` +
+      `See ${runbook.etcd}.`,
   );
 }
 
@@ -252,7 +254,7 @@ async function findSignOfLife(context: Context, node: NodeRef): Promise<string |
   }
   if (member && (await isMemberHealthy(context, member, talosEndpoint)))
     return "its etcd member answers";
-  return kubeNode && !whyNotReady(kubeNode)
+  return kubeNode && isNodeReady(kubeNode)
     ? "its Node is Ready, so its kubelet reported recently"
     : undefined;
 }
@@ -277,7 +279,7 @@ async function isMemberHealthy(
   member: EtcdMember,
   talosEndpoint: string,
 ): Promise<boolean> {
-  return (await findMemberProblems(context, { members: [member], talosEndpoint })).length === 0;
+  return unmet(await checkMembers(context, { members: [member], talosEndpoint })).length === 0;
 }
 
 async function removeMember(context: Context, node: NodeRef): Promise<void> {

@@ -7,6 +7,7 @@ import { isControlPlane, type NodeSpec, nameOf, refOf } from "../rollout/model/d
 import { trackNode } from "../rollout/model/events.ts";
 import { orUnknown, waitFor } from "../rollout/model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../rollout/observe/etcd.ts";
+import { etcdSatisfies, etcdServiceIn } from "../rollout/observe/etcd-rules.ts";
 import { anyApiServer, findNode, listNodes } from "../rollout/observe/kubernetes.ts";
 import { locate } from "../rollout/observe/observe.ts";
 import { RetryableError } from "../util/errors.ts";
@@ -135,9 +136,9 @@ async function hasDataToSave({ talos, overrides }: Context, { address }: NodeSpe
   // The user has turned the backup off. Return true, so that `saveEtcdData` logs that it is
   // skipped.
   if (overrides.skipGates.includes("snapshot")) return true;
-  const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
+  const etcd = etcdServiceIn(await talos.services(address));
   if (await talos.hasEtcdData(address)) return true;
-  if (etcd && ["Preparing", "Failed", "Finished"].includes(etcd.state)) return false;
+  if (etcdSatisfies(etcd, "empty means nothing to save")) return false;
   throw new RetryableError(
     "it is unknown whether it has etcd data (PHOEBE_SKIP_GATES=snapshot wipes it without a copy)",
   );

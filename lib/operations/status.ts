@@ -10,20 +10,26 @@ import { type Declared, isControlPlane, type NodeSpec } from "../rollout/model/d
 import { hasOurCordon } from "../rollout/model/node-state.ts";
 import type { Plan } from "../rollout/model/plan.ts";
 import { attempt, orUnknown } from "../rollout/model/wait.ts";
+import { checkControlPlane, checkControlPlanePods } from "../rollout/observe/control-plane.ts";
 import {
-  findControlPlaneProblems,
-  findCrashLoops,
-} from "../rollout/observe/control-plane-health.ts";
-import {
-  findMemberProblems,
+  checkMembers,
   isMemberOf,
   type Membership,
   memberName,
   readMembership,
 } from "../rollout/observe/etcd.ts";
-import { findNode, readyApiServer, whyNotReady } from "../rollout/observe/kubernetes.ts";
 import {
-  type ConfiguredNode,
+  type Condition,
+  condition,
+  failing,
+  messagesOf,
+  nodeSubject,
+  requestFailed,
+  unmet,
+} from "../rollout/observe/health.ts";
+import { findNode, isNodeReady, readyApiServer } from "../rollout/observe/kubernetes.ts";
+import {
+  conditionsOf,
   nodeObjectOf,
   type Observed,
   type ObservedNode,
@@ -53,6 +59,9 @@ export interface ClusterStatus {
   readonly plan: Plan;
 }
 
+/** A node's status before its conditions are put into words. */
+type CheckedNode = Omit<NodeStatus, "problems"> & { readonly conditions: readonly Condition[] };
+
 /** Adds health checks to a plan. Paused nodes do not affect the verdict. */
 export async function readStatus(
   context: ReadContext,
@@ -68,8 +77,8 @@ export async function readStatus(
   const nodes = await Promise.all(
     declared.nodes.map((node) => readNodeStatus(context, node, observed, membership)),
   );
-  const problems = [
-    ...(await readControlPlaneProblems(context, members)),
+  const clusterConditions = [
+    ...(await checkApiServers(context, members)),
     ...findUndeclared(declared, observed, membership),
   ];
 
@@ -85,15 +94,16 @@ export async function readStatus(
     // Declared changes that phoebe will not make, or not without a decision by the user.
     plan.refusals,
     plan.blocked,
-    problems,
-    ...unpaused.map((node) => node.problems),
+    unmet(clusterConditions),
+    ...unpaused.map(({ conditions }) => unmet(conditions)),
   ];
   const isDifferent =
     plan.kubernetesUpgrade !== undefined || differences.some(({ length }) => length > 0);
   return {
     verdict: isUnknown ? "unknown" : isDifferent ? "different" : "as declared",
-    nodes,
-    problems,
+    nodes: nodes.map(({ conditions, ...node }) => ({ ...node, problems: messagesOf(conditions) })),
+    // Each API server reports the problems that they share.
+    problems: [...new Set(messagesOf(clusterConditions))],
     plan,
   };
 }
@@ -119,20 +129,21 @@ async function readNodeStatus(
   node: NodeSpec,
   observed: Observed,
   membership: Membership | undefined,
-): Promise<NodeStatus> {
+): Promise<CheckedNode> {
   const observedNode = observed.nodes.get(node.hostname) as ObservedNode;
   const kubeNode = nodeObjectOf(observed, node);
   const overview = overviewOf(node, observed);
-  if (observedNode.state !== "configured") return { ...overview, problems: [] };
+  if (observedNode.state !== "configured") return { ...overview, conditions: [] };
 
   const installation = observedNode.details?.installation;
   if (installation) {
     const error = hideQuotedValues(installation.error ?? "", [observedNode.active]);
+    const fault = { reason: "Failing", message: `it cannot install Talos: ${error}` };
     return {
       ...overview,
       state: "installing",
       talosVersion: undefined,
-      problems: error ? [`it cannot install Talos: ${error}`] : [],
+      conditions: error ? [condition(nodeSubject(node), "Installed", fault)] : [],
     };
   }
 
@@ -141,77 +152,87 @@ async function readNodeStatus(
     ...overview,
     config: changesBetween(observedNode.active, node.machineConfig).length > 0 ? "differs" : "same",
     etcd: etcd?.state,
-    problems: [
-      ...findNodeProblems(observedNode, kubeNode, overview.kubernetes),
-      ...(etcd?.problems ?? []),
+    conditions: [
+      // What is Unknown here is either shown in the column `kubernetes`, or was not asked because
+      // the Node is Ready.
+      ...failing(conditionsOf(node, observedNode)),
+      ...(observed.api.state === "ready" ? nodeObjectConditions(node, kubeNode) : []),
+      ...(etcd?.conditions ?? []),
     ],
   };
 }
 
 function kubernetesStateOf(kubeNode: KubernetesNode | undefined): NodeStatus["kubernetes"] {
   if (!kubeNode) return "not joined";
-  if (whyNotReady(kubeNode)) return "NotReady";
+  if (!isNodeReady(kubeNode)) return "NotReady";
   return kubeNode.spec.unschedulable ? "cordoned" : "Ready";
 }
 
-function findNodeProblems(
-  observedNode: ConfiguredNode,
-  kubeNode: KubernetesNode | undefined,
-  state: NodeStatus["kubernetes"],
-): string[] {
-  const problems = [...(observedNode.details?.problems ?? [])];
-  if (state === "not joined") problems.push("it has no Kubernetes Node");
-  if (kubeNode?.spec.unschedulable) {
-    problems.push(
-      hasOurCordon(kubeNode)
-        ? "an unfinished run cordoned it: if that run has stopped, run pulumi up"
-        : `it is cordoned: kubectl uncordon ${kubeNode.metadata.name}`,
-    );
+function nodeObjectConditions(node: NodeSpec, kubeNode: KubernetesNode | undefined): Condition[] {
+  const subject = nodeSubject(node);
+  if (!kubeNode) {
+    const message = "it has no Kubernetes Node";
+    return [condition(subject, "NodeRegistered", { reason: "NoNode", message })];
   }
-  return problems;
+  const cordon = hasOurCordon(kubeNode)
+    ? {
+        reason: "CordonedByRun",
+        message: "an unfinished run cordoned it: if that run has stopped, run pulumi up",
+      }
+    : { reason: "Cordoned", message: `it is cordoned: kubectl uncordon ${kubeNode.metadata.name}` };
+  return [condition(subject, "Schedulable", kubeNode.spec.unschedulable && cordon)];
 }
 
 async function readEtcdState(
   context: ReadContext,
   node: NodeSpec,
   membership: Membership | undefined,
-): Promise<{ state: NodeStatus["etcd"]; problems: string[] }> {
-  if (!membership) return { state: "unknown", problems: [] };
+): Promise<{ state: NodeStatus["etcd"]; conditions: Condition[] }> {
+  if (!membership) return { state: "unknown", conditions: [] };
   const members = membership.members.filter((member) => isMemberOf(node, member));
-  if (members.length === 0)
-    return { state: "not a member", problems: ["it is not a member of etcd"] };
+  if (members.length === 0) {
+    const fault = { reason: "NotListed", message: "it is not a member of etcd" };
+    const conditions = [condition(nodeSubject(node), "EtcdMemberListed", fault)];
+    return { state: "not a member", conditions };
+  }
 
-  const problems = await findMemberProblems(context, { members, talosEndpoint: node.address });
+  const problems = unmet(await checkMembers(context, { members, talosEndpoint: node.address }));
   return {
     state: problems.length > 0 ? "unhealthy" : "healthy",
-    problems: problems.map((problem) => `the etcd member ${problem}`),
+    conditions: problems.map((found) => ({
+      ...found,
+      message: `the etcd member ${found.message}`,
+    })),
   };
 }
 
 /** Checks each API server, because certificates and token keys can differ between them. */
-async function readControlPlaneProblems(
+async function checkApiServers(
   context: ReadContext,
   members: readonly NodeSpec[],
-): Promise<string[]> {
+): Promise<Condition[]> {
   const now = context.clock.now();
-  const ask = async (address: string) => {
-    const api = await readyApiServer(context, address);
-    return [...(await findControlPlaneProblems(api, now)), ...(await findCrashLoops(api, now))];
+  const ask = async (node: NodeSpec) => {
+    const api = await readyApiServer(context, node.address);
+    return [
+      ...(await checkControlPlane(api, node, now)),
+      ...(await checkControlPlanePods(api, now)),
+    ];
   };
-  const answers = members.map(async ({ hostname, address }) => {
-    const answer = await attempt(ask(address));
-    return answer instanceof RetryableError
-      ? [`the API server of ${hostname} is unavailable: ${answer.message}`]
-      : answer;
+  const answers = members.map(async (node) => {
+    const answer = await attempt(ask(node));
+    if (!(answer instanceof RetryableError)) return answer;
+    const message = `the API server of ${node.hostname} is unavailable: ${answer.message}`;
+    return [condition(nodeSubject(node, "kube-apiserver"), "Reachable", requestFailed(message))];
   });
-  return [...new Set((await Promise.all(answers)).flat())];
+  return (await Promise.all(answers)).flat();
 }
 
 function findUndeclared(
   { nodes }: Declared,
   { api }: Observed,
   membership: Membership | undefined,
-): string[] {
+): Condition[] {
   const members = (membership?.members ?? []).filter(
     (member) => !nodes.some((node) => isMemberOf(node, member)),
   );
@@ -225,7 +246,11 @@ function findUndeclared(
     ...members.map((member) => member.hostname || memberName(member)),
     ...kubeNodes.map(({ metadata }) => metadata.name),
   ]);
-  return [...names].map(
-    (name) => `${name} is in the cluster and not declared: declare it, or run phoebe remove-node`,
+  const advice = "declare it, or run phoebe remove-node";
+  return [...names].map((hostname) =>
+    condition(nodeSubject({ hostname }), "Declared", {
+      reason: "Undeclared",
+      message: `${hostname} is in the cluster and not declared: ${advice}`,
+    }),
   );
 }

@@ -246,6 +246,21 @@ describe("storage", () => {
     expectStopped(await sim.up(), "webhook failed");
   });
 
+  test.each([
+    ["waited for while it recovers", 1, undefined],
+    ["given up on early if it does not", 0, expect.stringContaining("1000 objects degraded")],
+  ])("a degraded Ceph is %s", async (_, objectsPerSecond, error) => {
+    const sim = await pendingReboot("ceph");
+    const start = sim.cluster.scheduler.now;
+    rewriteApi(/cephclusters/, (answer) => {
+      const elapsed = Math.floor(sim.cluster.scheduler.now - start);
+      const message = `${1000 - objectsPerSecond * elapsed} objects degraded`;
+      if (elapsed < 900) answer.items[0].status.ceph.details = { PG_DEGRADED: { message } };
+      return answer;
+    });
+    expect((await sim.up()).error || undefined).toEqual(error);
+  });
+
   test("a volume that is not rebuilding times out early", async () => {
     const sim = await pendingReboot("longhorn");
     sim.inject("storageError");

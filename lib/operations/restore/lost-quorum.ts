@@ -8,6 +8,7 @@ import type { Context } from "../../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../../rollout/model/declared.ts";
 import { mayProbe } from "../../rollout/model/probe-subnet.ts";
 import { orUnknown, RolloutError, waitFor } from "../../rollout/model/wait.ts";
+import { etcdSatisfies, etcdServiceIn } from "../../rollout/observe/etcd-rules.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { docLink } from "../../util/paths.ts";
 import { type IdentifiedMachine, readFromAllNodes, readIdentifiedMachine } from "../wipe.ts";
@@ -64,24 +65,23 @@ export async function confirmQuorumLost(context: Context, nodes: readonly NodeSp
 async function readEtcdState(context: Context, node: NodeRef): Promise<Member["etcd"]> {
   const { talos } = context;
   const { address } = node;
-  const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
-  const state = etcd?.state ?? "not started";
-  if (state === "Running") {
+  const etcd = etcdServiceIn(await talos.services(address));
+  if (etcdSatisfies(etcd, "is running")) {
     // The health check is a quorum read, but it lags and flaps under load.
     const statuses = await orUnknown(talos.etcdStatuses([address], address));
     if (statuses?.[0]?.leaderId) throw hasQuorumError(node);
-    if (etcd?.failing) return "failing-with-data";
+    if (etcd.failing) return "failing-with-data";
     throw new RetryableError("Talos does not report its etcd as unhealthy");
   }
 
   const hasData = await talos.hasEtcdData(address);
-  if (state === "Failed" || state === "Finished")
+  if (etcdSatisfies(etcd, "has ended"))
     return hasData ? "failing-with-data" : "stopped-without-data";
-  if (state === "Preparing" && !hasData) return "empty";
+  if (etcdSatisfies(etcd, "empty means no data") && !hasData) return "empty";
   const failures = await talos.componentFailures(address, node.role);
   if (failures.some(({ component }) => component === "etcd"))
     return hasData ? "failing-with-data" : "stopped-without-data";
-  throw new RetryableError(`its etcd is ${state}, and may still start`);
+  throw new RetryableError(`its etcd is ${etcd.state}, and may still start`);
 }
 
 const hasQuorumError = (node: NodeRef) =>

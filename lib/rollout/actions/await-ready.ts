@@ -13,6 +13,7 @@ import {
 import type { NodeEntry } from "../model/step.ts";
 import { attempt, retryIfAny, waitFor } from "../model/wait.ts";
 import { isMemberOf, readMembership } from "../observe/etcd.ts";
+import { messagesOf } from "../observe/health.ts";
 import {
   anyApiServer,
   findNode,
@@ -20,9 +21,9 @@ import {
   hasCni,
   listNodes,
   readyApiServer,
-  whyNotReady,
   withApi,
 } from "../observe/kubernetes.ts";
+import { readyCondition } from "../observe/node-conditions.ts";
 import { assertInstalled } from "./install.ts";
 import { applyNodeMetadata, readSystemState, resumeVerification, verifyConfig } from "./verify.ts";
 
@@ -72,7 +73,7 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
     async (node) => {
       const kubeNode = findNode(kubeNodes, node);
       const problem = kubeNode
-        ? canBeReady && whyNotReady(kubeNode)
+        ? canBeReady && messagesOf([readyCondition(node, kubeNode)])[0]
         : ((await attempt(assertInstalled(context, node)))?.message ?? "it has not joined yet");
       return problem ? [`${nameOf(node)}: ${problem}`] : [];
     },

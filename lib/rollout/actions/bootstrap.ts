@@ -8,8 +8,9 @@ import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
 import type { NodeEntry } from "../model/step.ts";
-import { attempt, RolloutError, retryIfAny, runbook, waitFor } from "../model/wait.ts";
+import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { assertMembersDeclared, holdsEtcdData, readMembership } from "../observe/etcd.ts";
+import { retryUnlessMet } from "../observe/health.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
 import { askForEtcdData } from "./install.ts";
 
@@ -63,17 +64,11 @@ function findNodeWithEtcdData(
   controlPlane: readonly NodeEntry[],
 ): Promise<NodeRef | undefined> {
   const check = async () => {
-    const answers = await askForEtcdData(
+    const { member, unanswered } = await askForEtcdData(
       context,
       controlPlane.toSorted((a, b) => Number(a.paused) - Number(b.paused)),
     );
-    const member = answers.find(({ answer }) => answer === true)?.node;
-    if (!member)
-      retryIfAny(
-        answers.flatMap(({ node, answer }) =>
-          answer instanceof RetryableError ? [`${nameOf(node)}: ${answer.message}`] : [],
-        ),
-      );
+    if (!member) retryUnlessMet(unanswered);
     return member;
   };
   // `generation` is the counter in a node's entry that users raise to allow a reinstall.

@@ -21,12 +21,13 @@ import {
 } from "../model/node-state.ts";
 import type { ConfigAfterUpgrade } from "../model/step.ts";
 import { orUnknown, RolloutError, waitFor } from "../model/wait.ts";
+import { takeInventory } from "../observe/check-node.ts";
 import { isUp } from "../observe/etcd.ts";
-import { takeInventory } from "../observe/health.ts";
-import { anyApiServer, getNode, listNodes, whyNotReady, withApi } from "../observe/kubernetes.ts";
+import { anyApiServer, getNode, isNodeReady, listNodes, withApi } from "../observe/kubernetes.ts";
 import {
   type ConfiguredNode,
   hasJoined,
+  isKnownUnhealthy,
   mayHaveJoined,
   type ObservedApi,
 } from "../observe/observe.ts";
@@ -57,7 +58,7 @@ export function beforeChangeOf({
     role: node.role,
     api,
     mayHaveJoined: mayHaveJoined(observedNode),
-    hadProblems: Boolean(observedNode.details?.problems.length),
+    hadProblems: isKnownUnhealthy(node, observedNode),
     wasUnverified,
   };
 }
@@ -202,7 +203,7 @@ async function recordPendingChange(
   await withApi(context, async (api) => {
     const kubeNode = await getNode(api, node);
     if (!kubeNode) return;
-    const canTakeInventory = request.reboots && !whyNotReady(kubeNode);
+    const canTakeInventory = request.reboots && isNodeReady(kubeNode);
     const options = {
       config: observedNode.active,
       replacedOsSettings: configAfterUpgrade?.replacedOsSettings,

@@ -21,8 +21,9 @@ import {
   recordOutageRepair,
 } from "../model/node-state.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
+import { failing } from "../observe/health.ts";
 import { anyApiServer, getNode, hasRegistered } from "../observe/kubernetes.ts";
-import { hasJoined, mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
+import { conditionsOf, hasJoined, mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import {
   type AppliedConfig,
   type Delivery,
@@ -220,7 +221,7 @@ async function verify(
       return verifyConfig(context, node, expected);
     case "no-new-problems":
     case "config-with-warnings": {
-      const problems = observedNode.details?.problems ?? [];
+      const problems = failing(conditionsOf(node, observedNode));
       await verifyConfig(context, node, expected);
       if (verification === "no-new-problems")
         await verifyNoNewProblems(context, node, problems, expected.timeoutSeconds);

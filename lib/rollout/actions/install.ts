@@ -14,14 +14,22 @@ import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
 import { forgetImage, recordReinstall } from "../model/node-state.ts";
 import type { Operation } from "../model/plan.ts";
-import { attempt, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
+import { attempt, RolloutError, waitFor } from "../model/wait.ts";
 import {
   assertMembersDeclared,
-  findMemberProblems,
+  checkMembers,
   holdsEtcdData,
   isMemberOf,
   readMembership,
 } from "../observe/etcd.ts";
+import {
+  type Condition,
+  condition,
+  type Fault,
+  nodeSubject,
+  requestFailed,
+  retryUnlessMet,
+} from "../observe/health.ts";
 import { identify, locate } from "../observe/observe.ts";
 import { assertPinnedMachine } from "../observe/pin.ts";
 import { otherClusterMessage } from "../plan/identity.ts";
@@ -112,33 +120,58 @@ export async function finishInstall(
  * @throws {RetryableError} Describes the machine's current state.
  */
 export async function assertInstalled(context: Context, node: NodeRef): Promise<void> {
+  retryUnlessMet([await checkInstalled(context, node)]);
+}
+
+/**
+ * Reads a node's condition `Installed`.
+ *
+ * @throws {ClientError} If a request fails.
+ */
+async function checkInstalled(context: Context, node: NodeRef): Promise<Condition> {
+  const installed = (fault?: Fault) => condition(nodeSubject(node), "Installed", fault);
   const probe = await context.talos.probe(node.address);
   const observedNode = probe === "trusted" ? undefined : await locate(context, node, probe);
-  if (observedNode?.state === "foreign") throw new RetryableError(otherClusterMessage);
-  if (observedNode?.state === "unreachable") throw new RetryableError(observedNode.reason);
+  if (observedNode?.state === "foreign")
+    return installed({ reason: "Foreign", message: otherClusterMessage });
+  if (observedNode?.state === "unreachable") return installed(requestFailed(observedNode.reason));
   if (observedNode?.state === "maintenance") {
     await inspectDisks(context, { ...node, address: observedNode.address ?? node.address });
-    throw new InMaintenanceError("it is in maintenance mode");
+    return installed({ reason: "Maintenance", message: "it is in maintenance mode" });
   }
 
   const installation = await context.talos.pendingInstallation(node.address);
-  if (!installation) return;
-  throw new RetryableError(
-    installation.error
-      ? `it cannot install Talos: ${withoutExcerpts(installation.error)}`
-      : "it is installing Talos",
-  );
+  if (!installation) return installed();
+  if (!installation.error)
+    return installed({ reason: "Installing", message: "it is installing Talos" });
+  const message = `it cannot install Talos: ${withoutExcerpts(installation.error)}`;
+  return installed({ reason: "Failing", message });
 }
 
-class InMaintenanceError extends RetryableError {}
-
-/** For each control plane node: whether it has etcd's data, or why that is unknown. */
-export function askForEtcdData(context: Context, nodes: readonly NodeRef[]) {
+/**
+ * Asks control plane nodes whether they have etcd's data.
+ *
+ * @returns The first node that has it, if any, and why each node that did not say could not.
+ */
+export async function askForEtcdData(
+  context: Context,
+  nodes: readonly NodeRef[],
+): Promise<{ member: NodeRef | undefined; unanswered: Condition[] }> {
   const ask = async (node: NodeRef) => {
-    await assertInstalled(context, node);
-    return holdsEtcdData(context, node);
+    const installed = await checkInstalled(context, node);
+    return installed.status === "True" ? holdsEtcdData(context, node) : installed;
   };
-  return Promise.all(nodes.map(async (node) => ({ node, answer: await attempt(ask(node)) })));
+  const answers = await Promise.all(nodes.map((node) => attempt(ask(node))));
+  const unanswered = nodes.flatMap((node, index) => {
+    const answer = answers[index];
+    if (typeof answer !== "object") return [];
+    const found =
+      answer instanceof RetryableError
+        ? condition(nodeSubject(node), "Reachable", requestFailed(answer.message))
+        : answer;
+    return [{ ...found, message: `${nameOf(node)}: ${found.message}` }];
+  });
+  return { member: nodes.find((_, index) => answers[index] === true), unanswered };
 }
 
 async function inspectDisks(
@@ -177,7 +210,7 @@ async function checkEtcdCanGrow(
     assertMembersDeclared(context, membership);
     // Talos removes the node's former member when it joins again.
     const others = membership.members.filter((other) => !isMemberOf(node, other));
-    retryIfAny(await findMemberProblems(context, { ...membership, members: others }));
+    retryUnlessMet(await checkMembers(context, { ...membership, members: others }));
     return others.length < membership.members.length ? "knows-node" : "running";
   };
   const hint =
@@ -200,17 +233,10 @@ async function findRunningMember(
   if (!hasTalosOnDisk && !listening.includes(true)) return undefined;
 
   return waitFor(context, "the other control plane nodes", async () => {
-    const answers = await askForEtcdData(context, others);
-    const member = answers.find(({ answer }) => answer === true)?.node;
-    if (member) return member;
-    retryIfAny(
-      answers.flatMap(({ node: peer, answer }) =>
-        answer instanceof RetryableError && !(answer instanceof InMaintenanceError)
-          ? [`${nameOf(peer)}: ${answer.message}`]
-          : [],
-      ),
-    );
-    return undefined;
+    const { member, unanswered } = await askForEtcdData(context, others);
+    // A machine in maintenance mode runs no etcd.
+    if (!member) retryUnlessMet(unanswered.filter(({ reason }) => reason !== "Maintenance"));
+    return member;
   });
 }
 

@@ -1,33 +1,29 @@
 /**
- * Checks a node's health after a change. From before the change until these checks pass, its Node
- * has the annotation `unverified`, which also lists what to check.
+ * Waits for a node's conditions after a change, and then records it as verified. observe/health.ts
+ * lists the conditions.
  */
 
 import { type KubernetesClient, patchNode } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import type { SystemState } from "../../clients/talos/api.ts";
 import type { ComponentFailure } from "../../clients/talos/diagnostics.ts";
-import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import { nodeMetadataPatch } from "../../machine-config/node-metadata.ts";
-import { changedPathsOf, changesBetween } from "../../machine-config/parse.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import { reportUncordoned } from "../gates/drain.ts";
 import { withGates } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf, refOf } from "../model/declared.ts";
 import { applyTransition, completeChange, requiredOsSettingsOf } from "../model/node-state.ts";
+import { orUnknown, RolloutError, runbook, type WaitOptions, waitFor } from "../model/wait.ts";
+import { checkNode, type HealthOptions, readIneffectiveSettings } from "../observe/check-node.ts";
+import { checkControlPlane } from "../observe/control-plane.ts";
+import { type Condition, messagesOf, newlyFailing, retryUnlessMet } from "../observe/health.ts";
 import {
-  attempt,
-  orUnknown,
-  RolloutError,
-  retryIfAny,
-  runbook,
-  type WaitOptions,
-  waitFor,
-} from "../model/wait.ts";
-import { findControlPlaneProblems } from "../observe/control-plane-health.ts";
-import { assertHealthy, type HealthOptions, readIneffectiveSettings } from "../observe/health.ts";
-import { identify, observe } from "../observe/observe.ts";
+  configCondition,
+  kubeletVersionCondition,
+  osSettingCondition,
+} from "../observe/node-conditions.ts";
+import { conditionsOf, identify, observe } from "../observe/observe.ts";
 import { describeWrongMachine, reinstallAdvice } from "../plan/identity.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
 
@@ -94,18 +90,21 @@ export async function readSystemState(context: Context, node: NodeRef): Promise<
   return (await waitFor(context, nameOf(node), read))[0] as SystemState;
 }
 
-/** Waits until a node that was already unhealthy has no problems other than the known ones. */
+/**
+ * Waits until a node that was already unhealthy has no False conditions other than the known ones.
+ * Its Node's readiness may stay Unknown, because this has to work without the Kubernetes API.
+ */
 export function verifyNoNewProblems(
   context: Context,
   node: NodeRef,
-  known: readonly string[],
+  known: readonly Condition[],
   timeoutSeconds: number | undefined,
 ): Promise<void> {
   const check = async () => {
     const { nodes } = await observe(context, [{ ...refOf(node), inDetail: true }]);
     const current = nodes.get(node.hostname);
     if (current?.state !== "configured") throw new RetryableError(`it is ${current?.state}`);
-    retryIfAny(current.details?.problems.filter((problem) => !known.includes(problem)) ?? []);
+    retryUnlessMet(newlyFailing(known, conditionsOf(node, current)));
   };
   return waitFor(context, `${nameOf(node)} to recover`, check, {
     helpTopic: "unhealthy",
@@ -126,23 +125,23 @@ export async function verifyNode(
   context.report({ type: "phase", phase: "verifying" });
   const explain = failureExplainer(context, node, expected);
   const check = async () => {
-    const health = await attempt(assertHealthy(context, node, expected));
-    if (health instanceof RetryableError) throw await explain(health);
+    const { conditions, passed } = await checkNode(context, node, expected);
+    if (!passed) throw await explain(conditions);
 
-    const { api, kubeNode } = health;
+    const { api, kubeNode } = passed;
     expected.assertMayUncordon?.(kubeNode);
-    assertKubeletCurrent(kubeNode, expected.config);
-    const clusterProblems = isControlPlane(node)
-      ? await findControlPlaneProblems(api, context.clock.now())
+    retryUnlessMet([kubeletVersionCondition(node, kubeNode, expected.config)]);
+    const controlPlane = isControlPlane(node)
+      ? await checkControlPlane(api, node, context.clock.now())
       : [];
-    if (!expected.ignoreClusterProblems) retryIfAny(clusterProblems);
+    if (!expected.ignoreClusterProblems) retryUnlessMet(controlPlane);
     const osSettings = [...(expected.osSettings ?? []), ...requiredOsSettingsOf(kubeNode)];
     await assertConfigEffective(context, node, { ...expected, osSettings });
     await applyNodeMetadata(api, node, kubeNode, expected.config);
 
     await applyTransition(api, kubeNode, completeChange(expected.config));
     reportUncordoned(context, node.hostname, kubeNode);
-    warnOfUnrelated(context, node, clusterProblems);
+    warnOfUnrelated(context, node, controlPlane);
   };
   await waitFor(context, `${nameOf(node)} to be healthy`, check, {
     helpTopic: "unhealthy",
@@ -210,47 +209,36 @@ export async function applyNodeMetadata(
   if (patch) await patchNode(api, kubeNode.metadata.name, patch);
 }
 
-function assertKubeletCurrent({ status }: KubernetesNode, config: string): void {
-  const { kubeletVersion } = status.nodeInfo;
-  if (
-    kubeletVersion.split("+")[0] !== (versionIn(config, "kubelet") ?? kubeletVersion.split("+")[0])
-  ) {
-    throw new RetryableError(`its kubelet still runs ${kubeletVersion}`);
-  }
-}
-
 async function assertConfigEffective(
   context: Context,
   node: NodeRef,
   { config, osSettings = [] }: ExpectedConfig,
 ) {
-  const differences = changesBetween((await context.talos.configs(node.address)).active, config);
-  if (differences.length > 0)
-    throw new RetryableError(`its config differs in ${changedPathsOf(differences).join(", ")}`);
+  const { active } = await context.talos.configs(node.address);
+  retryUnlessMet([configCondition(node, active, config)]);
 
-  const ineffective = await readIneffectiveSettings(context, node, config);
-  const describe = (settings: typeof ineffective) =>
-    settings.map(({ message }) => hideQuotedValues(message, [config]));
-  const required = ineffective.filter(({ id }) => osSettings.includes(id));
-  // `final` means that waiting will not help.
-  if (required.some(({ final }) => final)) {
+  const settings = (await readIneffectiveSettings(context, node, config)).map((setting) =>
+    osSettingCondition(node, setting, hideQuotedValues(setting.message, [config])),
+  );
+  const required = settings.filter(({ subject }) => osSettings.some((id) => id === subject.part));
+  if (required.some(({ reason }) => reason === "Failed")) {
     throw new RolloutError(
       `${nameOf(node)} has its config, but a part of it has not taken effect: ` +
-        `${describe(required).join("; ")}. See ${runbook.unhealthy}.`,
+        `${messagesOf(required).join("; ")}. See ${runbook.unhealthy}.`,
     );
   }
-  retryIfAny(describe(required));
-  warnOfUnrelated(context, node, describe(ineffective));
+  retryUnlessMet(required);
+  warnOfUnrelated(context, node, settings);
 }
 
-/** Logs problems that the current change has not caused, and that therefore do not fail it. */
+/** Logs unmet conditions that the current change has not caused, and that do not fail it. */
 export function warnOfUnrelated(
   context: Context,
   node: NodeRef,
-  problems: readonly string[],
+  conditions: readonly Condition[],
 ): void {
-  for (const problem of problems)
-    context.log(`warning: ${node.hostname} has an earlier problem: ${problem}`);
+  for (const message of messagesOf(conditions))
+    context.log(`warning: ${node.hostname} has an earlier problem: ${message}`);
 }
 
 /** Limits how often logs are read, because that takes several calls to a node that is starting. */
@@ -268,13 +256,13 @@ function failureExplainer(context: Context, node: NodeRef, expected: ExpectedSta
   const isNew = ({ component, instance }: ComponentFailure) =>
     knownFailures?.every((known) => known.component !== component || known.instance !== instance);
 
-  return async (symptom: RetryableError): Promise<Error> => {
+  return async (conditions: readonly Condition[]): Promise<Error> => {
     if (context.clock.now() - readAt >= diagnosisIntervalSeconds) {
       failures = (await orUnknown(context.talos.componentFailures(node.address, node.role))) ?? [];
       readAt = context.clock.now();
     }
     if (failures.some(isNew))
       return new RolloutError(`On ${node.hostname}, ${quote(failures.filter(isNew)).join("; ")}.`);
-    return new RetryableError([symptom.message, ...quote(failures)].join("; "));
+    return new RetryableError([...messagesOf(conditions), ...quote(failures)].join("; "));
   };
 }

@@ -19,13 +19,13 @@ import {
   findNode,
   getNode,
   hostnameOf,
+  isNodeReady,
   listItems,
   listNodes,
   listPodsOn,
-  whyNotReady,
   withApi,
 } from "../observe/kubernetes.ts";
-import { findDrainBlockers, storageSystems } from "../observe/storage/health.ts";
+import { findDrainBlockers, storageSystems } from "../observe/storage/checks.ts";
 
 const detachTimeoutSeconds = 60;
 
@@ -138,7 +138,7 @@ function canAcceptPods(other: KubernetesNode, drained: KubernetesNode): boolean 
   if (other === drained) return false;
 
   // A node that phoebe has cordoned counts as available, so that this drain is not skipped.
-  const isAvailable = hasOurCordon(other) || (!other.spec.unschedulable && !whyNotReady(other));
+  const isAvailable = hasOurCordon(other) || (!other.spec.unschedulable && isNodeReady(other));
   return (
     isAvailable &&
     taintsOf(other).every(

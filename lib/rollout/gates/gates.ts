@@ -1,27 +1,29 @@
-/** Runs the safety checks (gates) that must pass before a node is disrupted. */
+/** Runs the gates that must pass before a node is disrupted. */
 
 import pMap from "p-map";
 import { RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
 import { type Disruption, type Gate, gates, gateTable, type Rule } from "../model/gate-table.ts";
-import { orUnknown, RolloutError, retryIfAny, type WaitOptions, waitFor } from "../model/wait.ts";
+import { orUnknown, RolloutError, type WaitOptions, waitFor } from "../model/wait.ts";
 import {
   assertMembersDeclared,
   assertQuorumWithout,
-  findMemberProblems,
+  checkMembers,
   readMembership,
 } from "../observe/etcd.ts";
+import { etcdSatisfies, etcdServiceIn } from "../observe/etcd-rules.ts";
+import { retryUnlessMet } from "../observe/health.ts";
 import {
   anyApiServer,
   findNode,
   getNode,
+  isNodeReady,
   listNodes,
-  whyNotReady,
   withApi,
 } from "../observe/kubernetes.ts";
 import { areAllApiServersDown } from "../observe/observe.ts";
-import { findLastReplicas, findStorageSystems } from "../observe/storage/health.ts";
+import { findLastReplicas, findStorageSystems } from "../observe/storage/checks.ts";
 import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
 import { assertNotHalted } from "./halt.ts";
 import { renewLease, withLease } from "./lease.ts";
@@ -47,7 +49,10 @@ export interface GateRequest {
   readonly cleanUp?: (error: unknown) => Promise<void>;
 }
 
-/** The cluster has changed since the action was planned, so the caller has to plan again. */
+/**
+ * The cluster has changed since the action was planned, so the caller has to plan again. It is
+ * thrown rather than returned, so that no action can overlook it and send its request.
+ */
 export class StalePlanError extends RolloutError {}
 
 /** Checks the gates once more. Call it immediately before each disruptive request. */
@@ -65,7 +70,7 @@ interface GateFacts {
 }
 
 /**
- * Takes the cluster-wide lock (the lease), waits for healthy storage and drains the node, as far as
+ * Takes the lease, waits for healthy storage and drains the node, as far as
  * the disruption requires, and then runs `act`. `act` must call `recheckSafety` immediately before
  * each disruptive request.
  *
@@ -120,7 +125,7 @@ async function readFacts(context: Context, { disruption, node }: GateRequest): P
     return {
       hasReplicatedStorage: systems.length > 0 && nodes.some((other) => other !== kubeNode),
       isReportedNotReady:
-        rules.includes("ready") && kubeNode !== undefined && whyNotReady(kubeNode) !== undefined,
+        rules.includes("ready") && kubeNode !== undefined && !isNodeReady(kubeNode),
     };
   });
 }
@@ -177,7 +182,6 @@ function checksFor(
       helpTopic: "storage",
       run: () => assertNoLastReplica(context, node),
     },
-    // Halts the rollout while another node is down, or still unhealthy after its last change.
     required.has("halt") && {
       what: "the other nodes",
       helpTopic: "halted",
@@ -238,7 +242,7 @@ async function assertFactsUnchanged(
   const kubeNode = await getNode(await anyApiServer(context), node);
   if (kubeNode && facts.drain && !isStillDrained(kubeNode, facts.drain))
     throw new StalePlanError(`${nameOf(node)} was uncordoned after its drain. Run this again.`);
-  if (kubeNode && facts.isReportedNotReady && !whyNotReady(kubeNode))
+  if (kubeNode && facts.isReportedNotReady && isNodeReady(kubeNode))
     throw new StalePlanError(`${nameOf(node)} has become Ready. Run this again.`);
 }
 
@@ -246,8 +250,8 @@ async function assertFactsUnchanged(
 async function assertOutage(context: Context, { address }: NodeRef): Promise<void> {
   // The API server of an undeclared node may be serving. Only a running etcd can list such nodes,
   // but without one, this node is already down and cannot be disrupted further.
-  const services = await context.talos.services(address);
-  if (services.some(({ name, state }) => name === "etcd" && state === "Running")) {
+  const etcd = etcdServiceIn(await context.talos.services(address));
+  if (etcdSatisfies(etcd, "is running")) {
     const members = await context.talos.etcdMembers(address);
     assertMembersDeclared(context, { members, talosEndpoint: address });
   }
@@ -296,5 +300,5 @@ async function assertEtcdAllows(
   if (disruption !== "kubernetes") return assertQuorumWithout(context, node, reboots);
   const membership = await readMembership(context, node);
   assertMembersDeclared(context, membership);
-  retryIfAny(await findMemberProblems(context, membership));
+  retryUnlessMet(await checkMembers(context, membership));
 }

@@ -5,11 +5,18 @@ import { truncate } from "../../util/redact.ts";
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
 import { attempt, orUnknown, runbook, sleep, TimeoutError } from "../model/wait.ts";
+import { condition, conditionId, messagesOf, requestFailed } from "../observe/health.ts";
 import { anyApiServer, listNodes } from "../observe/kubernetes.ts";
-import { ignoreLabel, readStorage, type StorageReport } from "../observe/storage/health.ts";
+import {
+  awaitedIn,
+  ignoreLabel,
+  readStorage,
+  type StorageCondition,
+  type StorageReport,
+} from "../observe/storage/checks.ts";
 import { abbreviate } from "../observe/storage/system.ts";
 
-type Problems = StorageReport["problems"];
+type Problems = readonly StorageCondition[];
 
 /** The delay before retrying a failed request, or rereading a status that is about to refresh. */
 const retrySeconds = 2;
@@ -19,8 +26,8 @@ const retrySeconds = 2;
  * updated status (such as Ceph's) has been refreshed between them. One reading is not enough,
  * because it may date from before the previous node went down.
  *
- * @throws {TimeoutError} After the storage timeout, or once an `until-stalled` problem has had the
- *   same message for five minutes (less if the timeout is under an hour).
+ * @throws {TimeoutError} After the storage timeout, or once an `until-stalled` problem has made no
+ *   progress for five minutes (less if the timeout is under an hour).
  */
 export async function waitForHealthyStorage(context: ReadContext, node: NodeRef): Promise<void> {
   const interval = Math.min(60, context.overrides.storageTimeoutSeconds / 60);
@@ -30,12 +37,14 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
   for (;;) {
     const report = await attempt(anyApiServer(context).then((api) => readStorage(context, api)));
     if (report instanceof RetryableError) {
-      await assertProgress([{ message: report.message, waitPolicy: "until-stalled" }]);
+      const subject = { kind: "storage", name: "all" } as const;
+      const unknown = condition(subject, "Reachable", requestFailed(report.message));
+      await assertProgress([{ ...unknown, waitPolicy: "until-stalled" }]);
       await sleep(context, retrySeconds);
       continue;
     }
 
-    const problems = report.problems.filter(({ waitPolicy }) => waitPolicy !== "no-wait");
+    const problems = awaitedIn(report);
     if (problems.length === 0 && healthyReport) {
       const stale = findStale(healthyReport, report);
       // A "waiting" event without `wait` reports that the wait has ended.
@@ -49,10 +58,7 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
     await assertProgress(problems);
     if (healthyReport)
       context.log(
-        [
-          "storage is healthy; checking once more",
-          ...report.problems.map(({ message }) => message),
-        ].join(". "),
+        ["storage is healthy; checking once more", ...messagesOf(report.conditions)].join(". "),
       );
     await sleep(context, interval);
   }
@@ -62,10 +68,18 @@ function findStale(earlier: StorageReport, later: StorageReport): Problems {
   return Object.entries(later.refreshedAt)
     .filter(([name, time]) => earlier.refreshedAt[name] === time)
     .map(([name]) => ({
-      message: `the status of ${name} has not been refreshed yet`,
+      ...condition({ kind: "storage", name }, "StatusCurrent", {
+        status: "Unknown",
+        reason: "NotRefreshed",
+        message: `the status of ${name} has not been refreshed yet`,
+      }),
       waitPolicy: "until-timeout",
     }));
 }
+
+/** A string that stays the same for as long as a problem makes no progress. */
+const stateOf = (problem: StorageCondition) =>
+  JSON.stringify([conditionId(problem), problem.reason, problem.progress]);
 
 /** Returns a function that logs the current problems, and throws when it is time to give up. */
 function trackProgress(context: ReadContext, node: NodeRef) {
@@ -79,13 +93,10 @@ function trackProgress(context: ReadContext, node: NodeRef) {
     const now = clock.now();
     const mayStall = problems.filter(({ waitPolicy }) => waitPolicy === "until-stalled");
     unchangedSince = new Map(
-      mayStall.map(({ message }) => [message, unchangedSince.get(message) ?? now]),
+      mayStall.map(stateOf).map((state) => [state, unchangedSince.get(state) ?? now]),
     );
 
-    const summary = abbreviate(
-      problems.map(({ message }) => message),
-      "; ",
-    );
+    const summary = abbreviate(messagesOf(problems), "; ");
     const reason = truncate(summary, 400) || "healthy, checking once more";
     report({ type: "waiting", wait: { condition: "healthy storage", reason, topic: "storage" } });
     if (problems.length === 0) return;

@@ -1,10 +1,12 @@
 /** Read-only checks of etcd's membership, health and quorum. */
 
-import type { EtcdMember, EtcdStatus } from "../../clients/talos/api.ts";
+import type { EtcdMember, EtcdStatus, MachineStatus } from "../../clients/talos/api.ts";
 import { RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
-import { askEach, attempt, RolloutError, retryIfAny } from "../model/wait.ts";
+import { askEach, attempt, RolloutError } from "../model/wait.ts";
+import { etcdSatisfies, etcdServiceIn } from "./etcd-rules.ts";
+import { type Condition, condition, type Fault, requestFailed, retryUnlessMet } from "./health.ts";
 
 /** Formats a member for messages: `c1 (10.60.0.10)`. */
 export const memberName = ({ hostname, address }: EtcdMember) =>
@@ -70,51 +72,82 @@ export async function holdsEtcdData(
   { talos }: ReadContext,
   { address }: NodeRef,
 ): Promise<boolean> {
-  // Read the state first. An empty directory is conclusive only in the state "Preparing", when the
-  // disk is certain to be mounted.
-  const etcd = (await talos.services(address)).find(({ name }) => name === "etcd");
+  // Read the state first: it says whether the disk was mounted when the directory is listed.
+  const etcd = etcdServiceIn(await talos.services(address));
   if (await talos.hasEtcdData(address)) return true;
-  if (etcd?.state === "Preparing") return false;
-  throw new RetryableError(`its etcd is ${etcd?.state ?? "not started"} and has no data`);
+  if (etcdSatisfies(etcd, "empty means no data")) return false;
+  throw new RetryableError(`its etcd is ${etcd.state} and has no data`);
 }
 
-/** Returns one message for each unhealthy member. */
-export async function findMemberProblems(
+/** Reads `EtcdMemberHealthy` for each member, in their order. */
+export async function checkMembers(
   context: ReadContext,
   { members, talosEndpoint }: Membership,
-): Promise<string[]> {
+): Promise<Condition[]> {
   const addresses = members.map(({ address }) => address);
   const [statuses, machines] = await Promise.all([
     askEach(addresses, (batch) => context.talos.etcdStatuses(batch, talosEndpoint)),
-    // A member whose node was told to reboot stays healthy for some seconds more.
     askEach(addresses, (batch) => context.talos.machineStatuses(batch, talosEndpoint)),
   ]);
-  const leaders = new Set(
-    statuses.flatMap((status) => (status instanceof RetryableError ? [] : (status.leaderId ?? []))),
+  return memberConditions(
+    members.map((member, index) => {
+      const [status, machine] = [statuses[index], machines[index]];
+      return {
+        member,
+        status:
+          status instanceof RetryableError ? { error: status.message } : (status as EtcdStatus),
+        machine: machine instanceof RetryableError ? undefined : machine,
+      };
+    }),
   );
+}
 
-  return members.flatMap((member, index) => {
-    const machine = machines[index];
-    const stage = machine instanceof RetryableError ? "unreachable" : machine?.stage;
-    const problem =
-      problemOf(member, statuses[index] as EtcdStatus | RetryableError) ||
-      (!isUp(stage) && `is ${stage}`) ||
-      (leaders.size > 1 && "disagrees with others about the leader");
-    return problem ? [`${memberName(member)} ${problem}`] : [];
+/** What a member and its machine have answered. */
+export interface MemberAnswers {
+  readonly member: EtcdMember;
+  readonly status: EtcdStatus | { readonly error: string };
+  /** Undefined if the machine did not answer. */
+  readonly machine: MachineStatus | undefined;
+}
+
+/** Builds `EtcdMemberHealthy` for each member. */
+export function memberConditions(answers: readonly MemberAnswers[]): Condition[] {
+  const leaders = new Set(
+    answers.flatMap(({ status }) => ("error" in status ? [] : (status.leaderId ?? []))),
+  );
+  return answers.map((answer) => {
+    const { member } = answer;
+    const fault = findMemberFault(answer, leaders.size);
+    return condition(
+      { kind: "etcd member", name: member.hostname.toLowerCase() || member.address },
+      "EtcdMemberHealthy",
+      fault && { ...fault, message: `${memberName(member)} ${fault.message}` },
+    );
   });
+}
+
+function findMemberFault(
+  { member, status, machine }: MemberAnswers,
+  leaderCount: number,
+): Fault | undefined {
+  if (member.learner) return { reason: "Learner", message: "is still a learner" };
+  if ("error" in status) return requestFailed(`is unreachable: ${status.error}`);
+  if (status.memberId !== member.id) {
+    const message = `is not the member ${member.id} that etcd expects there`;
+    return { reason: "OtherMember", message };
+  }
+  if (status.errors) return { reason: "Alarm", message: `reports: ${status.errors}` };
+  if (!status.leaderId) return { reason: "NoLeader", message: "has no leader" };
+  // A member whose node was told to reboot stays healthy for some seconds more.
+  if (!machine) return requestFailed("is unreachable");
+  if (!isUp(machine.stage)) return { reason: "GoingDown", message: `is ${machine.stage}` };
+  if (leaderCount > 1)
+    return { reason: "OtherLeader", message: "disagrees with others about the leader" };
+  return undefined;
 }
 
 /** Whether a Talos machine stage is one in which the machine is not about to go down. */
 export const isUp = (stage: string | undefined) => stage === "running" || stage === "booting";
-
-function problemOf(member: EtcdMember, status: EtcdStatus | RetryableError): string | undefined {
-  if (member.learner) return "is still a learner";
-  if (status instanceof RetryableError) return `is unreachable: ${status.message}`;
-  if (status.memberId !== member.id)
-    return `is not the member ${member.id} that etcd expects there`;
-  if (status.errors) return `reports: ${status.errors}`;
-  return status.leaderId ? undefined : "has no leader";
-}
 
 /**
  * Checks that every member other than this node's is healthy.
@@ -127,15 +160,15 @@ export async function assertQuorumWithout(
   node: NodeRef,
   stopsEtcd: boolean,
 ): Promise<void> {
-  const etcd = (await context.talos.services(node.address)).find(({ name }) => name === "etcd");
+  const etcd = etcdServiceIn(await context.talos.services(node.address));
+  const isRunning = etcdSatisfies(etcd, "is running");
   // If this node's etcd is already down, disrupting the node cannot harm quorum, and may repair it.
-  if (etcd && ["Failed", "Finished", "Skipped"].includes(etcd.state)) return;
-  if (etcd?.state !== "Running" && (await cannotStartEtcd(context, node))) return;
+  if (etcdSatisfies(etcd, "is out of the quorum")) return;
+  if (!isRunning && (await cannotStartEtcd(context, node))) return;
 
-  const isRunning = etcd?.state === "Running";
   const { members, talosEndpoint } = await readMembership(context, isRunning ? node : undefined);
   const others = members.filter((member) => !isMemberOf(node, member));
-  retryIfAny(await findMemberProblems(context, { members: others, talosEndpoint }));
+  retryUnlessMet(await checkMembers(context, { members: others, talosEndpoint }));
 
   if (
     stopsEtcd &&

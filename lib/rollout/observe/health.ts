@@ -1,241 +1,210 @@
-/** Read-only checks of one node. Each throws a `RetryableError` that says what is wrong. */
+/**
+ * What "healthy" means. Health is a list of conditions, each of them True, False or Unknown. Pure
+ * functions build them from the clients' answers. Decisions read a condition's subject, type,
+ * status and reason, and never its message.
+ *
+ * A node is healthy if all the conditions in the column "verify" are True.
+ *
+ * | A node (node-conditions.ts) | True if                                  | verify | halt | plan |
+ * |-----------------------------|------------------------------------------|--------|------|------|
+ * | Reachable                   | no request to it has failed              | x      | x    |      |
+ * | Configured                  | it has a config of this cluster          |        | x    |      |
+ * | MachineRunning              | Talos is in the stage `running`          | x      | u    | x    |
+ * | TalosCheckPassed            | Talos lists no unmet condition           | x      | u    | x    |
+ * | ServiceRunning              | the kubelet, or etcd, runs               | x      | u    | o    |
+ * | ServiceHealthy              | it passes Talos's health check           | x      | u c  | o    |
+ * | NodeRegistered              | its Node has reported since this boot    | x      | u    |      |
+ * | StaticPodReady              | a pod is Ready, with its current config  | x      | u    |      |
+ * | NodeReady                   | its Node is Ready. Waived without a CNI  | x      | u    | x    |
+ * | InventoryComplete           | a reboot lost no disk, resource or pod   | x      | u    |      |
+ * | OsSettingEffective          | a volume, module or sysctl took effect   | x      | u    |      |
+ * | KubeletCurrent              | the kubelet has the config's version     | x      |      |      |
+ * | ConfigActive                | the expected config is the active one    | x      |      |      |
+ * | ComponentsStart             | no component rejects its config          |        |      | o    |
+ *
+ * - verify (actions/verify.ts) waits until they are True after a change. Of a node that was already
+ *   unhealthy, it may only require that the column "plan" has no new False condition
+ *   (plan/change-verification.ts says when).
+ * - halt (gates/halt.ts) requires them of every other node: `u` only of an unverified one, summed
+ *   up as `Verified`, and `c` of a control plane node's kubelet. It lets a node pass regardless if
+ *   one of that node's own `u` conditions is False, because the change may be its repair.
+ * - plan (observe.ts, plan/) repairs a node first if one is False. `o` is only read for such a
+ *   node, and orders the repairs. Talos is not asked about a Ready node that runs what is declared:
+ *   its conditions are Unknown, which is no reason for a repair.
+ *
+ * | The control plane (control-plane.ts) | True if                                              |
+ * |--------------------------------------|------------------------------------------------------|
+ * | LeaderElected                        | the scheduler, or controller manager, has a leader   |
+ * | CertificateValid                     | an API server's certificate has its Service address  |
+ * | TokensAccepted                       | an API server accepts the tokens that it issues      |
+ * | PodStable                            | a control plane pod is not crash-looping             |
+ * | EtcdMemberHealthy (etcd.ts)          | it votes, has the common leader, and has no alarm    |
+ *
+ * Verifying a control plane node requires the first three, unless the change cannot affect them.
+ * The etcd gate and a new member require `EtcdMemberHealthy` of all other members, and
+ * `remove-node` of a majority. etcd-rules.ts says what the state of a node's own etcd allows.
+ *
+ * | Storage (storage/) | True if                                                               |
+ * |--------------------|-----------------------------------------------------------------------|
+ * | VolumeReplicated   | a Longhorn volume is not degraded without a rebuild                   |
+ * | RebuildsFinished   | Longhorn rebuilds no volume                                           |
+ * | VolumesAvailable   | no Longhorn volume is faulted. Waiting cannot help, so it only warns  |
+ * | CephCheckPassed    | Ceph reports no error, degraded or unavailable data, or lost monitor  |
+ * | StatusCurrent      | Rook has refreshed Ceph's status                                      |
+ * | InstancesReady     | all instances of a CloudNativePG cluster are ready                    |
+ *
+ * The storage gate (gates/storage.ts) requires them before a drain, and the preview warns of them.
+ *
+ * `phoebe status` (operations/status.ts) reports the False conditions of the column "plan", and the
+ * control plane's. It adds `Installed`, `NodeRegistered`, `Schedulable`, `EtcdMemberListed` and
+ * `Declared`. The actions also wait for `Installed` (actions/install.ts).
+ *
+ * Where the parts are not known in advance (Talos's checks, OS settings, storage), a list holds
+ * only the conditions that are not True.
+ */
 
-import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
-import type { Service } from "../../clients/talos/api.ts";
-import {
-  changedOsSettings,
-  findIneffectiveSettings,
-  type IneffectiveSetting,
-  osSettingKindsIn,
-} from "../../machine-config/os-settings.ts";
 import { RetryableError } from "../../util/errors.ts";
-import type { ReadContext } from "../model/context.ts";
-import { isControlPlane, type NodeRef } from "../model/declared.ts";
-import {
-  discardChangeCommand,
-  hasRebooted,
-  type Inventory,
-  pendingChangeOf,
-  requiredOsSettingsOf,
-} from "../model/node-state.ts";
-import { retryIfAny } from "../model/wait.ts";
-import {
-  anyApiServer,
-  getNode,
-  hasCni,
-  isPodReady,
-  listPodsOn,
-  readyApiServer,
-  whyNotReady,
-} from "./kubernetes.ts";
+import { attempt, retryIfAny } from "../model/wait.ts";
 
-/** What a health check tolerates. */
-export interface HealthOptions {
-  /**
-   * Tolerates extension services that have not started. Talos stays in the stage `booting` while an
-   * extension service waits for its config.
-   */
-  readonly ignoreExtensions?: boolean;
+/** What a condition is about. */
+export interface Subject {
+  readonly kind: "node" | "etcd member" | "control plane" | "storage";
+  /** A hostname, a control plane component or pod, or a storage system. */
+  readonly name: string;
+  /** One of its services, pods, settings or volumes. */
+  readonly part?: string;
 }
 
+/** The conditions that are described at the top of this file. */
+export type ConditionType =
+  | "Reachable"
+  | "Configured"
+  | "Installed"
+  | "MachineRunning"
+  | "TalosCheckPassed"
+  | "ServiceRunning"
+  | "ServiceHealthy"
+  | "NodeRegistered"
+  | "StaticPodReady"
+  | "NodeReady"
+  | "InventoryComplete"
+  | "OsSettingEffective"
+  | "KubeletCurrent"
+  | "ConfigActive"
+  | "ComponentsStart"
+  | "Verified"
+  | "Schedulable"
+  | "Declared"
+  | "LeaderElected"
+  | "CertificateValid"
+  | "TokensAccepted"
+  | "PodStable"
+  | "EtcdMemberListed"
+  | "EtcdMemberHealthy"
+  | "VolumeReplicated"
+  | "RebuildsFinished"
+  | "VolumesAvailable"
+  | "CephCheckPassed"
+  | "StatusCurrent"
+  | "InstancesReady";
+
 /**
- * Checks Talos, the services, the static pods, the Node, and that a reboot lost no hardware or
- * DaemonSet pods.
+ * One fact about health, as plain data. Its subject and type identify it.
  *
- * `MachineStatus` alone is not enough: it is "ready" during a shutdown and before static pods
- * exist.
+ * @see https://github.com/kubernetes/community/blob/master/contributors/devel/sig-architecture/api-conventions.md#typical-status-properties
  */
-export async function assertHealthy(
-  context: ReadContext,
-  node: NodeRef,
-  options: HealthOptions = {},
-) {
-  await assertTalosHealthy(context, node, options);
-
-  const api = isControlPlane(node)
-    ? await readyApiServer(context, node.address)
-    : await anyApiServer(context);
-  const [kubeNode, bootId] = await Promise.all([
-    getNode(api, node),
-    context.talos.bootId(node.address),
-  ]);
-  if (!kubeNode) throw new RetryableError("it has no Node yet");
-  if (kubeNode.status.nodeInfo.bootID !== bootId)
-    throw new RetryableError("its Node has not reported since the boot");
-  if (isControlPlane(node)) await assertStaticPodsCurrent(context, api, node, kubeNode);
-
-  const notReady = whyNotReady(kubeNode);
-  if (notReady && (await hasCni(api))) throw new RetryableError(notReady);
-  if (hasRebooted(kubeNode)) await assertInventoryComplete(context, api, node, kubeNode);
-  return { api, kubeNode };
+export interface Condition {
+  readonly subject: Subject;
+  readonly type: ConditionType;
+  /** Unknown means that there is no answer. It proves neither health nor a fault. */
+  readonly status: "True" | "False" | "Unknown";
+  /** Why it is not True: an identifier, or the reason that Talos gives. Otherwise empty. */
+  readonly reason: string;
+  /** The same for a person. In a node's conditions, "it" is the node. */
+  readonly message: string;
 }
 
-async function assertTalosHealthy(
-  { talos }: ReadContext,
-  node: NodeRef,
-  { ignoreExtensions }: HealthOptions,
-): Promise<void> {
-  for (const { stage, unmetConditions } of await talos.machineStatuses([node.address])) {
-    // Readiness is checked through Kubernetes: without a CNI no Node can be Ready.
-    const unmet = unmetConditions
-      .filter(({ name }) => name !== "nodeReady")
-      .filter(({ reason }) => !(ignoreExtensions && reason.split(", ").every(isExtension)))
-      .map(({ name, reason }) => `${name}: ${reason}`);
-    const onlyAwaitsExtensions =
-      ignoreExtensions &&
-      stage === "booting" &&
-      awaitsOnlyExtensions(await talos.services(node.address));
-    retryIfAny(stage === "running" || onlyAwaitsExtensions ? unmet : [`it is ${stage}`, ...unmet]);
-  }
+/** Why a condition is not True. The default status is False. */
+export type Fault = Pick<Condition, "reason" | "message"> & { readonly status?: "Unknown" };
 
-  const services = await talos.services(node.address);
-  for (const name of isControlPlane(node) ? ["kubelet", "etcd"] : ["kubelet"]) {
-    const { state = "not started", healthy } =
-      services.find((service) => service.name === name) ?? {};
-    if (state !== "Running" || !healthy)
-      throw new RetryableError(`its ${name} is unhealthy (${state})`);
-  }
+/** Builds a condition, which is True if there is no fault. */
+export function condition(subject: Subject, type: ConditionType, fault?: Fault | false): Condition {
+  if (!fault) return { subject, type, status: "True", reason: "", message: "" };
+  const { status = "False", reason, message } = fault;
+  return { subject, type, status, reason, message };
 }
 
-const isExtension = (service: string) => service.startsWith("ext-");
+/** The fault that stands for a request without a usable answer. */
+export const requestFailed = (message: string): Fault => ({
+  status: "Unknown",
+  reason: "RequestFailed",
+  message,
+});
 
-function awaitsOnlyExtensions(services: readonly Service[]): boolean {
-  const awaited = services.filter(
-    ({ state }) => !["Running", "Finished", "Skipped"].includes(state),
+/** The subject for a node, or for a part of it. */
+export const nodeSubject = ({ hostname }: { hostname: string }, part?: string): Subject => ({
+  kind: "node",
+  name: hostname,
+  part,
+});
+
+/** The conditions that are False or Unknown. A check passes only if there are none. */
+export const unmet = <T extends Condition>(conditions: readonly T[]) =>
+  conditions.filter(({ status }) => status !== "True");
+
+/** The conditions that are False. Only these are evidence of a fault. */
+export const failing = (conditions: readonly Condition[]) =>
+  conditions.filter(({ status }) => status === "False");
+
+/** Whether a condition of this type, and about this part if one is given, is False. */
+export const isFailing = (conditions: readonly Condition[], type: ConditionType, part?: string) =>
+  failing(conditions).some(
+    (found) => found.type === type && (part === undefined || found.subject.part === part),
   );
-  return awaited.length > 0 && awaited.every(({ name }) => isExtension(name));
+
+/** A string that is the same for two readings of one condition. */
+export const conditionId = ({ subject: { kind, name, part }, type }: Condition) =>
+  JSON.stringify([kind, name, part, type]);
+
+/** The False conditions that were not False before, or were so for another reason. */
+export function newlyFailing(before: readonly Condition[], after: readonly Condition[]) {
+  const reasons = new Map(failing(before).map((old) => [conditionId(old), old.reason]));
+  return failing(after).filter((current) => reasons.get(conditionId(current)) !== current.reason);
 }
 
-async function assertStaticPodsCurrent(
-  { talos }: ReadContext,
-  api: KubernetesClient,
-  node: NodeRef,
-  kubeNode: KubernetesNode,
-) {
-  const nodeName = kubeNode.metadata.name;
-  const [wanted, pods] = await Promise.all([
-    talos.staticPods(node.address),
-    listPodsOn(api, nodeName),
-  ]);
-  if (wanted.length === 0) throw new RetryableError("Talos has not listed its static pods yet");
+/** The messages of the conditions that are not True. */
+export const messagesOf = (conditions: readonly Condition[]) =>
+  unmet(conditions).map(({ message }) => message);
 
-  for (const { name, versions } of wanted) {
-    const pod = pods.find(({ metadata }) => metadata.name === `${name}-${nodeName}`);
-    if (
-      !pod ||
-      Object.entries(versions).some(([key, version]) => pod.metadata.annotations?.[key] !== version)
-    ) {
-      throw new RetryableError(`${name} does not run with its new config yet`);
-    }
-    if (!isPodReady(pod)) throw new RetryableError(`${name} is not ready`);
-  }
-}
-
-function daemonSetOf({ metadata }: Pod): string {
-  const owner = metadata.ownerReferences?.find(({ kind }) => kind === "DaemonSet");
-  return owner ? `${metadata.namespace}/${owner.name}` : "";
-}
-
-const containerIdOf = ({ status }: Pod) => status.containerStatuses?.[0]?.containerID ?? "";
-
-const resourcesOf = ({ status }: KubernetesNode) =>
-  Object.entries(status.allocatable ?? {}).flatMap(([name, amount]) =>
-    amount === "0" ? [] : [name],
-  );
+/** Makes `waitFor` retry, with the conditions' messages, unless all of them are True. */
+export const retryUnlessMet = (conditions: readonly Condition[]) =>
+  retryIfAny(messagesOf(conditions));
 
 /**
- * Lists what a node must have again after a reboot.
- *
- * @param options.config - Its active config.
- * @param options.replacedOsSettings - The IDs of settings that may stop working, because a config
- *   change after the reboot removes or replaces them.
+ * Reads conditions in stages. Each `yield` is one stage, so `yield*` makes a stage of each element
+ * of a list. It returns what it read on the way, or nothing if it could not go on.
  */
-export async function takeInventory(
-  context: ReadContext,
-  api: KubernetesClient,
-  node: NodeRef,
-  kubeNode: KubernetesNode,
-  options: { config: string; replacedOsSettings?: readonly string[] },
-): Promise<Inventory> {
-  const { config, replacedOsSettings = [] } = options;
-  const ineffective = await readIneffectiveSettings(context, node, config);
-  const exempt = [...ineffective.map(({ id }) => id), ...replacedOsSettings];
-  const pods = (await listPodsOn(api, kubeNode.metadata.name))
-    .filter(daemonSetOf)
-    .filter(isPodReady);
-  return {
-    bootId: kubeNode.status.nodeInfo.bootID,
-    disks: await context.talos.disks(node.address),
-    resources: resourcesOf(kubeNode),
-    daemonSets: Object.fromEntries(pods.map((pod) => [daemonSetOf(pod), containerIdOf(pod)])),
-    osSettings: changedOsSettings("", config).filter((id) => !exempt.includes(id)),
-  };
-}
+export type Stages<T> = AsyncGenerator<Condition | readonly Condition[], T | undefined>;
 
-/** Compares a node with the inventory that was saved in its Node's annotation before the reboot. */
-async function assertInventoryComplete(
-  { talos }: ReadContext,
-  api: KubernetesClient,
-  node: NodeRef,
-  kubeNode: KubernetesNode,
-) {
-  const before = pendingChangeOf(kubeNode)?.inventory as Inventory;
-  const [disks, pods] = await Promise.all([
-    talos.disks(node.address),
-    listPodsOn(api, kubeNode.metadata.name),
-  ]);
-  // A DaemonSet that was deleted meanwhile has no pod, and is not waited for.
-  const isAwaited = (pod: Pod) => {
-    const previousId = before.daemonSets[daemonSetOf(pod)];
-    return previousId && (!isPodReady(pod) || containerIdOf(pod) === previousId);
-  };
-
-  const missing = [
-    ...Object.entries(before.disks).flatMap(([id, disk]) =>
-      disks[id] ? [] : [`the disk ${disk}`],
-    ),
-    ...before.resources
-      .filter((name) => !resourcesOf(kubeNode).includes(name))
-      .map((name) => `the resource ${name}`),
-    ...pods.filter(isAwaited).map((pod) => `a ready pod of ${daemonSetOf(pod)}`),
-  ];
-  if (missing.length === 0) return;
-  throw new RetryableError(
-    `since it rebooted it lacks ${missing.join(", ")} (if that is intended, run this before the ` +
-      `wait ends: ${discardChangeCommand(kubeNode)})`,
-  );
-}
-
-/** The settings of a config that Talos accepted, but has not carried out. */
-export async function readIneffectiveSettings(
-  { talos }: ReadContext,
-  node: NodeRef,
-  config: string,
-): Promise<IneffectiveSetting[]> {
-  const kinds = osSettingKindsIn(config);
-  return kinds.length > 0
-    ? findIneffectiveSettings(config, await talos.osSettings(node.address, kinds))
-    : [];
+/** The conditions that were read. `passed` is the stages' result, and set only if all are True. */
+export interface Reading<T> {
+  readonly conditions: readonly Condition[];
+  readonly passed?: T;
 }
 
 /**
- * Checks that the node is healthy. If its Node is annotated with an unfinished change, also checks
- * the volumes, kernel modules and sysctls that the annotation requires. It neither waits nor
- * updates the Node's annotations.
+ * Runs stages until one has a condition that is not True. The later ones would only report its
+ * consequences, after waiting for their requests to time out. A failed request ends the list with
+ * `Reachable` as Unknown.
  */
-export async function assertHealthyAndSettingsApplied(
-  context: ReadContext,
-  node: NodeRef,
-  options?: HealthOptions,
-): Promise<void> {
-  const { kubeNode } = await assertHealthy(context, node, options);
-  const required = requiredOsSettingsOf(kubeNode);
-  if (required.length === 0) return;
-
-  const { active } = await context.talos.configs(node.address);
-  const ineffective = await readIneffectiveSettings(context, node, active);
-  retryIfAny(
-    ineffective.filter(({ id }) => required.includes(id)).map(({ id }) => `${id} has no effect`),
-  );
+export async function readStages<T>(subject: Subject, stages: Stages<T>): Promise<Reading<T>> {
+  const conditions: Condition[] = [];
+  while (unmet(conditions).length === 0) {
+    const stage = await attempt(stages.next());
+    if (stage instanceof RetryableError)
+      conditions.push(condition(subject, "Reachable", requestFailed(stage.message)));
+    else if (stage.done) return { conditions, passed: stage.value };
+    else conditions.push(...[stage.value].flat());
+  }
+  return { conditions };
 }

@@ -89,13 +89,9 @@ export async function getNode(api: KubernetesClient, node: NodeRef) {
   );
 }
 
-/** Why Kubernetes reports a Node as NotReady; undefined if it is Ready. */
-export function whyNotReady({ status }: KubernetesNode): string | undefined {
-  const ready = status.conditions?.find(({ type }) => type === "Ready");
-  return ready?.status === "True"
-    ? undefined
-    : `its Node is NotReady: ${ready?.message || "it has not reported yet"}`;
-}
+/** Whether a Node's `Ready` condition is true. */
+export const isNodeReady = ({ status }: KubernetesNode) =>
+  status.conditions?.find(({ type }) => type === "Ready")?.status === "True";
 
 /** Whether a pod's `Ready` condition is true. */
 export const isPodReady = (pod: Pod) =>

@@ -8,21 +8,28 @@ import type { HardwareIds, Probe, SystemState } from "../../clients/talos/api.ts
 import { staticAddressesIn } from "../../machine-config/network.ts";
 import { changesBetween, endpointIn, roleIn } from "../../machine-config/parse.ts";
 import { hostOf } from "../../util/address.ts";
-import { ClientError, failedAs, RetryableError } from "../../util/errors.ts";
+import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { ReadContext } from "../model/context.ts";
 import { isControlPlane, type NodeImage, type NodeRef } from "../model/declared.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
+import { type Condition, condition, failing, nodeSubject } from "./health.ts";
 import {
   findNode,
   hasRegistered,
   internalAddressesOf,
+  isNodeReady,
   listNodes,
   readyApiServer,
-  whyNotReady,
 } from "./kubernetes.ts";
+import {
+  componentsCondition,
+  machineConditions,
+  readyCondition,
+  serviceConditions,
+} from "./node-conditions.ts";
 import { readPinnedHardware } from "./pin.ts";
 
 /** How many nodes are queried at a time where a call cannot be batched. */
@@ -35,17 +42,10 @@ interface NodeDetails {
   readonly bootId: string;
   /** Whether it is part of a bootstrapped cluster. Undefined if that is unknown. */
   readonly joined: boolean | undefined;
-  /** What Talos or Kubernetes report as unhealthy. */
-  readonly problems: readonly string[];
-  /** Whether etcd is not running. Set only for a control plane node that has problems. */
-  readonly isEtcdDown?: boolean;
-  /** Whether the kubelet is unhealthy. Set only for a control plane node that has problems. */
-  readonly isKubeletDown?: boolean;
-  /**
-   * Whether a component, such as the kubelet, cannot start. Set only if the node needs an upgrade
-   * and has not joined the cluster.
-   */
-  readonly hasFailures?: boolean;
+  /** What Talos and Kubernetes report about its health. Read it with `conditionsOf`. */
+  readonly conditions: readonly Condition[];
+  /** Why it is unhealthy, as far as the order of repairs depends on that. */
+  readonly causes: readonly Condition[];
   /** Present until Talos is installed. */
   readonly installation?: { readonly error?: string };
   /** Set only if the node needs another image. */
@@ -59,14 +59,14 @@ interface NodeDetails {
 /** A machine that has a config, and accepts this cluster's credentials. */
 export interface ConfiguredNode extends SystemState {
   readonly state: "configured";
-  /** Absent for a Ready node that runs what is declared. */
+  /** Not read for a Ready node that runs what is declared. */
   readonly details?: NodeDetails;
   /** Only read for a node with a pin. */
   readonly hardware?: HardwareIds;
 }
 
 /** A node that does not answer, is shutting down, or gives contradictory answers. */
-export interface UnreachableNode {
+interface UnreachableNode {
   readonly state: "unreachable";
   readonly reason: string;
   /** The node's old address, if it still answers there and a new static address is declared. */
@@ -217,7 +217,7 @@ export async function identify(
     return { state: "configured", ...(systems[0] as SystemState) };
   if (failedAs(stage, "untrusted") && failedAs(systems, "untrusted")) return { state: "foreign" };
 
-  const isCertificate = systems instanceof ClientError && systems.kind === "certificate";
+  const isCertificate = failedAs(systems, "certificate");
   return unreachable(systems.message + (isCertificate ? " (is its clock right?)" : ""));
 }
 
@@ -318,6 +318,16 @@ export function nodeObjectOf({ api }: Observed, node: NodeRef): KubernetesNode |
   return hasRegistered(kubeNode) ? kubeNode : undefined;
 }
 
+/** A node's observed conditions. If its details were not read, its health is Unknown. */
+export function conditionsOf(node: NodeRef, { details }: ConfiguredNode): readonly Condition[] {
+  const notRead = { status: "Unknown", reason: "NotRead", message: "it was not asked" } as const;
+  return details?.conditions ?? [condition(nodeSubject(node), "MachineRunning", notRead)];
+}
+
+/** Whether one of a node's observed conditions is False. The opposite is not "healthy". */
+export const isKnownUnhealthy = (node: NodeRef, observedNode: ConfiguredNode) =>
+  failing(conditionsOf(node, observedNode)).length > 0;
+
 /** Whether no node answered, as in a pull request without access to the cluster. */
 export const isOffline = ({ nodes }: Observed) =>
   [...nodes.values()].every(({ state }) => state === "unreachable");
@@ -332,10 +342,7 @@ export const runsOtherImage = (node: NodeToObserve, observedNode: SystemState) =
   (node.talosVersion !== observedNode.talosVersion ||
     node.schematicId !== observedNode.schematicId);
 
-/**
- * Whether a node may need work: it is not Ready, differs from its declaration, or is unverified
- * (its last change has not passed the health checks).
- */
+/** Whether a node is not Ready, is unverified, or differs from its declaration. */
 function needsDetails(
   node: NodeToObserve,
   observedNode: SystemState,
@@ -344,7 +351,7 @@ function needsDetails(
   if (node.inDetail) return true;
   if (
     !kubeNode ||
-    whyNotReady(kubeNode) ||
+    !isNodeReady(kubeNode) ||
     isUnverified(kubeNode) ||
     runsOtherImage(node, observedNode)
   )
@@ -376,20 +383,14 @@ async function readDetails(
   const joined =
     hasReported || (!installation && (await askIfJoined(context, node, observedNode, kubeNode)));
 
-  const problems = [
-    machine.stage !== "running" && `it is ${machine.stage}`,
-    ...machine.unmetConditions
-      .filter(({ name }) => name !== "nodeReady")
-      .map(({ name, reason }) => `${name}: ${reason}`),
-    kubeNode && whyNotReady(kubeNode),
-  ].filter((problem) => typeof problem === "string");
-  const causes = problems.length > 0 ? await readCauses(context, node, observedNode, joined) : {};
+  const conditions = [...machineConditions(node, machine), readyCondition(node, kubeNode)];
+  const isUnhealthy = failing(conditions).length > 0;
   return {
     hostname,
     bootId,
     joined,
-    problems,
-    ...causes,
+    conditions,
+    causes: isUnhealthy ? await readCauses(context, node, observedNode, joined) : [],
     installation,
     ...variant,
     newEndpointAnswers,
@@ -411,18 +412,15 @@ async function readCauses(
   node: NodeToObserve,
   observedNode: SystemState,
   joined: boolean | undefined,
-): Promise<Pick<NodeDetails, "isEtcdDown" | "isKubeletDown" | "hasFailures">> {
+): Promise<Condition[]> {
   if (joined === false) {
-    if (!runsOtherImage(node, observedNode)) return {};
+    if (!runsOtherImage(node, observedNode)) return [];
     const failures = await orUnknown(talos.componentFailures(node.address, node.role));
-    return { hasFailures: Boolean(failures?.length) };
+    return [componentsCondition(node, failures)];
   }
-  if (!isControlPlane(node)) return {};
+  if (!isControlPlane(node)) return [];
   const services = await orUnknown(talos.services(node.address));
-  return {
-    isEtcdDown: services?.every(({ name, state }) => name !== "etcd" || state !== "Running"),
-    isKubeletDown: services?.every(({ name, healthy }) => name !== "kubelet" || !healthy),
-  };
+  return ["etcd", "kubelet"].flatMap((name) => serviceConditions(node, name, services));
 }
 
 async function askIfJoined(

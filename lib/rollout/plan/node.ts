@@ -13,9 +13,11 @@ import {
   unverifiedOsSettingsOf,
 } from "../model/node-state.ts";
 import type { Operation, Phase } from "../model/plan.ts";
+import { isFailing } from "../observe/health.ts";
 import { internalAddressesOf } from "../observe/kubernetes.ts";
 import {
   type ConfiguredNode,
+  isKnownUnhealthy,
   nodeObjectOf,
   type Observed,
   type ObservedNode,
@@ -196,7 +198,7 @@ function planRepair(
   // touched volumes, modules or sysctls, or if the node has problems without having rebooted.
   const suspectsConfig =
     Boolean(unverifiedOsSettingsOf(kubeNode).length) ||
-    (Boolean(observedNode.details?.problems.length) && !hasRebooted(kubeNode));
+    (isKnownUnhealthy(node, observedNode) && !hasRebooted(kubeNode));
   const resumesUpgrade =
     upgrade !== undefined &&
     unverified &&
@@ -215,11 +217,13 @@ function planRepair(
     : undefined;
 }
 
-function isRepairable(node: NodeSpec, { details }: ConfiguredNode, { api }: Observed): boolean {
-  if (!details || details.joined === false) return details?.hasFailures === true;
-  if (api.state === "ready") return details.problems.length > 0;
+function isRepairable(node: NodeSpec, observedNode: ConfiguredNode, { api }: Observed): boolean {
+  const { details } = observedNode;
+  if (!details) return false;
+  if (details.joined === false) return isFailing(details.causes, "ComponentsStart");
+  if (api.state === "ready") return isKnownUnhealthy(node, observedNode);
   // Without the API every worker looks unhealthy, and the cause is on the control plane.
-  return isControlPlane(node) && (api.state === "down" || details.problems.length > 0);
+  return isControlPlane(node) && (api.state === "down" || isKnownUnhealthy(node, observedNode));
 }
 
 /** Returns the declared config, but with the Kubernetes versions that run now. */

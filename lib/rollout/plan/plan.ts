@@ -12,8 +12,10 @@ import {
 } from "../model/node-state.ts";
 import { type Action, aboutCluster, type Finding, type Plan, reboots } from "../model/plan.ts";
 import { runbook } from "../model/wait.ts";
+import { isFailing } from "../observe/health.ts";
 import {
   type ConfiguredNode,
+  isKnownUnhealthy,
   mayHaveJoined,
   nodeObjectOf,
   type Observed,
@@ -189,24 +191,29 @@ type ActionCategory = (typeof actionOrder)[number];
 function categoryOf({ phase, type }: Action, node: NodeRef, observed: Observed): ActionCategory {
   if (phase !== "repair") return phase;
   if (type === "install" || type === "finish-install") return "reinstall";
-  const { details } = observed.nodes.get(node.hostname) as ConfiguredNode;
-  if (type === "verify") return details?.problems.length ? "verify unhealthy" : "verify healthy";
-  return repairCategoryOf(details, nodeObjectOf(observed, node));
+  const observedNode = observed.nodes.get(node.hostname) as ConfiguredNode;
+  if (type === "verify")
+    return isKnownUnhealthy(node, observedNode) ? "verify unhealthy" : "verify healthy";
+  return repairCategoryOf(node, observedNode, nodeObjectOf(observed, node));
 }
 
 function repairCategoryOf(
-  details: ConfiguredNode["details"],
+  node: NodeRef,
+  observedNode: ConfiguredNode,
   kubeNode: KubernetesNode | undefined,
 ): ActionCategory {
-  if (details?.isEtcdDown)
+  const causes = observedNode.details?.causes ?? [];
+  if (isFailing(causes, "ServiceRunning", "etcd"))
     return hasOurCordon(kubeNode) ? "repair etcd and cordoned" : "repair etcd";
 
   // Unverified changes to volumes, kernel modules or sysctls may have failed, so they count too.
-  const isUnhealthy = details?.problems.length || unverifiedOsSettingsOf(kubeNode).length;
+  const isUnhealthy =
+    isKnownUnhealthy(node, observedNode) || unverifiedOsSettingsOf(kubeNode).length;
   if (hasOurCordon(kubeNode))
     return isUnhealthy ? "repair unhealthy and cordoned" : "repair cordoned";
   if (!isUnhealthy) return "other repair";
-  return isUnverified(kubeNode) || details?.isKubeletDown ? "repair halting" : "repair unhealthy";
+  const halts = isUnverified(kubeNode) || isFailing(causes, "ServiceHealthy", "kubelet");
+  return halts ? "repair halting" : "repair unhealthy";
 }
 
 /** Whether a node still needs its first readiness check, which records its config. */

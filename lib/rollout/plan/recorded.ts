@@ -150,7 +150,7 @@ function asConfigured({
     schematicId,
     active: machineConfig,
     persisted: machineConfig,
-    details: { hostname, bootId: "", joined: true, problems: [], secureBoot },
+    details: { hostname, bootId: "", joined: true, conditions: [], causes: [], secureBoot },
   };
 }
 

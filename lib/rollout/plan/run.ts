@@ -13,7 +13,7 @@ import {
   observe,
   observeBasics,
 } from "../observe/observe.ts";
-import { describeStorageProblems } from "../observe/storage/health.ts";
+import { describeStorageProblems } from "../observe/storage/checks.ts";
 import { plan } from "./plan.ts";
 import { hideOldValues } from "./show-changes.ts";
 

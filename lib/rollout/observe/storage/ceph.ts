@@ -75,29 +75,37 @@ async function listLocalClusters(list: ListResources): Promise<CephCluster[]> {
 
 function findProblems(object: CephCluster, now: number): StorageProblem[] {
   const { health, lastChecked, details = {} } = object.status?.ceph ?? {};
+  const part = qualifiedName(object);
+  const common = { type: "CephCheckPassed", part, waitPolicy: "until-stalled", object } as const;
   if (!lastChecked || now - Date.parse(lastChecked) / 1000 > staleAfterSeconds) {
     return [
       {
+        ...common,
+        type: "StatusCurrent",
+        status: "Unknown",
+        reason: "Stale",
         message: `Rook has not checked it since ${lastChecked ?? "it was created"}`,
-        waitPolicy: "until-stalled",
-        object,
+        progress: lastChecked,
       },
     ];
   }
 
-  // "until-stalled" gives up early only if a message stays the same, and Ceph's messages change as
-  // it recovers. MON_DOWN gets the full timeout, because Rook replaces lost monitors.
   const problems = Object.entries(details)
     .filter(([check, { severity }]) => blockingChecks.includes(check) || severity === "HEALTH_ERR")
     .map(
       ([check, { message }]): StorageProblem => ({
+        ...common,
+        part: `${part}/${check}`,
+        reason: check,
         message,
+        // Rook publishes Ceph's counts of degraded objects only as part of this summary.
+        progress: message,
+        // MON_DOWN gets the full timeout, because Rook replaces lost monitors.
         waitPolicy: check === "MON_DOWN" ? "until-timeout" : "until-stalled",
-        object,
       }),
     );
   const isUnexplained = health === "HEALTH_ERR" && problems.length === 0;
   return isUnexplained
-    ? [{ message: "its health is HEALTH_ERR", waitPolicy: "until-stalled", object }]
+    ? [{ ...common, reason: "HEALTH_ERR", message: "its health is HEALTH_ERR" }]
     : problems;
 }

@@ -82,7 +82,11 @@ function findProblems(object: Cluster): StorageProblem[] {
   // Fenced instances never become ready, so give up early if the ready count stops changing.
   return [
     {
+      type: "InstancesReady",
+      part: qualifiedName(object),
+      reason: "InstancesNotReady",
       message,
+      progress: `${ready}/${object.spec.instances}`,
       waitPolicy: annotations["cnpg.io/fencedInstances"] ? "until-stalled" : "until-timeout",
       object,
     },

@@ -1,4 +1,4 @@
-import { hostnameOf, whyNotReady } from "../kubernetes.ts";
+import { hostnameOf, isNodeReady } from "../kubernetes.ts";
 import {
   abbreviate,
   type ListResources,
@@ -47,6 +47,8 @@ export const longhorn: StorageSystem = {
       degraded.length > 0 ? describeDegraded(degraded, await list<Engine>("engines")) : [];
     if (faulted.length > 0)
       problems.push({
+        type: "VolumesAvailable",
+        reason: "Faulted",
         message: `no healthy replica of ${abbreviate(faulted.map(volumeName))}`,
         waitPolicy: "no-wait",
       });
@@ -70,7 +72,7 @@ export const longhorn: StorageSystem = {
 
   async findLastReplicas(list, hostname, _, listNodes) {
     // The replicas of a detached volume are not marked as failed when their node is lost.
-    const ready = (await listNodes()).filter((node) => !whyNotReady(node));
+    const ready = (await listNodes()).filter(isNodeReady);
     const isOnReadyNode = ({ spec }: Replica) =>
       ready.some(({ metadata }) => metadata.name === spec.nodeID);
     return describeLastReplicas(
@@ -95,13 +97,16 @@ function describeDegraded(
     .filter((volume) => !healing.includes(volume))
     .map(
       (volume): StorageProblem => ({
+        type: "VolumeReplicated",
+        part: volume.metadata.name,
+        reason: schedulingFailureOf(volume) ? "Unschedulable" : "NotRebuilding",
         message: [
           `${volumeName(volume)} is degraded and not rebuilding`,
           schedulingFailureOf(volume)?.message,
         ]
           .filter(Boolean)
           .join(": "),
-        waitPolicy: "until-stalled", // Give up early if the message stops changing.
+        waitPolicy: "until-stalled",
         object: volume,
       }),
     );
@@ -111,6 +116,8 @@ function describeDegraded(
   const count = healing.length === 1 ? "1 volume is" : `${healing.length} volumes are`;
   return [
     {
+      type: "RebuildsFinished",
+      reason: "Rebuilding",
       message: `${count} rebuilding, ${Math.ceil(bytes / 2 ** 30)} GiB left`,
       waitPolicy: "until-timeout",
     },

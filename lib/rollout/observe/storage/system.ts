@@ -1,5 +1,6 @@
 /** The interface to storage systems that replicate data across nodes. */
 import type { KubernetesNode, Pod } from "../../../clients/kubernetes/types.ts";
+import type { ConditionType, Fault } from "../health.ts";
 
 /** A custom resource of a storage system. */
 export interface StorageObject {
@@ -13,12 +14,17 @@ export interface StorageObject {
 /** Lists the system's objects of one resource, such as `volumes`. */
 export type ListResources = <T>(plural: string) => Promise<(T & StorageObject)[]>;
 
-/** A reason why storage is unhealthy. */
-export interface StorageProblem {
-  readonly message: string;
+/** A condition of a storage system that is not True. `readStorage` adds the system's name. */
+export interface StorageProblem extends Fault {
+  readonly type: ConditionType;
+  /** The volume or cluster that it is about, unless it is about the whole system. */
+  readonly part?: string;
+  /** A value that changes while the system recovers. It has no other meaning. */
+  readonly progress?: string | number;
   /**
    * How long to wait for the problem to clear. `until-stalled` gives up before the timeout if the
-   * message stays the same. `no-wait` is for permanent problems, which are only reported.
+   * reason and `progress` stay the same. `no-wait` is for permanent problems, which are only
+   * reported.
    */
   readonly waitPolicy: "until-timeout" | "until-stalled" | "no-wait";
   /** The object that the user can label to have it ignored. */
@@ -32,7 +38,7 @@ interface StorageHealth {
   readonly refreshedAt?: Readonly<Record<string, string>>;
 }
 
-/** The checks for one storage system. Register new ones in `storageSystems` in health.ts. */
+/** The checks for one storage system. Register new ones in `storageSystems` in checks.ts. */
 export interface StorageSystem {
   readonly name: string;
   readonly group: string;

@@ -7,7 +7,7 @@ import {
   findDrainBlockers,
   findLastReplicas,
   storageSystems,
-} from "../../../../lib/rollout/observe/storage/health.ts";
+} from "../../../../lib/rollout/observe/storage/checks.ts";
 
 /** Kubernetes objects by resource name, such as `volumes`. */
 type Objects = Record<string, object[]>;

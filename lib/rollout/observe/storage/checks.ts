@@ -1,4 +1,10 @@
-/** Runs the health, drain and last-replica checks of all installed storage systems. */
+/**
+ * Runs the health, drain and last-replica checks of all installed storage systems.
+ *
+ * Each system has its own check, because there is no generic signal. The disruption budgets of
+ * Longhorn and CloudNativePG can be closed on a healthy cluster, and Ceph's Deployments are ready
+ * while it rebuilds.
+ */
 
 import pMap from "p-map";
 import type { KubernetesClient } from "../../../clients/kubernetes/client.ts";
@@ -6,6 +12,7 @@ import type { Pod } from "../../../clients/kubernetes/types.ts";
 import { RetryableError } from "../../../util/errors.ts";
 import type { ReadContext } from "../../model/context.ts";
 import { attempt } from "../../model/wait.ts";
+import { type Condition, condition, messagesOf, unmet } from "../health.ts";
 import { listItems, listNodes, listPodsOn } from "../kubernetes.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
@@ -21,9 +28,13 @@ export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNa
  */
 export const ignoreLabel = "phoebe.dev/ignore";
 
+/** A condition of a storage system, with how to wait for it. */
+export type StorageCondition = Condition &
+  Pick<StorageProblem, "waitPolicy" | "progress" | "object"> & { readonly system?: StorageSystem };
+
 /** The combined health of all installed storage systems. */
 export interface StorageReport {
-  readonly problems: readonly (StorageProblem & { readonly system?: StorageSystem })[];
+  readonly conditions: readonly StorageCondition[];
   /** When each periodically updated status, such as a Ceph cluster's, was last refreshed. */
   readonly refreshedAt: Readonly<Record<string, string>>;
 }
@@ -61,19 +72,26 @@ export async function readStorage(
         listerFor(api, system, `!${ignoreLabel}`),
         clock.now(),
       );
-      const problems = health.problems.map((problem) => ({
-        ...problem,
-        system,
-        message: `${system.name}: ${problem.message}`,
-      }));
-      return { ...health, problems };
+      const conditions = health.problems.map((problem) => storageCondition(system, problem));
+      return { ...health, conditions };
     }),
   );
   return {
-    problems: reports.flatMap(({ problems }) => problems),
+    conditions: reports.flatMap(({ conditions }) => conditions),
     refreshedAt: Object.assign({}, ...reports.map(({ refreshedAt }) => refreshedAt)),
   };
 }
+
+function storageCondition(system: StorageSystem, problem: StorageProblem): StorageCondition {
+  const { type, part, waitPolicy, progress, object } = problem;
+  const fault = { ...problem, message: `${system.name}: ${problem.message}` };
+  const subject = { kind: "storage", name: system.name, part } as const;
+  return { ...condition(subject, type, fault), waitPolicy, progress, object, system };
+}
+
+/** The conditions that a drain has to wait for. */
+export const awaitedIn = ({ conditions }: StorageReport) =>
+  unmet(conditions).filter(({ waitPolicy }) => waitPolicy !== "no-wait");
 
 /** Lists the storage problems that would delay these nodes' reboots or block their drains. */
 export async function describeStorageProblems(
@@ -87,14 +105,9 @@ export async function describeStorageProblems(
   };
   const describe = async () => {
     if ((await findStorageSystems(api)).length === 0) return [];
-    const { problems } = await readStorage(context, api);
+    const report = await readStorage(context, api);
     const blockers = await pMap(hostnames, blockersOf, { concurrency: 4 });
-    return [
-      ...problems
-        .filter(({ waitPolicy }) => waitPolicy !== "no-wait")
-        .map(({ message }) => message),
-      ...blockers.flat(),
-    ];
+    return [...messagesOf(awaitedIn(report)), ...blockers.flat()];
   };
   const result = await attempt(describe());
   return result instanceof RetryableError ? [result.message] : result;

@@ -1,0 +1,55 @@
+/**
+ * What the state of a node's etcd service allows. The rules accept different states on purpose,
+ * because a wrong "yes" costs something else in each. Do not merge them.
+ *
+ * A state that a rule does not list, such as `Waiting` or a service that does not exist yet, never
+ * satisfies it. Verification and the order of repairs use `ServiceRunning` instead (health.ts).
+ */
+
+import type { Service } from "../../clients/talos/api.ts";
+
+const statesByRule = {
+  /**
+   * An empty data directory proves that the node has no data. Asked before a bootstrap, and to tell
+   * whether a node has joined. A wrong "yes" starts a second cluster, so this is the strictest
+   * rule: only while etcd waits for a cluster is its disk certain to be mounted.
+   */
+  "empty means no data": ["Preparing"],
+  /**
+   * An empty data directory means that `reset` has nothing to copy. Unlike the rule above, it
+   * accepts an etcd that has ended: that never returns to `Preparing`, and a broken node must be
+   * resettable. A wrong "yes" only costs a copy of data that the user has agreed to erase.
+   */
+  "empty means nothing to save": ["Preparing", "Failed", "Finished"],
+  /**
+   * `restore` may take etcd as ended, and wipe its data. Unlike the rule above, it excludes
+   * `Preparing`: with data, that etcd is about to start, and may regain quorum.
+   */
+  "has ended": ["Failed", "Finished"],
+  /**
+   * The member adds nothing to the quorum, so the etcd gate lets its node be repaired whatever the
+   * others' health. Unlike the rule above, it accepts `Skipped`, since no data is at stake. It is
+   * not the opposite of "is running": an etcd that is starting may be what the quorum needs.
+   */
+  "is out of the quorum": ["Failed", "Finished", "Skipped"],
+  /**
+   * etcd can be asked for its members and its leader. Talos's health check is not required, because
+   * it fails without quorum, and lags and flaps under load.
+   */
+  "is running": ["Running"],
+} satisfies Record<string, string[]>;
+
+/** A question about a node's etcd service. */
+export type EtcdRule = keyof typeof statesByRule;
+
+/** A node's etcd service. Early in a boot there is none, and the state is `not started`. */
+export const etcdServiceIn = (services: readonly Service[]): Service =>
+  services.find(({ name }) => name === "etcd") ?? {
+    name: "etcd",
+    state: "not started",
+    healthy: false,
+  };
+
+/** Whether the state of an etcd service satisfies a rule. */
+export const etcdSatisfies = ({ state }: Service, rule: EtcdRule) =>
+  statesByRule[rule].includes(state);
