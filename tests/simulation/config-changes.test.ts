@@ -2,7 +2,9 @@
  * Applying a config: dry run, try mode, verification and rollback. In try mode, Talos reverts a
  * config after a timeout unless phoebe confirms it by applying it again.
  */
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { isUnverified } from "../../lib/rollout/model/node-state.ts";
+import { ClientError } from "../../lib/util/errors.ts";
 import {
   converge,
   disruptionsOf,
@@ -13,6 +15,7 @@ import {
   throwing,
 } from "./helpers.ts";
 import { noAnswer } from "./model/process.ts";
+import { FakeTalos } from "./model/talos-api.ts";
 import { Simulation } from "./simulation.ts";
 
 describe("a config that Talos rejects", () => {
@@ -23,6 +26,31 @@ describe("a config that Talos rejects", () => {
       sim.stack.patch(patch);
       expectStopped(await sim.up(), "rejects the config");
       expect(sim.isCordoned("c1")).toBe(false);
+    },
+  );
+
+  test.each([
+    ["no-reboot", ["kubelet"], false],
+    ["no-reboot", ["network"], false],
+    ["try", ["network"], false],
+    ["staged", ["needsReboot"], false],
+    // The firewall rule has been tried and confirmed by then.
+    ["staged", ["network", "needsReboot"], true],
+  ] as const)(
+    "after its dry run, in the mode %s (%j), leaves the node unverified: %s",
+    async (mode, patches, expected) => {
+      const sim = await smallCluster();
+      for (const patch of patches) sim.stack.patch(patch, "w1");
+      const { applyConfig } = FakeTalos.prototype;
+      const spy = vi.spyOn(FakeTalos.prototype, "applyConfig");
+      onTestFinished(() => spy.mockRestore());
+      spy.mockImplementation(function (this: FakeTalos, address, config, options) {
+        return options.mode === mode && !("dryRun" in options && options.dryRun)
+          ? Promise.reject(new ClientError("rejected", "invalid"))
+          : applyConfig.call(this, address, config, options);
+      });
+      expect((await sim.up()).error).toContain("rejects the config");
+      expect(isUnverified(sim.cluster.nodes.get("w1"))).toBe(expected);
     },
   );
 

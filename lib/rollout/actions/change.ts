@@ -69,15 +69,18 @@ export interface ChangeRequest extends Pick<GateRequest, "disruption" | "newVers
   readonly configs: readonly string[];
 }
 
-/** A change failed before it had any effect, so the node can be uncordoned. */
-export class NotAppliedError extends RolloutError {}
+/** The outcome of a request that certainly had no effect, so the node can be uncordoned. */
+export interface NotApplied {
+  /** Says what failed, and what to do. */
+  readonly message: string;
+}
 
 /** How far a change has got, which decides what it checks, and what its failure leaves behind. */
 interface Attempt {
   readonly gating: Exclude<Gating, "postponed">;
   /** Whether `beginChange` has been written to the Node. */
   wasRecorded: boolean;
-  /** Whether a disruptive request may have been sent. */
+  /** Whether a disruptive request may have taken effect. */
   hasBegun: boolean;
   /** The change that an earlier run began on this node and did not verify, if any. */
   inherited?: PendingChange;
@@ -88,14 +91,15 @@ interface Attempt {
  * must end with a verification, which completes the change.
  *
  * @param act - Must call `recheckSafety`, which checks the gates again, before each disruptive
- *   request.
+ *   request. If it throws after that, the node counts as changed.
+ * @throws {RolloutError} If `act` returns `NotApplied`.
  * @throws {StalePlanError} If the node, or the Kubernetes API, is no longer as it was planned.
  */
 export async function changeNode(
   context: Context,
   target: ChangeTarget,
   request: ChangeRequest,
-  act: (recheckSafety: RecheckSafety) => Promise<void>,
+  act: (recheckSafety: RecheckSafety) => Promise<NotApplied | undefined>,
 ): Promise<void> {
   const { node, peers, runId } = target;
   const gating = selectGating(
@@ -110,20 +114,23 @@ export async function changeNode(
 
   const attempt: Attempt = { gating, wasRecorded: false, hasBegun: false };
   const assertUnchanged = () => assertAsPlanned(context, target, request, attempt);
-  const cleanUp = (error: unknown) => recordFailure(context, target, request, attempt, error);
+  const cleanUp = () => recordFailure(context, target, request, attempt);
   const run = async (recheckSafety: RecheckSafety) => {
     if (gating === "gated-and-recorded")
       await recordPendingChange(context, target, request, attempt);
-    await act(async () => {
+    const notApplied = await act(async () => {
       await recheckSafety();
       attempt.hasBegun = true;
     });
+    if (!notApplied) return;
+    attempt.hasBegun = false;
+    throw new RolloutError(notApplied.message);
   };
 
   if (gating !== "ungated")
     return withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
   await run(() => waitFor(context, nameOf(node), assertUnchanged)).catch(async (error) => {
-    if (!context.signal.aborted) await cleanUp(error);
+    if (!context.signal.aborted) await cleanUp();
     throw error;
   });
 }
@@ -223,11 +230,9 @@ async function recordFailure(
   target: ChangeTarget,
   request: ChangeRequest,
   attempt: Attempt,
-  error: unknown,
 ): Promise<void> {
   const write = (transition: Transition) => tryTransition(context, target.node, transition);
-  const mayHaveChanged = attempt.hasBegun && !(error instanceof NotAppliedError);
-  if (mayHaveChanged) {
+  if (attempt.hasBegun) {
     await write(
       attempt.gating === "gated-and-recorded"
         ? failChange(context.thisProcess.id)

@@ -41,12 +41,14 @@ import {
   beforeChangeOf,
   type ChangeTarget,
   changeNode,
+  type NotApplied,
   takenOverError,
   tryTransition,
 } from "./change.ts";
 import {
   applyLive,
   applyWithTry,
+  assertApplied,
   isActive,
   sendConfig,
   settleSeconds,
@@ -85,8 +87,10 @@ export async function configureNode(
   const change = { ...target, config, mode };
   context.log(`changing ${describePaths(change)} on ${node.hostname}`);
   // If only installation settings change, such as the install disk, there is nothing to verify.
-  if (effectiveChanges(observedNode.active, config).length === 0)
-    return applyLive(context, node, config, () => assertConfigUnchanged(context, target));
+  if (effectiveChanges(observedNode.active, config).length === 0) {
+    const recheck = () => assertConfigUnchanged(context, target);
+    return assertApplied(await applyLive(context, node, config, recheck));
+  }
 
   const before = beforeChangeOf(target);
   const delivery = selectDelivery(planned, observedNode, config);
@@ -100,10 +104,12 @@ export async function configureNode(
   };
   await changeNode(context, target, request, async (recheckSafety) => {
     const knownFailures = mode === "live" ? undefined : await tryReadFailures(context, change);
-    await apply(context, change, delivery, recheckSafety);
+    const notApplied = await apply(context, change, delivery, recheckSafety);
+    if (notApplied) return notApplied;
     try {
       const patience = selectPatience(mode, before, knownFailures);
       await verify(context, change, "forward", patience, knownFailures);
+      return undefined;
     } catch (error) {
       if (!(error instanceof RolloutError) || context.signal.aborted) throw error;
       throw (await shouldRollBack(context, change, knownFailures))
@@ -154,7 +160,7 @@ async function apply(
   change: ConfigChange,
   delivery: Delivery,
   recheckSafety: RecheckSafety,
-): Promise<void> {
+): Promise<NotApplied | undefined> {
   const { node, config, mode } = change;
   const { active } = change.observedNode;
   const rebootFrom = async (current: string) => {
@@ -165,23 +171,27 @@ async function apply(
       },
     );
     await waitForReboot(context, node, bootId);
+    return undefined;
   };
 
   context.report({ type: "phase", phase: "configuring" });
   switch (delivery.method) {
-    case "apply":
-      await applyLive(context, node, config, recheckSafety);
-      if (mode === "restart") await sleep(context, settleSeconds);
-      return;
+    case "apply": {
+      const notApplied = await applyLive(context, node, config, recheckSafety);
+      if (!notApplied && mode === "restart") await sleep(context, settleSeconds);
+      return notApplied;
+    }
     case "try":
       return applyWithTry(context, node, active, config, recheckSafety);
     case "stage-and-reboot":
       // Another run may have changed the node during the drain. Staging would undo that change.
       await waitFor(context, nameOf(node), () => assertConfigUnchanged(context, change));
       return rebootFrom(active);
-    case "try-then-reboot":
-      await applyWithTry(context, node, active, delivery.livePart, recheckSafety);
-      return rebootFrom(delivery.livePart);
+    case "try-then-reboot": {
+      const { livePart } = delivery;
+      const notApplied = await applyWithTry(context, node, active, livePart, recheckSafety);
+      return notApplied ?? rebootFrom(livePart);
+    }
   }
 }
 
@@ -340,7 +350,7 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
     };
     const reboot = async (recheckSafety: RecheckSafety) => {
       if (method === "apply-then-reboot") {
-        await applyLive(context, node, previous, recheckSafety);
+        assertApplied(await applyLive(context, node, previous, recheckSafety));
         await sleep(context, settleSeconds);
       }
       return stageAndReboot(context, node, previous, recheckSafety);

@@ -9,10 +9,10 @@ import { ClientError, failedAs, RetryableError } from "../../util/errors.ts";
 import type { RecheckSafety } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeSpec, nameOf } from "../model/declared.ts";
-import { attempt, orUnknown, sleep, waitFor, waitUpTo } from "../model/wait.ts";
+import { attempt, orUnknown, RolloutError, sleep, waitFor, waitUpTo } from "../model/wait.ts";
 import { isUp } from "../observe/etcd.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
-import { NotAppliedError } from "./change.ts";
+import type { NotApplied } from "./change.ts";
 
 /** The pause after an apply. Talos acknowledges a config before its controllers act on it. */
 export const settleSeconds = 3;
@@ -23,7 +23,36 @@ const tryTimeoutSeconds = 60;
 /**
  * Sends a config once.
  *
- * @throws {NotAppliedError} If Talos rejects it, quoting Talos's reason without secrets.
+ * @returns `NotApplied` if Talos rejects it, quoting Talos's reason without secrets.
+ * @throws {ClientError} If it is unknown whether the config arrived.
+ */
+async function offerConfig(
+  context: Context,
+  node: NodeSpec,
+  config: string,
+  options: ApplyOptions,
+): Promise<NotApplied | undefined> {
+  try {
+    await context.talos.applyConfig(node.address, config, options);
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof ClientError)) throw error;
+    const reason = hideQuotedValues(error.message, [config]);
+    if (failedAs(error, "rejected"))
+      return { message: `Talos on ${nameOf(node)} rejects the config: ${reason}` };
+    throw new ClientError(error.kind, reason);
+  }
+}
+
+/** Turns `NotApplied` into a `RolloutError`, for a caller that has no other use for it. */
+export function assertApplied(notApplied: NotApplied | undefined): void {
+  if (notApplied) throw new RolloutError(notApplied.message);
+}
+
+/**
+ * Sends a config once.
+ *
+ * @throws {RolloutError} If Talos rejects it.
  * @throws {ClientError} If it is unknown whether the config arrived.
  */
 export async function sendConfigOnce(
@@ -31,16 +60,8 @@ export async function sendConfigOnce(
   node: NodeSpec,
   config: string,
   options: ApplyOptions,
-) {
-  try {
-    await context.talos.applyConfig(node.address, config, options);
-  } catch (error) {
-    if (!(error instanceof ClientError)) throw error;
-    const reason = hideQuotedValues(error.message, [config]);
-    if (failedAs(error, "rejected"))
-      throw new NotAppliedError(`Talos on ${nameOf(node)} rejects the config: ${reason}`);
-    throw new ClientError(error.kind, reason);
-  }
+): Promise<void> {
+  assertApplied(await offerConfig(context, node, config, options));
 }
 
 /** Sends a config until Talos acknowledges it. Outside try mode, sending it twice is harmless. */
@@ -60,19 +81,23 @@ export async function isActive(context: Context, node: NodeSpec, config: string)
   return changesBetween((await context.talos.configs(node.address)).active, config).length === 0;
 }
 
-/** Applies a config without a reboot. Each attempt passes the gates again. */
-export async function applyLive(
+/**
+ * Applies a config without a reboot. Each attempt passes the gates again.
+ *
+ * @returns `NotApplied` if Talos rejects it.
+ */
+export function applyLive(
   context: Context,
   node: NodeSpec,
   config: string,
   recheckSafety: RecheckSafety,
-) {
+): Promise<NotApplied | undefined> {
   let wasSent = false;
-  await waitFor(context, `${nameOf(node)} to take its config`, async () => {
-    if (wasSent && (await isActive(context, node, config))) return;
+  return waitFor(context, `${nameOf(node)} to take its config`, async () => {
+    if (wasSent && (await isActive(context, node, config))) return undefined;
     await recheckSafety();
     wasSent = true;
-    await sendConfigOnce(context, node, config, { mode: "no-reboot" });
+    return offerConfig(context, node, config, { mode: "no-reboot" });
   });
 }
 
@@ -97,7 +122,7 @@ export async function persistActiveConfig(context: Context, node: NodeSpec): Pro
  * Applies a config in try mode, and confirms it over a new connection. If this process is locked
  * out or killed, the node reverts by itself.
  *
- * @throws {NotAppliedError} Once a node that became unreachable has reverted.
+ * @returns `NotApplied` if Talos rejects it, or once a node that became unreachable has reverted.
  */
 export async function applyWithTry(
   context: Context,
@@ -105,22 +130,24 @@ export async function applyWithTry(
   previous: string,
   config: string,
   recheckSafety: RecheckSafety,
-) {
+): Promise<NotApplied | undefined> {
   const timeoutSeconds = Math.min(
     tryTimeoutSeconds,
     Math.max(20, context.cluster.nodeTimeoutSeconds),
   );
-  await waitFor(context, nameOf(node), async () => {
+  const rejection = await waitFor(context, nameOf(node), async () => {
     await recheckSafety();
     // Apply the current config again first. After a boot, Talos reports no persisted config until
     // one is applied. Without it, a later run could not tell that a config is still in try mode.
-    await sendConfigOnce(context, node, previous, { mode: "no-reboot" });
+    return offerConfig(context, node, previous, { mode: "no-reboot" });
   });
+  if (rejection) return rejection;
 
   // Never sent twice: a second try would revert to the first one's config.
   const sendError = await attempt(
-    sendConfigOnce(context, node, config, { mode: "try", timeoutSeconds }),
+    offerConfig(context, node, config, { mode: "try", timeoutSeconds }),
   );
+  if (sendError && !(sendError instanceof RetryableError)) return sendError;
   context.log(
     `trying the config on ${node.hostname}; it reverts in ${timeoutSeconds} s unless confirmed`,
   );
@@ -137,15 +164,16 @@ export async function applyWithTry(
     },
   );
   if (isConfirmed || (await waitForTryToEnd(context, node, config, timeoutSeconds)) === "kept")
-    return;
+    return undefined;
 
   const cause = sendError
     ? `did not acknowledge the new config (${sendError.message})`
     : "was unreachable with the new config";
-  throw new NotAppliedError(
-    `${nameOf(node)} ${cause}, and has reverted to its previous one. Check the network and ` +
+  return {
+    message:
+      `${nameOf(node)} ${cause}, and has reverted to its previous one. Check the network and ` +
       "firewall settings in the edit.",
-  );
+  };
 }
 
 function waitForTryToEnd(context: Context, node: NodeSpec, config: string, trySeconds: number) {

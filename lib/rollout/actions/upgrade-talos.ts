@@ -13,7 +13,7 @@ import {
   beforeChangeOf,
   type ChangeTarget,
   changeNode,
-  NotAppliedError,
+  type NotApplied,
   tryTransition,
 } from "./change.ts";
 import { isRebooting, persistActiveConfig } from "./send-config.ts";
@@ -44,8 +44,9 @@ export async function upgradeTalos(context: Context, target: ChangeTarget): Prom
     configs: [], // An upgrade applies no machine config.
   };
   await changeNode(context, target, request, async (recheckSafety) => {
-    await installAndReboot(context, target, recheckSafety);
-    await verifyUpgrade(context, target);
+    const notApplied = await installAndReboot(context, target, recheckSafety);
+    if (!notApplied) await verifyUpgrade(context, target);
+    return notApplied;
   });
 }
 
@@ -69,7 +70,7 @@ async function installAndReboot(
   context: Context,
   { node, observedNode }: ChangeTarget,
   recheckSafety: RecheckSafety,
-): Promise<void> {
+): Promise<NotApplied | undefined> {
   // `force` skips Talos's own etcd quorum check.
   const force = context.cluster.allowQuorumLoss || !mayHaveJoined(observedNode);
   await persistActiveConfig(context, node);
@@ -89,11 +90,12 @@ async function installAndReboot(
       isRebooting(context, node, observedNode.details?.bootId),
     ))
   )
-    return;
-  throw new NotAppliedError(
-    `${nameOf(node)} did not install ${node.installerImage}: ${error.message}. It keeps ` +
+    return undefined;
+  return {
+    message:
+      `${nameOf(node)} did not install ${node.installerImage}: ${error.message}. It keeps ` +
       "running as before.",
-  );
+  };
 }
 
 async function verifyUpgrade(context: Context, target: ChangeTarget): Promise<void> {

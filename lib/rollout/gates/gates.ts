@@ -46,7 +46,7 @@ export interface GateRequest {
   /** Throws a `StalePlanError` if the node has changed since it was planned. */
   readonly assertUnchanged?: () => Promise<void>;
   /** Runs after a failure, while the cluster-wide lock is still held. */
-  readonly cleanUp?: (error: unknown) => Promise<void>;
+  readonly cleanUp?: () => Promise<void>;
 }
 
 /**
@@ -105,7 +105,7 @@ export async function withGates<T>(
   };
   const run = () =>
     prepareAndAct().catch(async (error) => {
-      if (!context.signal.aborted) await request.cleanUp?.(error);
+      if (!context.signal.aborted) await request.cleanUp?.();
       throw error;
     });
   return required.has("lease") ? withLease(context, node.hostname, run) : run();
