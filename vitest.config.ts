@@ -66,7 +66,7 @@ export default defineConfig({
         test: {
           name: "e2e",
           include: ["tests/e2e/*.test.ts"],
-          // With several labs on two cores, more threads in Pulumi, talosctl and Helm only cost CPU.
+          // With two labs on two cores, more threads in Pulumi, talosctl and Helm only cost CPU.
           env: { GOMAXPROCS: "1" },
           testTimeout: 1_500_000,
           hookTimeout: 120_000,
@@ -88,7 +88,7 @@ export default defineConfig({
       reporter: ["text", "html"],
       thresholds: { branches: 90 },
     },
-    // On two cores, more workers for the fast tests would only compete for CPU.
+    // The tests must pass on two cores, where more than two labs at once time out.
     maxWorkers: 2,
     sequence: { sequencer: LongestFirst },
   },

@@ -44,8 +44,7 @@ const suites: Record<string, Record<string, Stage>> = {
     sdk: { command: ["node", "scripts/generate-sdk.ts", "--check"], background: true },
     // The vet that `go test` includes would analyze every dependency a second time.
     go: { command: go("test", "-vet=off"), tools: "lab" },
-    // A lab often waits for a boot or a timeout, so it takes three to keep two cores busy.
-    e2e: { command: vitest("e2e", "--maxWorkers=3"), tools: "lab" },
+    e2e: { command: vitest("e2e"), tools: "lab" },
   },
   coverage: { coverage: { command: vitest("unit*", "--coverage"), tools: "talosctl" } },
   bench: { bench: { command: vitest("bench"), tools: "lab" } },
