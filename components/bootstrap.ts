@@ -1,24 +1,17 @@
-import type * as pulumi from "@pulumi/pulumi";
-import { Component } from "./component.ts";
-import type { StepGraph } from "./steps/step-graph.ts";
-
-/** The arguments of {@link Bootstrap}. */
-export interface BootstrapArgs {
-  /** Creates the steps of the rollout, each of which is a Pulumi `Command`. */
-  readonly steps: StepGraph;
-}
+import * as pulumi from "@pulumi/pulumi";
+import { Step, type StepArgs } from "./step.ts";
 
 /**
- * Bootstraps etcd once. Its resource is protected, so that `pulumi destroy` cannot delete the
- * record that this cluster has already been bootstrapped.
+ * Bootstraps etcd once, and waits for an API server. Its step is protected, so that
+ * `pulumi destroy` cannot delete the record that this cluster has already been bootstrapped.
  */
-export class Bootstrap extends Component {
+export class Bootstrap extends pulumi.ComponentResource {
   /** The step after which an API server is ready. */
-  readonly step: pulumi.Resource;
+  readonly step: Step;
 
-  constructor(name: string, { steps }: BootstrapArgs, opts?: pulumi.ComponentResourceOptions) {
-    super("Bootstrap", name, opts);
-    this.step = steps.create("bootstrap", { parent: this, protect: true });
+  constructor(name: string, args: StepArgs, opts?: pulumi.ComponentResourceOptions) {
+    super("phoebe:index:Bootstrap", name, {}, opts);
+    this.step = new Step(name, args, { parent: this, protect: true });
     this.registerOutputs();
   }
 }

@@ -1,4 +1,4 @@
-import type * as pulumi from "@pulumi/pulumi";
+import * as pulumi from "@pulumi/pulumi";
 import type { ChartSettings } from "../lib/config/apps/charts.ts";
 import {
   identityOf,
@@ -12,138 +12,121 @@ import {
   objectsAfterRelease,
   prerequisitesOf,
 } from "../lib/releases/observe.ts";
-import { Component } from "./component.ts";
-import { HelmRelease } from "./helm-release.ts";
+import { type AppAccess, HelmRelease } from "./helm-release.ts";
 import { KubernetesObjects } from "./kubernetes-objects.ts";
-import { AppStep } from "./steps/app-command.ts";
+import { Step } from "./step.ts";
 
 /** The arguments of {@link ClusterApps}. */
 export interface ClusterAppsArgs {
   /** The declared apps, with their secrets filled in. */
   readonly stack: ChartSettings & Pick<OpenedStack, "namespaces" | "manifests" | "releases">;
-  /** An administrator's kubeconfig that points to a control plane node. */
-  readonly kubeconfig: pulumi.Input<string>;
   /** The state of the declared releases and objects in the cluster. */
   readonly observed: ObservedApps;
-  /** The step after which an API server is ready. Every object and release waits for it. */
-  readonly bootstrap: pulumi.Resource;
+  /** How steps reach the cluster. */
+  readonly access: AppAccess;
   /** The steps that configure the nodes. Every release except the CNI waits for them. */
-  readonly nodeSteps: readonly pulumi.Resource[];
+  readonly nodesConfigured: readonly pulumi.Resource[];
 }
 
 /**
  * Everything that runs in the cluster: namespaces, CRDs, manifests, the CNI, then other releases.
- * In `provider`, pass the Kubernetes provider.
+ * In `providers`, pass the Kubernetes provider.
  */
-export class ClusterApps extends Component {
+export class ClusterApps extends pulumi.ComponentResource {
   /** The release that provides the pod network, if the stack declares one. */
   readonly cni: HelmRelease | undefined;
   readonly #args: ClusterAppsArgs;
 
   constructor(name: string, args: ClusterAppsArgs, opts?: pulumi.ComponentResourceOptions) {
-    super("ClusterApps", name, opts);
+    super("phoebe:index:ClusterApps", name, {}, opts);
     this.#args = args;
-    this.cni = this.#createReleases(this.#createPrerequisites(name));
-    this.registerOutputs();
-  }
-
-  #createPrerequisites(name: string): pulumi.Resource[] {
-    const { stack, bootstrap } = this.#args;
+    const { stack, nodesConfigured } = args;
+    const { missingObjects } = args.observed;
     const { managed, createOnly } = prerequisitesOf(stack);
-    const isNamespace = ({ kind }: KubernetesObject) => kind === "Namespace";
-    const managedNamespaces = stack.namespaces.map((metadata) => ({
+    const fluxNamespaces = createOnly.filter(({ kind }) => kind === "Namespace");
+    const fluxManifests = createOnly.filter(({ kind }) => kind !== "Namespace");
+    const namespaces = stack.namespaces.map((metadata) => ({
       apiVersion: "v1",
       kind: "Namespace",
       metadata,
     }));
-
-    // Each stage waits for all earlier ones.
-    const created = [bootstrap];
-    created.push(...this.#createOnce("flux-namespaces", createOnly.filter(isNamespace), created));
-    created.push(...this.#createManagedObjects(`${name}-namespaces`, managedNamespaces, created));
     const crdReleases = stack.releases.filter(({ lifecycle }) => lifecycle === "crds");
-    created.push(...crdReleases.map((release) => this.#createRelease(release, [...created])));
-    created.push(...this.#createManagedObjects(`${name}-manifests`, managed, created));
-    const objects = createOnly.filter((object) => !isNamespace(object));
-    return [...created, ...this.#createOnce("flux-manifests", objects, created)];
-  }
 
-  #createManagedObjects(
-    name: string,
-    objects: KubernetesObject[],
-    after: readonly pulumi.Resource[],
-  ) {
-    const opts = { ...this.childOptions, dependsOn: [...after] };
-    return objects.length > 0 ? [new KubernetesObjects(name, { objects }, opts)] : [];
-  }
+    // What the releases need. Each stage waits for all earlier ones.
+    const stages: pulumi.Resource[] = [];
+    stages.push(...this.#createOnce("flux-namespaces", fluxNamespaces, missingObjects, stages));
+    stages.push(...this.#manage(`${name}-namespaces`, namespaces, stages));
+    stages.push(...crdReleases.map((release) => this.#createRelease(release, stages)));
+    stages.push(...this.#manage(`${name}-manifests`, managed, stages));
+    stages.push(...this.#createOnce("flux-manifests", fluxManifests, missingObjects, stages));
 
-  #createOnce(
-    name: string,
-    objects: readonly KubernetesObject[],
-    after: readonly pulumi.Resource[],
-  ): pulumi.Resource[] {
-    if (objects.length === 0) return [];
-    const { kubeconfig, observed } = this.#args;
-    const identities = objects.map(identityOf);
-    const hasWork = observed.missingObjects?.some((missing) => identities.includes(missing));
-    const task = { kind: "objects", objects } as const;
-    const dependsOn = [...after];
-    return [new AppStep(name, { task, kubeconfig, hasWork }, { parent: this, dependsOn })];
+    // The stack lists releases in dependency order.
+    const releases = new Map<string, HelmRelease>();
+    for (const release of stack.releases.filter(({ lifecycle }) => lifecycle !== "crds")) {
+      const component = this.#createRelease(release, [
+        ...stages,
+        ...(release.cni ? [] : nodesConfigured),
+        ...(this.cni ? [this.cni] : []),
+        ...release.after.flatMap((other) => releases.get(other) ?? []),
+      ]);
+      releases.set(releaseKeyOf(release), component);
+      if (release.cni) this.cni = component;
+    }
+    this.registerOutputs();
   }
 
   /**
-   * Creates all releases except the CRD-only ones, and returns the CNI's release. The stack lists
-   * releases in dependency order.
+   * Creates a release, and the objects in its `after/` folder. They are siblings of the release
+   * rather than its children, so that releases that depend on it do not also wait for them.
    */
-  #createReleases(prerequisites: readonly pulumi.Resource[]): HelmRelease | undefined {
-    const { stack, nodeSteps } = this.#args;
-    const created = new Map<string, HelmRelease>();
-    let cni: HelmRelease | undefined;
-
-    for (const release of stack.releases.filter(({ lifecycle }) => lifecycle !== "crds")) {
-      const component = this.#createRelease(release, [
-        ...prerequisites,
-        ...(release.cni ? [] : nodeSteps),
-        ...(cni ? [cni] : []),
-        ...release.after.flatMap((other) => created.get(other) ?? []),
-      ]);
-      created.set(releaseKeyOf(release), component);
-      if (release.cni) cni = component;
-    }
-    return cni;
-  }
-
-  #createRelease(release: Release, dependsOn: pulumi.Resource[]): HelmRelease {
-    const { stack, kubeconfig, observed } = this.#args;
+  #createRelease(release: Release, after: readonly pulumi.Resource[]): HelmRelease {
+    const { stack, access } = this.#args;
     const key = releaseKeyOf(release);
+    const observed = this.#args.observed.releases.get(key);
     const component = new HelmRelease(
       key,
-      { release, charts: stack, kubeconfig, observed: observed.releases.get(key) },
-      { ...this.childOptions, dependsOn },
+      { release, charts: stack, access, observed },
+      { parent: this, dependsOn: [...after] },
     );
-    this.#createAfterObjects(release, component);
+
+    const objects = objectsAfterRelease(stack, key);
+    if (release.lifecycle === "managed") {
+      this.#manage(`${key}-after`, objects, [component], { wait: true });
+    } else {
+      const missing = observed?.lifecycle === "managed" ? [] : observed?.missingObjects;
+      this.#createOnce(`${key}-after`, objects, missing, [component]);
+    }
     return component;
   }
 
-  /**
-   * Creates the objects in a release's `after/` folder. They are siblings of the release component
-   * rather than its children, so that releases that depend on it do not also wait for them.
-   */
-  #createAfterObjects(release: Release, dependsOn: HelmRelease): void {
-    const { stack, kubeconfig } = this.#args;
-    const key = releaseKeyOf(release);
-    const objects = objectsAfterRelease(stack, key);
-    if (objects.length === 0) return;
+  /** Keeps objects up to date. Returns no resource if there are no objects. */
+  #manage(
+    name: string,
+    objects: readonly KubernetesObject[],
+    after: readonly pulumi.Resource[],
+    { wait = false } = {},
+  ): pulumi.Resource[] {
+    if (objects.length === 0) return [];
+    const opts = { parent: this, dependsOn: [...after] };
+    return [new KubernetesObjects(name, { objects, wait }, opts)];
+  }
 
-    if (release.lifecycle === "managed") {
-      const opts = { ...this.childOptions, dependsOn };
-      new KubernetesObjects(`${key}-after`, { objects, wait: true }, opts);
-      return;
-    }
-    const observed = this.#args.observed.releases.get(key);
-    const hasWork =
-      observed && observed.lifecycle !== "managed" && observed.missingObjects.length > 0;
+  /**
+   * Creates objects for Flux to take over. Returns no resource if there are no objects.
+   *
+   * @param missing - Names the objects that do not exist in the cluster. Undefined if unknown.
+   */
+  #createOnce(
+    name: string,
+    objects: readonly KubernetesObject[],
+    missing: readonly string[] | undefined,
+    after: readonly pulumi.Resource[],
+  ): pulumi.Resource[] {
+    if (objects.length === 0) return [];
     const task = { kind: "objects", objects } as const;
-    new AppStep(`${key}-after`, { task, kubeconfig, hasWork }, { parent: this, dependsOn });
+    const request = { kind: "app", ...this.#args.access, task } as const;
+    const isMissing = missing && objects.some((object) => missing.includes(identityOf(object)));
+    const trigger = { when: "new-or-missing", isMissing } as const;
+    return [new Step(name, { request, trigger }, { parent: this, dependsOn: [...after] })];
   }
 }

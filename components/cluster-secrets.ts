@@ -1,30 +1,43 @@
 import * as pulumi from "@pulumi/pulumi";
-import type { Credentials } from "../lib/clients/credentials.ts";
+import { type Credentials, talosconfigFor } from "../lib/clients/credentials.ts";
 import type { Bundle } from "../lib/config/secrets/bundle.ts";
-import { talosCredentials, userCredentials } from "../lib/config/secrets/certificates.ts";
-import { Component } from "./component.ts";
+import {
+  kubernetesCredentials,
+  talosCredentials,
+  userCredentials,
+} from "../lib/config/secrets/certificates.ts";
+import { isControlPlane, type NodeRef } from "../lib/rollout/model/declared.ts";
 
 /** The arguments of {@link ClusterSecrets}. */
 export interface ClusterSecretsArgs {
-  /** The cluster's secrets bundle. Its Talos CA signs the client certificates. */
+  /** The name of the talosconfig's context. */
+  readonly clusterName: string;
+  /** The nodes that the talosconfig lists. */
+  readonly nodes: readonly NodeRef[];
+  /** The cluster's secrets bundle. Its CAs sign the client certificates. */
   readonly bundle: Bundle;
 }
 
-/** Talos API client credentials. */
-export class ClusterSecrets extends Component {
+/** The client credentials that are derived from the secrets bundle. All outputs are secret. */
+export class ClusterSecrets extends pulumi.ComponentResource {
   /** For the stack's resources and steps. They change only with the CA. */
-  readonly forStack: pulumi.Output<Credentials>;
-  /** For users. They are renewed twice a year. */
-  readonly forUsers: pulumi.Output<Credentials>;
+  readonly talosCredentials: pulumi.Output<Credentials>;
+  /** For a preview that has to read the cluster before a node has issued a certificate. */
+  readonly kubernetesCredentials: pulumi.Output<Credentials>;
+  /** For users. Its certificate is renewed twice a year. */
+  readonly talosconfig: pulumi.Output<string>;
 
-  constructor(
-    name: string,
-    { bundle }: ClusterSecretsArgs,
-    opts?: pulumi.ComponentResourceOptions,
-  ) {
-    super("ClusterSecrets", name, opts);
-    this.forStack = pulumi.secret(talosCredentials(bundle));
-    this.forUsers = pulumi.secret(userCredentials(bundle));
+  constructor(name: string, args: ClusterSecretsArgs, opts?: pulumi.ComponentResourceOptions) {
+    super("phoebe:index:ClusterSecrets", name, {}, opts);
+    const { clusterName, nodes, bundle } = args;
+
+    this.talosCredentials = pulumi.secret(talosCredentials(bundle));
+    this.kubernetesCredentials = pulumi.secret(kubernetesCredentials(bundle));
+    const endpoints = nodes.filter(isControlPlane).map(({ address }) => address);
+    const addresses = nodes.map(({ address }) => address);
+    this.talosconfig = pulumi.secret(
+      talosconfigFor(clusterName, endpoints, addresses, userCredentials(bundle)),
+    );
     this.registerOutputs({ clusterId: bundle.cluster.id });
   }
 }

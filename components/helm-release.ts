@@ -2,13 +2,16 @@ import { Release } from "@pulumi/kubernetes/helm/v3/release.js";
 import * as pulumi from "@pulumi/pulumi";
 import { type ChartSettings, chartPath, resolveChart } from "../lib/config/apps/charts.ts";
 import { type Release as DeclaredRelease, releaseKeyOf } from "../lib/config/apps/types.ts";
-import { connect } from "../lib/releases/connect.ts";
+import { connectApps } from "../lib/releases/connect.ts";
 import type { ObservedRelease } from "../lib/releases/observe.ts";
 import { prepareManagedRelease } from "../lib/releases/releases.ts";
-import { Component } from "./component.ts";
+import type { AppRequest } from "../lib/steps/protocol.ts";
+import { awaitOutput } from "./program/await-output.ts";
 import { throwForPulumi } from "./program/log.ts";
-import { AppStep } from "./steps/app-command.ts";
-import { omitUnsetProperties } from "./unset-properties.ts";
+import { Step, type WithInputs } from "./step.ts";
+
+/** What the step of an app needs besides its task: the cluster, a kubeconfig and the secrets. */
+export type AppAccess = WithInputs<Omit<AppRequest, "kind" | "task">>;
 
 /** The arguments of {@link HelmRelease}. */
 export interface HelmReleaseArgs {
@@ -16,8 +19,8 @@ export interface HelmReleaseArgs {
   readonly release: DeclaredRelease;
   /** Where charts come from and where they are kept. */
   readonly charts: ChartSettings;
-  /** An administrator's kubeconfig. */
-  readonly kubeconfig: pulumi.Input<string>;
+  /** How to reach the cluster without the Kubernetes provider. */
+  readonly access: AppAccess;
   /** The release's state in the cluster. Undefined if it could not be read. */
   readonly observed?: ObservedRelease;
 }
@@ -27,69 +30,81 @@ export interface HelmReleaseArgs {
  * installed if it is absent. A `crds` release only creates its missing CRDs. Deleting the
  * component removes nothing from the cluster.
  */
-export class HelmRelease extends Component {
+export class HelmRelease extends pulumi.ComponentResource {
   constructor(name: string, args: HelmReleaseArgs, opts?: pulumi.ComponentResourceOptions) {
-    super("HelmRelease", name, opts);
+    super("phoebe:index:HelmRelease", name, {}, opts);
     if (args.release.lifecycle === "managed") this.#manage(name, args);
     else this.#installIfAbsent(name, args);
     this.registerOutputs();
   }
 
-  /**
-   * Creates a command that installs the release only if it is missing. Pulumi's `Release` resource
-   * is unsuitable: after a refresh it would revert Flux's upgrades, even with `ignoreChanges`.
-   */
-  #installIfAbsent(resourceName: string, args: HelmReleaseArgs): void {
-    const { charts, kubeconfig, observed } = args;
-    const { namespace, name, values, storageNamespace, options, timeout = 300 } = args.release;
-    const chart = resolveChart(charts, args.release);
-    const release = {
-      namespace,
-      name,
-      chart,
-      values,
-      storageNamespace,
-      options,
-      timeoutSeconds: timeout,
-    };
-    const kind = args.release.lifecycle === "crds" ? "crds" : "release";
-    const hasWork = observed?.lifecycle !== "managed" && observed?.needsInstall;
-    new AppStep(
-      `${resourceName}-install`,
-      { task: { kind, release }, kubeconfig, hasWork },
-      { parent: this, dependsOn: this.childOptions.dependsOn },
-    );
-  }
-
   #manage(resourceName: string, args: HelmReleaseArgs): void {
     const { release, charts, observed } = args;
-    const chart = chartPath(charts, release);
     // An imported release has the timeout 0, which stands for Helm's default.
     const { namespace, name, version, values, timeout = 0 } = release;
     const isImportable = observed?.lifecycle === "managed" && observed.importable;
     new Release(
       resourceName,
-      { namespace, name, chart, version, values, timeout },
+      { namespace, name, chart: chartPath(charts, release), version, values, timeout },
       {
-        ...this.childOptions,
+        parent: this,
         retainOnDelete: true,
-        transformations: [omitUnsetProperties()],
         import: isImportable ? releaseKeyOf(release) : undefined,
-        hooks: pulumi.runtime.isDryRun() ? undefined : createHooks(resourceName, args),
+        hooks: {
+          beforeCreate: [preparationHook(resourceName, args, "create")],
+          beforeUpdate: [preparationHook(resourceName, args, "update")],
+        },
       },
+    );
+  }
+
+  /**
+   * Pulumi's `Release` resource is unsuitable here: after a refresh it would revert Flux's
+   * upgrades, even with `ignoreChanges`. Registering it only while the release is absent would show
+   * a deletion in the second run.
+   */
+  #installIfAbsent(resourceName: string, args: HelmReleaseArgs): void {
+    const { charts, access, observed } = args;
+    const { namespace, name, values, storageNamespace, options, timeout = 300 } = args.release;
+    const release = {
+      namespace,
+      name,
+      chart: resolveChart(charts, args.release),
+      values,
+      storageNamespace,
+      options,
+      timeoutSeconds: timeout,
+    };
+    const task = { kind: args.release.lifecycle === "crds" ? "crds" : "release", release } as const;
+    const isMissing = observed && observed.lifecycle !== "managed" && observed.needsInstall;
+    new Step(
+      `${resourceName}-install`,
+      { request: { kind: "app", ...access, task }, trigger: { when: "new-or-missing", isMissing } },
+      { parent: this },
     );
   }
 }
 
-/** Creates hooks that refuse an unsafe install or upgrade, and upgrade the CRDs first. */
-function createHooks(name: string, { release, charts, kubeconfig }: HelmReleaseArgs) {
-  const chart = chartPath(charts, release);
-  const createHook = (operation: "create" | "update") =>
-    new pulumi.ResourceHook(`${name}-before-${operation}`, async () => {
-      const text = await new Promise<string>((resolve) => pulumi.output(kubeconfig).apply(resolve));
-      await prepareManagedRelease(connect(text), { ...release, chart }, operation).catch(
-        throwForPulumi,
-      );
-    });
-  return { beforeCreate: [createHook("create")], beforeUpdate: [createHook("update")] };
+/**
+ * Returns a hook that refuses an unsafe install or upgrade, deletes the revisions that a killed run
+ * left pending, and upgrades the CRDs. It does not run in a preview.
+ *
+ * This is the only code outside a step that writes to the cluster. It has to run exactly when the
+ * provider installs or upgrades the release, and only Pulumi's engine knows that: it also depends
+ * on a refresh, an import or an earlier failure. A step would have to guess, and a wrong guess
+ * would replace the CRDs of a release that stays as it is.
+ */
+function preparationHook(
+  resourceName: string,
+  { release, charts, access }: HelmReleaseArgs,
+  operation: "create" | "update",
+): pulumi.ResourceHook {
+  const prepare = async () => {
+    const context = connectApps(await awaitOutput(pulumi.output(access.kubeconfig)));
+    const chart = chartPath(charts, release);
+    await prepareManagedRelease(context, { ...release, chart }, operation).catch(throwForPulumi);
+  };
+  return new pulumi.ResourceHook(`${resourceName}-before-${operation}`, prepare, {
+    onDryRun: false,
+  });
 }

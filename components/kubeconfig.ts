@@ -2,8 +2,7 @@ import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
 import { type Credentials, kubeconfigFor } from "../lib/clients/credentials.ts";
 import { apiServerUrl } from "../lib/clients/kubernetes/client.ts";
-import { Component } from "./component.ts";
-import { omitUnsetProperties } from "./unset-properties.ts";
+import { isControlPlane, type NodeSpec, sortByHostname } from "../lib/rollout/model/declared.ts";
 
 /** The arguments of {@link Kubeconfig}. */
 export interface KubeconfigArgs {
@@ -11,21 +10,21 @@ export interface KubeconfigArgs {
   readonly clusterName: string;
   /** The URL of the cluster's Kubernetes endpoint. */
   readonly endpoint: string;
+  /** The declared nodes. One of the control plane nodes issues the client certificate. */
+  readonly nodes: readonly NodeSpec[];
+  /** The address of a node whose API server is ready. Undefined if there is none yet. */
+  readonly readyApiServer: string | undefined;
   /** Talos API client credentials. */
-  readonly credentials: pulumi.Input<Credentials>;
-  /** The address of the control plane node that issues the client certificate. */
-  readonly node: pulumi.Input<string>;
-  /** The address of the control plane node whose API server the stack uses. */
-  readonly apiServer: string;
+  readonly talosCredentials: pulumi.Input<Credentials>;
   /**
-   * Issues Kubernetes credentials for a preview in which the node has not issued any yet. Without
-   * them, the Kubernetes provider cannot read the releases that it is about to import.
+   * Kubernetes credentials for a preview in which the node has not issued any yet. Without them,
+   * the Kubernetes provider cannot read the releases that it is about to import.
    */
-  readonly previewCredentials?: () => Credentials;
+  readonly previewCredentials: pulumi.Input<Credentials>;
 }
 
 /** Kubeconfigs with an administrator's certificate, which the provider renews before it expires. */
-export class Kubeconfig extends Component {
+export class Kubeconfig extends pulumi.ComponentResource {
   /** The kubeconfig for users, which points to the cluster's endpoint. */
   readonly forUsers: pulumi.Output<string>;
   /**
@@ -33,54 +32,51 @@ export class Kubeconfig extends Component {
    * cluster's endpoint may not work until the CNI is installed.
    */
   readonly forStack: pulumi.Output<string>;
-  /** Resolves once the engine has registered the certificate, even if that is still unknown. */
-  readonly registered: Promise<unknown>;
 
   constructor(name: string, args: KubeconfigArgs, opts?: pulumi.ComponentResourceOptions) {
-    super("Kubeconfig", name, opts);
-    const { urn, issued } = this.#issueCredentials(name, args);
-    this.registered = new Promise((resolve) => urn.apply(resolve));
-    const forServer = (server: string) =>
-      pulumi
-        .secret(issued)
-        .apply((credentials) => kubeconfigFor(args.clusterName, server, credentials));
-    this.forUsers = forServer(args.endpoint);
-    this.forStack = forServer(apiServerUrl(args.apiServer));
-    this.registerOutputs();
-  }
-
-  #issueCredentials(name: string, { node, credentials, previewCredentials }: KubeconfigArgs) {
-    const clientConfiguration = pulumi.output(credentials).apply(({ ca, crt, key }) => ({
+    super("phoebe:index:Kubeconfig", name, {}, opts);
+    const node = selectIssuer(args.nodes).address;
+    const clientConfiguration = pulumi.output(args.talosCredentials).apply(({ ca, crt, key }) => ({
       caCertificate: ca,
       clientCertificate: crt,
       clientKey: key,
     }));
+
+    // Only a hook can tell that a resource is new. The engine calls it before it returns the URN.
     let isNew = false;
     const markNew = () => {
       isNew = true;
     };
-    const beforeCreate = previewCredentials
+    const isLivePreview = pulumi.runtime.isDryRun() && args.readyApiServer !== undefined;
+    const beforeCreate = isLivePreview
       ? [new pulumi.ResourceHook(`${name}-create`, markNew, { onDryRun: true })]
       : [];
 
-    const { urn, kubernetesClientConfiguration } = new talos.cluster.Kubeconfig(
+    const certificate = new talos.cluster.Kubeconfig(
       name,
       { node, endpoint: node, clientConfiguration },
-      {
-        ...this.childOptions,
-        // The provider keeps a certificate until it is about to expire, even after a CA rotation.
-        replaceOnChanges: ["clientConfiguration"],
-        hooks: { beforeCreate },
-        transformations: [omitUnsetProperties("kubernetesClientConfiguration")],
-      },
+      // The provider keeps a certificate until it is about to expire, even after a CA rotation.
+      { parent: this, replaceOnChanges: ["clientConfiguration"], hooks: { beforeCreate } },
     );
-    const fromNode = kubernetesClientConfiguration.apply((issued) => ({
-      ca: issued.caCertificate,
-      crt: issued.clientCertificate,
-      key: issued.clientKey,
+    const issued = certificate.kubernetesClientConfiguration.apply((configuration) => ({
+      ca: configuration.caCertificate,
+      crt: configuration.clientCertificate,
+      key: configuration.clientKey,
     }));
-    if (!previewCredentials) return { urn, issued: fromNode };
-    const issued = urn.apply(() => (isNew ? pulumi.output(previewCredentials()) : fromNode));
-    return { urn, issued };
+    const credentials = pulumi.secret(
+      certificate.urn.apply(() => pulumi.output(isNew ? args.previewCredentials : issued)),
+    );
+
+    const forServer = (server: string) =>
+      credentials.apply((resolved) => kubeconfigFor(args.clusterName, server, resolved));
+    this.forUsers = forServer(args.endpoint);
+    this.forStack = forServer(apiServerUrl(args.readyApiServer ?? node));
+    this.registerOutputs();
   }
+}
+
+/** Sorts by hostname, as the etcd bootstrap does, so that every run picks the same node. */
+function selectIssuer(nodes: readonly NodeSpec[]): NodeSpec {
+  const controlPlane = sortByHostname(nodes.filter(isControlPlane));
+  return (controlPlane.find(({ paused }) => !paused) ?? controlPlane[0]) as NodeSpec;
 }

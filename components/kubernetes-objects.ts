@@ -1,7 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
 import { identityOf, type KubernetesObject } from "../lib/config/apps/types.ts";
 import { isCrd } from "../lib/releases/objects.ts";
-import { Component } from "./component.ts";
 
 /** The arguments of {@link KubernetesObjects}. */
 export interface KubernetesObjectsArgs {
@@ -15,17 +14,15 @@ export interface KubernetesObjectsArgs {
  * Kubernetes objects that Pulumi updates but never deletes. Each Pulumi resource is named after the
  * Kubernetes object instead of this component, so that a manifest can move to another folder.
  */
-export class KubernetesObjects extends Component {
+export class KubernetesObjects extends pulumi.ComponentResource {
   constructor(name: string, args: KubernetesObjectsArgs, opts?: pulumi.ComponentResourceOptions) {
-    super("KubernetesObjects", name, opts);
+    super("phoebe:index:KubernetesObjects", name, {}, opts);
     const { objects, wait = false } = args;
     const definitions = objects
       .filter(isCrd)
-      .map((object) => new ApiObject(annotate(object, true), this.childOptions));
-
-    const dependsOn = definitions.length > 0 ? definitions : this.childOptions.dependsOn;
+      .map((object) => new ApiObject(annotate(object, true), { parent: this }));
     for (const object of objects.filter((each) => !isCrd(each)))
-      new ApiObject(annotate(object, wait), { ...this.childOptions, dependsOn });
+      new ApiObject(annotate(object, wait), { parent: this, dependsOn: definitions });
     this.registerOutputs();
   }
 }

@@ -4,7 +4,6 @@ import type { ChartSettings } from "../lib/config/apps/charts.ts";
 import type { OpenedStack } from "../lib/config/load.ts";
 import { helmRepositories, writeChartIndex } from "../lib/releases/chart-index.ts";
 import type { ObservedApps } from "../lib/releases/observe.ts";
-import { omitUnsetProperties } from "./unset-properties.ts";
 
 /** The arguments of {@link KubernetesProvider}. */
 export interface KubernetesProviderArgs {
@@ -36,7 +35,7 @@ export class KubernetesProvider extends Provider {
         enableConfigMapMutable: true,
         helmReleaseSettings: helmRepositories(stack),
       },
-      { ...opts, transformations: [omitUnsetProperties()] },
+      opts,
     );
   }
 }

@@ -1,11 +1,10 @@
-import { Command } from "@pulumi/command/local/command.js";
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
 import type { Schematic as DeclaredSchematic } from "../lib/config/machines/schematic.ts";
+import type { SchematicResult } from "../lib/steps/protocol.ts";
 import { UserError } from "../lib/util/errors.ts";
-import { Component } from "./component.ts";
 import { throwForPulumi } from "./program/log.ts";
-import { stepCommands } from "./steps/step-command.ts";
+import { Step } from "./step.ts";
 
 /** The arguments of {@link Schematic}. */
 export interface SchematicArgs {
@@ -13,21 +12,37 @@ export interface SchematicArgs {
   readonly schematic: DeclaredSchematic;
   /** The Image Factory that the Talos provider is configured with. */
   readonly imageFactoryUrl: string;
+  /** What a step must not print. */
+  readonly secrets: readonly string[];
 }
 
-/** The Talos plugin 0.8.1 silently drops these keys, which came after Image Factory 1.1.0. */
+/**
+ * The Talos plugin 0.8.1 silently drops these keys, which came after Image Factory 1.1.0. A step
+ * submits the schematics that have them.
+ */
 const keysUnknownToPlugin = /^ +(embeddedMachineConfiguration|enrollKeys|diskImage):/m;
 
 /** Submits a schematic to Image Factory, and checks that it gets the expected ID. */
-export class Schematic extends Component {
+export class Schematic extends pulumi.ComponentResource {
   /** The ID that Image Factory assigned. */
   readonly id: pulumi.Output<string>;
   /** This component, once its ID has been checked. Whatever installs its image depends on this. */
   readonly verified: pulumi.Input<pulumi.Resource>;
 
   constructor(name: string, args: SchematicArgs, opts?: pulumi.ComponentResourceOptions) {
-    super("Schematic", name, opts);
-    this.id = this.#submit(name, args);
+    super("phoebe:index:Schematic", name, {}, opts);
+    const { schematic, imageFactoryUrl, secrets } = args;
+    const { text } = schematic;
+
+    if (keysUnknownToPlugin.test(text)) {
+      const request = { kind: "schematic", imageFactoryUrl, text, secrets } as const;
+      const trigger = { when: "new-or-changed" } as const;
+      const { stdout } = new Step(name, { request, trigger }, { parent: this });
+      this.id = pulumi.unsecret(stdout).apply((json) => (JSON.parse(json) as SchematicResult).id);
+    } else {
+      this.id = new talos.imagefactory.Schematic(name, { schematic: text }, { parent: this }).id;
+    }
+
     // A preview does not contact Image Factory.
     this.verified = pulumi.runtime.isDryRun()
       ? this
@@ -36,18 +51,6 @@ export class Schematic extends Component {
           return this;
         });
     this.registerOutputs({ id: this.id });
-  }
-
-  #submit(name: string, { schematic: { text }, imageFactoryUrl }: SchematicArgs) {
-    if (!keysUnknownToPlugin.test(text))
-      return new talos.imagefactory.Schematic(name, { schematic: text }, this.childOptions).id;
-
-    const stdin = JSON.stringify({ imageFactoryUrl, text });
-    return new Command(
-      name,
-      { create: stepCommands.schematic, stdin, logging: "stderr" },
-      this.childOptions,
-    ).stdout;
   }
 }
 

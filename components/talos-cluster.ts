@@ -1,7 +1,39 @@
+/**
+ * The cluster's dependency graph.
+ *
+ * ```text
+ * schematics, secrets
+ *   └─ repair
+ *      └─ control plane: Talos version, one node at a time
+ *         └─ Kubernetes version
+ *            └─ control plane: machine config, one node at a time
+ *               ├─ workers, `maxUnavailableWorkers` at a time ───────────┐
+ *               └─ bootstrap                                             ├─ other releases
+ *                  └─ kubeconfig ── namespaces, CRDs, manifests ── CNI ──┤
+ *                                                                        └─ ready ── backup
+ * ```
+ */
+
+import { Provider as CommandProvider } from "@pulumi/command/provider.js";
 import * as pulumi from "@pulumi/pulumi";
+import * as talos from "@pulumiverse/talos";
 import type { PlannedStack } from "../lib/operations/plan-stack.ts";
-import type { ClusterOutputs } from "./cluster-graph.ts";
+import { type ClusterSettings, isControlPlane } from "../lib/rollout/model/declared.ts";
+import { snapshotsIn } from "../lib/rollout/snapshot-store.ts";
+import { Bootstrap } from "./bootstrap.ts";
+import { ClusterApps } from "./cluster-apps.ts";
+import { ClusterSecrets } from "./cluster-secrets.ts";
+import { Kubeconfig } from "./kubeconfig.ts";
+import { KubernetesProvider } from "./kubernetes-provider.ts";
+import { awaitOutput } from "./program/await-output.ts";
 import type { LoadedStack } from "./program/load-stack.ts";
+import { followRun } from "./program/progress.ts";
+import { reportPreview } from "./program/report.ts";
+import { type RolloutSteps, rolloutSteps } from "./rollout-steps.ts";
+import { Schematic } from "./schematic.ts";
+import { Step } from "./step.ts";
+import { secretsToHide } from "./step-secrets.ts";
+import { TalosNode } from "./talos-node.ts";
 
 /** The arguments of a {@link TalosCluster}. */
 export interface TalosClusterArgs {
@@ -29,35 +61,164 @@ export class TalosCluster extends pulumi.ComponentResource {
   /** The path of the newest etcd snapshot, relative to the project. */
   readonly etcdSnapshot: pulumi.Output<string>;
 
-  readonly #graph: Promise<ClusterOutputs>;
+  readonly #created: Promise<unknown>;
 
   constructor(name: string, { stack }: TalosClusterArgs, opts?: pulumi.ComponentResourceOptions) {
-    const providers = [...stack.providers];
+    const providers = [
+      new talos.Provider("phoebe", { imageFactoryUrl: stack.imageFactoryUrl }),
+      new CommandProvider("phoebe"),
+    ];
     super("phoebe:index:TalosCluster", name, {}, pulumi.mergeOptions(opts, { providers }));
-    this.#graph = this.#createGraph(name, this.#plan(stack, opts));
-    this.kubeconfig = pulumi.secret(this.#graph.then(({ kubeconfig }) => kubeconfig));
-    this.talosconfig = pulumi.secret(this.#graph.then(({ talosconfig }) => talosconfig));
-    this.etcdSnapshot = pulumi.output(this.#graph.then(({ etcdSnapshot }) => etcdSnapshot));
+
+    // The plan reads the machines. A resource gets its URN once its dependencies exist.
+    const machinesExist = opts?.dependsOn ? awaitOutput(this.urn) : Promise.resolve("");
+    const created = machinesExist.then(async () => this.#createResources(await stack.plan()));
+    this.#created = created;
+    this.kubeconfig = pulumi.secret(created.then(({ kubeconfig }) => kubeconfig));
+    this.talosconfig = pulumi.secret(created.then(({ talosconfig }) => talosconfig));
+    this.etcdSnapshot = pulumi.output(created.then(({ etcdSnapshot }) => etcdSnapshot));
+  }
+
+  #createResources(planned: PlannedStack) {
+    const { stack, declared, observed } = planned;
+    const { clusterName, endpoint, imageFactoryUrl, bundle } = stack;
+    const { cluster, nodes } = declared;
+
+    const byId = new Map(stack.nodes.map(({ schematic }) => [schematic.id, schematic]));
+    const schematics = [...byId].map(([id, schematic]) => {
+      const args = { schematic, imageFactoryUrl, secrets: secretsToHide(stack) };
+      return new Schematic(id.slice(0, 12), args, { parent: this });
+    });
+
+    const secrets = new ClusterSecrets("secrets", { clusterName, nodes, bundle }, { parent: this });
+
+    const step = rolloutSteps(planned, secrets.talosCredentials);
+    const { controlPlane, workers, kubernetes, steps } = this.#createNodes(
+      planned,
+      step,
+      schematics,
+    );
+
+    const bootstrap = new Bootstrap("bootstrap", step("bootstrap"), {
+      parent: this,
+      dependsOn: configStepsOf(controlPlane),
+    });
+
+    const kubeconfig = new Kubeconfig(
+      "kubeconfig",
+      {
+        clusterName,
+        endpoint,
+        nodes,
+        readyApiServer: observed.api.state === "ready" ? observed.api.address : undefined,
+        talosCredentials: secrets.talosCredentials,
+        previewCredentials: secrets.kubernetesCredentials,
+      },
+      { parent: this, dependsOn: bootstrap },
+    );
+
+    const provider = new KubernetesProvider(
+      "kubernetes",
+      {
+        stack,
+        observed: planned.apps,
+        clusterId: bundle.cluster.id,
+        kubeconfig: kubeconfig.forStack,
+      },
+      { parent: this },
+    );
+    const { cni } = new ClusterApps(
+      "apps",
+      {
+        stack,
+        observed: planned.apps,
+        access: { cluster, kubeconfig: kubeconfig.forStack, secrets: secretsToHide(stack) },
+        nodesConfigured: configStepsOf([...controlPlane, ...workers]),
+      },
+      { parent: this, providers: [provider], dependsOn: bootstrap },
+    );
+
+    const ready = new Step("ready", step("ready"), {
+      parent: this,
+      dependsOn: [bootstrap, ...configStepsOf(workers), ...(cni ? [cni] : [])],
+    });
+    // This takes only the first etcd snapshot. Upgrades take their own.
+    const backup = new Step("backup", step("backup"), { parent: this, dependsOn: ready });
+
+    const rollout = [...steps, bootstrap.step, ready, backup];
+    if (pulumi.runtime.isDryRun()) reportPreview(planned, rollout);
+    else followRun(planned, { cluster: this, nodes: [...controlPlane, ...workers] });
+
+    // Without planned work, the Kubernetes step may still finish an upgrade of kube-proxy.
+    const mayTakeSnapshot = [kubernetes, backup, ...rollout.filter(({ hasWork }) => hasWork)];
+    return {
+      kubeconfig: kubeconfig.forUsers,
+      talosconfig: secrets.talosconfig,
+      etcdSnapshot: newestSnapshotAfter(mayTakeSnapshot, cluster),
+    };
+  }
+
+  /**
+   * Creates the steps that change nodes. The simulation takes the same order from
+   * `lib/rollout/plan/steps.ts`, and a test checks that the two agree.
+   */
+  #createNodes(
+    { declared, plan }: PlannedStack,
+    step: RolloutSteps,
+    schematics: readonly Schematic[],
+  ) {
+    const images = schematics.map(({ verified }) => verified);
+    // A new cluster has no quorum or workloads to protect, so its machines install in parallel.
+    const after = (previous: pulumi.Input<pulumi.Resource>) =>
+      plan.isNewCluster ? images : [previous];
+
+    const repair = new Step("repair", step("repair"), { parent: this, dependsOn: images });
+
+    // Kubernetes is upgraded after the last node's Talos, and before the first node's config.
+    const [lastUpgrade, setLastUpgrade] = pulumi.deferredOutput<pulumi.Resource>();
+    const kubernetes = new Step("kubernetes", step("kubernetes"), {
+      parent: this,
+      dependsOn: after(lastUpgrade),
+    });
+
+    const controlPlane: TalosNode[] = [];
+    let previous = { upgraded: repair, configured: kubernetes };
+    for (const { hostname } of declared.nodes.filter(isControlPlane)) {
+      const upgrade = { ...step(`${hostname}-talos`), after: after(previous.upgraded) };
+      const config = { ...step(`${hostname}-config`), after: after(previous.configured) };
+      const node = new TalosNode(hostname, { upgrade, config }, { parent: this });
+      controlPlane.push(node);
+      previous = node;
+    }
+    setLastUpgrade(pulumi.output(previous.upgraded));
+
+    const workers: TalosNode[] = [];
+    for (const { hostname } of declared.nodes.filter((node) => !isControlPlane(node))) {
+      const earlier = workers.at(-declared.maxUnavailableWorkers);
+      const config = {
+        ...step(`${hostname}-config`),
+        after: earlier ? [earlier.configured] : after(previous.configured),
+      };
+      workers.push(new TalosNode(hostname, { config }, { parent: this }));
+    }
+
+    const nodeSteps = [...controlPlane, ...workers].flatMap((node) => node.steps);
+    return { controlPlane, workers, kubernetes, steps: [repair, kubernetes, ...nodeSteps] };
   }
 
   /** Pulumi awaits this before it lists the children for another resource's `dependsOn`. */
   protected override async initialize(): Promise<void> {
     // `super()` calls this method before the fields are set.
     await Promise.resolve();
-    await this.#graph;
+    await this.#created;
     this.registerOutputs({ kubeconfig: this.kubeconfig, talosconfig: this.talosconfig });
   }
+}
 
-  async #createGraph(name: string, planning: Promise<PlannedStack>): Promise<ClusterOutputs> {
-    // A static import would delay `loadStack`. This one runs while the cluster is being read.
-    const [planned, { ClusterGraph }] = await Promise.all([planning, import("./cluster-graph.ts")]);
-    return new ClusterGraph(name, planned, this).create();
-  }
+const configStepsOf = (nodes: readonly TalosNode[]) => nodes.map(({ configured }) => configured);
 
-  async #plan(stack: LoadedStack, opts?: pulumi.ComponentResourceOptions): Promise<PlannedStack> {
-    const awaitsMachines = opts?.dependsOn !== undefined && !pulumi.runtime.isDryRun();
-    // A resource gets its URN after its dependencies have been created.
-    if (awaitsMachines) await new Promise((resolve) => this.urn.apply(resolve));
-    return stack.plan(awaitsMachines);
-  }
+/** Returns the newest etcd snapshot's path. In a preview, it is unknown if any step will run. */
+function newestSnapshotAfter(steps: readonly Step[], { backupDir, name }: ClusterSettings) {
+  const results = pulumi.all(steps.map(({ stdout }) => stdout));
+  return pulumi.unsecret(results).apply(() => snapshotsIn(backupDir, name).newest()?.path ?? "");
 }

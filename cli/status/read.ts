@@ -1,6 +1,6 @@
 /** Collects what `phoebe status` prints. */
 import type { OpenedStack } from "../../lib/config/load.ts";
-import { planStack, startObserving } from "../../lib/operations/plan-stack.ts";
+import { connectToObserve, planStack } from "../../lib/operations/plan-stack.ts";
 import { type ClusterStatus, type NodeStatus, readStatus } from "../../lib/operations/status.ts";
 import { listAppRemovalCommands } from "../../lib/releases/removal-commands.ts";
 import type { SnapshotStore } from "../../lib/rollout/model/context.ts";
@@ -42,9 +42,8 @@ export function rolloutSettingsOf(
 
 /** Reads the cluster's state once, and compares it with the stack. */
 export async function readStackStatus(stack: OpenedStack): Promise<StackStatus> {
-  const observation = startObserving(stack, stack.bundle);
-  const planned = await planStack(stack, "preview", observation);
-  const { context } = observation;
+  const context = connectToObserve(stack);
+  const planned = await planStack(context, stack, "preview");
   const { declared, observed } = planned;
   const api = observed.api.state === "ready" ? context.kubernetes(observed.api.address) : undefined;
   const [status, appRemovals] = await Promise.all([

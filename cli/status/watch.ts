@@ -5,7 +5,7 @@
 
 import { abortOnSignals } from "../../lib/clients/system.ts";
 import type { OpenedStack } from "../../lib/config/load.ts";
-import { startObserving } from "../../lib/operations/plan-stack.ts";
+import { connectToObserve } from "../../lib/operations/plan-stack.ts";
 import { overviewOf } from "../../lib/operations/status.ts";
 import { declare } from "../../lib/rollout/declare.ts";
 import type { ReadContext } from "../../lib/rollout/model/context.ts";
@@ -36,10 +36,9 @@ export async function watchStack(stack: OpenedStack, json: boolean): Promise<num
 
 async function watch(stack: OpenedStack, json: boolean, signal: AbortSignal): Promise<void> {
   const { nodes } = declare(stack);
-  const { context, result } = startObserving(stack, stack.bundle, { signal });
+  const context = connectToObserve(stack, { signal });
   const reports = followReports(context);
-  await reports.refresh();
-  let observed = await result;
+  let [observed] = await Promise.all([observeBasics(context, nodes), reports.refresh()]);
 
   const print = process.stdout.isTTY && !json ? drawScreen : printChanges(json);
   const draw = () =>

@@ -1,12 +1,10 @@
-/** The start of the Pulumi program. It imports little, so that Pulumi's plugins can start early. */
+/** The start of the Pulumi program. */
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { Provider as CommandProvider } from "@pulumi/command/provider.js";
 import * as pulumi from "@pulumi/pulumi";
-import * as talos from "@pulumiverse/talos";
 import { parseCluster } from "../../lib/config/cluster.ts";
-import { type Cluster, isSettingKey } from "../../lib/config/schema.ts";
+import { isSettingKey } from "../../lib/config/schema.ts";
 import {
   readStackConfig,
   type Settings,
@@ -17,6 +15,7 @@ import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { registerSecrets } from "../../lib/util/redact.ts";
 import { log, throwForPulumi } from "./log.ts";
+import { createPlanner } from "./planner.ts";
 
 /** The stack's keys have this prefix, whatever the project is called. */
 const prefix = "phoebe:";
@@ -44,19 +43,12 @@ export interface LoadedStack {
   /** The entries of `phoebe:nodes`. */
   readonly nodes: readonly ClusterNode[];
   /**
-   * The Pulumi providers for the cluster's Talos and command resources.
-   *
-   * @internal
-   */
-  readonly providers: readonly pulumi.ProviderResource[];
-  /**
    * Compares the stack with the cluster, without changing the cluster.
    *
-   * @param observeAgain - Discards what was observed while the stack was loading.
    * @throws {pulumi.RunError} If the plan refuses a change.
    * @internal
    */
-  plan(observeAgain: boolean): Promise<PlannedStack>;
+  plan(): Promise<PlannedStack>;
 }
 
 /**
@@ -74,10 +66,6 @@ async function loadSelectedStack(): Promise<LoadedStack> {
   const secureValues = readSecureValues();
   registerSecrets(secureValues);
   const cluster = parseCluster(settings);
-  const providers = await startProviders(cluster);
-
-  // Most of phoebe's code loads here, while the providers' plugins are starting.
-  const { createPlanner } = await import("./planner.ts");
   const plan = await createPlanner(settings, cluster, secureValues);
   return {
     clusterName: cluster.clusterName,
@@ -89,8 +77,7 @@ async function loadSelectedStack(): Promise<LoadedStack> {
       address,
       arch,
     })),
-    providers,
-    plan: (observeAgain) => plan(observeAgain).catch(throwForPulumi),
+    plan: () => plan().catch(throwForPulumi),
   };
 }
 
@@ -115,16 +102,4 @@ function readSecureValues(): string[] {
   const file = `Pulumi.${pulumi.getStack()}.yaml`;
   const hasFile = existsSync(join(projectRoot, file));
   return secureValuesIn(decrypted, hasFile ? readStackConfig(projectRoot, file) : undefined);
-}
-
-/** Registers the providers, without waiting for their plugins. Neither contacts a machine yet. */
-async function startProviders({ imageFactoryUrl }: Cluster): Promise<pulumi.ProviderResource[]> {
-  const providers = [
-    new talos.Provider("phoebe", { imageFactoryUrl }),
-    new CommandProvider("phoebe"),
-  ];
-  // Await a call to the engine, so that the registrations are sent before loading modules blocks
-  // the event loop.
-  await pulumi.log.debug("Starting the Talos and command providers");
-  return providers;
 }

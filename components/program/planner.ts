@@ -4,29 +4,24 @@ import * as pulumi from "@pulumi/pulumi";
 import { findTool } from "../../lib/clients/tools.ts";
 import { prefetchCharts } from "../../lib/config/apps/charts.ts";
 import { checkTools, toolsToLoadStack } from "../../lib/config/check-tools.ts";
-import { type OpenedStack, openStack, readStack, type Stack } from "../../lib/config/load.ts";
+import { type OpenedStack, openStack, readStack } from "../../lib/config/load.ts";
 import { declaredTalosVersions } from "../../lib/config/node-versions.ts";
 import type { Cluster } from "../../lib/config/schema.ts";
-import type { Bundle } from "../../lib/config/secrets/bundle.ts";
 import type { Settings } from "../../lib/config/settings.ts";
-import {
-  type PendingObservation,
-  type PlannedStack,
-  planStack,
-  startObserving,
-} from "../../lib/operations/plan-stack.ts";
+import { connectToObserve, type PlannedStack, planStack } from "../../lib/operations/plan-stack.ts";
 import { pendingInstalls } from "../../lib/releases/observe.ts";
 import { safeMessageOf } from "../../lib/rollout/model/events.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { log, showStatus } from "./log.ts";
+import { logRefusedRun } from "./progress.ts";
 import { reportPlan } from "./report.ts";
 
 /**
- * Reads the selected stack's files and secrets, and starts to observe the cluster.
+ * Reads the selected stack's files and secrets.
  *
  * @param settings - The stack's configuration values, of which `cluster` is the validated form.
  * @param secureValues - The decrypted values among them, which the steps must not print either.
- * @returns A function that compares the stack with the cluster, optionally observing it again.
+ * @returns A function that compares the stack with the cluster.
  * @throws {UserError} If a tool is missing, a file is invalid or the secrets cannot be read.
  */
 export async function createPlanner(
@@ -36,16 +31,15 @@ export async function createPlanner(
 ) {
   await checkProgramTools(cluster);
   const declared = await readStack(projectRoot, `Pulumi.${pulumi.getStack()}.yaml`, settings);
-  const logAndRethrow = async (error: unknown): Promise<never> => {
-    const { logRefusedRun } = await import("./progress.ts");
+  const logAndRethrow = (error: unknown): never => {
     logRefusedRun(declared, safeMessageOf(error));
     throw error;
   };
 
-  const { opened, observation } = await openAndObserve(declared).catch(logAndRethrow);
+  const opened = await openStack(projectRoot, declared).catch(logAndRethrow);
+  for (const warning of opened.warnings) log("warn", warning);
   const stack = { ...opened, secretValues: [...opened.secretValues, ...secureValues] };
-  return (observeAgain: boolean) =>
-    planAndReport(stack, observeAgain ? undefined : observation).catch(logAndRethrow);
+  return () => planAndReport(stack).catch(logAndRethrow);
 }
 
 async function checkProgramTools(cluster: Cluster): Promise<void> {
@@ -58,29 +52,10 @@ async function checkProgramTools(cluster: Cluster): Promise<void> {
     await checkTools(tools, declaredTalosVersions(cluster).at(-1));
 }
 
-/**
- * Reads the stack's secrets and completes its machine configs. To save time, the first read of the
- * cluster starts as soon as the secrets are available.
- */
-async function openAndObserve(declared: Stack) {
-  let observation: PendingObservation | undefined;
-  const onSecrets = (bundle: Bundle) => {
-    observation = startObserving(declared, bundle, { log: showStatus });
-  };
-  const opened = await openStack(projectRoot, declared, { onSecrets });
-  for (const warning of opened.warnings) log("warn", warning);
-  return { opened, observation };
-}
-
-async function planAndReport(
-  stack: OpenedStack,
-  started?: PendingObservation,
-): Promise<PlannedStack> {
+async function planAndReport(stack: OpenedStack): Promise<PlannedStack> {
   const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
-  const observation = started ?? startObserving(stack, stack.bundle, { log: showStatus });
-  const planned = await planStack(stack, mode, observation);
-  // A preview without refusals prints its plan later, once resource hooks have read the previous
-  // run's inputs from Pulumi's state.
+  const planned = await planStack(connectToObserve(stack, { log: showStatus }), stack, mode);
+  // A preview without refusals prints its plan later, in `reportPreview`.
   if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);
   // Find out about a missing chart before any machine is installed.
   if (planned.plan.isNewCluster)

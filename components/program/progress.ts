@@ -1,13 +1,12 @@
 /**
  * Shows the progress of `pulumi up` in Pulumi's display, and ends the run with a summary. The run's
- * steps (Pulumi `Command` processes) write their log and progress to a shared journal on disk.
+ * steps write their log and progress to a shared journal on disk.
  */
 
 import * as pulumi from "@pulumi/pulumi";
 import { currentProcess, systemClock } from "../../lib/clients/system.ts";
 import type { Stack } from "../../lib/config/load.ts";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
-import type { Declared } from "../../lib/rollout/model/declared.ts";
 import { formatPlan } from "../../lib/rollout/plan/format.ts";
 import { formatActivity, formatCount } from "../../lib/rollout/progress/format.ts";
 import {
@@ -35,14 +34,14 @@ const refreshIntervalMs = 500;
  */
 export interface ProgressRows {
   readonly cluster: pulumi.Resource;
-  /** By hostname. Nodes may be added later. */
-  readonly nodes: ReadonlyMap<string, pulumi.Resource>;
+  readonly nodes: readonly (pulumi.Resource & { readonly hostname: string })[];
 }
 
 /**
  * Starts the run's log and shows progress until the program exits. Call it before any step runs.
  */
-export function followRun(declared: Declared, planned: PlannedStack, rows: ProgressRows): void {
+export function followRun(planned: PlannedStack, rows: ProgressRows): void {
+  const { declared } = planned;
   const { cluster } = declared;
   const start = { ...describeRun(), ...plannedProgress(declared, planned) };
   const created = createJournal(projectRoot, cluster.name, start, planned.stack.cacheDir);
@@ -78,6 +77,7 @@ function describeRun() {
 }
 
 function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
+  const nodeRows = new Map(rows.nodes.map((row) => [row.hostname, row]));
   const shown = new Map<pulumi.Resource | undefined, string>();
   const show = (row: pulumi.Resource | undefined, text: string) => {
     if (shown.get(row) !== text) showStatus(text, row);
@@ -93,7 +93,7 @@ function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
     if (!hasWork(run)) return;
     const { activity } = run.cluster;
     show(rows.cluster, activity ? formatActivity(activity) : formatCount(run.nodes));
-    for (const node of run.nodes) showNode(rows.nodes.get(node.hostname), node);
+    for (const node of run.nodes) showNode(nodeRows.get(node.hostname), node);
   };
 }
 

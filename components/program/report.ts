@@ -1,10 +1,14 @@
 import { writeFileSync } from "node:fs";
 import * as pulumi from "@pulumi/pulumi";
-import type { Plan } from "../../lib/rollout/model/plan.ts";
+import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
+import { readOverrides } from "../../lib/rollout/connect.ts";
+import { addAppFindings, type Plan } from "../../lib/rollout/model/plan.ts";
 import { formatNotices, formatPlan, formatRefusals } from "../../lib/rollout/plan/format.ts";
+import { planWithRecord } from "../../lib/rollout/plan/recorded.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { redactValues } from "../../lib/util/redact.ts";
-import { log } from "./log.ts";
+import type { LastRun } from "./last-run.ts";
+import { log, throwForPulumi } from "./log.ts";
 
 /**
  * Prints a plan, and writes it as JSON to the file that `PHOEBE_PLAN_FILE` names.
@@ -20,4 +24,22 @@ export function reportPlan(plan: Plan): void {
   const lines = pulumi.runtime.isDryRun() ? formatPlan(plan) : formatNotices(plan);
   const needsAttention = plan.blocked.length + plan.warnings.length > 0;
   if (lines.length > 0) log(needsAttention ? "warn" : "info", lines.join("\n"));
+}
+
+/** Completes a preview's plan with the last runs of the rollout's steps, and prints it. */
+export function reportPreview(
+  planned: PlannedStack,
+  steps: readonly { readonly lastRun: pulumi.Output<LastRun | undefined> }[],
+): void {
+  pulumi.all(steps.map(({ lastRun }) => lastRun)).apply((runs) => {
+    const recorded = runs.flatMap((run) =>
+      run?.request.kind === "rollout" ? { input: run.request.input, record: run.result } : [],
+    );
+    try {
+      const plan = planWithRecord(planned.declared, planned, recorded, readOverrides(process.env));
+      reportPlan(addAppFindings(plan, planned.apps));
+    } catch (error) {
+      throwForPulumi(error);
+    }
+  });
 }

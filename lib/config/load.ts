@@ -2,7 +2,6 @@
 
 import { existsSync } from "node:fs";
 import { basename, resolve } from "node:path";
-import { setImmediate } from "node:timers/promises";
 import pMap from "p-map";
 import { pathOf } from "../machine-config/lookup.ts";
 import { documentsIn } from "../machine-config/parse.ts";
@@ -192,8 +191,6 @@ function kernelArgumentWarnings(
 export interface OpenOptions {
   /** Whether to fetch the charts and check the extensions. The default is true. */
   readonly charts?: boolean;
-  /** Called as soon as the secrets are known, so that the cluster can be queried meanwhile. */
-  readonly onSecrets?: (bundle: Bundle) => void;
 }
 
 /**
@@ -204,7 +201,7 @@ export interface OpenOptions {
 export async function openStack(
   root: string,
   stack: Stack,
-  { charts = true, onSecrets }: OpenOptions = {},
+  { charts = true }: OpenOptions = {},
 ): Promise<OpenedStack> {
   const patches = new Map(stack.nodes.map((node) => [node.hostname, node.patches]));
   const inPatches = searchPatches(patches, referencesIn);
@@ -216,7 +213,6 @@ export async function openStack(
     charts ? fetchCharts(root, stack, stack.releases) : undefined,
   ]);
   assertBundleNotInApps(stack, bundle);
-  onSecrets?.(bundle);
 
   const referenced = inPatches.flatMap(({ reference }) => values.get(reference) ?? []);
   return {
@@ -258,8 +254,6 @@ async function fillConfigs(
   values: SecretsByReference,
 ) {
   const fill = async (node: DeclaredNode): Promise<[string, string]> => {
-    // Yield to the event loop, so that pending requests to the cluster do not time out.
-    await setImmediate();
     const rendered = configs.get(node.hostname) ?? "";
     return [node.hostname, await fillConfig({ platform, ...node }, rendered, bundle, values)];
   };

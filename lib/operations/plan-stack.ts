@@ -1,14 +1,12 @@
 /** Plans a whole stack, nodes and apps, against the real cluster. */
 
-import type { OpenedStack, Stack } from "../config/load.ts";
-import type { Bundle } from "../config/secrets/bundle.ts";
+import type { OpenedStack } from "../config/load.ts";
 import { kubernetesCredentials, talosCredentials } from "../config/secrets/certificates.ts";
 import { absentApps, type ObservedApps, observeApps } from "../releases/observe.ts";
 import { type Connection, connect, type RealContext } from "../rollout/connect.ts";
 import { declare, settingsOf } from "../rollout/declare.ts";
 import type { Declared } from "../rollout/model/declared.ts";
 import { addAppFindings } from "../rollout/model/plan.ts";
-import { type Observed, observeBasics } from "../rollout/observe/observe.ts";
 import { type PlannedRun, planRun } from "../rollout/plan/run.ts";
 
 /** The plan for a stack's nodes and apps, with its inputs. */
@@ -27,27 +25,13 @@ export function connectStack(stack: OpenedStack, options: Options = {}): RealCon
 }
 
 /**
- * A first read of the nodes and the Kubernetes API that is running in the background, with the
- * clients that it uses.
+ * Creates the API clients for reading a cluster. Their Kubernetes credentials come from the secrets
+ * bundle, so the Kubernetes API can be read while Talos does not answer.
  */
-export interface PendingObservation {
-  readonly context: RealContext;
-  readonly result: Promise<Observed>;
-}
-
-/** Starts to read the cluster. It needs the secrets, but no machine config. */
-export function startObserving(
-  stack: Stack,
-  bundle: Bundle,
-  options: Options = {},
-): PendingObservation {
-  const talos = talosCredentials(bundle);
-  const kubernetes = kubernetesCredentials(bundle);
-  const context = connect(settingsOf(stack), { ...options, talos, kubernetes });
-  const result = observeBasics(context, stack.nodes);
-  // Avoid an unhandled rejection. `planStack` awaits the result later, and reports any failure.
-  result.catch(() => {});
-  return { context, result };
+export function connectToObserve(stack: OpenedStack, options: Options = {}): RealContext {
+  const talos = talosCredentials(stack.bundle);
+  const kubernetes = kubernetesCredentials(stack.bundle);
+  return connect(settingsOf(stack), { ...options, talos, kubernetes });
 }
 
 /**
@@ -55,13 +39,12 @@ export function startObserving(
  * which are unsafe changes.
  */
 export async function planStack(
+  context: RealContext,
   stack: OpenedStack,
   mode: "up" | "preview",
-  started?: PendingObservation,
 ): Promise<PlannedStack> {
-  const { context, result } = started ?? startObserving(stack, stack.bundle);
   const declared = declare(stack);
-  const { plan, observed, hasSnapshot } = await planRun(context, declared, mode, result);
+  const { plan, observed, hasSnapshot } = await planRun(context, declared, mode);
   const { api } = observed;
   const apps = plan.isNewCluster
     ? absentApps(stack)

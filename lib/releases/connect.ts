@@ -11,18 +11,26 @@ import type { AppsContext } from "./api.ts";
 const waitSeconds = 120;
 
 /** Creates the Kubernetes and Helm clients. The kubeconfig must point at a control plane node. */
-export function connect(kubeconfig: string, log: (line: string) => void = () => {}): AppsContext {
+export function connectApps(
+  kubeconfig: string,
+  options: Partial<Pick<AppsContext, "signal" | "log">> = {},
+): AppsContext {
+  const { signal = new AbortController().signal, log = () => {} } = options;
   const { server, ...credentials } = readKubeconfig(kubeconfig);
-  const helm = new Helm(server, credentials);
+  const helm = new Helm(server, credentials, signal);
   return {
-    api: new Kubernetes(hostOf(server), credentials),
-    helm: { install: (release) => helm.install(release), renderChart, hasCrdFiles },
+    api: new Kubernetes(hostOf(server), credentials, signal),
+    helm: {
+      install: (release) => helm.install(release),
+      renderChart: (release) => renderChart(release, signal),
+      hasCrdFiles,
+    },
     // Pulumi runs the program and its commands in the project's folder.
-    fetchChart: (chart) => fetchChart(process.cwd(), chart),
+    fetchChart: (chart) => fetchChart(process.cwd(), chart, signal),
     clock: systemClock,
     // The retry helpers take their default timeout from this field.
     cluster: { nodeTimeoutSeconds: waitSeconds },
-    signal: new AbortController().signal,
+    signal,
     log,
     report: () => {},
   };

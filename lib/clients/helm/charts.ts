@@ -32,15 +32,16 @@ export interface HelmTemplate {
 const timeoutSeconds = 300;
 
 /** Downloads a chart archive, and checks that Helm can load it. */
-export async function pullChart(address: ChartAddress): Promise<Buffer> {
+export async function pullChart(address: ChartAddress, signal?: AbortSignal): Promise<Buffer> {
   const folder = mkdtempSync(join(tmpdir(), "phoebe-chart-"));
   try {
     const source = address.repository.startsWith("oci://")
       ? registryArguments(address)
-      : await repositoryArguments(address, folder);
+      : await repositoryArguments(address, folder, signal);
     const destination = mkdtempSync(join(folder, "archive-"));
     await runProgram("helm", ["pull", ...source, `--destination=${destination}`], {
       timeout: timeoutSeconds,
+      signal,
     });
 
     const archive = join(destination, readdirSync(destination)[0] ?? "");
@@ -64,7 +65,7 @@ function registryArguments({ repository, chart, version, manifestDigest }: Chart
  * repository with `helm repo add`, they refer to it by name, because only then does Helm use the
  * saved credentials.
  */
-async function repositoryArguments(address: ChartAddress, folder: string) {
+async function repositoryArguments(address: ChartAddress, folder: string, signal?: AbortSignal) {
   const { repository, chart, version } = address;
   const cache = `--repository-cache=${folder}`;
   const common = [`--version=${version}`, cache];
@@ -74,7 +75,10 @@ async function repositoryArguments(address: ChartAddress, folder: string) {
   if (!added)
     return [chart, `--repo=${repository}`, `--repository-config=${folder}/none.yaml`, ...common];
 
-  await runProgram("helm", ["repo", "update", added.name, cache], { timeout: timeoutSeconds });
+  await runProgram("helm", ["repo", "update", added.name, cache], {
+    timeout: timeoutSeconds,
+    signal,
+  });
   return [`${added.name}/${chart}`, ...common];
 }
 
@@ -93,7 +97,7 @@ export async function hasCrdFiles(chart: string): Promise<boolean> {
 }
 
 /** Renders a chart with its `crds/`, and without hooks. The result may contain Secrets. */
-export function renderChart(release: HelmTemplate): Promise<string> {
+export function renderChart(release: HelmTemplate, signal?: AbortSignal): Promise<string> {
   const flags = [
     `--namespace=${release.namespace}`,
     `--kube-version=${release.kubernetesVersion}`,
@@ -106,5 +110,6 @@ export function renderChart(release: HelmTemplate): Promise<string> {
   return runProgram("helm", ["template", release.name, release.chart, ...flags], {
     inputs,
     timeout: timeoutSeconds,
+    signal,
   });
 }

@@ -34,10 +34,12 @@ const credentialVariable = "PHOEBE_EXEC_CREDENTIAL";
 export class Helm {
   readonly #server: string;
   readonly #credentials: Credentials;
+  readonly #signal: AbortSignal | undefined;
 
-  constructor(server: string, credentials: Credentials) {
+  constructor(server: string, credentials: Credentials, signal?: AbortSignal) {
     this.#server = server;
     this.#credentials = credentials;
+    this.#signal = signal;
   }
 
   /** Installs a release and waits until it is ready. Helm refuses if the release exists. */
@@ -57,6 +59,7 @@ export class Helm {
       await runProgram("helm", ["install", release.name, release.chart, ...flags], {
         inputs: [JSON.stringify(release.values)],
         env: this.#environment(),
+        signal: this.#signal,
         // Helm applies its timeout separately to the hooks before and after the install.
         timeout: 3 * release.timeoutSeconds + 60,
       });

@@ -73,7 +73,11 @@ export async function prefetchCharts(
 }
 
 /** Returns the absolute path of a chart's archive. Only verified downloads are cached. */
-export async function fetchChart(root: string, ref: ChartRef): Promise<string> {
+export async function fetchChart(
+  root: string,
+  ref: ChartRef,
+  signal?: AbortSignal,
+): Promise<string> {
   const { repository, manifestDigest = "" } = ref;
   const file = `${ref.chart}-${ref.version}.tgz`;
   if (!repository.includes("://")) {
@@ -86,7 +90,7 @@ export async function fetchChart(root: string, ref: ChartRef): Promise<string> {
 
   const path = resolve(root, ".charts", sha256(repository + manifestDigest).slice(0, 16), file);
   if (existsSync(path) && matchesDigest(ref, readExternalFile(path))) return path;
-  const archive = await download(ref);
+  const archive = await download(ref, signal);
   assertDigest(ref, archive);
   writeAtomically(path, archive);
   return path;
@@ -101,9 +105,9 @@ export async function fetchArchive(
   return readExternalFile(await fetchChart(root, { ...ref, repository }));
 }
 
-async function download(ref: ChartRef): Promise<Buffer> {
+async function download(ref: ChartRef, signal?: AbortSignal): Promise<Buffer> {
   try {
-    return await pullChart(ref);
+    return await pullChart(ref, signal);
   } catch (error) {
     if (!(error instanceof ProgramError)) throw error;
     const login = ref.repository.startsWith("oci://") ? "helm registry login" : "helm repo add";

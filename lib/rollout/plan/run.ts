@@ -5,14 +5,7 @@ import { type Declared, nameOf } from "../model/declared.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { type Plan, reboots } from "../model/plan.ts";
 import { retryIfAny, waitUpTo } from "../model/wait.ts";
-import {
-  addDetails,
-  isOffline,
-  nodeObjectOf,
-  type Observed,
-  observe,
-  observeBasics,
-} from "../observe/observe.ts";
+import { isOffline, nodeObjectOf, type Observed, observe } from "../observe/observe.ts";
 import { describeStorageProblems } from "../observe/storage/checks.ts";
 import { plan } from "./plan.ts";
 import { hideOldValues } from "./show-changes.ts";
@@ -29,14 +22,11 @@ export interface PlannedRun {
  * Observes the cluster and plans a run. A preview observes once. `up` first waits for nodes that
  * are likely to be booting: no work can be planned for an unreachable node, and unplanned work is
  * refused later in the run.
- *
- * @param basics - An observation that the caller has already started.
  */
 export async function planRun(
   context: ReadContext,
   declared: Declared,
   mode: "up" | "preview",
-  basics: Promise<Observed> = observeBasics(context, declared.nodes),
 ): Promise<PlannedRun> {
   const hasSnapshot = context.snapshots.newest() !== undefined;
   const planFor = (observed: Observed) => ({
@@ -46,7 +36,7 @@ export async function planRun(
       plan(declared, observed, { ...context.overrides, existedBefore: hasSnapshot }),
     ),
   });
-  let run = planFor(await addDetails(context, declared.nodes, await basics));
+  let run = planFor(await observe(context, declared.nodes));
   if (mode === "preview")
     return isOffline(run.observed) ? withoutChecks(run) : addStorageProblems(context, run);
 

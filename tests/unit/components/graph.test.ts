@@ -153,7 +153,7 @@ async function register(
   registrations.clear();
   const declared = declare(stack);
   const planned = { stack, declared, observed, apps, plan: plan(declared, observed) };
-  const loaded = { ...stack, providers: [], plan: async () => planned };
+  const loaded = { ...stack, plan: async () => planned };
   const { kubeconfig } = new TalosCluster("home", { stack: loaded });
   // The outputs resolve only after all of the children have been constructed.
   await new Promise((resolve) => kubeconfig.apply(resolve));
@@ -191,8 +191,8 @@ function recordRegistrations(): void {
         retainondelete = false,
       } = request.toObject();
       const urn = response.getUrn();
-      // A resource also depends on its provider, whose reference has the form `<urn>::<id>`.
-      const dependencies = [...dependenciesList, provider.replace(/::[^:]*$/, "")];
+      // A resource also waits for its parent, and for its provider, which is named `<urn>::<id>`.
+      const dependencies = [...dependenciesList, parent, provider.replace(/::[^:]*$/, "")];
       const object = request.getObject()?.toJavaScript() ?? {};
       const inputs = JSON.stringify(object, (_, value) => (value?.[signature] ? "secret" : value));
       const registration = {

@@ -12,7 +12,9 @@ const idOf = (text: string) => parseSchematic("", text).id;
  */
 function newResource({ inputs }: pulumi.runtime.MockResourceArgs) {
   if (inputs.schematic) return { id: idOf(reencodeSchematic(inputs.schematic)), state: inputs };
-  return { id: "id", state: { stdout: inputs.stdin && idOf(JSON.parse(inputs.stdin).text) } };
+  const request = inputs.stdin && JSON.parse(pulumi.runtime.unwrapRpcSecret(inputs.stdin));
+  const stdout = request && JSON.stringify({ id: idOf(request.text) });
+  return { id: "id", state: { stdout } };
 }
 
 beforeAll(() => pulumi.runtime.setMocks({ newResource, call: () => ({}) }, "p", "s", false));
@@ -24,6 +26,7 @@ test.each([
   "embeddedMachineConfiguration: 'kind: HostnameConfig'",
 ])("Image Factory receives %s", async (customization) => {
   const schematic = parseSchematic("schematic.yaml", `customization: { ${customization} }`);
-  const { id } = new Schematic(schematic.id, { schematic, imageFactoryUrl: "https://a.example" });
+  const args = { schematic, imageFactoryUrl: "https://a.example", secrets: [] };
+  const { id } = new Schematic(schematic.id, args);
   expect(await new Promise((resolve) => id.apply(resolve))).toBe(schematic.id);
 });

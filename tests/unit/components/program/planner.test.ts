@@ -27,6 +27,6 @@ test.each(["preview", "up --skip-preview"])(
 
     const plan = await createPlanner(defaultSettings, parseCluster(defaultSettings), []);
 
-    await expect(plan(false)).rejects.toThrow("c1: it keeps its role");
+    await expect(plan()).rejects.toThrow("c1: it keeps its role");
   },
 );

@@ -5,7 +5,7 @@
  */
 import { describe, expect, test } from "vitest";
 import { prepareManagedRelease } from "../../../lib/releases/releases.ts";
-import { runAppTask } from "../../../lib/releases/step.ts";
+import { runAppTask } from "../../../lib/releases/task.ts";
 import {
   byFlux,
   byInstallStep,

@@ -9,7 +9,7 @@ export type AppTask =
   | { readonly kind: "release" | "crds"; readonly release: BootstrapRelease }
   | { readonly kind: "objects"; readonly objects: readonly KubernetesObject[] };
 
-/** Runs a task and returns a summary for Pulumi's output. */
+/** Runs a task and returns a summary for the log. */
 export async function runAppTask(context: AppsContext, task: AppTask): Promise<string> {
   if (task.kind === "objects") {
     const created = await createIfAbsent(context, task.objects);

@@ -1,0 +1,14 @@
+import type { OpenedStack } from "../lib/config/load.ts";
+
+/**
+ * Lists what a step must not print. The list is an input of the step, so its order is stable.
+ *
+ * @param withCaKeys - Whether the step sends the CAs' keys to a node. No other step receives them.
+ */
+export function secretsToHide(
+  { secretValues, bundle }: Pick<OpenedStack, "secretValues" | "bundle">,
+  { withCaKeys = false } = {},
+): string[] {
+  const withheld = withCaKeys ? [] : Object.values(bundle.certs).map(({ key }) => key);
+  return secretValues.filter((value) => !withheld.includes(value)).sort();
+}

@@ -1,0 +1,113 @@
+/** The resource behind every step, and the rules for when Pulumi runs it. */
+
+import { randomUUID } from "node:crypto";
+import { Command } from "@pulumi/command/local/command.js";
+import * as pulumi from "@pulumi/pulumi";
+import type { Approval } from "../lib/rollout/model/step.ts";
+import type { StepRequest } from "../lib/steps/protocol.ts";
+import { isSourceCheckout } from "../lib/util/paths.ts";
+import { type LastRun, lastRunReader } from "./program/last-run.ts";
+
+/**
+ * When a step runs. No step runs in a preview or a refresh, or when it is deleted.
+ *
+ * | `when` | It is new | Its request changed | It has work | Used for |
+ * |---|---|---|---|---|
+ * | `new-or-changed` | runs | runs | runs | configs, `bootstrap`, `ready`, schematics |
+ * | `changed` | no | runs | runs | `repair`, Talos and Kubernetes upgrades |
+ * | `new-or-missing` | runs | no | runs | releases and objects that Flux takes over |
+ * | `new` | runs | no | never has any | `backup` |
+ *
+ * A step has work if the plan gives it an approval (`lib/rollout/plan/steps.ts`), or if something
+ * that it creates is missing from the cluster. A step that fails runs again in the next `up`.
+ */
+export type Trigger =
+  | { readonly when: "new-or-changed" | "changed"; readonly approval?: Approval }
+  | { readonly when: "new-or-missing"; readonly isMissing: boolean | undefined }
+  | { readonly when: "new" };
+
+/** An object whose fields may be outputs of other resources. */
+export type WithInputs<T> = { readonly [Key in keyof T]: pulumi.Input<T[Key]> };
+
+/** The arguments of {@link Step}. */
+export interface StepArgs {
+  /** What the step does. It is encrypted in Pulumi's state. */
+  readonly request: WithInputs<StepRequest>;
+  /** When it runs. */
+  readonly trigger: Trigger;
+}
+
+/**
+ * The command is a resource input, so it must not depend on the project's path, or on the package's
+ * path or version. It uses `exec` because a step exits when its parent process does, and that
+ * parent must be Pulumi's plugin rather than a shell.
+ */
+const command = isSourceCheckout
+  ? "exec node lib/steps/main.ts"
+  : `exec node --eval 'import("phoebe/step")'`;
+
+/**
+ * A `Command` that runs `lib/steps/main.ts`.
+ *
+ * A `Command` cannot detect drift: Pulumi only runs it when its inputs change. So a step that has
+ * work gets a new run token in the variable `RUN`. Without work, changes to `RUN` are ignored, so
+ * that dropping the previous token does not run the step.
+ */
+export class Step extends Command {
+  /** Whether the step runs even if its request is unchanged. */
+  readonly hasWork: boolean;
+  /** Only meaningful in a preview. Undefined if the step is new. */
+  readonly lastRun: pulumi.Output<LastRun | undefined>;
+
+  constructor(name: string, { request, trigger }: StepArgs, opts?: pulumi.CustomResourceOptions) {
+    const token = runTokenOf(trigger);
+    const stdin = pulumi.secret(request).apply((resolved) => JSON.stringify(resolved));
+    const reader = lastRunReader(name);
+    super(
+      name,
+      {
+        // Without `update`, an update runs `create` again.
+        ...(trigger.when === "changed"
+          ? { create: `[ -z "$RUN" ] || ${command}`, update: command }
+          : { create: command }),
+        stdin,
+        environment: {
+          // An approval quotes settings, whose values may come from secret references.
+          RUN: token ? pulumi.secret(token) : "",
+          NODE_COMPILE_CACHE: "node_modules/.cache/node",
+        },
+        logging: "stderr",
+      },
+      {
+        ...opts,
+        ignoreChanges: token ? [] : inputsIgnoredWithoutWork(trigger),
+        additionalSecretOutputs: ["stdin", "stderr", "environment"],
+        hooks: { beforeCreate: reader.hooks, beforeUpdate: reader.hooks },
+      },
+    );
+    this.hasWork = token !== undefined;
+    // The engine calls the hook before it returns the URN.
+    this.lastRun = this.urn.apply(() => reader.read(stdin));
+  }
+}
+
+/** Returns a text that is unique to this run, or undefined if the step has no work. */
+function runTokenOf(trigger: Trigger): string | undefined {
+  switch (trigger.when) {
+    case "new-or-changed":
+    case "changed":
+      return trigger.approval && JSON.stringify(trigger.approval);
+    case "new-or-missing":
+      // If the cluster could not be read, a preview shows no change, and `pulumi up` runs the step,
+      // which checks for itself what is missing.
+      return (trigger.isMissing ?? !pulumi.runtime.isDryRun()) ? randomUUID() : undefined;
+    case "new":
+      return undefined;
+  }
+}
+
+function inputsIgnoredWithoutWork({ when }: Trigger): string[] {
+  if (when === "new-or-changed" || when === "changed") return ["environment.RUN"];
+  // Ignoring only some inputs would let the others start a run with an outdated request.
+  return ["create", "stdin", "environment"];
+}

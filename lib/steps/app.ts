@@ -1,0 +1,34 @@
+import { readKubeconfig } from "../clients/credentials.ts";
+import { releaseKeyOf } from "../config/apps/types.ts";
+import { connectApps } from "../releases/connect.ts";
+import { type AppTask, runAppTask } from "../releases/task.ts";
+import { safeMessageOf } from "../rollout/model/events.ts";
+import { registerSecrets } from "../util/redact.ts";
+import { stringsIn } from "../util/yaml.ts";
+import type { AppRequest, StepHost } from "./protocol.ts";
+
+/** Adds a release, its CRDs or objects to the cluster, if they are absent. */
+export async function runAppStep({ task, kubeconfig }: AppRequest, host: StepHost) {
+  registerSecrets([readKubeconfig(kubeconfig).key, ...secretValuesIn(task)]);
+  // Other steps write to the journal at the same time, so each line names its subject.
+  const subject = task.kind === "objects" ? "manifests" : releaseKeyOf(task.release);
+  const record = (line: string) => host.journal?.log(`${subject}: ${line}`);
+  const log = (line: string) => {
+    record(line);
+    host.log(line);
+  };
+
+  try {
+    log(await runAppTask(connectApps(kubeconfig, { signal: host.signal, log }), task));
+    return {};
+  } catch (error) {
+    record(safeMessageOf(error));
+    throw error;
+  }
+}
+
+function secretValuesIn(task: AppTask): string[] {
+  const objects = task.kind === "objects" ? task.objects : [];
+  const secrets = objects.filter(({ kind }) => kind === "Secret");
+  return stringsIn(secrets.map(({ data, stringData }) => [data, stringData]));
+}

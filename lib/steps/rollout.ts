@@ -1,0 +1,19 @@
+import { applyStep } from "../rollout/apply.ts";
+import { connect } from "../rollout/connect.ts";
+import type { Context } from "../rollout/model/context.ts";
+import type { StepRecord } from "../rollout/model/step.ts";
+import { withJournal } from "../rollout/progress/run.ts";
+import { registerSecrets } from "../util/redact.ts";
+import type { RolloutRequest, StepHost } from "./protocol.ts";
+
+/** Runs one step of the rollout against the real cluster. */
+export function runRolloutStep(
+  { cluster, input, credentials }: RolloutRequest,
+  { signal, log, journal, token, lastResult }: StepHost,
+): Promise<StepRecord> {
+  registerSecrets([credentials.key]);
+  const context = connect(cluster, { talos: credentials, signal, log });
+  const apply = (stepContext: Context) =>
+    applyStep(stepContext, input, token && JSON.parse(token), lastResult && JSON.parse(lastResult));
+  return journal ? withJournal(context, journal, apply) : apply(context);
+}
