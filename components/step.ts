@@ -51,7 +51,8 @@ const command = isSourceCheckout
  *
  * A `Command` cannot detect drift: Pulumi only runs it when its inputs change. So a step that has
  * work gets a new run token in the variable `RUN`. Without work, changes to `RUN` are ignored, so
- * that dropping the previous token does not run the step.
+ * that dropping the previous token does not run the step. Pulumi then passes the previous token
+ * again, so a step of the rollout records which one it has used.
  */
 export class Step extends Command {
   /** Whether the step runs even if its request is unchanged. */

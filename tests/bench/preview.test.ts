@@ -95,7 +95,7 @@ test("a preview of 4 nodes, compared with a plain program", async () => {
     );
     report("pulumi preview, a plain program with the same plugins", `${plain.toFixed(2)} s`);
     report(`pulumi preview, 4 nodes and Flux, from ${name}`, `${phoebe.toFixed(2)} s`);
-    report("  ratio (target: 1.40)", (phoebe / plain).toFixed(2));
+    report("  ratio", (phoebe / plain).toFixed(2));
   }
 });
 
@@ -138,11 +138,11 @@ test("the cost of further nodes and of unreachable nodes", async () => {
   const perNode = (seconds: number) => `${((seconds / 49) * 1000).toFixed(0)} ms`;
   report("pulumi preview, 1 node", `${small.toFixed(2)} s`);
   report("pulumi preview, 50 nodes", `${large.toFixed(2)} s`);
-  report("  per further node (target: 40 ms)", perNode(large - small));
+  report("  per further node", perNode(large - small));
   report("  the same in a plain program that reads no node", perNode(plainLarge - plainSmall));
-  report("  peak memory (target: 500 MB)", `${(await peakMegabytes(largeLab)).toFixed(0)} MB`);
+  report("  peak memory", `${(await peakMegabytes(largeLab)).toFixed(0)} MB`);
 
   for (let worker = 1; worker <= 10; worker++) await largeLab.fault(`bench-w${worker}`, "hang");
   const [degraded = 0] = await compare(previewOf(largeLab));
-  report("  added by 10 nodes that time out (target: 3 s)", `${(degraded - large).toFixed(2)} s`);
+  report("  added by 10 nodes that time out", `${(degraded - large).toFixed(2)} s`);
 });

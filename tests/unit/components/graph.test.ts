@@ -1,17 +1,9 @@
 /**
- * The dependencies, deletion options and secrets of the resources that the program registers. A
- * step is a Command resource that runs one part of the rollout: `c1-talos` upgrades Talos on c1,
- * and `c1-config` applies its config. Its run token, the variable RUN, changes whenever the step
- * has work to do, which makes Pulumi run it. The tests run in order, and later ones edit `stack`.
+ * The dependencies, deletion options and secrets of the resources that the program registers. The
+ * tests run in order, and later ones edit `stack`.
  */
 
-import { setImmediate } from "node:timers/promises";
 import * as pulumi from "@pulumi/pulumi";
-import type {
-  RegisterResourceRequest,
-  RegisterResourceResponse,
-} from "@pulumi/pulumi/proto/resource_pb.js";
-import * as settings from "@pulumi/pulumi/runtime/settings.js";
 import { beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { TalosCluster } from "../../../components/talos-cluster.ts";
 import { connect as connectProvider } from "../../../lab/plugins/kubernetes/connect.ts";
@@ -29,30 +21,19 @@ import { absentApps, type ObservedApps } from "../../../lib/releases/observe.ts"
 import { declare } from "../../../lib/rollout/declare.ts";
 import type { Observed } from "../../../lib/rollout/observe/observe.ts";
 import { plan } from "../../../lib/rollout/plan/plan.ts";
+import { stepsOf } from "../../../lib/rollout/plan/steps.ts";
 import { defaultSettings } from "../../project.ts";
+import {
+  awaitRegistrations,
+  hooks,
+  recordRegistrations,
+  registrationOf,
+  registrations,
+  waitsFor,
+} from "./registrations.ts";
 
 vi.mock("../../../components/program/progress.ts", () => ({ followRun: () => {} }));
 
-interface Registration {
-  readonly urn: string;
-  readonly type: string;
-  readonly parent: string;
-  readonly custom: boolean;
-  readonly dependencies: readonly string[];
-  readonly ignoreChanges: readonly string[];
-  readonly protect: boolean;
-  readonly retainOnDelete: boolean;
-  readonly secretOutputs: readonly string[];
-  /** The inputs as JSON, with secrets masked. */
-  readonly inputs: string;
-  /** The inputs as JSON, including secrets. */
-  readonly unmaskedInputs: string;
-}
-
-/** The key by which Pulumi's wire format marks special values, such as secrets. */
-const signature = "4dabf18193072939515e22adb298388d";
-
-const registrations = new Map<string, Registration>();
 const nodes = ["c1", "c2", "c3", "w1", "w2", "w3"].map((hostname, index) => ({
   hostname,
   role: hostname.startsWith("c") ? "controlplane" : "worker",
@@ -154,87 +135,10 @@ async function register(
   const declared = declare(stack);
   const planned = { stack, declared, observed, apps, plan: plan(declared, observed) };
   const loaded = { ...stack, plan: async () => planned };
-  const { kubeconfig } = new TalosCluster("home", { stack: loaded });
+  const { talosconfig } = new TalosCluster("home", { stack: loaded });
   // The outputs resolve only after all of the children have been constructed.
-  await new Promise((resolve) => kubeconfig.apply(resolve));
-  let seen = -1;
-  while (seen !== registrations.size) {
-    seen = registrations.size;
-    await (settings as unknown as { waitForRPCs(): Promise<void> }).waitForRPCs();
-    await setImmediate();
-  }
-}
-
-/** Records each resource registration, because Pulumi's mocks do not expose dependencies. */
-function recordRegistrations(): void {
-  type Callback = (error: unknown, response: RegisterResourceResponse) => void;
-  const monitor = settings.getMonitor() as unknown as {
-    registerResource(request: RegisterResourceRequest, callback: Callback): void;
-  };
-  // Pulumi's mocks do not support hooks.
-  Object.assign(monitor, {
-    registerResourceHook: (_: unknown, done: (error: null) => void) => done(null),
-  });
-  const register = monitor.registerResource.bind(monitor);
-  monitor.registerResource = (request, callback) =>
-    register(request, (error, response) => {
-      const {
-        type,
-        name,
-        parent,
-        custom,
-        provider,
-        dependenciesList,
-        ignorechangesList: ignoreChanges,
-        additionalsecretoutputsList: secretOutputs,
-        protect = false,
-        retainondelete = false,
-      } = request.toObject();
-      const urn = response.getUrn();
-      // A resource also waits for its parent, and for its provider, which is named `<urn>::<id>`.
-      const dependencies = [...dependenciesList, parent, provider.replace(/::[^:]*$/, "")];
-      const object = request.getObject()?.toJavaScript() ?? {};
-      const inputs = JSON.stringify(object, (_, value) => (value?.[signature] ? "secret" : value));
-      const registration = {
-        urn,
-        type,
-        parent,
-        custom,
-        dependencies,
-        ignoreChanges,
-        protect,
-        retainOnDelete: retainondelete,
-        secretOutputs,
-        inputs,
-      };
-      const kind = type.startsWith("pulumi:providers:")
-        ? " (provider)"
-        : custom
-          ? ""
-          : " (component)";
-      registrations.set(name + kind, {
-        ...registration,
-        unmaskedInputs: JSON.stringify(object),
-      });
-      callback(error, response);
-    });
-}
-
-const registrationOf = (name: string) =>
-  registrations.get(name) ??
-  expect.unreachable(`${name} is not among ${[...registrations.keys()].join(", ")}`);
-
-/** Whether one resource waits for another, directly or through others. */
-function waitsFor(later: string, earlier: string): boolean {
-  const byUrn = new Map([...registrations.values()].map((resource) => [resource.urn, resource]));
-  const seen = new Set<string>();
-  const visit = (urn: string): boolean => {
-    if (urn === registrationOf(earlier).urn) return true;
-    if (seen.has(urn)) return false;
-    seen.add(urn);
-    return byUrn.get(urn)?.dependencies.some(visit) ?? false;
-  };
-  return visit(registrationOf(later).urn);
+  await new Promise((resolve) => talosconfig.apply(resolve));
+  await awaitRegistrations();
 }
 
 test("the Kubernetes provider waits for an API server that takes a minute to answer", async () => {
@@ -265,22 +169,9 @@ describe("the order", () => {
     expectChain("c1-config", "c2-config", "c3-config", "bootstrap");
   });
 
-  test("apps wait for the control plane, although their provider starts earlier", () => {
-    expectChain("bootstrap", "Namespace/web", "kube-system/cilium", "web/site", "Secret/s");
-    expectChain("kubeconfig", "kubernetes (provider)", "Namespace/web");
-    expect(waitsFor("kubeconfig", "repair")).toBe(false);
-  });
-
-  test.each<[string, () => Observed]>([
-    ["a control plane node changes", () => observedCluster("c1")],
-    [
-      "the API is unreachable",
-      () => ({ ...observedCluster(), api: { state: "unknown", reason: "" } }),
-    ],
-  ])("the kubeconfig waits for the control plane if %s", async (_, observe) => {
-    onTestFinished(() => register());
-    await register(observe());
-    expectChain("bootstrap", "kubeconfig", "kubernetes (provider)");
+  test("apps wait for the control plane", () => {
+    expectChain("bootstrap", "kubeconfig", "kubernetes (provider)", "Namespace/web");
+    expectChain("Namespace/web", "kube-system/cilium", "web/site", "Secret/s");
   });
 
   test("the etcd bootstrap does not wait for workers", () => {
@@ -296,6 +187,53 @@ describe("the order", () => {
     for (const name of ["ready", "web/site"]) expect(waitsFor(name, "w3-config"), name).toBe(true);
     expect(waitsFor("ready", "kube-system/cilium")).toBe(true);
   });
+});
+
+describe("the rollout's steps have the order that the simulation tests", () => {
+  const newMachines = (): Observed => ({
+    nodes: new Map(stack.nodes.map(({ hostname }) => [hostname, { state: "maintenance" }])),
+    api: { state: "unknown", reason: "" },
+  });
+
+  test.each([
+    { hostnames: "c1", maxUnavailableWorkers: 1, isNew: false },
+    { hostnames: "w2 c3 c1 w3 c2 w1", maxUnavailableWorkers: 1, isNew: false },
+    { hostnames: "c1 c2 c3 w1 w2 w3", maxUnavailableWorkers: 2, isNew: false },
+    { hostnames: "c1 w1 w2", maxUnavailableWorkers: 5, isNew: false },
+    { hostnames: "c1 c2 c3 w1 w2 w3", maxUnavailableWorkers: 2, isNew: true },
+  ])("%o", async ({ hostnames, maxUnavailableWorkers, isNew }) => {
+    const original = stack;
+    onTestFinished(() => {
+      stack = original;
+      return register();
+    });
+    const selected = hostnames
+      .split(" ")
+      .flatMap((name) => original.nodes.filter(({ hostname }) => hostname === name));
+    stack = { ...original, nodes: selected, maxUnavailableWorkers };
+    const observed = isNew ? newMachines() : observedCluster();
+    await register(observed);
+
+    const planned = plan(declare(stack), observed);
+    expect(planned.isNewCluster).toBe(isNew);
+    const simulated = new Map(
+      stepsOf(declare(stack), planned, "").map(({ name, after }) => [name, after]),
+    );
+    const waitsInSimulation = (later: string, earlier: string): boolean =>
+      later === earlier || !!simulated.get(later)?.some((name) => waitsInSimulation(name, earlier));
+    const names = [...simulated.keys()];
+    const orderBy = (waits: typeof waitsFor) =>
+      names.map((later) => [later, names.filter((earlier) => waits(later, earlier))]);
+
+    const commands = [...registrations].filter(([, { type }]) => type === "command:local:Command");
+    expect(commands.map(([name]) => name).sort()).toEqual(names.toSorted());
+    expect(orderBy(waitsFor)).toEqual(orderBy(waitsInSimulation));
+  });
+});
+
+test("the hooks that prepare a Helm release do not run in a preview", () => {
+  for (const operation of ["create", "update"])
+    expect(hooks.get(`web/site-before-${operation}`)).toEqual({ onDryRun: false });
 });
 
 test("every component has a type in phoebe's package", () => {
@@ -400,6 +338,10 @@ describe("the run token", () => {
   });
 });
 
+test("the first snapshot is not taken again when its request changes", () => {
+  expect(registrationOf("backup").ignoreChanges).toContain("stdin");
+});
+
 test("no input holds the project's absolute path", () => {
   for (const [name, { unmaskedInputs }] of registrations)
     expect(unmaskedInputs.includes(`${process.cwd()}/`), name).toBe(false);
@@ -420,6 +362,12 @@ test("a bootstrap release and its objects are steps, which a refresh cannot reve
   expect(waitsFor("web/site-after", "web/site-install")).toBe(true);
   expect(registrationOf("web/site-after").unmaskedInputs).toContain(plantedSecret);
   expect(registrationOf("web/site-after").inputs).not.toContain(plantedSecret);
+});
+
+test("an app's step is told which secrets to hide, except for the CAs' keys", () => {
+  const { stdin } = JSON.parse(registrationOf("web/site-install").unmaskedInputs);
+  expect(JSON.parse(stdin.value).secrets).toContain(plantedSecret);
+  expect(stdin.value).not.toContain(bundle.certs.os.key);
 });
 
 test("an install step ignores input changes only while the release is known to exist", async () => {

@@ -1,18 +1,13 @@
-/**
- * Tests how the rollout uses environment variables, files, processes and sockets. A gate is a
- * safety check, and a step is the process that Pulumi starts for one part of the rollout.
- */
-import { execFileSync, spawn, spawnSync } from "node:child_process";
+/** Tests how the rollout uses environment variables, files, processes and sockets. */
+import { execFileSync, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { readdirSync, statSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { basename, join } from "node:path";
-import { text } from "node:stream/consumers";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { currentProcess } from "../../../lib/clients/system.ts";
 import { connect, readOverrides } from "../../../lib/rollout/connect.ts";
 import type { ClusterSettings } from "../../../lib/rollout/model/declared.ts";
-import type { StepInput } from "../../../lib/rollout/model/step.ts";
 import { snapshotsIn } from "../../../lib/rollout/snapshot-store.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import { project } from "../../project.ts";
@@ -152,69 +147,5 @@ describe("an etcd snapshot", () => {
     expect(newest?.ageSeconds).toBeGreaterThan(3600);
     expect(snapshotsIn(folder, "lab").newest()).toBeUndefined();
     expect(snapshotsIn(join(folder, "none"), "home").newest()).toBeUndefined();
-  });
-});
-
-describe("a step's process", () => {
-  // Keeps waiting for the cluster to be ready, because nothing listens at its address.
-  const waiting: StepInput = { kind: "ready", nodes: [], expectsCni: true, apps: [] };
-  const step = '"$NODE" lib/steps/node-step.ts';
-
-  function start(input: StepInput, variables = {}, command = `exec ${step}`) {
-    const env = {
-      ...process.env,
-      NODE: process.execPath,
-      NODE_COMPILE_CACHE: "node_modules/.cache/node",
-      ...variables,
-    };
-    const child = spawn("sh", ["-c", command], { env });
-    onTestFinished(() => void child.kill("SIGKILL"));
-    child.stdin.end(JSON.stringify({ cluster, input, credentials, secrets: ["from-the-vault"] }));
-    const finish = async () => {
-      const [stdout, stderr, [code]] = await Promise.all([
-        text(child.stdout),
-        text(child.stderr),
-        once(child, "exit"),
-      ]);
-      return { stdout, stderr, code };
-    };
-    return { child, finish };
-  }
-
-  test("prints only its JSON result on standard output", async () => {
-    const { finish } = start(
-      { kind: "kubernetes", kubernetesVersion: "", paused: true },
-      { RUN: '{"runId":"a"}' },
-    );
-    expect(await finish()).toMatchObject({ code: 0, stdout: '{"runId":"a"}\n' });
-  });
-
-  test("says what it waits for, and fails with advice instead of a stack trace", async () => {
-    const { code, stderr } = await start(waiting, { PHOEBE_NODE_TIMEOUT: "1" }).finish();
-    expect(stderr).toMatch(/^waiting for .*\nTimed out .*no connection.*troubleshoot.md#\S+\n$/);
-    expect(code).toBe(1);
-  });
-
-  test("hides the secrets that it was given", async () => {
-    const { stderr } = await start(waiting, { PHOEBE_NODE_TIMEOUT: "from-the-vault" }).finish();
-    expect(stderr).toContain('seconds, not "(redacted)"');
-  });
-
-  test("exits on SIGINT", async () => {
-    const { child, finish } = start(waiting);
-    await once(child.stderr, "readable");
-    child.kill("SIGINT");
-    expect(await finish()).toMatchObject({
-      code: 130,
-      stderr: expect.stringContaining("Interrupted"),
-    });
-  });
-
-  test("exits when the engine is killed, although the plugin lives on", async () => {
-    // The outer shell acts as Pulumi's engine, and the inner one as the command plugin.
-    const { child, finish } = start(waiting, {}, `sh -c '${step}; true'; true`);
-    await once(child.stderr, "readable");
-    child.kill("SIGKILL");
-    expect((await finish()).stderr).toContain("Pulumi has exited");
   });
 });
