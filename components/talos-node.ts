@@ -2,7 +2,7 @@ import * as pulumi from "@pulumi/pulumi";
 import { Step, type StepArgs } from "./step.ts";
 
 /** One of a node's steps. */
-export interface NodeStepArgs extends StepArgs {
+interface NodeStepArgs extends StepArgs {
   /** What the step waits for. */
   readonly after: pulumi.Input<pulumi.Input<pulumi.Resource>[]>;
 }

@@ -18,7 +18,7 @@ import type { Approval } from "../../lib/rollout/model/step.ts";
 import { formatPlan, formatRefusals } from "../../lib/rollout/plan/format.ts";
 import { planWithRecord, type RecordedStep } from "../../lib/rollout/plan/recorded.ts";
 import { planRun } from "../../lib/rollout/plan/run.ts";
-import { type Step, stepsOf } from "../../lib/rollout/plan/steps.ts";
+import { type PlannedStep, stepsOf } from "../../lib/rollout/plan/steps.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { redact, redactValues } from "../../lib/util/redact.ts";
 import type { Cluster } from "./model/cluster.ts";
@@ -227,7 +227,7 @@ export class SimulatedUser {
 
   async #runStep(
     run: ActiveRun,
-    { name, input, approval: newApproval, skipCreate }: Step,
+    { name, input, approval: newApproval, skipCreate }: PlannedStep,
   ): Promise<void> {
     if (run.outcome !== "succeeded") return;
     const { cluster } = run.declared;

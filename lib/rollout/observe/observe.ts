@@ -126,8 +126,7 @@ export async function observe(
 
 /**
  * Reads the basic state of each node (reachability, version and configs) and of the Kubernetes API.
- * This is the first half of `observe`. It does not need the declared machine configs, so it can run
- * while they are being rendered.
+ * This is the first half of `observe`.
  */
 export async function observeBasics(
   context: ReadContext,
@@ -260,7 +259,7 @@ export async function areAllApiServersDown({ talos, cluster }: ReadContext): Pro
  * Adds health and identity details to the result of `observeBasics`, for the nodes that may need
  * work. This is the second half of `observe`.
  */
-export async function addDetails(
+async function addDetails(
   context: ReadContext,
   nodes: readonly NodeToObserve[],
   basics: Observed,

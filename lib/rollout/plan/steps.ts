@@ -1,4 +1,7 @@
-/** Defines the steps of a run and their order. */
+/**
+ * Defines the steps of a rollout, their order, and which of them have work. `components/step.ts`
+ * says when Pulumi runs one.
+ */
 
 import { isKubernetesImagePath } from "../../machine-config/kubernetes-versions.ts";
 import {
@@ -12,7 +15,7 @@ import { type Action, impactOf, mostDisruptive, type Plan } from "../model/plan.
 import type { Approval, NodeEntry, StepInput } from "../model/step.ts";
 
 /** One step of a run, with its dependencies. */
-export interface Step {
+export interface PlannedStep {
   readonly name: string;
   readonly input: StepInput;
   /** Present if the plan has work for this step. */
@@ -33,10 +36,10 @@ export interface Step {
 export const onlyRunsPlannedWork = ({ kind }: StepInput) =>
   ["repair", "talos", "kubernetes"].includes(kind);
 
-type OrderedStep = Pick<Step, "name" | "input" | "after">;
+type OrderedStep = Pick<PlannedStep, "name" | "input" | "after">;
 
 /** The steps of a run. Each is listed after those that it depends on. */
-export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
+export function stepsOf(declared: Declared, plan: Plan, runId: string): PlannedStep[] {
   const peers = plan.isNewCluster ? [] : declared.nodes.filter(({ paused }) => !paused).map(refOf);
 
   return orderSteps(declared, plan.isNewCluster).map((step) => {
@@ -65,6 +68,9 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): Step[] {
  * The order is: repair unhealthy nodes, upgrade Talos on each control plane node, upgrade
  * Kubernetes, and configure each control plane node. Then bootstrap etcd, and upgrade and configure
  * the workers. Finally, wait until all nodes are Ready, and take the first etcd snapshot.
+ *
+ * The simulation follows this order. `TalosCluster` states it again as Pulumi dependencies, and a
+ * test checks that the two agree.
  */
 function orderSteps(declared: Declared, isNewCluster: boolean): OrderedStep[] {
   const { nodes, kubernetesVersion, expectsCni, apps } = declared;
