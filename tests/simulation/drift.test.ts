@@ -181,3 +181,12 @@ describe("drift", () => {
     expect(sim.isCordoned("w1")).toBe(false);
   });
 });
+
+test("consent to overwrite drift does not downgrade a node", async () => {
+  const sim = await smallCluster();
+  sim.upgradeByHand("w1", "v1.14.2");
+  sim.wait(120);
+  const { blocked, actions } = await sim.preview({ overwriteDrift: ["w1"] });
+  expect(blocked).toMatchObject([{ message: expect.stringContaining("does not downgrade") }]);
+  expect(actions).toEqual([]);
+});

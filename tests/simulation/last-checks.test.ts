@@ -1,5 +1,6 @@
 /** What changes between the first safety check and the disruption must still prevent it. */
 import { describe, expect, test } from "vitest";
+import { applyStep } from "../../lib/rollout/apply.ts";
 import {
   converge,
   disruptionsOf,
@@ -12,6 +13,7 @@ import {
   smallCluster,
   throwing,
 } from "./helpers.ts";
+import { controlPlaneImages } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
 import { targetedUp } from "./targeted-up.ts";
@@ -200,6 +202,37 @@ describe("a Talos upgrade", () => {
     sim.before("upgrade w1", throwing(noAnswer));
     expect((await sim.up()).error).toContain("keeps running as before");
     expect(sim.isCordoned("w1")).toBe(false);
+  });
+});
+
+describe("a Kubernetes upgrade", () => {
+  test("is not made without an approval", async () => {
+    const sim = await smallCluster();
+    const input = { kind: "kubernetes", kubernetesVersion: "v1.36.0", paused: false } as const;
+    const run = await sim.command(async (context) => {
+      await applyStep(context, input, undefined, undefined);
+    });
+    expectStopped(run, "was not in this run's plan");
+  });
+
+  test("does not undo a later version that was configured before it got the lease", async () => {
+    const sim = await smallCluster();
+    sim.stack.kubernetesVersion = "v1.35.2";
+    sim.after(
+      (call, mutates) => mutates && call.includes("/leases"),
+      () => sim.drift("c1", controlPlaneImages("v1.36.0")),
+    );
+    expectStopped(await sim.up(), "Kubernetes was not changed");
+  });
+
+  test("fails if a component keeps its version, although talosctl succeeds", async () => {
+    const sim = await smallCluster();
+    sim.stack.kubernetesVersion = "v1.36.0";
+    const containers = [{ name: "kube-proxy", image: "kube-proxy:v1.35.1" }];
+    rewriteApi(/daemonsets\/kube-proxy$/, () => ({ spec: { template: { spec: { containers } } } }));
+    const { error, changes } = await sim.up();
+    expect(error).toContain("kube-proxy runs kube-proxy:v1.35.1");
+    expect(changes.filter((change) => change.startsWith("applyConfig"))).toEqual([]);
   });
 });
 

@@ -420,3 +420,14 @@ describe("a preview without access to the cluster", () => {
     expect(await previewText(sim)).toMatch(/c1 +reinstalls.*\nw2 +new.*\nw1 +no longer managed/);
   });
 });
+
+test("an edit that replaces every key of an encrypted volume is refused", async () => {
+  const withKey = (key: object) => ({
+    machine: { systemDiskEncryption: { state: { provider: "luks2", keys: [key] } } },
+  });
+  const before = withKey({ slot: 0, nodeID: {} });
+  const sim = await smallCluster({ patches: [before] });
+  sim.stack.revert(before);
+  sim.stack.patch(withKey({ slot: 0, tpm: {} }));
+  expectStopped(await sim.up(), "STATE would lose every key");
+});

@@ -48,6 +48,13 @@ test("a manual rollback is noticed after restoring a pre-upgrade snapshot", asyn
   expectStopped(await sim.up(), "PHOEBE_OVERWRITE_DRIFT=w1");
 });
 
+test("a manual config change is still drift after a restore", async () => {
+  const sim = await clusterWithoutQuorum();
+  sim.drift("w1", "volume");
+  await expectSuccess(sim, sim.restore());
+  expectStopped(await sim.up(), "PHOEBE_OVERWRITE_DRIFT=w1");
+});
+
 describe("restore succeeds", () => {
   test("by wiping the survivor, installing the empty machines and rebooting workers", async () => {
     const sim = await clusterWithoutQuorum({ storage: "ceph" });
@@ -101,6 +108,16 @@ describe("restore succeeds", () => {
     expect(sim.isCordoned("c1")).toBe(false);
     sim.stack.revert("needsReboot");
     await converge(sim);
+  });
+
+  test("although a change in the snapshot expects a disk that is gone", async () => {
+    const sim = await clusterWithoutQuorum();
+    const inventory = { bootId: "old", disks: { a: "sdz" }, resources: [], daemonSets: {} };
+    const annotations = { "phoebe.dev/unverified": JSON.stringify({ inventory }) };
+    sim.after("GET /api/v1/nodes/c1", () =>
+      sim.cluster.patchNode("w1", { metadata: { annotations } }),
+    );
+    await expectRestored(sim);
   });
 
   test("once an unreachable worker is paused, and reboots the other workers", async () => {

@@ -1,0 +1,106 @@
+/** What `phoebe reset` and `phoebe restore` pass to their operations, which are replaced here. */
+import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { findClusterInState } from "../../../cli/cluster-state.ts";
+import { reset } from "../../../cli/reset.ts";
+import { restore } from "../../../cli/restore.ts";
+import { openSelectedStack, selectedStack } from "../../../cli/stack.ts";
+import { resetCluster } from "../../../lib/operations/reset.ts";
+import { restoreCluster } from "../../../lib/operations/restore/restore.ts";
+import { project } from "../../project.ts";
+
+vi.mock("../../../cli/cluster-state.ts");
+vi.mock("../../../cli/stack.ts");
+vi.mock("../../../lib/clients/system.ts");
+vi.mock("../../../lib/operations/plan-stack.ts");
+vi.mock("../../../lib/operations/reset.ts");
+vi.mock("../../../lib/operations/restore/restore.ts");
+vi.mock("../../../lib/operations/restore/snapshot-file.ts");
+vi.mock("../../../lib/rollout/declare.ts", () => ({ declare: () => ({ nodes: [] }) }));
+vi.mock("../../../lib/rollout/progress/run.ts", () => ({
+  withProgress: (_context: unknown, _run: unknown, work: () => Promise<void>) => work(),
+}));
+
+const forget = vi.fn();
+let backupDir: string;
+
+beforeEach(() => {
+  backupDir = join(project(), "backups");
+  vi.mocked(selectedStack).mockResolvedValue("selected");
+  vi.mocked(openSelectedStack).mockResolvedValue({ clusterName: "home", backupDir } as never);
+  vi.mocked(findClusterInState).mockResolvedValue({ dependents: [], forget });
+  vi.spyOn(console, "log").mockReturnValue();
+  vi.spyOn(process, "stderr", "get").mockReturnValue({ isTTY: false, write: vi.fn() } as never);
+});
+
+afterEach(() => {
+  vi.restoreAllMocks();
+  vi.resetAllMocks();
+});
+
+async function requestOfReset(options: Parameters<typeof reset>[0] = {}) {
+  await reset(options);
+  return vi.mocked(resetCluster).mock.lastCall?.[1] ?? expect.unreachable();
+}
+
+async function requestOfRestore(options: Parameters<typeof restore>[1] = {}) {
+  await restore("snapshot.db", options);
+  return vi.mocked(restoreCluster).mock.lastCall?.[1] ?? expect.unreachable();
+}
+
+test.each([
+  ["reset", requestOfReset],
+  ["restore", requestOfRestore],
+])("without a terminal, only --yes consents to a %s", async (_, requestOf) => {
+  const plan = { nodes: [], warnings: [] };
+  await expect((await requestOf()).askConsent(plan)).rejects.toThrow("add --yes");
+  await expect((await requestOf({ yes: true })).askConsent(plan)).resolves.toBeUndefined();
+});
+
+describe("reset", () => {
+  test.each([
+    [{ stack: "named" }, "named"],
+    [{}, "selected"],
+  ])("with %j wipes and forgets the same stack, the %s one", async (options, name) => {
+    await reset(options);
+    expect(openSelectedStack).toHaveBeenCalledWith(name, expect.anything());
+    expect(findClusterInState).toHaveBeenCalledWith(name);
+  });
+
+  test("leaves it to the operation when to forget the cluster", async () => {
+    const { forgetCluster } = await requestOfReset();
+    expect(forget).not.toHaveBeenCalled();
+    await forgetCluster();
+    expect(forget).toHaveBeenCalledOnce();
+  });
+});
+
+describe("restore", () => {
+  const record = { snapshotHash: "abc", bootIds: { c1: "boot" } };
+
+  test("opens the named stack", async () => {
+    await restore("snapshot.db", { stack: "named" });
+    expect(openSelectedStack).toHaveBeenCalledWith("named");
+  });
+
+  test("reads the record that an interrupted run wrote", async () => {
+    (await requestOfRestore()).recordStore.write(record);
+    expect((await requestOfRestore()).recordStore.read()).toEqual(record);
+  });
+
+  test("leaves no record once it has finished", async () => {
+    const { recordStore } = await requestOfRestore();
+    recordStore.write(record);
+    recordStore.write(undefined);
+    expect(recordStore.read()).toBeUndefined();
+    expect(readdirSync(backupDir)).toEqual([".gitignore"]);
+  });
+
+  test("stops at a damaged record", async () => {
+    mkdirSync(backupDir);
+    writeFileSync(join(backupDir, "home.db.restoring"), '{"snapshotHash":"abc"}');
+    const { recordStore } = await requestOfRestore();
+    expect(() => recordStore.read()).toThrow("home.db.restoring");
+  });
+});
