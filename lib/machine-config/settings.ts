@@ -2,7 +2,8 @@
  * Where Talos keeps each setting of a machine config, and what is true of it. No other code spells
  * out a path or a document's kind: it names a row, or asks for a fact about a path (`lookup.ts`).
  * `read.ts` reads a row's value from a config. Only the fields of a value that was read, such as an
- * encryption key's `slot`, are named where they are used.
+ * encryption key's `slot`, are named where they are used. Example patches, in errors and in a new
+ * stack, are written out too.
  *
  * A fact about a path also holds below it. Rows go from the general to the particular, and where
  * two state the same fact about a path, the later one wins. A setting without a row has no facts,

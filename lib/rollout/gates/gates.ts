@@ -70,9 +70,9 @@ interface GateFacts {
 }
 
 /**
- * Takes the lease, waits for healthy storage and drains the node, as far as
- * the disruption requires, and then runs `act`. `act` must call `recheckSafety` immediately before
- * each disruptive request.
+ * Takes the lease, waits for healthy storage and drains the node, as far as the disruption
+ * requires, and then runs `act`. `act` must call `recheckSafety` immediately before each disruptive
+ * request.
  *
  * @throws {StalePlanError} If the node has changed since it was planned.
  * @throws {RolloutError} If a gate does not pass in time.

@@ -1,7 +1,7 @@
 /**
  * Defines which safety checks (gates) must pass before each kind of disruption. `gates.ts` runs
  * them. The gates need a working cluster, so `phoebe restore` and `phoebe reset` use separate
- * checks, in `recovery/`, before they wipe a node.
+ * checks, in `lib/operations/`, before they wipe a node.
  */
 
 /**

@@ -13,7 +13,7 @@
  * (`NodeState`, below). Only this file knows their keys and values.
  *
  *   unrecorded    It has no Node, or is new, or is being adopted. Nothing counts as drift.
- *   settled       Its last change has passed verification.
+ *   settled       Its config is recorded, and no change is pending. It need not be healthy.
  *   draining      phoebe has cordoned it, and has not begun the change.
  *   changing      A run has begun a change. That run may have been killed since.
  *   failed        Its change has not passed verification, and no run is working on it.
@@ -27,12 +27,16 @@
  *
  * - A change that needs no drain begins in `settled`, or in `unrecorded`.
  * - `cancelChange` returns to the state before the change, which may be `failed`.
- * - `failUnrecordedChange` and `recordReinstall` lead from any state to `failed`.
- * - `discardRestoredChange` ends a change that an etcd snapshot has brought back.
+ * - `completeChange` also ends `draining`. `completeOwnChange` ends a change, but keeps a cordon.
+ * - `recordReinstall` leads from any state to `failed`. So does `failUnrecordedChange`, except that
+ *   a node which another run is `changing` stays so.
+ * - `discardRestoredChange` ends a drain or a change that an etcd snapshot has brought back.
+ * - `recordOutageRepair`, like `recordRunning`, ends `unrecorded`.
  * - The other transitions update the record, and keep the state.
  *
- * The last three states are "unverified": the next run repairs such a node first, and disrupts no
- * healthy node while it is unhealthy.
+ * `draining`, `changing` and `failed` are "unverified": the next run repairs such a node first, and
+ * disrupts no healthy node while it is unhealthy. "Paused" is not a state but a setting, and
+ * "blocked" is a finding of the plan (plan/refusals.ts).
  *
  * The two states are independent, because a Node outlives its machine. A `changing` node is
  * `unreachable` during its reboot. A machine in `maintenance` that has a Node has lost its disk.

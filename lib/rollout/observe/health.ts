@@ -29,8 +29,12 @@
  *   up as `Verified`, and `c` of a control plane node's kubelet. It lets a node pass regardless if
  *   one of that node's own `u` conditions is False, because the change may be its repair.
  * - plan (observe.ts, plan/) repairs a node first if one is False. `o` is only read for such a
- *   node, and orders the repairs. Talos is not asked about a Ready node that runs what is declared:
- *   its conditions are Unknown, which is no reason for a repair.
+ *   node, and orders the repairs. A node that has not joined is only repaired if `ComponentsStart`
+ *   is False, and a joined worker only while the Kubernetes API answers. The conditions of a
+ *   verified, Ready node that runs what is declared are not read: they are Unknown, which is no
+ *   reason for a repair.
+ * - Of a new node, the `ready` step (actions/await-ready.ts) requires less: `NodeReady`,
+ *   `OsSettingEffective`, and on the control plane a vote in etcd and a ready API server.
  *
  * | The control plane (control-plane.ts) | True if                                              |
  * |--------------------------------------|------------------------------------------------------|
@@ -54,6 +58,7 @@
  * | InstancesReady     | all instances of a CloudNativePG cluster are ready                    |
  *
  * The storage gate (gates/storage.ts) requires them before a drain, and the preview warns of them.
+ * It takes a change in Ceph's summary text as progress, because Rook publishes no other counts.
  *
  * `phoebe status` (operations/status.ts) reports the False conditions of the column "plan", and the
  * control plane's. It adds `Installed`, `NodeRegistered`, `Schedulable`, `EtcdMemberListed` and

@@ -11,7 +11,15 @@
  *
  * After any reboot, the node must first have a new boot ID and its own hostname. It must run the
  * declared image after an upgrade, and its previous one after `phoebe reboot`. A node that fails
- * verification stays unverified (model/node-state.ts). A new node is verified by the `ready` step.
+ * verification stays unverified (model/node-state.ts), unless its rollback passes it.
+ *
+ * machine-config/impact.ts derives a config change's `mode` and `tryFirst` from the edit, and
+ * observe/health.ts says what "healthy" means. Three kinds of change need no decision:
+ *
+ * - A new node is verified by the `ready` step (actions/await-ready.ts).
+ * - An edit that only the installer reads is applied without gates or verification.
+ * - A Kubernetes upgrade is verified once each component runs the new version and each API server
+ *   is ready (actions/upgrade-kubernetes.ts). It is never rolled back.
  */
 import type { ComponentFailure } from "../../clients/talos/diagnostics.ts";
 import { type ConfigMode, livePartOf } from "../../machine-config/impact.ts";
@@ -192,7 +200,8 @@ export const rollbackPatience: Patience = { extraSeconds: maxBackOffSeconds, fai
 
 /**
  * Selects whether a config that failed verification is rolled back. That needs evidence that the
- * previous config is the better one. A node that does not return from its reboot cannot be.
+ * previous config is the better one. A node that does not return from its reboot is never rolled
+ * back, because it cannot be reached.
  */
 export function selectRollbackRule(
   before: BeforeChange,

@@ -1,6 +1,6 @@
 /**
- * Why an edit is refused, or a node is blocked: every check that the plan makes, in order. They are
- * pure, and each returns its messages, or none.
+ * Why an edit is refused, or a node is blocked: every check that the plan makes of the nodes. They
+ * are pure, and each returns its messages, or none. A paused node's own are only notes (paused.ts).
  *
  * 1. `findClusterRefusals`: all nodes together.
  * 2. `judgeNode`: each node against its machine. Its step repeats this just before it acts.
@@ -9,7 +9,7 @@
  *
  * What the plan cannot know is checked elsewhere:
  *
- * - Before it, `readStack` (config/load.ts) rejects invalid files, naming the file and line.
+ * - Before it, `readStack` and `openStack` (config/load.ts) reject invalid files and secrets.
  * - Beside it, `observeApps` (releases/observe.ts) refuses a change of the CNI's pod network.
  * - After it, a step stops if it needs more than its approval (`mayProceed` in apply.ts), if Talos
  *   rejects the config in a dry run (actions/configure.ts), if a disk cannot be reused
@@ -203,9 +203,8 @@ export function findStackRefusals(
 }
 
 /**
- * Decides which version upgrades are held. A node that is newer
- * than declared holds Talos and Kubernetes upgrades. A paused control plane node holds the
- * Kubernetes upgrade.
+ * Decides which version upgrades are held. A node that is newer than declared holds Talos and
+ * Kubernetes upgrades. A paused control plane node holds the Kubernetes upgrade.
  */
 export function findHolds(
   declared: Declared,
