@@ -12,6 +12,9 @@
  *                  └─ kubeconfig ── namespaces, CRDs, manifests ── CNI ──┤
  *                                                                        └─ ready ── backup
  * ```
+ *
+ * A worker gets its Talos version and its config in one step. In a new cluster, the nodes' steps
+ * wait only for the schematics and secrets, except that workers keep to `maxUnavailableWorkers`.
  */
 
 import { Provider as CommandProvider } from "@pulumi/command/provider.js";
