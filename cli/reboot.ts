@@ -1,4 +1,4 @@
-/** `phoebe reboot`: a rolling reboot, with the same safety checks as `pulumi up`. */
+/** `phoebe reboot`: a rolling reboot, with the same gates as `pulumi up`. */
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { connectStack } from "../lib/operations/plan-stack.ts";
 import { rebootNodes, selectNodes } from "../lib/operations/reboot.ts";

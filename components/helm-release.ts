@@ -26,9 +26,8 @@ export interface HelmReleaseArgs {
 }
 
 /**
- * A Helm release. A managed release follows its declaration, and a bootstrap release is only
- * installed if it is absent. A `crds` release only creates its missing CRDs. Deleting the
- * component removes nothing from the cluster.
+ * A Helm release. Its lifecycle decides which resources it has. Deleting the component removes
+ * nothing from the cluster.
  */
 export class HelmRelease extends pulumi.ComponentResource {
   constructor(name: string, args: HelmReleaseArgs, opts?: pulumi.ComponentResourceOptions) {

@@ -1,6 +1,6 @@
 /**
- * Provides the lab's Helm charts. A stand-in is a small chart in `lab/charts` that replaces the
- * real chart of the same name, so that the lab needs no internet access.
+ * Provides the lab's Helm charts. The stand-ins in `lab/charts` replace the real charts of the same
+ * names, so that tests behave the same with and without internet access.
  */
 import { execFileSync } from "node:child_process";
 import {

@@ -1,6 +1,6 @@
 /**
- * Installs Pulumi's official plugins. One that cannot be downloaded is replaced by a stand-in: a
- * minimal implementation in `lab/plugins`.
+ * Installs Pulumi's official plugins. One that cannot be downloaded is replaced by its stand-in
+ * from `lab/plugins`.
  */
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from "node:fs";
 import { createRequire } from "node:module";

@@ -40,7 +40,7 @@ export function formatReport(
     differenceCount === 0
       ? "the stack reproduces the machine configs"
       : "pulumi up would change the settings listed above";
-  // A shell that points at the lab (the simulated cluster) already has a Pulumi backend.
+  // A shell that points at a lab already has a Pulumi backend.
   const pulumiCommands = isLabShell() ? [] : [...createStackCommands(name), "pulumi preview"];
   return [
     `Wrote Pulumi.${name}.yaml and ${folder}/.`,

@@ -68,6 +68,5 @@ function newestVersions(root: string): NewStack["versions"] {
       .filter((stack) => stack.talosVersion === talosVersion)
       .map((stack) => stack.kubernetesVersion),
   );
-  // `talosContract` is the Talos minor version that machine configs are generated for.
   return { talosVersion, talosContract: truncateToMinor(talosVersion), kubernetesVersion };
 }

@@ -43,7 +43,7 @@ export function formatRollout(rollout: RolloutStatus): string {
   return `${command} by ${operator}: ${formatCount(nodes)}, ${endings[state]}`;
 }
 
-/** For example `Ready, canary`. A canary declares its own Talos version. */
+/** For example `Ready, canary`. */
 export function formatNodeState(node: RolloutSettings & Pick<Node, "kubernetes">): string {
   const parts = [node.kubernetes, node.paused && "paused", node.canary && "canary"];
   return parts.filter(Boolean).join(", ");

@@ -13,7 +13,7 @@ import { log, throwForPulumi } from "./log.ts";
 /**
  * Prints a plan, and writes it as JSON to the file that `PHOEBE_PLAN_FILE` names.
  *
- * @throws {UserError} If the plan has refusals: unsafe changes that stop the whole run.
+ * @throws {UserError} If the plan has refusals.
  */
 export function reportPlan(plan: Plan): void {
   const file = process.env.PHOEBE_PLAN_FILE;

@@ -1,6 +1,4 @@
-/**
- * Provides a rehearsal's charts: the real ones, or stand-ins (small imitations in `lab/charts`).
- */
+/** Provides a rehearsal's charts: the real ones, or the stand-ins in `lab/charts`. */
 
 import { httpFetch } from "../../lib/clients/net/http.ts";
 import { fetchArchive } from "../../lib/config/apps/charts.ts";

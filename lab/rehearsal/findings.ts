@@ -61,7 +61,6 @@ export function findUnrehearsedReleases(
     const old = before.find((release) => release.namespace === namespace && release.name === name);
     return old && !isDeepStrictEqual([old.version, old.values], [version, values]);
   };
-  // "managed" releases are the ones that Pulumi upgrades.
   return after
     .filter((release) => release.lifecycle !== "managed" && hasChanged(release))
     .map(

@@ -86,7 +86,6 @@ function* checkVersions(cluster: Cluster): Generator<Problem> {
     const detail = findNodeVersionProblem(cluster, node);
     if (detail) yield { path: `nodes[${index}].talosVersion`, value: node.talosVersion, detail };
   }
-  // `talosContract` is the Talos minor version that machine configs are generated for.
   if (minorOf(talosContract) > minorOf(talosVersion)) {
     const detail =
       `is newer than talosVersion ${talosVersion}; ` +

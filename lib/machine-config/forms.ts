@@ -1,8 +1,7 @@
 /**
- * Talos has two forms for many settings: a legacy key of the v1alpha1 document, and a document of
- * its own. A config may mix them, but each setting must use only one. A setting takes the form in
- * which a node's patches write it, and otherwise the default of the cluster's contract: the Talos
- * version that configs are generated for (`talosctl gen config --talos-version`).
+ * Chooses each setting's form, because Talos refuses one that has both. A setting takes the form in
+ * which a node's patches write it, and otherwise the default of the cluster's contract (`talosctl
+ * gen config --talos-version`).
  */
 
 import { minorOf } from "../util/versions.ts";

@@ -110,10 +110,7 @@ function parseByName(config: string): Map<string, Document> {
   );
 }
 
-/**
- * Selects the changes to protected settings: volumes, keys, CAs, and anything that needs a reboot.
- * If someone has changed these by hand, phoebe reverts them only with the user's consent.
- */
+/** Selects the changes to protected settings, which include all that need a reboot. */
 export function protectedChanges(changes: readonly Change[], talosVersion: string): Change[] {
   const needingReboot = changesNeedingReboot(changes, talosVersion);
   return changes.filter(

@@ -1,7 +1,6 @@
 /**
  * Compares the volumes, kernel modules and sysctls in a machine config with a node's status. Talos
  * accepts these settings even if it cannot carry them out, so phoebe checks that they took effect.
- * They are called OS settings here.
  */
 import { isDeepStrictEqual } from "node:util";
 import type { OsSettingKind, OsSettingsStatus } from "../clients/talos/diagnostics.ts";

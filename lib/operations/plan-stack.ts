@@ -34,10 +34,7 @@ export function connectToObserve(stack: OpenedStack, options: Options = {}): Rea
   return connect(settingsOf(stack), { ...options, talos, kubernetes });
 }
 
-/**
- * Plans nodes and apps, without changing them. The caller must stop if the plan has `refusals`,
- * which are unsafe changes.
- */
+/** Plans nodes and apps, without changing them. The caller must stop if the plan has `refusals`. */
 export async function planStack(
   context: RealContext,
   stack: OpenedStack,

@@ -45,8 +45,8 @@ export function selectNodes(nodes: readonly NodeSpec[], hostnames: readonly stri
 }
 
 /**
- * Reboots the selected nodes, each after its safety checks (gates) have passed. Stops at the first
- * node that is unhealthy afterwards.
+ * Reboots the selected nodes, each after its gates have passed. Stops at the first node that is
+ * unhealthy afterwards.
  *
  * @param declared - All declared nodes.
  */
@@ -56,8 +56,8 @@ export async function rebootNodes(
   selected: readonly NodeSpec[],
 ): Promise<void> {
   const peers = declared.filter(({ paused }) => !paused);
-  // Users skip the lease (the cluster-wide lock) to reboot a node while the Kubernetes API is down,
-  // so do not query the API in that case.
+  // Users skip the lease to reboot a node while the Kubernetes API is down, so do not query the API
+  // in that case.
   const unhealthy = context.overrides.skipGates.includes("lease")
     ? []
     : await verifyRecoveredNodes(context, peers);
@@ -80,7 +80,6 @@ async function verifyRecoveredNodes(context: Context, nodes: readonly NodeSpec[]
   const unhealthy: NodeSpec[] = [];
   for (const node of nodes) {
     const kubeNode = findNode(kubeNodes, node);
-    // A Node is annotated as unverified until its last change has passed the health checks.
     if (!isUnverified(kubeNode)) {
       if (kubeNode && !isNodeReady(kubeNode)) unhealthy.push(node);
       continue;

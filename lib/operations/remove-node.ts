@@ -187,7 +187,7 @@ async function resetMachine(
   const hasStaticAddress = staticAddressesIn(machine.config).includes(node.address);
   const assertUnchanged = async () => void (await readIdentifiedMachine(context, node));
   const cleanUp = () => tryTransition(context, node, uncordon);
-  // `withGates` runs the safety checks (etcd, storage and the other nodes), and drains the node.
+  // The gates also drain the node.
   await withGates(
     context,
     { disruption: "reset", node, peers, assertUnchanged, cleanUp },
@@ -285,7 +285,7 @@ async function isMemberHealthy(
 async function removeMember(context: Context, node: NodeRef): Promise<void> {
   if (!(await findMember(context, node.hostname)).member) return;
 
-  // For "forget", the safety checks only take the cluster-wide lock and an etcd snapshot.
+  // For "forget", the gates only take the lease and an etcd snapshot.
   await withGates(context, { disruption: "forget", node, peers: [] }, (recheckSafety) => {
     const remove = async () => {
       await recheckSafety();

@@ -67,7 +67,8 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
     identityWarnings,
   });
 
-  // The lease is the cluster-wide lock that keeps other phoebe runs out.
+  // Never queue for the lease. A rollout releases it between nodes, so a waiting reset would wipe
+  // the cluster in the middle of someone else's run.
   if (targets.length > 0)
     await withLeaseIfAvailable(context, "a reset", (recheckLease) =>
       saveAndWipe(context, targets, recheckLease),

@@ -1,7 +1,4 @@
-/**
- * Collects the data for `phoebe status`: the plan (what `pulumi up` would do), and additional
- * health checks.
- */
+/** Collects the data for `phoebe status`: the plan, and additional health checks. */
 
 import type { KubernetesNode } from "../clients/kubernetes/types.ts";
 import { changesBetween } from "../machine-config/parse.ts";

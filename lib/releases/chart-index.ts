@@ -26,7 +26,7 @@ export function writeChartIndex(
   const entries: Record<string, object[]> = {};
   for (const release of stack.releases) {
     const observed = apps.releases.get(releaseKeyOf(release));
-    // Only releases that Pulumi itself upgrades ("managed"), and that already run, are imported.
+    // Only managed releases that already run are imported.
     if (observed?.lifecycle !== "managed" || !observed.importable) continue;
     const { name, version } = observed.importable;
     // Omit a chart whose declared version is not the running one. The provider would record the

@@ -1,8 +1,4 @@
-/**
- * Reads the state of the declared Helm releases and manifests. A release's lifecycle says what
- * phoebe does with it: `managed` installs and upgrades it, `bootstrap` installs it once and leaves
- * it to Flux, and `crds` only creates its CRDs.
- */
+/** Reads the state of the declared Helm releases and manifests. */
 import {
   type Apps,
   identityOf,

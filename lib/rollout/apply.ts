@@ -2,7 +2,7 @@
  * Runs one step of a rollout.
  *
  * Minutes may have passed since `pulumi up` made its plan, so the step reads the cluster and plans
- * again. The original plan reaches it as an approval, which limits how disruptive the step may be.
+ * again. It may not exceed its approval.
  */
 
 import { changedOsSettings } from "../machine-config/os-settings.ts";

@@ -90,8 +90,8 @@ function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credent
 /**
  * Reads the user's overrides for this run from environment variables.
  *
- * @throws {UserError} If `PHOEBE_SKIP_GATES` names something other than a skippable safety check
- *   (gate), or another variable is invalid.
+ * @throws {UserError} If `PHOEBE_SKIP_GATES` names something other than a skippable gate, or
+ *   another variable is invalid.
  */
 export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
   const list = (value = "") => value.split(/[\s,]+/).filter(Boolean);

@@ -22,8 +22,8 @@ if (!isSupported) {
   process.exit(1);
 }
 
-// The user's Pulumi program may create real machines, so a lab (a simulated cluster) runs another
-// one through the undocumented PULUMI_LANGUAGE_NODEJS_RUN_PATH. Stop if Pulumi has ignored that.
+// The user's Pulumi program may create real machines, so a lab runs another one through the
+// undocumented PULUMI_LANGUAGE_NODEJS_RUN_PATH. Stop if Pulumi has ignored that.
 const isLabLauncher = (path = "") => /\/lab\/run-program\.[jt]s$/.test(path);
 const isLabProgram =
   process.argv.includes("--monitor") && isLabLauncher(process.env.PULUMI_LANGUAGE_NODEJS_RUN_PATH);

@@ -1,7 +1,6 @@
 /**
- * Apps that are read from Flux's manifests, and the CRDs of charts. A release's `lifecycle` is
- * `managed` (Pulumi upgrades it), `crds` (only its CRDs are installed) or `bootstrap` (installed
- * only if absent, which is the default for a HelmRelease).
+ * Apps that are read from Flux's manifests, and the CRDs of charts. The default lifecycle of a
+ * HelmRelease is `bootstrap`.
  */
 import { join } from "node:path";
 import { execaSync } from "execa";

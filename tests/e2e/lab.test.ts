@@ -1,6 +1,6 @@
 /**
- * A lab (a cluster of simulated machines) leaves no processes behind, however it ends, and can be
- * started again, also from a snapshot. Its Pulumi plugins behave as phoebe expects.
+ * A lab leaves no processes behind, however it ends, and can be started again, also from a
+ * snapshot. Its Pulumi plugins behave as phoebe expects.
  */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";

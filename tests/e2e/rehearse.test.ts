@@ -1,6 +1,6 @@
 /**
- * Tests `phoebe rehearse`, which tries uncommitted changes on a lab (a simulated cluster). A second
- * lab acts as the user's real cluster. Its stack has no CNI.
+ * Tests `phoebe rehearse`, which tries uncommitted changes on a lab. A second lab acts as the
+ * user's real cluster. Its stack has no CNI.
  */
 import {
   existsSync,

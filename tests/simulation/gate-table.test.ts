@@ -1,6 +1,6 @@
 /**
- * The gate table says which safety checks ("gates") precede each kind of disruption. These tests
- * disable one cell at a time, and expect the simulation to report a safety violation.
+ * These tests disable one cell of the gate table at a time, and expect the simulation to report a
+ * safety violation.
  */
 import { expect, onTestFinished, test } from "vitest";
 import {

@@ -1,7 +1,6 @@
 /**
- * Tests the safety checks ("gates") that block a drain, restart or reboot, and their exceptions. A
- * node is "unverified" from when phoebe changes it until it passes its health checks. The lease
- * is the cluster-wide lock. `smallCluster` has the control plane node c1 and the worker w1.
+ * Tests the gates that block a drain, restart or reboot, and their exceptions. `smallCluster` has
+ * the control plane node c1 and the worker w1.
  */
 import { describe, expect, test } from "vitest";
 import { gates } from "../../lib/rollout/model/gate-table.ts";

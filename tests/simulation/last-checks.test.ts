@@ -1,4 +1,4 @@
-/** What changes between the first safety check and the disruption must still prevent it. */
+/** What changes between the first check of the gates and the disruption must still prevent it. */
 import { describe, expect, test } from "vitest";
 import { applyStep } from "../../lib/rollout/apply.ts";
 import {

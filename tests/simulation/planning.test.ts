@@ -1,7 +1,6 @@
 /**
- * Tests how previews and updates refuse unsafe edits and order their steps. A step is one Pulumi
- * resource, such as `w1-config`. Clusters start at Talos v1.14.1 and Kubernetes v1.35.1.
- * `smallCluster` has the control plane node c1 and the worker w1.
+ * Tests how previews and updates refuse unsafe edits and order their steps. Clusters start at Talos
+ * v1.14.1 and Kubernetes v1.35.1. `smallCluster` has the control plane node c1 and the worker w1.
  */
 import { describe, expect, test } from "vitest";
 import { formatRefusals } from "../../lib/rollout/plan/format.ts";

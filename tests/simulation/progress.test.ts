@@ -32,7 +32,6 @@ async function recordUp(sim: Simulation) {
     });
     const report = (event: ProgressEvent) =>
       history.push(applyEvent(latest(), { ...event, at: context.clock.now() }));
-    // A step is one Pulumi resource. Its approval says what the plan allows it to do, if anything.
     for (const { input, approval } of stepsOf(declared, planned.plan, id))
       if (approval) await applyStep({ ...context, report }, input, approval, undefined);
   });

@@ -1,8 +1,6 @@
 /**
  * Defects that generated scenarios found. Some tests need no assertion, because a simulated run
  * rejects if it breaks a safety guarantee. A "used" machine has Talos on its disk, but no config.
- * An "unverified" node was changed, and has not passed its health checks since. An "outage" means
- * that every API server is down. Raising a node's `generation` permits reinstalling it.
  */
 import { describe, expect, test } from "vitest";
 import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";

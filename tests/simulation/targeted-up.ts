@@ -3,10 +3,7 @@ import { planRun } from "../../lib/rollout/plan/run.ts";
 import { stepsOf } from "../../lib/rollout/plan/steps.ts";
 import type { Simulation } from "./simulation.ts";
 
-/**
- * Simulates `pulumi up --target`: applies one node's Pulumi resources ("steps") without their
- * dependencies. A step's `approval` says what the plan allows it to do.
- */
+/** Simulates `pulumi up --target`: applies one node's steps without their dependencies. */
 export function targetedUp(sim: Simulation, hostname: string) {
   return sim.command(async (context) => {
     const declared = sim.stack.declare();

@@ -1,8 +1,4 @@
-/**
- * A simulated user of phoebe: a computer, a Pulumi state, and a model of Pulumi's engine. A step is
- * one Pulumi resource, such as `c1-config`. Its approval says what the plan allows it to do. The
- * oracle collects violations of phoebe's safety guarantees.
- */
+/** A simulated user of phoebe: a computer, a Pulumi state, and a model of Pulumi's engine. */
 
 import { isDeepStrictEqual } from "node:util";
 import { removeNode } from "../../lib/operations/remove-node.ts";

@@ -18,7 +18,7 @@ export type ChartSettings = Pick<
   "clusterName" | "chartMirror" | "cacheDir" | "verifyChartDigests"
 >;
 
-/** The folder of the charts of managed (Pulumi-upgraded) releases, relative to the project. */
+/** The folder of the charts of managed releases, relative to the project. */
 export const chartFolder = ({ clusterName, cacheDir = "" }: ChartSettings) =>
   `./${join(cacheDir, ".charts", clusterName)}`;
 

@@ -31,14 +31,14 @@ function replacementOf(path: string): string | undefined {
   return name && (settings[name].instead ?? pathOf(name, "document"));
 }
 
-/** The guide to a setting's two forms: a legacy v1alpha1 key, or a document of its own. */
+/** The guide to a setting's two forms. */
 export const legacyKeysGuide = docLink(
   "guides/edit-the-machine-config.md#legacy-keys-and-documents",
 );
 
 /**
- * Reports settings that are written both as a legacy v1alpha1 key and as a separate document, and
- * documents that the node's Talos version does not support.
+ * Reports settings that are written in both forms, and documents that the node's Talos version does
+ * not support.
  */
 export function findFormProblems(usages: readonly FileUsage[], talosVersion: string): string[] {
   const notDeleted = usages.filter(

@@ -28,7 +28,7 @@ export interface Patch {
   /** Where it comes from, for messages. */
   readonly file: string;
   readonly text: string;
-  /** Only on a base patch: whether the user writes each setting as a legacy key or a document. */
+  /** Only on a base patch: the form in which the user writes each setting. */
   readonly forms?: Forms;
 }
 
@@ -120,7 +120,7 @@ function listTree(root: string, folder: string, depth = 1): string[] {
 }
 
 /**
- * Parses a patch, and lists the settings that it writes as a legacy key or as a document.
+ * Parses a patch, and lists the settings that it writes, with their forms.
  *
  * @throws {ConfigError} The patch is not valid YAML.
  */
@@ -150,8 +150,7 @@ export function patchWarnings(root: string, { patches, nodes }: Cluster): Proble
 }
 
 /**
- * Prepends a node's base patch. It writes each setting in the same form as the user's patches: as
- * a legacy v1alpha1 key, or as a separate document.
+ * Prepends a node's base patch. It writes each setting in the same form as the user's patches.
  *
  * @throws {UserError} The patches conflict with each other or with the stack file.
  */

@@ -71,7 +71,6 @@ function findNodeWithEtcdData(
     if (!member) retryUnlessMet(unanswered);
     return member;
   };
-  // `generation` is the counter in a node's entry that users raise to allow a reinstall.
   const hint =
     "A cluster is bootstrapped only when all of them answer. A node that is back in " +
     "maintenance mode needs a higher generation.";

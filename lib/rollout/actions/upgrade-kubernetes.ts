@@ -43,8 +43,7 @@ interface ControlPlane {
 /**
  * Upgrades the control plane components and kube-proxy, unless they are up to date.
  *
- * @param approval - The permission to upgrade. Present only if the plan made at the start of this
- *   `pulumi up` expects an upgrade, or suspends it.
+ * @param approval - Present only if the run's plan expects an upgrade, or holds it.
  * @throws {RolloutError} If the upgrade is unplanned, unsupported or incomplete.
  */
 export async function upgradeKubernetes(
@@ -66,13 +65,12 @@ export async function upgradeKubernetes(
 
   const [node] = controlPlane.members;
   const peers = approval?.peers ?? context.cluster.controlPlane;
-  // `withGates` takes the cluster-wide lock. `recheckSafety` checks etcd and the nodes' health.
   await withGates(
     context,
     { disruption: "kubernetes", node, peers, newVersion: `kubernetes-${version}` },
     async (recheckSafety) => {
-      // Read the versions again. While this run waited for the cluster-wide lock, another run may
-      // have upgraded to this version or a later one.
+      // Read the versions again. While this run waited for the lease, another run may have upgraded
+      // to this version or a later one.
       const current = (await observeControlPlane(context, approval)) ?? controlPlane;
       const pending = await findPendingUpgrade(context, current, version);
       if (!pending) return;

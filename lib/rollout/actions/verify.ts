@@ -185,8 +185,7 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
  * node against its active config, which may differ from the declared one.
  */
 export function resumeVerification(context: Context, node: NodeRef): Promise<void> {
-  // Takes the cluster-wide lock if needed, so as not to uncordon a node that another run is
-  // draining.
+  // Takes the lease if needed, so as not to uncordon a node that another run is draining.
   return withGates(context, { disruption: "verify", node, peers: [] }, async () => {
     const { active } = await waitFor(context, nameOf(node), () =>
       context.talos.configs(node.address),

@@ -206,9 +206,8 @@ async function findBlockingBudgets(api: KubernetesClient, pods: readonly Pod[]):
 
 /**
  * Removes the cordons that killed runs left behind, because they keep storage degraded. Call it
- * only while holding the cluster-wide lock (the lease), which rules out a concurrent drain. Nodes
- * other than `node` stay cordoned if they have rebooted and have not passed their health checks
- * since.
+ * only while holding the lease, which rules out a concurrent drain. Nodes other than `node` stay
+ * cordoned if they have rebooted and have not passed their health checks since.
  */
 export function removeStaleCordons(context: Context, node: NodeRef): Promise<void> {
   return withApi(context, async (api) => {

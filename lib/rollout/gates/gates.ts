@@ -45,7 +45,7 @@ export interface GateRequest {
   readonly reboots?: boolean;
   /** Throws a `StalePlanError` if the node has changed since it was planned. */
   readonly assertUnchanged?: () => Promise<void>;
-  /** Runs after a failure, while the cluster-wide lock is still held. */
+  /** Runs after a failure, while the lease is still held. */
   readonly cleanUp?: () => Promise<void>;
 }
 

@@ -1,6 +1,6 @@
 /**
- * A cluster-wide lock, stored in the Lease kube-system/phoebe. Without it, two runs could both pass
- * the etcd and storage checks, and each take a node down.
+ * The lease, which is stored in kube-system/phoebe. Without it, two runs could both pass the etcd
+ * and storage checks, and each take a node down.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";

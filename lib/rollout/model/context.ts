@@ -41,12 +41,9 @@ interface ProcessIdentity {
 
 /** What the user allows for one run. */
 export interface Overrides {
-  /** The safety checks to skip, from `PHOEBE_SKIP_GATES`. */
+  /** The gates to skip, from `PHOEBE_SKIP_GATES`. */
   readonly skipGates: readonly Gate[];
-  /**
-   * The hostnames of nodes on which manual changes to volumes, keys or reboot-only settings may be
-   * overwritten.
-   */
+  /** The hostnames of nodes on which drift in protected settings may be overwritten. */
   readonly overwriteDrift: readonly string[];
   /** The keys of the secrets bundle that may differ from the running ones. */
   readonly rotateSecrets?: readonly string[];

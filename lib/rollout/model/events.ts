@@ -3,7 +3,7 @@
 import { UserError } from "../../util/errors.ts";
 import type { StepInput } from "./step.ts";
 
-/** What is being done. `checking` covers reading the cluster's state and the safety checks. */
+/** What is being done. `checking` covers reading the cluster's state and the gates. */
 export const progressPhases = [
   "checking",
   "pulling",
@@ -62,8 +62,8 @@ export type ProgressEvent = { readonly hostname?: string } & (
   | { readonly type: "cordon"; readonly cordoned: boolean }
   | { readonly type: "skipped" }
   /**
-   * `step` is the kind of Pulumi `Command` that ended, such as `talos` or `config`. The node may
-   * have work left in a later one.
+   * `step` is the kind of step that ended, such as `talos` or `config`. The node may have work left
+   * in a later one.
    */
   | { readonly type: "finished"; readonly step?: StepInput["kind"] }
   | { readonly type: "failed"; readonly error: string }

@@ -1,13 +1,13 @@
 /**
- * Defines which safety checks (gates) must pass before each kind of disruption. `gates.ts` runs
- * them. The gates need a working cluster, so `phoebe restore` and `phoebe reset` use separate
- * checks, in `lib/operations/`, before they wipe a node.
+ * Defines which gates must pass before each kind of disruption. `gates/gates.ts` runs them. The
+ * gates need a working cluster, so `phoebe restore` and `phoebe reset` use separate checks, in
+ * `lib/operations/`, before they wipe a node.
  */
 
 /**
- * The safety checks, in the order of the table's columns.
+ * The gates, in the order of the table's columns.
  *
- * - `lease`: this run holds the cluster-wide lock.
+ * - `lease`: this run holds the lease.
  * - `halt`: no other node is down, or still unhealthy after its last change.
  * - `etcd`: all other etcd members are healthy.
  * - `storage`: replicated storage is healthy.
@@ -24,7 +24,7 @@ export const gates = [
   "drain",
   "snapshot",
 ] as const;
-/** The name of a safety check. */
+/** The name of a gate. */
 export type Gate = (typeof gates)[number];
 
 /** The gates that `PHOEBE_SKIP_GATES` accepts. */

@@ -16,7 +16,8 @@
  *   settled       Its config is recorded, and no change is pending. It need not be healthy.
  *   draining      phoebe has cordoned it, and has not begun the change.
  *   changing      A run has begun a change. That run may have been killed since.
- *   failed        Its change has not passed verification, and no run is working on it.
+ *   failed        Its change has not passed verification, and no run claims it. A reinstalled
+ *                 node is also in this state until it is verified.
  *
  *              recordRunning           cordon           beginChange           failChange
  *   unrecorded ------------> settled --------> draining ----------> changing ----------> failed

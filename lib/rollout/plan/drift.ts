@@ -34,7 +34,7 @@ const consentAdvice = ({ hostname }: NodeSpec) =>
   `Declare the change, or consent with PHOEBE_OVERWRITE_DRIFT=${hostname} pulumi up. ` +
   `See ${runbook.drift}`;
 
-/** Reports manual changes to volumes, keys or reboot-only settings that need consent to undo. */
+/** Reports drift in protected settings that needs consent to undo. */
 export function findProtectedDrift(
   node: NodeSpec,
   observedNode: ConfiguredNode,

@@ -16,7 +16,7 @@ import {
 
 const maxValueLength = 160;
 
-/** Formats a plan as lines, omitting its refusals (the errors that prevent a run). */
+/** Formats a plan as lines, omitting its refusals. */
 export function formatPlan(plan: Plan): string[] {
   const steps = formatSteps(plan);
   const source =
@@ -32,8 +32,8 @@ export function formatPlan(plan: Plan): string[] {
 }
 
 /**
- * Formats what needs the user's attention: storage problems, warnings, blocked nodes (skipped until
- * the user makes a decision), and the upgrades that are held back because of them.
+ * Formats what needs the user's attention: storage problems, warnings, blocked nodes and held
+ * upgrades.
  */
 export function formatNotices(plan: Plan): string[] {
   return [

@@ -29,10 +29,7 @@ import { findOutdatedKubernetes, type RunningNode, runningNodes } from "./runnin
 
 /** The inputs of a plan besides the declared and the observed state. */
 export interface PlanOptions {
-  /**
-   * The hostnames of nodes on which manual changes to volumes, keys or reboot-only settings may be
-   * overwritten.
-   */
+  /** The hostnames of nodes on which drift in protected settings may be overwritten. */
   readonly overwriteDrift?: readonly string[];
   /** The keys of the secrets bundle that may differ from the running ones. */
   readonly rotateSecrets?: readonly string[];
@@ -173,8 +170,8 @@ const actionOrder = [
   "repair etcd and cordoned",
   "repair etcd",
   "reinstall",
-  // An unhealthy node halts changes to healthy ones if its last change has not passed the health
-  // checks, or if it is a control plane node without a working kubelet. See halt.ts.
+  // An unhealthy node halts changes to healthy ones if it is unverified, or if it is a control
+  // plane node without a working kubelet. See halt.ts.
   "repair unhealthy and cordoned",
   "repair halting",
   "repair cordoned",

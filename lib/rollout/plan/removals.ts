@@ -18,8 +18,8 @@ const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []
 const volumesIn = (config: string) => readAll(documentsIn(config), "dataVolumeNames").map(String);
 
 /**
- * Returns a refusal (an error that prevents the run) for each encrypted volume whose keys would all
- * be replaced. Talos needs one unchanged key to open a volume, before it can replace the others.
+ * Returns a refusal for each encrypted volume whose keys would all be replaced. Talos needs one
+ * unchanged key to open a volume, before it can replace the others.
  */
 export function findLostVolumeKeys(active: string, declared: string): string[] {
   const declaredKeys = volumeKeysIn(documentsIn(declared));

@@ -57,15 +57,14 @@ export async function planRun(
  * Lists the reasons to observe again before planning.
  *
  * @param inGracePeriod - If true, waits for the API and any node; otherwise only for nodes that
- *   have no known Node object, or are unverified (their last change has not passed its health
- *   checks).
+ *   have no known Node object, or are unverified.
  */
 function findReasonsToWait(
   declared: Declared,
   { observed, plan }: PlannedRun,
   inGracePeriod: boolean,
 ): string[] {
-  // Refusals are errors that stop the run anyway.
+  // A refusal stops the run anyway.
   if (plan.refusals.length > 0) return [];
   const { api } = observed;
 

@@ -189,8 +189,8 @@ function mayHaveOutdatedKubeProxy({ actions }: Plan): boolean {
 }
 
 function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
-  // A step reads only a part of the cluster, so it cannot tell that upgrades are suspended. It
-  // needs an approval to learn that, even if it has no other work.
+  // A step reads only a part of the cluster, so it cannot tell that upgrades are held. It needs an
+  // approval to learn that, even if it has no other work.
   const isHeld = plan.held.talos || plan.held.kubernetes;
   switch (kind) {
     case "kubernetes":

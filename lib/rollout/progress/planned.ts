@@ -1,6 +1,6 @@
 /**
- * Derives the initial progress display of `pulumi up` from its plan. `lastStep` is the kind of
- * Pulumi `Command` whose end marks a node, or the cluster, as done.
+ * Derives the initial progress display of `pulumi up` from its plan. `lastStep` is the kind of step
+ * whose end marks a node, or the cluster, as done.
  */
 
 import type { Declared, NodeSpec } from "../model/declared.ts";
@@ -36,11 +36,10 @@ function plannedNodeProgress({ hostname, paused }: NodeSpec, plan: Plan): Progre
   );
   const last = actions.at(-1);
   if (!last) {
-    // A blocked node has a problem that needs the user's decision.
     const isBlocked = plan.blocked.some(({ hostnames }) => hostnames.includes(hostname));
     return initialProgress(isBlocked ? "skipped" : "unchanged");
   }
-  // Installing a node does not wait for it to join. The final `ready` command does.
+  // Installing a node does not wait for it to join. The final `ready` step does.
   const joinsLater = plan.needsReadinessCheck && actions.some(({ type }) => type === "install");
   return { ...initialProgress("pending"), lastStep: joinsLater ? "ready" : last.phase };
 }

@@ -1,6 +1,6 @@
 /**
- * Records a run in a journal (its log file and progress events), publishes its progress in the
- * cluster for `phoebe status`, and prints its summary.
+ * Records a run in a journal, publishes its progress in the cluster for `phoebe status`, and prints
+ * its summary.
  */
 import { projectRoot } from "../../util/paths.ts";
 import type { Context } from "../model/context.ts";

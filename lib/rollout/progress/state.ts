@@ -1,7 +1,4 @@
-/**
- * The progress of a run, computed from its events. A step is one Pulumi `Command` in `pulumi up`,
- * such as one node's upgrade. Times are seconds since the Unix epoch.
- */
+/** The progress of a run, computed from its events. Times are seconds since the Unix epoch. */
 
 import type { CompletedChange, ProgressEvent, ProgressPhase, Wait } from "../model/events.ts";
 import type { StepInput } from "../model/step.ts";

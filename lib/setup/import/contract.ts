@@ -1,4 +1,4 @@
-/** Infers `talosContract`: the Talos version whose defaults a machine config was generated with. */
+/** Infers the contract that a machine config was generated with. */
 
 import { renderDefaults } from "../../config/machines/render.ts";
 import type { Cluster } from "../../config/schema.ts";

@@ -25,7 +25,7 @@ import { commonValue, isForControlPlane, isHardware, isNodeIdentity } from "./sh
 export interface ComparedNode extends Pick<Node, "hostname" | "role"> {
   readonly wanted: Documents;
   readonly base: Documents;
-  /** Whether the node has a setting as a legacy v1alpha1 key or as a separate document. */
+  /** The form in which the node has a setting. */
   readonly formOf: (name: TwoFormSetting) => Form;
 }
 
@@ -210,8 +210,8 @@ export class PatchSolver {
     const keys = toKeyPath(path);
     if (isNodeIdentity(keys, value) || (members.length === 1 && isHardware(keys, value)))
       return false;
-    // A shared patch gives every member the same form of a setting (legacy key or document), so
-    // they must all use the same form already.
+    // A shared patch gives every member the same form of a setting, so they must all use the same
+    // form already.
     return twoFormSettings
       .filter((setting) => isPartOf(setting, toDottedPath(path)))
       .every((setting) => new Set(members.map(({ formOf }) => formOf(setting))).size === 1);

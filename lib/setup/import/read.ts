@@ -44,7 +44,7 @@ export interface SourceNode extends FoundConfig {
   readonly role: Role;
   /** Its config, with placeholders for the cluster's secrets. */
   readonly documents: Documents;
-  /** Whether it has each setting as a legacy v1alpha1 key or as a separate document. */
+  /** The form in which it has each setting. */
   readonly forms: Forms;
 }
 

@@ -116,9 +116,9 @@ function drift(
     isStaged ? "staged" : patch === "needsReboot" ? "reboot" : "no-reboot",
   );
 
-  // Undoing this change would reboot the node or touch a volume, so the oracle (the simulation's
-  // safety checker) requires the user's consent. That applies only if the node matched the stack
-  // after the last run: otherwise phoebe cannot distinguish the change from a stack edit.
+  // Undoing this change would reboot the node or touch a volume, so the oracle requires the user's
+  // consent. That applies only if the node matched the stack after the last run: otherwise phoebe
+  // cannot distinguish the change from a stack edit.
   const isProtected = !isStaged && (patch === "needsReboot" || patch === "volume");
   const isDeclared = sim.stack.node(machine.hostname).patches.includes(patch);
   if (isProtected && !isDeclared && sim.oracle.matchedAfterLastRun.has(machine))

@@ -1,7 +1,6 @@
 /**
  * Plays a generated scenario against the simulated cluster, and checks each command's outcome. A
  * scenario has rounds: stack edits and incidents (faults or manual changes), then one command.
- * "Protected drift" is a manual change that phoebe may undo only with the user's consent.
  */
 import { parseConfig } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";

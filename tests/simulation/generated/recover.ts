@@ -98,8 +98,8 @@ async function finishRemovals(sim: Simulation): Promise<void> {
 }
 
 /**
- * Whether all API servers are down, but Talos cannot confirm that for every node. phoebe's safety
- * checks ("gates") then block the repair on purpose, and the user has to skip them.
+ * Whether all API servers are down, but Talos cannot confirm that for every node. phoebe's gates
+ * then block the repair on purpose, and the user has to skip them.
  */
 function isUnconfirmedOutage({ cluster, stack }: Simulation): boolean {
   const confirms = (machine?: Machine) => machine?.active && apiServerStateOf(machine) === "down";

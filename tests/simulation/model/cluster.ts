@@ -48,7 +48,7 @@ export class Cluster {
   controlPlaneIntactSince = Infinity;
   /** Node objects by name. Updates replace an object, so that snapshots can share it. */
   readonly nodes = new Map<string, Json>();
-  /** The Lease that phoebe uses as a cluster-wide lock. */
+  /** The object that stores phoebe's lease. */
   lease: { object: Json; holder: Process | undefined; renewedAt: number } | undefined;
   kubeProxyVersion = "";
   readonly snapshots: { path: string; label: string; at: number; nodes?: Map<string, Json> }[] = [];

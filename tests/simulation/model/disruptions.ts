@@ -1,4 +1,4 @@
-/** Verifies in the simulation that phoebe's safety checks ("gates") block unsafe disruptions. */
+/** Verifies in the simulation that phoebe's gates block unsafe disruptions. */
 import type { Gate } from "../../../lib/rollout/model/gate-table.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";

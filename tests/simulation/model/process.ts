@@ -1,6 +1,6 @@
 /**
- * Simulates one process of phoebe: the Pulumi program, a CLI command, or a step (the process behind
- * one Pulumi resource, such as `c1-config`). Its requests take virtual time.
+ * Simulates one process of phoebe: the Pulumi program, a CLI command, or a step. Its requests take
+ * virtual time.
  */
 
 import type { Overrides } from "../../../lib/rollout/model/context.ts";

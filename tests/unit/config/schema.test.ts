@@ -1,7 +1,4 @@
-/**
- * `defaultSettings` has Talos v1.14.1, the control plane node c1 and the worker w1 (10.0.0.21). The
- * contract is the Talos version that machine configs are generated for.
- */
+/** `defaultSettings` has Talos v1.14.1, the control plane node c1 and the worker w1 (10.0.0.21). */
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { z } from "zod";

@@ -9,7 +9,6 @@ const files = {
   "apps/kube-system/cilium/values.yaml": "kubeProxyReplacement: true\n",
   "apps/kube-system/coredns/release.yaml": coredns,
 };
-// `talosContract` is the Talos version that machine configs are generated for.
 const v1alpha1Stack = { ...defaultSettings, talosContract: "v1.13" };
 const multiDocumentStack = { ...defaultSettings, talosContract: "v1.14" };
 const document = (kind: string, content: string) =>

@@ -1,7 +1,6 @@
 /**
  * Machine configs are first rendered with placeholders such as `<name>` and op:// references, and
- * then filled with the secrets. The contract is the Talos version that they are generated for.
- * `defaultSettings` has the control plane node c1 and the worker w1.
+ * then filled with the secrets. `defaultSettings` has the control plane node c1 and the worker w1.
  */
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
