@@ -1,4 +1,7 @@
-/** `phoebe integrate`. The templates are the workflow and Renovate rules of phoebe's repository. */
+/**
+ * `phoebe integrate`. The templates are the workflow and Renovate rules of phoebe's repository.
+ * There is then only one copy to test.
+ */
 import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { parseDocument } from "yaml";

@@ -1,4 +1,7 @@
-/** Simulates the CNI of a stack that leaves it to Flux, Argo CD or a manifest URL. */
+/**
+ * Simulates the CNI of a stack that leaves it to Flux, Argo CD or a manifest URL. `phoebe lab
+ * start` does not, so that its machines behave like hardware.
+ */
 import { readApps } from "../lib/config/apps/read.ts";
 import type { Cluster } from "../lib/config/schema.ts";
 import { bootstrapManifests } from "../lib/machine-config/bootstrap-manifests.ts";

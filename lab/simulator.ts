@@ -10,7 +10,10 @@ import { arch, programOf, type Tool } from "./tools.ts";
 /** The npm package's {@link SimulatorManifest}, which is written when the package is built. */
 export const simulatorManifest = "lab/simulator.json";
 
-/** `version` is a digest of the sources. Only a release has downloads, one per architecture. */
+/**
+ * `version` is a digest of the sources. Only a release has downloads, one per architecture. Their
+ * checksums are in the package, so the user's lock file covers them.
+ */
 export type SimulatorManifest = Pick<Tool, "version" | "downloads">;
 
 const source = { module: "machines", packages: { machines: "." } };

@@ -1,6 +1,7 @@
 /**
  * Bundles the code that a user's Pulumi program imports. Loading it as several hundred separate
- * modules takes up to a tenth of a `pulumi preview`.
+ * modules takes up to a tenth of a `pulumi preview`. Disabling Pulumi's stack traces would save as
+ * much again, but would change global state in the user's program.
  */
 import { globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -30,7 +30,8 @@ const refreshIntervalMs = 500;
 
 /**
  * The components whose rows in Pulumi's display show progress. The rows of their child resources
- * have no room for it, because Pulumi prints `[diff: …]` there.
+ * have no room for it, because Pulumi prints `[diff: …]` there. To save room, child resources are
+ * not prefixed with the cluster's name.
  */
 export interface ProgressRows {
   readonly cluster: pulumi.Resource;
@@ -63,7 +64,10 @@ export function followRun(planned: PlannedStack, rows: ProgressRows): void {
   });
 }
 
-/** Writes the log of a run that stops before its first step. */
+/**
+ * Writes the log of a run that stops before its first step. A run whose files are invalid has no
+ * log, because the validated stack says where it goes.
+ */
 export function logRefusedRun({ clusterName, cacheDir }: Stack, reason: string): void {
   // An interactive `pulumi up` stops in its preview, which looks the same as `pulumi preview`.
   const command = pulumi.runtime.isDryRun() ? "pulumi preview or up" : "pulumi up";
@@ -99,7 +103,8 @@ function createDisplay(rows: ProgressRows): (run: RunProgress) => void {
 
 /**
  * Calls `callback` once, when the process exits or receives SIGINT or SIGTERM. After Ctrl-C, Pulumi
- * ends the program with a signal, for which Node.js emits no `exit`.
+ * ends the program with a signal, for which Node.js emits no `exit`. The steps get SIGKILL, so only
+ * the program can print the summary.
  */
 function onExit(callback: () => void): void {
   let wasCalled = false;

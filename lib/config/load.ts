@@ -115,7 +115,10 @@ export async function readStack(
   return { ...cluster, ...apps, nodes, configs, warnings: [...warnings, ...apps.warnings] };
 }
 
-/** Reads and checks every file that the settings name, and reports all problems together. */
+/**
+ * Reads and checks every file that the settings name, and reports all problems together. A stack
+ * uses no other files, so that it cannot inherit another stack's patches or secrets.
+ */
 async function readReferencedFiles(
   root: string,
   stackFile: string,

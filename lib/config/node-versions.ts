@@ -1,4 +1,9 @@
-/** Per-node Talos versions, which let a node be upgraded before the rest of the cluster. */
+/**
+ * Per-node Talos versions, which let a node be upgraded before the rest of the cluster.
+ *
+ * A canary does not change the order of a run: its value is the time between two runs. Canaries and
+ * `paused` select nodes, so there is no command that reconfigures one node.
+ */
 import type { Problem } from "../util/config-error.ts";
 import {
   findIncompatibility,

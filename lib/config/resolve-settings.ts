@@ -1,4 +1,7 @@
-/** Resolves the settings that only Pulumi can read: `secure:` values and ESC environments. */
+/**
+ * Resolves the settings that only Pulumi can read: `secure:` values and ESC environments. All
+ * others are read from the files, so that validation needs no backend.
+ */
 
 import { join } from "node:path";
 import { runProgram } from "../clients/process.ts";

@@ -41,7 +41,7 @@ type Target = IdentifiedMachine & { readonly node: NodeSpec };
  *
  * Pulumi's state and the etcd snapshots are what keeps `pulumi up` from bootstrapping a second
  * cluster. So the state is cleared and the snapshots are archived last, once every node is in
- * maintenance mode.
+ * maintenance mode. The bootstrap then needs no exception for resets.
  */
 export async function resetCluster(context: Context, request: ResetRequest): Promise<void> {
   const { nodes } = request;

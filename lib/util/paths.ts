@@ -40,7 +40,8 @@ export function userCacheDir(): string {
 
 /**
  * Returns where the user finds a page of the documentation, relative to the project. For an
- * installed package that is usually in `node_modules/phoebe/docs`.
+ * installed package that is usually in `node_modules/phoebe/docs`. Unlike a website, that matches
+ * the user's version and works offline.
  *
  * @param page - A path below `docs/`, optionally with an anchor. Pass a string literal, so that
  *   the documentation's tests can check it.

@@ -7,7 +7,8 @@
  * - Each file that it names is copied there through `reader.ts`, under a generated name.
  *
  * As in Flux, the originals may be anywhere in the repository. As a second barrier, kustomize's
- * default load restriction confines it to the copies.
+ * default load restriction confines it to the copies. A sandbox is no alternative, because
+ * kustomize has none, and namespaces need Linux.
  */
 import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";

@@ -85,7 +85,7 @@ export const fluxReleaseSchema = z.strictObject({
 /** A `release.yaml` with either a chart or a HelmRelease. */
 export const releaseSchema = z.union([chartReleaseSchema, fluxReleaseSchema]);
 
-/** `flux.yaml`, at the top of an apps folder. */
+/** `flux.yaml`, at the top of an apps folder. It is there with all other references to Flux. */
 export const fluxFileSchema = z.strictObject({
   cluster: path
     .optional()

@@ -234,7 +234,8 @@ type BaseValues = Partial<Record<TwoFormSetting, Record<Form, SettingValues>>>;
 
 /**
  * Returns the values of a node's base patch, both as legacy keys and as documents. Talos's Flannel,
- * kube-proxy and CoreDNS are off, because Helm releases replace them.
+ * kube-proxy and CoreDNS are off, because Helm releases replace them. They are off even without
+ * apps, or handing Cilium over to Flux would install a second CNI.
  */
 function baseValues(
   cluster: Cluster,

@@ -1,4 +1,7 @@
-/** Finds feature gates, flags and APIs that the declared Kubernetes version has removed. */
+/**
+ * Finds feature gates, flags and APIs that the declared Kubernetes version has removed. They are
+ * extracted from Kubernetes itself, because manual lists miss many.
+ */
 
 import { pathsOf } from "../../machine-config/lookup.ts";
 import { documentsIn } from "../../machine-config/parse.ts";

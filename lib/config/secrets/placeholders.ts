@@ -1,4 +1,8 @@
-/** Placeholders such as `<certs.os.key>`, which stand for the cluster's secrets in configs. */
+/**
+ * Placeholders such as `<certs.os.key>`, which stand for the cluster's secrets in configs. Without
+ * them, an import would copy the etcd encryption key into a patch. The only other one is
+ * `<kubernetesVersion>`, without which it would pin mirrored images.
+ */
 
 import { rawDocumentsIn } from "../../machine-config/parse.ts";
 import { anywhere } from "../../machine-config/settings.ts";

@@ -1,5 +1,6 @@
 /**
- * Kubernetes's encryption at rest, as far as it is needed to check a snapshot's keys.
+ * Kubernetes's encryption at rest, as far as it is needed to check a snapshot's keys. It uses
+ * `@noble/ciphers`, because Node.js has no secretbox.
  *
  * @see https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/
  */

@@ -1,6 +1,7 @@
 /**
  * Establishes that etcd has lost quorum, and which nodes still have its data. An unreachable node
- * is never taken as evidence of either.
+ * is never taken as evidence of either. Every control plane node must answer, and report etcd as
+ * failing, stopped or empty.
  */
 
 import { findUndeclaredControlPlane } from "../../rollout/actions/bootstrap.ts";

@@ -187,7 +187,10 @@ function assertAllDeclared(context: Context, restore: Restore, members: readonly
   return assertNoUndeclaredMembers(context, configured, undeclaredMembersOf(restore));
 }
 
-/** Refuses to erase any volume data: without Kubernetes, every replica may be the last one. */
+/**
+ * Refuses to erase any volume data: without Kubernetes, every replica may be the last one. There is
+ * no override.
+ */
 async function assertNoVolumesLost(
   context: Context,
   { snapshot }: Restore,

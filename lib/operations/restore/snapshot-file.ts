@@ -1,4 +1,7 @@
-/** Verifies an etcd snapshot on this computer, before a restore erases anything. */
+/**
+ * Verifies an etcd snapshot on this computer, before a restore erases anything. Decrypting its
+ * Secrets also identifies the cluster, even after a CA rotation.
+ */
 
 import { createHash } from "node:crypto";
 import { accessSync, constants, createReadStream, statSync } from "node:fs";

@@ -1,4 +1,9 @@
-/** Cordons and drains nodes, and removes the cordons that interrupted runs left behind. */
+/**
+ * Cordons and drains nodes, and removes the cordons that interrupted runs left behind.
+ *
+ * kubectl does the draining. `talosctl upgrade` would drain through the cluster's endpoint, which
+ * may be down, and does not report what blocks an eviction.
+ */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";

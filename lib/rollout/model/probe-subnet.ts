@@ -4,6 +4,8 @@ import type { ReadContext } from "./context.ts";
 /**
  * Whether `PHOEBE_PROBE_SUBNET` allows contacting a host other than a declared node. It keeps a
  * copy of a cluster away from the original, whose addresses remain in patches and snapshots.
+ * Inferring a lab from loopback addresses would also skip these checks for a real cluster behind a
+ * tunnel.
  */
 export function mayProbe(
   { overrides: { probeSubnet }, log }: Pick<ReadContext, "overrides" | "log">,

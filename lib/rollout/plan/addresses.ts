@@ -16,7 +16,10 @@ import type { ConfiguredNode } from "../observe/observe.ts";
 /** The page that explains how to change a node's address. */
 export const moveGuide = docLink("guides/static-addresses.md#move-a-running-node");
 
-/** Explains how to change an address manually. An automatic change could not be rolled back. */
+/**
+ * Explains how to change an address manually. phoebe cannot do it, because try mode, rollback and
+ * the gates assume that a node keeps one address.
+ */
 export const describeMove = (from: string, to: string) =>
   `pulumi up does not move a running node from ${from} to ${to}. One node at a time: replace ` +
   `the address with talosctl -e ${from} -n ${from} edit machineconfig, declare the new one in ` +

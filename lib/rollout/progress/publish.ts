@@ -1,8 +1,8 @@
 /**
  * Publishes a run's progress on the Lease kube-system/phoebe-progress, for `phoebe status`. It has
  * an object of its own, so that publishing cannot conflict with renewing the lease. The Pulumi
- * program must not write to the cluster, so nothing is published between steps. The progress is
- * only displayed, and never affects a rollout.
+ * program does not publish, so nothing is published between steps. The progress is only displayed,
+ * and never affects a rollout.
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";

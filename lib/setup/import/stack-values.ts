@@ -1,4 +1,7 @@
-/** Derives the stack file's settings from machine configs, and reports what is ambiguous. */
+/**
+ * Derives the stack file's settings from machine configs, and reports what is ambiguous. Options
+ * settle that, rather than prompts, so that the command can be repeated.
+ */
 import { isIP } from "node:net";
 import { controlPlaneTaint, diskExpression } from "../../config/machines/patches.ts";
 import { defaultForm, twoFormSettings } from "../../machine-config/forms.ts";

@@ -1,4 +1,7 @@
-/** Decides whether an import may write to a stack. */
+/**
+ * Decides whether an import may write to a stack. It never overwrites another cluster's, such as an
+ * example.
+ */
 import { join, normalize } from "node:path";
 import { secretsSourceOf } from "../../config/schema.ts";
 import { openSecrets } from "../../config/secrets/bundle.ts";

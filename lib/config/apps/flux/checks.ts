@@ -21,7 +21,8 @@ export function assertUnpatched(
 }
 
 /**
- * Checks that it is known which Flux Kustomizations apply an object.
+ * Checks that it is known which Flux Kustomizations apply an object. An unknown variable in a path
+ * thus refuses only the releases to which that path could lead.
  *
  * @throws {ConfigError} If a Flux Kustomization with an unknown or patched path may apply it.
  */

@@ -1,4 +1,7 @@
-/** Reads a HelmRelease's install options, which repositories often set with one shared patch. */
+/**
+ * Reads a HelmRelease's install options, which repositories often set with one shared patch. So
+ * patches to them are evaluated: refusing that one would exclude every release.
+ */
 import { isDeepStrictEqual } from "node:util";
 import { fieldAt, fieldError, type SourceDocument } from "../documents.ts";
 import type { Release } from "../types.ts";
