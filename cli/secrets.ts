@@ -6,7 +6,7 @@ import { Document } from "yaml";
 import { checkTools } from "../lib/config/check-tools.ts";
 import { generateSecrets } from "../lib/config/machines/generate.ts";
 import { type Bundle, bundleValues, readBundleFile } from "../lib/config/secrets/bundle.ts";
-import { callSdk, connect } from "../lib/config/secrets/onepassword.ts";
+import { callSdk, signIn } from "../lib/config/secrets/onepassword.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { newestTalos } from "../lib/util/versions.ts";
 import type { StackOptions } from "./command.ts";
@@ -69,7 +69,7 @@ function formatReferences(itemUrl: string, bundle: Bundle): string {
 }
 
 async function createItem(vault: string, title: string, bundle: Bundle): Promise<void> {
-  const client = await connect();
+  const client = await signIn();
   const vaultId = await findVaultId(client, vault);
   const items = await callSdk(() => client.items.list(vaultId));
   if (items.some((item) => item.title === title))

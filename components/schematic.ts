@@ -1,6 +1,6 @@
 import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
-import type { Schematic as DeclaredSchematic } from "../lib/config/machines/schematic.ts";
+import type { DeclaredSchematic } from "../lib/config/machines/schematic.ts";
 import type { SchematicResult } from "../lib/steps/protocol.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { throwForPulumi } from "./program/log.ts";

@@ -17,7 +17,7 @@ import { UserError } from "../../lib/util/errors.ts";
 import { docLink } from "../../lib/util/paths.ts";
 
 /** What a node reports about itself. */
-export interface RunningNode extends FoundConfig {
+export interface ReportedNode extends FoundConfig {
   readonly address: string;
   readonly hostname: string;
   /** Whether its next boot would use another config. */
@@ -25,7 +25,7 @@ export interface RunningNode extends FoundConfig {
 }
 
 /** A node as Kubernetes, etcd or cluster discovery lists it. */
-export interface Member {
+export interface ListedNode {
   readonly hostname: string;
   readonly addresses: readonly string[];
 }
@@ -34,10 +34,10 @@ type KubernetesReader = Pick<KubernetesClient, "get" | "find">;
 
 /** Read-only access to a cluster. A request that fails rejects with a `UserError`. */
 export interface ClusterReader {
-  readNode(address: string): Promise<RunningNode>;
+  readNode(address: string): Promise<ReportedNode>;
   etcdMembers(address: string): Promise<{ hostname: string; address: string }[]>;
-  discoveredMembers(address: string): Promise<Member[]>;
-  kubernetes(controlPlane: RunningNode): KubernetesReader;
+  discoveredMembers(address: string): Promise<ListedNode[]>;
+  kubernetes(controlPlane: ReportedNode): KubernetesReader;
 }
 
 /** What an import has read from the running cluster or from files. */
@@ -89,7 +89,7 @@ export async function readCluster(
   return { ...toFindings(nodes, notes), ciliumRelease };
 }
 
-function toFindings(nodes: readonly RunningNode[], notes: readonly Problem[]): Findings {
+function toFindings(nodes: readonly ReportedNode[], notes: readonly Problem[]): Findings {
   // Sort the nodes, so that the stack file does not depend on which address the user gave.
   const configs = nodes.toSorted((a, b) =>
     a.hostname.localeCompare(b.hostname, "en", { numeric: true }),
@@ -103,7 +103,7 @@ function toFindings(nodes: readonly RunningNode[], notes: readonly Problem[]): F
 }
 
 /** Whether a node was reached at its own IP. A DNS name or virtual IP can move to another node. */
-function hasStableAddress({ address, text: machineConfig }: RunningNode): boolean {
+function hasStableAddress({ address, text: machineConfig }: ReportedNode): boolean {
   return isIP(address) !== 0 && !virtualIpsIn(machineConfig).includes(address);
 }
 
@@ -115,7 +115,7 @@ async function listMembers(
   reader: ClusterReader,
   kubernetes: KubernetesReader,
   address: string,
-): Promise<Member[]> {
+): Promise<ListedNode[]> {
   const [{ items }, etcd, discovered] = await Promise.all([
     kubernetes.get<{ items: KubernetesNode[] }>("/api/v1/nodes"),
     reader.etcdMembers(address),
@@ -148,9 +148,9 @@ async function listMembers(
 
 async function readMembers(
   reader: ClusterReader,
-  members: readonly Member[],
-  listedNodes: readonly RunningNode[],
-): Promise<RunningNode[]> {
+  members: readonly ListedNode[],
+  listedNodes: readonly ReportedNode[],
+): Promise<ReportedNode[]> {
   const errors = new ErrorCollector();
   const missing = members.filter(
     ({ hostname }) => !listedNodes.some((node) => shortName(node.hostname) === hostname),
@@ -159,14 +159,14 @@ async function readMembers(
     concurrency: 4,
   });
   errors.throwIfAny();
-  return [...listedNodes, ...(others as RunningNode[])];
+  return [...listedNodes, ...(others as ReportedNode[])];
 }
 
 /** Tries a member's addresses in order, because some may be on networks that only nodes reach. */
 async function readMember(
   reader: ClusterReader,
-  { hostname, addresses }: Member,
-): Promise<RunningNode> {
+  { hostname, addresses }: ListedNode,
+): Promise<ReportedNode> {
   const reasons: string[] = [];
   for (const address of addresses) {
     try {

@@ -18,7 +18,7 @@ import { projectRoot } from "../../lib/util/paths.ts";
 import { parseDocuments } from "../../lib/util/yaml.ts";
 import { exitCodes } from "../exit-codes.ts";
 import { type Findings, readCluster } from "./cluster.ts";
-import { connect } from "./connect.ts";
+import { connectReader } from "./connect.ts";
 import { appsNotes, formatReport } from "./report.ts";
 
 interface Options {
@@ -45,7 +45,7 @@ export async function importCluster(sources: string[], options: Options): Promis
   const areFiles = sources.some((path) => existsSync(path) || /\/|\.ya?ml$/.test(path));
   const findings = areFiles
     ? readFiles(sources)
-    : await readCluster(connect(options.talosconfig), sources, options);
+    : await readCluster(connectReader(options.talosconfig), sources, options);
   const source = await readConfigs(findings.configs);
   const name = options.stack ?? clusterNameOf(source);
   if (!hostnamePattern.test(name))

@@ -13,14 +13,14 @@ import { secretsOf } from "../../lib/setup/import/read.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { readArgument } from "../../lib/util/files.ts";
 import { parseYaml, valueAt } from "../../lib/util/yaml.ts";
-import type { ClusterReader, Member, RunningNode } from "./cluster.ts";
+import type { ClusterReader, ListedNode, ReportedNode } from "./cluster.ts";
 
 /**
  * Creates a reader with the credentials of a talosconfig's current context.
  *
  * @throws {UserError} The talosconfig is missing, or has no client certificate.
  */
-export function connect(
+export function connectReader(
   talosconfig = process.env.TALOSCONFIG ?? join(homedir(), ".talos/config"),
 ): ClusterReader {
   const talos = new Talosctl(readCredentials(talosconfig));
@@ -28,7 +28,7 @@ export function connect(
     readNode: (address) => readNode(talos, address),
     etcdMembers: (address) => talos.etcdMembers(address),
     discoveredMembers: async (address) =>
-      (await talos.get<Partial<Member>>(address, "members")).map(({ spec }) => ({
+      (await talos.get<Partial<ListedNode>>(address, "members")).map(({ spec }) => ({
         hostname: "",
         addresses: [],
         ...spec,
@@ -49,7 +49,7 @@ function readCredentials(file: string): Credentials {
   throw new UserError(`The context ${context} in ${file} has no client certificate.`);
 }
 
-async function readNode(talos: Talosctl, address: string): Promise<RunningNode> {
+async function readNode(talos: Talosctl, address: string): Promise<ReportedNode> {
   const [system] = await talos.systemStates([address]);
   const { active, persisted, talosVersion, schematicId } = system as SystemState;
   const [hostname, secureBoot, platform, [disk], version, extensions] = await Promise.all([

@@ -13,7 +13,7 @@ import { isOlder, truncateToMinor } from "../../lib/util/versions.ts";
 import { integrate } from "../integrate.ts";
 import type { Integration } from "../integrations.ts";
 import { discoverMachines } from "./discover.ts";
-import { formatInitSteps, formatMachine, formatSummary } from "./format.ts";
+import { formatInitSteps, formatMachine, formatNewStack } from "./format.ts";
 import { inspectMachine } from "./inspect.ts";
 import { askQuestions, type InitOptions } from "./questions.ts";
 import { parseStackName, writeNewStack } from "./write.ts";
@@ -49,7 +49,7 @@ export async function init(
   const file = `Pulumi.${stack.name}.yaml`;
   const { warnings } = await readStack(projectRoot, file, readStackFile(projectRoot, file));
   for (const warning of warnings) console.error(`Warning: ${warning}`);
-  console.log(`\n${formatSummary(stack)}\n\n${formatInitSteps(stack.name)}`);
+  console.log(`\n${formatNewStack(stack)}\n\n${formatInitSteps(stack.name)}`);
 }
 
 /**

@@ -52,7 +52,7 @@ function formatLeftoverData({ address, disks }: Machine): string[] {
 }
 
 /** Says what was written, and which disks the next step erases. */
-export function formatSummary({ name, nodes, secrets }: NewStack): string {
+export function formatNewStack({ name, nodes, secrets }: NewStack): string {
   return [
     `Wrote Pulumi.${name}.yaml and stacks/${name}/.`,
     ...(secrets

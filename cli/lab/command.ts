@@ -99,7 +99,7 @@ export async function stop(options: LabOptions): Promise<void> {
 }
 
 /** Stops the lab and deletes everything except its tools. */
-export async function reset(options: LabOptions): Promise<void> {
+export async function labReset(options: LabOptions): Promise<void> {
   const folder = labFolder(options);
   await withLabLock(folder, () => resetLab(folder));
   log("Deleted the lab's machines, snapshots and state. Close any shell that used them.");

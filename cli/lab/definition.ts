@@ -52,7 +52,7 @@ function defineLifecycle(lab: PhoebeCommand): void {
     .command("reset")
     .description("stop the lab and delete its simulated disks, snapshots and state")
     .example("phoebe lab reset")
-    .runs(async () => (await load()).reset);
+    .runs(async () => (await load()).labReset);
 }
 
 function defineUtilities(lab: PhoebeCommand): void {

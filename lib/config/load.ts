@@ -25,10 +25,10 @@ import {
 } from "./machines/removed-settings.ts";
 import { fillConfig, renderConfigs } from "./machines/render.ts";
 import {
+  type DeclaredSchematic,
   extensionWarnings,
   installerImage,
   readSchematics,
-  type Schematic,
 } from "./machines/schematic.ts";
 import { declaredTalosVersions, nodeVersionWarnings, talosVersionOf } from "./node-versions.ts";
 import type { Cluster, Node } from "./schema.ts";
@@ -45,7 +45,7 @@ import { plainSecretsIn, schematicSecretWarnings } from "./secrets/warnings.ts";
 
 /** A node's entry, with its schematic and patches loaded. */
 export interface DeclaredNode extends Omit<Node, "schematic"> {
-  schematic: Schematic;
+  schematic: DeclaredSchematic;
   installerImage: string;
   patches: readonly Patch[];
 }
@@ -96,7 +96,7 @@ export async function readStack(
 
   const nodes = cluster.nodes.map((node) => ({
     ...node,
-    schematic: schematics.get(node.hostname) as Schematic,
+    schematic: schematics.get(node.hostname) as DeclaredSchematic,
     installerImage: images.get(node.hostname) as string,
     patches: patches.get(node.hostname) ?? [],
   }));

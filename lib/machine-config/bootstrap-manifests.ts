@@ -6,7 +6,7 @@
 
 import { deploysCni, deploysCoreDns, deploysKubeProxy } from "./addons.ts";
 import { factAbout } from "./lookup.ts";
-import { type Change, documentsIn } from "./parse.ts";
+import { documentsIn, type SettingChange } from "./parse.ts";
 import { readAll, readSetting } from "./read.ts";
 
 /**
@@ -32,7 +32,7 @@ export function bootstrapManifests(machineConfig: string): string[] {
  * Whether a config change affects a bootstrap manifest. Objects that already exist get such a
  * change only with the next Kubernetes upgrade.
  */
-export function isManifestChange({ path }: Change): boolean {
+export function isManifestChange({ path }: SettingChange): boolean {
   return factAbout(path, "manifest") === true;
 }
 

@@ -5,10 +5,10 @@ import { type Document, parseAllDocuments } from "yaml";
 import { minorOf } from "../util/versions.ts";
 import { isMapping, valueAt } from "../util/yaml.ts";
 import { factAbout, factsBelow, isWithin } from "./lookup.ts";
-import { type Change, changesBetween } from "./parse.ts";
+import { changesBetween, type SettingChange } from "./parse.ts";
 
 /** Classifies changes: they apply live, may restart services, or need a reboot on this Talos. */
-export function modeOf(changes: readonly Change[], talosVersion: string): ConfigMode {
+export function modeOf(changes: readonly SettingChange[], talosVersion: string): ConfigMode {
   if (changesNeedingReboot(changes, talosVersion).length > 0) return "reboot";
   return restartsNothing(changes) && !changes.some(canCutConnection) ? "live" : "restart";
 }
@@ -17,7 +17,10 @@ export function modeOf(changes: readonly Change[], talosVersion: string): Config
  * Returns the changes that take effect only after a reboot. Talos 1.14 accepts every change without
  * reporting which those are. Older versions refuse live changes that are not on their allowlist.
  */
-export function changesNeedingReboot(changes: readonly Change[], talosVersion: string): Change[] {
+export function changesNeedingReboot(
+  changes: readonly SettingChange[],
+  talosVersion: string,
+): SettingChange[] {
   const acceptsEveryChange = minorOf(talosVersion) >= minorOf("v1.14");
   const applies = ({ until = talosVersion }: { until?: string }) =>
     minorOf(talosVersion) <= minorOf(until);
@@ -38,30 +41,31 @@ export function changesNeedingReboot(changes: readonly Change[], talosVersion: s
   });
 }
 
-const isInSeparateDocument = ({ path: [first = ""] }: Change) => /^[A-Z]/.test(first);
+const isInSeparateDocument = ({ path: [first = ""] }: SettingChange) => /^[A-Z]/.test(first);
 
-function onlyAdds({ before, after }: Change): boolean {
+function onlyAdds({ before, after }: SettingChange): boolean {
   if (before === undefined) return true;
   if (!Array.isArray(before) || !Array.isArray(after)) return false;
   return before.every((old) => after.some((item) => isDeepStrictEqual(old, item)));
 }
 
 /** Whether only the installer reads the changed setting, so that a running node is unaffected. */
-export const isForInstallation = ({ path }: Change) => factAbout(path, "forInstaller") === true;
+export const isForInstallation = ({ path }: SettingChange) =>
+  factAbout(path, "forInstaller") === true;
 
 /** Whether the changes neither restart a service nor touch the network. */
-export const restartsNothing = (changes: readonly Change[]) =>
+export const restartsNothing = (changes: readonly SettingChange[]) =>
   changes.every(({ path }) => factAbout(path, "restartsNothing"));
 
 /** Whether a change may make the Talos API unreachable. True for unknown settings. */
-function canCutConnection({ path, before, after }: Change): boolean {
+function canCutConnection({ path, before, after }: SettingChange): boolean {
   if (isWithin(path, "kernelParameters"))
     return /\bnet[./]/.test(JSON.stringify([path.join("."), before, after]));
   return !factAbout(path, "restartsNothing") && !factAbout(path, "keepsConnections");
 }
 
 /** Whether an edit cannot affect the health of a node's services, for better or for worse. */
-export function leavesServicesAlone(changes: readonly Change[]): boolean {
+export function leavesServicesAlone(changes: readonly SettingChange[]): boolean {
   return changes.every(
     (change) =>
       isForInstallation(change) ||
@@ -71,7 +75,7 @@ export function leavesServicesAlone(changes: readonly Change[]): boolean {
 }
 
 /** Whether the part of an edit that applies without a reboot needs Talos's try mode first. */
-export function needsTry(changes: readonly Change[], talosVersion: string): boolean {
+export function needsTry(changes: readonly SettingChange[], talosVersion: string): boolean {
   const needingReboot = changesNeedingReboot(changes, talosVersion);
   return changes.some((change) => !needingReboot.includes(change) && canCutConnection(change));
 }
@@ -111,7 +115,10 @@ function parseByName(config: string): Map<string, Document> {
 }
 
 /** Selects the changes to protected settings, which include all that need a reboot. */
-export function protectedChanges(changes: readonly Change[], talosVersion: string): Change[] {
+export function protectedChanges(
+  changes: readonly SettingChange[],
+  talosVersion: string,
+): SettingChange[] {
   const needingReboot = changesNeedingReboot(changes, talosVersion);
   return changes.filter(
     (change) => needingReboot.includes(change) || factAbout(change.path, "protected"),

@@ -1,6 +1,6 @@
 /** Kubernetes versions as machine configs state them, so that they are known without the API. */
 
-import { isOlder } from "../util/versions.ts";
+import { sortVersions } from "../util/versions.ts";
 import { imageSettings, tagPattern, versionOfImage } from "./kubernetes-images.ts";
 import { pathsOf } from "./lookup.ts";
 import { documentsIn } from "./parse.ts";
@@ -38,10 +38,6 @@ export function controlPlaneVersionsIn(configs: readonly string[]): string[] {
     ),
   );
 }
-
-/** Returns the distinct versions, oldest first. */
-export const sortVersions = (versions: readonly string[]) =>
-  [...new Set(versions)].sort((a, b) => (isOlder(a, b) ? -1 : 1));
 
 /**
  * The declared config with the Kubernetes versions that run now. A run repairs broken nodes before

@@ -6,7 +6,7 @@ import { withoutUnsetFields } from "./empty-values.ts";
 import { type Documents, readSetting } from "./read.ts";
 
 /** A value in which two machine configs differ. Outside v1alpha1, `path` starts with the kind. */
-export interface Change extends Difference {
+export interface SettingChange extends Difference {
   /** The document's name, if it has one. */
   readonly name?: string;
 }
@@ -15,7 +15,7 @@ export interface Change extends Difference {
  * Lists the differences between two machine configs, ignoring how they are encoded.
  * A list, or a document that is added or removed, is one change.
  */
-export function changesBetween(before: string, after: string): Change[] {
+export function changesBetween(before: string, after: string): SettingChange[] {
   if (before === after) return [];
   const [old, wanted] = [documentsIn(before), documentsIn(after)];
   return [...new Set([...old.keys(), ...wanted.keys()])].flatMap((id) => {
@@ -95,7 +95,7 @@ export const endpointIn = (machineConfig: string) =>
   readSetting(documentsIn(machineConfig), "endpoint") as string | undefined;
 
 /** Returns the changed paths, cut to three keys. Values are left out: any may be a secret. */
-export function changedPathsOf(changes: readonly Change[]): string[] {
+export function changedPathsOf(changes: readonly SettingChange[]): string[] {
   return [...new Set(changes.map(({ path }) => path.slice(0, 3).join(".")))];
 }
 

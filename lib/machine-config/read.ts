@@ -7,7 +7,7 @@ import type { Form, SettingName } from "./settings.ts";
 export type Documents = ReadonlyMap<string, unknown>;
 
 /** Returns the kind in a key of {@link Documents}. */
-export const kindOf = (id: string) => id.replace(/ .*/s, "");
+export const kindInKey = (id: string) => id.replace(/ .*/s, "");
 
 /** Returns the value at a dotted path from the table, which has no `*` and crosses no list. */
 export function valueAtPath(documents: Documents, path: string): unknown {
@@ -45,7 +45,7 @@ export function readByDocument(documents: Documents, name: SettingName): Map<str
   return new Map(
     [...documents].flatMap(([id, content]) => {
       const values = paths
-        .filter(([first = ""]) => first === id || matchesKey(first, kindOf(id)))
+        .filter(([first = ""]) => first === id || matchesKey(first, kindInKey(id)))
         .map(([, ...keys]) => follow(content, keys));
       return values.length === 0 ? [] : [[id, values.length > 1 ? values.flat() : values[0]]];
     }),

@@ -1,6 +1,6 @@
 /** Reads the volumes of a machine config. Each is known by its document's `kind name`. */
 import { pathOf, settingsWith } from "./lookup.ts";
-import { type Documents, kindOf, readByDocument, readSetting } from "./read.ts";
+import { type Documents, kindInKey, readByDocument, readSetting } from "./read.ts";
 import { settings } from "./settings.ts";
 
 /** The settings that declare a volume, as opposed to configuring one of Talos's own. */
@@ -8,7 +8,7 @@ export const declaredVolumes = settingsWith("volumeIdPrefix");
 
 /** Returns the ID that Talos gives a document's volume, such as `u-data` or `STATE`. */
 export function volumeIdOf(documentId: string): string {
-  const kind = kindOf(documentId);
+  const kind = kindInKey(documentId);
   const setting = declaredVolumes.find((name) => pathOf(name, "document") === kind);
   return (setting ? settings[setting].volumeIdPrefix : "") + documentId.slice(kind.length + 1);
 }

@@ -9,7 +9,7 @@ import { orUnknown, waitFor } from "../rollout/model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../rollout/observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../rollout/observe/etcd-rules.ts";
 import { anyApiServer, findNode, listNodes } from "../rollout/observe/kubernetes.ts";
-import { locate } from "../rollout/observe/observe.ts";
+import { findMachine } from "../rollout/observe/observe.ts";
 import { RetryableError } from "../util/errors.ts";
 import { assertNoUndeclaredMembers } from "./restore/lost-quorum.ts";
 import {
@@ -155,7 +155,7 @@ async function wipe(context: Context, targets: readonly Target[]): Promise<void>
 
 function waitForMaintenance(context: Context, node: NodeSpec): Promise<void> {
   const check = async () => {
-    const { state } = await locate(context, node);
+    const { state } = await findMachine(context, node);
     if (state !== "maintenance") throw new RetryableError(`it is ${state}`);
   };
   return waitFor(context, `${nameOf(node)} to enter maintenance mode`, check, {

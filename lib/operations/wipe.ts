@@ -6,7 +6,7 @@ import type { Context } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../rollout/model/wait.ts";
 import { isUp } from "../rollout/observe/etcd.ts";
-import { locate } from "../rollout/observe/observe.ts";
+import { findMachine } from "../rollout/observe/observe.ts";
 import { assertPinnedMachine, type PinnedNode } from "../rollout/observe/pin.ts";
 import { describeAmbiguity } from "../rollout/plan/addresses.ts";
 import { otherClusterMessage } from "../rollout/plan/identity.ts";
@@ -49,7 +49,7 @@ export async function readIdentifiedMachine(
   node: PinnedNode,
 ): Promise<IdentifiedMachine | undefined> {
   const { talos } = context;
-  const observedNode = await locate(context, node);
+  const observedNode = await findMachine(context, node);
   if (observedNode.state === "unreachable") throw new RetryableError(observedNode.reason);
   if (observedNode.state === "foreign")
     throw new RolloutError(`${nameOf(node)} was not reset: ${otherClusterMessage}.`);
@@ -77,7 +77,7 @@ export async function readIdentifiedMachine(
  * @throws {RolloutError} If there is a machine in maintenance mode at each of its two addresses.
  */
 export async function maintenanceAddressOf(context: Context, node: NodeRef): Promise<string> {
-  const observedNode = await locate(context, node);
+  const observedNode = await findMachine(context, node);
   if (observedNode.state !== "maintenance") return node.address;
   if (observedNode.isAmbiguous)
     throw new RolloutError(`${node.hostname}: ${describeAmbiguity(node)}.`);

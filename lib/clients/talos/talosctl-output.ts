@@ -24,7 +24,7 @@ export interface Resource<T> {
 }
 
 /** The spec of an installed system extension, from `talosctl get extensions`. */
-export interface Extension {
+export interface ExtensionSpec {
   readonly metadata: { readonly name: string; readonly version: string };
 }
 
@@ -152,7 +152,7 @@ export function readPartitions(volumes: readonly Resource<VolumeStatus>[]): Part
 }
 
 /** Returns the schematic ID among a node's extensions. Empty for a custom image without one. */
-export function schematicIn(extensions: readonly Resource<Extension>[]): string {
+export function schematicIn(extensions: readonly Resource<ExtensionSpec>[]): string {
   // Sidero Labs' own installer image names no schematic, and is equivalent to the empty one.
   if (extensions.length === 0) return plainSchematic;
   return (
@@ -182,7 +182,7 @@ function kindOf(output: string): FailureKind {
 }
 
 /** The spec of a block device, from `talosctl get disks`. */
-export interface Disk {
+export interface DiskSpec {
   dev_path: string;
   model?: string;
   serial?: string;
@@ -193,7 +193,7 @@ export interface Disk {
 }
 
 /** Describes the local, writable disks, by WWID or serial number. */
-export function describePhysicalDisks(disks: readonly Disk[]): Record<string, string> {
+export function describePhysicalDisks(disks: readonly DiskSpec[]): Record<string, string> {
   // Linux also lists attached network volumes as disks.
   const physical = disks.filter(
     (disk) =>

@@ -27,9 +27,9 @@ import {
 import {
   configsIn,
   type DiscoveredVolume,
-  type Disk,
+  type DiskSpec,
   describePhysicalDisks,
-  type Extension,
+  type ExtensionSpec,
   type Link,
   perNode,
   readEtcdMembers,
@@ -140,7 +140,7 @@ export class Talosctl implements TalosClient {
   async systemStates(addresses: readonly string[]) {
     const [configs, extensions, versions] = await Promise.all([
       this.get<string>(addresses, "machineconfig"),
-      this.get<Extension>(addresses, "extensions"),
+      this.get<ExtensionSpec>(addresses, "extensions"),
       this.call(addresses, ["version"]).then(readVersions),
     ]);
     return perNode(addresses, (forNode) => ({
@@ -221,7 +221,7 @@ export class Talosctl implements TalosClient {
   }
 
   async disks(address: string) {
-    const disks = (await this.get<Disk>(address, "disks")).map(({ spec }) => spec);
+    const disks = (await this.get<DiskSpec>(address, "disks")).map(({ spec }) => spec);
     return describePhysicalDisks(disks);
   }
 

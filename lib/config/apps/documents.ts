@@ -58,7 +58,7 @@ export function mappingAt(value: unknown, path: string): Record<string, unknown>
 export const kindOf = ({ content }: SourceDocument) => stringAt(content, "kind");
 
 /** Returns a document's `metadata.name`. */
-export const nameOf = ({ content }: SourceDocument) => stringAt(content, "metadata.name");
+export const objectNameOf = ({ content }: SourceDocument) => stringAt(content, "metadata.name");
 
 /** Returns `<file>:<line>` of a document, or of the last of `needles`, searched for in order. */
 export function locate({ file, text, line }: SourceDocument, ...needles: string[]): string {

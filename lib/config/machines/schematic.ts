@@ -43,7 +43,7 @@ const schematicSchema = z.strictObject({
 });
 
 /** The customizations of a Talos image. */
-export interface Schematic {
+export interface DeclaredSchematic {
   /** Image Factory's ID: the SHA-256 digest of `text`. */
   readonly id: string;
   /** The YAML in Image Factory's canonical encoding. */
@@ -56,7 +56,7 @@ export interface Schematic {
 export function readSchematics(
   root: string,
   { nodes, schematic }: Cluster,
-): Map<string, Schematic> {
+): Map<string, DeclaredSchematic> {
   const errors = new ErrorCollector();
   const files = [...new Set(nodes.map((node) => node.schematic ?? schematic))];
   const byFile = new Map(
@@ -64,11 +64,14 @@ export function readSchematics(
   );
   errors.throwIfAny();
   return new Map(
-    nodes.map((node) => [node.hostname, byFile.get(node.schematic ?? schematic) as Schematic]),
+    nodes.map((node) => [
+      node.hostname,
+      byFile.get(node.schematic ?? schematic) as DeclaredSchematic,
+    ]),
   );
 }
 
-function readSchematic(root: string, file: string | undefined): Schematic {
+function readSchematic(root: string, file: string | undefined): DeclaredSchematic {
   if (file === undefined) return parseSchematic("default", "");
   const text = readOptionalText(root, file);
   if (text !== undefined) {
@@ -91,7 +94,7 @@ function assertNoReferences(file: string, text: string): void {
 }
 
 /** Reads a schematic, and computes its ID as Image Factory does. */
-export function parseSchematic(file: string, text: string): Schematic {
+export function parseSchematic(file: string, text: string): DeclaredSchematic {
   const { overlay, customization } = parseWith(schematicSchema, parseYaml(file, text) ?? {}, file);
   const { extraKernelArgs, meta, systemExtensions, bootloader, secureboot, diskImage } =
     customization ?? {};
@@ -130,7 +133,7 @@ type FactorySettings = Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "cache
 export async function extensionWarnings(
   root: string,
   settings: FactorySettings,
-  schematics: Iterable<Schematic>,
+  schematics: Iterable<DeclaredSchematic>,
 ): Promise<string[]> {
   const used = [...schematics].flatMap(({ file, extensions }) =>
     extensions.map((name) => ({ file, name })),
@@ -223,7 +226,7 @@ type ImageVariant = Pick<Cluster, "imageFactoryUrl" | "talosVersion" | "secureBo
 /** Returns the image that a node pulls to install or upgrade Talos. */
 export function installerImage(
   { imageFactoryUrl, talosVersion, secureBoot, platform }: ImageVariant,
-  { id }: Pick<Schematic, "id">,
+  { id }: Pick<DeclaredSchematic, "id">,
 ): string {
   const repository = `${platform}-installer${secureBoot ? "-secureboot" : ""}`;
   return `${new URL(imageFactoryUrl).host}/${repository}/${id}:${talosVersion}`;

@@ -38,7 +38,7 @@ const assignment = /(?<![\w-])([\w-]+)["']?[ \t]*[:=](?=\s*(.*))/g;
 const variable = /\bname"?: *["']?([\w-]+)["']?,?\s+"?value"?:\s*(.*)/g;
 
 /** Whether a file, manifest or argument appears to contain a secret. */
-export function containsSecret(text: string): boolean {
+export function seemsToContainSecret(text: string): boolean {
   const decoded = text.replace(encodedPem, (pem) => Buffer.from(pem, "base64").toString());
   if (matchesAny(secretContents, decoded)) return true;
   return [...text.matchAll(assignment), ...text.matchAll(variable)].some(

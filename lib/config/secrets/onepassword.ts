@@ -14,7 +14,7 @@ export type ReferenceResults = ReadonlyMap<string, { value: string } | { problem
  *
  * @throws {UserError} If neither is configured, or signing in fails.
  */
-export async function connect(environment: NodeJS.ProcessEnv = process.env): Promise<Client> {
+export async function signIn(environment: NodeJS.ProcessEnv = process.env): Promise<Client> {
   const { OP_SERVICE_ACCOUNT_TOKEN: token, OP_ACCOUNT: account } = environment;
   if (!token && !account) {
     throw new UserError(
@@ -32,7 +32,7 @@ export async function connect(environment: NodeJS.ProcessEnv = process.env): Pro
 
 /** Resolves `op://` references in one call, because 1Password limits the requests per day. */
 export async function readReferences(references: string[]): Promise<ReferenceResults> {
-  const client = await connect();
+  const client = await signIn();
   const { individualResponses } = await callSdk(() => client.secrets.resolveAll(references));
   const results = new Map<string, { value: string } | { problem: string }>();
   for (const reference of references) {

@@ -4,8 +4,8 @@ import type { Problem } from "../../util/config-error.ts";
 import { docLink } from "../../util/paths.ts";
 import { type Scalar, scalarsIn } from "../../util/yaml.ts";
 import { kindOf, listAt, locate, mappingAt, type SourceDocument } from "../apps/documents.ts";
-import type { Schematic } from "../machines/schematic.ts";
-import { containsSecret } from "./detection.ts";
+import type { DeclaredSchematic } from "../machines/schematic.ts";
+import { seemsToContainSecret } from "./detection.ts";
 import { isPlaceholder } from "./placeholders.ts";
 import { findCommitRisk } from "./plaintext-files.ts";
 import { isReference, locationOf, secretName } from "./references.ts";
@@ -33,14 +33,14 @@ function looksSecret({ value, path, isKey }: Scalar): boolean {
   // Environment lists have entries such as TOKEN=abc.
   const [, variable, content = ""] = /^(\w+)=(.+)$/.exec(value) ?? [];
   if (variable && secretName.test(variable)) return isSecretSetting(variable, content);
-  return containsSecret(value);
+  return seemsToContainSecret(value);
 }
 
 const isSecretSetting = (name: string, value: string) =>
   (secretName.test(name) || name === "auth") && !harmlessValue.test(value);
 
 /** Returns a warning for each value in the schematics that looks like a secret. */
-export function schematicSecretWarnings(schematics: Iterable<Schematic>): Problem[] {
+export function schematicSecretWarnings(schematics: Iterable<DeclaredSchematic>): Problem[] {
   const detail =
     "looks like a secret. Image Factory shows a schematic to anyone who knows its ID, which is " +
     "in previews and machine configs. If Talos also takes the setting in a patch, move it there";
@@ -86,5 +86,5 @@ function isPlainSecret([key, written]: [string, unknown]): boolean {
   const value = String(written ?? "").trim();
   // Flux substitutes ${NAME}.
   if (!value || isReference(value) || /\$\{\w+/.test(value)) return false;
-  return !publicKey.test(key) || containsSecret(value);
+  return !publicKey.test(key) || seemsToContainSecret(value);
 }

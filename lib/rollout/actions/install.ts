@@ -30,7 +30,7 @@ import {
   requestFailed,
   retryUnlessMet,
 } from "../observe/health.ts";
-import { identify, locate } from "../observe/observe.ts";
+import { findMachine, identify } from "../observe/observe.ts";
 import { assertPinnedMachine } from "../observe/pin.ts";
 import { otherClusterMessage } from "../plan/identity.ts";
 import { tryTransition } from "./change.ts";
@@ -131,7 +131,7 @@ export async function assertInstalled(context: Context, node: NodeRef): Promise<
 async function checkInstalled(context: Context, node: NodeRef): Promise<Condition> {
   const installed = (fault?: Fault) => condition(nodeSubject(node), "Installed", fault);
   const probe = await context.talos.probe(node.address);
-  const observedNode = probe === "trusted" ? undefined : await locate(context, node, probe);
+  const observedNode = probe === "trusted" ? undefined : await findMachine(context, node, probe);
   if (observedNode?.state === "foreign")
     return installed({ reason: "Foreign", message: otherClusterMessage });
   if (observedNode?.state === "unreachable") return installed(requestFailed(observedNode.reason));

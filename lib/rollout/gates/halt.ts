@@ -22,7 +22,7 @@ import {
 } from "../observe/health.ts";
 import { anyApiServer, findNode, hasRegistered, listNodes } from "../observe/kubernetes.ts";
 import { serviceConditions } from "../observe/node-conditions.ts";
-import { locate } from "../observe/observe.ts";
+import { findMachine } from "../observe/observe.ts";
 
 interface Scope {
   /**
@@ -74,7 +74,8 @@ async function checkPeer(
 ): Promise<Condition[]> {
   const probe = await context.talos.probe(peer.address);
   // "trusted" means that the node answers with a certificate from this cluster's CA.
-  const state = probe === "trusted" ? "configured" : (await locate(context, peer, probe)).state;
+  const state =
+    probe === "trusted" ? "configured" : (await findMachine(context, peer, probe)).state;
   // A new machine is not part of the cluster yet.
   if (state === "maintenance" && !hasRegistered(kubeNode)) return [];
   if (state !== "configured") {

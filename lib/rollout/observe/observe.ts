@@ -161,7 +161,9 @@ async function observeNodes(
       const system = systems?.[batch.indexOf(node)];
       return [
         node.hostname,
-        system ? { state: "configured", ...system } : await locate(context, node, probes[index]),
+        system
+          ? { state: "configured", ...system }
+          : await findMachine(context, node, probes[index]),
       ];
     },
     { concurrency },
@@ -174,7 +176,7 @@ async function observeNodes(
  * `maintenanceAddress`. DHCP may have reassigned the latter, so a machine there only counts if it
  * is in maintenance mode.
  */
-export async function locate(
+export async function findMachine(
   context: ReadContext,
   node: NodeRef,
   knownProbe?: Probe,

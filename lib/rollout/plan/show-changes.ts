@@ -8,7 +8,7 @@ import { withoutExcerpts } from "../../clients/talos/talosctl-output.ts";
 import { isManifestChange } from "../../machine-config/bootstrap-manifests.ts";
 import { isForInstallation } from "../../machine-config/impact.ts";
 import { factAbout, isWithin } from "../../machine-config/lookup.ts";
-import { type Change, rawDocumentsIn } from "../../machine-config/parse.ts";
+import { rawDocumentsIn, type SettingChange } from "../../machine-config/parse.ts";
 import { anywhere } from "../../machine-config/settings.ts";
 import { containsSecret, redacted, redactSuspects } from "../../util/redact.ts";
 import { isMapping, stringsIn } from "../../util/yaml.ts";
@@ -38,7 +38,7 @@ const harmlessText = anyOf([
 ]);
 
 /** Describes changes with their old and new values, as JSON with the secrets redacted. */
-export function showChanges(changes: readonly Change[]): ShownChange[] {
+export function showChanges(changes: readonly SettingChange[]): ShownChange[] {
   const canShowNewValue = (text: string, path: string) =>
     !secretPath.test(path) && !secretText.test(text) && !containsSecret(text);
 
@@ -61,7 +61,7 @@ export function showChanges(changes: readonly Change[]): ShownChange[] {
 }
 
 /** A removed document's name is an old value like any other, so it is shown with those. */
-function showPath({ path: [kind, ...keys], name, after }: Change): string {
+function showPath({ path: [kind, ...keys], name, after }: SettingChange): string {
   const isRemoved = keys.length === 0 && after === undefined;
   const suffix = !name || isRemoved ? "" : `/${containsSecret(name) ? redacted : name}`;
   return [kind + suffix, ...keys].join(".");
@@ -116,7 +116,7 @@ function mask(
 }
 
 /** When a change takes effect. `version` is the installer image, which only follows an upgrade. */
-function effectOf(change: Change): ShownChange["effect"] {
+function effectOf(change: SettingChange): ShownChange["effect"] {
   if (isForInstallation(change))
     return isWithin(change.path, "installerImage") ? "version" : "next-install";
   return isManifestChange(change) ? "next-kubernetes-upgrade" : "now";

@@ -15,7 +15,7 @@ import {
 } from "../../machine-config/forms.ts";
 import type { KeyPath } from "../../machine-config/lookup.ts";
 import { normalizeDocuments } from "../../machine-config/parse.ts";
-import { type Documents, kindOf, readByDocument } from "../../machine-config/read.ts";
+import { type Documents, kindInKey, readByDocument } from "../../machine-config/read.ts";
 import type { Form } from "../../machine-config/settings.ts";
 import { diffTrees } from "../../util/diff.ts";
 import { isMapping } from "../../util/yaml.ts";
@@ -71,7 +71,7 @@ export const toDottedPath = (path: Path) => path.trimStart().replaceAll("\n", ".
 
 function toKeyPath(path: Path): KeyPath {
   const [id, ...keys] = path.split("\n");
-  return id ? [kindOf(id), ...keys] : keys;
+  return id ? [kindInKey(id), ...keys] : keys;
 }
 
 /** Searches for patches: call `layers`, render them, and `escalate` the `differences`. */

@@ -1,7 +1,7 @@
 /** What the user should know or check after an import. */
 import { plainSchematic } from "../../clients/talos/api.ts";
 import type { Cluster } from "../../config/schema.ts";
-import { containsSecret } from "../../config/secrets/detection.ts";
+import { seemsToContainSecret } from "../../config/secrets/detection.ts";
 import { deploysKubeProxy } from "../../machine-config/addons.ts";
 import { imageSettings, versionOfImage } from "../../machine-config/kubernetes-images.ts";
 import { readSetting } from "../../machine-config/read.ts";
@@ -72,7 +72,7 @@ export function plaintextNotes(
 ): Problem[] {
   const hasSecret = ([path, text]: [string, string]) =>
     secrets.some((secret) => secret.length > 3 && text.includes(secret)) ||
-    (path.includes("/schematic") && containsSecret(text));
+    (path.includes("/schematic") && seemsToContainSecret(text));
   const detail = "may contain a secret in plain text. Review it before you commit it";
   return [...files].filter(hasSecret).map(([path]) => ({ path, detail }));
 }

@@ -49,7 +49,7 @@ export interface SourceNode extends FoundConfig {
 }
 
 /** The nodes to import, and their cluster's secrets. */
-export interface Source {
+export interface ImportSource {
   readonly nodes: readonly SourceNode[];
   /** The first control plane node, which the cluster-wide settings are taken from. */
   readonly primary: SourceNode;
@@ -61,7 +61,7 @@ export interface Source {
  *
  * @throws {UserError} If a config is unreadable or from another cluster, or all are workers'.
  */
-export async function readConfigs(found: readonly FoundConfig[]): Promise<Source> {
+export async function readConfigs(found: readonly FoundConfig[]): Promise<ImportSource> {
   const configs = await pMap(found.flatMap(unwrapResources), normalize, { concurrency: 2 });
   const controlPlane = configs.find(({ text }) => roleIn(text) === "controlplane");
   if (!controlPlane)
@@ -141,7 +141,7 @@ function readNode(found: FoundConfig, bundle: Bundle, inheritedForms: Forms): So
 }
 
 /** Returns the cluster's name as a stack file allows it. A patch keeps the original spelling. */
-export function clusterNameOf({ primary }: Source): string {
+export function clusterNameOf({ primary }: ImportSource): string {
   const name = readSetting(primary.documents, "clusterName");
   return shortName(String(name ?? "")).replace(/[^a-z0-9]+/g, "-");
 }

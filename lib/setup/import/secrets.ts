@@ -1,9 +1,9 @@
 /** Finds secrets in machine configs beyond the Talos secrets bundle, such as registry passwords. */
 
-import { containsSecret } from "../../config/secrets/detection.ts";
+import { seemsToContainSecret } from "../../config/secrets/detection.ts";
 import { isMisplacedSecret, isPlaceholder } from "../../config/secrets/placeholders.ts";
 import { factAbout, type KeyPath } from "../../machine-config/lookup.ts";
-import { type Documents, kindOf } from "../../machine-config/read.ts";
+import { type Documents, kindInKey } from "../../machine-config/read.ts";
 import { anywhere } from "../../machine-config/settings.ts";
 import { registerSecrets } from "../../util/redact.ts";
 import { matchesAny } from "../../util/strings.ts";
@@ -65,7 +65,7 @@ export class SecretExtractor {
       return isSecret ? this.#referenceFor(value, path) : value;
     };
     return new Map(
-      [...documents].map(([id, content]) => [id, walk(content, id, id ? [kindOf(id)] : [])]),
+      [...documents].map(([id, content]) => [id, walk(content, id, id ? [kindInKey(id)] : [])]),
     );
   }
 
@@ -74,7 +74,7 @@ export class SecretExtractor {
     if (factAbout(keys, "secret") || matchesAny(secretPaths, path)) return true;
     if (portOrAddress.test(value)) return false;
     return (
-      containsSecret(value) ||
+      seemsToContainSecret(value) ||
       this.#known.some(
         (secret) => value === secret || (secret.length > 3 && value.includes(secret)),
       )

@@ -15,7 +15,7 @@ import { mostCommon } from "../../util/strings.ts";
 import { findIncompatibility, sortVersions } from "../../util/versions.ts";
 import { valueAt } from "../../util/yaml.ts";
 import { mainSchematic, talosImageOf } from "./images.ts";
-import { clusterNameOf, type Source, type SourceNode } from "./read.ts";
+import { clusterNameOf, type ImportSource, type SourceNode } from "./read.ts";
 
 /** Command-line options that supply what the machine configs leave open. */
 export interface SettingOptions {
@@ -35,7 +35,7 @@ export interface SettingOptions {
  */
 export function stackValuesOf(
   name: string,
-  source: Source,
+  source: ImportSource,
   schematics: ReadonlyMap<string, string>,
   options: SettingOptions,
 ) {

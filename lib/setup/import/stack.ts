@@ -36,7 +36,7 @@ import { type Download, findImageFactory, findSchematics, talosImageOf } from ".
 import { type ComparedNode, PatchSolver, toDottedPath } from "./layers.ts";
 import { nodeNotes, plaintextNotes } from "./notes.ts";
 import { patchFiles } from "./patch-files.ts";
-import type { Source, SourceNode } from "./read.ts";
+import type { ImportSource, SourceNode } from "./read.ts";
 import { SecretExtractor } from "./secrets.ts";
 import { type SettingOptions, stackValuesOf } from "./stack-values.ts";
 
@@ -81,7 +81,7 @@ const maxRounds = 12;
  */
 export async function importStack(
   name: string,
-  source: Source,
+  source: ImportSource,
   options: ImportOptions,
 ): Promise<ImportedStack> {
   const { nodes, primary, bundle } = source;
@@ -127,7 +127,7 @@ function installerImagesOf(cluster: Cluster, nodes: readonly SourceNode[]): Imag
   );
 }
 
-async function declareStack(name: string, source: Source, options: ImportOptions) {
+async function declareStack(name: string, source: ImportSource, options: ImportOptions) {
   const { nodes, primary } = source;
   const imageFactoryUrl =
     options.imageFactoryUrl ?? (await findImageFactory(nodes, options.download));
@@ -157,7 +157,7 @@ async function renderNodes(cluster: Cluster, patchesOf: (node: Node) => Patch[])
 
 async function createSolver(
   cluster: Cluster,
-  { nodes, primary }: Source,
+  { nodes, primary }: ImportSource,
   images: Images,
   extractor: SecretExtractor,
 ): Promise<PatchSolver> {

@@ -1,7 +1,7 @@
 import { execa } from "execa";
 import { beforeEach, describe, expect, test } from "vitest";
 import { validateConfig } from "../../../lib/config/machines/generate.ts";
-import { connect } from "../../../lib/config/secrets/onepassword.ts";
+import { signIn } from "../../../lib/config/secrets/onepassword.ts";
 import { ConfigError } from "../../../lib/util/config-error.ts";
 import { packageScript } from "../../../lib/util/paths.ts";
 import {
@@ -58,7 +58,7 @@ describe("a secret is hidden", () => {
   });
 
   test("if it is a 1Password token that ends with a newline", async () => {
-    await connect({ OP_SERVICE_ACCOUNT_TOKEN: "hunter2\n" }).catch(() => {});
+    await signIn({ OP_SERVICE_ACCOUNT_TOKEN: "hunter2\n" }).catch(() => {});
     expect(redact("bad token hunter2")).toBe("bad token (redacted)");
   });
 

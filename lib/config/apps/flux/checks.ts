@@ -1,5 +1,5 @@
 /** Refuses objects that Flux may apply differently from how they are written. */
-import { fieldError, nameOf, type SourceDocument } from "../documents.ts";
+import { fieldError, objectNameOf, type SourceDocument } from "../documents.ts";
 import { findPathChange } from "./patched-paths.ts";
 import { changeError, declareChartHint, findChange } from "./patches.ts";
 import { hasVariablePath, type Repository } from "./repository.ts";
@@ -43,7 +43,7 @@ function assertNoPatchedPath(repository: Repository, object: SourceDocument): vo
   if (!change) return;
   const { owner: changedBy, key, kustomization } = change;
   const detail =
-    `changes the path of the Kustomization ${nameOf(kustomization)}, which may then lead to ` +
+    `changes the path of the Kustomization ${objectNameOf(kustomization)}, which may then lead to ` +
     `${object.file}. Write the path in ${kustomization.file} instead, ${declareChartHint}`;
   throw fieldError(changedBy, key, detail);
 }

@@ -11,7 +11,7 @@ import {
   fieldError,
   kindOf,
   locate,
-  nameOf,
+  objectNameOf,
   readDocuments,
   type SourceDocument,
   stringAt,
@@ -37,7 +37,7 @@ export function releaseNameOf(document: SourceDocument): string {
   const target = stringAt(document.content, "spec.targetNamespace");
   const name =
     stringAt(document.content, "spec.releaseName") ??
-    [target, nameOf(document)].filter(Boolean).join("-");
+    [target, objectNameOf(document)].filter(Boolean).join("-");
   // Helm allows 53 characters. Flux shortens a longer name with a hash.
   if (name.length <= 53) return name;
   return `${name.slice(0, 40)}-${sha256(name).slice(0, 12)}`;
@@ -61,7 +61,7 @@ export function readHelmRelease(flux: FluxContext, path: string, declared: Decla
   const substitution = new Substitution(flux, unsubstituted);
   const document = { ...unsubstituted, content: substitution.inValue(unsubstituted.content) };
   const fields = (keys: string[]) => keys.map((key) => fieldAt(document.content, inSpec(key)));
-  substitution.assertResolved([nameOf(document), fields(identityFields)]);
+  substitution.assertResolved([objectNameOf(document), fields(identityFields)]);
   assertSameRelease(flux, document, declared);
 
   const namespaces = repository.namespacesOf(document);

@@ -8,8 +8,8 @@ import { type SourceDocument, stringAt } from "../documents.ts";
 import { isKustomizationFile } from "../kustomize.ts";
 import type { Kustomization } from "./instance.ts";
 import {
-  type Change,
   changesField,
+  type KustomizeChange,
   maySelect,
   patchesIn,
   replacementTargetsIn,
@@ -17,7 +17,7 @@ import {
 import { type Repository, withSyncPath } from "./repository.ts";
 
 /** A change to a Flux Kustomization's path. */
-interface PathChange extends Change {
+interface PathChange extends KustomizeChange {
   /** The Flux Kustomization, with its new path. */
   readonly kustomization: Kustomization;
 }

@@ -13,7 +13,7 @@ import {
   kindOf,
   listAt,
   mappingAt,
-  nameOf,
+  objectNameOf,
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
@@ -33,7 +33,7 @@ export const declareChartHint =
 const patchKeys = ["patches", "spec.patches", "patchesStrategicMerge", "patchesJson6902"];
 
 /** A patch, converted to a merge patch. Its file and line are those of its kustomization. */
-export interface Patch extends SourceDocument {
+export interface KustomizePatch extends SourceDocument {
   /** The operation and the dotted paths that it changes, if it was written as a JSON patch. */
   readonly operation?: { readonly op: string; readonly paths: readonly string[] };
   /** Set if it is not known whether the patch is applied, or which value it sets. */
@@ -41,13 +41,17 @@ export interface Patch extends SourceDocument {
 }
 
 /** A kustomization that may change an object, and the responsible key. */
-export interface Change {
+export interface KustomizeChange {
   readonly owner: SourceDocument;
   readonly key: string;
 }
 
 /** Returns the patches that select an object, in the order in which they are applied. */
-export function patchesFor(repository: Repository, object: SourceDocument, chain: Chain): Patch[] {
+export function patchesFor(
+  repository: Repository,
+  object: SourceDocument,
+  chain: Chain,
+): KustomizePatch[] {
   const owners = transformersIn(repository, chain);
   return owners.flatMap((owner, index) =>
     patchKeys.flatMap((key) =>
@@ -78,7 +82,7 @@ export function patchesFor(repository: Repository, object: SourceDocument, chain
 export function patchesIn(
   repository: Repository,
   owner: SourceDocument,
-): (Patch & { target: unknown })[] {
+): (KustomizePatch & { target: unknown })[] {
   const entries = patchKeys.flatMap((key) => listAt(owner.content, key));
   return entries.flatMap((entry) =>
     readPatch(repository, owner, entry).flatMap((patch) => {
@@ -106,7 +110,7 @@ const withoutVariables = (target: object) =>
   Object.fromEntries(Object.entries(target).filter(([, value]) => !String(value).includes("${")));
 
 /** Whether a patch may remove or replace entries in a Flux Kustomization's `spec.patches`. */
-const removesPatches = (patch: Patch) =>
+const removesPatches = (patch: KustomizePatch) =>
   changesField(patch, "spec.patches") && patch.operation?.paths[0] !== "spec.patches.-";
 
 /** Returns the namespaces that an object has had when a patch is applied, oldest first. */
@@ -114,7 +118,7 @@ function namespacesBefore(
   repository: Repository,
   object: SourceDocument,
   owners: Chain,
-  { owner, key }: Change,
+  { owner, key }: KustomizeChange,
 ): string[] {
   // Flux merges its settings into the kustomization file at its path, so they are one layer.
   const flux = owners.find(isFluxKustomization);
@@ -155,7 +159,7 @@ function mayMatch(pattern: string, text: string): boolean {
 }
 
 /** Whether a patch sets, replaces or removes anything at a dotted path. */
-export function changesField({ content, operation }: Patch, field: string): boolean {
+export function changesField({ content, operation }: KustomizePatch, field: string): boolean {
   if (operation) return operation.paths.some((path) => overlaps(path, field));
   // In a merge patch, the name and namespace only identify the target.
   if (field.startsWith("metadata.")) return false;
@@ -171,14 +175,17 @@ export function changesField({ content, operation }: Patch, field: string): bool
 const overlaps = (a: string, b: string) => `${a}.`.startsWith(`${b}.`) || b.startsWith(`${a}.`);
 
 /** Returns the chain's first Flux Kustomization, followed by the patches that its parent adds. */
-export function fluxKustomizationIn(repository: Repository, chain: Chain): readonly Patch[] {
+export function fluxKustomizationIn(
+  repository: Repository,
+  chain: Chain,
+): readonly KustomizePatch[] {
   const index = chain.findIndex(isFluxKustomization);
   const found = chain[index];
   return found ? [found, ...patchesFor(repository, found, chain.slice(index + 1))] : [];
 }
 
 /** Returns the kustomizations that transform a chain's file. Components precede their owner. */
-function transformersIn(repository: Repository, chain: Chain): readonly Patch[] {
+function transformersIn(repository: Repository, chain: Chain): readonly KustomizePatch[] {
   const visited = new Set<string>();
   const withComponents = (owner: SourceDocument): Chain => [
     ...includedPaths(owner, ["components"]).flatMap(readComponent),
@@ -213,7 +220,9 @@ const implicitTarget = (patch: unknown) => ({
   name: stringAt(patch, "metadata.name"),
 });
 
-function fromJsonPatch(entry: unknown): Pick<Patch, "content" | "operation" | "isUncertain">[] {
+function fromJsonPatch(
+  entry: unknown,
+): Pick<KustomizePatch, "content" | "operation" | "isUncertain">[] {
   const keysOf = (pointer: string) => (stringAt(entry, pointer) ?? "").split("/").slice(1);
   const content = keysOf("path").reduceRight<unknown>(
     (value, key) => (/^(-|\d+)$/.test(key) ? [value] : { [key]: value }),
@@ -250,7 +259,7 @@ function selects(target: unknown, object: SourceDocument, earlier: Chain): boole
   const annotations = added.map((content) => mappingAt(content, "commonAnnotations"));
   return (
     matches("kind", kindOf(object)) &&
-    matches("name", nameOf(object)) &&
+    matches("name", objectNameOf(object)) &&
     matchesSelector("labelSelector", [mappingAt(object.content, "metadata.labels"), ...labels]) &&
     matchesSelector("annotationSelector", [
       mappingAt(object.content, "metadata.annotations"),
@@ -271,9 +280,9 @@ function meetsRequirement(labels: Record<string, unknown>, requirement: string):
 }
 
 /** Creates the error for a change to an object that cannot be evaluated. */
-export function changeError(object: SourceDocument, change: Change): Error {
+export function changeError(object: SourceDocument, change: KustomizeChange): Error {
   const detail =
-    `changes the ${kindOf(object)} ${nameOf(object)}, and phoebe does not evaluate that. ` +
+    `changes the ${kindOf(object)} ${objectNameOf(object)}, and phoebe does not evaluate that. ` +
     `Move the change to ${object.file}, ${declareChartHint}`;
   return fieldError(change.owner, change.key, detail);
 }
@@ -283,7 +292,7 @@ export function findChange(
   repository: Repository,
   object: SourceDocument,
   fields: readonly string[],
-): Change | undefined {
+): KustomizeChange | undefined {
   for (const chain of repository.chainsTo(object.path)) {
     const patch = patchesFor(repository, object, chain).find((each) =>
       fields.some((field) => changesField(each, field)),
@@ -309,7 +318,7 @@ export function findTransformer(
   object: SourceDocument,
   fields: readonly string[],
   chain: Chain,
-): Change | undefined {
+): KustomizeChange | undefined {
   const owners = transformersIn(repository, chain);
   for (const owner of owners) {
     const key = findTransformingKey(repository, owner, { object, fields, owners });

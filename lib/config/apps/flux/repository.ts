@@ -8,7 +8,7 @@ import { readText } from "../../../util/reader.ts";
 import {
   kindOf,
   mappingAt,
-  nameOf,
+  objectNameOf,
   readDocuments,
   type SourceDocument,
   stringAt,
@@ -136,7 +136,7 @@ export class Repository {
     from: SourceDocument,
     namespace?: string,
   ): readonly SourceDocument[] {
-    const matches = (each: SourceDocument) => kindOf(each) === kind && nameOf(each) === name;
+    const matches = (each: SourceDocument) => kindOf(each) === kind && objectNameOf(each) === name;
     const inSameFile = this.documentsIn(from.path).filter(matches);
     return inSameFile.some((each) => !namespace || this.mayBeIn(namespace, each))
       ? inSameFile

@@ -4,7 +4,7 @@ import {
   kindOf,
   locate,
   mappingAt,
-  nameOf,
+  objectNameOf,
   type SourceDocument,
   stringAt,
 } from "../documents.ts";
@@ -18,7 +18,7 @@ import { nearestTo, type Repository } from "./repository.ts";
 export type Lookup = string | { readonly unknown: string } | undefined;
 
 /** What one `substituteFrom` entry says about a variable. */
-export interface Source {
+export interface VariableSource {
   readonly reference: unknown;
   readonly value: Lookup;
   /** Whether the object in the cluster may have keys that the repository does not show. */
@@ -48,7 +48,7 @@ export function commonValueOf(values: readonly Lookup[]): Lookup {
  * Returns a variable's value from the last source that sets it. The value is unknown if that source
  * or a later one may have other keys in the cluster than in the repository.
  */
-export function lastValueIn(sources: readonly Source[]): Lookup {
+export function lastValueIn(sources: readonly VariableSource[]): Lookup {
   const index = sources.findLastIndex(({ value }) => value !== undefined);
   const value = sources[index]?.value;
   const external = sources.slice(index).find(({ isExternal }) => isExternal);
@@ -60,7 +60,7 @@ export function lastValueIn(sources: readonly Source[]): Lookup {
 }
 
 /** Reads a variable from the object that an entry names, in the Kustomization's own namespace. */
-export function readSource(repository: Repository, entry: Entry, variable: string): Source {
+export function readSource(repository: Repository, entry: Entry, variable: string): VariableSource {
   const { kustomization, reference } = entry;
   const namespaces = knownNamespacesOf(repository, kustomization) ?? [undefined];
   const values = namespaces.map((each) => readVariable(repository, entry, each, variable));
@@ -85,7 +85,7 @@ function isExternalSecretTarget(repository: Repository, reference: unknown): boo
   return repository
     .search("ExternalSecret", name)
     .filter((each) => kindOf(each) === "ExternalSecret")
-    .some((each) => (stringAt(each.content, "spec.target.name") ?? nameOf(each)) === name);
+    .some((each) => (stringAt(each.content, "spec.target.name") ?? objectNameOf(each)) === name);
 }
 
 /** Returns the variable's value in each object that an entry may refer to. */
@@ -140,7 +140,7 @@ function readSecret(secret: SourceDocument, variable: string): Lookup {
   return ["data", "stringData"].some((key) =>
     Object.hasOwn(mappingAt(secret.content, key), variable),
   )
-    ? { unknown: `comes from the Secret ${nameOf(secret)}, which phoebe does not read` }
+    ? { unknown: `comes from the Secret ${objectNameOf(secret)}, which phoebe does not read` }
     : undefined;
 }
 

@@ -4,7 +4,7 @@
  */
 import { basename, join, relative } from "node:path";
 import { exists, listFolder, readOptionalText } from "../../../util/reader.ts";
-import { kindOf, locate, nameOf, type SourceDocument, stringAt } from "../documents.ts";
+import { kindOf, locate, objectNameOf, type SourceDocument, stringAt } from "../documents.ts";
 import { includedPaths, inNamespace } from "../kustomize.ts";
 import { findKustomization } from "../run-kustomize.ts";
 import { hasVariablePath, type Repository } from "./repository.ts";
@@ -36,7 +36,7 @@ function readNamespace(repository: Repository, folder: string): SourceDocument {
     content: { apiVersion: "v1", kind: "Namespace" },
   };
   // The manifest's name is often a placeholder such as "_" or "not-used", which kustomize replaces.
-  const names = [stringAt(kustomization?.content, "namespace"), nameOf(manifest)];
+  const names = [stringAt(kustomization?.content, "namespace"), objectNameOf(manifest)];
   const name = names.find((each) => each && each !== "not-used" && namespaceName.test(each));
   return inNamespace(manifest, name ?? basename(folder));
 }

@@ -9,14 +9,14 @@ import { ConfigError, type Problem } from "../../../util/config-error.ts";
 import { isMapping, parseYaml, stringsIn } from "../../../util/yaml.ts";
 import { fieldAt, listAt, locate, mappingAt, type SourceDocument } from "../documents.ts";
 import { findPathChange } from "./patched-paths.ts";
-import { changesField, fluxKustomizationIn, type Patch } from "./patches.ts";
+import { changesField, fluxKustomizationIn, type KustomizePatch } from "./patches.ts";
 import { hasVariablePath, Repository } from "./repository.ts";
 import {
   commonValueOf,
   type Lookup,
   lastValueIn,
   readSource,
-  type Source,
+  type VariableSource,
 } from "./substitute-from.ts";
 
 /** The context for reading Flux's files for one `release.yaml` or `flux.yaml`. */
@@ -30,7 +30,7 @@ export interface FluxContext {
 }
 
 /** A Flux Kustomization, followed by the patches that change it. */
-type Scope = readonly Patch[];
+type Scope = readonly KustomizePatch[];
 
 const substituteFrom = "spec.postBuild.substituteFrom";
 
@@ -168,9 +168,9 @@ export class Substitution {
     return new Substitution(this.#context, owner, [...this.#pending, key]).inText(value);
   }
 
-  #sourcesFor(name: string, scope: Scope): Source[] {
+  #sourcesFor(name: string, scope: Scope): VariableSource[] {
     const { repository } = this.#context;
-    const kustomization = scope[0] as Patch;
+    const kustomization = scope[0] as KustomizePatch;
     // A merge patch replaces a custom resource's list instead of adding to it.
     const start = scope.findLastIndex(
       ({ content, operation }) => !operation && fieldAt(content, substituteFrom),
@@ -186,7 +186,7 @@ export class Substitution {
 }
 
 /** Whether a patch may remove variables or sources from a Flux Kustomization's `postBuild`. */
-function removesVariables(patch: Patch, earlier: Scope): boolean {
+function removesVariables(patch: KustomizePatch, earlier: Scope): boolean {
   if (earlier.length === 0 || !changesField(patch, "spec.postBuild")) return false;
   if (patch.isUncertain) return true;
   const postBuild = JSON.stringify(fieldAt(patch.content, "spec.postBuild") ?? null);

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { connect } from "../../../../lib/config/secrets/onepassword.ts";
+import { signIn } from "../../../../lib/config/secrets/onepassword.ts";
 import { startSocksProxy } from "../../../proxies.ts";
 
 /** The content of a well-formed service account token that belongs to no account. */
@@ -29,7 +29,7 @@ test("the 1Password SDK connects through the proxy", async () => {
   onTestFinished(() => void vi.unstubAllEnvs().unstubAllGlobals());
   const token = `ops_${Buffer.from(JSON.stringify(account)).toString("base64url")}`;
 
-  await expect(connect({ OP_SERVICE_ACCOUNT_TOKEN: token })).rejects.toThrow("sending request");
+  await expect(signIn({ OP_SERVICE_ACCOUNT_TOKEN: token })).rejects.toThrow("sending request");
 
   expect(refuse).toHaveBeenCalledWith(account.signInAddress);
   expect(globalThis.fetch).toBe(directFetch);

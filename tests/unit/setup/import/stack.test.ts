@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { stringify } from "yaml";
-import { containsSecret } from "../../../../lib/config/secrets/detection.ts";
+import { seemsToContainSecret } from "../../../../lib/config/secrets/detection.ts";
 import { findImageFactory } from "../../../../lib/setup/import/images.ts";
 import { readConfigs } from "../../../../lib/setup/import/read.ts";
 import { SecretExtractor } from "../../../../lib/setup/import/secrets.ts";
@@ -135,7 +135,7 @@ describe("an inline manifest or file", () => {
     "- --authorization-mode=Node\n- --client-key=/etc/tls.key\n",
     "# The password is read from a file\n",
     `ca.crt: ${btoa("-----BEGIN CERTIFICATE-----\nabc")}`,
-  ])("is not a secret with %j", (text) => expect(containsSecret(text)).toBe(false));
+  ])("is not a secret with %j", (text) => expect(seemsToContainSecret(text)).toBe(false));
 
   test.each([
     "kind: Secret\n",
@@ -159,7 +159,7 @@ describe("an inline manifest or file", () => {
     "neighbor 10.0.0.1 password hunter2\n",
     "AGE-SECRET-KEY-1ABC",
     `client-key-data: ${btoa("-----BEGIN EC PRIVATE KEY-----\nabc")}`,
-  ])("is a secret with %j", (text) => expect(containsSecret(text)).toBe(true));
+  ])("is a secret with %j", (text) => expect(seemsToContainSecret(text)).toBe(true));
 });
 
 test.each([
