@@ -18,8 +18,12 @@ import { type LastRun, lastRunReader } from "./program/last-run.ts";
  * | `new-or-missing` | runs | no | runs | CRDs, and what Flux takes over |
  * | `new` | runs | no | never has any | `backup` |
  *
- * A step has work if the plan gives it an approval (`lib/rollout/plan/steps.ts`), or if something
- * that it creates is missing from the cluster. A step that fails runs again in the next `up`.
+ * A step has work if the plan has something for it to do, and so gives it an approval
+ * (`lib/rollout/plan/steps.ts`). A `new-or-missing` step has work if something that it creates is
+ * missing from the cluster, or if `up` could not read that.
+ *
+ * Pulumi does not record a run that fails. So the step runs again in the next `up` if it is still
+ * new or changed, or still has work. `talos-cluster.ts` shows what each step waits for.
  *
  * `new-or-missing` ignores its request, so that a version bump in Flux's files is no change, and
  * downloads no chart.
