@@ -318,3 +318,16 @@ test("a worker's restricted labels and taints are set, repaired and removed", as
   await converge(sim);
   expect(metadata()).toEqual([{}, []]);
 });
+
+test("a worker gets its taint in the run that repairs the API server", async () => {
+  const sim = await smallCluster();
+  const patch = { machine: { nodeTaints: { dedicated: "db:NoSchedule" } } };
+  sim.stack.patch(patch, "w1");
+  sim.drift("w1", patch);
+  sim.drift("c1", "crashApiServer");
+  sim.wait(300);
+
+  await converge(sim);
+
+  expect(sim.nodeObject("w1").spec.taints).toMatchObject([{ key: "dedicated" }]);
+});

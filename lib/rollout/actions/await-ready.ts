@@ -11,7 +11,7 @@ import {
   recordRunning,
 } from "../model/node-state.ts";
 import type { NodeEntry } from "../model/step.ts";
-import { attempt, retryIfAny, waitFor } from "../model/wait.ts";
+import { attempt, orUnknown, retryIfAny, waitFor } from "../model/wait.ts";
 import { isMemberOf, readMembership } from "../observe/etcd.ts";
 import { messagesOf } from "../observe/health.ts";
 import {
@@ -55,6 +55,8 @@ export async function awaitReadyNodes(
   }
   const newNodes = nodes.filter((node) => !hasRecordedConfig(findNode(kubeNodes, node)));
   await pMap(newNodes, (node) => verifyNewNode(context, node), { concurrency: 8 });
+  const workers = nodes.filter((node) => !isControlPlane(node) && !newNodes.includes(node));
+  await pMap(workers, (node) => completeNodeMetadata(context, node), { concurrency: 8 });
 
   context.log(
     canBeReady
@@ -103,6 +105,16 @@ async function verifyNewNode(context: Context, node: NodeEntry): Promise<void> {
   const osSettings = changedOsSettings("", active);
   if (osSettings.length > 0) await verifyConfig(context, node, { config: active, osSettings });
   await recordConfig(context, node, active, system);
+}
+
+/** Sets a worker's labels and taints, which a plan cannot compare while the API is down. */
+async function completeNodeMetadata(context: Context, node: NodeEntry): Promise<void> {
+  const configs = await orUnknown(context.talos.configs(node.address));
+  if (!configs) return;
+  await withApi(context, async (api) => {
+    const kubeNode = await getNode(api, node);
+    if (kubeNode) await applyNodeMetadata(api, node, kubeNode, configs.active);
+  });
 }
 
 /**
