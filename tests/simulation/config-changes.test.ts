@@ -319,15 +319,16 @@ test("a worker's restricted labels and taints are set, repaired and removed", as
   expect(metadata()).toEqual([{}, []]);
 });
 
-test("a worker gets its taint in the run that repairs the API server", async () => {
+test("a label from during an API outage is set by the run that repairs the API", async () => {
   const sim = await smallCluster();
-  const patch = { machine: { nodeTaints: { dedicated: "db:NoSchedule" } } };
-  sim.stack.patch(patch, "w1");
-  sim.drift("w1", patch);
   sim.drift("c1", "crashApiServer");
   sim.wait(300);
+  sim.stack.node("c1").paused = true;
+  sim.stack.patch("label", "w1");
+  await sim.up();
+  sim.stack.node("c1").paused = false;
 
   await converge(sim);
 
-  expect(sim.nodeObject("w1").spec.taints).toMatchObject([{ key: "dedicated" }]);
+  expect(sim.nodeObject("w1").metadata.labels).toEqual({ rack: "a" });
 });
