@@ -11,6 +11,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { type SimulatorManifest, simulatorManifest, simulatorSources } from "../lab/simulator.ts";
 import { packageRoot } from "../lib/util/paths.ts";
+import { bundleProgram } from "./bundle-program.ts";
 
 const dist = join(packageRoot, "dist");
 
@@ -48,6 +49,7 @@ async function build(): Promise<void> {
   rmSync(dist, { recursive: true, force: true });
   const options = { cwd: packageRoot, preferLocal: true, stdio: "inherit" } as const;
   await execa("tsc", ["--project", "scripts/tsconfig.build.json"], options);
+  await bundleProgram(dist);
 
   const copy = (from: string, to = from) =>
     cpSync(join(packageRoot, from), join(dist, to), { recursive: true });
