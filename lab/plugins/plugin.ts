@@ -222,7 +222,7 @@ function diff(plugin: Plugin, request: provider.DiffRequest): provider.DiffRespo
   if (!differences) return response.setChanges(DIFF_UNKNOWN);
 
   for (const [path, kind] of differences) {
-    // Pulumi shows the old value from the outputs, unless it is told to use the inputs.
+    // Pulumi shows the old value from the outputs, unless the diff selects the inputs.
     const difference = new provider.PropertyDiff()
       .setKind(provider.PropertyDiff.Kind[kind])
       .setInputdiff(kind === "DELETE");

@@ -258,7 +258,7 @@ test("secrets are marked wherever they go", () => {
   for (const [name, { inputs }] of registrations) expect(inputs, name).not.toContain(plantedSecret);
 });
 
-test("every step of the rollout is told which secrets to hide", () => {
+test("every step of the rollout receives the secrets to hide", () => {
   for (const name of ["repair", "c1-talos", "kubernetes", "w1-config", "bootstrap", "ready"]) {
     const { secrets } = JSON.parse(JSON.parse(registrationOf(name).unmaskedInputs).stdin.value);
     expect(secrets, name).toEqual(expect.arrayContaining([plantedSecret, bundle.trustdinfo.token]));
@@ -364,7 +364,7 @@ test("a bootstrap release and its objects are steps, which a refresh cannot reve
   expect(registrationOf("web/site-after").inputs).not.toContain(plantedSecret);
 });
 
-test("an app's step is told which secrets to hide, except for the CAs' keys", () => {
+test("an app's step receives the secrets to hide, except for the CAs' keys", () => {
   const { stdin } = JSON.parse(registrationOf("web/site-install").unmaskedInputs);
   expect(JSON.parse(stdin.value).secrets).toContain(plantedSecret);
   expect(stdin.value).not.toContain(bundle.certs.os.key);
