@@ -7,7 +7,7 @@
  *      └─ control plane: Talos version, one node at a time
  *         └─ Kubernetes version
  *            └─ control plane: machine config, one node at a time
- *               ├─ workers, `maxUnavailableWorkers` at a time ───────────┐
+ *               ├─ workers, in batches of `maxUnavailableWorkers` ───────┐
  *               └─ bootstrap                                             ├─ other releases
  *                  └─ kubeconfig ── namespaces, CRDs, manifests ── CNI ──┤
  *                                                                        └─ ready ── backup
@@ -22,6 +22,7 @@ import * as pulumi from "@pulumi/pulumi";
 import * as talos from "@pulumiverse/talos";
 import type { PlannedStack } from "../lib/operations/plan-stack.ts";
 import { type ClusterSettings, isControlPlane } from "../lib/rollout/model/declared.ts";
+import { workerBatchesOf } from "../lib/rollout/plan/steps.ts";
 import { snapshotsIn } from "../lib/rollout/snapshot-store.ts";
 import { Bootstrap } from "./bootstrap.ts";
 import { ClusterApps } from "./cluster-apps.ts";
@@ -199,13 +200,14 @@ export class TalosCluster extends pulumi.ComponentResource {
     setLastUpgrade(pulumi.output(previous.upgraded));
 
     const workers: TalosNode[] = [];
-    for (const { hostname } of declared.nodes.filter((node) => !isControlPlane(node))) {
-      const earlier = workers.at(-declared.maxUnavailableWorkers);
-      const config = {
-        ...step(`${hostname}-config`),
-        after: earlier ? [earlier.configured] : after(previous.configured),
-      };
-      workers.push(new TalosNode(hostname, { config }, { parent: this }));
+    let waitsFor: pulumi.Input<pulumi.Resource>[] = after(previous.configured);
+    for (const batch of workerBatchesOf(declared, plan)) {
+      const members = batch.map(({ hostname }) => {
+        const config = { ...step(`${hostname}-config`), after: waitsFor };
+        return new TalosNode(hostname, { config }, { parent: this });
+      });
+      workers.push(...members);
+      waitsFor = configStepsOf(members);
     }
 
     const nodeSteps = [...controlPlane, ...workers].flatMap((node) => node.steps);

@@ -86,6 +86,8 @@ function labSettings(folder: string, { stack, factory }: Lab): Settings {
     chartMirror: sharedMirror,
     // The lab's fake charts cannot match a pinned digest. Real ones are verified on download.
     verifyChartDigests: false,
+    // A simulated node that is going to fail does so at once.
+    minReadySeconds: 1,
     cacheDir: inLab("."),
     secrets: inLab(`talsecret.${stack}.yaml`),
     secretValuesFile: inLab("values.json"),

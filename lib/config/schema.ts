@@ -246,8 +246,17 @@ export const clusterSchema = z.strictObject({
   maxUnavailableWorkers: count()
     .default(1)
     .describe(
-      "How many workers may be updated at the same time. In a cluster with replicated " +
+      "How many workers are updated together, as one batch. In a cluster with replicated " +
         "storage, workers still reboot one at a time.",
+    ),
+  minReadySeconds: z
+    .int({ error: "expected a number of seconds, or 0" })
+    .min(0)
+    .default(30)
+    .describe(
+      "How many seconds after a node has become healthy it must still be so, without a restart " +
+        "in between, before the rollout goes on. It applies to changes that reboot the node or " +
+        "may restart a service.",
     ),
   patches: path()
     .optional()

@@ -21,6 +21,7 @@ export function settingsOf(stack: Stack): ClusterSettings {
     controlPlane: sortByHostname(stack.nodes.filter(isControlPlane)).map(refOf),
     nodeTimeoutSeconds: stack.nodeTimeout,
     drainTimeoutSeconds: stack.drainTimeout,
+    minReadySeconds: stack.minReadySeconds,
     allowQuorumLoss: stack.allowQuorumLoss,
     backupDir: stack.backupDir,
   };

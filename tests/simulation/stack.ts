@@ -37,6 +37,7 @@ export class Stack {
   allowQuorumLoss = false;
   maxUnavailableWorkers = 1;
   nodeTimeoutSeconds = 120;
+  minReadySeconds = 30;
   nodes: StackNode[] = [];
   localApiClients: Declared["localApiClients"] = [];
   /** Former entries, by hostname. */
@@ -74,6 +75,7 @@ export class Stack {
       controlPlane: sortByHostname(nodes.filter(isControlPlane)).map(refOf),
       nodeTimeoutSeconds,
       drainTimeoutSeconds: 60,
+      minReadySeconds: this.minReadySeconds,
       allowQuorumLoss,
       backupDir: "backups",
     };

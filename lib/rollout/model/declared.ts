@@ -42,6 +42,7 @@ export interface ClusterSettings {
   readonly controlPlane: readonly NodeRef[];
   readonly nodeTimeoutSeconds: number;
   readonly drainTimeoutSeconds: number;
+  readonly minReadySeconds: number;
   readonly allowQuorumLoss: boolean;
   readonly backupDir: string;
 }

@@ -81,6 +81,8 @@ export interface Plan {
     readonly to: string;
     readonly manifests: readonly string[];
   };
+  /** How many workers change together. Each batch waits for the whole previous one. */
+  readonly workerBatchSize: number;
   readonly needsBootstrap: boolean;
   readonly needsReadinessCheck: boolean;
   /** Which version upgrades are suspended for the whole cluster. `blocked` says why. */

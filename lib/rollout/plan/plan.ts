@@ -77,6 +77,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     kubernetesUpgrade: held.kubernetes
       ? undefined
       : planKubernetesUpgrade(declared, members, outdatedKubernetes),
+    workerBatchSize: declared.maxUnavailableWorkers,
     needsBootstrap:
       observed.api.state !== "ready" &&
       members.every(({ observedNode }) => !observedNode.details?.joined),

@@ -42,7 +42,7 @@ type OrderedStep = Pick<PlannedStep, "name" | "input" | "after">;
 export function stepsOf(declared: Declared, plan: Plan, runId: string): PlannedStep[] {
   const peers = plan.isNewCluster ? [] : declared.nodes.filter(({ paused }) => !paused).map(refOf);
 
-  return orderSteps(declared, plan.isNewCluster).map((step) => {
+  return orderSteps(declared, plan).map((step) => {
     const { input } = step;
     const limits = limitsOf(input, plan);
     const blocked = blockersOf(input, plan);
@@ -72,7 +72,7 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): PlannedS
  * The simulation follows this order. `TalosCluster` states it again as Pulumi dependencies, and a
  * test checks that the two agree.
  */
-function orderSteps(declared: Declared, isNewCluster: boolean): OrderedStep[] {
+function orderSteps(declared: Declared, plan: Plan): OrderedStep[] {
   const { nodes, kubernetesVersion, expectsCni, apps } = declared;
   const controlPlane = nodes.filter(isControlPlane);
   const configStep = (node: NodeSpec): Omit<OrderedStep, "after"> => ({
@@ -87,10 +87,10 @@ function orderSteps(declared: Declared, isNewCluster: boolean): OrderedStep[] {
     kubernetesStep(controlPlane, kubernetesVersion),
     ...controlPlaneConfigs,
   ];
-  const workers = nodes.filter((node) => !isControlPlane(node)).map(configStep);
+  const batches = workerBatchesOf(declared, plan).map((batch) => batch.map(configStep));
 
   // A new cluster has no quorum or workloads to protect, so its machines install in parallel.
-  const dependencyOn = (step?: { name: string }) => (step && !isNewCluster ? [step.name] : []);
+  const dependencyOn = (step?: { name: string }) => (step && !plan.isNewCluster ? [step.name] : []);
   return [
     ...serial.map((step, index) => ({ ...step, after: dependencyOn(serial[index - 1]) })),
     {
@@ -98,17 +98,23 @@ function orderSteps(declared: Declared, isNewCluster: boolean): OrderedStep[] {
       input: { kind: "bootstrap", controlPlane: sortByHostname(controlPlane).map(entryOf) },
       after: controlPlaneConfigs.map(({ name }) => name),
     },
-    ...workers.map((step, index) => {
-      const previous = workers[index - declared.maxUnavailableWorkers];
-      return { ...step, after: previous ? [previous.name] : dependencyOn(serial.at(-1)) };
+    ...batches.flatMap((batch, index) => {
+      const after = batches[index - 1]?.map(({ name }) => name) ?? dependencyOn(serial.at(-1));
+      return batch.map((step) => ({ ...step, after }));
     }),
     {
       name: "ready",
       input: { kind: "ready", nodes: sortByHostname(nodes).map(entryOf), expectsCni, apps },
-      after: ["bootstrap", ...workers.map(({ name }) => name)],
+      after: ["bootstrap", ...batches.flat().map(({ name }) => name)],
     },
     { name: "backup", input: { kind: "backup", label: "first" }, after: ["ready"] },
   ];
+}
+
+/** Divides the workers into the batches that change together, in the order of the stack file. */
+export function workerBatchesOf({ nodes }: Declared, { workerBatchSize }: Plan): NodeSpec[][] {
+  const workers = nodes.filter((node) => !isControlPlane(node));
+  return [...Map.groupBy(workers, (_, index) => Math.floor(index / workerBatchSize)).values()];
 }
 
 function talosStep(spec: NodeSpec): Omit<OrderedStep, "after"> {

@@ -179,11 +179,12 @@ describe("the order", () => {
       expect(waitsFor("bootstrap", `${name}-config`)).toBe(false);
   });
 
-  test("workers follow the control plane, maxUnavailableWorkers at a time", () => {
+  test("workers follow the control plane, and each batch follows the whole previous one", () => {
     expect(waitsFor("w1-config", "c3-config")).toBe(true);
     expect(waitsFor("w2-config", "c3-config")).toBe(true);
     expect(waitsFor("w2-config", "w1-config")).toBe(false);
     expect(waitsFor("w3-config", "w1-config")).toBe(true);
+    expect(waitsFor("w3-config", "w2-config")).toBe(true);
     for (const name of ["ready", "web/site"]) expect(waitsFor(name, "w3-config"), name).toBe(true);
     expect(waitsFor("ready", "kube-system/cilium")).toBe(true);
   });

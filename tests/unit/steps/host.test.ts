@@ -25,6 +25,7 @@ const cluster: ClusterSettings = {
   controlPlane: [{ hostname: "c1", address: "127.77.0.9", role: "controlplane" }],
   nodeTimeoutSeconds: 60,
   drainTimeoutSeconds: 60,
+  minReadySeconds: 30,
   allowQuorumLoss: false,
   backupDir: "backups",
 };

@@ -30,6 +30,7 @@ test.each([
     controlPlane: [{ hostname: "c1", address: "127.0.2.11", role: "controlplane" as const }],
     nodeTimeoutSeconds: 60,
     drainTimeoutSeconds: 60,
+    minReadySeconds: 30,
     allowQuorumLoss: false,
     backupDir: "backups",
   };
