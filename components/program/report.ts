@@ -3,7 +3,7 @@ import * as pulumi from "@pulumi/pulumi";
 import type { PlannedStack } from "../../lib/operations/plan-stack.ts";
 import { readOverrides } from "../../lib/rollout/connect.ts";
 import { addAppFindings, type Plan } from "../../lib/rollout/model/plan.ts";
-import { formatNotices, formatPlan, formatRefusals } from "../../lib/rollout/plan/format.ts";
+import { formatRefusals, formatWork, noticesOf } from "../../lib/rollout/plan/format.ts";
 import { planWithRecord } from "../../lib/rollout/plan/recorded.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { redactValues } from "../../lib/util/redact.ts";
@@ -21,9 +21,10 @@ export function reportPlan(plan: Plan): void {
 
   if (plan.refusals.length > 0) throw new UserError(formatRefusals(plan.refusals));
   // Omit the planned steps during `pulumi up`: Pulumi would print them last, below any error.
-  const lines = pulumi.runtime.isDryRun() ? formatPlan(plan) : formatNotices(plan);
-  const needsAttention = plan.blocked.length + plan.warnings.length > 0;
-  if (lines.length > 0) log(needsAttention ? "warn" : "info", lines.join("\n"));
+  const work = pulumi.runtime.isDryRun() ? formatWork(plan) : [];
+  if (work.length > 0) log("info", work.join("\n"));
+  // Pulumi labels each of them as a warning.
+  for (const { text } of noticesOf(plan)) log("warn", text);
 }
 
 /** Completes a preview's plan with the last runs of the rollout's steps, and prints it. */

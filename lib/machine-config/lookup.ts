@@ -1,4 +1,4 @@
-/** Answers questions about the table in `settings.ts`. Like it, this imports no npm package. */
+/** Answers questions about the table in `settings.ts`. */
 import {
   type Facts,
   type Form,

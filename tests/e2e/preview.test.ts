@@ -66,7 +66,7 @@ test("a preview predicts every reboot and upgrade, and a bad edit does no harm",
     lab.write(workerPatch, configDocument("EnvironmentConfig", { variables: { A: "b" } }));
     await expectPlanApplied(
       lab,
-      /plan-c1 +config: applied live\s+SysctlConfig: .*"vm.swappiness":"10"/,
+      /plan-c1 +config: applied live\s+SysctlConfig:[^~]*\+ +vm.swappiness: "10"/,
       /plan-w1 +config: reboots\s+EnvironmentConfig/,
     );
   });

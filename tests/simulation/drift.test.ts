@@ -46,7 +46,7 @@ describe("drift", () => {
     expect(targeted.log.join("\n")).toMatch(advice);
 
     sim.stack.talosVersion = "v1.14.2";
-    expect((await previewText(sim)).match(/^\w+(?=.*reboots)/gm)).toEqual(["w1"]);
+    expect((await previewText(sim)).match(/^\w+(?=.*: reboots)/gm)).toEqual(["w1"]);
     expect(disruptionsOf(await converge(sim))).toEqual(["drain w1", "upgrade w1"]);
   });
 

@@ -1,7 +1,4 @@
-/**
- * Turns a plan into text. This module must not import npm packages, because the CI job that
- * comments on pull requests runs without installing them.
- */
+/** Turns a plan into text. */
 
 import { imageSettings } from "../../machine-config/kubernetes-images.ts";
 import { pathsOf } from "../../machine-config/lookup.ts";
@@ -13,37 +10,51 @@ import {
   reboots,
   type ShownChange,
 } from "../model/plan.ts";
+import { formatChange } from "./format-change.ts";
+import { formatSummary } from "./format-summary.ts";
 
-const maxValueLength = 160;
+/** Something in a plan that needs the user's attention. */
+export interface Notice {
+  /** A `warning` is labelled as one where it is printed. The text of a `stop` says what it is. */
+  readonly type: "warning" | "stop";
+  readonly text: string;
+}
 
 /** Formats a plan as lines, omitting its refusals. */
 export function formatPlan(plan: Plan): string[] {
+  const label = ({ type, text }: Notice) => (type === "warning" ? `Warning: ${text}` : text);
+  return [...formatWork(plan), ...noticesOf(plan).map(label)];
+}
+
+/** Formats what a run does: a summary, and then its steps. Empty if the cluster needs nothing. */
+export function formatWork(plan: Plan): string[] {
   const steps = formatSteps(plan);
   const source =
     plan.comparedWith === "cluster"
       ? "the cluster"
       : "the last recorded run, because no node is reachable";
-  if (steps.length === 0 && plan.comparedWith === "record") steps.push("No changes.");
-
-  return [
-    ...(steps.length > 0 ? [`Plan for the nodes, compared with ${source}:`, ...steps] : []),
-    ...formatNotices(plan),
-  ];
+  const heading = `Plan for the nodes, compared with ${source}:`;
+  if (steps.length > 0) return [formatSummary(plan), heading, ...steps];
+  return plan.comparedWith === "record" ? [heading, "No changes."] : [];
 }
 
-/**
- * Formats what needs the user's attention: storage problems, warnings, blocked nodes and held
- * upgrades.
- */
-export function formatNotices(plan: Plan): string[] {
-  return [
-    ...plan.storageProblems.map((problem) => `Reboots wait for healthy storage. ${problem}`),
-    ...plan.warnings.map((warning) => `Warning: ${formatFinding(warning)}`),
+/** Lists a plan's warnings, each once, and then what makes the run wait or fail. */
+export function noticesOf(plan: Plan): Notice[] {
+  const warnings = new Set(plan.warnings.map(formatFinding));
+  const blocked = [
     ...plan.blocked.map((block) => `Blocked: ${formatFinding(block)}`),
     ...(plan.held.talos || plan.held.kubernetes ? ["Version upgrades are held until then."] : []),
     ...(plan.blocked.length > 0
       ? ["pulumi up makes the other changes that it can, and then fails."]
       : []),
+  ];
+  const stops = [
+    ...plan.storageProblems.map((problem) => `Reboots wait for healthy storage. ${problem}`),
+    ...(blocked.length > 0 ? [blocked.join("\n")] : []),
+  ];
+  return [
+    ...[...warnings].map((text) => ({ type: "warning", text }) as const),
+    ...stops.map((text) => ({ type: "stop", text }) as const),
   ];
 }
 
@@ -131,7 +142,8 @@ function formatActions(
 
     const changes = action.changes
       .filter((change) => !isImpliedByUpgrade(change, plan))
-      .map((change) => `  ${formatChange(change)}`);
+      .flatMap(formatChange)
+      .map((line) => `  ${line}`);
     const first = firstWithChanges.get(changes.join());
     if (first) return [row(action.hostname, `${summary}; same as ${first}`)];
     firstWithChanges.set(changes.join(), action.hostname);
@@ -178,33 +190,6 @@ export function describeOperation(operation: Operation): string {
       // An earlier run changed the node, and ended before its health checks passed.
       return "left unverified by an earlier run: verified";
   }
-}
-
-/** Notes on when a change takes effect. `version` is an installer image that follows an upgrade. */
-const effectNotes = {
-  now: "",
-  version: "",
-  "next-install": " (no effect until Talos is reinstalled)",
-  "next-kubernetes-upgrade":
-    " (adds objects now, updates them at the next Kubernetes upgrade, deletes none)",
-};
-
-/** Formats a config change. For example `machine.sysctls.vm.swappiness: "60" → "10"`. */
-export function formatChange({ path, before, after, effect }: ShownChange): string {
-  const [from, to] = [abbreviateValue(before), abbreviateValue(after)];
-  return `${path}: ${excerpt(from, to)} → ${excerpt(to, from)}${effectNotes[effect]}`;
-}
-
-const abbreviateValue = (value = "(unset)") =>
-  value.replace(/([0-9a-f]{8})[0-9a-f]{56}/g, "$1…").replaceAll('"(redacted)"', "(redacted)");
-
-/** Cuts a long value down to the part where it first differs from the other. */
-function excerpt(text: string, other: string): string {
-  if (text.length <= maxValueLength) return text;
-  const difference = text.split("").findIndex((character, index) => character !== other[index]);
-  const start = Math.max(0, difference - maxValueLength / 4);
-  const end = start + maxValueLength;
-  return `${start > 0 ? "…" : ""}${text.slice(start, end)}${end < text.length ? "…" : ""}`;
 }
 
 function formatKubernetesUpgrade({

@@ -51,10 +51,16 @@ export function showChanges(changes: readonly SettingChange[]): ShownChange[] {
       canShowNewValue(text, at) &&
       (declaredTexts.includes(text) || (!holdsSecret && isPublic(text, at)));
 
+    // Otherwise the diff of a list would show a replaced secret as an unchanged line.
+    const isEditedList = typeof change.after === "object" && change.before !== undefined;
+    const oldTexts = stringsIn(change.before);
+    const hideNewValue = (text: string) =>
+      isEditedList && !oldTexts.includes(text) ? "(redacted, new)" : redacted;
+
     return {
       path: showPath(change),
       before: JSON.stringify(mask(change.before, path, canShowOldValue)),
-      after: JSON.stringify(mask(change.after, path, canShowNewValue)),
+      after: JSON.stringify(mask(change.after, path, canShowNewValue, hideNewValue)),
       effect: effectOf(change),
     };
   });
@@ -104,14 +110,15 @@ function mask(
   value: unknown,
   path: string,
   isSafe: (text: string, path: string) => boolean,
+  hide = (_text: string): string => redacted,
 ): unknown {
-  if (Array.isArray(value)) return value.map((item) => mask(item, path, isSafe));
+  if (Array.isArray(value)) return value.map((item) => mask(item, path, isSafe, hide));
   if (isMapping(value)) {
     return Object.fromEntries(
-      Object.entries(value).map(([key, item]) => [key, mask(item, `${path}.${key}`, isSafe)]),
+      Object.entries(value).map(([key, item]) => [key, mask(item, `${path}.${key}`, isSafe, hide)]),
     );
   }
-  if (typeof value === "string") return value === "" || isSafe(value, path) ? value : redacted;
+  if (typeof value === "string") return value === "" || isSafe(value, path) ? value : hide(value);
   return typeof value === "number" && secretPath.test(path) ? redacted : value;
 }
 

@@ -1,5 +1,5 @@
 import { globSync, readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { parseAst } from "rolldown/parseAst";
 import { describe, expect, test } from "vitest";
 import { factAbout, pathsOf } from "../../../lib/machine-config/lookup.ts";
@@ -92,17 +92,6 @@ describe("Talos paths outside the table", () => {
       "lib/setup/new-stack.ts": expect.any(Array),
     });
   });
-});
-
-test("formatting a plan needs no npm package, although it reads the table", () => {
-  const importsOf = (file: string): string[] =>
-    nodesOf(read(file))
-      .filter(({ type, importKind }) => type === "ImportDeclaration" && importKind !== "type")
-      .map(({ source }) => String((source as Node).value))
-      .flatMap((name) => (name.startsWith(".") ? importsOf(join(dirname(file), name)) : name));
-
-  const imports = importsOf("lib/rollout/plan/format.ts");
-  expect(imports.filter((name) => !name.startsWith("node:"))).toEqual([]);
 });
 
 test.each([

@@ -2,7 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import { type Action, addAppFindings } from "../../../../lib/rollout/model/plan.ts";
-import { formatChange, formatPlan } from "../../../../lib/rollout/plan/format.ts";
+import { formatPlan } from "../../../../lib/rollout/plan/format.ts";
+import { formatChange } from "../../../../lib/rollout/plan/format-change.ts";
 import { hideQuotedValues, showChanges } from "../../../../lib/rollout/plan/show-changes.ts";
 import { registerSecrets } from "../../../../lib/util/redact.ts";
 import { planWith, upgrade } from "./plans.ts";
@@ -31,7 +32,7 @@ describe("a plan", () => {
         configure("w2", "now"),
       ],
     });
-    expect(formatPlan(plan).slice(1)).toEqual([
+    expect(formatPlan(plan).slice(2)).toEqual([
       "etcd snapshot",
       "c1   Talos 1.14.1 → 1.14.2, new schematic: reboots (etcd keeps 2 of 3)",
       "Kubernetes 1.35.1 → 1.36.0: API servers one by one",
@@ -39,6 +40,45 @@ describe("a plan", () => {
       "  a.b: (unset) → 1",
       "w2   config: applied live, may restart services, in try mode first; same as w1",
     ]);
+  });
+
+  const reboot = (hostname: string): Action => ({ ...upgrade, hostname, phase: "talos" });
+  const install = (hostname: string, disk: string): Action => ({
+    type: "install",
+    hostname,
+    phase: "config",
+    disk,
+    reinstall: false,
+  });
+
+  test.each<[string, string[], Action[]]>([
+    [
+      "2 nodes reboot. No disk is erased. The Kubernetes API stays up.",
+      ["c1", "c2", "c3"],
+      [reboot("c1"), configure("c1", "now"), reboot("w1")],
+    ],
+    [
+      "1 node reboots. No disk is erased. The Kubernetes API is interrupted.",
+      ["c1", "c2"],
+      [reboot("c1")],
+    ],
+    [
+      "No node reboots. No disk is erased. The Kubernetes API may be interrupted.",
+      ["c1"],
+      [configure("c1", "now")],
+    ],
+    [
+      "No node reboots. Erases /dev/sda on c1, w1; /dev/vda on w2.",
+      [],
+      [install("c1", "/dev/sda"), install("w1", "/dev/sda"), install("w2", "/dev/vda")],
+    ],
+  ])("begins with a summary: %s", (summary, etcdMembers, actions) => {
+    expect(formatPlan(planWith({ etcdMembers, actions }))[0]).toBe(summary);
+  });
+
+  test("says a warning once", () => {
+    const plan = addAppFindings(planWith({}), { refusals: [], warnings: ["a", "a"] });
+    expect(formatPlan(plan)).toEqual(["Warning: a."]);
   });
 
   test("includes the errors and warnings about Helm releases", () => {
@@ -53,12 +93,12 @@ describe("a change", () => {
   /** Formats a change for a stack whose only known secret is "from-vault". */
   const show = (path: string, before: unknown, after: unknown) =>
     showChanges([{ path: path.split("."), before, after }])
-      .map(formatChange)
-      .join();
+      .flatMap(formatChange)
+      .join("\n");
 
   test.each([
     ["machine.nodeLabels.rack", "a", "", '"a" → ""'],
-    ["machine.time.servers", ["10.0.0.1", "a"], ["a"], '["10.0.0.1","a"] → ["a"]'],
+    ["machine.time.servers", ["10.0.0.1", "a"], ["a"], "servers:\n- - 10.0.0.1\n  - a"],
     ["LinkConfig.mtu", 1500, 9000, "1500 → 9000"],
     ["machine.install.disk", "/dev/sda", "/dev/sdb", "no effect until Talos is reinstalled"],
     ["cluster.inlineManifests", undefined, [{ name: "a" }], "at the next Kubernetes upgrade"],
@@ -67,14 +107,45 @@ describe("a change", () => {
   });
 
   test("shows where two long values differ", () => {
-    const names = Array.from({ length: 30 }, (_, index) => `host-${index}.example.org`);
-    const line = show(
-      "machine.certSANs",
-      [...names, "10.0.0.1", ...names],
-      [...names, "10.0.0.2", ...names],
-    );
-    expect(line).toMatch(/10\.0\.0\.1.* → .*10\.0\.0\.2/);
+    const padding = "name, ".repeat(100);
+    const line = show("machine.nodeLabels.a", `${padding}x${padding}`, `${padding}y${padding}`);
+    expect(line).toMatch(/xname.* → .*yname/);
     expect(line.length).toBeLessThan(400);
+  });
+
+  test("shows a new document as YAML", () => {
+    expect(show("LinkConfig", undefined, { name: "eth0", routes: [{ metric: 5 }] })).toBe(
+      "LinkConfig:\n+ name: eth0\n+ routes:\n+   - metric: 5",
+    );
+  });
+
+  test("shows only the lines of a list that are near a difference", () => {
+    const list = (middle: number) => [1, 2, 3, 4, middle, 6, 7, 8, 9];
+    expect(show("A.b", list(5), list(0)).split("\n")).toEqual([
+      "A.b:",
+      "  …",
+      "  - 3",
+      "  - 4",
+      "- - 5",
+      "+ - 0",
+      "  - 6",
+      "  - 7",
+      "  …",
+    ]);
+  });
+
+  test("shows which of a list's secrets is replaced", () => {
+    const files = (second: string) => [{ content: "one" }, { content: second }];
+    expect(show("machine.files", files("two"), files("three")).split("\n")).toEqual([
+      "machine.files:",
+      "  - content: (redacted)",
+      "- - content: (redacted)",
+      "+ - content: (redacted, new)",
+    ]);
+  });
+
+  test("says so if only the order of secrets changes", () => {
+    expect(show("A.tokens", ["one", "two"], ["two", "one"])).toContain("only redacted values");
   });
 
   test.each([
@@ -96,7 +167,7 @@ describe("a change", () => {
   });
 
   test("hides the value of an unknown setting that only the node has", () => {
-    expect(show("FutureConfig", { note: "hunter2" }, undefined)).toContain('{"note":(redacted)}');
+    expect(show("FutureConfig", { note: "hunter2" }, undefined)).toContain("- note: (redacted)");
   });
 
   test("hides a document's name that is a secret, however common the word", () => {

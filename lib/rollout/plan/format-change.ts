@@ -1,0 +1,56 @@
+/** Turns a change of a machine config into text. */
+
+import { diff } from "node:util";
+import { stringify } from "yaml";
+import type { ShownChange } from "../model/plan.ts";
+
+const maxValueLength = 160;
+/** How many unchanged lines are shown before and after a changed one. */
+const contextLines = 2;
+
+/** Notes on when a change takes effect. `version` is an installer image that follows an upgrade. */
+const effectNotes = {
+  now: "",
+  version: "",
+  "next-install": " (no effect until Talos is reinstalled)",
+  "next-kubernetes-upgrade":
+    " (adds objects now, updates them at the next Kubernetes upgrade, deletes none)",
+};
+
+/**
+ * Formats a config change as lines. A single value takes one, such as
+ * `machine.sysctls.vm.swappiness: "60" → "10"`. A document or a list is shown as a YAML diff.
+ */
+export function formatChange({ path, before, after, effect }: ShownChange): string[] {
+  if ([before, after].some((json) => /^[[{]/.test(json ?? "")))
+    return [`${path}:${effectNotes[effect]}`, ...diffAsYaml(before, after)];
+  const [from, to] = [abbreviateValue(before), abbreviateValue(after)];
+  return [`${path}: ${excerpt(from, to)} → ${excerpt(to, from)}${effectNotes[effect]}`];
+}
+
+function diffAsYaml(before: string | undefined, after: string | undefined): string[] {
+  const linesOf = (json: string | undefined) =>
+    json ? stringify(JSON.parse(json), { lineWidth: 0 }).trimEnd().split("\n") : [];
+  const entries = diff(linesOf(before), linesOf(after));
+  const isChanged = entries.map(([operation]) => operation !== 0);
+  if (!isChanged.includes(true)) return ["  only redacted values change"];
+
+  const isShown = (index: number) =>
+    isChanged.slice(Math.max(0, index - contextLines), index + contextLines + 1).includes(true);
+  return entries.flatMap(([operation, line], index) => {
+    if (isShown(index)) return `${["+", " ", "-"][operation + 1]} ${line}`;
+    return index === 0 || isShown(index - 1) ? "  …" : [];
+  });
+}
+
+const abbreviateValue = (value = "(unset)") =>
+  value.replace(/([0-9a-f]{8})[0-9a-f]{56}/g, "$1…").replaceAll('"(redacted)"', "(redacted)");
+
+/** Cuts a long value down to the part where it first differs from the other. */
+function excerpt(text: string, other: string): string {
+  if (text.length <= maxValueLength) return text;
+  const difference = text.split("").findIndex((character, index) => character !== other[index]);
+  const start = Math.max(0, difference - maxValueLength / 4);
+  const end = start + maxValueLength;
+  return `${start > 0 ? "…" : ""}${text.slice(start, end)}${end < text.length ? "…" : ""}`;
+}
