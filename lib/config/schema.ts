@@ -183,7 +183,7 @@ export const clusterSchema = z.strictObject({
   ),
   kubernetesVersion: version("v1.37.3").describe(
     "The Kubernetes version, such as `v1.37.3`. Change it to upgrade, by at most one " +
-      "minor version at a time. Downgrades are refused.",
+      "minor version at a time. Only a patch version can be reverted.",
   ),
   nodes: z
     .array(nodeSchema, { error: "expected a list of nodes" })

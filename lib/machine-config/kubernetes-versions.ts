@@ -45,12 +45,19 @@ export function controlPlaneVersionsIn(configs: readonly string[]): string[] {
  *
  * @param active - The node's config; empty for a machine that has none.
  * @param fallback - The version of components that `active` does not name.
+ * @param mayChange - Selects the components that get their declared version nevertheless.
  */
-export function keepKubernetesVersions(declared: string, active: string, fallback: string): string {
+export function keepKubernetesVersions(
+  declared: string,
+  active: string,
+  fallback: string,
+  mayChange: (running: string, declared: string) => boolean = () => false,
+): string {
   return (Object.keys(imageSettings) as Component[]).reduce((config, component) => {
     const image = imageIn(declared, component);
     const version = versionIn(active, component) ?? fallback;
     if (!image || versionOfImage(image) === version) return config;
+    if (mayChange(version, versionOfImage(image) ?? version)) return config;
     // A digest would override the tag.
     return config.replaceAll(image, image.replace(tagPattern, `:${version}`).replace(/@.*/, ""));
   }, declared);

@@ -284,6 +284,7 @@ function planFrom(context: Context, step: NodeStep, observed: Observed): Round {
     recordedGeneration,
     overwriteDrift: context.overrides.overwriteDrift,
     rotateSecrets: context.overrides.rotateSecrets,
+    downgradeFrom: context.overrides.downgradeFrom,
   });
 
   const tasks = plan.tasks.filter((task) => isTaskOfStep(step, task));

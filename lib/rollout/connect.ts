@@ -9,6 +9,7 @@ import { rotatableSecrets } from "../machine-config/immutable.ts";
 import { subnetContains } from "../util/address.ts";
 import { ClientError, UserError } from "../util/errors.ts";
 import { projectRoot } from "../util/paths.ts";
+import { versionPattern } from "../util/versions.ts";
 import type { Context, Overrides } from "./model/context.ts";
 import type { ClusterSettings } from "./model/declared.ts";
 import { skippableGates } from "./model/gate-table.ts";
@@ -107,9 +108,19 @@ export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
     skipGates: choices("PHOEBE_SKIP_GATES", "skip", skippableGates),
     overwriteDrift: list(env.PHOEBE_OVERWRITE_DRIFT),
     rotateSecrets: choices("PHOEBE_ROTATE_SECRETS", "change", rotatableSecrets),
+    downgradeFrom: list(env.PHOEBE_DOWNGRADE_FROM).map(readRunningVersion),
     storageTimeoutSeconds: readSeconds(env, "PHOEBE_STORAGE_TIMEOUT", 3600),
     probeSubnet: readSubnet(env, "PHOEBE_PROBE_SUBNET"),
   };
+}
+
+/** The `v` is optional, because the preview shows versions without it. */
+function readRunningVersion(text: string): string {
+  const version = text.replace(/^v?/, "v");
+  if (versionPattern.test(version)) return version;
+  throw new UserError(
+    `PHOEBE_DOWNGRADE_FROM must name the versions that run now, such as v1.14.2, not "${text}".`,
+  );
 }
 
 function readSubnet(env: NodeJS.ProcessEnv, name: string): string | undefined {

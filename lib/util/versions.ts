@@ -42,6 +42,10 @@ export function isOlder(a: string, b: string): boolean {
   return Boolean(left && right && left.compare(right) < 0);
 }
 
+/** Whether `declared` is an earlier release of the same minor version as `running`. */
+export const isPatchDowngrade = (running: string, declared: string) =>
+  isOlder(declared, running) && minorOf(declared) === minorOf(running);
+
 /** Returns the distinct versions in a list, oldest first. */
 export const sortVersions = (versions: readonly string[]) =>
   [...new Set(versions)].sort((a, b) => Number(isOlder(b, a)) - Number(isOlder(a, b)));
@@ -65,33 +69,24 @@ export function findIncompatibility(
   return `Talos ${formatMinor(talos)} supports Kubernetes ${range}`;
 }
 
-/** Returns why Talos cannot be upgraded directly to a version, or undefined if it can. */
-export function findTalosUpgradeProblem(running: string, declared: string): string | undefined {
-  if (!isOlder(declared, running)) return checkSkippedMinors("Talos", running, declared);
-  return (
-    `Talos ${declared} is older than the running ${running}. ` +
-    `To downgrade, see ${docLink("guides/upgrade.md#downgrade-talos")}`
-  );
-}
-
-/** Returns why Kubernetes cannot be upgraded directly to a version, or undefined if it can. */
-export function findKubernetesUpgradeProblem(
-  running: string,
-  declared: string,
-): string | undefined {
-  if (!isOlder(declared, running)) return checkSkippedMinors("Kubernetes", running, declared);
-  return (
-    `Kubernetes ${declared} is older than the running ${running}, and Kubernetes cannot be ` +
-    `downgraded. Declare ${running} or newer`
-  );
-}
-
-function checkSkippedMinors(
-  product: string,
+/**
+ * Returns why a version cannot be changed directly to another, or undefined if it can. Within a
+ * minor version, `talosctl upgrade` and `upgrade-k8s` accept either direction.
+ *
+ * @see https://github.com/siderolabs/go-kubernetes/blob/main/kubernetes/upgrade/path.go
+ */
+export function findVersionPathProblem(
+  product: "Talos" | "Kubernetes",
   running: string,
   declared: string,
 ): string | undefined {
   const [from, to] = [minorOf(running), minorOf(declared)];
+  if (to < from) {
+    return (
+      `${product} ${declared} is older than ${running}, which runs, and phoebe does not go back ` +
+      `a minor version. Declare ${running}, or see ${docLink("guides/upgrade.md#go-back")}`
+    );
+  }
   if (to - from <= 1) return undefined;
   const skipped = Array.from({ length: to - from - 1 }, (_, index) => from + index + 1);
   const steps = [...skipped.map((minor) => `v${formatMinor(minor)}.x`), declared];

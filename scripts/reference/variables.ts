@@ -8,6 +8,9 @@ export const variables: Record<string, Record<string, string>> = {
       "[Safety checks to skip](../guides/troubleshoot.md#skip-a-safety-check), separated by commas",
     PHOEBE_OVERWRITE_DRIFT:
       "Hostnames whose [manual changes](../guides/drift.md) may be reverted, separated by commas",
+    PHOEBE_DOWNGRADE_FROM:
+      "Running versions of Talos or Kubernetes that [may be downgraded](../guides/upgrade.md" +
+      "#go-back), separated by commas",
     PHOEBE_ROTATE_SECRETS:
       "Keys of the secrets file that [may change](../guides/rotate-credentials.md" +
       "#rotate-a-token-or-the-cluster-secret), separated by commas",

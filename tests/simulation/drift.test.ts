@@ -187,6 +187,6 @@ test("consent to overwrite drift does not downgrade a node", async () => {
   sim.upgradeByHand("w1", "v1.14.2");
   sim.wait(120);
   const { blocked, actions } = await sim.preview({ overwriteDrift: ["w1"] });
-  expect(blocked).toMatchObject([{ message: expect.stringContaining("does not downgrade") }]);
+  expect(blocked).toMatchObject([{ message: expect.stringContaining("PHOEBE_DOWNGRADE_FROM") }]);
   expect(actions).toEqual([]);
 });

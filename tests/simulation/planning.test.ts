@@ -47,9 +47,9 @@ describe("preview and up refuse alike, before any upgrade", () => {
       sim.stack.patch(patch, hostname);
 
   test.each<[string, (sim: Simulation) => unknown, string]>([
-    ["a Talos downgrade", set({ talosVersion: "v1.14.0" }), "older than v1.14.1"],
+    ["an older minor Talos", set({ talosVersion: "v1.13.9" }), "older than v1.14.1"],
     ["a skipped Talos version", set({ talosVersion: "v1.16.0" }), "first v1.15.x"],
-    ["a Kubernetes downgrade", set({ kubernetesVersion: "v1.32.0" }), "cannot be downgraded"],
+    ["an older minor Kubernetes", set({ kubernetesVersion: "v1.32.0" }), "does not go back"],
     ["a pinned API server image", edit(controlPlaneImages("v1.32.0")), "a patch pins"],
     ["a kubelet ahead of the API", edit(kubeletImage("v1.38.0"), "w1"), "pins the kubelet"],
     ["a kubelet downgrade", edit(kubeletImage("v1.35.0"), "w1"), "pins the kubelet"],
@@ -401,7 +401,7 @@ describe("a preview without access to the cluster", () => {
 
   test("refuses a downgrade, a new service account key and a new hostname", async () => {
     const sim = await offlineCluster();
-    sim.stack.talosVersion = "v1.14.0";
+    sim.stack.talosVersion = "v1.13.9";
     expect(formatRefusals((await sim.preview()).refusals)).toContain("older than v1.14.1");
     sim.stack.patch("serviceAccountKey");
     sim.stack.node("w1").hostname = "w9";

@@ -11,7 +11,7 @@ import { versionOfImage } from "../../machine-config/kubernetes-versions.ts";
 import { documentsIn } from "../../machine-config/parse.ts";
 import { RetryableError } from "../../util/errors.ts";
 import { truncate } from "../../util/redact.ts";
-import { findKubernetesUpgradeProblem, sortVersions } from "../../util/versions.ts";
+import { findVersionPathProblem, isOlder, sortVersions } from "../../util/versions.ts";
 import { withGates } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
@@ -24,6 +24,7 @@ import {
   withApi,
 } from "../observe/kubernetes.ts";
 import { type ConfiguredNode, mayHaveJoined, observe } from "../observe/observe.ts";
+import { downgradeCommand, mayDowngrade } from "../plan/downgrade.ts";
 import { runningKubernetesVersions } from "../plan/running.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
 
@@ -148,9 +149,16 @@ async function findPendingUpgrade(context: Context, controlPlane: ControlPlane, 
   if (versions.every((running) => running === version)) return undefined;
 
   const problem = versions
-    .map((running) => findKubernetesUpgradeProblem(running, version))
+    .map((running) => findVersionPathProblem("Kubernetes", running, version))
     .find(Boolean);
   if (problem) throw new RolloutError(`Kubernetes was not changed. ${problem}.`);
+  const newer = versions.filter((running) => isOlder(version, running));
+  if (!newer.every((running) => mayDowngrade(running, version, context.overrides.downgradeFrom))) {
+    throw new RolloutError(
+      `Kubernetes was not changed. It runs ${newer.join(" and ")}, which is newer than the ` +
+        `declared ${version}. To downgrade, run ${downgradeCommand(newer)}.`,
+    );
+  }
   // Keep each component's image repository, which may be in the user's own registry.
   const repositories = Object.fromEntries(
     components.map(({ name, image }) => [name, image.replace(/:[^/]*$/, "")]),

@@ -1,5 +1,6 @@
 /** Brings a running node to the declared Talos version and schematic. */
 
+import { isOlder } from "../../util/versions.ts";
 import type { RecheckSafety } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../model/declared.ts";
@@ -7,7 +8,7 @@ import { recordImage } from "../model/node-state.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
-import { selectRebootVerification } from "../plan/change-verification.ts";
+import { selectDisruption, selectRebootVerification } from "../plan/change-verification.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
 import {
   beforeChangeOf,
@@ -37,8 +38,12 @@ export async function upgradeTalos(context: Context, target: ChangeTarget): Prom
   }
   await pullImage(context, node);
 
+  const isDowngrade = isOlder(node.talosVersion, observedNode.talosVersion);
   const request = {
-    disruption: "upgrade" as const,
+    // If an upgrade has taken the API down, going back is the repair, and cannot wait for the API.
+    disruption: isDowngrade
+      ? selectDisruption("upgrade", beforeChangeOf(target))
+      : ("upgrade" as const),
     reboots: true,
     newVersion: `talos-${node.talosVersion}`,
     configs: [], // An upgrade applies no machine config.

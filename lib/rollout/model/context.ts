@@ -47,6 +47,8 @@ export interface Overrides {
   readonly overwriteDrift: readonly string[];
   /** The keys of the secrets bundle that may differ from the running ones. */
   readonly rotateSecrets?: readonly string[];
+  /** The running versions of Talos and Kubernetes that may be downgraded, such as `v1.14.2`. */
+  readonly downgradeFrom?: readonly string[];
   readonly storageTimeoutSeconds: number;
   /**
    * A CIDR that limits which hosts other than declared nodes are contacted, such as a new cluster

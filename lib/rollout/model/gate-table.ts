@@ -63,7 +63,7 @@ export const gateTable = {
   forget:     row("cp",     "-",      "-",      "-",     "-",      "-",      "cp"),
   // Rebooting into the previous config. The failed change already took the lease and drained.
   rollback:   row("-",      "-",      "cp",     "-",     "-",      "-",      "-"),
-  // A control plane config change while Talos reports every API server as down.
+  // A control plane config change or downgrade while Talos reports every API server as down.
   outage:     row("-",      "-",      "cp",     "-",     "-",      "-",      "version"),
   // Finishing the health checks of an interrupted change. That uncordons the node, which must not
   // happen while another run is draining it.

@@ -35,6 +35,7 @@ export type Operation =
       readonly type: "upgrade";
       readonly from: string;
       readonly to: string;
+      readonly isDowngrade?: boolean;
       readonly newSchematic: boolean;
       /**
        * The IDs of the volumes, kernel modules and sysctls that the declared config removes or
@@ -79,6 +80,7 @@ export interface Plan {
   readonly kubernetesUpgrade?: {
     readonly from: string;
     readonly to: string;
+    readonly isDowngrade?: boolean;
     readonly manifests: readonly string[];
   };
   /** How many workers change together. Each batch waits for the whole previous one. */

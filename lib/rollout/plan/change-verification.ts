@@ -42,10 +42,11 @@ export interface BeforeChange {
 // Gates
 
 /**
- * Selects the row of the gate table for a config change. The repair of a control plane whose API
- * servers are all down is an `outage`, and skips the gates that need the API.
+ * Selects the row of the gate table for a config change or a Talos downgrade. The repair of a
+ * control plane whose API servers are all down is an `outage`, and skips the gates that need the
+ * API.
  */
-export function selectDisruption(mode: ConfigMode, before: BeforeChange): Disruption {
+export function selectDisruption(mode: ConfigMode | "upgrade", before: BeforeChange): Disruption {
   return before.api === "down" && isControlPlane(before) && mode !== "live" ? "outage" : mode;
 }
 

@@ -21,7 +21,7 @@ export function findImageDrift(
   const { talosVersion, schematicId } = observedNode;
   if (!kubeNode || !runsOtherImage(node, observedNode)) return [];
   if (!isRecordedImage(kubeNode, node)) return [];
-  // `findNewerVersions` reports a newer version, which no consent can undo.
+  // `findNewerVersions` reports a newer version, which needs another kind of consent.
   if (isOlder(node.talosVersion, talosVersion)) return [];
   return [
     `it was changed outside phoebe to Talos ${talosVersion} with the schematic ` +

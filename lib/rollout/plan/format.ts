@@ -157,6 +157,9 @@ const configModes = {
   reboot: "reboots",
 };
 
+const formatVersions = (change: { from: string; to: string; isDowngrade?: boolean }) =>
+  `${change.from.slice(1)} → ${change.to.slice(1)}${change.isDowngrade ? " (downgrade)" : ""}`;
+
 /** One line, such as `Talos 1.14.0 → 1.14.1: reboots`. */
 export function describeOperation(operation: Operation): string {
   switch (operation.type) {
@@ -173,7 +176,7 @@ export function describeOperation(operation: Operation): string {
     case "upgrade": {
       const { from, to, newSchematic } = operation;
       const parts = [
-        from !== to && `Talos ${from.slice(1)} → ${to.slice(1)}`,
+        from !== to && `Talos ${formatVersions(operation)}`,
         newSchematic && "new schematic",
       ];
       return `${parts.filter(Boolean).join(", ")}: reboots`;
@@ -193,12 +196,11 @@ export function describeOperation(operation: Operation): string {
 }
 
 function formatKubernetesUpgrade({
-  from,
-  to,
   manifests,
+  ...versions
 }: NonNullable<Plan["kubernetesUpgrade"]>): string[] {
   return [
-    `Kubernetes ${from.slice(1)} → ${to.slice(1)}: API servers one by one`,
+    `Kubernetes ${formatVersions(versions)}: API servers one by one`,
     ...(manifests.length > 0
       ? [`  re-applies manifests over others' changes: ${manifests.join(", ")}`]
       : []),

@@ -7,13 +7,17 @@ import { nodeObjectOf, type Observed } from "../observe/observe.ts";
 /** What a node's plan depends on besides its declaration. */
 export interface PlanInputs extends Pick<Declared, "findPatch"> {
   readonly observed: Observed;
-  /** The control plane's oldest Kubernetes version, while it is not yet at the declared one. */
+  /** The control plane's oldest Kubernetes version other than the declared one. */
   readonly outdatedKubernetes: string | undefined;
   readonly held: Plan["held"];
   /** The hostnames of the nodes whose manual changes the user allows phoebe to revert. */
   readonly overwriteDrift: readonly string[];
   /** The keys of the secrets bundle that may differ from the running ones. */
   readonly rotateSecrets?: readonly string[];
+  /** The running versions that may be downgraded. */
+  readonly downgradeFrom?: readonly string[];
+  /** The versions that a downgrade of all nodes has to name, so that each message lists them all. */
+  readonly revertible?: readonly string[];
   /** The node's generation, as Pulumi last recorded it. */
   readonly recordedGeneration?: number;
 }

@@ -5,6 +5,7 @@ import { keepKubernetesVersions } from "../../machine-config/kubernetes-versions
 import { nodeMetadataPatch } from "../../machine-config/node-metadata.ts";
 import { changedOsSettings } from "../../machine-config/os-settings.ts";
 import { changesBetween } from "../../machine-config/parse.ts";
+import { isOlder } from "../../util/versions.ts";
 import { isControlPlane, type NodeSpec } from "../model/declared.ts";
 import {
   hasRebooted,
@@ -24,6 +25,7 @@ import {
   runsOtherImage,
 } from "../observe/observe.ts";
 import { checkFirstAddress, describeStaleDhcpLease } from "./addresses.ts";
+import { describeDowngrades, mayDowngrade } from "./downgrade.ts";
 import { findDeclaredDrift } from "./drift.ts";
 import { installedGenerationOf, type PlanInputs } from "./inputs.ts";
 import { judgeNode } from "./refusals.ts";
@@ -125,7 +127,11 @@ function planConfigured(
       ? []
       : findRemovalWarnings(node, observedNode.active, addresses);
   const tasks = planTasks(node, observedNode, inputs);
-  warnings.push(...findOrderWarnings(tasks), ...findDeclaredDrift(node, observedNode, kubeNode));
+  warnings.push(
+    ...findOrderWarnings(tasks),
+    ...findDeclaredDrift(node, observedNode, kubeNode),
+    ...describeDowngrades(node, observedNode),
+  );
   return { ...emptyPlan, tasks, warnings };
 }
 
@@ -175,6 +181,7 @@ function planUpgrade(node: NodeSpec, observedNode: ConfiguredNode): Operation | 
     type: "upgrade",
     from: observedNode.talosVersion,
     to: node.talosVersion,
+    ...(isOlder(node.talosVersion, observedNode.talosVersion) && { isDowngrade: true }),
     newSchematic: observedNode.schematicId !== node.schematicId,
     replacedOsSettings: changedOsSettings(node.machineConfig, observedNode.active),
   };
@@ -212,7 +219,8 @@ function planRepair(
       config,
     };
   }
-  return unverified
+  // A node can also break after its upgrade was verified. Going back is then its repair.
+  return unverified || (upgrade?.type === "upgrade" && upgrade.isDowngrade)
     ? { operation: upgrade ?? { type: "verify" }, phase: "repair", config: observedNode.active }
     : undefined;
 }
@@ -226,11 +234,19 @@ function isRepairable(node: NodeSpec, observedNode: ConfiguredNode, { api }: Obs
   return isControlPlane(node) && (api.state === "down" || isKnownUnhealthy(node, observedNode));
 }
 
-/** Returns the declared config, but with the Kubernetes versions that run now. */
-function repairConfig(node: NodeSpec, active: string, { outdatedKubernetes }: PlanInputs): string {
-  return outdatedKubernetes
-    ? keepKubernetesVersions(node.machineConfig, active, outdatedKubernetes)
-    : node.machineConfig;
+/**
+ * Returns the declared config, but with the Kubernetes versions that run now. A version that is
+ * being downgraded is not kept: it may be the fault, and `upgrade-k8s` needs a working API server.
+ */
+function repairConfig(node: NodeSpec, active: string, inputs: PlanInputs): string {
+  const { outdatedKubernetes, held, downgradeFrom } = inputs;
+  if (!outdatedKubernetes) return node.machineConfig;
+  return keepKubernetesVersions(
+    node.machineConfig,
+    active,
+    outdatedKubernetes,
+    (running, declared) => !held.kubernetes && mayDowngrade(running, declared, downgradeFrom),
+  );
 }
 
 /** Returns the config that the node should have at the end of this run. */

@@ -22,11 +22,21 @@ export function describePaused(
 
   const from = runningTalosVersion(node, observed);
   const missing: Operation[] =
-    from && isOlder(from, to) ? [{ type: "upgrade", from, to, newSchematic: false }] : [];
+    from && from !== to
+      ? [
+          {
+            type: "upgrade",
+            from,
+            to,
+            newSchematic: false,
+            ...(isOlder(to, from) && { isDowngrade: true }),
+          },
+        ]
+      : [];
   const kubelet = nodeObjectOf(observed, node)?.status.nodeInfo.kubeletVersion;
   const declared = versionIn(node.machineConfig, "kubelet");
   const notes =
-    kubelet && declared && isOlder(kubelet, declared)
+    kubelet && declared && kubelet !== declared
       ? [`pending: kubelet ${kubelet.slice(1)} → ${declared.slice(1)}`]
       : [];
   return { hostname, missing, notes: [...notes, "unreachable, so its config is unknown"] };

@@ -3,6 +3,7 @@
 import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { bootstrapManifests } from "../../machine-config/bootstrap-manifests.ts";
 import { usesKubeDocuments } from "../../machine-config/parse.ts";
+import { isOlder } from "../../util/versions.ts";
 import { type Declared, isControlPlane, type NodeRef, type NodeSpec } from "../model/declared.ts";
 import {
   hasOurCordon,
@@ -20,6 +21,7 @@ import {
   nodeObjectOf,
   type Observed,
 } from "../observe/observe.ts";
+import { listRevertible } from "./downgrade.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
 import { type NodePlan, planNode } from "./node.ts";
@@ -33,6 +35,8 @@ export interface PlanOptions {
   readonly overwriteDrift?: readonly string[];
   /** The keys of the secrets bundle that may differ from the running ones. */
   readonly rotateSecrets?: readonly string[];
+  /** The running versions that may be downgraded. */
+  readonly downgradeFrom?: readonly string[];
   /** Each node's generation in Pulumi's state, by hostname. */
   readonly generations?: ReadonlyMap<string, number>;
   /** Whether a snapshot or Pulumi's state shows that the cluster was once bootstrapped. */
@@ -50,7 +54,8 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     observed,
     declared.kubernetesVersion,
   );
-  const { held, reasons } = findHolds(declared, running, outdatedKubernetes);
+  const { downgradeFrom } = options;
+  const { held, reasons } = findHolds(declared, running, outdatedKubernetes, downgradeFrom);
 
   const inputs = {
     findPatch: declared.findPatch,
@@ -59,6 +64,8 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     held,
     overwriteDrift: options.overwriteDrift ?? [],
     rotateSecrets: options.rotateSecrets,
+    downgradeFrom,
+    revertible: running.flatMap(({ node, observedNode }) => listRevertible(node, observedNode)),
   };
   const all = planEachNode(declared, inputs, options);
   const unpaused = all.filter(({ node }) => !node.paused);
@@ -144,7 +151,8 @@ function planKubernetesUpgrade(
   const manifests = new Set(
     members.flatMap(({ observedNode }) => bootstrapManifests(observedNode.active)),
   );
-  return { from, to: declared.kubernetesVersion, manifests: [...manifests] };
+  const to = declared.kubernetesVersion;
+  return { from, to, ...(isOlder(to, from) && { isDowngrade: true }), manifests: [...manifests] };
 }
 
 function orderActions(planned: readonly PlannedNode[], observed: Observed): Action[] {

@@ -39,6 +39,7 @@ import {
   findKubeletPin,
   findUnversionedImages,
 } from "./consistency.ts";
+import { findNewerVersions } from "./downgrade.ts";
 import { findImageDrift, findProtectedDrift } from "./drift.ts";
 import {
   describeWrongMachine,
@@ -52,7 +53,6 @@ import { findLostVolumeKeys, findVolumeFormatChanges } from "./removals.ts";
 import { type RunningNode, runningNodes } from "./running.ts";
 import {
   findKubernetesRefusals,
-  findNewerVersions,
   findTalosDowngrade,
   findTalosSkewRefusals,
   findUpgradeRefusals,
@@ -66,11 +66,11 @@ export function findClusterRefusals(declared: Declared, observed: Observed): str
     ...checkRemovedVirtualIps(declared, running).refusals,
     // KubePrism's port is closed while a release uses it.
     ...checkClosedPorts(declared, running).refusals,
-    // The declared Talos is older than that of every node.
+    // The declared Talos is an older minor version than that of every node.
     ...findTalosDowngrade(running),
     // Paused or new control plane nodes would be too many Talos versions apart.
     ...findTalosSkewRefusals(declared.nodes, observed),
-    // Kubernetes is downgraded, skips a minor version, or leaves a kubelet too far behind.
+    // Kubernetes goes back a minor version, skips one, or leaves a kubelet too far behind.
     ...findKubernetesRefusals(declared, observed),
     // A patch pins a control plane image to another version than kubernetesVersion.
     ...findControlPlanePins(declared),
@@ -131,13 +131,13 @@ function judgeConfigured(
   const refusal = refuse(
     // The upgrade skips a minor version, does not support the running Kubernetes, or changes the
     // platform or SecureBoot.
-    ...findUpgradeRefusals(node, machine),
+    ...findUpgradeRefusals(node, machine, inputs.downgradeFrom),
     ...findConfigRefusals(node, machine, inputs),
   );
   if (refusal) return refusal;
 
-  // It runs a newer Talos or Kubernetes than is declared. No consent overrides that.
-  const newerVersions = findNewerVersions(node, machine);
+  // It runs a newer Talos or Kubernetes than is declared, and may not be downgraded.
+  const newerVersions = findNewerVersions(node, machine, inputs);
   if (inputs.overwriteDrift.includes(node.hostname)) return block(...newerVersions);
   const kubeNode = nodeObjectOf(inputs.observed, node);
   return block(
@@ -203,16 +203,19 @@ export function findStackRefusals(
 }
 
 /**
- * Decides which version upgrades are held. A node that is newer than declared holds Talos and
- * Kubernetes upgrades. A paused control plane node holds the Kubernetes upgrade.
+ * Decides which version upgrades are held. A node that is newer than declared, and may not be
+ * downgraded, holds Talos and Kubernetes upgrades. A paused control plane node holds the
+ * Kubernetes upgrade.
  */
 export function findHolds(
   declared: Declared,
   running: readonly RunningNode[],
   outdatedKubernetes: string | undefined,
+  downgradeFrom: readonly string[] | undefined,
 ) {
   const hasNewerNode = running.some(
-    ({ node, observedNode }) => !node.paused && findNewerVersions(node, observedNode).length > 0,
+    ({ node, observedNode }) =>
+      !node.paused && findNewerVersions(node, observedNode, { downgradeFrom }).length > 0,
   );
   const paused = outdatedKubernetes
     ? declared.nodes.filter((node) => node.paused && isControlPlane(node))

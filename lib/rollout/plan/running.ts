@@ -47,12 +47,11 @@ export function runningKubernetesVersions(nodes: readonly NodeRef[], observed: O
   return controlPlaneVersionsIn(configs);
 }
 
-/** The control plane's oldest version, unless all of it runs the declared one. */
+/** The control plane's oldest version other than the declared one. It may be a newer one. */
 export function findOutdatedKubernetes(
   nodes: readonly NodeRef[],
   observed: Observed,
   declared: string,
 ) {
-  const versions = runningKubernetesVersions(nodes, observed);
-  return versions.some((version) => version !== declared) ? versions[0] : undefined;
+  return runningKubernetesVersions(nodes, observed).find((version) => version !== declared);
 }

@@ -1,10 +1,8 @@
 /** Checks the declared Talos and Kubernetes versions against those that run. */
-import { staticPodComponents, versionIn } from "../../machine-config/kubernetes-versions.ts";
-import { docLink } from "../../util/paths.ts";
+import { versionIn } from "../../machine-config/kubernetes-versions.ts";
 import {
   findIncompatibility,
-  findKubernetesUpgradeProblem,
-  findTalosUpgradeProblem,
+  findVersionPathProblem,
   isOlder,
   minorOf,
 } from "../../util/versions.ts";
@@ -16,19 +14,23 @@ import {
   type Observed,
   runsOtherImage,
 } from "../observe/observe.ts";
+import { mayDowngrade } from "./downgrade.ts";
 import { type RunningNode, runningKubernetesVersions, runningTalosVersion } from "./running.ts";
 
 /** @see https://kubernetes.io/releases/version-skew-policy/#kubelet */
 export const maxKubeletSkew = 3;
 
 /** Refuses an upgrade that Talos does not support, or that changes the platform or SecureBoot. */
-export function findUpgradeRefusals(node: NodeSpec, observedNode: ConfiguredNode): string[] {
-  if (!runsOtherImage(node, observedNode) || isOlder(node.talosVersion, observedNode.talosVersion))
-    return [];
+export function findUpgradeRefusals(
+  node: NodeSpec,
+  observedNode: ConfiguredNode,
+  downgradeFrom: readonly string[] | undefined,
+): string[] {
+  const [from, to] = [observedNode.talosVersion, node.talosVersion];
+  const isBlocked = isOlder(to, from) && !mayDowngrade(from, to, downgradeFrom);
+  if (!runsOtherImage(node, observedNode) || isBlocked) return [];
   // A machine that has not joined a cluster has no data to migrate, and may skip a version.
-  const refusals = mayHaveJoined(observedNode)
-    ? [findTalosUpgradeProblem(observedNode.talosVersion, node.talosVersion)]
-    : [];
+  const refusals = mayHaveJoined(observedNode) ? [findVersionPathProblem("Talos", from, to)] : [];
 
   // Talos is upgraded first, so the old Kubernetes runs on the new Talos for a while.
   const kubelet = versionIn(observedNode.active, "kubelet");
@@ -59,54 +61,17 @@ export function findUpgradeRefusals(node: NodeSpec, observedNode: ConfiguredNode
 }
 
 /**
- * Reports running versions that are newer than the declared ones, because phoebe never downgrades.
- * Either another tool upgraded the node, or the checkout is stale.
- */
-export function findNewerVersions(node: NodeSpec, observedNode: ConfiguredNode): string[] {
-  const advice = (product: string, key: string, running: string, declared: string) =>
-    `it runs ${product} ${running}, which is newer than the declared ${declared}. phoebe does ` +
-    `not downgrade: set phoebe:${key} to ${running}`;
-
-  const messages = isOlder(node.talosVersion, observedNode.talosVersion)
-    ? [
-        advice("Talos", "talosVersion", observedNode.talosVersion, node.talosVersion).concat(
-          ", or talosVersion in this node's entry",
-        ),
-      ]
-    : [];
-  if (observedNode.active === node.machineConfig || !mayHaveJoined(observedNode)) return messages;
-
-  for (const component of [...staticPodComponents, "kubelet"] as const) {
-    const [running, declared] = [
-      versionIn(observedNode.active, component),
-      versionIn(node.machineConfig, component),
-    ];
-    if (running && declared && isOlder(declared, running)) {
-      return [...messages, advice("Kubernetes", "kubernetesVersion", running, declared)];
-    }
-  }
-  return messages;
-}
-
-/**
- * Refuses a downgrade of all nodes. If only some nodes are newer, they are blocked, and the others
- * can still be repaired.
+ * Refuses an older minor version of Talos for all nodes. If only some nodes are newer, they are
+ * blocked, and the others can still be repaired.
  */
 export function findTalosDowngrade(running: readonly RunningNode[]): string[] {
+  const isMinorAhead = ({ node, observedNode }: RunningNode) =>
+    minorOf(node.talosVersion) < minorOf(observedNode.talosVersion);
   const [first] = running;
-  if (
-    !first ||
-    !running.every(({ node, observedNode }) =>
-      isOlder(node.talosVersion, observedNode.talosVersion),
-    )
-  )
-    return [];
-  const version = first.observedNode.talosVersion;
-  return [
-    `Talos ${first.node.talosVersion} is older than ${version}, which runs. Set ` +
-      `phoebe:talosVersion, and any talosVersion in a node's entry, to ${version}, or see ` +
-      docLink("guides/upgrade.md#downgrade-talos"),
-  ];
+  if (!first || !running.every(isMinorAhead)) return [];
+  const { node, observedNode } = first;
+  const problem = findVersionPathProblem("Talos", observedNode.talosVersion, node.talosVersion);
+  return problem ? [problem] : [];
 }
 
 /** Refuses an unsupported Kubernetes upgrade, and one that leaves a kubelet too far behind. */
@@ -116,7 +81,7 @@ export function findKubernetesRefusals(
 ): string[] {
   const [oldest] = runningKubernetesVersions(nodes, observed);
   if (!oldest || oldest === kubernetesVersion) return [];
-  const pathProblem = findKubernetesUpgradeProblem(oldest, kubernetesVersion);
+  const pathProblem = findVersionPathProblem("Kubernetes", oldest, kubernetesVersion);
   if (pathProblem) return [pathProblem];
 
   // Paused and unreachable nodes count, too.

@@ -3,7 +3,7 @@
  * scenario has rounds: stack edits and incidents (faults or manual changes), then one command.
  */
 import { parseConfig } from "../model/machine-config.ts";
-import { isOlder, minorOf } from "../model/oracle.ts";
+import { minorOf } from "../model/oracle.ts";
 import { Simulation } from "../simulation.ts";
 import { applyEdit, applyIncident, nodeAt } from "./events.ts";
 import { recover } from "./recover.ts";
@@ -164,11 +164,12 @@ function isKnownFault({ cluster }: Simulation, hostname: string): boolean {
   return cluster.history.some(({ text }) => report.test(text));
 }
 
-/** Whether the stack declares a Talos downgrade, a skipped minor version or an immutable change. */
+/** Whether the stack declares an older or a skipped minor version, or an immutable change. */
 function isForbidden(sim: Simulation): boolean {
   const { nodes, kubernetesVersion } = sim.stack.declare();
-  const isDowngrade = nodes.every(({ hostname, talosVersion }) =>
-    isOlder(talosVersion, sim.machine(hostname).image.talosVersion),
+  const isDowngrade = nodes.every(
+    ({ hostname, talosVersion }) =>
+      minorOf(talosVersion) < minorOf(sim.machine(hostname).image.talosVersion),
   );
   return (
     isDowngrade ||

@@ -180,6 +180,9 @@ function configOf(documents: Json[]): MachineConfig {
   return cached(text, () => new MachineConfig(text));
 }
 
+/** Versions of Kubernetes in which a component crashes. */
+export const brokenReleases = { apiServer: "v1.35.8", kubelet: "v1.35.9" };
+
 const tagOf = (image: string | undefined) => image?.split(":")[1] ?? "";
 
 /** A parsed config. Equal configs have equal texts. */
@@ -221,8 +224,9 @@ export class MachineConfig {
       immutable: JSON.stringify([machine.type, cluster.network, cluster.serviceAccount]),
     };
     this.breaks = {
-      apiServer: crashes(cluster.apiServer),
-      kubelet: crashes(machine.kubelet),
+      apiServer:
+        crashes(cluster.apiServer) || this.controlPlaneVersion === brokenReleases.apiServer,
+      kubelet: crashes(machine.kubelet) || this.kubeletVersion === brokenReleases.kubelet,
       etcd: crashes(cluster.etcd),
       boot: machine.files?.some(({ path }: Json) => !path.startsWith("/var/")) ?? false,
       access: rules.some(({ name }) => name === "apid"),

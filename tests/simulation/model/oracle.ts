@@ -18,6 +18,10 @@ export const isOlder = (a: string, b: string) => a !== b && rankOf(a) < rankOf(b
 export const minorOf = (version: string) => Number(version.split(".")[1]);
 const rankOf = (version: string) => minorOf(version) * 1000 + Number(version.split(".")[2]);
 
+/** Whether a version goes back within its minor version, and the user has named the running one. */
+const isRequestedDowngrade = ({ overrides }: Run, from: string, to: string) =>
+  isOlder(to, from) && minorOf(to) === minorOf(from) && !!overrides.downgradeFrom?.includes(from);
+
 const specOf = ({ declared }: Run, machine: Machine) =>
   declared.nodes.find(({ address }) => address === machine.address);
 
@@ -124,6 +128,7 @@ export class Oracle {
     this.#checkNextBoot(process, machine);
     if (!this.#hasJoined(machine)) return;
     this.#checkVersionPath(
+      process.run,
       `Talos on ${machine.hostname}`,
       machine.image.talosVersion,
       talosVersion,
@@ -135,7 +140,12 @@ export class Oracle {
   onKubernetesUpgrade(process: Process, version: string): void {
     for (const { machine } of this.#cluster.members) {
       this.#checkManaged(process, machine);
-      this.#checkVersionPath("Kubernetes", machine.active?.controlPlaneVersion ?? version, version);
+      this.#checkVersionPath(
+        process.run,
+        "Kubernetes",
+        machine.active?.controlPlaneVersion ?? version,
+        version,
+      );
     }
     this.#disruptions.checkKubernetesUpgrade(process);
   }
@@ -288,10 +298,14 @@ export class Oracle {
       (node) => parseConfig(node.machineConfig).hasVirtualIp,
     );
     if (active.hasVirtualIp && !keepsEndpoint) this.report("forbidden: the endpoint is removed");
-    if (config.controlPlaneVersion !== active.controlPlaneVersion) {
+    const [from, to] = [active.controlPlaneVersion, config.controlPlaneVersion];
+    if (from !== to && !isRequestedDowngrade(run, from, to)) {
       this.report(`version: a config changes the API server's version on ${hostname}`);
     }
-    if (isOlder(config.kubeletVersion, active.kubeletVersion)) {
+    if (
+      isOlder(config.kubeletVersion, active.kubeletVersion) &&
+      !isRequestedDowngrade(run, active.kubeletVersion, config.kubeletVersion)
+    ) {
       this.report(`version: the kubelet of ${hostname} is downgraded`);
     }
     if (config.kubeletVersion !== active.kubeletVersion) this.#checkKubeletSkew(machine, config);
@@ -314,7 +328,8 @@ export class Oracle {
     }
   }
 
-  #checkVersionPath(what: string, from: string, to: string): void {
+  #checkVersionPath(run: Run, what: string, from: string, to: string): void {
+    if (isRequestedDowngrade(run, from, to)) return;
     if (isOlder(to, from) || minorOf(to) - minorOf(from) > 1) {
       this.report(`version: ${what} goes from ${from} to ${to}`);
     }

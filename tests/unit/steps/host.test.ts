@@ -48,10 +48,16 @@ describe("the environment", () => {
     });
   });
 
+  test("names the versions to downgrade, with or without a v", () => {
+    const { downgradeFrom } = readOverrides({ PHOEBE_DOWNGRADE_FROM: "v1.14.2, 1.35.2" });
+    expect(downgradeFrom).toEqual(["v1.14.2", "v1.35.2"]);
+  });
+
   test.each([
     ["PHOEBE_SKIP_GATES", "last-replica"],
     ["PHOEBE_SKIP_GATES", "all"],
     ["PHOEBE_ROTATE_SECRETS", "certs.os.key"],
+    ["PHOEBE_DOWNGRADE_FROM", "true"],
     ["PHOEBE_STORAGE_TIMEOUT", "0"],
     ["PHOEBE_STORAGE_TIMEOUT", "1h"],
   ])("cannot set %s=%s", (name, value) => {

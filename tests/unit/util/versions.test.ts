@@ -1,8 +1,7 @@
 import { expect, test } from "vitest";
 import {
   findIncompatibility,
-  findKubernetesUpgradeProblem,
-  findTalosUpgradeProblem,
+  findVersionPathProblem,
   isOlder,
 } from "../../../lib/util/versions.ts";
 
@@ -14,14 +13,12 @@ test("each Talos version supports six Kubernetes minor versions", () => {
   );
 });
 
-test("downgrades and skipped minor versions are refused", () => {
-  expect(findTalosUpgradeProblem("v1.12.1", "v1.13.3")).toBeUndefined();
-  expect(findTalosUpgradeProblem("v1.11.1", "v1.13.3")).toContain("first v1.12.x, then v1.13.3");
-  expect(findTalosUpgradeProblem("v1.13.3", "v1.13.2")).toContain("older than the running v1.13.3");
-  expect(findKubernetesUpgradeProblem("v1.34.0", "v1.36.3")).toContain(
-    "first v1.35.x, then v1.36.3",
-  );
-  expect(findKubernetesUpgradeProblem("v1.36.3", "v1.36.2")).toContain("cannot be downgraded");
+test("a version changes within its minor version, or to the next one", () => {
+  const from = (running: string) => findVersionPathProblem("Talos", running, "v1.13.3");
+  expect(from("v1.12.1")).toBeUndefined();
+  expect(from("v1.13.4")).toBeUndefined();
+  expect(from("v1.11.1")).toContain("first v1.12.x, then v1.13.3");
+  expect(from("v1.14.0")).toContain("does not go back a minor version");
 });
 
 test("a pre-release comes before its release", () => {

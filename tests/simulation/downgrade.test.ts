@@ -1,0 +1,147 @@
+/** Tests going back a patch version. Clusters start at Talos v1.14.1 and Kubernetes v1.35.1. */
+import { describe, expect, test } from "vitest";
+import { formatPlan } from "../../lib/rollout/plan/format.ts";
+import { converge, disruptionsOf, expectStopped, previewText, smallCluster } from "./helpers.ts";
+import { brokenReleases } from "./model/machine-config.ts";
+import { type Setup, Simulation } from "./simulation.ts";
+import type { RunResult } from "./user.ts";
+
+const initial = { talosVersion: "v1.14.1", kubernetesVersion: "v1.35.1" };
+const newer = { talosVersion: "v1.14.2", kubernetesVersion: "v1.35.2" };
+const both = { downgradeFrom: Object.values(newer) };
+
+const upgradedBy = (run: RunResult) =>
+  disruptionsOf(run).flatMap((call) => /^upgrade (.*)/.exec(call)?.[1] ?? []);
+
+/** A cluster that was upgraded two hours ago, and whose stack file has been reverted. */
+async function reverted(versions: Partial<typeof newer>, setup?: Setup) {
+  const sim = await smallCluster(setup);
+  Object.assign(sim.stack, versions);
+  await converge(sim);
+  sim.wait(7200);
+  Object.assign(sim.stack, initial);
+  return sim;
+}
+
+describe("a reverted patch upgrade", () => {
+  test("is rolled out through the gates of an upgrade", async () => {
+    const sim = await reverted(newer, { controlPlane: 3, storage: "longhorn" });
+    expect(upgradedBy(await converge(sim, both))).toEqual(["c1", "c2", "c3", "w1"]);
+    expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");
+    expect((await sim.up()).steps).toEqual([]);
+  });
+
+  test("is shown as a downgrade", async () => {
+    const sim = await reverted(newer);
+    const text = formatPlan(await sim.preview(both)).join("\n");
+    expect(text).toMatch(/w1 +Talos 1.14.2 → 1.14.1 \(downgrade\): reboots/);
+    expect(text).toContain("Kubernetes 1.35.2 → 1.35.1 (downgrade)");
+  });
+
+  test.each([[[]], [["v1.14.1"]], [["v1.14.2"]], [["v1.35.2"]]])(
+    "is blocked with the whole setting if PHOEBE_DOWNGRADE_FROM is %j",
+    async (downgradeFrom) => {
+      const sim = await reverted(newer);
+      expectStopped(await sim.up({ downgradeFrom }), "PHOEBE_DOWNGRADE_FROM=v1.14.2,v1.35.2 ");
+      await converge(sim, both);
+    },
+  );
+
+  test("is not refused in a pull request, which reaches no node", async () => {
+    const sim = await reverted({ talosVersion: "v1.14.2" });
+    for (const hostname of ["c1", "w1"]) sim.inject("unreachable", hostname);
+    expect((await sim.preview()).refusals).toEqual([]);
+    expect(await previewText(sim)).toContain("PHOEBE_DOWNGRADE_FROM=v1.14.2 ");
+  });
+
+  test("takes back a canary alone", async () => {
+    const sim = await smallCluster();
+    sim.stack.node("w1").talosVersion = "v1.14.2";
+    await converge(sim);
+    sim.stack.node("w1").talosVersion = undefined;
+    expect(upgradedBy(await converge(sim, both))).toEqual(["w1"]);
+  });
+
+  test("leaves a node alone that another tool has upgraded further", async () => {
+    const sim = await reverted({ talosVersion: "v1.14.2" });
+    sim.after("upgrade c1", () => sim.upgradeByHand("w1", "v1.14.3"));
+    const run = await sim.up(both);
+    expect(run.error).toContain("PHOEBE_DOWNGRADE_FROM=v1.14.3 ");
+    expect(upgradedBy(run)).toEqual(["c1"]);
+  });
+
+  test("does not downgrade kube-proxy unasked", async () => {
+    const sim = await reverted({ kubernetesVersion: "v1.35.2" }, { workers: 0 });
+    sim.before("upgradeProxy", () => sim.kill());
+    await sim.up(both);
+    expect((await sim.up()).error).toContain("PHOEBE_DOWNGRADE_FROM=v1.35.2 ");
+    expect(sim.cluster.kubeProxyVersion).toBe("v1.35.2");
+    await converge(sim, both);
+    expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");
+  });
+});
+
+test.each([{ talosVersion: "v1.15.0" }, { kubernetesVersion: "v1.36.0" }])(
+  "PHOEBE_DOWNGRADE_FROM does not take %j back a minor version",
+  async (versions) => {
+    const sim = await reverted(versions);
+    expectStopped(await sim.up({ downgradeFrom: Object.values(versions) }), "a minor version");
+  },
+);
+
+describe("a rollout that has halted is reverted", () => {
+  test.each([
+    [3, "c2", ["c2", "c1"]],
+    [3, "w1", ["w1", "c1", "c2", "c3"]],
+    [1, "c1", ["c1"]],
+  ])(
+    "with %i members, after Talos broke the kubelet of %s",
+    async (controlPlane, broken, order) => {
+      const sim = await Simulation.running({ controlPlane, workers: 2, storage: "longhorn" });
+      Object.assign(sim.stack, newer);
+      let heal = () => {};
+      sim.after(`upgrade ${broken}`, () => {
+        heal = sim.inject("kubeletDown", broken);
+      });
+      expect((await sim.up()).outcome).toBe("failed");
+
+      Object.assign(sim.stack, initial);
+      sim.after(`upgrade ${broken}`, heal);
+      expect(upgradedBy(await converge(sim, both))).toEqual(order);
+    },
+  );
+
+  test("beginning with a node that broke after its verification", async () => {
+    const sim = await reverted({ talosVersion: "v1.14.2" }, { storage: "longhorn" });
+    sim.injectUntil("upgrade w1", "kubeletDown", "w1");
+    sim.wait(120);
+    expect(upgradedBy(await converge(sim, both))).toEqual(["w1", "c1"]);
+  });
+
+  test.each([
+    [1, "apiServer"],
+    [3, "apiServer"],
+    [1, "kubelet"],
+    [3, "kubelet"],
+  ] as const)("with %i members, after Kubernetes broke the %s", async (controlPlane, component) => {
+    const sim = await smallCluster({ controlPlane });
+    sim.stack.kubernetesVersion = brokenReleases[component];
+    expect((await sim.up()).outcome).toBe("failed");
+
+    Object.assign(sim.stack, initial);
+    await converge(sim, { downgradeFrom: [brokenReleases[component]] });
+    expect(sim.cluster.kubeProxyVersion).toBe("v1.35.1");
+  });
+
+  test("while the API servers run both versions", async () => {
+    const sim = await smallCluster({ controlPlane: 3 });
+    sim.stack.kubernetesVersion = "v1.35.2";
+    sim.after("upgradeComponents c2", () => sim.kill());
+    await sim.up();
+    sim.wait(60);
+
+    Object.assign(sim.stack, initial);
+    const { plan } = await converge(sim, both);
+    expect(plan?.kubernetesUpgrade).toMatchObject({ from: "v1.35.2", to: "v1.35.1" });
+  });
+});
