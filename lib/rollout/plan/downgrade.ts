@@ -19,7 +19,7 @@ interface NewerVersion {
 }
 
 /** Lists a node's versions that are newer than the declared ones. */
-export function listNewerVersions(node: NodeSpec, machine: ConfiguredNode): NewerVersion[] {
+function listNewerVersions(node: NodeSpec, machine: ConfiguredNode): NewerVersion[] {
   const versions: NewerVersion[] = [
     { product: "Talos", running: machine.talosVersion, declared: node.talosVersion },
   ];
