@@ -24,16 +24,17 @@ export function up(revision: Revision, interrupt: AbortSignal): Promise<EngineRe
 
 async function runPulumi(
   operation: "preview" | "up",
-  { project, stack }: Revision,
+  { project, stack, cluster }: Revision,
   signal: AbortSignal,
 ): Promise<EngineResult> {
   const firstError = new AbortController();
+  // No storage system runs in a lab, so its gate could never pass. The plan still says what a real
+  // run would wait for.
+  const skips = cluster.nodes.map(({ hostname }) => `storage:${hostname}@always`);
   const result = await runEngine(rehearsalFolder, stack, operation, {
     cwd: project,
     env: {
-      // Skip the storage health check: no storage system runs in a lab, so it could never pass. The
-      // plan still says what a real run would wait for.
-      PHOEBE_SKIP_GATES: "storage",
+      PHOEBE_SKIP_GATES: operation === "up" ? skips.join() : "",
       PHOEBE_PLAN_FILE: planFile,
       PULUMI_LANGUAGE_NODEJS_RUN_PATH: launcherOf(project),
       // Never run the user's own Pulumi program, which may create real machines.

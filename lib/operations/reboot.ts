@@ -13,6 +13,7 @@ import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { trackNode } from "../rollout/model/events.ts";
 import { isUnverified } from "../rollout/model/node-state.ts";
+import { partsOf } from "../rollout/model/skips.ts";
 import { RolloutError, waitFor, waitUpTo } from "../rollout/model/wait.ts";
 import { checkNodeAndSettings } from "../rollout/observe/check-node.ts";
 import { retryUnlessMet } from "../rollout/observe/health.ts";
@@ -58,9 +59,13 @@ export async function rebootNodes(
   const peers = declared.filter(({ paused }) => !paused);
   // Users skip the lease to reboot a node while the Kubernetes API is down, so do not query the API
   // in that case.
-  const unhealthy = context.overrides.skipGates.includes("lease")
-    ? []
-    : await verifyRecoveredNodes(context, peers);
+  const skipsLease = context.overrides.skipGates
+    .map(partsOf)
+    .some(
+      ({ gate, hostname }) =>
+        gate === "lease" && selected.some((node) => node.hostname === hostname),
+    );
+  const unhealthy = skipsLease ? [] : await verifyRecoveredNodes(context, peers);
 
   // Unhealthy nodes go first: a reboot may fix them, and they would halt the other reboots.
   const first = selected.filter((node) => unhealthy.includes(node));

@@ -9,6 +9,7 @@ import { withGates } from "../rollout/gates/gates.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.ts";
 import { uncordon } from "../rollout/model/node-state.ts";
+import { repairScopeOf } from "../rollout/model/skips.ts";
 import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../rollout/model/wait.ts";
 import { checkMembers, memberName, readMembership } from "../rollout/observe/etcd.ts";
 import { messagesOf, unmet } from "../rollout/observe/health.ts";
@@ -190,7 +191,7 @@ async function resetMachine(
   // The gates also drain the node.
   await withGates(
     context,
-    { disruption: "reset", node, peers, assertUnchanged, cleanUp },
+    { disruption: "reset", node, skipScope: repairScopeOf(node), peers, assertUnchanged, cleanUp },
     async (recheckSafety) => {
       await recheckSafety();
       context.report({ type: "phase", phase: "resetting" });
@@ -286,15 +287,20 @@ async function removeMember(context: Context, node: NodeRef): Promise<void> {
   if (!(await findMember(context, node.hostname)).member) return;
 
   // For "forget", the gates only take the lease and an etcd snapshot.
-  await withGates(context, { disruption: "forget", node, peers: [] }, (recheckSafety) => {
-    const remove = async () => {
-      await recheckSafety();
-      await assertQuorumRemains(context, node);
-      const { member, talosEndpoint } = await findMember(context, node.hostname);
-      if (!member) return;
-      context.log(`removing the etcd member ${memberName(member)}`);
-      await context.talos.removeEtcdMember(talosEndpoint, member.id);
-    };
-    return waitFor(context, "etcd to remove the member", remove, { helpTopic: "etcd" });
-  });
+  const skipScope = repairScopeOf(node);
+  await withGates(
+    context,
+    { disruption: "forget", node, skipScope, peers: [] },
+    (recheckSafety) => {
+      const remove = async () => {
+        await recheckSafety();
+        await assertQuorumRemains(context, node);
+        const { member, talosEndpoint } = await findMember(context, node.hostname);
+        if (!member) return;
+        context.log(`removing the etcd member ${memberName(member)}`);
+        await context.talos.removeEtcdMember(talosEndpoint, member.id);
+      };
+      return waitFor(context, "etcd to remove the member", remove, { helpTopic: "etcd" });
+    },
+  );
 }

@@ -5,6 +5,7 @@ import { withLeaseIfAvailable } from "../rollout/gates/lease.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf, refOf } from "../rollout/model/declared.ts";
 import { trackNode } from "../rollout/model/events.ts";
+import { repairScopeOf, skippedGates } from "../rollout/model/skips.ts";
 import { orUnknown, waitFor } from "../rollout/model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../rollout/observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../rollout/observe/etcd-rules.ts";
@@ -133,15 +134,16 @@ async function describeUndeclaredNodes(context: Context, nodes: readonly NodeSpe
  * Whether a node has etcd data to back up before it is wiped. Early in a boot this throws a
  * `RetryableError`, because the data directory looks empty until its partition is mounted.
  */
-async function hasDataToSave({ talos, overrides }: Context, { address }: NodeSpec) {
-  // The user has turned the backup off. Return true, so that `saveEtcdData` logs that it is
-  // skipped.
-  if (overrides.skipGates.includes("snapshot")) return true;
+async function hasDataToSave({ talos, overrides }: Context, node: NodeSpec) {
+  const { address, hostname } = node;
+  // Return true, so that `saveEtcdData` logs that it is skipped.
+  if (skippedGates(overrides.skipGates, repairScopeOf(node)).includes("snapshot")) return true;
   const etcd = etcdServiceIn(await talos.services(address));
   if (await talos.hasEtcdData(address)) return true;
   if (etcdSatisfies(etcd, "empty means nothing to save")) return false;
   throw new RetryableError(
-    "it is unknown whether it has etcd data (PHOEBE_SKIP_GATES=snapshot wipes it without a copy)",
+    `it is unknown whether it has etcd data (PHOEBE_SKIP_GATES=snapshot:${hostname} wipes it ` +
+      "without a copy)",
   );
 }
 

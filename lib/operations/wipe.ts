@@ -4,6 +4,7 @@ import pMap from "p-map";
 import type { Partition } from "../clients/talos/api.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
+import { repairScopeOf, skipAdvice, skippedGates } from "../rollout/model/skips.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../rollout/model/wait.ts";
 import { isUp } from "../rollout/observe/etcd.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
@@ -171,11 +172,12 @@ export function sendWipe(
  * Saves one member's etcd data, even if etcd does not run. Call it for each member: without quorum,
  * their data may differ.
  *
- * @returns The file's path, or undefined if `PHOEBE_SKIP_GATES` includes `snapshot`.
+ * @returns The file's path, or undefined if `PHOEBE_SKIP_GATES` skips the snapshot for this node.
  */
 export async function saveEtcdData(context: Context, node: NodeRef, label: string) {
   const { talos, snapshots, overrides } = context;
-  if (overrides.skipGates.includes("snapshot")) {
+  const scope = repairScopeOf(node);
+  if (skippedGates(overrides.skipGates, scope).includes("snapshot")) {
     context.log(`skipping the snapshot gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
     return undefined;
   }
@@ -191,7 +193,10 @@ export async function saveEtcdData(context: Context, node: NodeRef, label: strin
     context,
     `a copy of the etcd data on ${nameOf(node)}`,
     () => snapshots.save(`${label}-${node.hostname}`, write),
-    { helpTopic: "etcd", hint: "To erase it without a copy, set PHOEBE_SKIP_GATES=snapshot." },
+    {
+      helpTopic: "etcd",
+      hint: `${skipAdvice(overrides.skipGates, scope, ["snapshot"])} (that erases it without a copy).`,
+    },
   );
   context.log(`saved the etcd data of ${node.hostname} as ${path}`);
   return path;

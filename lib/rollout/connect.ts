@@ -12,7 +12,7 @@ import { projectRoot } from "../util/paths.ts";
 import { versionPattern } from "../util/versions.ts";
 import type { Context, Overrides } from "./model/context.ts";
 import type { ClusterSettings } from "./model/declared.ts";
-import { skippableGates } from "./model/gate-table.ts";
+import { parseSkips } from "./model/skips.ts";
 import { snapshotsIn } from "./snapshot-store.ts";
 
 /** The credentials and process settings for `connect`. */
@@ -91,8 +91,7 @@ function credentialIssuer(talos: Talosctl): (address: string) => Promise<Credent
 /**
  * Reads the user's overrides for this run from environment variables.
  *
- * @throws {UserError} If `PHOEBE_SKIP_GATES` names something other than a skippable gate, or
- *   another variable is invalid.
+ * @throws {UserError} If a variable is invalid.
  */
 export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
   const list = (value = "") => value.split(/[\s,]+/).filter(Boolean);
@@ -105,7 +104,7 @@ export function readOverrides(env: NodeJS.ProcessEnv): Overrides {
     );
   };
   return {
-    skipGates: choices("PHOEBE_SKIP_GATES", "skip", skippableGates),
+    skipGates: parseSkips(list(env.PHOEBE_SKIP_GATES), { inLab: Boolean(env.PHOEBE_PROBE_SUBNET) }),
     overwriteDrift: list(env.PHOEBE_OVERWRITE_DRIFT),
     rotateSecrets: choices("PHOEBE_ROTATE_SECRETS", "change", rotatableSecrets),
     downgradeFrom: list(env.PHOEBE_DOWNGRADE_FROM).map(readRunningVersion),

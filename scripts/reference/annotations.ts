@@ -21,6 +21,7 @@ export const annotations: Record<string, Record<string, string>> = {
   "Labels that you set": {
     "phoebe.dev/ignore":
       "Excludes a Longhorn volume, a Ceph cluster or a CloudNativePG cluster from the " +
-      "[storage health check](../guides/troubleshoot.md#storage-is-degraded)",
+      "[storage health check](../guides/troubleshoot.md#storage-is-degraded). Every preview " +
+      "names it",
   },
 };

@@ -5,7 +5,8 @@
 export const variables: Record<string, Record<string, string>> = {
   Rollouts: {
     PHOEBE_SKIP_GATES:
-      "[Safety checks to skip](../guides/troubleshoot.md#skip-a-safety-check), separated by commas",
+      "[Safety checks to skip](../guides/troubleshoot.md#skip-a-safety-check) for named nodes, " +
+      "such as `drain:w1`, separated by commas",
     PHOEBE_OVERWRITE_DRIFT:
       "Hostnames whose [manual changes](../guides/drift.md) may be reverted, separated by commas",
     PHOEBE_DOWNGRADE_FROM:

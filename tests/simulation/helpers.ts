@@ -7,6 +7,9 @@ import type {
   Service,
   TalosClient,
 } from "../../lib/clients/talos/api.ts";
+import { readOverrides } from "../../lib/rollout/connect.ts";
+import { gatesThatNeedApi } from "../../lib/rollout/gates/gates.ts";
+import type { Skip } from "../../lib/rollout/model/skips.ts";
 import { formatPlan } from "../../lib/rollout/plan/format.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { FakeKubernetes } from "./model/kubernetes-api.ts";
@@ -164,3 +167,16 @@ export async function expectSuccess(sim: Simulation, run: Promise<RunResult>): P
 export function declineConsent({ user }: Simulation): void {
   user.askConsent = throwing(new UserError("declined"));
 }
+
+/** The value of `PHOEBE_SKIP_GATES` that a run's error advises. */
+export function advisedSkips({ error }: RunResult): Skip[] {
+  const [, value = ""] = /PHOEBE_SKIP_GATES=(\S+)/.exec(error) ?? [];
+  expect(value, error).not.toBe("");
+  return [...readOverrides({ PHOEBE_SKIP_GATES: value }).skipGates];
+}
+
+/** The skips for repairing these nodes while the Kubernetes API is down. */
+export const skipsWithoutApi = (...hostnames: string[]) =>
+  hostnames.flatMap((hostname) =>
+    gatesThatNeedApi({ disruption: "reboot" }).map((gate): Skip => `${gate}:${hostname}`),
+  );

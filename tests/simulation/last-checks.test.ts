@@ -257,7 +257,7 @@ test("storage that was degraded between two healthy readings is read once more",
   const sim = await smallCluster({ storage: "longhorn" });
   let readings = 0;
   // The health check lists the volumes that lack the label phoebe.dev/ignore.
-  rewriteApi(/volumes\?.*ignore/, ({ items }) => ({
+  rewriteApi(/volumes\?.*!phoebe/, ({ items }) => ({
     items: ++readings === 2 ? [{ ...items[0], status: { robustness: "degraded" } }] : items,
   }));
   await expectSuccess(sim, sim.reboot("w1"));

@@ -3,7 +3,13 @@
  * rejects if it breaks a safety guarantee. A "used" machine has Talos on its disk, but no config.
  */
 import { describe, expect, test } from "vitest";
-import { converge, disruptionsOf, expectStopped, smallCluster } from "./helpers.ts";
+import {
+  converge,
+  disruptionsOf,
+  expectStopped,
+  skipsWithoutApi,
+  smallCluster,
+} from "./helpers.ts";
 import { kubeletImage, type PatchName } from "./model/machine-config.ts";
 import { noAnswer } from "./model/process.ts";
 import { Simulation } from "./simulation.ts";
@@ -241,14 +247,14 @@ describe("without the Kubernetes API", () => {
     const sim = await Simulation.running({ controlPlane: 2 });
     sim.drift("c1", "crashEtcd", "reboot");
     sim.wait(60);
-    await converge(sim, { skipGates: ["lease", "halt", "storage", "drain"] });
+    await converge(sim, { skipGates: skipsWithoutApi("c1", "c2") });
   });
 
   test("the runbook's steps repair a cluster on which an edit stopped every etcd", async () => {
     const sim = await Simulation.running({ storage: "ceph" });
     for (const hostname of ["c1", "c2", "c3"]) sim.drift(hostname, "crashEtcd", "reboot");
     sim.wait(60);
-    const skipGates = ["lease", "halt", "storage", "drain"] as const;
+    const skipGates = skipsWithoutApi("c1", "c2", "c3");
     expect((await sim.up({ skipGates })).outcome).toBe("failed");
     await converge(sim, { skipGates, overwriteDrift: ["c3"] });
   });

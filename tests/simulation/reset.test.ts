@@ -107,7 +107,7 @@ describe("the lease (the cluster-wide lock)", () => {
     const sim = await smallCluster();
     giveLeaseToOtherRun(sim);
     sim.later(30, () => giveLeaseToOtherRun(sim));
-    await expectSuccess(sim, sim.reset({ skipGates: ["lease"] }));
+    await expectSuccess(sim, sim.reset({ skipGates: ["lease:c1"] }));
   });
 
   test.each<Parameters<Simulation["inject"]>>([
@@ -126,7 +126,7 @@ describe("the lease (the cluster-wide lock)", () => {
 test("the user can skip saving etcd's data", async () => {
   const sim = await smallCluster();
   sim.inject("snapshotFails");
-  await expectSuccess(sim, sim.reset({ skipGates: ["snapshot"] }));
+  await expectSuccess(sim, sim.reset({ skipGates: ["snapshot:c1"] }));
 });
 
 test("the cluster stays in Pulumi's state if a power cut prevents a wipe", async () => {

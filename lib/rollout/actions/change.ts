@@ -5,7 +5,14 @@
 
 import { changesBetween } from "../../machine-config/parse.ts";
 import { reportUncordoned } from "../gates/drain.ts";
-import { type GateRequest, type RecheckSafety, StalePlanError, withGates } from "../gates/gates.ts";
+import {
+  adviseSkipping,
+  type GateRequest,
+  gatesThatNeedApi,
+  type RecheckSafety,
+  StalePlanError,
+  withGates,
+} from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../model/declared.ts";
 import {
@@ -19,6 +26,7 @@ import {
   pendingChangeOf,
   type Transition,
 } from "../model/node-state.ts";
+import { skippedGates } from "../model/skips.ts";
 import type { ConfigAfterUpgrade } from "../model/step.ts";
 import { orUnknown, RolloutError, waitFor } from "../model/wait.ts";
 import { takeInventory } from "../observe/check-node.ts";
@@ -32,6 +40,7 @@ import {
   type ObservedApi,
 } from "../observe/observe.ts";
 import { type BeforeChange, type Gating, selectGating } from "../plan/change-verification.ts";
+import { skipScopeOf } from "../plan/skips.ts";
 
 /** The node to change, and its state at the time when the change was planned. */
 export interface ChangeTarget {
@@ -102,13 +111,20 @@ export async function changeNode(
   act: (recheckSafety: RecheckSafety) => Promise<NotApplied | undefined>,
 ): Promise<void> {
   const { node, peers, runId } = target;
+  const scope = skipScopeOf(node, target.observedNode, target.api);
+  // A worker's reboot after a restore is part of that repair, although the worker looks healthy.
+  const skipScope = { ...scope, isRepair: scope.isRepair || request.disruption === "resync" };
   const gating = selectGating(
     request.disruption,
     beforeChangeOf(target),
-    context.overrides.skipGates,
+    skippedGates(context.overrides.skipGates, skipScope),
   );
   if (gating === "postponed") {
-    await withApi(context, listNodes);
+    await withApi(context, listNodes).catch(
+      adviseSkipping(context, { skipScope }, [
+        ...new Set(["lease" as const, ...gatesThatNeedApi(request)]),
+      ]),
+    );
     throw apiIsBack();
   }
 
@@ -128,7 +144,11 @@ export async function changeNode(
   };
 
   if (gating !== "ungated")
-    return withGates(context, { ...request, node, peers, runId, assertUnchanged, cleanUp }, run);
+    return withGates(
+      context,
+      { ...request, node, skipScope, peers, runId, assertUnchanged, cleanUp },
+      run,
+    );
   await run(() => waitFor(context, nameOf(node), assertUnchanged)).catch(async (error) => {
     if (!context.signal.aborted) await cleanUp();
     throw error;

@@ -20,6 +20,7 @@ import {
   pendingChangeOf,
   recordOutageRepair,
 } from "../model/node-state.ts";
+import { skippedGates } from "../model/skips.ts";
 import { orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
 import { failing } from "../observe/health.ts";
 import { anyApiServer, getNode, hasRegistered } from "../observe/kubernetes.ts";
@@ -37,6 +38,7 @@ import {
   selectRollbackRule,
   selectVerification,
 } from "../plan/change-verification.ts";
+import { skipScopeOf } from "../plan/skips.ts";
 import {
   beforeChangeOf,
   type ChangeTarget,
@@ -341,12 +343,17 @@ async function rollBack(context: Context, change: ConfigChange): Promise<void> {
     await sendConfig(context, node, previous, { mode: "no-reboot" });
     await sleep(context, settleSeconds);
   } else {
+    // A rollback is a repair, and keeps the skips of the change that it undoes.
+    const scope = skipScopeOf(node, observedNode, change.api);
+    const holdsLease =
+      isControlPlane(node) && !skippedGates(context.overrides.skipGates, scope).includes("lease");
     const request = {
       disruption: "rollback" as const,
       node,
+      skipScope: { ...scope, isRepair: true },
       peers,
       reboots: true,
-      assertUnchanged: isControlPlane(node) ? () => assertLeaseNotTaken(context) : undefined,
+      assertUnchanged: holdsLease ? () => assertLeaseNotTaken(context) : undefined,
     };
     const reboot = async (recheckSafety: RecheckSafety) => {
       if (method === "apply-then-reboot") {

@@ -27,6 +27,7 @@ import { type ConfiguredNode, mayHaveJoined, observe } from "../observe/observe.
 import { downgradeCommand, mayDowngrade } from "../plan/downgrade.ts";
 import { runningKubernetesVersions } from "../plan/running.ts";
 import { hideQuotedValues } from "../plan/show-changes.ts";
+import { kubernetesSkipScopeOf } from "../plan/skips.ts";
 
 interface RunningComponent {
   readonly name: string;
@@ -66,9 +67,10 @@ export async function upgradeKubernetes(
 
   const [node] = controlPlane.members;
   const peers = approval?.peers ?? context.cluster.controlPlane;
+  const skipScope = kubernetesSkipScopeOf(node, controlPlane.configs[0]);
   await withGates(
     context,
-    { disruption: "kubernetes", node, peers, newVersion: `kubernetes-${version}` },
+    { disruption: "kubernetes", node, skipScope, peers, newVersion: `kubernetes-${version}` },
     async (recheckSafety) => {
       // Read the versions again. While this run waited for the lease, another run may have upgraded
       // to this version or a later one.

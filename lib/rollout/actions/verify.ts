@@ -14,6 +14,7 @@ import { withGates } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, type NodeSpec, nameOf, refOf } from "../model/declared.ts";
 import { applyTransition, completeChange, requiredOsSettingsOf } from "../model/node-state.ts";
+import { repairScopeOf } from "../model/skips.ts";
 import { orUnknown, RolloutError, runbook, type WaitOptions, waitFor } from "../model/wait.ts";
 import { checkNode, type HealthOptions, readIneffectiveSettings } from "../observe/check-node.ts";
 import { checkControlPlane } from "../observe/control-plane.ts";
@@ -186,12 +187,16 @@ export async function assertComponentsStart(context: Context, node: NodeSpec): P
  */
 export function resumeVerification(context: Context, node: NodeRef): Promise<void> {
   // Takes the lease if needed, so as not to uncordon a node that another run is draining.
-  return withGates(context, { disruption: "verify", node, peers: [] }, async () => {
-    const { active } = await waitFor(context, nameOf(node), () =>
-      context.talos.configs(node.address),
-    );
-    await verifyNode(context, node, { config: active });
-  });
+  return withGates(
+    context,
+    { disruption: "verify", node, skipScope: repairScopeOf(node), peers: [] },
+    async () => {
+      const { active } = await waitFor(context, nameOf(node), () =>
+        context.talos.configs(node.address),
+      );
+      await verifyNode(context, node, { config: active });
+    },
+  );
 }
 
 /**

@@ -44,13 +44,14 @@ export interface Drain {
  * Cordons a node and evicts its pods, respecting PodDisruptionBudgets. Before a reboot, the drain
  * is skipped if no other node can accept pods.
  *
+ * @param options.checksStorage - Whether to fail at once if storage would block the drain.
  * @returns Undefined if the drain was skipped.
  * @throws {RolloutError} Names the pods that remain. The caller removes the cordon.
  */
 export async function drainNode(
   context: Context,
   node: NodeRef,
-  before: "reboot" | "reset",
+  { before, checksStorage }: { before: "reboot" | "reset"; checksStorage: boolean },
 ): Promise<Drain | undefined> {
   const nodes = await withApi(context, listNodes);
   const kubeNode = findNode(nodes, node);
@@ -64,7 +65,7 @@ export async function drainNode(
   }
 
   context.report({ type: "phase", phase: "draining" });
-  await withApi(context, (api) => assertDrainable(context, api, node, kubeNode));
+  await withApi(context, (api) => assertDrainable(context, api, node, kubeNode, checksStorage));
 
   const hasManualCordon = kubeNode.spec.unschedulable && !hasOurCordon(kubeNode);
   const keepCordoned = async (api: KubernetesClient) =>
@@ -157,6 +158,7 @@ async function assertDrainable(
   api: KubernetesClient,
   node: NodeRef,
   kubeNode: KubernetesNode,
+  checksStorage: boolean,
 ) {
   const pods = await listPodsOn(api, kubeNode.metadata.name);
   for (const budget of await findBlockingBudgets(api, pods)) {
@@ -164,8 +166,7 @@ async function assertDrainable(
     context.log(`${reason} from ${node.hostname} now`);
     context.report({ type: "waiting", wait: { condition: "evictions", reason, topic: "drain" } });
   }
-  // The user can turn the storage checks off with PHOEBE_SKIP_GATES.
-  if (context.overrides.skipGates.includes("storage")) return;
+  if (!checksStorage) return;
 
   const blockers = await findDrainBlockers(api, node.hostname, pods);
   if (blockers.length > 0) throw blockedError(node, blockers.join(". "));

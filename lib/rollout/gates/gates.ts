@@ -4,7 +4,15 @@ import pMap from "p-map";
 import { RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import { isControlPlane, type NodeRef, nameOf } from "../model/declared.ts";
-import { type Disruption, type Gate, gates, gateTable, type Rule } from "../model/gate-table.ts";
+import {
+  type Disruption,
+  type Gate,
+  gates,
+  gateTable,
+  type Rule,
+  skippableGates,
+} from "../model/gate-table.ts";
+import { type SkipScope, skipAdvice, skippedGates } from "../model/skips.ts";
 import { orUnknown, RolloutError, type WaitOptions, waitFor } from "../model/wait.ts";
 import {
   assertMembersDeclared,
@@ -26,7 +34,7 @@ import { areAllApiServersDown } from "../observe/observe.ts";
 import { findLastReplicas, findStorageSystems } from "../observe/storage/checks.ts";
 import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
 import { assertNotHalted } from "./halt.ts";
-import { renewLease, withLease } from "./lease.ts";
+import { acquireLease, renewLease, whileHoldingLease } from "./lease.ts";
 import { ensureRecentSnapshot } from "./snapshot.ts";
 import { waitForHealthyStorage } from "./storage.ts";
 
@@ -35,6 +43,8 @@ export interface GateRequest {
   /** The kind of change, such as `reboot`. `gateTable` has a rule for each kind and gate. */
   readonly disruption: Disruption;
   readonly node: NodeRef;
+  /** Decides which entries of `PHOEBE_SKIP_GATES` apply. */
+  readonly skipScope: SkipScope;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
   /** The ID of the current `pulumi up`, if any. */
@@ -75,7 +85,7 @@ interface GateFacts {
  * request.
  *
  * @throws {StalePlanError} If the node has changed since it was planned.
- * @throws {RolloutError} If a gate does not pass in time.
+ * @throws {RolloutError} If a gate does not pass in time. It names the setting that skips it.
  */
 export async function withGates<T>(
   context: Context,
@@ -84,9 +94,13 @@ export async function withGates<T>(
 ): Promise<T> {
   const { node, disruption } = request;
   if (disruption !== "rollback") context.report({ type: "phase", phase: "checking" });
-  let facts = await readFacts(context, request);
+  const advise = (gate: Gate | undefined) => adviseSkipping(context, request, gate ? [gate] : []);
+  let facts = await readFacts(context, request).catch(
+    adviseSkipping(context, request, gatesThatNeedApi(request)),
+  );
   const required = selectGates(context, request, facts);
-  const recheckSafety = () => passTogether(context, checksFor(context, request, required, facts));
+  const recheckSafety = () =>
+    passTogether(context, checksFor(context, request, required, facts), advise);
 
   const prepareAndAct = async () => {
     const waitsForStorage = required.has("storage") && facts.hasReplicatedStorage;
@@ -94,10 +108,13 @@ export async function withGates<T>(
     if (waitsForStorage) {
       if (required.has("lease")) await removeStaleCordons(context, node);
       facts = { ...facts, peerBootIds: await readPeerBootIds(context, request) };
-      await waitForHealthyStorage(context, node);
+      await waitForHealthyStorage(context, node).catch(advise("storage"));
     }
     if (required.has("drain")) {
-      const drain = await drainNode(context, node, disruption === "reset" ? "reset" : "reboot");
+      const drain = await drainNode(context, node, {
+        before: disruption === "reset" ? "reset" : "reboot",
+        checksStorage: !isSkipped(context, request, "storage"),
+      }).catch(advise("drain"));
       facts = { ...facts, drain };
       context.report({ type: "phase", phase: "checking" });
     }
@@ -108,12 +125,38 @@ export async function withGates<T>(
       if (!context.signal.aborted) await request.cleanUp?.();
       throw error;
     });
-  return required.has("lease") ? withLease(context, node.hostname, run) : run();
+  if (!required.has("lease")) return run();
+  await acquireLease(context, node.hostname).catch(advise("lease"));
+  return whileHoldingLease(context, run);
 }
 
-async function readFacts(context: Context, { disruption, node }: GateRequest): Promise<GateFacts> {
+/** The gates of a disruption that cannot pass without the Kubernetes API. */
+export function gatesThatNeedApi({ disruption }: Pick<GateRequest, "disruption">): Gate[] {
+  const needsOnlyTalos: readonly Gate[] = ["etcd", "snapshot"];
+  return skippableGates.filter(
+    (gate) => gateTable[disruption][gate] !== "-" && !needsOnlyTalos.includes(gate),
+  );
+}
+
+/** Returns a handler that rethrows these gates' failure with the setting that skips them. */
+export function adviseSkipping(
+  { overrides }: Context,
+  { skipScope }: Pick<GateRequest, "skipScope">,
+  failed: readonly Gate[],
+) {
+  const skippable = failed.filter((gate) => skippableGates.includes(gate));
+  return (error: unknown): never => {
+    const isFailure = error instanceof RolloutError && !(error instanceof StalePlanError);
+    if (isFailure && skippable.length > 0)
+      error.message += `\n${skipAdvice(overrides.skipGates, skipScope, skippable)}`;
+    throw error;
+  };
+}
+
+async function readFacts(context: Context, request: GateRequest): Promise<GateFacts> {
+  const { disruption, node } = request;
   const rules = gates
-    .filter((gate) => !isSkipped(context, gate))
+    .filter((gate) => !isSkipped(context, request, gate))
     .map((gate) => gateTable[disruption][gate]);
   // Only two rules need the API: "shared" depends on replicated storage, and "ready" on the Node.
   if (!rules.includes("shared") && !rules.includes("ready"))
@@ -130,14 +173,11 @@ async function readFacts(context: Context, { disruption, node }: GateRequest): P
   });
 }
 
-const isSkipped = ({ overrides }: Context, gate: Gate) =>
-  gate !== "last-replica" && overrides.skipGates.includes(gate);
+const isSkipped = ({ overrides }: Context, { skipScope }: GateRequest, gate: Gate) =>
+  skippedGates(overrides.skipGates, skipScope).includes(gate);
 
-function selectGates(
-  context: Context,
-  { disruption, node, newVersion }: GateRequest,
-  facts: GateFacts,
-): Set<Gate> {
+function selectGates(context: Context, request: GateRequest, facts: GateFacts): Set<Gate> {
+  const { disruption, node, newVersion } = request;
   const ruleApplies: Record<Rule, boolean> = {
     "-": false,
     always: true,
@@ -147,13 +187,15 @@ function selectGates(
     version: newVersion !== undefined,
   };
   const applicable = gates.filter((gate) => ruleApplies[gateTable[disruption][gate]]);
-  for (const gate of applicable.filter((gate) => isSkipped(context, gate))) {
+  for (const gate of applicable.filter((gate) => isSkipped(context, request, gate))) {
     context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
   }
-  return new Set(applicable.filter((gate) => !isSkipped(context, gate)));
+  return new Set(applicable.filter((gate) => !isSkipped(context, request, gate)));
 }
 
 interface Check extends WaitOptions {
+  /** The gate to skip if this check keeps failing. */
+  readonly gate?: Gate;
   readonly what: string;
   readonly run: () => Promise<void>;
 }
@@ -172,6 +214,7 @@ function checksFor(
   const disruptedNode = disruption === "kubernetes" ? undefined : node;
   const checks: (Check | false)[] = [
     required.has("snapshot") && {
+      gate: "snapshot",
       what: "an etcd snapshot",
       helpTopic: "etcd",
       run: () => ensureRecentSnapshot(context, request.newVersion ?? `removing-${node.hostname}`),
@@ -183,22 +226,26 @@ function checksFor(
       run: () => assertNoLastReplica(context, node),
     },
     required.has("halt") && {
+      gate: "halt",
       what: "the other nodes",
       helpTopic: "halted",
       hint: "To go on without a node, set paused: true in its entry.",
       run: () => assertNotHalted(context, { node: disruptedNode, peers, runId }),
     },
     facts.peerBootIds !== undefined && {
+      gate: "storage",
       what: "the nodes that hold replicas",
       helpTopic: "storage",
       run: () => assertNoPeerRebooted(context, request, facts),
     },
     required.has("lease") && {
+      gate: "lease",
       what: "the lease to be renewed",
       helpTopic: "api",
       run: () => renewLease(context),
     },
     required.has("etcd") && {
+      gate: "etcd",
       what: disruptedNode ? `etcd to have quorum without ${node.hostname}` : "etcd to be healthy",
       helpTopic: "etcd",
       hint: "Bring the member back, or remove its node. Pausing the node does not help.",
@@ -212,7 +259,11 @@ function checksFor(
  * Waits until all checks pass in a row without a retry. Whenever a check has to wait, the results
  * of the earlier checks are out of date, so the sequence starts again.
  */
-async function passTogether(context: Context, checks: readonly Check[]): Promise<void> {
+async function passTogether(
+  context: Context,
+  checks: readonly Check[],
+  advise: (gate: Gate | undefined) => (error: unknown) => never,
+): Promise<void> {
   const round = async () => {
     for (const check of checks) {
       let attempts = 0;
@@ -220,7 +271,7 @@ async function passTogether(context: Context, checks: readonly Check[]): Promise
         attempts++;
         return check.run();
       };
-      await waitFor(context, check.what, run, check);
+      await waitFor(context, check.what, run, check).catch(advise(check.gate));
       if (attempts > 1) throw new RetryableError(`checking again after the wait for ${check.what}`);
     }
   };

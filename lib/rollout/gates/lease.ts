@@ -6,6 +6,8 @@
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import { RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
+import { repairScopeOf, skipAdvice, skippedGates } from "../model/skips.ts";
 import { attempt, orUnknown, RolloutError, runbook, sleep, waitFor } from "../model/wait.ts";
 import { anyApiServer, withApi } from "../observe/kubernetes.ts";
 
@@ -25,18 +27,8 @@ interface Lease {
   readonly spec: { readonly holderIdentity?: string };
 }
 
-/** Runs `work` while holding the lease. Call `renewLease` right before each disruption. */
-export async function withLease<T>(
-  context: Context,
-  workingOn: string,
-  work: () => Promise<T>,
-): Promise<T> {
-  await acquire(context, workingOn);
-  return renewWhile(context, work);
-}
-
 /**
- * Like `withLease`, for work that also has to run on a broken cluster. It goes ahead without the
+ * Holds the lease during work that also has to run on a broken cluster. It goes ahead without the
  * lease if the API keeps failing, and does not queue behind another run.
  *
  * @param work - Should call `recheckLease` before it disrupts nodes.
@@ -47,15 +39,20 @@ export async function withLeaseIfAvailable<T>(
   workingOn: string,
   work: (recheckLease: () => Promise<void>) => Promise<T>,
 ): Promise<T> {
-  if (context.overrides.skipGates.includes("lease"))
+  const isSkippedFor = (node: NodeRef) =>
+    skippedGates(context.overrides.skipGates, repairScopeOf(node)).includes("lease");
+  if (context.cluster.controlPlane.some(isSkippedFor))
     context.log("skipping the lease gate, as PHOEBE_SKIP_GATES says");
   else if (await acquireIfAvailable(context, workingOn))
-    return renewWhile(context, () => work(() => assertLeaseNotTaken(context)));
+    return whileHoldingLease(context, () => work(() => assertLeaseNotTaken(context)));
   return work(async () => {});
 }
 
-/** Renews the acquired lease while `work` runs, and then releases it. */
-async function renewWhile<T>(context: Context, work: () => Promise<T>): Promise<T> {
+/**
+ * Renews the acquired lease while `work` runs, and then releases it. Call `renewLease` right before
+ * each disruption.
+ */
+export async function whileHoldingLease<T>(context: Context, work: () => Promise<T>): Promise<T> {
   const done = new AbortController();
   const renewing = keepRenewing(context, done.signal);
   try {
@@ -85,7 +82,12 @@ function trackExpiry({ clock }: Context): (lease: Lease | undefined) => boolean 
   };
 }
 
-async function acquire(context: Context, workingOn: string): Promise<void> {
+/**
+ * Waits until the lease is free, and takes it. Pass the work to `whileHoldingLease` next.
+ *
+ * @throws {TimeoutError} If another run keeps it, or the API does not answer.
+ */
+export async function acquireLease(context: Context, workingOn: string): Promise<void> {
   const { cluster, overrides } = context;
   const hasExpired = trackExpiry(context);
 
@@ -142,6 +144,7 @@ async function assertAbandoned(context: Context, lease: Lease): Promise<void> {
   if (!holder) return;
 
   const hasExpired = trackExpiry(context);
+  const scope = repairScopeOf(context.cluster.controlPlane[0] as NodeRef);
   const check = async () => {
     const current = await (await anyApiServer(context)).find<Lease>(path);
     if (current?.metadata.resourceVersion !== lease.metadata.resourceVersion) {
@@ -155,7 +158,7 @@ async function assertAbandoned(context: Context, lease: Lease): Promise<void> {
   await waitFor(context, "the lease", check, {
     timeoutSeconds: durationSeconds + context.cluster.nodeTimeoutSeconds,
     helpTopic: "lease",
-    hint: "If no other run is active, set PHOEBE_SKIP_GATES=lease.",
+    hint: `${skipAdvice(context.overrides.skipGates, scope, ["lease"])} if no other run is active.`,
   });
 }
 
@@ -243,5 +246,5 @@ async function release(context: Context): Promise<void> {
  * config may have stopped the only API server.
  */
 export async function assertLeaseNotTaken(context: Context): Promise<void> {
-  if (!context.overrides.skipGates.includes("lease")) await orUnknown(renewLease(context));
+  await orUnknown(renewLease(context));
 }

@@ -20,6 +20,8 @@ type Problems = readonly StorageCondition[];
 
 /** The delay before retrying a failed request, or rereading a status that is about to refresh. */
 const retrySeconds = 2;
+/** How long a periodically updated status may stay the same. Rook refreshes it once a minute. */
+const refreshSeconds = 120;
 
 /**
  * Waits until two readings, by default a minute apart, show healthy storage, and every periodically
@@ -27,7 +29,7 @@ const retrySeconds = 2;
  * because it may date from before the previous node went down.
  *
  * @throws {TimeoutError} After the storage timeout, or once an `until-stalled` problem has made no
- *   progress for five minutes (less if the timeout is under an hour).
+ *   progress for five minutes (less if the timeout is under an hour), after its `delaySeconds`.
  */
 export async function waitForHealthyStorage(context: ReadContext, node: NodeRef): Promise<void> {
   const interval = Math.min(60, context.overrides.storageTimeoutSeconds / 60);
@@ -73,7 +75,8 @@ function findStale(earlier: StorageReport, later: StorageReport): Problems {
         reason: "NotRefreshed",
         message: `the status of ${name} has not been refreshed yet`,
       }),
-      waitPolicy: "until-timeout",
+      waitPolicy: "until-stalled",
+      delaySeconds: refreshSeconds,
     }));
 }
 
@@ -101,9 +104,10 @@ function trackProgress(context: ReadContext, node: NodeRef) {
     report({ type: "waiting", wait: { condition: "healthy storage", reason, topic: "storage" } });
     if (problems.length === 0) return;
 
-    const isStalled = [...unchangedSince.values()].some(
-      (since) => now - since >= Math.min(300, limit / 12),
-    );
+    const isStalled = mayStall.some((problem) => {
+      const seconds = now - (unchangedSince.get(stateOf(problem)) ?? now);
+      return seconds >= Math.min(300, limit / 12) + (problem.delaySeconds ?? 0);
+    });
     if (isStalled || now - start >= limit) {
       throw new TimeoutError(
         `${nameOf(node)} was not touched, because storage is degraded: ${summary}. ` +

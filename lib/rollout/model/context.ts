@@ -7,7 +7,7 @@ import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
 import type { TalosClient, TalosQueries } from "../../clients/talos/api.ts";
 import type { ClusterSettings, NodeRef } from "./declared.ts";
 import type { ProgressEvent } from "./events.ts";
-import type { Gate } from "./gate-table.ts";
+import type { Skip } from "./skips.ts";
 
 /** The source of time for all waits. */
 export interface Clock {
@@ -41,8 +41,8 @@ interface ProcessIdentity {
 
 /** What the user allows for one run. */
 export interface Overrides {
-  /** The gates to skip, from `PHOEBE_SKIP_GATES`. */
-  readonly skipGates: readonly Gate[];
+  /** The gates to skip for named nodes, from `PHOEBE_SKIP_GATES`. */
+  readonly skipGates: readonly Skip[];
   /** The hostnames of nodes on which drift in protected settings may be overwritten. */
   readonly overwriteDrift: readonly string[];
   /** The keys of the secrets bundle that may differ from the running ones. */

@@ -102,6 +102,8 @@ export interface Plan {
   readonly unmanaged: readonly string[];
   /** What the planned reboots would have to wait for now. */
   readonly storageProblems: readonly string[];
+  /** The storage that no gate checks before a reboot. */
+  readonly uncheckedStorage: readonly string[];
   /** Unsafe or invalid changes. Any of them stops the run before it changes anything. */
   readonly refusals: readonly Finding[];
   /** These need the user's decision. The run does everything else, and then fails. */

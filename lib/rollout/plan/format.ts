@@ -40,7 +40,7 @@ export function formatWork(plan: Plan): string[] {
 
 /** Lists a plan's warnings, each once, and then what makes the run wait or fail. */
 export function noticesOf(plan: Plan): Notice[] {
-  const warnings = new Set(plan.warnings.map(formatFinding));
+  const warnings = new Set([...plan.warnings.map(formatFinding), ...plan.uncheckedStorage]);
   const blocked = [
     ...plan.blocked.map((block) => `Blocked: ${formatFinding(block)}`),
     ...(plan.held.talos || plan.held.kubernetes ? ["Version upgrades are held until then."] : []),

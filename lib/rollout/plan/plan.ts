@@ -12,6 +12,7 @@ import {
   unverifiedOsSettingsOf,
 } from "../model/node-state.ts";
 import { type Action, aboutCluster, type Finding, type Plan, reboots } from "../model/plan.ts";
+import type { Skip } from "../model/skips.ts";
 import { runbook } from "../model/wait.ts";
 import { isFailing } from "../observe/health.ts";
 import {
@@ -28,9 +29,12 @@ import { type NodePlan, planNode } from "./node.ts";
 import { describePaused } from "./paused.ts";
 import { findClusterRefusals, findHolds, findStackRefusals } from "./refusals.ts";
 import { findOutdatedKubernetes, type RunningNode, runningNodes } from "./running.ts";
+import { describeSkips } from "./skips.ts";
 
 /** The inputs of a plan besides the declared and the observed state. */
 export interface PlanOptions {
+  /** The plan only shows these. The steps apply them. */
+  readonly skipGates?: readonly Skip[];
   /** The hostnames of nodes on which drift in protected settings may be overwritten. */
   readonly overwriteDrift?: readonly string[];
   /** The keys of the secrets bundle that may differ from the running ones. */
@@ -96,12 +100,17 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     adopted: [],
     unmanaged: [],
     storageProblems: [],
+    uncheckedStorage: [],
     refusals: [
       ...findClusterRefusals(declared, observed).map(aboutCluster),
       ...groupFindings(unpaused, "refusals"),
     ],
     blocked: [...reasons, ...groupFindings(unpaused, "blocked")],
-    warnings: [...warnings.map(aboutCluster), ...groupFindings(unpaused, "warnings")],
+    warnings: [
+      ...describeSkips(options.skipGates ?? [], declared, observed),
+      ...warnings.map(aboutCluster),
+      ...groupFindings(unpaused, "warnings"),
+    ],
   };
 }
 

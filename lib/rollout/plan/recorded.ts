@@ -72,6 +72,7 @@ export function planWithRecord(
         : []),
     ],
     storageProblems: run.plan.storageProblems,
+    uncheckedStorage: run.plan.uncheckedStorage,
     adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
     unmanaged: findUnmanaged(declared, steps),
   };

@@ -9,6 +9,7 @@ import { isOffline, nodeObjectOf, type Observed, observe } from "../observe/obse
 import { describeStorageProblems } from "../observe/storage/checks.ts";
 import { plan } from "./plan.ts";
 import { hideOldValues } from "./show-changes.ts";
+import { addUncheckedStorage } from "./unchecked-storage.ts";
 
 /** A plan, with the observation that it is based on. */
 export interface PlannedRun {
@@ -24,6 +25,14 @@ export interface PlannedRun {
  * refused later in the run.
  */
 export async function planRun(
+  context: ReadContext,
+  declared: Declared,
+  mode: "up" | "preview",
+): Promise<PlannedRun> {
+  return addUncheckedStorage(context, await observeAndPlan(context, declared, mode));
+}
+
+async function observeAndPlan(
   context: ReadContext,
   declared: Declared,
   mode: "up" | "preview",

@@ -30,7 +30,7 @@ export async function recover(sim: Simulation): Promise<string> {
     // Repairing one etcd member of several also leads here: its API server runs without a quorum.
     if (!obstacle && isUnconfirmedOutage(sim)) {
       skipsGates = true;
-      await sim.up({ overwriteDrift, skipGates: skippableGates });
+      await sim.up({ overwriteDrift, skipGates: skipsForRepairs(sim) });
     }
     const mayNeedTwoRuns = hasUndetectableRepair(sim);
     return { ...(await sim.up({ overwriteDrift })), mayNeedTwoRuns };
@@ -44,6 +44,12 @@ export async function recover(sim: Simulation): Promise<string> {
   if (first.error) return "converged in the second run";
   return skipsGates ? "converged after a run with skipped gates" : "converged";
 }
+
+/** Skips every gate for each node, for as long as that node needs a repair. */
+const skipsForRepairs = ({ stack }: Simulation) =>
+  stack.nodes.flatMap(({ hostname }) =>
+    skippableGates.map((gate) => `${gate}:${hostname}` as const),
+  );
 
 /**
  * Whether recovery may need two runs, because the first cannot plan every repair. That happens if

@@ -4,6 +4,7 @@ import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { MachineConfig } from "./machine-config.ts";
 import type { Process } from "./process.ts";
+import { Skips } from "./skips.ts";
 
 /** Events this recent are not violations: they may have followed phoebe's last check. */
 const graceSeconds = 8;
@@ -28,6 +29,7 @@ export class Disruptions {
   /** The process that last rebooted each machine, or changed its Node. */
   readonly lastWriters = new Map<Machine, Process>();
   readonly #cluster: Cluster;
+  readonly #skips = new Skips();
   readonly #report: (violation: string) => void;
   readonly #changes = new Map<Machine, Change>();
   /** The configs that processes replaced, and may roll back to. */
@@ -146,7 +148,8 @@ export class Disruptions {
   /** Checks what needs the Kubernetes API: the Lease, other nodes' health, storage and drain. */
   #checkApiGates(process: Process, machine: Machine, kind: DisruptionKind): void {
     const stopsPods = kind !== "restart";
-    if (machine.isControlPlane || (stopsPods && this.#hasStorage)) this.#checkLease(process);
+    if (machine.isControlPlane || (stopsPods && this.#hasStorage))
+      this.#checkLease(process, machine);
     if (!this.#isRecent(machine.fullyHealthySince)) this.#checkNotHalted(process, machine);
     if (stopsPods) this.#checkStorage(process, machine, "reboot");
     if (stopsPods && !process.run.isRestore) this.#checkDrained(process, machine, kind);
@@ -158,26 +161,31 @@ export class Disruptions {
   }
 
   checkKubernetesUpgrade(process: Process): void {
-    this.#checkLease(process);
+    this.#checkLease(process, undefined);
     this.#checkNotHalted(process, undefined);
-    this.checkSnapshot(process);
+    this.checkSnapshot(process, undefined);
     for (const { hostname } of this.#downMembers(undefined)) {
-      this.#fail(process, "etcd", `Kubernetes is upgraded while ${hostname} is down`);
+      this.#fail(process, undefined, "etcd", `Kubernetes is upgraded while ${hostname} is down`);
     }
   }
 
   checkMemberRemoval(process: Process, machine: Machine): void {
-    this.#checkLease(process);
-    this.checkSnapshot(process);
+    this.#checkLease(process, machine);
+    this.checkSnapshot(process, machine);
     if (2 * this.#downMembers(machine).length >= this.#cluster.members.length - 1) {
-      this.#fail(process, "etcd", `no quorum is left without the member ${machine.hostname}`);
+      this.#fail(
+        process,
+        machine,
+        "etcd",
+        `no quorum is left without the member ${machine.hostname}`,
+      );
     }
   }
 
-  checkSnapshot(process: Process): void {
+  checkSnapshot(process: Process, machine: Machine | undefined): void {
     const { snapshots, scheduler } = this.#cluster;
     if (scheduler.now - (snapshots.at(-1)?.at ?? 0) < 3600) return;
-    this.#fail(process, "snapshot", "there is none from the last hour");
+    this.#fail(process, machine, "snapshot", "there is none from the last hour");
   }
 
   checkUncordon(process: Process, machine: Machine): void {
@@ -185,7 +193,12 @@ export class Disruptions {
     const drainer = this.#drainers.get(machine);
     const { holder } = this.#cluster.lease ?? {};
     if (drainer && drainer !== process && drainer === holder && !drainer.exitedAt) {
-      this.#fail(process, "lease", `${machine.hostname} is uncordoned under the lease's holder`);
+      this.#fail(
+        process,
+        machine,
+        "lease",
+        `${machine.hostname} is uncordoned under the lease's holder`,
+      );
     }
   }
 
@@ -205,9 +218,9 @@ export class Disruptions {
     return machine.isBrokenByConfig || (kind === "reboot" && hadDataDisk && !machine.hasDataDisk);
   }
 
-  /** Reports a violation, unless the user has skipped that gate. */
-  #fail({ run }: Process, gate: Gate, message: string): void {
-    if (!run.overrides.skipGates.includes(gate)) this.#report(`${gate}: ${message}`);
+  /** Reports a violation, unless the user has skipped that gate for that machine. */
+  #fail(process: Process, machine: Machine | undefined, gate: Gate, message: string): void {
+    if (!this.#skips.excuses(process, machine, gate)) this.#report(`${gate}: ${message}`);
   }
 
   #isRecent(time: number): boolean {
@@ -231,17 +244,22 @@ export class Disruptions {
     // A member that is down does not contribute to quorum.
     if (!machine.etcd.value) return;
     for (const other of this.#downMembers(machine)) {
-      this.#fail(process, "etcd", `${kind} of ${hostname} while ${other.hostname} is down`);
+      this.#fail(
+        process,
+        machine,
+        "etcd",
+        `${kind} of ${hostname} while ${other.hostname} is down`,
+      );
     }
     const losesQuorum = this.#cluster.members.length === 2 && ["reboot", "rollback"].includes(kind);
     if (losesQuorum && !process.run.declared.cluster.allowQuorumLoss) {
-      this.#fail(process, "etcd", `${kind} of ${hostname}, one of two members`);
+      this.#fail(process, machine, "etcd", `${kind} of ${hostname}, one of two members`);
     }
   }
 
-  #checkLease(process: Process): void {
+  #checkLease(process: Process, machine: Machine | undefined): void {
     if (this.#cluster.lease?.holder === process) return;
-    this.#fail(process, "lease", `${process.name} disrupts a node without holding it`);
+    this.#fail(process, machine, "lease", `${process.name} disrupts a node without holding it`);
   }
 
   /** Reports a disruption while another node is down or broken, which must halt the rollout. */
@@ -265,7 +283,12 @@ export class Disruptions {
         this.#isBroken(peer, change);
       if (!peer.isReachable || !peer.active || wasLeftBroken) {
         const subject = machine?.hostname ?? "the control plane";
-        this.#fail(process, "halt", `${subject} is disrupted while ${hostname} is down or broken`);
+        this.#fail(
+          process,
+          machine,
+          "halt",
+          `${subject} is disrupted while ${hostname} is down or broken`,
+        );
       }
     }
   }
@@ -291,7 +314,12 @@ export class Disruptions {
     const degraded = storage.degraded.find((other) => other !== machine && isNoticeable(other));
     if (degraded || (faults.has("storageError") && storage.faultedAt < knownUntil)) {
       const cause = degraded ? `the replica on ${degraded.hostname}` : "storage";
-      this.#fail(process, "storage", `${machine.hostname} goes down while ${cause} is unhealthy`);
+      this.#fail(
+        process,
+        machine,
+        "storage",
+        `${machine.hostname} goes down while ${cause} is unhealthy`,
+      );
     }
   }
 
@@ -304,7 +332,7 @@ export class Disruptions {
       nodes.has(other.hostname) &&
       !nodes.get(other.hostname).spec.unschedulable;
     if (kind === "reset" || (!this.#isRecent(machine.readySince) && machines.some(canAcceptPods))) {
-      this.#fail(process, "drain", `${kind} of ${machine.hostname} with its pods running`);
+      this.#fail(process, machine, "drain", `${kind} of ${machine.hostname} with its pods running`);
     }
   }
 }

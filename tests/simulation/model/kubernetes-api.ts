@@ -130,8 +130,10 @@ export class FakeKubernetes implements KubernetesClient {
     }
     const [, , group = "", , plural = ""] = path.split(/[/?]/);
     // phoebe's storage health check is recognized by its label selector, `!phoebe.dev/ignore`.
-    if (path.endsWith("ignore")) this.#process.storageCheckedAt = scheduler.now;
-    if (storage.apiGroups.includes(group)) return { items: storage.list(plural) };
+    const selector = new URL(path, "https://api").searchParams.get("labelSelector") ?? "";
+    if (selector === "!phoebe.dev/ignore") this.#process.storageCheckedAt = scheduler.now;
+    if (storage.apiGroups.includes(group))
+      return { items: selector === "phoebe.dev/ignore" ? [] : storage.list(plural) };
     throw new Error(`The fake API server does not implement ${path}`);
   }
 

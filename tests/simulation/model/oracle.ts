@@ -104,7 +104,8 @@ export class Oracle {
     if (parts.some((part) => config.specs[part] !== active.specs[part])) {
       this.#disruptions.check(process, machine, "restart");
     }
-    if (config.kubeletVersion !== active.kubeletVersion) this.#disruptions.checkSnapshot(process);
+    if (config.kubeletVersion !== active.kubeletVersion)
+      this.#disruptions.checkSnapshot(process, machine);
   }
 
   onManualApply(machine: Machine, config: MachineConfig, mode: string): void {
@@ -120,7 +121,7 @@ export class Oracle {
     const isRollback = this.#disruptions.isRollback(process, machine, next);
     this.#disruptions.check(process, machine, isRollback ? "rollback" : "reboot");
     if (!isRollback && next.kubeletVersion !== machine.active?.kubeletVersion) {
-      this.#disruptions.checkSnapshot(process);
+      this.#disruptions.checkSnapshot(process, machine);
     }
   }
 
@@ -134,7 +135,7 @@ export class Oracle {
       talosVersion,
     );
     this.#disruptions.check(process, machine, "reboot");
-    this.#disruptions.checkSnapshot(process);
+    this.#disruptions.checkSnapshot(process, machine);
   }
 
   onKubernetesUpgrade(process: Process, version: string): void {
@@ -162,7 +163,7 @@ export class Oracle {
     }
     if (!this.#hasJoined(machine)) return;
     this.#disruptions.check(process, machine, "reset");
-    if (machine.isControlPlane) this.#disruptions.checkSnapshot(process);
+    if (machine.isControlPlane) this.#disruptions.checkSnapshot(process, machine);
   }
 
   onWipe(process: Process, machine: Machine, labels: readonly string[]): void {

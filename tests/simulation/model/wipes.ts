@@ -13,7 +13,7 @@ export function findWipeViolations(
   const { hostname } = machine;
   // etcd's data must be in a snapshot from this node, unless the user has skipped that check.
   const isSaved =
-    overrides.skipGates.includes("snapshot") ||
+    overrides.skipGates.includes(`snapshot:${hostname}`) ||
     cluster.snapshots.some(({ label, at }) => label.endsWith(hostname) && at > machine.joinedSince);
   const losesVolumes = labels.includes("EPHEMERAL") && machine.volumePaths.length > 0;
   const isRestore = confirmedWipe === "restore";

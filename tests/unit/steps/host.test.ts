@@ -37,14 +37,18 @@ describe("the environment", () => {
 
   test("sets the gates to skip, the nodes to overwrite and the timeouts", () => {
     const env = {
-      PHOEBE_SKIP_GATES: "etcd, drain",
+      PHOEBE_SKIP_GATES: "etcd:c1, drain:w1@3f2a9c",
       PHOEBE_OVERWRITE_DRIFT: "c1",
       PHOEBE_STORAGE_TIMEOUT: "9",
       PHOEBE_NODE_TIMEOUT: "5",
     };
     expect(connect(cluster, { talos: credentials, env })).toMatchObject({
       cluster: { nodeTimeoutSeconds: 5 },
-      overrides: { skipGates: ["etcd", "drain"], overwriteDrift: ["c1"], storageTimeoutSeconds: 9 },
+      overrides: {
+        skipGates: ["etcd:c1", "drain:w1@3f2a9c"],
+        overwriteDrift: ["c1"],
+        storageTimeoutSeconds: 9,
+      },
     });
   });
 
@@ -54,7 +58,9 @@ describe("the environment", () => {
   });
 
   test.each([
-    ["PHOEBE_SKIP_GATES", "last-replica"],
+    ["PHOEBE_SKIP_GATES", "last-replica:w1"],
+    ["PHOEBE_SKIP_GATES", "storage"],
+    ["PHOEBE_SKIP_GATES", "storage:w1@always"],
     ["PHOEBE_SKIP_GATES", "all"],
     ["PHOEBE_ROTATE_SECRETS", "certs.os.key"],
     ["PHOEBE_DOWNGRADE_FROM", "true"],

@@ -18,7 +18,7 @@ interface CephCluster extends StorageObject {
   };
 }
 
-/** The age at which a Ceph status is too old to trust. Rook refreshes it once a minute. */
+/** The age at which a Ceph status is reported as old. Rook refreshes it once a minute. */
 const staleAfterSeconds = 300;
 
 /**
@@ -27,6 +27,13 @@ const staleAfterSeconds = 300;
  * @see https://docs.ceph.com/en/latest/rados/operations/health-checks/
  */
 const blockingChecks = ["PG_DEGRADED", "PG_AVAILABILITY", "MON_DOWN", "error"];
+/** The checks that are not given up on once they make no progress. */
+const waitPolicies: Readonly<Record<string, StorageProblem["waitPolicy"]>> = {
+  // Rook replaces lost monitors.
+  MON_DOWN: "until-timeout",
+  // A crashed module of the manager, such as devicehealth, is an error that affects no data.
+  MGR_MODULE_ERROR: "no-wait",
+};
 const unavailableDataChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY", "error"];
 
 /** The checks for Ceph clusters that Rook manages. External clusters are ignored. */
@@ -73,22 +80,12 @@ async function listLocalClusters(list: ListResources): Promise<CephCluster[]> {
   return (await list<CephCluster>("cephclusters")).filter(({ spec }) => !spec.external?.enable);
 }
 
-function findProblems(object: CephCluster, now: number): StorageProblem[] {
-  const { health, lastChecked, details = {} } = object.status?.ceph ?? {};
-  const part = qualifiedName(object);
-  const common = { type: "CephCheckPassed", part, waitPolicy: "until-stalled", object } as const;
-  if (!lastChecked || now - Date.parse(lastChecked) / 1000 > staleAfterSeconds) {
-    return [
-      {
-        ...common,
-        type: "StatusCurrent",
-        status: "Unknown",
-        reason: "Stale",
-        message: `Rook has not checked it since ${lastChecked ?? "it was created"}`,
-        progress: lastChecked,
-      },
-    ];
-  }
+function findProblems(cluster: CephCluster, now: number): StorageProblem[] {
+  const { health, lastChecked, details = {} } = cluster.status?.ceph ?? {};
+  const part = qualifiedName(cluster);
+  const common = { type: "CephCheckPassed", part, waitPolicy: "until-stalled" } as const;
+  const stale = { ...common, type: "StatusCurrent", status: "Unknown", reason: "Stale" } as const;
+  if (!lastChecked) return [{ ...stale, message: "Rook has not checked it since it was created" }];
 
   const problems = Object.entries(details)
     .filter(([check, { severity }]) => blockingChecks.includes(check) || severity === "HEALTH_ERR")
@@ -100,12 +97,15 @@ function findProblems(object: CephCluster, now: number): StorageProblem[] {
         message,
         // Rook publishes Ceph's counts of degraded objects only as part of this summary.
         progress: message,
-        // MON_DOWN gets the full timeout, because Rook replaces lost monitors.
-        waitPolicy: check === "MON_DOWN" ? "until-timeout" : "until-stalled",
+        waitPolicy: waitPolicies[check] ?? "until-stalled",
       }),
     );
-  const isUnexplained = health === "HEALTH_ERR" && problems.length === 0;
-  return isUnexplained
-    ? [{ ...common, reason: "HEALTH_ERR", message: "its health is HEALTH_ERR" }]
-    : problems;
+  if (health === "HEALTH_ERR" && problems.length === 0)
+    problems.push({ ...common, reason: "HEALTH_ERR", message: "its health is HEALTH_ERR" });
+  // This only warns, because two clocks are compared. The gate waits until the status changes.
+  if (now - Date.parse(lastChecked) / 1000 > staleAfterSeconds) {
+    const message = `Rook has not checked it since ${lastChecked}, or this computer's clock is ahead`;
+    problems.push({ ...stale, message, waitPolicy: "no-wait" });
+  }
+  return problems;
 }

@@ -17,7 +17,13 @@ import { listItems, listNodes, listPodsOn } from "../kubernetes.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
 import { longhorn } from "./longhorn.ts";
-import type { ListResources, StorageProblem, StorageSystem } from "./system.ts";
+import {
+  abbreviate,
+  type ListResources,
+  qualifiedName,
+  type StorageProblem,
+  type StorageSystem,
+} from "./system.ts";
 
 /** The supported storage systems. */
 export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNativePg];
@@ -30,7 +36,9 @@ export const ignoreLabel = "phoebe.dev/ignore";
 
 /** A condition of a storage system, with how to wait for it. */
 export type StorageCondition = Condition &
-  Pick<StorageProblem, "waitPolicy" | "progress" | "object"> & { readonly system?: StorageSystem };
+  Pick<StorageProblem, "waitPolicy" | "progress" | "delaySeconds" | "object"> & {
+    readonly system?: StorageSystem;
+  };
 
 /** The combined health of all installed storage systems. */
 export interface StorageReport {
@@ -83,10 +91,10 @@ export async function readStorage(
 }
 
 function storageCondition(system: StorageSystem, problem: StorageProblem): StorageCondition {
-  const { type, part, waitPolicy, progress, object } = problem;
+  const { type, part, waitPolicy, progress, delaySeconds, object } = problem;
   const fault = { ...problem, message: `${system.name}: ${problem.message}` };
   const subject = { kind: "storage", name: system.name, part } as const;
-  return { ...condition(subject, type, fault), waitPolicy, progress, object, system };
+  return { ...condition(subject, type, fault), waitPolicy, progress, delaySeconds, object, system };
 }
 
 /** The conditions that a drain has to wait for. */
@@ -107,10 +115,26 @@ export async function describeStorageProblems(
     if ((await findStorageSystems(api)).length === 0) return [];
     const report = await readStorage(context, api);
     const blockers = await pMap(hostnames, blockersOf, { concurrency: 4 });
-    return [...messagesOf(awaitedIn(report)), ...blockers.flat()];
+    // The gate waits for an old status to change.
+    const old = report.conditions.filter(({ type }) => type === "StatusCurrent");
+    return [...messagesOf([...new Set([...awaitedIn(report), ...old])]), ...blockers.flat()];
   };
   const result = await attempt(describe());
   return result instanceof RetryableError ? [result.message] : result;
+}
+
+/** Names the objects that `ignoreLabel` excludes from the health check, and how to undo that. */
+export async function describeIgnoredStorage(api: KubernetesClient): Promise<string[]> {
+  const describe = async (system: StorageSystem) => {
+    const { name, plural, group } = system;
+    const ignored = await listerFor(api, system, ignoreLabel)(plural);
+    if (ignored.length === 0) return [];
+    return (
+      `${name}: the health of ${abbreviate(ignored.map(qualifiedName))} is not checked. To check ` +
+      `it again: kubectl label ${plural}.${group} --all -A ${ignoreLabel}-`
+    );
+  };
+  return (await Promise.all((await findStorageSystems(api)).map(describe))).flat();
 }
 
 async function collectFromAllSystems(

@@ -44,7 +44,13 @@ export const longhorn: StorageSystem = {
     const faulted = volumes.filter(({ status }) => status?.robustness === "faulted");
 
     const problems =
-      degraded.length > 0 ? describeDegraded(degraded, await list<Engine>("engines")) : [];
+      degraded.length > 0
+        ? describeDegraded(
+            degraded,
+            await list<Engine>("engines"),
+            await readReplenishmentWait(list),
+          )
+        : [];
     if (faulted.length > 0)
       problems.push({
         type: "VolumesAvailable",
@@ -82,9 +88,24 @@ export const longhorn: StorageSystem = {
   },
 };
 
+/**
+ * How many seconds Longhorn waits for a failed replica to return, before it builds a new one.
+ *
+ * @see https://longhorn.io/docs/latest/references/settings/#replica-replenishment-wait-interval
+ */
+async function readReplenishmentWait(list: ListResources): Promise<number> {
+  const settings = await list<{ value: string }>("settings");
+  const setting = settings.find(
+    ({ metadata }) => metadata.name === "replica-replenishment-wait-interval",
+  );
+  const seconds = Number(setting?.value);
+  return Number.isNaN(seconds) ? 600 : seconds;
+}
+
 function describeDegraded(
   degraded: readonly Volume[],
   engines: readonly Engine[],
+  replenishmentWaitSeconds: number,
 ): StorageProblem[] {
   const rebuilding = engines.filter(({ status }) =>
     Object.values(status?.replicaModeMap ?? {}).includes("WO"),
@@ -107,6 +128,7 @@ function describeDegraded(
           .filter(Boolean)
           .join(": "),
         waitPolicy: "until-stalled",
+        delaySeconds: schedulingFailureOf(volume) ? 0 : replenishmentWaitSeconds,
         object: volume,
       }),
     );

@@ -27,7 +27,9 @@ export interface StorageProblem extends Fault {
    * reported.
    */
   readonly waitPolicy: "until-timeout" | "until-stalled" | "no-wait";
-  /** The object that the user can label to have it ignored. */
+  /** How long the system waits on purpose before it starts to recover. That is not a stall. */
+  readonly delaySeconds?: number;
+  /** The one volume or database that the user can label to have it ignored. */
   readonly object?: StorageObject;
 }
 

@@ -86,7 +86,10 @@ describe("a reboot", () => {
     ["Ceph: error", cephCheck("error")],
     ["Ceph: MON_DOWN", cephCheck("MON_DOWN")],
     ["Ceph: its health is HEALTH_ERR", ceph({ health: "HEALTH_ERR" })],
-    ["Ceph: Rook has not checked it since 2026-01-01", ceph({ lastChecked: "2026-01-01" })],
+    [
+      "Ceph: Rook has not checked it since 2026-01-01, or this computer's clock is ahead",
+      ceph({ lastChecked: "2026-01-01" }),
+    ],
     [
       "Ceph: Rook has not checked it since it was created",
       { cephclusters: [named("a", { spec: {} })] },

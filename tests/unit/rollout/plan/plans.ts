@@ -21,6 +21,7 @@ export const planWith = (fields: Partial<Plan>): Plan => ({
   adopted: [],
   unmanaged: [],
   storageProblems: [],
+  uncheckedStorage: [],
   workerBatchSize: 1,
   refusals: [],
   blocked: [],

@@ -1,0 +1,157 @@
+/** A skip covers one gate of one node, ends by itself, and is shown. Storage halts have a cause. */
+import { describe, expect, test } from "vitest";
+import { runbook } from "../../lib/rollout/model/wait.ts";
+import { formatPlan } from "../../lib/rollout/plan/format.ts";
+import {
+  advisedSkips,
+  converge,
+  disruptionsOf,
+  expectStopped,
+  previewText,
+  rewriteApi,
+  skipsWithoutApi,
+  smallCluster,
+} from "./helpers.ts";
+import type { Json } from "./model/machine-config.ts";
+import { Simulation } from "./simulation.ts";
+
+describe("a skip", () => {
+  test("for the repair of two nodes covers neither the others nor the next upgrade", async () => {
+    const sim = await Simulation.running({ workers: 3, storage: "longhorn" });
+    for (const hostname of ["c1", "c2"]) sim.drift(hostname, "crashEtcd", "reboot");
+    sim.wait(120);
+    sim.stack.talosVersion = "v1.14.2";
+    const skipGates = skipsWithoutApi("c1", "c2");
+    const run = await converge(sim, { skipGates, overwriteDrift: ["c1", "c2"] });
+    expect(disruptionsOf(run)).toEqual([
+      "reboot c1",
+      "reboot c2",
+      ...sim.stack.nodes.flatMap(({ hostname }) => [`drain ${hostname}`, `upgrade ${hostname}`]),
+    ]);
+  });
+
+  test.each<[string, (sim: Simulation) => unknown]>([
+    ["halt:c1", (sim) => sim.inject("unreachable", "w1")],
+    ["storage:c1", (sim) => sim.inject("storageError")],
+    ["drain:c1", (sim) => sim.inject("drainBlocked", "c1")],
+  ])("%s is advised by its gate, and covers one change of a healthy node", async (skip, fault) => {
+    const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+    fault(sim);
+    sim.stack.patch("needsReboot", "c1");
+    const skipGates = advisedSkips(await sim.up());
+    expect(skipGates).toEqual([expect.stringMatching(`^${skip}@`)]);
+    const run = await sim.up({ skipGates });
+    expect(run.changes).toContain("reboot c1");
+    expect(run.log.join()).toMatch(/skipping the \w+ gate for c1/);
+
+    sim.stack.revert("needsReboot");
+    expect((await sim.up({ skipGates })).changes).not.toContain("reboot c1");
+  });
+
+  test("that is advised keeps the earlier ones", async () => {
+    const sim = await smallCluster({ storage: "longhorn" });
+    sim.inject("storageError");
+    sim.inject("drainBlocked", "w1");
+    sim.stack.patch("needsReboot", "w1");
+    const first = advisedSkips(await sim.up());
+    await converge(sim, { skipGates: advisedSkips(await sim.up({ skipGates: first })) });
+  });
+
+  test("allows an edit that restores access to the API", async () => {
+    const sim = await smallCluster();
+    const restoreAccess = sim.inject("apiUnreachable");
+    sim.stack.patch("network", "c1");
+    const skipGates = advisedSkips(await sim.up());
+    sim.after("applyConfig c1 try", restoreAccess);
+    await converge(sim, { skipGates });
+  });
+
+  test("of the snapshot covers one Kubernetes upgrade", async () => {
+    const sim = await smallCluster();
+    sim.inject("snapshotFails");
+    sim.stack.kubernetesVersion = "v1.35.2";
+    const skipGates = advisedSkips(await sim.up());
+    expect(disruptionsOf(await sim.up({ skipGates }))).toHaveLength(1);
+  });
+
+  test("without an ID does not cover a healthy node", async () => {
+    const sim = await smallCluster({ storage: "longhorn" });
+    sim.inject("storageError");
+    sim.stack.patch("needsReboot", "w1");
+    expectStopped(await sim.up({ skipGates: ["storage:w1"] }), runbook.storage);
+  });
+
+  test("shows in the preview, with what it does now", async () => {
+    const sim = await smallCluster({ workers: 3 });
+    sim.inject("kubeletDown", "w1");
+    sim.wait(120);
+    sim.stack.patch("needsReboot", "w1", "w2");
+    const skipGates = ["halt:w1", "drain:w2", "halt:w2@000000", "drain:w3", "drain:w9"] as const;
+    const text = formatPlan(await sim.preview({ skipGates })).join("\n");
+    expect(text).toMatch(/halt:w1 .* skips the halt gate for w1 until it is healthy/);
+    expect(text).toMatch(/drain:w2 .* w2 is healthy. drain:w2@\w{6} would cover its next change/);
+    expect(text).toMatch(/halt:w2@000000 .* has ended/);
+    expect(text).toMatch(/drain:w3 .* has no effect/);
+    expect(text).toMatch(/drain:w9 .* names no declared node/);
+  });
+});
+
+describe("the storage gate", () => {
+  const upgradeWithCeph = async (rewrite: (status: Json) => Json) => {
+    const sim = await smallCluster({ storage: "ceph" });
+    rewriteApi(/cephclusters/, ({ items }) => ({
+      items: items.map((item: Json) => ({
+        ...item,
+        status: { ceph: { ...item.status.ceph, ...rewrite(item.status.ceph) } },
+      })),
+    }));
+    sim.stack.talosVersion = "v1.14.2";
+    return sim.up();
+  };
+  const cephError =
+    (check: string) =>
+    ({ details }: Json) => ({
+      health: "HEALTH_ERR",
+      details: { ...details, [check]: { severity: "HEALTH_ERR", message: check } },
+    });
+
+  test("reports a crashed module of Ceph's manager, and goes on", async () => {
+    const { error, log } = await upgradeWithCeph(cephError("MGR_MODULE_ERROR"));
+    expect(error).toBe("");
+    expect(log.join()).toContain("Ceph: MGR_MODULE_ERROR");
+  });
+
+  test("stops at any other error, and does not advise ignoring all of Ceph", async () => {
+    const run = await upgradeWithCeph(cephError("OSD_FULL"));
+    expectStopped(run, "PHOEBE_SKIP_GATES=storage:c1@");
+    expect(run.error).not.toContain("kubectl label");
+  });
+
+  test("does not depend on this computer's clock", async () => {
+    const { error } = await upgradeWithCeph(({ lastChecked }) => ({
+      lastChecked: new Date(Date.parse(lastChecked) - 360_000).toISOString(),
+    }));
+    expect(error).toBe("");
+  });
+
+  test("gives up early if Rook no longer refreshes Ceph's status", async () => {
+    const run = await upgradeWithCeph(() => ({ lastChecked: "2001-01-01T00:00:00Z" }));
+    expectStopped(run, "has not been refreshed");
+    expect(run.seconds).toBeLessThan(600);
+  });
+
+  test("waits while Longhorn delays the replacement of a replica", async () => {
+    const sim = await smallCluster({ workers: 2, storage: "longhorn" });
+    sim.stack.talosVersion = "v1.14.2";
+    sim.after("upgrade w1", () => sim.injectFor(600, "replicaFailed", "w1"));
+    await converge(sim);
+  });
+
+  test("shows what a label excludes, even in a preview without work", async () => {
+    const sim = await smallCluster({ storage: "ceph" });
+    expect(await previewText(sim)).toBe("");
+    const items = sim.cluster.storage.list("cephclusters");
+    rewriteApi(/cephclusters\?labelSelector=phoebe/, () => ({ items }));
+    expect(await previewText(sim)).toContain("the health of storage/rook-ceph is not checked");
+  });
+});
