@@ -241,7 +241,7 @@ function defineRestore(program: PhoebeCommand): void {
     .argument("<snapshot>", "the snapshot file")
     .stackOption()
     .yesOption()
-    .example("phoebe restore backups/home-20260301T080000Z-first.db")
+    .example("phoebe restore backups/home-3f9a61c2-20260301T080000Z-first.db")
     .runs(async () => (await import("./restore.ts")).restore);
 }
 

@@ -226,7 +226,9 @@ export class TalosCluster extends pulumi.ComponentResource {
 const configStepsOf = (nodes: readonly TalosNode[]) => nodes.map(({ configured }) => configured);
 
 /** Returns the newest etcd snapshot's path. In a preview, it is unknown if any step will run. */
-function newestSnapshotAfter(steps: readonly Step[], { backupDir, name }: ClusterSettings) {
+function newestSnapshotAfter(steps: readonly Step[], cluster: ClusterSettings) {
   const results = pulumi.all(steps.map(({ stdout }) => stdout));
-  return pulumi.unsecret(results).apply(() => snapshotsIn(backupDir, name).newest()?.path ?? "");
+  return pulumi
+    .unsecret(results)
+    .apply(() => snapshotsIn(cluster.backupDir, cluster).newest()?.path ?? "");
 }

@@ -24,13 +24,12 @@ interface Roots {
  *
  * @param checkout - Where to create the git worktree. The caller removes it.
  * @returns The project's folder in the checkout.
- * @throws {UserError} If the commit is unknown, or the working tree does not differ from it.
+ * @throws {UserError} If the commit is unknown.
  */
 export async function checkOut(project: string, commit: string, checkout: string): Promise<string> {
   const repository = await git(project, "rev-parse", "--show-toplevel");
-  await assertChangedSince(repository, commit);
   const withoutHooks = ["-c", "core.hooksPath=/dev/null"];
-  await git(repository, ...withoutHooks, "worktree", "add", "--detach", checkout, commit);
+  await git(repository, ...withoutHooks, "worktree", "add", "--detach", "--", checkout, commit);
 
   const roots = { repository, checkout };
   const prefix = relative(repository, project);
@@ -40,7 +39,9 @@ export async function checkOut(project: string, commit: string, checkout: string
   return join(checkout, prefix);
 }
 
-async function assertChangedSince(repository: string, commit: string): Promise<void> {
+/** @throws {UserError} If the commit is unknown, or the working tree does not differ from it. */
+export async function assertChangedSince(project: string, commit: string): Promise<void> {
+  const repository = await git(project, "rev-parse", "--show-toplevel");
   const changed = await git(repository, "diff", "--name-only", "--end-of-options", commit, "--");
   if (changed || (await git(repository, "ls-files", "--others", "--exclude-standard"))) return;
   throw new UserError(

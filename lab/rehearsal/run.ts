@@ -17,6 +17,7 @@ import { prepareTools } from "../prepare.ts";
 import { startLab } from "../start.ts";
 import { kubernetes } from "../tools.ts";
 import { type ChartUsage, provideCharts } from "./charts.ts";
+import { assertChangedSince } from "./checkout.ts";
 import { findBlockingBudgets, findRemovedApis, findUnrehearsedReleases } from "./findings.ts";
 import { preview, up } from "./pulumi.ts";
 import type { Observations, Report, Success } from "./report.ts";
@@ -61,6 +62,8 @@ export function runRehearsal(options: RehearsalOptions): Promise<Report> {
 
 async function rehearse(options: RehearsalOptions, observations: Observations): Promise<Success> {
   const { from, signal } = options;
+  // With a snapshot file, the rehearsal tests that backup, and needs no change.
+  if (options.data.type !== "file") await assertChangedSince(projectRoot, from);
   const { baseline, target } = await readRevisions(options);
   await assertAddressesFree(target);
   const charts = await prepare(baseline, target);

@@ -86,7 +86,7 @@ async function runStep(
       else await upgradeKubernetes(context, input, approval);
       break;
     case "bootstrap":
-      await bootstrapCluster(context, input.controlPlane, previous !== undefined);
+      await bootstrapCluster(context, input.controlPlane, approval, previous !== undefined);
       break;
     case "ready":
       if (approval?.blocked.length)

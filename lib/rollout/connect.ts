@@ -57,10 +57,7 @@ export function connect(cluster: ClusterSettings, connection: Connection): RealC
       new Kubernetes(address, connection.kubernetes ?? (() => issueCredentials(address)), signal),
     canConnect,
     // A command may run in a subfolder of the project.
-    snapshots: snapshotsIn(
-      relative(".", resolve(projectRoot, cluster.backupDir)) || ".",
-      cluster.name,
-    ),
+    snapshots: snapshotsIn(relative(".", resolve(projectRoot, cluster.backupDir)) || ".", cluster),
     clock: systemClock,
     thisProcess: currentProcess(),
     log,

@@ -1,7 +1,8 @@
 /** Converts a loaded stack into the desired state that a rollout works with, as plain data. */
 
+import { hash } from "node:crypto";
 import { identityOf, type Release, releaseKeyOf } from "../config/apps/types.ts";
-import type { DeclaredNode, OpenedStack, Stack } from "../config/load.ts";
+import type { DeclaredNode, OpenedStack } from "../config/load.ts";
 import { talosVersionOf } from "../config/node-versions.ts";
 import { deploysCni } from "../machine-config/addons.ts";
 import { documentsIn } from "../machine-config/parse.ts";
@@ -14,10 +15,12 @@ import {
   sortByHostname,
 } from "./model/declared.ts";
 
-/** Extracts the cluster-wide settings. This works before the stack's secrets have been read. */
-export function settingsOf(stack: Stack): ClusterSettings {
+/** Extracts the cluster-wide settings. */
+export function settingsOf(stack: OpenedStack): ClusterSettings {
   return {
     name: stack.clusterName,
+    // Talos's cluster ID never changes, but it may hold characters that a file name cannot.
+    id: hash("sha256", stack.bundle.cluster.id).slice(0, 8),
     controlPlane: sortByHostname(stack.nodes.filter(isControlPlane)).map(refOf),
     nodeTimeoutSeconds: stack.nodeTimeout,
     drainTimeoutSeconds: stack.drainTimeout,

@@ -2,34 +2,41 @@ import { chmodSync, existsSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { basename, join } from "node:path";
 import { prepareBackupDir } from "../config/backup-dir.ts";
 import type { SnapshotStore } from "./model/context.ts";
+import type { ClusterSettings } from "./model/declared.ts";
 
 const timestamp = () => new Date().toISOString().replace(/[-:]|\.\d+/g, "");
 
-/** Keeps snapshots as `<folder>/<cluster>-<UTC time>-<label>.db`, and never deletes one. */
-export function snapshotsIn(folder: string, clusterName: string): SnapshotStore {
-  // The timestamp must directly follow the cluster's name, so that the cluster "home" does not
-  // match the snapshots of "home-lab".
+/**
+ * Keeps snapshots as `<folder>/<name>-<ID>-<UTC time>-<label>.db`, and never deletes one. They are
+ * found by the cluster's ID alone, because two stacks may have the same name, and a name may change.
+ */
+export function snapshotsIn(
+  folder: string,
+  { name, id }: Pick<ClusterSettings, "name" | "id">,
+): SnapshotStore {
   const pattern = new RegExp(
-    `^${clusterName}-(\\d{4})(\\d\\d)(\\d\\dT\\d\\d)(\\d\\d)(\\d\\dZ)-(.*)\\.db$`,
+    `^.*-${id}-(\\d{4})(\\d\\d)(\\d\\dT\\d\\d)(\\d\\d)(\\d\\dZ)-(.*)\\.db$`,
   );
+  // The time is taken from the file's name, because copying a file resets its modification time.
+  const timeOf = (file: string) => Date.parse(file.replace(pattern, "$1-$2-$3:$4:$5"));
   const list = () =>
-    (existsSync(folder) ? readdirSync(folder) : []).filter((name) => pattern.test(name)).sort();
+    (existsSync(folder) ? readdirSync(folder) : [])
+      .filter((file) => pattern.test(file))
+      .sort((a, b) => timeOf(a) - timeOf(b));
 
   return {
     newest() {
       const file = list().at(-1);
       if (!file) return undefined;
-      // Take the time from the file's name, because copying a file resets its modification time.
-      const takenAt = Date.parse(file.replace(pattern, "$1-$2-$3:$4:$5"));
       return {
         path: join(folder, file),
         label: file.replace(pattern, "$6"),
-        ageSeconds: Math.abs(Date.now() - takenAt) / 1000,
+        ageSeconds: Math.abs(Date.now() - timeOf(file)) / 1000,
       };
     },
 
     async save(label, write) {
-      const path = join(folder, `${clusterName}-${timestamp()}-${label}.db`);
+      const path = join(folder, `${name}-${id}-${timestamp()}-${label}.db`);
       prepareBackupDir(folder, basename(path));
       // Include the PID, because parallel worker upgrades may each take a snapshot at once.
       const temporary = `${path}.${process.pid}`;
@@ -46,7 +53,7 @@ export function snapshotsIn(folder: string, clusterName: string): SnapshotStore 
 
     archive() {
       const files = list();
-      const target = join(folder, `${clusterName}-reset-${timestamp()}`);
+      const target = join(folder, `${name}-reset-${timestamp()}`);
       for (const file of files) {
         prepareBackupDir(target, file);
         renameSync(join(folder, file), join(target, file));

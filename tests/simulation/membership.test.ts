@@ -9,6 +9,7 @@ import {
   disruptionsOf,
   expectStopped,
   previewText,
+  rewriteNode,
   rewriteTalos,
   smallCluster,
 } from "./helpers.ts";
@@ -144,6 +145,74 @@ describe("a wiped cluster", () => {
       const { error, changes } = await sim.up();
       expect(error).toMatch(advice);
       expect(changes).not.toContain("bootstrap c1");
+    },
+  );
+});
+
+describe("without Pulumi's state or a snapshot", () => {
+  async function lostControlPlane() {
+    const sim = await smallCluster();
+    sim.wipe("c1");
+    sim.losePulumiState();
+    sim.cluster.snapshots.length = 0;
+    sim.wait(120);
+    return sim;
+  }
+
+  test("no empty cluster is bootstrapped under a worker that has joined", async () => {
+    const sim = await lostControlPlane();
+    expect(await previewText(sim)).toMatch(/w1 joined this cluster before.*not bootstrapped again/);
+    expect((await sim.up()).error).toMatch(/w1 joined this cluster before.*phoebe restore/);
+    expect((await sim.restore()).outcome).toBe("succeeded");
+  });
+
+  test.each<[string, (sim: Simulation) => void]>([
+    ["is paused", (sim) => Object.assign(sim.stack.node("w1"), { paused: true })],
+    [
+      "only answers after the plan",
+      (sim) => sim.injectUntil("applyConfig c1", "unreachable", "w1"),
+    ],
+    [
+      "only answers the plan",
+      (sim) => sim.after("applyConfig c1", () => sim.inject("unreachable", "w1")),
+    ],
+  ])("nor if that worker %s", async (_, arrange) => {
+    const sim = await lostControlPlane();
+    arrange(sim);
+    expect((await sim.up()).changes).toEqual(["applyConfig c1 maintenance"]);
+  });
+});
+
+test("a new node that joins under another hostname fails at once, with both names", async () => {
+  const sim = new Simulation({ controlPlane: 1 });
+  sim.before("bootstrap", () => {
+    rewriteTalos("hostname", () => "talos-abc");
+    rewriteNode("c1", (node) => ({ ...node, metadata: { ...node.metadata, name: "talos-abc" } }));
+  });
+  expect((await sim.up()).error).toMatch(/^c1 .* has joined with the hostname talos-abc/);
+});
+
+describe("the preview shows the bootstrap", () => {
+  const line = /c1 +bootstraps etcd: a new, empty cluster/;
+
+  test.each(["reachable", "unreachable"])(
+    "of %s nodes that a killed run installed",
+    async (state) => {
+      const sim = new Simulation({ controlPlane: 1 });
+      expect(await previewText(sim)).toMatch(line);
+      sim.before("bootstrap", () => sim.kill());
+      await sim.up();
+      if (state === "unreachable") sim.inject("unreachable", "c1");
+      expect(await previewText(sim)).toMatch(line);
+    },
+  );
+
+  test.each(["unreachable", "etcdDown"] as const)(
+    "not if c1 merely has the fault %s",
+    async (fault) => {
+      const sim = await smallCluster({ workers: 0 });
+      sim.inject(fault, "c1");
+      expect(await previewText(sim)).not.toMatch(line);
     },
   );
 });

@@ -72,6 +72,7 @@ export class Stack {
     const nodes = this.nodes.map((node) => this.#specOf(node));
     const cluster = {
       name: "simulation",
+      id: "0a1b2c3d",
       controlPlane: sortByHostname(nodes.filter(isControlPlane)).map(refOf),
       nodeTimeoutSeconds,
       drainTimeoutSeconds: 60,

@@ -133,7 +133,8 @@ func (t *runningTalos) hostname() string {
 		return name
 	}
 
-	return "talos-" + strings.ReplaceAll(t.Address.String(), ".", "-")
+	// As DHCP or cloud-init would, the lab offers the name that the machine was declared with.
+	return strings.TrimSuffix(t.Name, "-"+t.Address.String())
 }
 
 func (t *runningTalos) isControlPlane() bool {

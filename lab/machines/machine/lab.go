@@ -48,7 +48,7 @@ func NewLab(options LabOptions) *Lab {
 
 // Options describe one machine.
 type Options struct {
-	// Name identifies the machine in the lab. Its hostname comes from its config instead.
+	// Name identifies the machine in the lab. It is also its hostname, unless its config sets one.
 	Name string
 	// Address is the machine's loopback address.
 	Address netip.Addr

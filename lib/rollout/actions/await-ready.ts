@@ -11,7 +11,7 @@ import {
   recordRunning,
 } from "../model/node-state.ts";
 import type { NodeEntry } from "../model/step.ts";
-import { attempt, orUnknown, retryIfAny, waitFor } from "../model/wait.ts";
+import { attempt, orUnknown, RolloutError, retryIfAny, waitFor } from "../model/wait.ts";
 import { isMemberOf, readMembership } from "../observe/etcd.ts";
 import { messagesOf } from "../observe/health.ts";
 import {
@@ -74,6 +74,7 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
     nodes,
     async (node) => {
       const kubeNode = findNode(kubeNodes, node);
+      if (kubeNode && kubeNode.metadata.name !== node.hostname) await assertHostname(context, node);
       const problem = kubeNode
         ? canBeReady && messagesOf([readyCondition(node, kubeNode)])[0]
         : ((await attempt(assertInstalled(context, node)))?.message ?? "it has not joined yet");
@@ -93,6 +94,16 @@ async function assertAllReady(context: Context, nodes: readonly NodeEntry[], exp
     nodes.filter(isControlPlane).map(({ address }) => readyApiServer(context, address)),
   );
   return { kubeNodes, canBeReady };
+}
+
+/** A config without a hostname leaves it to DHCP or the platform, which may choose another. */
+async function assertHostname({ talos }: Context, node: NodeEntry): Promise<void> {
+  const hostname = await talos.hostname(node.address);
+  if (hostname === node.hostname) return;
+  throw new RolloutError(
+    `${nameOf(node)} has joined with the hostname ${hostname}. Use that name in its entry, or ` +
+      "remove the patch that deletes its hostname and reinstall it.",
+  );
 }
 
 /**

@@ -3,15 +3,17 @@
  * second cluster on a node that lost its disk, so every control plane node is checked first.
  */
 
+import pMap from "p-map";
 import type { SnapshotFile } from "../../clients/talos/api.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
-import { type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
-import type { NodeEntry } from "../model/step.ts";
+import { isControlPlane, type NodeRef, nameOf, sortByHostname } from "../model/declared.ts";
+import type { Approval, NodeEntry } from "../model/step.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { assertMembersDeclared, holdsEtcdData, readMembership } from "../observe/etcd.ts";
 import { retryUnlessMet } from "../observe/health.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
+import { describeJoinedWorkers } from "../plan/bootstrap.ts";
 import { askForEtcdData } from "./install.ts";
 
 /**
@@ -24,6 +26,7 @@ import { askForEtcdData } from "./install.ts";
 export async function bootstrapCluster(
   context: Context,
   controlPlane: readonly NodeEntry[],
+  approval: Approval | undefined,
   existedBefore: boolean,
 ): Promise<void> {
   const member = await findNodeWithEtcdData(context, controlPlane);
@@ -46,7 +49,13 @@ export async function bootstrapCluster(
       throw new RolloutError(
         `The cluster is bootstrapped on ${nameOf(first)}, which is paused. Remove paused: true.`,
       );
-    await assertNeverExisted(context, existedBefore);
+    await assertNeverExisted(context, approval?.peers ?? [], existedBefore);
+    if (!approval?.mayBootstrap) {
+      throw new RolloutError(
+        "No control plane node has etcd's data, and this run's plan does not start a new " +
+          `cluster. Run pulumi preview, and see ${runbook.lostCluster}.`,
+      );
+    }
     await startEtcd(context, node);
   }
   await waitFor(
@@ -77,7 +86,29 @@ function findNodeWithEtcdData(
   return waitFor(context, "every control plane node", check, { hint });
 }
 
-async function assertNeverExisted(context: Context, existedBefore: boolean): Promise<void> {
+/**
+ * Names the workers that have joined a cluster. One that does not answer is left out: it may be
+ * installing Talos, and a new cluster does not wait for its workers.
+ */
+async function findJoinedWorkers(context: Context, peers: readonly NodeRef[]): Promise<string[]> {
+  const { talos } = context;
+  const ask = (node: NodeRef) =>
+    waitFor(context, nameOf(node), async () => {
+      const isConfigured = (await talos.probe(node.address)) === "trusted";
+      return isConfigured && (await talos.hasKubeletCertificate(node.address))
+        ? [node.hostname]
+        : [];
+    });
+  const workers = peers.filter((node) => !isControlPlane(node));
+  return (await pMap(workers, ask, { concurrency: 8 })).flat();
+}
+
+async function assertNeverExisted(
+  context: Context,
+  peers: readonly NodeRef[],
+  existedBefore: boolean,
+): Promise<void> {
+  const joined = await findJoinedWorkers(context, peers);
   const undeclared = await waitFor(context, "cluster discovery", () =>
     findUndeclaredControlPlane(context, context.cluster.controlPlane),
   );
@@ -86,7 +117,8 @@ async function assertNeverExisted(context: Context, existedBefore: boolean): Pro
     (undeclared.length > 0 &&
       `it may still run on nodes that are not declared: ${undeclared.join(", ")}`) ||
     (existedBefore && "it existed before, and no declared control plane node has its data") ||
-    (snapshot && "there is a snapshot of a cluster with this name");
+    (snapshot && "there is a snapshot of it") ||
+    (joined.length > 0 && describeJoinedWorkers(joined));
   if (!evidence) return;
 
   throw new RolloutError(

@@ -38,6 +38,8 @@ export interface NodeSpec extends NodeImage {
 /** Settings that apply to the whole cluster. */
 export interface ClusterSettings {
   readonly name: string;
+  /** Eight hexadecimal digits that identify the cluster. Unlike the name, no other stack has them. */
+  readonly id: string;
   /** Sorted by hostname. */
   readonly controlPlane: readonly NodeRef[];
   readonly nodeTimeoutSeconds: number;

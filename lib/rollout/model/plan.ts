@@ -85,7 +85,10 @@ export interface Plan {
   };
   /** How many workers change together. Each batch waits for the whole previous one. */
   readonly workerBatchSize: number;
+  /** Whether the `bootstrap` step has to look for etcd's data, and wait for an API server. */
   readonly needsBootstrap: boolean;
+  /** The hostname of the node on which a new, empty cluster starts. Without it, none does. */
+  readonly bootstrapsOn?: string;
   readonly needsReadinessCheck: boolean;
   /** Which version upgrades are suspended for the whole cluster. `blocked` says why. */
   readonly held: { readonly talos: boolean; readonly kubernetes: boolean };

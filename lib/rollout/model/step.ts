@@ -49,6 +49,8 @@ export interface Approval {
   /** By hostname, for the nodes whose upgrade is followed by a config change. */
   readonly configsAfterUpgrade: Readonly<Record<string, ConfigAfterUpgrade>>;
   readonly held: Plan["held"];
+  /** Whether the plan starts a new, empty cluster. */
+  readonly mayBootstrap?: boolean;
   /** A node's step skips a blocked node. The `ready` step then fails with these messages. */
   readonly blocked: Plan["blocked"];
 }

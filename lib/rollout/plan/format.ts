@@ -95,6 +95,7 @@ function formatSteps(plan: Plan): string[] {
       plan,
       row,
     ),
+    ...(plan.bootstrapsOn ? [row(plan.bootstrapsOn, "bootstraps etcd: a new, empty cluster")] : []),
     ...plan.paused.map(({ hostname, missing, notes = [] }) =>
       row(
         hostname,

@@ -18,10 +18,10 @@ import { isFailing } from "../observe/health.ts";
 import {
   type ConfiguredNode,
   isKnownUnhealthy,
-  mayHaveJoined,
   nodeObjectOf,
   type Observed,
 } from "../observe/observe.ts";
+import { planBootstrap } from "./bootstrap.ts";
 import { listRevertible } from "./downgrade.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
@@ -75,7 +75,8 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
   const unpaused = all.filter(({ node }) => !node.paused);
   const actions = orderActions(unpaused, observed);
   const warnings = findClusterWarnings(declared, observed, running, actions);
-  if (options.existedBefore && hasLostEtcd(declared, observed)) warnings.push(lostCluster);
+  const { bootstrapsOn, warning } = planBootstrap(declared, observed, !!options.existedBefore);
+  if (warning) warnings.push(warning);
 
   return {
     comparedWith: "cluster",
@@ -92,6 +93,7 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
     needsBootstrap:
       observed.api.state !== "ready" &&
       members.every(({ observedNode }) => !observedNode.details?.joined),
+    bootstrapsOn,
     needsReadinessCheck: unpaused.some((planned) => awaitsFirstCheck(planned, observed)),
     held,
     paused: all
@@ -120,23 +122,6 @@ function planEachNode(declared: Declared, inputs: PlanInputs, options: PlanOptio
     const planned = planNode(node, { ...inputs, recordedGeneration });
     const refusals = [...planned.refusals, ...findStackRefusals(node, declared, inputs.observed)];
     return { node, ...planned, refusals };
-  });
-}
-
-/**
- * The message for a cluster that has lost its etcd data. It is only a warning, so that the run
- * still configures the nodes: a snapshot can only be restored on configured nodes.
- */
-const lostCluster =
-  "this cluster existed before, and no control plane node has its data. It is not bootstrapped " +
-  `again, so pulumi up will fail. See ${runbook.lostCluster}`;
-
-function hasLostEtcd({ cluster }: Declared, { nodes }: Observed): boolean {
-  return cluster.controlPlane.every(({ hostname }) => {
-    const observedNode = nodes.get(hostname);
-    return observedNode?.state === "configured"
-      ? !mayHaveJoined(observedNode)
-      : observedNode?.state === "maintenance";
   });
 }
 

@@ -64,6 +64,9 @@ export function planWithRecord(
     !mentioned.includes(hostname);
   return {
     ...hideOldValues(result, [...generations.keys()]),
+    // The record does not show whether its nodes have joined, only whether etcd was started.
+    ...(usesRecord &&
+      !existedBefore && { bootstrapsOn: declared.cluster.controlPlane[0]?.hostname }),
     comparedWith: usesRecord ? "record" : "cluster",
     warnings: [
       ...result.warnings,

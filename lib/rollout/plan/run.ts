@@ -15,7 +15,7 @@ import { addUncheckedStorage } from "./unchecked-storage.ts";
 export interface PlannedRun {
   readonly plan: Plan;
   readonly observed: Observed;
-  /** Whether there is an etcd snapshot of a cluster with this name. */
+  /** Whether there is an etcd snapshot of this cluster. */
   readonly hasSnapshot?: boolean;
 }
 

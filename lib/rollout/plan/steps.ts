@@ -56,6 +56,7 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): PlannedS
             peers,
             configsAfterUpgrade: findConfigsAfterUpgrade(limits, plan),
             held: plan.held,
+            ...(input.kind === "bootstrap" && { mayBootstrap: plan.bootstrapsOn !== undefined }),
             blocked,
           }
         : undefined,

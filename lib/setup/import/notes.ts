@@ -45,6 +45,11 @@ function* talosNotes(
   else if (image !== declaredImage)
     yield "pulumi up updates the config's installer image, which does not affect a running node";
 
+  if (!readSetting(node.documents, "hostname")) {
+    yield "its config does not set the hostname, so a reinstall may change it. To pin it, remove " +
+      "the patch that deletes the hostname";
+  }
+
   const { talosVersion } = cluster.nodes.find(({ hostname }) => hostname === node.hostname) ?? {};
   if (talosVersion) {
     yield `already on Talos ${talosVersion}. To finish the upgrade, raise phoebe:talosVersion ` +

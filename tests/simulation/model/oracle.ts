@@ -189,6 +189,15 @@ export class Oracle {
     if (!snapshot && (snapshots.length > 0 || process.run.recordedSteps.has("bootstrap"))) {
       this.report("bootstrap: a cluster that is known to have existed starts empty");
     }
+    const orphan = machines.find(
+      (other) =>
+        !other.isControlPlane &&
+        other.hasKubeletCertificate &&
+        other.isReachable &&
+        other.faultedAt < process.startedAt &&
+        specOf(process.run, other),
+    );
+    if (!snapshot && orphan) this.report(`bootstrap: an empty cluster under ${orphan.hostname}`);
     if (this.#bootstrappers.has(process)) this.report("bootstrap: sent twice");
     this.#bootstrappers.add(process);
     this.manualCordons.clear();

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { checkOut } from "../../../lab/rehearsal/checkout.ts";
+import { assertChangedSince, checkOut } from "../../../lab/rehearsal/checkout.ts";
 import { findUnrehearsedReleases } from "../../../lab/rehearsal/findings.ts";
 import { formatReport, type Success } from "../../../lab/rehearsal/report.ts";
 import { readApps } from "../../../lib/config/apps/read.ts";
@@ -42,11 +42,17 @@ describe("the checkout of a project in a subfolder", () => {
     expect(paths.map((path) => existsSync(join(baseline, path)))).toEqual([true, true, false]);
   });
 
-  test.each([
-    ["HEAD", "Nothing differs from HEAD"],
-    ["no-such-branch", "no-such-branch"],
-  ])("is refused for %s in an unchanged repository", async (commit, message) => {
-    await expect(setUp().run(commit)).rejects.toThrow(message);
+  test("works without a change, as the test of a backup needs", async () => {
+    expect(existsSync(join(await setUp().run("HEAD"), "Pulumi.yaml"))).toBe(true);
+  });
+
+  test("is refused for an unknown commit", async () => {
+    await expect(setUp().run("no-such-branch")).rejects.toThrow("no-such-branch");
+  });
+
+  test("is no change to rehearse while the repository is clean", async () => {
+    const checking = assertChangedSince(join(setUp().repository, "talos"), "HEAD");
+    await expect(checking).rejects.toThrow("Nothing differs from HEAD");
   });
 });
 

@@ -21,6 +21,7 @@ vi.mock("node:os", async (original) => ({
 
 const credentials = { ca: "", crt: "", key: "" };
 const cluster: ClusterSettings = {
+  id: "0a1b2c3d",
   name: "home",
   controlPlane: [{ hostname: "c1", address: "127.77.0.9", role: "controlplane" }],
   nodeTimeoutSeconds: 60,
@@ -119,6 +120,8 @@ describe("the process that holds the rollout's Lease", () => {
 });
 
 describe("an etcd snapshot", () => {
+  const home = { name: "home", id: "0a1b2c3d" };
+
   test.each(["other/folder", "patches", "."])(
     "in %s is private, and ignored by git from its first byte",
     async (folder) => {
@@ -126,7 +129,7 @@ describe("an etcd snapshot", () => {
       const untracked = () =>
         String(execFileSync("git", ["status", "--porcelain", "-uall"], { cwd }));
       execFileSync("git", ["init", "--quiet"], { cwd });
-      const store = snapshotsIn(join(cwd, folder), "home");
+      const store = snapshotsIn(join(cwd, folder), home);
       const path = await store.save("first", async (file) => {
         for (const name of [`${file}.part`, file]) writeFileSync(name, "");
         expect(untracked()).not.toContain("home-");
@@ -139,7 +142,7 @@ describe("an etcd snapshot", () => {
 
   test("that fails leaves no file", async () => {
     const folder = join(project(), "backups");
-    const saving = snapshotsIn(folder, "home").save("first", async (file) => {
+    const saving = snapshotsIn(folder, home).save("first", async (file) => {
       writeFileSync(file, "");
       throw new Error("wrong checksum");
     });
@@ -147,18 +150,18 @@ describe("an etcd snapshot", () => {
     expect(readdirSync(folder)).toEqual([".gitignore"]);
   });
 
-  test("is looked up by cluster name, and dated by the timestamp in its file name", () => {
+  test("is looked up by the cluster's ID, and dated by the timestamp in its file name", () => {
     const names = [
-      "home-20200101T000000Z-first.db",
-      "home-20200201T000000Z-by-hand.db",
-      "home-20200301T000000Z-killed.db.1",
-      "home-lab-20210101T000000Z-first.db",
+      "was-renamed-0a1b2c3d-20200101T000000Z-first.db",
+      "home-0a1b2c3d-20200201T000000Z-by-hand.db",
+      "home-0a1b2c3d-20200301T000000Z-killed.db.1",
+      "home-ffffffff-20210101T000000Z-first.db",
     ];
     const folder = project(Object.fromEntries(names.map((name) => [name, ""])));
-    const newest = snapshotsIn(folder, "home").newest();
-    expect(basename(newest?.path ?? "")).toBe("home-20200201T000000Z-by-hand.db");
+    const newest = snapshotsIn(folder, home).newest();
+    expect(basename(newest?.path ?? "")).toBe("home-0a1b2c3d-20200201T000000Z-by-hand.db");
     expect(newest?.ageSeconds).toBeGreaterThan(3600);
-    expect(snapshotsIn(folder, "lab").newest()).toBeUndefined();
-    expect(snapshotsIn(join(folder, "none"), "home").newest()).toBeUndefined();
+    expect(snapshotsIn(folder, { ...home, id: "11111111" }).newest()).toBeUndefined();
+    expect(snapshotsIn(join(folder, "none"), home).newest()).toBeUndefined();
   });
 });

@@ -20,6 +20,7 @@ const secrets = ["from-the-vault"];
 const credentials = { ca: "", crt: "", key: "" };
 /** Nothing listens at its address. */
 const cluster: ClusterSettings = {
+  id: "0a1b2c3d",
   name: "home",
   controlPlane: [{ hostname: "c1", address: "127.77.0.9", role: "controlplane" }],
   nodeTimeoutSeconds: 60,

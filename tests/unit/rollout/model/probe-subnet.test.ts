@@ -32,6 +32,7 @@ test.each([
     drainTimeoutSeconds: 60,
     minReadySeconds: 30,
     allowQuorumLoss: false,
+    id: "0a1b2c3d",
     backupDir: "backups",
   };
   const context = connect(cluster, { talos: { ca: "", crt: "", key: "" }, env });

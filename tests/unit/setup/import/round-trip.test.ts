@@ -137,7 +137,7 @@ test.each([
   async (name, read, handWrittenLines) => {
     const cluster = await read(name, handWrittenLines);
     const { files, notes, declared, talosDeploysNetwork } = await expectFaithfulImport(cluster);
-    expect(notes.filter((note) => !note.includes("installer image"))).toEqual([]);
+    expect(notes.filter((note) => !/installer image|not set the hostname/.test(note))).toEqual([]);
     expect(declared.releases.map(releaseKeyOf)).toEqual(
       talosDeploysNetwork ? [] : ["kube-system/cilium"],
     );
@@ -216,6 +216,7 @@ test("pinned images and plaintext secrets are reported", async () => {
   expect([...differences]).toEqual([]);
   expect(stack.kubernetesVersion).toBe("v1.35.4");
   expect(notes).toEqual([
+    expect.stringMatching(/^weathercock: its config does not set the hostname/),
     expect.stringMatching(/^weathercock: a patch pins kubelet/),
     expect.stringMatching(/^Pulumi.home.yaml: may contain a secret/),
   ]);
