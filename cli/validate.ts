@@ -1,6 +1,7 @@
 import { styleText } from "node:util";
 import { checkTools } from "../lib/config/check-tools.ts";
 import type { StackRef } from "../lib/config/resolve-settings.ts";
+import { checkRebuildOffline } from "../lib/releases/rebuild/check.ts";
 import { UserError } from "../lib/util/errors.ts";
 import { printJson } from "../lib/util/output.ts";
 import { pluralize } from "../lib/util/strings.ts";
@@ -11,7 +12,7 @@ import { namedOrAllStacks, readStackOffline } from "./stack.ts";
 /** One entry of `stacks` in the output of `--json`. */
 type Validation = StackRef &
   (
-    | { valid: true; nodes: number; releases: number; warnings: string[] }
+    | { valid: true; nodes: number; releases: number; note?: string; warnings: string[] }
     | { valid: false; error: string }
   );
 
@@ -37,12 +38,14 @@ export async function validate(
 async function validateStack(ref: StackRef): Promise<Validation> {
   try {
     const { stack, warning } = await readStackOffline(ref);
-    const warnings = [warning ?? [], stack.warnings].flat();
+    const rebuild = await checkRebuildOffline(stack);
+    const warnings = [warning ?? [], stack.warnings, rebuild.warnings].flat();
     return {
       ...ref,
       valid: true,
       nodes: stack.nodes.length,
       releases: stack.releases.length,
+      note: rebuild.note,
       warnings,
     };
   } catch (error) {
@@ -58,6 +61,7 @@ function formatValidation(result: Validation): string {
   const size = `${pluralize(result.nodes, "node")}, ${pluralize(result.releases, "release")}`;
   return [
     `${result.file}: ${styleText("green", "valid")} (${size})`,
+    ...(result.note ? [`  ${result.note}`] : []),
     ...result.warnings.map((warning) => `  ${styleText("yellow", "Warning:")} ${warning}`),
   ].join("\n");
 }

@@ -1,11 +1,13 @@
 /**
  * `npm run generate:removed`: updates lib/config/machines/removed.json by comparing each Kubernetes version in
- * lab/tools with its predecessor. Older entries are kept. Compiling can take several minutes.
+ * lab/tools with its predecessor, and lists the stable kinds for the rebuild check. Older entries
+ * are kept. Compiling can take several minutes.
  */
 import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execaSync } from "execa";
 import existing from "../lib/config/machines/removed.json" with { type: "json" };
+import existingKinds from "../lib/releases/rebuild/stable-kinds.json" with { type: "json" };
 
 /** The fields of an APIGroupDiscoveryList that are used here. */
 interface Discovery {
@@ -27,16 +29,31 @@ function listSettings(module: string): string[] {
   return runGo(module, "run", "-trimpath", "-buildvcs=false", program).split("\n").sort();
 }
 
-/** Lists every `<apiVersion> <kind>`, from the discovery document in Kubernetes's source. */
-function listApis(module: string): string[] {
+/** Reads a discovery document in Kubernetes's source. */
+function readDiscovery(module: string, file: string) {
   const source = runGo(module, "list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes");
-  const file = join(source, "api/discovery/aggregated_v2.json");
-  const discovery: Discovery = JSON.parse(readFileSync(file, "utf8"));
+  return JSON.parse(readFileSync(join(source, "api/discovery", file), "utf8"));
+}
+
+/** Lists every `<apiVersion> <kind>` outside the core group. */
+function listApis(module: string): string[] {
+  const discovery: Discovery = readDiscovery(module, "aggregated_v2.json");
   return discovery.items.flatMap(({ metadata, versions }) =>
     versions.flatMap(({ version, resources }) =>
       resources.map(({ responseKind }) => `${metadata.name}/${version} ${responseKind.kind}`),
     ),
   );
+}
+
+/** Lists every `<apiVersion>/<kind>` that is served by default: those that are not alpha or beta. */
+function listStableKinds(module: string): string[] {
+  const { resources }: { resources: { name: string; kind: string }[] } = readDiscovery(
+    module,
+    "api__v1.json",
+  );
+  const core = resources.filter(({ name }) => !name.includes("/")).map(({ kind }) => `v1/${kind}`);
+  const others = listApis(module).filter((name) => /\/v\d+ /.test(name));
+  return [...core, ...others.map((name) => name.replace(" ", "/"))].sort();
 }
 
 /** Returns the apiVersion that still serves a removed API's kind, if any. */
@@ -47,6 +64,7 @@ function findSuccessor(removed: string, accepted: readonly string[]): string | n
 }
 
 const table: Record<string, object> = { ...existing };
+const stableKinds: Record<string, string[]> = { ...existingKinds };
 let previous: string[] | undefined;
 for (const module of globSync(join(root, "lab/tools/kubernetes-*")).sort()) {
   const minor = module.replace(/.*-/, "");
@@ -56,8 +74,14 @@ for (const module of globSync(join(root, "lab/tools/kubernetes-*")).sort()) {
     table[minor] = Object.fromEntries(removed.map((name) => [name, findSuccessor(name, accepted)]));
   }
   previous = accepted;
+  const older = Object.entries(stableKinds).flatMap(([each, kinds]) => (each < minor ? kinds : []));
+  stableKinds[minor] = listStableKinds(module).filter((kind) => !older.includes(kind));
 }
 writeFileSync(
   join(root, "lib/config/machines/removed.json"),
   `${JSON.stringify(table, null, 2)}\n`,
+);
+writeFileSync(
+  join(root, "lib/releases/rebuild/stable-kinds.json"),
+  `${JSON.stringify(stableKinds, null, 2)}\n`,
 );

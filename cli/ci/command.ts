@@ -60,17 +60,19 @@ export async function check(
   const checks: [ResultFile, string[]][] = [
     ["validation.txt", ["validate"]],
     ["rendered.diff", ["render", "--diff", base]],
+    ["rebuild.txt", ["check-rebuild"]],
   ];
   if (stack)
     checks.push(["rehearsal.txt", ["rehearse", "--stack", stack, "--no-data", "--from", base]]);
 
   for (const [file] of checks) rmSync(join(resultsFolder, file), { force: true });
   for (const [file, args] of checks) {
-    const passed = await runAndRecord(resultsFolder, file, process.execPath, [
+    const exitCode = await runAndRecord(resultsFolder, file, process.execPath, [
       packageScript("cli/main.ts"),
       ...args,
     ]);
-    if (!passed) return exitCodes.error;
+    // A private chart is unavailable without credentials. The result says "unchecked".
+    if (exitCode !== exitCodes.success && exitCode !== exitCodes.unknown) return exitCodes.error;
   }
   return exitCodes.success;
 }
@@ -89,8 +91,8 @@ export async function preview(resultsFolder: string, { stack }: StackOptions): P
   const args = ["preview", "--diff", "--non-interactive", "--color=never"];
   if (stack) args.push(`--stack=${stack}`);
   await registerSecureSettings(stack);
-  const passed = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, env);
-  return passed ? exitCodes.success : exitCodes.error;
+  const exitCode = await runAndRecord(resultsFolder, "preview.txt", "pulumi", args, env);
+  return exitCode === 0 ? exitCodes.success : exitCodes.error;
 }
 
 /** Gives the filter a stack's encrypted settings, because Pulumi's diff may show them. */
@@ -116,14 +118,14 @@ function assertNoOutsideLinks(gitRoot: string): void {
   errors.throwIfAny();
 }
 
-/** Runs a program, shows its output and saves it as a result. Returns whether it succeeded. */
+/** Runs a program, shows its output and saves it as a result. Returns its exit code, if any. */
 async function runAndRecord(
   resultsFolder: string,
   file: ResultFile,
   program: string,
   args: readonly string[],
   env?: Record<string, string>,
-): Promise<boolean> {
+): Promise<number | undefined> {
   mkdirSync(resultsFolder, { recursive: true });
   // The output arrives in chunks, which may end within a secret.
   function* redactLine(line: unknown) {
@@ -139,10 +141,10 @@ async function runAndRecord(
     stderr: redactLine,
   });
   child.all.pipe(process.stdout, { end: false });
-  const { all, failed, code } = await child;
+  const { all, exitCode, code } = await child;
   if (code === "ENOENT") throw new UserError(`${program} is not installed, or not on the PATH.`);
   writeFileSync(join(resultsFolder, file), `${all}\n`);
-  return !failed;
+  return exitCode;
 }
 
 /** Prints the results as Markdown, or posts them on a GitHub pull request. */

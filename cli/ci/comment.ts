@@ -18,6 +18,7 @@ export const sections = [
   { file: "plan.json", title: "Plan", language: "" },
   { file: "rehearsal.txt", title: "Rehearsal", language: "" },
   { file: "validation.txt", title: "Validation", language: "" },
+  { file: "rebuild.txt", title: "Rebuild", language: "" },
   { file: "rendered.diff", title: "Machine configs", language: "diff" },
   { file: "preview.txt", title: "Preview", language: "diff" },
 ] as const;

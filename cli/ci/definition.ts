@@ -43,7 +43,7 @@ export function defineCi(program: PhoebeCommand): void {
     .example("phoebe ci tools /tmp/tools")
     .runs(async () => (await load()).installTools);
   ci.command("check")
-    .description("validate the stacks and compare their machine configs, without credentials")
+    .description("run validate, render --diff and check-rebuild, without credentials")
     .argument(...resultsArgument)
     .requiredOption("--base <commit>", "the commit that the pull request is based on")
     .option("--rehearse <stack>", "also rehearse this stack's change in a lab")

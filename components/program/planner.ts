@@ -11,6 +11,7 @@ import type { Settings } from "../../lib/config/settings.ts";
 import { connectToObserve, type PlannedStack, planStack } from "../../lib/operations/plan-stack.ts";
 import { pendingInstalls } from "../../lib/releases/observe.ts";
 import { safeMessageOf } from "../../lib/rollout/model/events.ts";
+import { UserError } from "../../lib/util/errors.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
 import { log, showStatus } from "./log.ts";
 import { logRefusedRun } from "./progress.ts";
@@ -55,10 +56,18 @@ async function checkProgramTools(cluster: Cluster): Promise<void> {
 async function planAndReport(stack: OpenedStack): Promise<PlannedStack> {
   const mode = pulumi.runtime.isDryRun() ? "preview" : "up";
   const planned = await planStack(connectToObserve(stack, { log: showStatus }), stack, mode);
+  if (planned.plan.isNewCluster && planned.plan.refusals.length === 0)
+    await checkNewCluster(planned);
   // A preview without refusals prints its plan later, in `reportPreview`.
   if (mode === "up" || planned.plan.refusals.length > 0) reportPlan(planned.plan);
-  // Find out about a missing chart before any machine is installed.
-  if (planned.plan.isNewCluster)
-    await prefetchCharts(projectRoot, stack, pendingInstalls(stack, planned.apps));
   return planned;
+}
+
+/** Finds out whether the apps can be installed, before any machine's disk is erased. */
+async function checkNewCluster({ stack, apps }: PlannedStack): Promise<void> {
+  await prefetchCharts(projectRoot, stack, pendingInstalls(stack, apps));
+  const { checkRebuild, formatRebuild } = await import("../../lib/releases/rebuild/check.ts");
+  const rebuild = await checkRebuild(projectRoot, stack);
+  if (rebuild.verdict === "fails") throw new UserError(formatRebuild(rebuild));
+  log(rebuild.findings.length > 0 ? "warn" : "info", formatRebuild(rebuild));
 }

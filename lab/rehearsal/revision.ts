@@ -69,6 +69,8 @@ async function readRevision(project: string, options: RevisionOptions): Promise<
   // Disk selectors describe hardware that the lab does not have.
   const nodes = cluster.nodes.map((node) => ({ ...node, installDisk: "/dev/sda" }));
   set.set("nodes", JSON.stringify(nodes));
+  // The copy stands for a running cluster, which has a CNI even if its stack installs none.
+  set.set("ignoreRebuildErrors", JSON.stringify([...cluster.ignoreRebuildErrors, "cni"]));
 
   const mirror = options.set?.get("chartMirror") ?? declared.settings.chartMirror;
   return { project, stack, set, declared, cluster, mirror };

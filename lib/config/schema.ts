@@ -281,6 +281,18 @@ export const clusterSchema = z.strictObject({
       "The Image Factory schematic file, which lists system extensions and kernel " +
         "arguments. By default, nodes run the standard Talos image.",
     ),
+  ignoreRebuildErrors: z
+    .array(
+      stringMatching(/^(cni|[a-z0-9-]+\/[a-z0-9.-]+)$/, "expected cni or <namespace>/<release>"),
+      {
+        error: "expected a list such as [cni]",
+      },
+    )
+    .default([])
+    .describe(
+      "Errors of the rebuild check that only warn: `cni` if something else installs the CNI, " +
+        "or `<namespace>/<release>` for a chart that renders only in a cluster.",
+    ),
   verifyChartDigests: flag()
     .optional()
     .describe(

@@ -843,6 +843,15 @@ const table = {
     legacy: "cluster.inlineManifests.name",
     document: ["KubeInlineManifestConfig.name", "KubeExternalManifestConfig.name"],
   },
+  inlineManifests: {
+    legacy: "cluster.inlineManifests.contents",
+    document: "KubeInlineManifestConfig.manifest",
+  },
+  manifestUrls: {
+    legacy: ["cluster.network.cni.urls", "cluster.extraManifests"],
+    document: "KubeExternalManifestConfig.url",
+  },
+  cniUrls: { legacy: "cluster.network.cni.urls" },
   unnamedManifestUrls: { legacy: ["cluster.network.cni.urls", "cluster.extraManifests"] },
 } as const satisfies Record<string, Setting>;
 

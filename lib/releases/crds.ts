@@ -2,7 +2,6 @@
  * Creates a chart's CRDs before Flux installs the chart (`lifecycle: crds`), and upgrades the CRDs
  * of the releases that Pulumi upgrades.
  */
-import { parse } from "yaml";
 import type { HelmTemplate } from "../clients/helm/charts.ts";
 import type { KubernetesObject } from "../config/apps/types.ts";
 import { orUnknown, retryIfAny } from "../rollout/model/wait.ts";
@@ -11,6 +10,7 @@ import type { AppsContext, BootstrapRelease } from "./api.ts";
 import { type ApiContext, type ApiReader, waitForApi } from "./api.ts";
 import { type Crd, findPrunedFields } from "./crd-pruning.ts";
 import { createIfAbsent, isCrd, type ResourceList } from "./objects.ts";
+import { parseRendered } from "./rendered.ts";
 import { listRevisionsAnywhere, type ReleaseRef } from "./revisions.ts";
 
 type Renderable = Omit<HelmTemplate, "kubernetesVersion" | "apiVersions">;
@@ -109,18 +109,9 @@ const describeLosses = ({ namespace, name }: ReleaseRef, losses: readonly string
 async function renderCrds(context: AppsContext, release: Renderable) {
   const cluster = await waitForApi(context, "API discovery", () => readCapabilities(context.api));
   const output = await context.helm.renderChart({ ...release, ...cluster });
-
-  // Helm names the source once for each file in crds/, which may hold several documents.
-  return output.split(/^(?=# Source: )/m).flatMap((file) => {
-    const isTemplate = !/^# Source: [^/\n]+\/(charts\/[^/\n]+\/)*crds\//.test(file);
-    return file
-      .split(/^---(?=\s)/m)
-      .filter((document) => document.includes("CustomResourceDefinition"))
-      .map((text) => parse(text, { uniqueKeys: false, merge: true, prettyErrors: false }))
-      .flatMap((object): KubernetesObject[] => object?.items ?? [object ?? {}])
-      .filter(isCrd)
-      .map((crd) => ({ crd, isTemplate }));
-  });
+  return parseRendered(output, "CustomResourceDefinition")
+    .filter(({ object }) => isCrd(object))
+    .map(({ object, isTemplate }) => ({ crd: object, isTemplate }));
 }
 
 async function readCapabilities(api: ApiReader) {

@@ -6,6 +6,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ProgramError, runProgram } from "../process.ts";
+import type { InstallOptions } from "./install.ts";
 
 /** One version of a chart in a repository or registry. */
 export interface ChartAddress {
@@ -27,6 +28,8 @@ export interface HelmTemplate {
   readonly kubernetesVersion: string;
   /** What templates see as `.Capabilities.APIVersions`. */
   readonly apiVersions: readonly string[];
+  readonly withHooks?: boolean;
+  readonly options?: Pick<InstallOptions, "skipSchemaValidation">;
 }
 
 const timeoutSeconds = 300;
@@ -96,14 +99,15 @@ export async function hasCrdFiles(chart: string): Promise<boolean> {
   return (await runProgram("helm", ["show", "crds", chart])).trim() !== "";
 }
 
-/** Renders a chart with its `crds/`, and without hooks. The result may contain Secrets. */
+/** Renders a chart with its `crds/`. The result may contain Secrets. */
 export function renderChart(release: HelmTemplate, signal?: AbortSignal): Promise<string> {
   const flags = [
     `--namespace=${release.namespace}`,
     `--kube-version=${release.kubernetesVersion}`,
     ...release.apiVersions.map((version) => `--api-versions=${version}`),
     "--include-crds",
-    "--no-hooks",
+    ...(release.withHooks ? [] : ["--no-hooks"]),
+    ...(release.options?.skipSchemaValidation ? ["--skip-schema-validation"] : []),
     "--values=-",
   ];
   const inputs = [JSON.stringify(release.values)];

@@ -30,6 +30,7 @@ import {
   fluxFileSchema,
   fluxReleaseSchema,
   type ManifestReferences,
+  todoSchema,
 } from "./schemas.ts";
 import { type Apps, identityOf, type Manifests, type Release, releaseKeyOf } from "./types.ts";
 
@@ -73,6 +74,7 @@ class AppsReader {
   readonly #apps: Omit<Apps, "warnings"> = {
     namespaces: [],
     releases: [],
+    incompleteReleases: [],
     manifests: [],
     locations: new Map(),
     references: [],
@@ -106,7 +108,13 @@ class AppsReader {
       ({ name, labels, annotations }) =>
         !this.#fluxNamespaces.has(name) || Object.keys({ ...labels, ...annotations }).length > 0,
     );
-    const releases = sortReleases(this.#apps.releases);
+    const skipped = this.#apps.incompleteReleases.map(releaseKeyOf);
+    const releases = sortReleases(
+      this.#apps.releases.map((release) => ({
+        ...release,
+        after: release.after.filter((key) => !skipped.includes(key)),
+      })),
+    );
     return { ...this.#apps, namespaces, releases, warnings: [...this.#warnings] };
   }
 
@@ -156,6 +164,16 @@ class AppsReader {
     }
 
     const content = this.#readPlainYaml(file);
+    const { todo } = parseWith(todoSchema, content, file);
+    if (todo) {
+      const problem = {
+        path: file,
+        detail: `is skipped until you settle and delete its todo: ${todo}`,
+      };
+      this.#apps.incompleteReleases.push({ ...location, problem });
+      this.#warnings.add(`${problem.path}: ${problem.detail}`);
+      return;
+    }
     if ("helmRelease" in content) {
       releases.push(this.#readFluxRelease(file, content, location));
       return;

@@ -21,7 +21,19 @@ const substitute = z
   .default({})
   .describe("Values for Flux's post-build variables that cannot be read from the repository");
 
+/** The key that marks a `release.yaml` as incomplete. Its other keys are then not read. */
+export const todoSchema = z.object({
+  todo: z
+    .string()
+    .min(1)
+    .optional()
+    .describe(
+      "What `phoebe import` could not fill in. Until you delete it, the release is skipped",
+    ),
+});
+
 const installKeys = {
+  ...todoSchema.shape,
   cni: z
     .boolean()
     .default(false)

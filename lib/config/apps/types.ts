@@ -1,6 +1,7 @@
 /** The declared apps: namespaces, Helm releases and Kubernetes objects. */
 import type { ChartAddress } from "../../clients/helm/charts.ts";
 import type { InstallOptions } from "../../clients/helm/install.ts";
+import type { Problem } from "../../util/config-error.ts";
 import type { Reference } from "../secrets/references.ts";
 
 /** A Helm release, from `release.yaml` and either `values.yaml` or a Flux HelmRelease. */
@@ -60,6 +61,8 @@ export interface Apps {
   namespaces: Namespace[];
   /** In dependency order: CRDs, then the CNI, then the others. */
   releases: Release[];
+  /** The releases that are skipped, because their `release.yaml` has a `todo`. */
+  incompleteReleases: { namespace: string; name: string; problem: Problem }[];
   manifests: Manifests[];
   /** The `<file>:<line>` of each object. */
   locations: Map<KubernetesObject, string>;

@@ -86,6 +86,7 @@ beforeAll(async () => {
       { ...release, namespace: "kube-system", name: "cilium", cni: true },
       { ...release, namespace: "web", name: "site", cni: false, after: ["kube-system/cilium"] },
     ],
+    incompleteReleases: [],
     manifests: [
       {
         release: "web/site",

@@ -3,6 +3,7 @@ import { expect, test, vi } from "vitest";
 import { createPlanner } from "../../../../components/program/planner.ts";
 import { parseCluster } from "../../../../lib/config/cluster.ts";
 import { type PlannedStack, planStack } from "../../../../lib/operations/plan-stack.ts";
+import { checkRebuild, type Rebuild } from "../../../../lib/releases/rebuild/check.ts";
 import { defaultSettings } from "../../../project.ts";
 import { planWith } from "../../rollout/plan/plans.ts";
 
@@ -16,6 +17,7 @@ vi.mock("../../../../lib/config/load.ts", () => ({
   openStack: async () => ({ warnings: [], secretValues: [] }),
 }));
 vi.mock("../../../../lib/operations/plan-stack.ts");
+vi.mock("../../../../lib/releases/rebuild/check.ts", { spy: true });
 
 test.each(["preview", "up --skip-preview"])(
   "a refusal stops pulumi %s before it has a plan to create steps from",
@@ -30,3 +32,25 @@ test.each(["preview", "up --skip-preview"])(
     await expect(plan()).rejects.toThrow("c1: it keeps its role");
   },
 );
+
+/** Plans a cluster for which the rebuild check would give a verdict. */
+async function planWithVerdict(isNewCluster: boolean, verdict: Rebuild["verdict"]) {
+  await pulumi.runtime.setMocks({ newResource: vi.fn(), call: vi.fn() }, "phoebe", "test", false);
+  const planned = { plan: planWith({ isNewCluster }), stack: { releases: [] } };
+  vi.mocked(planStack).mockResolvedValue(planned as unknown as PlannedStack);
+  vi.mocked(checkRebuild).mockReset().mockResolvedValue({ verdict, summary: "", findings: [] });
+  return (await createPlanner(defaultSettings, parseCluster(defaultSettings), []))();
+}
+
+test("a failed rebuild check stops a new cluster before it has a plan to install from", async () => {
+  await expect(planWithVerdict(true, "fails")).rejects.toThrow("Rebuild check: fails");
+});
+
+test("an unchecked rebuild does not stop a new cluster", async () => {
+  await expect(planWithVerdict(true, "unchecked")).resolves.toBeDefined();
+});
+
+test("the plan of a running cluster renders no chart", async () => {
+  await planWithVerdict(false, "fails");
+  expect(checkRebuild).not.toHaveBeenCalled();
+});

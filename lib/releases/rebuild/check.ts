@@ -1,0 +1,146 @@
+/**
+ * The rebuild check: whether a stack's files could bring up a new cluster. It needs Helm and the
+ * charts, but no cluster and no secrets.
+ */
+import pMap from "p-map";
+import { findTool, notInstalled } from "../../clients/tools.ts";
+import { fetchChart, resolveChart } from "../../config/apps/charts.ts";
+import { type Release, releaseKeyOf } from "../../config/apps/types.ts";
+import type { Stack } from "../../config/load.ts";
+import { deploysCni } from "../../machine-config/addons.ts";
+import { UserError } from "../../util/errors.ts";
+import { checkCni } from "./cni.ts";
+import { type Finding, warning } from "./finding.ts";
+import { checkDns, checkGitOps } from "./handover.ts";
+import { checkKinds, checkNamespaces, checkSecrets } from "./prerequisites.ts";
+import { type Chart, controlPlaneConfig, renderSources, type Source } from "./sources.ts";
+
+/** The result of the rebuild check. */
+export interface Rebuild {
+  /**
+   * `fails` if there is an error, and otherwise `unchecked` if a chart could not be checked.
+   * `nodes-only` if the stack has no apps. A check that `passes` may have warnings.
+   */
+  readonly verdict: "passes" | "fails" | "unchecked" | "nodes-only";
+  /** One line that explains the verdict. */
+  readonly summary: string;
+  /** Errors first. */
+  readonly findings: readonly Finding[];
+}
+
+/** How long all downloads together may take, so that a silent network only delays the verdict. */
+const downloadSeconds = 120;
+
+/**
+ * Renders a stack's releases and manifests in install order, and reports what a new cluster would
+ * lack. It downloads the charts that are not cached.
+ *
+ * @param root - The folder of `Pulumi.yaml`.
+ */
+export async function checkRebuild(root: string, stack: Stack): Promise<Rebuild> {
+  const sources = await renderSources(stack, await fetchAll(root, stack));
+  const config = controlPlaneConfig(stack);
+  const cni = checkCni(config, sources);
+  if (managesOnlyNodes(stack) && cni.every(({ severity }) => severity !== "error"))
+    return { verdict: "nodes-only", summary: describeNodesOnly(stack), findings: [] };
+
+  const findings = [
+    ...checkReleases(stack, sources),
+    ...cni,
+    ...checkKinds(stack, sources),
+    ...checkNamespaces(stack, sources),
+    ...checkSecrets(stack, sources),
+    ...checkDns(config, sources),
+    ...checkGitOps(sources),
+  ];
+  return conclude(findings.map((finding) => applyIgnores(stack, finding)));
+}
+
+/** Returns what `phoebe validate` can say about a rebuild without Helm or the network. */
+export async function checkRebuildOffline(
+  stack: Stack,
+): Promise<{ note?: string; warnings: string[] }> {
+  if (managesOnlyNodes(stack)) return { note: describeNodesOnly(stack), warnings: [] };
+  if (stack.ignoreRebuildErrors.includes("cni")) return { warnings: [] };
+  const findings = checkCni(controlPlaneConfig(stack), await renderSources(stack, new Map()));
+  return { warnings: findings.map(({ path, detail }) => `${path}: ${detail}`) };
+}
+
+const managesOnlyNodes = ({ releases, incompleteReleases, manifests }: Stack) =>
+  releases.length + incompleteReleases.length + manifests.length === 0;
+
+function describeNodesOnly(stack: Stack): string {
+  const missing = deploysCni(controlPlaneConfig(stack)) ? "your apps" : "the CNI and your apps";
+  return `This stack manages only the nodes. After a rebuild, install ${missing} yourself.`;
+}
+
+async function fetchAll(root: string, stack: Stack): Promise<Map<Release, Chart>> {
+  const signal = AbortSignal.timeout(downloadSeconds * 1000);
+  const fetchOne = async (release: Release): Promise<Chart> => {
+    if (!findTool("helm")) return { unavailable: notInstalled("helm") };
+    try {
+      return { path: await fetchChart(root, resolveChart(stack, release), signal) };
+    } catch (error) {
+      if (signal.aborted) return { unavailable: `no chart after ${downloadSeconds} s` };
+      if (!(error instanceof UserError)) throw error;
+      return { unavailable: error.message.replace(/\s*\n\s*/g, ": ") };
+    }
+  };
+  const fetchEntry = async (release: Release) => [release, await fetchOne(release)] as const;
+  return new Map(await pMap(stack.releases, fetchEntry, { concurrency: 4 }));
+}
+
+function checkReleases({ incompleteReleases }: Stack, sources: readonly Source[]): Finding[] {
+  const incomplete = incompleteReleases.map(
+    (release): Finding => ({
+      severity: "error",
+      subject: releaseKeyOf(release),
+      ...release.problem,
+    }),
+  );
+  const unrendered = sources.flatMap((source): Finding[] => {
+    if (source.type !== "release" || source.state === "known") return [];
+    const problem = { path: source.name, detail: source.reason };
+    return source.state === "broken"
+      ? [{ severity: "error", subject: releaseKeyOf(source.release), ...problem }]
+      : [{ severity: "unchecked", ...problem }];
+  });
+  return [...incomplete, ...unrendered];
+}
+
+function applyIgnores({ ignoreRebuildErrors }: Stack, finding: Finding): Finding {
+  if (finding.severity !== "error" || !ignoreRebuildErrors.includes(finding.subject))
+    return finding;
+  return warning(finding.path, `(in phoebe:ignoreRebuildErrors) ${finding.detail}`);
+}
+
+function conclude(all: readonly Finding[]): Rebuild {
+  const { error = [], unchecked = [], warning = [] } = Object.groupBy(all, (each) => each.severity);
+  const findings = [...error, ...warning, ...unchecked];
+  if (error.length > 0)
+    return { verdict: "fails", summary: "A new cluster would not come up.", findings };
+  if (unchecked.length > 0)
+    return { verdict: "unchecked", summary: "Not every chart could be rendered.", findings };
+  const condition = warning.length > 0 ? ", but check the warnings" : "";
+  return { verdict: "passes", summary: `A new cluster could come up${condition}.`, findings };
+}
+
+const labels = { error: "Error", warning: "Warning", unchecked: "Unchecked" };
+
+/** Formats a verdict and its summary as one line. */
+export const formatVerdict = ({ verdict, summary }: Rebuild) =>
+  `Rebuild check: ${verdict.replace("-", " ")}. ${summary}`;
+
+/** Formats a result: the verdict, one indented line per finding, and the way around an error. */
+export function formatRebuild(rebuild: Rebuild): string {
+  const { findings } = rebuild;
+  const lines = findings.map(
+    ({ severity, path, detail }) => `${labels[severity]}: ${path}: ${detail}`,
+  );
+  const subjects = findings.flatMap((each) => (each.severity === "error" ? each.subject : []));
+  if (subjects.length > 0)
+    lines.push(
+      `If an error is mistaken, list it in phoebe:ignoreRebuildErrors: [${subjects.join(", ")}]`,
+    );
+  return [formatVerdict(rebuild), ...lines].join("\n  ");
+}

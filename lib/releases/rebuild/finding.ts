@@ -1,0 +1,26 @@
+import type { Problem } from "../../util/config-error.ts";
+import type { Source } from "./sources.ts";
+
+/**
+ * One result of the rebuild check. Only what is certain is an error, because operators also create
+ * things at run time. `subject` is the entry of `phoebe:ignoreRebuildErrors` that covers an error.
+ */
+export type Finding = Pick<Problem, "path" | "detail"> &
+  (
+    | { readonly severity: "error"; readonly subject: string }
+    | { readonly severity: "warning" | "unchecked" }
+  );
+
+/** Creates a warning. */
+export const warning = (path: string, detail: string): Finding => ({
+  severity: "warning",
+  path,
+  detail,
+});
+
+/** Qualifies a claim that something is missing, if some of the sources could not be read. */
+export function unlessUnread(sources: readonly Source[]): string {
+  const unread = new Set(sources.filter(({ state }) => state !== "known").map(({ name }) => name));
+  if (unread.size === 0) return "";
+  return `, unless it is in ${unread.size === 1 ? [...unread][0] : "what could not be read"}`;
+}

@@ -1,0 +1,36 @@
+/** Parses manifests that other programs wrote: Helm's output, and those in a machine config. */
+import { parse } from "yaml";
+import type { KubernetesObject } from "../config/apps/types.ts";
+
+/** An object that `helm template` printed. */
+export interface RenderedObject {
+  readonly object: KubernetesObject;
+  /** False if it comes from a `crds/` folder, which Helm installs before the templates. */
+  readonly isTemplate: boolean;
+}
+
+/**
+ * Returns the objects of a YAML stream. Like Kubernetes, it accepts duplicate keys.
+ *
+ * @param containing - Parses only the documents that contain this text.
+ * @throws {YAMLError} If a document is not YAML. The message does not quote it.
+ */
+export function parseRendered(output: string, containing = ""): RenderedObject[] {
+  const options = {
+    uniqueKeys: false,
+    merge: true,
+    prettyErrors: false,
+    logLevel: "error",
+  } as const;
+  // Helm names the source once for each file in crds/, which may hold several documents.
+  return output.split(/^(?=# Source: )/m).flatMap((file) => {
+    const isTemplate = !/^# Source: [^/\n]+\/(charts\/[^/\n]+\/)*crds\//.test(file);
+    return file
+      .split(/^---(?=\s|$)/m)
+      .filter((document) => document.includes(containing))
+      .map((text) => parse(text, options))
+      .flatMap((content) => (Array.isArray(content?.items) ? content.items : [content]))
+      .filter((object) => typeof object?.apiVersion === "string" && object.kind && object.metadata)
+      .map((object) => ({ object, isTemplate }));
+  });
+}
