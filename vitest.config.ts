@@ -47,7 +47,7 @@ export default defineConfig({
   test: {
     projects: [
       {
-        // Needs talosctl, but no lab. The files share their processes, because importing and
+        // Needs talosctl and Helm, but no lab. The files share their processes, because importing and
         // warming up the code for each one would take a third of the time.
         extends: true,
         test: {

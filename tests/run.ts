@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import { execa } from "execa";
 import { goEnvironment } from "../lab/go.ts";
 import { ensureTools } from "../lab/install-tools.ts";
-import { programOf, talosctl, toolCache } from "../lab/tools.ts";
+import { helmCli, programOf, talosctl, toolCache } from "../lab/tools.ts";
 import { projectRoot as root } from "../lib/util/paths.ts";
 
 interface Stage {
@@ -22,7 +22,7 @@ interface Stage {
 }
 
 const toolFolders = {
-  talosctl: dirname(programOf(talosctl())),
+  fast: [programOf(talosctl()), programOf(helmCli(), "helm")].map(dirname).join(":"),
   lab: join(root, ".lab/commands"),
 };
 
@@ -35,7 +35,7 @@ const suites: Record<string, Record<string, Stage>> = {
     lint: { command: ["biome", "check"] },
     unused: { command: ["knip"] },
     schema: { command: ["node", "scripts/compare-schemas.ts"], requires: "TALOS_SCHEMA" },
-    unit: { command: vitest("unit*"), tools: "talosctl" },
+    unit: { command: vitest("unit*"), tools: "fast" },
   },
   // The Go and SDK checks are here because they compile Talos, Kubernetes and Pulumi.
   e2e: {
@@ -46,7 +46,7 @@ const suites: Record<string, Record<string, Stage>> = {
     go: { command: go("test", "-vet=off"), tools: "lab" },
     e2e: { command: vitest("e2e"), tools: "lab" },
   },
-  coverage: { coverage: { command: vitest("unit*", "--coverage"), tools: "talosctl" } },
+  coverage: { coverage: { command: vitest("unit*", "--coverage"), tools: "fast" } },
   bench: { bench: { command: vitest("bench"), tools: "lab" } },
 };
 
@@ -90,7 +90,7 @@ function exitIfSignaled(): void {
 }
 
 async function prepareTools(stages: readonly Stage[]): Promise<void> {
-  if (stages.some(({ tools }) => tools === "talosctl")) await ensureTools([talosctl()]);
+  if (stages.some(({ tools }) => tools === "fast")) await ensureTools([talosctl(), helmCli()]);
   if (!stages.some(({ tools }) => tools === "lab")) return;
   const isBuilt = await execute({ command: ["node", "cli/main.ts", "lab", "build", "--all"] });
   exitIfSignaled();

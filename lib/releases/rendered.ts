@@ -30,7 +30,7 @@ export function parseRendered(output: string, containing = ""): RenderedObject[]
       .filter((document) => document.includes(containing))
       .map((text) => parse(text, options))
       .flatMap((content) => (Array.isArray(content?.items) ? content.items : [content]))
-      .filter((object) => typeof object?.apiVersion === "string" && object.kind && object.metadata)
+      .filter((object) => typeof object?.kind === "string" && object.metadata)
       .map((object) => ({ object, isTemplate }));
   });
 }
