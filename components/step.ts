@@ -14,7 +14,7 @@ import { type LastRun, lastRunReader } from "./program/last-run.ts";
  * | `when` | It is new | Its request changed | It has work | Used for |
  * |---|---|---|---|---|
  * | `new-or-changed` | runs | runs | runs | configs, `bootstrap`, `ready`, schematics |
- * | `changed` | no | runs | runs | `repair`, Talos and Kubernetes upgrades |
+ * | `changed` | no | runs | runs | `repair`, `preflight`, upgrades |
  * | `new-or-missing` | runs | no | runs | CRDs, and what Flux takes over |
  * | `new` | runs | no | never has any | `backup` |
  *

@@ -3,7 +3,7 @@
  *
  * ```text
  * schematics, secrets
- *   └─ repair
+ *   └─ repair ── preflight: pull the images
  *      └─ control plane: Talos version, one node at a time
  *         └─ Kubernetes version
  *            └─ control plane: machine config, one node at a time
@@ -180,6 +180,10 @@ export class TalosCluster extends pulumi.ComponentResource {
       plan.isNewCluster ? images : [previous];
 
     const repair = new Step("repair", step("repair"), { parent: this, dependsOn: images });
+    const preflight = new Step("preflight", step("preflight"), {
+      parent: this,
+      dependsOn: after(repair),
+    });
 
     // Kubernetes is upgraded after the last node's Talos, and before the first node's config.
     const [lastUpgrade, setLastUpgrade] = pulumi.deferredOutput<pulumi.Resource>();
@@ -189,7 +193,7 @@ export class TalosCluster extends pulumi.ComponentResource {
     });
 
     const controlPlane: TalosNode[] = [];
-    let previous = { upgraded: repair, configured: kubernetes };
+    let previous = { upgraded: preflight, configured: kubernetes };
     for (const { hostname } of declared.nodes.filter(isControlPlane)) {
       const upgrade = { ...step(`${hostname}-talos`), after: after(previous.upgraded) };
       const config = { ...step(`${hostname}-config`), after: after(previous.configured) };
@@ -211,7 +215,12 @@ export class TalosCluster extends pulumi.ComponentResource {
     }
 
     const nodeSteps = [...controlPlane, ...workers].flatMap((node) => node.steps);
-    return { controlPlane, workers, kubernetes, steps: [repair, kubernetes, ...nodeSteps] };
+    return {
+      controlPlane,
+      workers,
+      kubernetes,
+      steps: [repair, preflight, kubernetes, ...nodeSteps],
+    };
   }
 
   /** Pulumi awaits this before it lists the children for another resource's `dependsOn`. */

@@ -334,6 +334,9 @@ const table = {
     readAtBoot: { until: "v1.13" },
   },
   imageCache: { legacy: "machine.features.imageCache", appliedLive: true },
+  imageSources: {
+    document: ["ImageCacheConfig", "ImageVerificationConfig", "TrustedRootsConfig", "CRI*"],
+  },
   runtimeSpec: { legacy: "machine.baseRuntimeSpecOverrides", freeForm: true },
   seccompProfiles: { legacy: "machine.seccompProfiles", appliedLive: true, keepsConnections: true },
   seccompProfileContent: { legacy: "machine.seccompProfiles.value", freeForm: true },

@@ -12,6 +12,7 @@ import { bootstrapCluster } from "./actions/bootstrap.ts";
 import type { ChangeTarget } from "./actions/change.ts";
 import { configureNode } from "./actions/configure.ts";
 import { assertInstalled, finishInstall, installNode } from "./actions/install.ts";
+import { pullImages } from "./actions/pull-images.ts";
 import { persistActiveConfig } from "./actions/send-config.ts";
 import { upgradeKubernetes } from "./actions/upgrade-kubernetes.ts";
 import { upgradeTalos } from "./actions/upgrade-talos.ts";
@@ -67,6 +68,9 @@ async function runStep(
   switch (input.kind) {
     case "repair":
       await repairNodes(context, input, approval);
+      break;
+    case "preflight":
+      await pullImages(context, approval?.pulls ?? []);
       break;
     case "talos":
       await reconcileNode(context, { ...input, approval });
@@ -400,6 +404,7 @@ function targetOf({ approval }: NodeStep, { node, observed }: Round): ChangeTarg
     api: observed.api.state,
     wasUnverified: isUnverified(nodeObjectOf(observed, node)),
     configAfterUpgrade: approval?.configsAfterUpgrade[node.hostname],
+    pulls: approval?.pulls.find(({ hostname }) => hostname === node.hostname),
     peers: approval?.peers ?? [],
     runId: approval?.runId,
   };

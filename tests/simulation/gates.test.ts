@@ -313,7 +313,7 @@ test("a drain logs the PodDisruptionBudgets that block it, except those of stora
   const budget = (name: string, matchLabels?: object) => ({
     metadata: { name, namespace: "ns" },
     spec: { selector: matchLabels && { matchLabels } },
-    status: { disruptionsAllowed: 0, currentHealthy: 1, expectedPods: 1 },
+    status: { disruptionsAllowed: 0, currentHealthy: 0, desiredHealthy: 1 },
   });
   const items = [
     budget("web", { app: "web" }),
@@ -322,7 +322,8 @@ test("a drain logs the PodDisruptionBudgets that block it, except those of stora
     budget("none"),
   ];
   rewriteApi(/budgets/, () => ({ items }));
-  rewriteApi(/nodeName%3Dw1/, () => ({ items: [{ metadata: { namespace: "ns", labels } }] }));
+  const metadata = { namespace: "ns", labels, ownerReferences: [{ controller: true }] };
+  rewriteApi(/nodeName%3Dw1/, () => ({ items: [{ metadata, status: {} }] }));
   sim.stack.patch("needsReboot", "w1");
   expect((await converge(sim)).log.join().match(/budget \S+/g)).toEqual(["budget ns/web"]);
 });

@@ -313,8 +313,8 @@ describe("the order of a run", () => {
   test("a half-finished upgrade is previewed as the nodes that remain", async () => {
     const sim = await Simulation.running();
     sim.stack.talosVersion = "v1.14.2";
-    sim.inject("pullFails", "c2");
-    expect(disruptionsOf(await sim.up())).toEqual(["drain c1", "upgrade c1"]);
+    sim.inject("drainBlocked", "c2");
+    expect(disruptionsOf(await sim.up())).toEqual(["drain c1", "upgrade c1", "drain c2"]);
     expect((await previewText(sim)).match(/^c\d/gm)).toEqual(["c2", "c3"]);
   });
 

@@ -54,7 +54,7 @@ test("an upgrade reports each phase, and a rising count of finished nodes", asyn
   const phases = new Set(
     history.flatMap((progress) => nodeIn(progress, "w1")?.activity?.phase ?? []),
   );
-  expect([...phases].join()).toBe("checking,pulling,draining,upgrading,rebooting,verifying");
+  expect([...phases].join()).toBe("checking,draining,upgrading,rebooting,verifying");
 
   const counts = history.map(({ nodes }) => formatCount(nodes));
   expect(counts).toEqual(counts.toSorted());

@@ -36,13 +36,19 @@ export interface Pod {
     readonly namespace: string;
     readonly annotations?: Record<string, string>;
     readonly labels?: Record<string, string>;
-    readonly ownerReferences?: { readonly kind: string; readonly name: string }[];
+    readonly ownerReferences?: {
+      readonly kind: string;
+      readonly name: string;
+      readonly controller?: boolean;
+    }[];
+    readonly deletionTimestamp?: string;
   };
   readonly spec: {
     readonly nodeName?: string;
     readonly containers: { readonly name: string; readonly image: string }[];
   };
   readonly status: {
+    readonly phase?: string;
     readonly conditions?: { readonly type: string; readonly status: string }[];
     readonly containerStatuses?: {
       readonly containerID?: string;

@@ -114,6 +114,13 @@ export type ApplyOptions =
   | { readonly mode: "no-reboot" | "staged"; readonly dryRun?: boolean }
   | { readonly mode: "try"; readonly timeoutSeconds: number };
 
+/** A container image, and the containerd namespace in which Talos looks for it. */
+export interface Image {
+  readonly reference: string;
+  /** `system` for the installer, the kubelet and etcd, and `cri` for pods. */
+  readonly namespace: "system" | "cri";
+}
+
 /** The arguments of `talosctl upgrade-k8s`. */
 export interface KubernetesUpgrade {
   readonly from: string;
@@ -197,7 +204,8 @@ export interface TalosClient extends TalosQueries {
    * secrets.
    */
   applyConfig(address: string, config: string, options: ApplyOptions): Promise<void>;
-  pullImage(address: string, image: string): Promise<void>;
+  /** Makes one attempt, and returns at once if the node already has the image. */
+  pullImage(address: string, image: Image): Promise<void>;
   /** Installs and reboots. `force` skips the etcd check of Talos 1.12 and older. */
   upgrade(address: string, image: string, how: { kexec: boolean; force: boolean }): Promise<void>;
   reboot(address: string): Promise<void>;

@@ -11,6 +11,7 @@ import { inspectTls, isTlsError, requiresClientCertificate, tlsOptionsOf } from 
 import { ProgramError, type ProgramOptions, runProgram } from "../process.ts";
 import type {
   ApplyOptions,
+  Image,
   KubernetesUpgrade,
   MachineStatus,
   Probe,
@@ -352,8 +353,8 @@ export class Talosctl implements TalosClient {
     await this.call(address, [...args, `--mode=${options.mode}`], call);
   }
 
-  async pullImage(address: string, image: string) {
-    await this.call(address, ["image", "pull", "--namespace", "system", image], {
+  async pullImage(address: string, { reference, namespace }: Image) {
+    await this.call(address, ["image", "pull", "--namespace", namespace, reference], {
       timeout: hourInSeconds,
     });
   }

@@ -26,6 +26,7 @@ import {
   pendingChangeOf,
   type Transition,
 } from "../model/node-state.ts";
+import type { NodePulls } from "../model/plan.ts";
 import { skippedGates } from "../model/skips.ts";
 import type { ConfigAfterUpgrade } from "../model/step.ts";
 import { orUnknown, RolloutError, waitFor } from "../model/wait.ts";
@@ -50,6 +51,8 @@ export interface ChangeTarget {
   readonly wasUnverified: boolean;
   /** Present if the run upgrades the node, and then changes its config. */
   readonly configAfterUpgrade?: ConfigAfterUpgrade;
+  /** What the `preflight` step was to pull on the node. */
+  readonly pulls?: NodePulls;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
   /** The ID of the `pulumi up` or the command that makes the change. */

@@ -3,13 +3,12 @@
 import { isOlder } from "../../util/versions.ts";
 import type { RecheckSafety } from "../gates/gates.ts";
 import type { Context } from "../model/context.ts";
-import { isControlPlane, type NodeSpec, nameOf } from "../model/declared.ts";
+import { isControlPlane, nameOf } from "../model/declared.ts";
 import { recordImage } from "../model/node-state.ts";
 import { attempt, RolloutError, runbook, waitFor } from "../model/wait.ts";
 import { assertMembersDeclared, readMembership } from "../observe/etcd.ts";
 import { mayHaveJoined, runsOtherImage } from "../observe/observe.ts";
 import { selectDisruption, selectRebootVerification } from "../plan/change-verification.ts";
-import { hideQuotedValues } from "../plan/show-changes.ts";
 import {
   beforeChangeOf,
   type ChangeTarget,
@@ -17,11 +16,12 @@ import {
   type NotApplied,
   tryTransition,
 } from "./change.ts";
+import { pullInstaller } from "./pull-images.ts";
 import { isRebooting, persistActiveConfig } from "./send-config.ts";
 import { readSystemState, verifyNode, waitForReboot } from "./verify.ts";
 
 /**
- * Pulls the installer image, passes the gates, installs, reboots and verifies the node.
+ * Passes the gates, installs, reboots and verifies the node.
  *
  * @throws {RolloutError} If any of these fails, or the node boots its previous Talos image.
  */
@@ -36,7 +36,11 @@ export async function upgradeTalos(context: Context, target: ChangeTarget): Prom
     );
     assertMembersDeclared(context, membership);
   }
-  await pullImage(context, node);
+  // Before the drain, so that a registry failure evicts no pods.
+  const isPulled =
+    target.pulls?.onFailure === "stop" &&
+    target.pulls.images.some(({ reference }) => reference === node.installerImage);
+  if (!isPulled) await pullInstaller(context, node);
 
   const isDowngrade = isOlder(node.talosVersion, observedNode.talosVersion);
   const request = {
@@ -53,22 +57,6 @@ export async function upgradeTalos(context: Context, target: ChangeTarget): Prom
     if (!notApplied) await verifyUpgrade(context, target);
     return notApplied;
   });
-}
-
-/** Pulls the installer before the drain, so that a registry failure evicts no pods. */
-async function pullImage(context: Context, node: NodeSpec): Promise<void> {
-  const image = node.installerImage;
-  context.report({ type: "phase", phase: "pulling" });
-  context.log(`pulling ${image}`);
-  const error = await attempt(context.talos.pullImage(node.address, image));
-  if (!error) return;
-  // Each layer of the error names the image again.
-  const cause = error.message.split(`${image}: `).at(-1) ?? "";
-  const reason = hideQuotedValues(cause, [node.machineConfig]);
-  throw new RolloutError(
-    `${nameOf(node)} was not touched, because it cannot pull ${image}: ${reason}. Can it reach ` +
-      "the registry?",
-  );
 }
 
 async function installAndReboot(

@@ -6,7 +6,7 @@
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
-import type { KubernetesNode, Pod } from "../../clients/kubernetes/types.ts";
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
 import { failedAs, RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import { type NodeRef, nameOf } from "../model/declared.ts";
@@ -20,17 +20,21 @@ import {
 } from "../model/node-state.ts";
 import { RolloutError, runbook, waitUpTo } from "../model/wait.ts";
 import {
+  canAcceptPods,
+  describeObstacle,
+  findEvictionObstacles,
+  listBudgets,
+} from "../observe/evictions.ts";
+import {
   anyApiServer,
   findNode,
   getNode,
   hostnameOf,
-  isNodeReady,
-  listItems,
   listNodes,
   listPodsOn,
   withApi,
 } from "../observe/kubernetes.ts";
-import { findDrainBlockers, storageSystems } from "../observe/storage/checks.ts";
+import { findDrainBlockers } from "../observe/storage/checks.ts";
 
 const detachTimeoutSeconds = 60;
 
@@ -138,21 +142,6 @@ const blockedError = (node: NodeRef, cause: string) =>
     `${nameOf(node)} cannot be drained. ${cause.replace(/\.$/, "")}. See ${runbook.drain}.`,
   );
 
-function canAcceptPods(other: KubernetesNode, drained: KubernetesNode): boolean {
-  const taintsOf = ({ spec }: KubernetesNode) =>
-    (spec.taints ?? []).filter(({ effect }) => effect !== "PreferNoSchedule").map(({ key }) => key);
-  if (other === drained) return false;
-
-  // A node that phoebe has cordoned counts as available, so that this drain is not skipped.
-  const isAvailable = hasOurCordon(other) || (!other.spec.unschedulable && isNodeReady(other));
-  return (
-    isAvailable &&
-    taintsOf(other).every(
-      (key) => key.startsWith("node.kubernetes.io/") || taintsOf(drained).includes(key),
-    )
-  );
-}
-
 async function assertDrainable(
   context: Context,
   api: KubernetesClient,
@@ -161,53 +150,15 @@ async function assertDrainable(
   checksStorage: boolean,
 ) {
   const pods = await listPodsOn(api, kubeNode.metadata.name);
-  for (const budget of await findBlockingBudgets(api, pods)) {
-    const reason = `the disruption budget ${budget} allows no eviction`;
-    context.log(`${reason} from ${node.hostname} now`);
+  for (const obstacle of findEvictionObstacles(pods, await listBudgets(api))) {
+    const reason = describeObstacle(obstacle);
+    context.log(`the drain of ${node.hostname} may not finish: ${reason}`);
     context.report({ type: "waiting", wait: { condition: "evictions", reason, topic: "drain" } });
   }
   if (!checksStorage) return;
 
   const blockers = await findDrainBlockers(api, node.hostname, pods);
   if (blockers.length > 0) throw blockedError(node, blockers.join(". "));
-}
-
-interface Budget {
-  readonly metadata: { readonly name: string; readonly namespace: string };
-  readonly spec: {
-    readonly selector?: { matchLabels?: Record<string, string>; matchExpressions?: unknown[] };
-  };
-  readonly status?: { disruptionsAllowed: number; currentHealthy: number; expectedPods: number };
-}
-
-/**
- * Names the PodDisruptionBudgets that cover any of these pods, and that allow no eviction even
- * though all of their pods are healthy.
- */
-async function findBlockingBudgets(api: KubernetesClient, pods: readonly Pod[]): Promise<string[]> {
-  const isBlocking = ({ status }: Budget) =>
-    status?.disruptionsAllowed === 0 && status.currentHealthy >= status.expectedPods;
-  const applies = ({ metadata, spec: { selector } }: Budget) => {
-    if (!selector || selector.matchExpressions) return false;
-    // Skip the budgets of storage operators, which relax them during a drain.
-    if (
-      storageSystems.some(({ pdbSelectorSubstring }) =>
-        JSON.stringify(selector).includes(pdbSelectorSubstring),
-      )
-    )
-      return false;
-    const labels = Object.entries(selector.matchLabels ?? {});
-    return pods.some(
-      (pod) =>
-        pod.metadata.namespace === metadata.namespace &&
-        labels.every(([key, value]) => pod.metadata.labels?.[key] === value),
-    );
-  };
-  const budgets = await listItems<Budget>(api, "/apis/policy/v1/poddisruptionbudgets");
-  return budgets
-    .filter(isBlocking)
-    .filter(applies)
-    .map(({ metadata }) => `${metadata.namespace}/${metadata.name}`);
 }
 
 /**

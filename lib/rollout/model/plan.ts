@@ -1,4 +1,5 @@
 /** The plan: plain data, which can be serialized as JSON. */
+import type { Image } from "../../clients/talos/api.ts";
 import type { ConfigMode } from "../../machine-config/impact.ts";
 
 /**
@@ -66,6 +67,31 @@ export interface Finding {
   readonly message: string;
 }
 
+/** The images that a node pulls in the `preflight` step. */
+export interface NodePulls {
+  readonly hostname: string;
+  readonly address: string;
+  readonly images: readonly Image[];
+  /** `warn` if the run may enable the node to pull them, for example with a new registry mirror. */
+  readonly onFailure: "stop" | "warn";
+}
+
+/** Why the Kubernetes API is unavailable at the cluster's endpoint for a part of the run. */
+export interface ApiInterruption {
+  readonly cause:
+    | "only-api-server"
+    /** One of two etcd members reboots. */
+    | "quorum"
+    /** The endpoint is a node's own address. */
+    | "node-address"
+    /** The endpoint is a virtual IP, which can stay on a node while its API server restarts. */
+    | "virtual-ip"
+    /** The same, if the endpoint's DNS name stands for a virtual IP, which is unknown. */
+    | "name-of-virtual-ip";
+  /** The nodes whose reboot or restart causes it. */
+  readonly hostnames: readonly string[];
+}
+
 /** What a run will do, and what prevents it. */
 export interface Plan {
   /** What the declaration was compared with: the cluster, or the inputs that Pulumi recorded. */
@@ -85,6 +111,9 @@ export interface Plan {
   };
   /** How many workers change together. Each batch waits for the whole previous one. */
   readonly workerBatchSize: number;
+  /** Pulled after the repairs, and before all other actions. */
+  readonly pulls: readonly NodePulls[];
+  readonly apiInterruption?: ApiInterruption;
   /** Whether the `bootstrap` step has to look for etcd's data, and wait for an API server. */
   readonly needsBootstrap: boolean;
   /** The hostname of the node on which a new, empty cluster starts. Without it, none does. */

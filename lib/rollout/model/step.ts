@@ -12,6 +12,7 @@ export type StepInput =
       readonly nodes: readonly NodeSpec[];
       readonly kubernetesVersion: string;
     }
+  | { readonly kind: "preflight" }
   | { readonly kind: "talos"; readonly node: NodeImage }
   | {
       readonly kind: "kubernetes";
@@ -48,6 +49,8 @@ export interface Approval {
   readonly peers: readonly NodeRef[];
   /** By hostname, for the nodes whose upgrade is followed by a config change. */
   readonly configsAfterUpgrade: Readonly<Record<string, ConfigAfterUpgrade>>;
+  /** All of the plan's for the `preflight` step, and its own for a node's step. */
+  readonly pulls: Plan["pulls"];
   readonly held: Plan["held"];
   /** Whether the plan starts a new, empty cluster. */
   readonly mayBootstrap?: boolean;

@@ -21,6 +21,7 @@ export const runbook = {
   halted: docLink("guides/troubleshoot.md#the-rollout-is-halted"),
   storage: docLink("guides/troubleshoot.md#storage-is-degraded"),
   drain: docLink("guides/troubleshoot.md#a-node-cannot-be-drained"),
+  pull: docLink("guides/troubleshoot.md#an-image-cannot-be-pulled"),
   drift: docLink("guides/drift.md"),
   lostCluster: docLink("guides/back-up-and-restore.md#restore-a-cluster"),
 } as const;

@@ -15,6 +15,7 @@ import { isUnverified } from "../model/node-state.ts";
 import { mayProbe } from "../model/probe-subnet.ts";
 import { attempt, orUnknown } from "../model/wait.ts";
 import { holdsEtcdData, isUp } from "./etcd.ts";
+import type { EvictionObstacle } from "./evictions.ts";
 import { type Condition, condition, failing, nodeSubject } from "./health.ts";
 import {
   findNode,
@@ -106,6 +107,8 @@ export interface Observed {
   /** By declared hostname. */
   readonly nodes: ReadonlyMap<string, ObservedNode>;
   readonly api: ObservedApi;
+  /** By hostname. Only a preview reads them, and only for the nodes that it plans to drain. */
+  readonly evictionObstacles?: ReadonlyMap<string, readonly EvictionObstacle[]>;
 }
 
 /** A node, with as much of its declaration as the caller has. */

@@ -1,6 +1,6 @@
 /** The first line of a plan: what it means for those who use the cluster. */
 
-import { type Action, impactOf, type Plan, reboots } from "../model/plan.ts";
+import { type Action, type ApiInterruption, impactOf, type Plan, reboots } from "../model/plan.ts";
 
 /** For example `3 nodes reboot. No disk is erased. The Kubernetes API stays up.` */
 export function formatSummary(plan: Plan): string {
@@ -27,13 +27,25 @@ function listDisks(actions: readonly Action[]): string {
 }
 
 /** Returns nothing for a cluster that has no API yet. */
-function describeApi({ actions, etcdMembers, kubernetesUpgrade }: Plan): string | undefined {
+function describeApi({ actions, etcdMembers, apiInterruption }: Plan): string | undefined {
   if (etcdMembers.length === 0) return undefined;
-  const onMembers = actions.filter(({ hostname }) => etcdMembers.includes(hostname));
-  const isAlone = etcdMembers.length === 1;
-  if ((etcdMembers.length <= 2 && onMembers.some(reboots)) || (isAlone && kubernetesUpgrade))
-    return "The Kubernetes API is interrupted.";
-  if (isAlone && onMembers.some((action) => impactOf(action) === "restart"))
-    return "The Kubernetes API may be interrupted.";
-  return "The Kubernetes API stays up.";
+  if (apiInterruption) return describeInterruption(apiInterruption);
+  const mayRestartOnlyServer =
+    etcdMembers.length === 1 &&
+    actions.some((action) => action.hostname === etcdMembers[0] && impactOf(action) === "restart");
+  return `The Kubernetes API ${mayRestartOnlyServer ? "may be interrupted" : "stays up"}.`;
+}
+
+function describeInterruption({ cause, hostnames }: ApiInterruption): string {
+  switch (cause) {
+    case "only-api-server":
+    case "quorum":
+      return "The Kubernetes API is interrupted.";
+    case "node-address":
+      return `The Kubernetes API is interrupted at its endpoint, which is ${hostnames.join(", ")}.`;
+    case "virtual-ip":
+      return "The Kubernetes API is interrupted while the virtual IP's node restarts its API server.";
+    case "name-of-virtual-ip":
+      return "The Kubernetes API is interrupted if its endpoint is a name of the virtual IP.";
+  }
 }

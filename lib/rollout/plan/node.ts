@@ -48,6 +48,9 @@ export interface NodePlan {
   readonly warnings: readonly string[];
 }
 
+/** A node with its plan. */
+export type PlannedNode = NodePlan & { readonly node: NodeSpec };
+
 const emptyPlan: NodePlan = { tasks: [], refusals: [], blocked: [], warnings: [] };
 
 /** Plans a node's tasks, without side effects. A refused or blocked node has none. */

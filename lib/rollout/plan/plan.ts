@@ -14,6 +14,7 @@ import {
 import { type Action, aboutCluster, type Finding, type Plan, reboots } from "../model/plan.ts";
 import type { Skip } from "../model/skips.ts";
 import { runbook } from "../model/wait.ts";
+import { describeObstacle } from "../observe/evictions.ts";
 import { isFailing } from "../observe/health.ts";
 import {
   type ConfiguredNode,
@@ -21,12 +22,14 @@ import {
   nodeObjectOf,
   type Observed,
 } from "../observe/observe.ts";
+import { findApiInterruption } from "./api-interruption.ts";
 import { planBootstrap } from "./bootstrap.ts";
 import { listRevertible } from "./downgrade.ts";
 import type { PlanInputs } from "./inputs.ts";
 import { checkClosedPorts, checkRemovedVirtualIps } from "./lost-access.ts";
-import { type NodePlan, planNode } from "./node.ts";
+import { type PlannedNode, planNode } from "./node.ts";
 import { describePaused } from "./paused.ts";
+import { planPulls } from "./pulls.ts";
 import { findClusterRefusals, findHolds, findStackRefusals } from "./refusals.ts";
 import { findOutdatedKubernetes, type RunningNode, runningNodes } from "./running.ts";
 import { describeSkips } from "./skips.ts";
@@ -46,8 +49,6 @@ export interface PlanOptions {
   /** Whether a snapshot or Pulumi's state shows that the cluster was once bootstrapped. */
   readonly existedBefore?: boolean;
 }
-
-type PlannedNode = NodePlan & { readonly node: NodeSpec };
 
 /** Compares the declared state with the observed one. Problems are returned, not thrown. */
 export function plan(declared: Declared, observed: Observed, options: PlanOptions = {}): Plan {
@@ -77,18 +78,27 @@ export function plan(declared: Declared, observed: Observed, options: PlanOption
   const warnings = findClusterWarnings(declared, observed, running, actions);
   const { bootstrapsOn, warning } = planBootstrap(declared, observed, !!options.existedBefore);
   if (warning) warnings.push(warning);
+  const etcdMembers = [
+    ...members.map(({ node }) => node),
+    ...unreachableMembers(declared, observed),
+  ].map(({ hostname }) => hostname);
+  const kubernetesUpgrade = held.kubernetes
+    ? undefined
+    : planKubernetesUpgrade(declared, members, outdatedKubernetes);
 
   return {
     comparedWith: "cluster",
     isNewCluster: [...observed.nodes.values()].every(({ state }) => state === "maintenance"),
-    etcdMembers: [
-      ...members.map(({ node }) => node),
-      ...unreachableMembers(declared, observed),
-    ].map(({ hostname }) => hostname),
+    etcdMembers,
     actions,
-    kubernetesUpgrade: held.kubernetes
-      ? undefined
-      : planKubernetesUpgrade(declared, members, outdatedKubernetes),
+    kubernetesUpgrade,
+    pulls: planPulls(unpaused, observed, members, kubernetesUpgrade),
+    apiInterruption: findApiInterruption(
+      unpaused,
+      members,
+      etcdMembers.length,
+      kubernetesUpgrade !== undefined,
+    ),
     workerBatchSize: declared.maxUnavailableWorkers,
     needsBootstrap:
       observed.api.state !== "ready" &&
@@ -121,8 +131,16 @@ function planEachNode(declared: Declared, inputs: PlanInputs, options: PlanOptio
     const recordedGeneration = options.generations?.get(node.hostname);
     const planned = planNode(node, { ...inputs, recordedGeneration });
     const refusals = [...planned.refusals, ...findStackRefusals(node, declared, inputs.observed)];
-    return { node, ...planned, refusals };
+    const warnings = [...planned.warnings, ...findDrainWarnings(node, inputs.observed)];
+    return { node, ...planned, refusals, warnings };
   });
+}
+
+/** They are not refusals, because pods and budgets may change before the node's turn. */
+function findDrainWarnings({ hostname }: NodeRef, { evictionObstacles }: Observed): string[] {
+  return (evictionObstacles?.get(hostname) ?? []).map(
+    (obstacle) => `the drain may not finish: ${describeObstacle(obstacle)}. See ${runbook.drain}`,
+  );
 }
 
 /** The control plane nodes that do not answer, but have a Node object. */

@@ -4,7 +4,8 @@ import type { ReadContext } from "../model/context.ts";
 import { type Declared, nameOf } from "../model/declared.ts";
 import { isUnverified } from "../model/node-state.ts";
 import { type Plan, reboots } from "../model/plan.ts";
-import { retryIfAny, waitUpTo } from "../model/wait.ts";
+import { orUnknown, retryIfAny, waitUpTo } from "../model/wait.ts";
+import { readEvictionObstacles } from "../observe/evictions.ts";
 import { isOffline, nodeObjectOf, type Observed, observe } from "../observe/observe.ts";
 import { describeStorageProblems } from "../observe/storage/checks.ts";
 import { plan } from "./plan.ts";
@@ -46,8 +47,12 @@ async function observeAndPlan(
     ),
   });
   let run = planFor(await observe(context, declared.nodes));
-  if (mode === "preview")
-    return isOffline(run.observed) ? withoutChecks(run) : addStorageProblems(context, run);
+  if (mode === "preview") {
+    if (isOffline(run.observed)) return withoutChecks(run);
+    const evictionObstacles = await observeEvictions(context, declared, run);
+    if (evictionObstacles) run = planFor({ ...run.observed, evictionObstacles });
+    return addStorageProblems(context, run);
+  }
 
   const start = context.clock.now();
   const { nodeTimeoutSeconds } = context.cluster;
@@ -96,6 +101,19 @@ function findReasonsToWait(
  */
 function withoutChecks(run: PlannedRun): PlannedRun {
   return { ...run, plan: { ...run.plan, needsBootstrap: false, needsReadinessCheck: false } };
+}
+
+/** Undefined if no node reboots. A failed request loses only a warning, so it is ignored. */
+async function observeEvictions(
+  context: ReadContext,
+  { nodes }: Declared,
+  { observed: { api }, plan }: PlannedRun,
+): Promise<Observed["evictionObstacles"]> {
+  const rebooted = nodes.filter(({ hostname }) =>
+    plan.actions.some((action) => action.hostname === hostname && reboots(action)),
+  );
+  if (api.state !== "ready" || rebooted.length === 0) return undefined;
+  return orUnknown(readEvictionObstacles(context.kubernetes(api.address), api.nodes, rebooted));
 }
 
 async function addStorageProblems(context: ReadContext, run: PlannedRun): Promise<PlannedRun> {

@@ -34,7 +34,7 @@ export interface PlannedStep {
  * without planned work, to record their result in Pulumi's state.
  */
 export const onlyRunsPlannedWork = ({ kind }: StepInput) =>
-  ["repair", "talos", "kubernetes"].includes(kind);
+  ["repair", "preflight", "talos", "kubernetes"].includes(kind);
 
 type OrderedStep = Pick<PlannedStep, "name" | "input" | "after">;
 
@@ -55,6 +55,7 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): PlannedS
             limits,
             peers,
             configsAfterUpgrade: findConfigsAfterUpgrade(limits, plan),
+            pulls: pullsOf(input, plan),
             held: plan.held,
             ...(input.kind === "bootstrap" && { mayBootstrap: plan.bootstrapsOn !== undefined }),
             blocked,
@@ -66,9 +67,9 @@ export function stepsOf(declared: Declared, plan: Plan, runId: string): PlannedS
 }
 
 /**
- * The order is: repair unhealthy nodes, upgrade Talos on each control plane node, upgrade
- * Kubernetes, and configure each control plane node. Then bootstrap etcd, and upgrade and configure
- * the workers. Finally, wait until all nodes are Ready, and take the first etcd snapshot.
+ * The order is: repair unhealthy nodes, pull the images, upgrade Talos on each control plane node,
+ * upgrade Kubernetes, and configure each control plane node. Then bootstrap etcd, and upgrade and
+ * configure the workers. Finally, wait until all nodes are Ready, and take the first etcd snapshot.
  *
  * The simulation follows this order. `TalosCluster` states it again as Pulumi dependencies, and a
  * test checks that the two agree.
@@ -84,6 +85,7 @@ function orderSteps(declared: Declared, plan: Plan): OrderedStep[] {
   const controlPlaneConfigs = controlPlane.map(configStep);
   const serial: Omit<OrderedStep, "after">[] = [
     { name: "repair", input: { kind: "repair", nodes: sortByHostname(nodes), kubernetesVersion } },
+    { name: "preflight", input: { kind: "preflight" } },
     ...controlPlane.map(talosStep),
     kubernetesStep(controlPlane, kubernetesVersion),
     ...controlPlaneConfigs,
@@ -143,6 +145,11 @@ function blockersOf(input: StepInput, { blocked }: Plan): Plan["blocked"] {
     : [];
 }
 
+function pullsOf(input: StepInput, { pulls }: Plan): Plan["pulls"] {
+  if (input.kind === "preflight") return pulls;
+  return "node" in input ? pulls.filter(({ hostname }) => hostname === input.node.hostname) : [];
+}
+
 function limitsOf(input: StepInput, plan: Plan): Approval["limits"] {
   const belongsToStep = ({ phase, hostname, type }: Action) => {
     if (!("node" in input)) return phase === input.kind;
@@ -200,6 +207,8 @@ function hasClusterWork({ kind }: StepInput, plan: Plan): boolean {
   // approval to learn that, even if it has no other work.
   const isHeld = plan.held.talos || plan.held.kubernetes;
   switch (kind) {
+    case "preflight":
+      return plan.pulls.length > 0;
     case "kubernetes":
       return isHeld || plan.kubernetesUpgrade !== undefined || mayHaveOutdatedKubeProxy(plan);
     case "talos":

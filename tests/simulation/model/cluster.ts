@@ -52,6 +52,10 @@ export class Cluster {
   lease: { object: Json; holder: Process | undefined; renewedAt: number } | undefined;
   kubeProxyVersion = "";
   readonly snapshots: { path: string; label: string; at: number; nodes?: Map<string, Json> }[] = [];
+  /** References that no registry has. */
+  readonly unpublishedImages = new Set<string>();
+  /** How long each pull takes. By default it varies. */
+  pullSeconds: number | undefined;
   /** The maximum time for which a rebooting machine is down. */
   rebootSeconds = 8;
   readonly history: { at: number; text: string }[] = [];

@@ -203,7 +203,7 @@ function mirrorPodsOf({ hostname, staticPodConfig, apiServer }: Machine): Json[]
       name: `${name}-${hostname}`,
       namespace: "kube-system",
       labels: { "k8s-app": name },
-      annotations: versions,
+      annotations: { ...versions, "kubernetes.io/config.mirror": "hash" },
     },
     spec: {
       nodeName: hostname,
@@ -214,7 +214,7 @@ function mirrorPodsOf({ hostname, staticPodConfig, apiServer }: Machine): Json[]
 }
 
 function daemonPodOf({ hostname, bootId, kubelet }: Machine): Json {
-  const ownerReferences = [{ kind: "DaemonSet", name: "cni" }];
+  const ownerReferences = [{ kind: "DaemonSet", name: "cni", controller: true }];
   return {
     metadata: { name: `cni-${hostname}`, namespace: "kube-system", ownerReferences },
     spec: { nodeName: hostname, containers: [] },

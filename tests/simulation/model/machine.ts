@@ -1,4 +1,6 @@
 /** One fake machine: its disk, its boot sequence and its services. */
+import type { Image as ContainerImage } from "../../../lib/clients/talos/api.ts";
+import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import type { MachineConfig } from "./machine-config.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
@@ -111,6 +113,8 @@ export class Machine {
   readonly starts = { kubelet: 0, pods: 0 };
 
   readonly #cluster: Cluster;
+  /** The pulled images, as `namespace reference`. */
+  readonly #images = new Set<string>();
   readonly #specs: { kubelet?: string; pods?: string } = {};
   #nextStage: Timer | undefined;
 
@@ -169,13 +173,30 @@ export class Machine {
     return !!(crashes || bootConfig?.breaks.boot);
   }
 
+  hasImage({ namespace, reference }: ContainerImage): boolean {
+    return this.#images.has(`${namespace} ${reference}`);
+  }
+
+  /** Like Talos, it does not contact the registry for an image that it has. */
+  pull(image: ContainerImage): void {
+    if (!this.runsServices) throw new ClientError("unavailable", "cannot dial containerd.sock");
+    if (this.hasImage(image)) return;
+    if (this.faults.has("pullFails")) throw new ClientError("unavailable", "registry unreachable");
+    if (this.#cluster.unpublishedImages.has(image.reference))
+      throw new ClientError("unavailable", `error pulling image: ${image.reference}: not found`);
+    this.#images.add(`${image.namespace} ${image.reference}`);
+  }
+
   /** Starts and stops the kubelet and the static pods. */
   reconcileServices(hasQuorum: boolean): void {
     const { runsServices } = this;
     this.reconciledConfig.follow(runsServices ? this.active : undefined, runsServices ? 1.3 : 0);
 
     const config = this.reconciledConfig.value;
-    const kubeletWorks = !!config && !config.breaks.kubelet && !this.faults.has("kubeletDown");
+    // Talos stops the old kubelet before it pulls the new one's image.
+    const lacksImage = this.#cluster.unpublishedImages.has(config?.machine.kubelet?.image);
+    const kubeletWorks =
+      !!config && !lacksImage && !config.breaks.kubelet && !this.faults.has("kubeletDown");
     this.#reconcileService("kubelet", this.kubelet, config, kubeletWorks);
 
     // Static pods outlive the kubelet, but only the kubelet replaces them.
@@ -267,6 +288,7 @@ export class Machine {
     if (!keepTalos) this.installed = undefined;
     this.persisted = undefined;
     this.etcdData = undefined;
+    this.#images.clear();
     this.hasKubeletCertificate = false;
     this.joinedSince = Infinity;
     this.powerCycle();

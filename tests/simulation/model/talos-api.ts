@@ -2,6 +2,7 @@
 
 import type {
   ApplyOptions,
+  Image,
   KubernetesUpgrade,
   ResetOptions,
   SnapshotFile,
@@ -306,16 +307,19 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
     });
   }
 
-  async pullImage(address: string) {
-    await this.process.sleep(this.cluster.scheduler.randomBetween(0, 10));
-    return this.query("pullImage", address, ({ faults }) => {
-      if (faults.has("pullFails")) throw new ClientError("unavailable", "registry unreachable");
-    });
+  /** Tests match this call by names such as `pullImage c1`. */
+  async pullImage(address: string, image: Image) {
+    if (!this.cluster.machineAt(address)?.hasImage(image))
+      await this.process.sleep(
+        this.cluster.pullSeconds ?? this.cluster.scheduler.randomBetween(0, 10),
+      );
+    return this.query("pullImage", address, (machine) => machine.pull(image));
   }
 
   upgrade(address: string, installer: string) {
     return this.#changeAt("upgrade", address, (machine) => {
       if (!machine.runsServices) throw new ClientError("rejected", "cri is not running");
+      machine.pull({ reference: installer, namespace: "system" });
       const image = parseInstaller(installer);
       this.#oracle.onUpgrade(this.process, machine, image);
       if (!machine.faults.has("upgradeFallsBack")) machine.installed = image;
@@ -366,9 +370,12 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   /** Simulates `talosctl upgrade-k8s` as several requests, so that a test can kill it partway. */
   async upgradeKubernetes(address: string, { to }: KubernetesUpgrade) {
     const { cluster } = this;
-    await this.#changeAt("upgradeKubernetes", address, () =>
-      this.#oracle.onKubernetesUpgrade(this.process, to),
-    );
+    await this.#changeAt("upgradeKubernetes", address, () => {
+      const reference = controlPlaneImages(to).cluster.apiServer.image;
+      for (const { machine } of cluster.members)
+        if (machine.runsServices) machine.pull({ reference, namespace: "cri" });
+      this.#oracle.onKubernetesUpgrade(this.process, to);
+    });
 
     for (const { machine } of cluster.members) {
       const patch = () =>

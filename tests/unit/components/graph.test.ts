@@ -166,7 +166,15 @@ describe("the order", () => {
   }
 
   test("unhealthy nodes are repaired first, then control plane nodes change one at a time", () => {
-    expectChain("repair", "c1-talos", "c2-talos", "c3-talos", "kubernetes", "c1-config");
+    expectChain(
+      "repair",
+      "preflight",
+      "c1-talos",
+      "c2-talos",
+      "c3-talos",
+      "kubernetes",
+      "c1-config",
+    );
     expectChain("c1-config", "c2-config", "c3-config", "bootstrap");
   });
 
@@ -316,7 +324,14 @@ describe("the run token", () => {
   const stdinOf = (name: string) => JSON.parse(registrationOf(name).unmaskedInputs).stdin;
 
   test("is empty, and the only ignored input, while a step has no work", () => {
-    for (const name of ["repair", "c1-talos", "kubernetes", "c1-config", "bootstrap"]) {
+    for (const name of [
+      "repair",
+      "preflight",
+      "c1-talos",
+      "kubernetes",
+      "c1-config",
+      "bootstrap",
+    ]) {
       expect([tokenOf(name), registrationOf(name).ignoreChanges], name).toEqual([
         "",
         ["environment.RUN"],

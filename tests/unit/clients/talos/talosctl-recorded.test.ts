@@ -379,7 +379,7 @@ describe("commands that real nodes accepted", () => {
 
   test.each([
     ["apply-config-try", () => talos.applyConfig(w1, "", { mode: "try", timeoutSeconds: 60 })],
-    ["image-pull", () => talos.pullImage(w1, image)],
+    ["image-pull", () => talos.pullImage(w1, { reference: image, namespace: "system" })],
     ["upgrade", () => talos.upgrade(w1, image, { kexec: false, force: false })],
     ["bootstrap-recover", () => talos.bootstrap(c1, snapshot)],
     [

@@ -73,7 +73,10 @@ describe("a plan", () => {
       [install("c1", "/dev/sda"), install("w1", "/dev/sda"), install("w2", "/dev/vda")],
     ],
   ])("begins with a summary: %s", (summary, etcdMembers, actions) => {
-    expect(formatPlan(planWith({ etcdMembers, actions }))[0]).toBe(summary);
+    const apiInterruption = summary.includes("is interrupted")
+      ? ({ cause: "quorum", hostnames: ["c1"] } as const)
+      : undefined;
+    expect(formatPlan(planWith({ etcdMembers, actions, apiInterruption }))[0]).toBe(summary);
   });
 
   test("says a warning once", () => {

@@ -14,6 +14,7 @@ export const planWith = (fields: Partial<Plan>): Plan => ({
   isNewCluster: false,
   etcdMembers: [],
   actions: [],
+  pulls: [],
   needsBootstrap: false,
   needsReadinessCheck: false,
   held: { talos: false, kubernetes: false },

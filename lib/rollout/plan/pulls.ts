@@ -1,0 +1,116 @@
+/** Lists the images that each node needs for a run, which the `preflight` step pulls. */
+
+import type { Image } from "../../clients/talos/api.ts";
+import { deploysKubeProxy } from "../../machine-config/addons.ts";
+import { imageIn, staticPodComponents } from "../../machine-config/kubernetes-versions.ts";
+import { factAbout, isWithin } from "../../machine-config/lookup.ts";
+import { changesBetween, documentsIn } from "../../machine-config/parse.ts";
+import { readSetting } from "../../machine-config/read.ts";
+import { isControlPlane, type NodeSpec } from "../model/declared.ts";
+import type { NodePulls, Plan } from "../model/plan.ts";
+import {
+  type ConfiguredNode,
+  isKnownUnhealthy,
+  mayHaveJoined,
+  type Observed,
+} from "../observe/observe.ts";
+import type { PlannedNode } from "./node.ts";
+import type { RunningNode } from "./running.ts";
+
+/**
+ * Lists the images that are new to each configured node, apart from those of its repair, which
+ * comes before the `preflight` step.
+ *
+ * @param planned - The nodes that are not paused.
+ * @param members - The running control plane nodes.
+ */
+export function planPulls(
+  planned: readonly PlannedNode[],
+  observed: Observed,
+  members: readonly RunningNode[],
+  upgrade: Plan["kubernetesUpgrade"],
+): NodePulls[] {
+  const proxyConfig = members.find(({ observedNode }) =>
+    deploysKubeProxy(documentsIn(observedNode.active)),
+  )?.observedNode.active;
+  const proxy = upgrade && proxyConfig && retag(imageIn(proxyConfig, "kube-proxy"), upgrade.to);
+
+  return planned.flatMap(({ node, tasks }) => {
+    const machine = observed.nodes.get(node.hostname);
+    if (machine?.state !== "configured" || machine.details?.installation) return [];
+    const repaired = tasks.findLast(({ phase }) => phase === "repair")?.config ?? machine.active;
+    const final = tasks.at(-1)?.config ?? repaired;
+    const isUpgraded = tasks.some(
+      ({ operation, phase }) => operation.type === "upgrade" && phase !== "repair",
+    );
+    // `talosctl upgrade-k8s` keeps the running repositories, even if the config changes them later.
+    const components = upgrade && isControlPlane(node) ? staticPodComponents : [];
+    const running = imagesIn(node, repaired).map(({ reference }) => reference);
+
+    const images = [
+      ...inNamespace("system", [isUpgraded && node.installerImage]),
+      ...inNamespace("cri", [
+        ...components.map((name) => upgrade && retag(imageIn(repaired, name), upgrade.to)),
+        proxy,
+      ]),
+      ...imagesIn(node, final),
+    ].filter(({ reference }) => !running.includes(reference));
+    if (images.length === 0) return [];
+
+    const distinct = new Map(images.map((image) => [image.reference, image]));
+    const { hostname, address } = node;
+    const onFailure = isFailureConclusive(node, machine, final, images) ? "stop" : "warn";
+    return [{ hostname, address, images: [...distinct.values()], onFailure }];
+  });
+}
+
+const retag = (image: string | undefined, tag: string) =>
+  image && `${image.replace(/(:[^/@]*)?(@.*)?$/, "")}:${tag}`;
+
+const inNamespace = (namespace: Image["namespace"], references: readonly unknown[]): Image[] =>
+  references.flatMap((reference) =>
+    typeof reference === "string" && reference !== "" ? [{ reference, namespace }] : [],
+  );
+
+/** The images that a config names for the node's own services and static pods. */
+function imagesIn(node: NodeSpec, config: string): Image[] {
+  const kubelet = inNamespace("system", [imageIn(config, "kubelet")]);
+  if (!isControlPlane(node)) return kubelet;
+  return [
+    ...kubelet,
+    ...inNamespace("system", [readSetting(documentsIn(config), "etcdImage")]),
+    ...inNamespace(
+      "cri",
+      staticPodComponents.map((name) => imageIn(config, name)),
+    ),
+  ];
+}
+
+const pullSettings = [
+  "registries",
+  "imageCache",
+  "imageSources",
+  "hostDns",
+  "time",
+  // These may hold a proxy, a CA or containerd's own configuration.
+  "environment",
+  "files",
+] as const;
+
+/** Whether a pull that fails now would also fail when the node needs the image. */
+function isFailureConclusive(
+  node: NodeSpec,
+  machine: ConfiguredNode,
+  final: string,
+  images: readonly Image[],
+): boolean {
+  // This run may be what gives it a working container runtime.
+  if (!mayHaveJoined(machine) || isKnownUnhealthy(node, machine)) return false;
+  // The kubelet pulls a pod's image with credentials that Talos's own pull does not have.
+  const hasProviders = readSetting(documentsIn(final), "credentialProviders") !== undefined;
+  if (hasProviders && images.some(({ namespace }) => namespace === "cri")) return false;
+  return !changesBetween(machine.active, final).some(
+    ({ path }) =>
+      factAbout(path, "topic") === "network" || pullSettings.some((name) => isWithin(path, name)),
+  );
+}

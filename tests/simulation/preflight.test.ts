@@ -1,0 +1,202 @@
+/** What would stop a run is found before a healthy node changes. */
+import { describe, expect, test } from "vitest";
+import {
+  converge,
+  disruptionsOf,
+  expectStopped,
+  previewText,
+  rewriteApi,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
+import { installerOf } from "./model/machine.ts";
+import { noAnswer } from "./model/process.ts";
+import { Simulation } from "./simulation.ts";
+
+const kubelet = "ghcr.io/siderolabs/kubelet:v1.35.2";
+const mirror = { machine: { registries: { mirrors: { "*": { endpoints: ["https://mirror"] } } } } };
+const pullsIn = (log: readonly string[]) => log.filter((line) => line.includes("pulling "));
+
+describe("images", () => {
+  test.each([
+    installerOf({ talosVersion: "v1.14.2", schematicId: "plain" }),
+    kubelet,
+    "registry.k8s.io/kube-scheduler:v1.35.2",
+    "registry.k8s.io/kube-proxy:v1.35.2",
+  ])("an upgrade changes nothing while %s is not published", async (image) => {
+    const sim = await smallCluster();
+    Object.assign(sim.stack, { talosVersion: "v1.14.2", kubernetesVersion: "v1.35.2" });
+    sim.cluster.unpublishedImages.add(image);
+    expectStopped(await sim.up(), `cannot pull ${image} (not found)`);
+  });
+
+  test.each([
+    { machine: { kubelet: { image: "typo/image:v1.35.1" } } },
+    { cluster: { apiServer: { image: "typo/image:v1.35.1" } } },
+    { cluster: { etcd: { image: "typo/image:v1.35.1" } } },
+  ])("a patch changes nothing while its image is missing: %j", async (patch) => {
+    const sim = await smallCluster();
+    sim.stack.patch(patch, "c1");
+    sim.cluster.unpublishedImages.add("typo/image:v1.35.1");
+    expectStopped(await sim.up(), "cannot pull typo/image:v1.35.1");
+  });
+
+  test("the error names every node that cannot pull, even if its turn is last", async () => {
+    const sim = await smallCluster({ workers: 2 });
+    sim.stack.talosVersion = "v1.14.2";
+    sim.inject("pullFails", "w1");
+    sim.inject("pullFails", "w2");
+    expectStopped(await sim.up(), /w1 .* cannot pull.*\nw2 .* cannot pull/);
+  });
+
+  test("each goes to the namespace in which Talos looks for it", async () => {
+    const sim = await smallCluster();
+    sim.stack.kubernetesVersion = "v1.35.2";
+    expect((await sim.preview()).pulls.at(-1)?.images).toEqual([
+      { reference: "registry.k8s.io/kube-proxy:v1.35.2", namespace: "cri" },
+      { reference: kubelet, namespace: "system" },
+    ]);
+  });
+
+  test("four nodes wait for one pull, and do not pull again at their turn", async () => {
+    const upgrade = async (pullSeconds: number) => {
+      const sim = await Simulation.running({ workers: 1 });
+      sim.cluster.pullSeconds = pullSeconds;
+      sim.stack.talosVersion = "v1.14.2";
+      return converge(sim);
+    };
+    const [fast, slow] = [await upgrade(0), await upgrade(1000)];
+    expect(slow.seconds - fast.seconds).toBeLessThan(1200);
+    expect(pullsIn(slow.log)).toHaveLength(4);
+  });
+
+  test("a run that needs no new image does not start the step", async () => {
+    const sim = await smallCluster();
+    sim.stack.patch("needsReboot");
+    expect((await converge(sim)).steps).not.toContain("preflight");
+  });
+
+  test("a paused node pulls nothing", async () => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    sim.stack.node("w1").paused = true;
+    sim.inject("pullFails", "w1");
+    await converge(sim);
+  });
+
+  test("a missing image does not keep a broken node from being repaired", async () => {
+    const sim = await smallCluster();
+    sim.drift("w1", "crashKubelet");
+    sim.wait(120);
+    sim.stack.kubernetesVersion = "v1.35.2";
+    sim.cluster.unpublishedImages.add(kubelet);
+    const { error, changes } = await sim.up();
+    expect([error, changes]).toEqual([
+      expect.stringContaining("cannot pull"),
+      ["applyConfig w1 no-reboot"],
+    ]);
+  });
+
+  test("one failed request is retried", async () => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    sim.before("pullImage w1", throwing(noAnswer));
+    await converge(sim);
+  });
+
+  test("a node that reboots meanwhile is waited for", async () => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    sim.before("pullImage w1", () => sim.injectFor(60, "powerOff", "w1"));
+    await converge(sim);
+  });
+
+  test.each([
+    ["registry", mirror],
+    ["network", { machine: { network: { nameservers: ["192.0.2.1"] } } }],
+  ])("a failure only warns if the run changes the node's %s settings", async (_, patch) => {
+    const sim = await smallCluster();
+    sim.stack.kubernetesVersion = "v1.35.2";
+    sim.stack.patch(patch, "w1");
+    sim.injectUntil("applyConfig w1", "pullFails", "w1");
+    expect((await converge(sim)).log.join("\n")).toMatch(/warning: w1 .* cannot pull/);
+  });
+
+  test("after such a warning, the installer is still pulled before the drain", async () => {
+    const sim = await smallCluster();
+    sim.stack.talosVersion = "v1.14.2";
+    sim.stack.patch(mirror, "w1");
+    sim.inject("pullFails", "w1");
+    expect(disruptionsOf(await sim.up())).toEqual(["drain c1", "upgrade c1"]);
+  });
+});
+
+describe("a drain that may not finish", () => {
+  const addBarePod = () =>
+    rewriteApi(/nodeName%3Dw1/, ({ items }) => ({
+      items: [...items, { metadata: { namespace: "default", name: "debug" }, status: {} }],
+    }));
+
+  test("is a warning of the preview", async () => {
+    const sim = await smallCluster();
+    addBarePod();
+    sim.stack.patch("needsReboot");
+    const { warnings, refusals } = await sim.preview();
+    expect([warnings, refusals]).toEqual([
+      [{ hostnames: ["w1"], message: expect.stringContaining("default/debug has no controller") }],
+      [],
+    ]);
+  });
+
+  test("is not mentioned for a node that does not reboot", async () => {
+    const sim = await smallCluster();
+    addBarePod();
+    sim.stack.patch("needsReboot", "c1");
+    expect((await sim.preview()).warnings).toEqual([]);
+  });
+
+  test("is not mentioned if no other node could take the pods", async () => {
+    const sim = await smallCluster();
+    addBarePod();
+    sim.cordonByHand("c1");
+    sim.stack.patch("needsReboot", "w1");
+    expect((await sim.preview()).warnings).toEqual([]);
+  });
+});
+
+describe("the endpoint", () => {
+  const at = (host: string) => ({
+    cluster: { controlPlane: { endpoint: `https://${host}:6443` } },
+  });
+  const edits = {
+    kubernetes: ({ stack }: Simulation) => Object.assign(stack, { kubernetesVersion: "v1.35.2" }),
+    talos: ({ stack }: Simulation) => Object.assign(stack, { talosVersion: "v1.14.2" }),
+    apiServer: ({ stack }: Simulation) => stack.patch("apiServer"),
+    kubelet: ({ stack }: Simulation) => stack.patch("kubelet"),
+  };
+
+  test.each([
+    [3, "192.0.2.100", "kubernetes", "virtual-ip"],
+    [3, "192.0.2.100", "apiServer", "virtual-ip"],
+    [3, "192.0.2.100", "talos", undefined],
+    [3, "192.0.2.100", "kubelet", undefined],
+    [3, "api.example", "kubernetes", "name-of-virtual-ip"],
+    [3, "192.0.2.12", "talos", "node-address"],
+    [3, "192.0.2.200", "kubernetes", undefined],
+    [2, "192.0.2.200", "talos", "quorum"],
+    [1, "192.0.2.200", "apiServer", "only-api-server"],
+  ] as const)(
+    "of %d nodes at %s, after an edit of %s: %s",
+    async (controlPlane, host, edit, cause) => {
+      const sim = Simulation.unmanaged({ controlPlane, patches: [at(host)] });
+      edits[edit](sim);
+      expect((await sim.preview()).apiInterruption?.cause).toBe(cause);
+    },
+  );
+
+  test("is mentioned in the summary", async () => {
+    const sim = Simulation.unmanaged();
+    edits.kubernetes(sim);
+    expect(await previewText(sim)).toMatch(/^No node reboots.* interrupted while the virtual IP/);
+  });
+});

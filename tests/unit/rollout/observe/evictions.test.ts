@@ -1,0 +1,65 @@
+import { expect, test } from "vitest";
+import type { Pod } from "../../../../lib/clients/kubernetes/types.ts";
+import { type Budget, findEvictionObstacles } from "../../../../lib/rollout/observe/evictions.ts";
+
+const ownedBy = (kind: string) => ({ ownerReferences: [{ kind, name: "web", controller: true }] });
+const pod = (metadata: object = {}, status: object = {}): Pod => ({
+  metadata: {
+    namespace: "a",
+    name: "web-1",
+    labels: { app: "web" },
+    ...ownedBy("ReplicaSet"),
+    ...metadata,
+  },
+  spec: { containers: [] },
+  status: { phase: "Running", conditions: [{ type: "Ready", status: "True" }], ...status },
+});
+const budget = (spec: object = {}, status: object = {}, namespace = "a"): Budget => ({
+  metadata: { namespace, name: "web" },
+  spec: { selector: { matchLabels: { app: "web" } }, ...spec },
+  status: { disruptionsAllowed: 0, currentHealthy: 1, desiredHealthy: 1, ...status },
+});
+const selecting = (operator: string, values?: string[]) =>
+  budget({ selector: { matchExpressions: [{ key: "app", operator, values }] } });
+const ofOperator = (labels: object): [Pod, Budget[]] => [
+  pod({ labels }),
+  [budget({ selector: { matchLabels: labels } })],
+];
+const bare = { ownerReferences: [] };
+const unready = pod({}, { conditions: [] });
+const open = budget({}, { disruptionsAllowed: 1 });
+
+test.each<[string, Pod, Budget[], string]>([
+  ["a budget that allows nothing", pod(), [budget()], "exhausted-budget"],
+  ["an empty selector", pod(), [budget({ selector: {} })], "exhausted-budget"],
+  ["the operator In", pod(), [selecting("In", ["web"])], "exhausted-budget"],
+  ["the operator Exists", pod(), [selecting("Exists")], "exhausted-budget"],
+  ["a broken app", unready, [budget({}, { currentHealthy: 0 })], "exhausted-budget"],
+  ["overlapping budgets", pod(), [open, open], "several-budgets"],
+  ["a pod without an owner", pod(bare), [], "no-controller"],
+  ["an owner that is no controller", pod({ ownerReferences: [{}] }), [], "no-controller"],
+])("%s is an obstacle", (_, evicted, budgets, type) => {
+  expect(findEvictionObstacles([evicted, evicted], budgets)).toMatchObject([{ type }]);
+});
+
+test.each<[string, Pod, Budget[]]>([
+  ["a budget that allows one eviction", pod(), [open]],
+  ["another namespace's budget", pod(), [budget({}, {}, "b")]],
+  ["a budget without a selector", pod(), [budget({ selector: undefined })]],
+  ["the operator NotIn", pod(), [selecting("NotIn", ["web"])]],
+  ["the operator DoesNotExist", pod(), [selecting("DoesNotExist")]],
+  ["a DaemonSet's pod", pod(ownedBy("DaemonSet")), [budget()]],
+  ["a static pod", pod({ ...bare, annotations: { "kubernetes.io/config.mirror": "1" } }), []],
+  ["a finished pod", pod(bare, { phase: "Succeeded" }), []],
+  ["a pending pod", pod({}, { phase: "Pending" }), [budget()]],
+  ["an unready pod of a healthy app", unready, [budget()]],
+  [
+    "an unready pod that may always go",
+    unready,
+    [budget({ unhealthyPodEvictionPolicy: "AlwaysAllow" }, { currentHealthy: 0 })],
+  ],
+  ["Longhorn's budget", ...ofOperator({ "longhorn.io/component": "instance-manager" })],
+  ["CloudNativePG's budget", ...ofOperator({ "cnpg.io/instanceRole": "primary" })],
+])("%s is no obstacle", (_, evicted, budgets) => {
+  expect(findEvictionObstacles([evicted], budgets)).toEqual([]);
+});
