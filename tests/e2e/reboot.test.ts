@@ -40,12 +40,21 @@ test("a cluster is rebooted, upgraded in stages despite faults, reset and recrea
     expect(backups(`*before-talos-${newer}.db`)).toHaveLength(1);
   });
 
-  await step("the rest follow, except paused workers, of which one is switched off", async () => {
+  await step("that upgrade is reverted, but only if the running version is named", async () => {
+    await lab.configure({ nodes: declared });
+    expect(await lab.expectUpFails()).toContain(`PHOEBE_DOWNGRADE_FROM=${newer} pulumi up`);
+    const { text } = await lab.up({ PHOEBE_DOWNGRADE_FROM: newer });
+    expect(text).toMatch(/boot-w4 +Talos 1.14.2 → 1.14.1 \(downgrade\)/);
+    expect(await versions()).toEqual(Array(5).fill(older));
+    await expectReady();
+  });
+
+  await step("all are upgraded, except paused workers, of which one is switched off", async () => {
     const paused = [w1, w2, w3].map((node) => ({ ...node, paused: true }));
     await lab.configure({ talosVersion: newer, nodes: [c1, ...paused, w4] });
     await lab.power("boot-w3", "off");
     await lab.up();
-    expect((await lab.machines()).map(({ upgrades }) => upgrades)).toEqual([1, 0, 0, 0, 1]);
+    expect((await lab.machines()).map(({ upgrades }) => upgrades)).toEqual([1, 0, 0, 0, 3]);
     expect((await lab.spawn("phoebe", ["status"])).all).toMatch(
       /boot-w3 +paused; pending: Talos 1.14.1 → 1.14.2/,
     );

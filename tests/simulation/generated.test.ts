@@ -23,6 +23,7 @@ test("generated scenarios keep the guarantees and converge", { timeout: 0 }, asy
     "run: killed",
     "feature: canary upgraded",
     "feature: changes beside a paused node",
+    "feature: downgrade",
     "feature: phoebe reboot",
     "during a run: concurrentUp",
   ]) {

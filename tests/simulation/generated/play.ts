@@ -6,7 +6,7 @@ import { parseConfig } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
 import { Simulation } from "../simulation.ts";
 import { applyEdit, applyIncident, nodeAt } from "./events.ts";
-import { recover } from "./recover.ts";
+import { recover, runningVersions } from "./recover.ts";
 import type { Interruption, Reboot, Removal, Round, Scenario } from "./scenario.ts";
 
 /** Counts one event by name, so that a test can check which situations the scenarios covered. */
@@ -21,7 +21,9 @@ export async function play(scenario: Scenario, tally: Tally = () => {}): Promise
   const sim = await start(scenario);
   for (const [index, round] of scenario.rounds.entries())
     await playRound(sim, round, index + 1, tally);
+  if (scenario.revertsAtEnd) applyEdit(sim, { type: "revert" });
   tally(`recovery: ${await recover(sim)}`);
+  if (sim.history().includes("(downgrade)")) tally("feature: downgrade");
 }
 
 async function start(scenario: Scenario): Promise<Simulation> {
@@ -76,8 +78,12 @@ function resetDriftTracking(sim: Simulation, hasConverged: boolean): void {
   }
 }
 
-function runCommand(sim: Simulation, { command }: Round, injected: readonly string[]) {
-  if (command === "up") return upAndCheck(sim, injected);
+function runCommand(
+  sim: Simulation,
+  { command, allowsDowngrade }: Round,
+  injected: readonly string[],
+) {
+  if (command === "up") return upAndCheck(sim, injected, allowsDowngrade);
   return "reboot" in command ? reboot(sim, command) : remove(sim, command);
 }
 
@@ -123,7 +129,7 @@ function matcherFor({ counts, nth }: Interruption) {
  * Runs `pulumi up`, and checks that it refuses forbidden edits and succeeds only if the nodes match
  * the stack. `injected` lists the incidents that occur during the run.
  */
-async function upAndCheck(sim: Simulation, injected: readonly string[]) {
+async function upAndCheck(sim: Simulation, injected: readonly string[], allowsDowngrade: boolean) {
   const { cluster } = sim;
   const { nodes } = sim.stack.declare();
   const startedAt = cluster.scheduler.now;
@@ -137,7 +143,7 @@ async function upAndCheck(sim: Simulation, injected: readonly string[]) {
     ({ hostname }) => sim.machine(hostname).isReachable && !sim.machine(hostname).isShuttingDown,
   );
 
-  const result = await sim.up();
+  const result = await sim.up({ downgradeFrom: allowsDowngrade ? runningVersions(sim) : [] });
   if (mustRefuse && injected.length === 0) {
     sim.assert(result.outcome === "refused", "forbidden: the edit is not refused");
   }

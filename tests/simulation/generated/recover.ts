@@ -5,7 +5,7 @@
 
 import { skippableGates } from "../../../lib/rollout/model/gate-table.ts";
 import { installerOf, type Machine } from "../model/machine.ts";
-import type { PatchName } from "../model/machine-config.ts";
+import { brokenReleases, type PatchName } from "../model/machine-config.ts";
 import { isOlder, minorOf } from "../model/oracle.ts";
 import { apiServerStateOf } from "../model/talos-status.ts";
 import type { Simulation } from "../simulation.ts";
@@ -25,15 +25,16 @@ export async function recover(sim: Simulation): Promise<string> {
 
   const obstacle = findObstacle(sim);
   const overwriteDrift = sim.stack.nodes.map(({ hostname }) => hostname);
+  const overrides = { overwriteDrift, downgradeFrom: runningVersions(sim) };
   let skipsGates = false;
   const up = async () => {
     // Repairing one etcd member of several also leads here: its API server runs without a quorum.
     if (!obstacle && isUnconfirmedOutage(sim)) {
       skipsGates = true;
-      await sim.up({ overwriteDrift, skipGates: skipsForRepairs(sim) });
+      await sim.up({ ...overrides, skipGates: skipsForRepairs(sim) });
     }
     const mayNeedTwoRuns = hasUndetectableRepair(sim);
-    return { ...(await sim.up({ overwriteDrift })), mayNeedTwoRuns };
+    return { ...(await sim.up(overrides)), mayNeedTwoRuns };
   };
   const first = await up();
   const { error } = first.error && first.mayNeedTwoRuns ? await up() : first;
@@ -135,6 +136,9 @@ function correctStack(sim: Simulation): void {
     stack.kubernetesVersion,
     configured.flatMap(kubernetesVersionsOf),
   );
+  // A broken release is left by going back.
+  if ([stack.kubernetesVersion, ...configured.flatMap(kubernetesVersionsOf)].some(isBrokenRelease))
+    stack.kubernetesVersion = reachableVersion("v1.35.1", configured.flatMap(kubernetesVersionsOf));
 
   for (const node of stack.nodes) {
     const machine = sim.machine(node.hostname);
@@ -164,16 +168,26 @@ function immutablePatchesOf(machine: Machine, configured: readonly Machine[]): P
   ];
 }
 
+const isBrokenRelease = (version: string) => Object.values(brokenReleases).includes(version);
+
 const kubernetesVersionsOf = ({ active }: Machine) =>
   [active?.controlPlaneVersion, active?.kubeletVersion].flatMap((version) => version || []);
 
-/** Returns the declared version if every node can upgrade to it, or else the newest running one. */
+/** Every version of Talos and Kubernetes that runs anywhere. */
+export const runningVersions = ({ cluster }: Simulation) => [
+  cluster.kubeProxyVersion,
+  ...cluster.machines.flatMap((machine) => [
+    machine.image.talosVersion,
+    ...kubernetesVersionsOf(machine),
+  ]),
+];
+
+/**
+ * Returns the declared version if every node can go to it, or else the newest running one. A patch
+ * version is always reachable, as guarantee 17 says.
+ */
 function reachableVersion(declared: string, running: readonly string[]): string {
-  if (
-    running.every(
-      (version) => !isOlder(declared, version) && minorOf(declared) - minorOf(version) <= 1,
-    )
-  )
+  if (running.every((version) => [0, 1].includes(minorOf(declared) - minorOf(version))))
     return declared;
   return running.reduce((newest, version) => (isOlder(newest, version) ? version : newest));
 }

@@ -2,7 +2,7 @@
 import * as fc from "fast-check";
 import { type ClusterFault, clusterFaults } from "../model/cluster.ts";
 import { type MachineFault, machineFaults } from "../model/machine.ts";
-import type { PatchName } from "../model/machine-config.ts";
+import { brokenReleases, type PatchName } from "../model/machine-config.ts";
 import type { StorageKind } from "../model/storage.ts";
 
 /** Patches that a healthy cluster accepts. */
@@ -88,6 +88,8 @@ export interface Round {
   readonly incidents: readonly Incident[];
   readonly waitSeconds: number;
   readonly command: "up" | Reboot | Removal;
+  /** Whether `PHOEBE_DOWNGRADE_FROM` names every version that runs when `up` starts. */
+  readonly allowsDowngrade: boolean;
   readonly interruptions: readonly Interruption[];
 }
 
@@ -104,6 +106,8 @@ export interface Scenario {
   readonly allowQuorumLoss: boolean;
   readonly maxUnavailableWorkers: number;
   readonly rounds: readonly Round[];
+  /** Whether the user finally declares the initial versions again. */
+  readonly revertsAtEnd: boolean;
   readonly seed: number;
 }
 
@@ -128,6 +132,9 @@ const edit = weighted<Edit>(
   [5, patchOf(badPatches)],
   [3, record({ type: pick("talos"), version: pick("v1.14.2", "v1.15.0") })],
   [3, record({ type: pick("kubernetes"), version: pick("v1.35.2", "v1.36.0") })],
+  [1, record({ type: pick("kubernetes"), version: pick(...Object.values(brokenReleases)) })],
+  [1, record({ type: pick("talos"), version: pick("v1.14.0") })],
+  [1, record({ type: pick("kubernetes"), version: pick("v1.35.0") })],
   [2, record({ type: pick("revert", "revert", "schematic") })],
   [2, record({ type: pick("canary"), version: pick("v1.14.2", "v1.15.0"), node })],
   [3, record({ type: pick("pause", "pause", "raiseGeneration"), node })],
@@ -136,8 +143,8 @@ const edit = weighted<Edit>(
     1,
     fc.oneof(
       patchOf(forbiddenPatches),
-      record({ type: pick("talos"), version: pick("v1.14.0", "v1.17.0") }),
-      record({ type: pick("kubernetes"), version: pick("v1.35.0", "v1.37.0") }),
+      record({ type: pick("talos"), version: pick("v1.13.0", "v1.17.0") }),
+      record({ type: pick("kubernetes"), version: pick("v1.34.0", "v1.37.0") }),
     ),
   ],
 );
@@ -199,6 +206,7 @@ const round = record<Round>({
       record({ remove: node, how: pick("reset", "reset", "lost"), hasLastReplica: fc.boolean() }),
     ],
   ),
+  allowsDowngrade: fc.boolean(),
   interruptions: fc.array(
     fc.oneof(
       interruptionAt("changes", 5),
@@ -219,5 +227,6 @@ export const scenarios = record<Scenario>({
   allowQuorumLoss: fc.boolean(),
   maxUnavailableWorkers: pick(1, 2),
   rounds: fc.array(round, { minLength: 1, maxLength: 3 }),
+  revertsAtEnd: fc.boolean(),
   seed: fc.noShrink(fc.nat(9999)),
 });
