@@ -73,7 +73,7 @@ function formatTable(nodes: readonly Node[]): string[] {
 
 function colorOf({ state, config, kubernetes, problems, paused }: Node) {
   if (paused) return "dim";
-  if (state !== "configured" || kubernetes === "unknown") return "red";
+  if (state !== "configured" || ["unknown", "no API"].includes(kubernetes)) return "red";
   return config === "same" && problems.length === 0 ? "green" : "yellow";
 }
 

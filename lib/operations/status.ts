@@ -1,12 +1,13 @@
 /** Collects the data for `phoebe status`: the plan, and additional health checks. */
 
+import pMap from "p-map";
 import type { KubernetesNode } from "../clients/kubernetes/types.ts";
 import { changesBetween } from "../machine-config/parse.ts";
 import type { ReadContext } from "../rollout/model/context.ts";
 import { type Declared, isControlPlane, type NodeSpec } from "../rollout/model/declared.ts";
 import { hasOurCordon } from "../rollout/model/node-state.ts";
 import type { Plan } from "../rollout/model/plan.ts";
-import { attempt, orUnknown } from "../rollout/model/wait.ts";
+import { attempt, orUnknown, runbook } from "../rollout/model/wait.ts";
 import { checkControlPlane, checkControlPlanePods } from "../rollout/observe/control-plane.ts";
 import {
   checkMembers,
@@ -19,18 +20,16 @@ import {
   type Condition,
   condition,
   failing,
+  isFailing,
   messagesOf,
   nodeSubject,
   requestFailed,
   unmet,
 } from "../rollout/observe/health.ts";
 import { findNode, isNodeReady, readyApiServer } from "../rollout/observe/kubernetes.ts";
-import {
-  conditionsOf,
-  nodeObjectOf,
-  type Observed,
-  type ObservedNode,
-} from "../rollout/observe/observe.ts";
+import { nodeObjectOf, type Observed, type ObservedNode } from "../rollout/observe/observe.ts";
+import { readNodeConditions } from "../rollout/observe/read-node.ts";
+import { explainNode } from "../rollout/plan/causes.ts";
 import type { PlannedRun } from "../rollout/plan/run.ts";
 import { hideQuotedValues } from "../rollout/plan/show-changes.ts";
 import { RetryableError } from "../util/errors.ts";
@@ -42,8 +41,8 @@ export interface NodeStatus {
   readonly talosVersion?: string;
   readonly config?: "same" | "differs";
   /** Absent for workers. */
-  readonly etcd?: "healthy" | "unhealthy" | "not a member" | "unknown";
-  readonly kubernetes: "Ready" | "NotReady" | "cordoned" | "not joined" | "unknown";
+  readonly etcd?: "healthy" | "unhealthy" | "no quorum" | "not a member" | "unknown";
+  readonly kubernetes: "Ready" | "NotReady" | "cordoned" | "not joined" | "no API" | "unknown";
   readonly kubeletVersion?: string;
   readonly problems: readonly string[];
 }
@@ -57,7 +56,11 @@ export interface ClusterStatus {
 }
 
 /** A node's status before its conditions are put into words. */
-type CheckedNode = Omit<NodeStatus, "problems"> & { readonly conditions: readonly Condition[] };
+interface CheckedNode extends Omit<NodeStatus, "problems"> {
+  readonly conditions: readonly Condition[];
+  /** The failing components' own errors. */
+  readonly causes?: readonly string[];
+}
 
 /** Adds health checks to a plan. Paused nodes do not affect the verdict. */
 export async function readStatus(
@@ -71,9 +74,13 @@ export async function readStatus(
   );
   const [reachable] = members;
   const membership = reachable && (await orUnknown(readMembership(context, reachable)));
-  const nodes = await Promise.all(
-    declared.nodes.map((node) => readNodeStatus(context, node, observed, membership)),
-  );
+  const check = (node: NodeSpec) => readNodeStatus(context, node, observed, membership);
+  const nodes = await pMap(declared.nodes, check, { concurrency: 8 });
+  // An outage explains what could not be read, so the cluster's state is known.
+  const isOutage =
+    observed.api.state !== "ready" &&
+    members.length > 0 &&
+    (observed.api.state === "down" || nodes.some(({ etcd }) => etcd === "no quorum"));
   const clusterConditions = [
     ...(await checkApiServers(context, members)),
     ...findUndeclared(declared, observed, membership),
@@ -83,8 +90,10 @@ export async function readStatus(
     ({ hostname }) => !plan.paused.some((paused) => paused.hostname === hostname),
   );
   const isUnknown = unpaused.some(
-    ({ state, etcd, kubernetes }) =>
-      state === "unreachable" || (state === "configured" && [etcd, kubernetes].includes("unknown")),
+    ({ state, etcd, kubernetes, conditions }) =>
+      state === "unreachable" ||
+      unmet(conditions).some(({ type }) => type === "Reachable") ||
+      (state === "configured" && [etcd, kubernetes].includes("unknown")),
   );
   const differences = [
     plan.actions,
@@ -97,8 +106,12 @@ export async function readStatus(
   const isDifferent =
     plan.kubernetesUpgrade !== undefined || differences.some(({ length }) => length > 0);
   return {
-    verdict: isUnknown ? "unknown" : isDifferent ? "different" : "as declared",
-    nodes: nodes.map(({ conditions, ...node }) => ({ ...node, problems: messagesOf(conditions) })),
+    verdict: isUnknown && !isOutage ? "unknown" : isDifferent ? "different" : "as declared",
+    nodes: nodes.map(({ conditions, causes = [], ...node }) => ({
+      ...node,
+      kubernetes: isOutage ? "no API" : node.kubernetes,
+      problems: [...new Set([...messagesOf(conditions), ...causes])],
+    })),
     // Each API server reports the problems that they share.
     problems: [...new Set(messagesOf(clusterConditions))],
     plan,
@@ -144,18 +157,21 @@ async function readNodeStatus(
     };
   }
 
-  const etcd = isControlPlane(node) ? await readEtcdState(context, node, membership) : undefined;
+  const own = await readNodeConditions(context, node, kubeNode);
+  const etcd = isControlPlane(node)
+    ? await readEtcdState(context, node, membership, own)
+    : undefined;
   return {
     ...overview,
     config: changesBetween(observedNode.active, node.machineConfig).length > 0 ? "differs" : "same",
     etcd: etcd?.state,
     conditions: [
-      // What is Unknown here is either shown in the column `kubernetes`, or was not asked because
-      // the Node is Ready.
-      ...failing(conditionsOf(node, observedNode)),
+      // The column `kubernetes` shows if the Node could not be read.
+      ...own.filter(({ type, status }) => type !== "NodeReady" || status === "False"),
       ...(observed.api.state === "ready" ? nodeObjectConditions(node, kubeNode) : []),
       ...(etcd?.conditions ?? []),
     ],
+    causes: failing(own).length > 0 ? await explainNode(context, node, [node.machineConfig]) : [],
   };
 }
 
@@ -184,8 +200,24 @@ async function readEtcdState(
   context: ReadContext,
   node: NodeSpec,
   membership: Membership | undefined,
+  own: readonly Condition[],
 ): Promise<{ state: NodeStatus["etcd"]; conditions: Condition[] }> {
-  if (!membership) return { state: "unknown", conditions: [] };
+  if (!membership) {
+    // Listing the members needs quorum, but a member's own status does not.
+    const [status] =
+      (await orUnknown(context.talos.etcdStatuses([node.address], node.address))) ?? [];
+    if (!status || status.leaderId)
+      return {
+        state: isFailing(own, "ServiceHealthy", "etcd") ? "unhealthy" : "unknown",
+        conditions: [],
+      };
+    const message = `its etcd has no leader, so it has lost its quorum: see ${runbook.etcd}`;
+    const fault = { reason: "NoLeader", message };
+    return {
+      state: "no quorum",
+      conditions: [condition(nodeSubject(node), "EtcdMemberHealthy", fault)],
+    };
+  }
   const members = membership.members.filter((member) => isMemberOf(node, member));
   if (members.length === 0) {
     const fault = { reason: "NotListed", message: "it is not a member of etcd" };

@@ -22,6 +22,13 @@ describe("a control plane node is not rebooted while another member", () => {
     ["reports: NOSPACE", (machine) => rewriteEtcdStatus(machine, { errors: "NOSPACE" })],
     ["has no leader", (machine) => rewriteEtcdStatus(machine, { leaderId: undefined })],
     ["disagrees with others", (machine) => rewriteEtcdStatus(machine, { leaderId: "ffff" })],
+    [
+      "fails Talos's health check",
+      (machine) =>
+        rewriteMachineStatus(machine, {
+          unmetConditions: [{ name: "services", reason: "cri not healthy, etcd not healthy" }],
+        }),
+    ],
     ["is rebooting", (machine) => rewriteMachineStatus(machine, { stage: "rebooting" })],
   ])("%s", async (problem, arrange) => {
     const sim = await Simulation.running();

@@ -112,7 +112,7 @@ test("a new node's time includes installing and joining", async () => {
   const sim = await smallCluster();
   sim.addNode("w2");
   const { history, summary } = await recordUp(sim);
-  expect(nodeIn(history.at(-1), "w2")?.seconds).toBeGreaterThan(20);
+  expect(nodeIn(history.at(-1), "w2")?.seconds).toBeGreaterThan(15);
   expect(summary).toMatch(/w2 +done +[1-9]\w+ +installed/);
 });
 

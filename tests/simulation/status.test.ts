@@ -121,12 +121,63 @@ test.each<[string, (sim: Simulation) => unknown]>([
   expect(verdict).toBe("different");
 });
 
-test.each<Parameters<Simulation["inject"]>>([
-  ["apiUnreachable"],
-  ["unreachable", "w1"],
-  ["etcdDown", "c1"],
-])("a failed request makes the verdict unknown (%s)", async (...fault) => {
+test.each<Parameters<Simulation["inject"]>>([["apiUnreachable"], ["unreachable", "w1"]])(
+  "a failed request makes the verdict unknown (%s)",
+  async (...fault) => {
+    const sim = await smallCluster();
+    sim.inject(...fault);
+    expect((await statusOf(sim)).verdict).toBe("unknown");
+  },
+);
+
+test("a controller that keeps failing on a Ready, unchanged node is quoted", async () => {
   const sim = await smallCluster();
-  sim.inject(...fault);
-  expect((await statusOf(sim)).verdict).toBe("unknown");
+  sim.stack.patch("auditTypo");
+  sim.drift("c1", "auditTypo");
+  sim.wait(600);
+  const { verdict, nodes } = await statusOf(sim);
+  expect(verdict).toBe("different");
+  expect(nodes[0]).toMatchObject({ config: "same", kubernetes: "Ready" });
+  expect(nodes[0]?.problems).toContain(
+    'k8s.RenderConfigsStaticPodController: strict decoding error: unknown field "omitStage"',
+  );
+});
+
+test("a controller that has recovered is no problem", async () => {
+  const sim = await smallCluster();
+  sim.inject("controllerHiccup", "w1");
+  sim.wait(60);
+  expect(sim.machine("w1").controllers.failures).not.toEqual([]);
+  expect((await statusOf(sim)).verdict).toBe("as declared");
+});
+
+test("any service that is down is a problem, and its error is quoted without secrets", async () => {
+  const sim = await smallCluster();
+  const { token } = sim.machine("w1").active?.machine ?? {};
+  rewriteTalos("services", (all) => [
+    ...all,
+    { name: "ext-ups", state: "Waiting", healthy: false },
+  ]);
+  rewriteTalos("componentErrors", () => [{ component: "ext-ups", error: `bad login ${token}` }]);
+  expect((await statusOf(sim)).nodes[1]?.problems).toEqual([
+    "its ext-ups is unhealthy (Waiting)",
+    expect.stringMatching(/^ext-ups: bad login /),
+  ]);
+});
+
+test.each(["etcdDown", "powerOff"] as const)("lost quorum is named (%s)", async (fault) => {
+  const sim = await Simulation.running();
+  for (const hostname of ["c2", "c3"]) sim.inject(fault, hostname);
+  sim.wait(60);
+  const { verdict, nodes } = await statusOf(sim);
+  expect(verdict).toBe("different");
+  expect(nodes[0]).toMatchObject({ etcd: "no quorum", kubernetes: "no API" });
+});
+
+test("the only etcd member's own error is quoted", async () => {
+  const sim = await smallCluster();
+  sim.inject("etcdDown", "c1");
+  const { verdict, nodes } = await statusOf(sim);
+  expect([verdict, nodes[0]?.etcd]).toEqual(["different", "unhealthy"]);
+  expect(nodes[0]?.problems).toContain("etcd: wal: crc mismatch");
 });

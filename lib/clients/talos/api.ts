@@ -1,5 +1,11 @@
 /** The Talos API as the rollout uses it. `talosctl.ts` implements it. */
-import type { ComponentFailure, OsSettingKind, OsSettingsStatus } from "./diagnostics.ts";
+import type {
+  ComponentError,
+  ComponentFailure,
+  OsSettingKind,
+  OsSettingsStatus,
+} from "./diagnostics.ts";
+import type { ControllerFailure } from "./logs.ts";
 
 /** The ID of the schematic without any customization. */
 export const plainSchematic = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba";
@@ -38,6 +44,8 @@ export interface Service {
   readonly healthy: boolean;
   /** Its health check has run, and failed. */
   readonly failing?: boolean;
+  /** What Talos last noted about it. It may quote config values. */
+  readonly lastEvent?: string;
 }
 
 /** A volume that has a block device of its own. */
@@ -184,8 +192,12 @@ export interface TalosQueries {
 
   /** Reads the status of the node's volumes, kernel modules or sysctls. */
   osSettings(address: string, kinds: OsSettingKind[]): Promise<OsSettingsStatus>;
-  /** Lists the components, such as the kubelet or etcd, that cannot start with their config. */
+  /** Lists the components, such as the kubelet or etcd, that certainly cannot start. */
   componentFailures(address: string, role: "controlplane" | "worker"): Promise<ComponentFailure[]>;
+  /** Quotes each service and control plane pod that does not work at the moment. */
+  componentErrors(address: string, role: "controlplane" | "worker"): Promise<ComponentError[]>;
+  /** Lists the controllers that have failed, also those that have recovered since. */
+  controllerFailures(address: string): Promise<ControllerFailure[]>;
   apiServerState(address: string): Promise<"running" | "down" | "unknown">;
 
   /**

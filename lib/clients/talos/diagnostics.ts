@@ -2,7 +2,13 @@
  * Reads whether a config that Talos accepted has taken effect. No function waits or retries. Error
  * texts come from the node and may quote config values, so redact them before showing them.
  */
-import { findBootError, findConfigError, findControllerError } from "./logs.ts";
+import {
+  type ControllerFailure,
+  findBootError,
+  findControllerFailures,
+  findExit,
+  findLastError,
+} from "./logs.ts";
 
 /** The read-only part of a Talos client. A call that fails rejects. */
 export interface TalosReader {
@@ -11,6 +17,9 @@ export interface TalosReader {
     type: string,
   ): Promise<readonly { metadata: { id: string; version: string | number }; spec: T }[]>;
   call(address: string, args: string[]): Promise<string>;
+  services(
+    address: string,
+  ): Promise<readonly { name: string; state: string; failing?: boolean; lastEvent?: string }[]>;
 }
 
 /** Settings that Talos accepts even if it cannot carry them out. "sysctl" includes sysfs. */
@@ -44,12 +53,16 @@ export interface OsSettingsStatus {
   };
 }
 
-/** A component that cannot start with the node's config. Waiting does not fix this. */
-export interface ComponentFailure {
-  /** A control plane pod such as "kube-apiserver", or "etcd", "kubelet" or "boot". */
+/** What a component that does not work says about that. */
+export interface ComponentError {
+  /** A control plane pod such as "kube-apiserver", a service such as "etcd", or "boot". */
   readonly component: string;
   /** The component's own error. */
   readonly error: string;
+}
+
+/** A component that is in a crash loop, or a halted boot. Waiting does not fix this. */
+export interface ComponentFailure extends ComponentError {
   /**
    * Identifies this failure. It stays the same during a crash loop, and changes with the boot, pod
    * or error. It ignores the config, because a node shows the old failure for a while after a fix.
@@ -70,16 +83,33 @@ interface MachineStatus {
 
 interface ContainerState {
   readonly running?: object;
-  readonly terminated?: { readonly exitCode: number; readonly containerID?: string };
+  readonly waiting?: { readonly reason?: string; readonly message?: string };
+  readonly terminated?: {
+    readonly exitCode: number;
+    readonly reason?: string;
+    readonly containerID?: string;
+  };
 }
 
 interface PodStatus {
   readonly startTime?: string;
   readonly containerStatuses?: readonly {
     readonly name: string;
+    readonly ready?: boolean;
+    readonly restartCount?: number;
+    readonly containerID?: string;
     readonly state: ContainerState;
     readonly lastState?: ContainerState;
   }[];
+}
+
+/** Lists the controllers that have failed, also those that have recovered since. */
+export async function readControllerFailures(
+  talos: TalosReader,
+  address: string,
+): Promise<ControllerFailure[]> {
+  const log = await talos.call(address, ["logs", "controller-runtime", "--tail=5000"]);
+  return findControllerFailures(log);
 }
 
 /** Reads the status of the given kinds of settings. Rejects if the node does not answer. */
@@ -88,14 +118,18 @@ export async function readOsSettings(
   address: string,
   kinds: readonly OsSettingKind[],
 ): Promise<OsSettingsStatus> {
-  // Talos reports a failed module or sysctl only in this log.
-  const log = kinds.some((kind) => kind !== "volume")
-    ? await talos.call(address, ["logs", "controller-runtime", "--tail=5000"])
-    : "";
+  // Talos reports a failed module or sysctl only as a controller's error.
+  const controllers = kinds.some((kind) => kind !== "volume")
+    ? await readControllerFailures(talos, address)
+    : [];
+  const errors = controllers
+    .filter(({ restartedAt }) => restartedAt === undefined)
+    .map(({ error }) => error)
+    .join("\n");
   const [volumes, modules, sysctls] = await Promise.all([
     kinds.includes("volume") ? readVolumes(talos, address) : undefined,
-    kinds.includes("module") ? readModules(talos, address, log) : undefined,
-    kinds.includes("sysctl") ? readSysctls(talos, address, log) : undefined,
+    kinds.includes("module") ? readModules(talos, address, errors) : undefined,
+    kinds.includes("sysctl") ? readSysctls(talos, address, errors) : undefined,
   ]);
   return { volumes, modules, sysctls };
 }
@@ -111,20 +145,18 @@ async function readVolumes(talos: TalosReader, address: string) {
   );
 }
 
-async function readModules(talos: TalosReader, address: string, log: string) {
+async function readModules(talos: TalosReader, address: string, errors: string) {
   const table = await talos.call(address, ["read", "/proc/modules"]);
-  const error = findControllerError(log, "runtime.KernelModuleSpecController");
-  const failures = [...error.matchAll(/error loading module "([^"]+)": (.+)/g)];
+  const failures = [...errors.matchAll(/error loading module "([^"]+)": (.+)/g)];
   return {
     loaded: table.match(/^\S+/gm) ?? [],
     errors: Object.fromEntries(failures.map(([, name, reason]) => [name, reason])),
   };
 }
 
-async function readSysctls(talos: TalosReader, address: string, log: string) {
+async function readSysctls(talos: TalosReader, address: string, errors: string) {
   const params = await talos.get<{ current: string }>(address, "kernelparamstatuses");
-  const error = findControllerError(log, "runtime.KernelParamSpecController");
-  const failures = [...error.matchAll(/\w+ (\/\S+): .+/g)];
+  const failures = [...errors.matchAll(/\w+ (\/\S+): .+/g)];
   return {
     applied: Object.fromEntries(params.map(({ metadata, spec }) => [metadata.id, spec.current])),
     errors: Object.fromEntries(failures.map(([line, file]) => [file, line])),
@@ -132,9 +164,8 @@ async function readSysctls(talos: TalosReader, address: string, log: string) {
 }
 
 /**
- * Lists the components that certainly cannot start with their config. An empty list does not mean
- * that the node is healthy. For a ready node, this makes only one request. Rejects if the node does
- * not answer.
+ * Lists the components that certainly cannot start. An empty list does not mean that the node is
+ * healthy. For a ready node, this makes only one request. Rejects if the node does not answer.
  */
 export async function readComponentFailures(
   talos: TalosReader,
@@ -153,7 +184,7 @@ export async function readComponentFailures(
     isBooting && !running.includes("kubelet") ? readBootFailure(talos, address) : [],
     ...services
       .filter((service) => !running.includes(service))
-      .map((service) => readLoggedFailure(talos, address, service, [service])),
+      .map((service) => readServiceFailure(talos, address, service)),
     role === "controlplane" ? readPodFailures(talos, address) : [],
   ]);
   return failures.flat().map(({ component, error, podStart }) => ({
@@ -170,31 +201,96 @@ async function readBootFailure(talos: TalosReader, address: string): Promise<Fin
   return error ? [{ component: "boot", error }] : [];
 }
 
-async function readLoggedFailure(
+/** How many runs must have ended with an error before that counts as a crash loop. */
+const crashLoopRuns = 3;
+
+/**
+ * Errors that blame another component, and end when that one is back. The controller manager, for
+ * example, exits a few times whenever the only API server starts. They are waited for.
+ */
+const blamesDependency =
+  /dial (tcp|unix)|connection re|timed? ?out|deadline|\bEOF\b|forbidden|unauthorized|unavailable|leader|etcdserver:/i;
+
+const isCrashLoop = (error: string, runs: number) =>
+  runs >= crashLoopRuns && !blamesDependency.test(error);
+
+async function readServiceFailure(
   talos: TalosReader,
   address: string,
   component: string,
-  source: readonly string[],
 ): Promise<Finding[]> {
-  // A service that never started has no log, and the kubelet removes exited containers.
-  const log = await talos.call(address, ["logs", ...source, "--tail=1000"]).catch(() => "");
-  const error = findConfigError(log);
-  return error ? [{ component, error }] : [];
+  const exit = findExit(await readLog(talos, address, [component]));
+  return exit && isCrashLoop(exit.error, exit.count) ? [{ component, error: exit.error }] : [];
 }
 
 async function readPodFailures(talos: TalosReader, address: string): Promise<Finding[]> {
   const containers = await readControlPlaneContainers(talos, address);
-  const failures = containers.map(async ({ pod, podStart, name, state, lastState }) => {
-    const exit = state.terminated ?? lastState?.terminated;
-    if (state.running || !exit?.exitCode || !exit.containerID) return [];
+  const failures = containers.map(async (container) => {
+    const { name, podStart, state, lastState, restartCount = 0 } = container;
+    const { exitCode, containerID } = state.terminated ?? lastState?.terminated ?? {};
+    if (state.running || !exitCode || !containerID) return [];
 
-    // Without the ID, Talos may pick a container of the pod's previous spec.
-    // talosctl 1.14 deprecates --kubernetes, but 1.13 has no other flag for it.
-    const id = `${pod}:${name}:${exit.containerID.replace(/^.*\//, "").slice(0, 12)}`;
-    const findings = await readLoggedFailure(talos, address, name, ["--kubernetes", id]);
-    return findings.map((finding) => ({ ...finding, podStart }));
+    const exit = findExit(await readLog(talos, address, logOf(container, containerID)));
+    if (!exit || !isCrashLoop(exit.error, restartCount + 1)) return [];
+    return [{ component: name, error: exit.error, podStart }];
   });
   return (await Promise.all(failures)).flat();
+}
+
+/** A service that never started has no log, and the kubelet removes exited containers. */
+const readLog = (talos: TalosReader, address: string, source: readonly string[]) =>
+  talos.call(address, ["logs", ...source, "--tail=1000"]).catch(() => "");
+
+/**
+ * The arguments that select a container's log. Without the ID, Talos may pick a container of the
+ * pod's previous spec. talosctl 1.14 deprecates --kubernetes, but 1.13 has no other flag for it.
+ */
+const logOf = ({ pod, name }: { pod: string; name: string }, containerID: string) => [
+  "--kubernetes",
+  `${pod}:${name}:${containerID.replace(/^.*\//, "").slice(0, 12)}`,
+];
+
+/**
+ * Quotes each service and control plane pod that does not work, and a halted boot, whatever they
+ * say. It may be temporary, so this is for messages only. Rejects if the node does not answer.
+ */
+export async function readComponentErrors(
+  talos: TalosReader,
+  address: string,
+  role: "controlplane" | "worker",
+): Promise<ComponentError[]> {
+  const services = await talos.services(address);
+  const hasKubelet = services.some(({ name, state }) => name === "kubelet" && state === "Running");
+  const down = services.filter(
+    ({ state, failing }) => failing || !["Running", "Finished", "Skipped"].includes(state),
+  );
+  const errorsOfServices = down.map(async ({ name, state, lastEvent }) => {
+    const logged = findLastError(await readLog(talos, address, [name]));
+    const event = `${state}${lastEvent ? `: ${lastEvent}` : ""}`;
+    return { component: name, error: logged ? `${logged} (${event})` : event };
+  });
+  const errors = await Promise.all([
+    hasKubelet ? [] : readBootFailure(talos, address),
+    Promise.all(errorsOfServices),
+    role === "controlplane" ? readPodErrors(talos, address) : [],
+  ]);
+  return errors.flat();
+}
+
+async function readPodErrors(talos: TalosReader, address: string): Promise<ComponentError[]> {
+  const containers = await readControlPlaneContainers(talos, address);
+  const errors = containers
+    .filter(({ ready }) => !ready)
+    .map(async (container) => {
+      const { waiting, running, terminated = container.lastState?.terminated } = container.state;
+      const id = running ? container.containerID : terminated?.containerID;
+      const logged = id && findLastError(await readLog(talos, address, logOf(container, id)));
+      const exit =
+        terminated && `${terminated.reason ?? "Error"}, exit code ${terminated.exitCode}`;
+      const state = running ? "not ready" : (exit ?? waiting?.message ?? waiting?.reason);
+      return { component: container.name, error: logged ? `${logged} (${state})` : `${state}` };
+    });
+  return Promise.all(errors);
 }
 
 /** Asks Talos whether a control plane node runs its API server. Never rejects. */

@@ -1,46 +1,95 @@
-/** Finds errors in the output of `talosctl logs` and `talosctl dmesg`. */
+/**
+ * Finds errors in the output of `talosctl logs` and `talosctl dmesg`. It recognizes an error by the
+ * format of its record, and not by its text.
+ */
 
 /** The node's address, and for a container the runtime's timestamp, stream and tag. */
 const linePrefix = /^\S+: (\S+ std(out|err) [FP] )?/;
-/** Matches the unstructured error line that cobra or Go's flag package prints before exiting. */
-const plainError = /^(Error: |flag provided but not defined|invalid (boolean )?value )/;
-/** A klog or JSON record, as opposed to the usage text that may follow an error. */
-const logRecord = /^([IWEF]\d{4} |\{"|panic: )/;
+/** A klog or JSON record, as opposed to the usage text or stack trace that may follow an error. */
+const structuredRecord = /^([IWEF]\d{4} |\{")/;
+/** The unstructured line with which cobra, Go's flag package or a panic ends a program. */
+const plainExit = /^(Error: |panic: |flag provided but not defined|invalid (boolean )?value )/;
+/** The record with which klog, zap, a Kubernetes command or etcd's flag parser ends a program. */
+const structuredExit = /^F|"level":"(fatal|panic)"|"(command failed|failed to verify flags)"/;
+const structuredError = /^E|"level":"error"|"err(or)?":/;
 
-/** Errors caused by the config alone. Others, such as a refused connection, may be transient. */
-const configErrors = [
-  /unknown (shorthand )?flag|flag provided but not defined/,
-  /invalid (argument|(boolean )?value) ".*" for /,
-  /unrecognized feature gate|cannot set feature gate/,
-  /admission-plugins plugin ".*" is unknown|is not a valid mode/,
-  /invalid (authentication|authorization) configuration|strict decoding error/,
-  /failed to validate kubelet (configuration|flags)/,
-  /--[\w-]+ (must|should|can ?not) be /,
-];
+const linesOf = (log: string) => log.split("\n").map((line) => line.replace(linePrefix, ""));
+const isExit = (line: string) =>
+  plainExit.test(line) || (structuredRecord.test(line) && structuredExit.test(line));
 
-/** The error with which a program's last run ended, if its config is the cause. */
-export function findConfigError(log: string): string | undefined {
-  const last = log
-    .split("\n")
-    .map((line) => line.replace(linePrefix, ""))
-    .findLast((line) => plainError.test(line) || logRecord.test(line));
-  if (!last) return undefined;
-  if (last.includes('"failed to verify flags"')) return errorField(last);
-
-  const isPlain = plainError.test(last);
-  if (!isPlain && !last.includes('"command failed"')) return undefined;
-  const error = isPlain ? last.replace(/^Error: /, "") : errorField(last);
-  return configErrors.some((pattern) => pattern.test(error)) ? error : undefined;
+/** A program's last error. In a log of an unknown format, that is its last line. */
+export function findLastError(log: string): string | undefined {
+  const lines = linesOf(log).filter((line) => line.trim() !== "");
+  const last = lines.findLast(
+    (line) => isExit(line) || (structuredRecord.test(line) && structuredError.test(line)),
+  );
+  if (last) return errorIn(last);
+  return lines.some((line) => structuredRecord.test(line)) ? undefined : lines.at(-1);
 }
 
-/** Why a Talos controller's last run failed. Empty if it has been restarted without failing. */
-export function findControllerError(log: string, controller: string): string {
-  const last = log
-    .split("\n")
-    .findLast(
-      (line) => line.includes(`"${controller}"`) && /controller (failed|starting)/.test(line),
-    );
-  return errorField(last ?? "");
+/**
+ * The error with which a program's last run ended, and how many runs in a row ended with it.
+ * Undefined if the program has logged anything since.
+ */
+export function findExit(log: string): { error: string; count: number } | undefined {
+  const records = linesOf(log).filter((line) => isExit(line) || structuredRecord.test(line));
+  if (!isExit(records.at(-1) ?? "")) return undefined;
+  const errors = records.filter(isExit).map(errorIn).reverse();
+  const [error = ""] = errors;
+  const other = errors.findIndex((earlier) => earlier !== error);
+  return { error, count: other < 0 ? errors.length : other };
+}
+
+/** A record's message and error, without its time and source. */
+function errorIn(record: string): string {
+  if (!structuredRecord.test(record)) return record.replace(/^Error: /, "");
+  const error = errorField(record);
+  const message = quotedAfter(/(?:"msg":|^[^\]]*\] )/, record);
+  if (message === "command failed") return error;
+  return [message, error].filter(Boolean).join(": ") || record.replace(/^[A-Z][^\]]*\] /, "");
+}
+
+/** The latest failures in a row of one Talos controller. Times are the node's, in Unix seconds. */
+export interface ControllerFailure {
+  /** For example `k8s.KubeletSpecController`. */
+  readonly controller: string;
+  /** The last error. It may quote config values. */
+  readonly error: string;
+  readonly count: number;
+  readonly failedAt: number;
+  /** How long it ran between the last two failures. Zero if there is only one. */
+  readonly runSeconds: number;
+  /** Set if Talos has started it again, and it has not failed since. */
+  readonly restartedAt?: number;
+}
+
+/** A controller that has run for this long had recovered, so its next failure is a first one. */
+const recoveredAfterSeconds = 60;
+
+/**
+ * Lists the controllers that have failed, according to `talosctl logs controller-runtime`. Talos
+ * restarts a failed controller after a delay that grows to 90 s, and logs nothing when it succeeds.
+ *
+ * @see https://github.com/cosi-project/runtime/blob/v1.16.2/pkg/controller/runtime/internal/rruntime/run.go
+ */
+export function findControllerFailures(log: string): ControllerFailure[] {
+  const record = /(\d{4}-\S+) \w+ controller (starting|failed) .*?"controller": ?"([^"]+)".*/g;
+  const failures = new Map<string, ControllerFailure>();
+  for (const [line, time = "", event, controller = ""] of log.matchAll(record)) {
+    const at = Date.parse(time) / 1000;
+    const last = failures.get(controller);
+    if (event === "starting") {
+      if (last) failures.set(controller, { ...last, restartedAt: last.restartedAt ?? at });
+      continue;
+    }
+    const runSeconds = Math.max(0, at - (last?.restartedAt ?? at));
+    const streak =
+      last && runSeconds < recoveredAfterSeconds
+        ? { count: last.count + 1, runSeconds }
+        : { count: 1, runSeconds: 0 };
+    failures.set(controller, { controller, error: errorField(line), failedAt: at, ...streak });
+  }
+  return [...failures.values()];
 }
 
 /**
@@ -53,12 +102,15 @@ export function findBootError(dmesg: string): string | undefined {
   return match ? `${match[1]}: ${match[2]}`.replace(/\s+/g, " ") : undefined;
 }
 
+const errorField = (record: string) => quotedAfter(/(?:\berr=|"err(?:or)?": ?)/, record);
+
 /**
- * Extracts the `err` or `error` field of a log record. Go's quoting is not always valid JSON, so
- * this does not use `JSON.parse`.
+ * Extracts the quoted text that follows `prefix`. Go's quoting is not always valid JSON, so this
+ * does not use `JSON.parse`.
  */
-function errorField(record: string): string {
-  const [, quoted = ""] = /(?:\berr=|"err(?:or)?": ?)"((?:[^"\\]|\\.)*)"/.exec(record) ?? [];
+function quotedAfter(prefix: RegExp, record: string): string {
+  const [, quoted = ""] =
+    new RegExp(prefix.source + /"((?:[^"\\]|\\.)*)"/.source).exec(record) ?? [];
   const escapes: Record<string, string> = { n: "\n", t: "\t" };
   return quoted.replace(/\\(["\\nt])/g, (_, character: string) => escapes[character] ?? character);
 }

@@ -69,11 +69,12 @@ export function readServices(output: string): Service[] {
   // In talosctl 1.13, a service's last event can continue on further lines.
   return rows
     .filter((row) => row.SERVICE && row.NODE === rows[0]?.NODE)
-    .map(({ SERVICE: name = "", STATE: state = "", HEALTH: health }) => ({
+    .map(({ SERVICE: name = "", STATE: state = "", HEALTH: health, "LAST EVENT": lastEvent }) => ({
       name,
       state,
       healthy: health === "OK",
       failing: health === "Fail",
+      lastEvent,
     }));
 }
 

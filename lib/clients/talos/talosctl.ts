@@ -22,7 +22,9 @@ import type {
 import {
   type OsSettingKind,
   readApiServerState,
+  readComponentErrors,
   readComponentFailures,
+  readControllerFailures,
   readOsSettings,
 } from "./diagnostics.ts";
 import {
@@ -306,6 +308,14 @@ export class Talosctl implements TalosClient {
 
   componentFailures(address: string, role: "controlplane" | "worker") {
     return readComponentFailures(this, address, role);
+  }
+
+  componentErrors(address: string, role: "controlplane" | "worker") {
+    return readComponentErrors(this, address, role);
+  }
+
+  controllerFailures(address: string) {
+    return readControllerFailures(this, address);
   }
 
   apiServerState(address: string) {

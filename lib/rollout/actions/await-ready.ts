@@ -24,6 +24,7 @@ import {
   withApi,
 } from "../observe/kubernetes.ts";
 import { readyCondition } from "../observe/node-conditions.ts";
+import { explainNodes } from "../plan/causes.ts";
 import { assertInstalled } from "./install.ts";
 import { applyNodeMetadata, readSystemState, resumeVerification, verifyConfig } from "./verify.ts";
 
@@ -47,6 +48,7 @@ export async function awaitReadyNodes(
     {
       helpTopic: "unhealthy",
       hint: "Check the CNI's pods: kubectl -n kube-system get pods -o wide.",
+      explain: async () => explainNodes(context, await findSuspects(context, nodes)),
     },
   );
 
@@ -63,6 +65,14 @@ export async function awaitReadyNodes(
       ? "all nodes are Ready"
       : "all nodes have joined, and will be Ready once you install a CNI: this stack has none",
   );
+}
+
+/** The nodes that can keep the cluster from being ready: the control plane, and those NotReady. */
+async function findSuspects(context: Context, nodes: readonly NodeEntry[]): Promise<NodeEntry[]> {
+  const kubeNodes = await orUnknown(anyApiServer(context).then(listNodes));
+  const isNotReady = (node: NodeEntry) =>
+    kubeNodes && readyCondition(node, findNode(kubeNodes, node)).status !== "True";
+  return nodes.filter((node) => isControlPlane(node) || isNotReady(node));
 }
 
 async function assertAllReady(context: Context, nodes: readonly NodeEntry[], expectsCni: boolean) {

@@ -14,6 +14,7 @@ import { assertMembersDeclared, holdsEtcdData, readMembership } from "../observe
 import { retryUnlessMet } from "../observe/health.ts";
 import { readyApiServer } from "../observe/kubernetes.ts";
 import { describeJoinedWorkers } from "../plan/bootstrap.ts";
+import { explainNode, explainNodes } from "../plan/causes.ts";
 import { askForEtcdData } from "./install.ts";
 
 /**
@@ -37,6 +38,7 @@ export async function bootstrapCluster(
       context,
       await waitFor(context, "etcd's members", () => readMembership(context, member), {
         helpTopic: "etcd",
+        explain: () => explainNode(context, member),
       }),
     );
   }
@@ -62,7 +64,7 @@ export async function bootstrapCluster(
     context,
     `the API server of ${nameOf(node)}`,
     () => readyApiServer(context, node.address),
-    { helpTopic: "api" },
+    { helpTopic: "api", explain: () => explainNode(context, node) },
   );
   context.log("the API server is ready");
 }
@@ -83,7 +85,8 @@ function findNodeWithEtcdData(
   const hint =
     "A cluster is bootstrapped only when all of them answer. A node that is back in " +
     "maintenance mode needs a higher generation.";
-  return waitFor(context, "every control plane node", check, { hint });
+  const explain = () => explainNodes(context, controlPlane);
+  return waitFor(context, "every control plane node", check, { hint, explain });
 }
 
 /**
@@ -164,15 +167,17 @@ export async function startEtcd(
 ): Promise<void> {
   context.report({ type: "phase", phase: snapshot ? "restoring" : "bootstrapping" });
   context.log(`starting etcd on ${nameOf(node)}${snapshot ? ` from ${snapshot.path}` : ""}`);
+  const explain = () => explainNode(context, node);
   // Retried only if it certainly had no effect: a second request stops an etcd that is starting.
-  await waitFor(context, `${nameOf(node)} to accept the bootstrap`, async () => {
+  const send = async () => {
     const error = await attempt(context.talos.bootstrap(node.address, snapshot));
     if (failedAs(error, "rejected")) throw error;
     if (error) context.log(`the bootstrap was not acknowledged: ${error.message}`);
-  });
+  };
+  await waitFor(context, `${nameOf(node)} to accept the bootstrap`, send, { explain });
 
   const check = async () => {
     if (!(await holdsEtcdData(context, node))) throw new RetryableError("it has no data yet");
   };
-  await waitFor(context, `etcd on ${nameOf(node)}`, check, { helpTopic: "etcd" });
+  await waitFor(context, `etcd on ${nameOf(node)}`, check, { helpTopic: "etcd", explain });
 }

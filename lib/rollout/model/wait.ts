@@ -34,6 +34,11 @@ export interface WaitOptions {
   readonly helpTopic?: keyof typeof runbook;
   /** A sentence of advice for the timeout's message. */
   readonly hint?: string;
+  /**
+   * Quotes the components that may be the cause, to put them before the check's own message. That
+   * takes several calls, so it only runs every 15 seconds, and at the timeout.
+   */
+  readonly explain?: () => Promise<readonly string[]>;
 }
 
 /** The clock, logger, abort signal and default timeout that a wait needs. */
@@ -60,9 +65,11 @@ export async function waitFor<T>(
     timeoutSeconds = context.cluster.nodeTimeoutSeconds,
     helpTopic = "unreachable",
     hint,
+    explain,
   } = options;
   const start = context.clock.now();
   const loggedAt = new Map<string, number>();
+  let explanation = { at: 0, lines: [] as readonly string[] };
 
   for (;;) {
     context.signal.throwIfAborted();
@@ -74,8 +81,10 @@ export async function waitFor<T>(
     }
 
     context.signal.throwIfAborted();
-    const cause = result.message;
     const elapsed = Math.round(context.clock.now() - start);
+    if (explain && elapsed >= Math.min(explanation.at + logIntervalSeconds, timeoutSeconds))
+      explanation = { at: elapsed, lines: await explain() };
+    const cause = [...explanation.lines, result.message].join("; ");
     if (elapsed >= timeoutSeconds) {
       const advice = [hint, `See ${runbook[helpTopic]}.`].filter(Boolean).join(" ");
       throw new TimeoutError(

@@ -141,10 +141,19 @@ function findMemberFault(
   // A member whose node was told to reboot stays healthy for some seconds more.
   if (!machine) return requestFailed("is unreachable");
   if (!isUp(machine.stage)) return { reason: "GoingDown", message: `is ${machine.stage}` };
+  // A member that is cut off from some others can show a leader and no error, but serves no read.
+  if (failsTalosCheck(machine))
+    return { reason: "CheckFails", message: "fails Talos's health check" };
   if (leaderCount > 1)
     return { reason: "OtherLeader", message: "disagrees with others about the leader" };
   return undefined;
 }
+
+/** Talos's check is a quorum read. Its result is a part of the machine's status. */
+const failsTalosCheck = ({ unmetConditions }: MachineStatus) =>
+  unmetConditions.some(
+    ({ name, reason }) => name === "services" && reason.split(", ").includes("etcd not healthy"),
+  );
 
 /** Whether a Talos machine stage is one in which the machine is not about to go down. */
 export const isUp = (stage: string | undefined) => stage === "running" || stage === "booting";

@@ -13,6 +13,7 @@
  * | TalosCheckPassed            | Talos lists no unmet condition           | x      | u    | x    |
  * | ServiceRunning              | the kubelet, or etcd, runs               | x      | u    | o    |
  * | ServiceHealthy              | it passes Talos's health check           | x      | u c  | o    |
+ * | ControllerHealthy           | no Talos controller keeps failing        | x      |      |      |
  * | NodeRegistered              | its Node has reported since this boot    | x      | u    |      |
  * | StaticPodReady              | a pod is Ready, with its current config  | x      | u    |      |
  * | NodeReady                   | its Node is Ready. Waived without a CNI  | x      | u    | x    |
@@ -20,7 +21,7 @@
  * | OsSettingEffective          | a volume, module or sysctl took effect   | x      | u    |      |
  * | KubeletCurrent              | the kubelet has the config's version     | x      |      |      |
  * | ConfigActive                | the expected config is the active one    | x      |      |      |
- * | ComponentsStart             | no component rejects its config          |        |      | o    |
+ * | ComponentsStart             | no component is in a crash loop          |        |      | o    |
  *
  * - verify (actions/verify.ts) waits until they are True after a change. Of a node that was already
  *   unhealthy, it may only require that the column "plan" has no new False condition
@@ -42,7 +43,8 @@
  * | CertificateValid                     | an API server's certificate has its Service address  |
  * | TokensAccepted                       | an API server accepts the tokens that it issues      |
  * | PodStable                            | a control plane pod is not crash-looping             |
- * | EtcdMemberHealthy (etcd.ts)          | it votes, has the common leader, and has no alarm    |
+ * | EtcdMemberHealthy (etcd.ts)          | it votes, has the common leader, has no alarm, and   |
+ * |                                      | passes Talos's health check                          |
  *
  * Verifying a control plane node requires the first three, unless the change cannot affect them.
  * The etcd gate and a new member require `EtcdMemberHealthy` of all other members, and
@@ -60,8 +62,9 @@
  * The storage gate (gates/storage.ts) requires them before a drain, and the preview warns of them.
  * It takes a change in Ceph's summary text as progress, because Rook publishes no other counts.
  *
- * `phoebe status` (operations/status.ts) reports the False conditions of the column "plan", and the
- * control plane's. It adds `Installed`, `NodeRegistered`, `Schedulable`, `EtcdMemberListed` and
+ * `phoebe status` (operations/status.ts) reports each node's False conditions (read-node.ts) and the
+ * control plane's, and quotes the failing components (plan/causes.ts).
+ * It adds `Installed`, `NodeRegistered`, `Schedulable`, `EtcdMemberListed` and
  * `Declared`. The actions also wait for `Installed` (actions/install.ts).
  *
  * Where the parts are not known in advance (Talos's checks, OS settings, storage), a list holds
@@ -89,6 +92,7 @@ export type ConditionType =
   | "TalosCheckPassed"
   | "ServiceRunning"
   | "ServiceHealthy"
+  | "ControllerHealthy"
   | "NodeRegistered"
   | "StaticPodReady"
   | "NodeReady"

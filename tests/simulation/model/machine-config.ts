@@ -39,6 +39,8 @@ export const patches = {
   crashEtcd: { cluster: { etcd: { extraArgs: { "unknown-flag": "true" } } } },
   haltBoot: { machine: { files: [{ path: "/etc/motd", op: "create", content: "hello" }] } },
   lockOut: firewallRule("apid", 50000),
+  // Talos accepts this, and keeps the old pods. After the next boot there are none.
+  auditTypo: { cluster: { apiServer: { auditPolicy: { omitStage: ["RequestReceived"] } } } },
   // Talos accepts these, and they have no effect.
   unknownSysctl: { machine: { sysctls: { "vm.unknown": "1" } } },
   unknownModule: { machine: { kernel: { modules: [{ name: "unknown" }] } } },
@@ -199,6 +201,8 @@ export class MachineConfig {
   readonly specs: Record<"kubelet" | "pods" | "network" | "boot" | "volumes" | "immutable", string>;
   /** What this config breaks on a node. `access` is phoebe's access to the Talos API. */
   readonly breaks: Record<"apiServer" | "kubelet" | "etcd" | "boot" | "access", boolean>;
+  /** Whether Talos's controller fails to render the control plane's pods from it. */
+  readonly cannotRenderPods: boolean;
   readonly isRejected: boolean;
   /** Whether it has a sysctl, kernel module or volume that Talos accepts but cannot set up. */
   readonly isIneffective: boolean;
@@ -231,6 +235,7 @@ export class MachineConfig {
       boot: machine.files?.some(({ path }: Json) => !path.startsWith("/var/")) ?? false,
       access: rules.some(({ name }) => name === "apid"),
     };
+    this.cannotRenderPods = cluster.apiServer?.auditPolicy?.omitStage !== undefined;
     this.isRejected = text.includes('"invalid"');
     this.isIneffective = /unknown"|"unmatched"/.test(text);
     this.hasVirtualIp = this.specs.network.includes(virtualIp);

@@ -2,6 +2,7 @@
 import type { Image as ContainerImage } from "../../../lib/clients/talos/api.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
+import { Controllers } from "./controllers.ts";
 import type { MachineConfig } from "./machine-config.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
 
@@ -25,6 +26,8 @@ export const machineFaults = [
   "hangsOnReboot",
   "losesDiskOnReboot",
   "installFails",
+  /** One of Talos's controllers fails a few times, and then recovers by itself. */
+  "controllerHiccup",
 ] as const;
 /** The name of a machine's fault. */
 export type MachineFault = (typeof machineFaults)[number];
@@ -109,6 +112,7 @@ export class Machine {
   readonly reportedReady: Lagging<boolean>;
   readonly mayJoinEtcd: Lagging<boolean>;
   readonly replicaSynced: Lagging<boolean>;
+  readonly controllers: Controllers;
   /** Counts the restarts of the kubelet and of the static pods. */
   readonly starts = { kubelet: 0, pods: 0 };
 
@@ -124,6 +128,7 @@ export class Machine {
     this.hostname = hostname;
     this.address = address;
     this.image = image;
+    this.controllers = new Controllers(cluster, this);
     this.reconciledConfig = lagging<MachineConfig | undefined>(undefined);
     this.staticPodConfig = lagging<MachineConfig | undefined>(undefined);
     this.etcd = lagging(false);
@@ -192,6 +197,8 @@ export class Machine {
     const { runsServices } = this;
     this.reconciledConfig.follow(runsServices ? this.active : undefined, runsServices ? 1.3 : 0);
 
+    this.controllers.reconcile();
+
     const config = this.reconciledConfig.value;
     // Talos stops the old kubelet before it pulls the new one's image.
     const lacksImage = this.#cluster.unpublishedImages.has(config?.machine.kubelet?.image);
@@ -201,7 +208,8 @@ export class Machine {
 
     // Static pods outlive the kubelet, but only the kubelet replaces them.
     if (!runsServices) this.staticPodConfig.follow(undefined, 0);
-    else if (this.kubelet.value && this.isControlPlane) this.staticPodConfig.follow(config, 4);
+    else if (this.kubelet.value && this.isControlPlane)
+      this.staticPodConfig.follow(this.controllers.renderedPods, 4);
     const pods = this.staticPodConfig.value;
     const apiServerWorks = !!pods && !pods.breaks.apiServer && this.etcd.value && hasQuorum;
     this.#reconcileService("pods", this.apiServer, pods, apiServerWorks);

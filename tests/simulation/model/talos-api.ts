@@ -167,8 +167,8 @@ class FakeTalosQueries implements TalosQueries {
   }
 
   staticPods(address: string) {
-    return this.query("staticPods", address, ({ reconciledConfig }) =>
-      status.staticPodsOf(reconciledConfig.value),
+    return this.query("staticPods", address, ({ controllers }) =>
+      status.staticPodsOf(controllers.renderedPods),
     );
   }
 
@@ -235,6 +235,14 @@ class FakeTalosQueries implements TalosQueries {
 
   componentFailures(address: string) {
     return this.query("componentFailures", address, status.failuresOf);
+  }
+
+  componentErrors(address: string) {
+    return this.query("componentErrors", address, status.errorsOf);
+  }
+
+  controllerFailures(address: string) {
+    return this.query("controllerFailures", address, ({ controllers }) => controllers.failures);
   }
 
   apiServerState(address: string) {

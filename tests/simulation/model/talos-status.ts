@@ -8,6 +8,7 @@ import type {
 } from "../../../lib/clients/talos/api.ts";
 import type {
   ApiServerState,
+  ComponentError,
   ComponentFailure,
   OsSettingsStatus,
 } from "../../../lib/clients/talos/diagnostics.ts";
@@ -35,7 +36,8 @@ export function machineStatusOf(machine: Machine): MachineStatus {
   const unmetConditions = [
     !kubelet.value && { name: "services", reason: "kubelet not healthy" },
     isControlPlane && !etcd.value && { name: "services", reason: "etcd not healthy" },
-    isControlPlane &&
+    // Talos only checks the pods that exist.
+    machine.controllers.renderedPods !== undefined &&
       !apiServer.value && { name: "staticPods", reason: "kube-apiserver not ready" },
   ].filter((condition) => condition !== false);
   const awaitsEtcd = isControlPlane && (!machine.etcdData || machine.bootConfig?.breaks.etcd);
@@ -104,6 +106,16 @@ export function failuresOf({
     reconciledConfig.value?.breaks.kubelet && failure("kubelet", unknownFlag),
     staticPodConfig.value?.breaks.apiServer && failure("kube-apiserver", unknownFlag, starts.pods),
   ].filter((found) => typeof found === "object");
+}
+
+/** The errors of the components that do not work, whether or not their config is the cause. */
+export function errorsOf(machine: Machine): ComponentError[] {
+  const { faults, isControlPlane, runsServices } = machine;
+  const injected = [
+    faults.has("kubeletDown") && { component: "kubelet", error: "cgroup mount is read-only" },
+    isControlPlane && faults.has("etcdDown") && { component: "etcd", error: "wal: crc mismatch" },
+  ].filter((found) => found !== false);
+  return [...failuresOf(machine), ...(runsServices ? injected : [])];
 }
 
 /** The status of a config's volumes, kernel modules and sysctls. */

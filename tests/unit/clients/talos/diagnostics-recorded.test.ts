@@ -84,7 +84,8 @@ test("a crashing kubelet's error is quoted", async () => {
     get(w1, "machinestatus", "get-machinestatus-no-static-pods"),
     bootId(w1),
     servicesWithoutKubelet,
-    recorded("logs-kubelet-unknown-flag"),
+    // The recording ends after the second run.
+    edited(recorded("logs-kubelet-unknown-flag"), /.*command failed.*\n/, "$&$&"),
   );
   expect(await talos.componentFailures(w1, "worker")).toMatchObject([
     { component: "kubelet", error: "failed to parse kubelet flag: unknown flag: --max-podz" },
@@ -115,4 +116,16 @@ test.each([
   const noPods = { command: to(c3, "get staticpodstatuses -o json"), stdout: "" };
   replay(noPods, recorded("get-services"), recorded(name));
   expect(await talos.apiServerState(c3)).toBe(state);
+});
+
+test.each([
+  ["c1", "k8s.RenderConfigsStaticPodController", 'unknown field "omitStage"'],
+  ["w1", "k8s.KubeletSpecController", 'unknown field "maxPod"'],
+])("a misspelt key on %s makes %s fail", async (node, controller, error) => {
+  replay(
+    recorded(`logs-controller-runtime-typo-${node}`, to(c3, "logs controller-runtime --tail=5000")),
+  );
+  expect(await talos.controllerFailures(c3)).toMatchObject([
+    { controller, count: 3, error: expect.stringContaining(error) },
+  ]);
 });

@@ -1,11 +1,13 @@
 import { expect, test } from "vitest";
+import type { Service } from "../../../../lib/clients/talos/api.ts";
 import {
   readApiServerState,
+  readComponentErrors,
   readComponentFailures,
   readOsSettings,
   type TalosReader,
 } from "../../../../lib/clients/talos/diagnostics.ts";
-import { findConfigError } from "../../../../lib/clients/talos/logs.ts";
+import { findExit, findLastError } from "../../../../lib/clients/talos/logs.ts";
 
 type Answers = Record<string, string | object>;
 
@@ -22,6 +24,7 @@ function talosWith(answers: Answers): TalosReader {
         spec,
       })),
     call: async (_, args) => String(await answer(args.join(" ").replace(/ --tail.*/, ""))),
+    services: async () => (await answer("service")) as Service[],
   };
 }
 
@@ -35,9 +38,12 @@ const readBootIdCommand = "read /proc/sys/kernel/random/boot_id";
 const pod = "kube-system/kube-apiserver-c1";
 const podLogCommand = `logs --kubernetes ${pod}:kube-apiserver:0123456789ab`;
 const exited = { terminated: { exitCode: 1, containerID: "containerd://0123456789abcdef" } };
-const podWith = (state: object, startTime = "10:00") => ({
+const podWith = (state: object, startTime = "10:00", restartCount = 2) => ({
   staticpodstatuses: {
-    [pod]: { startTime, containerStatuses: [{ name: "kube-apiserver", state, lastState: exited }] },
+    [pod]: {
+      startTime,
+      containerStatuses: [{ name: "kube-apiserver", state, lastState: exited, restartCount }],
+    },
     "kube-system/kube-scheduler-c1": { phase: "Pending" },
   },
 });
@@ -79,6 +85,7 @@ test("repeated crashes count as one failure until a new pod or a reboot", async 
 });
 
 test.each([
+  ["a pod that has exited once", podWith(exited, "10:00", 0)],
   ["a pod that runs again", podWith({ running: {} })],
   [
     "a refused connection",
@@ -101,15 +108,57 @@ test("quotes a list of reasons why the boot halted", async () => {
 
 test.each([
   [["flag provided but not defined: -x", "Usage:"], "flag provided but not defined: -x"],
-  [['{"level":"warn","msg":"failed to verify flags","error":"too short"}'], "too short"],
   [
-    ['{"ts":1,"msg":"command failed","err":"unrecognized feature gate: X"}'],
-    "unrecognized feature gate: X",
+    ['{"level":"warn","msg":"failed to verify flags","error":"too short"}'],
+    "failed to verify flags: too short",
   ],
+  [['{"ts":1,"msg":"command failed","err":"swap is on"}'], "swap is on"],
+  [['{"level":"fatal","msg":"failed to open WAL","error":"crc"}'], "failed to open WAL: crc"],
+  [["F0101 10:00:00.000000       1 hooks.go:204] no such thing"], "no such thing"],
+  [["panic: page 7 already freed", "goroutine 1 [running]:"], "panic: page 7 already freed"],
   [[fatal("unknown flag: --x"), '{"ts":1,"msg":"Started kubelet"}'], undefined],
-  [[fatal("invalid configuration: no configuration has been provided")], undefined],
-])("only a config error that ends the log counts: %j", (lines, error) => {
-  expect(findConfigError(log(...lines))).toBe(error);
+  [['E0101 10:00:00.000000       1 a.go:1] "Failed to watch" err="gone"'], undefined],
+])("finds the error that ended a program, whatever its text: %j", (lines, error) => {
+  expect(findExit(log(...lines))?.error).toBe(error);
+});
+
+test.each([
+  [
+    ['E0101 10:00:00.0 1 a.go:1] "No sync" err="bad key"', "I0101 10:00:01.0 1 a.go:2] ok"],
+    "No sync: bad key",
+  ],
+  [['{"ts":1,"msg":"Started kubelet"}'], undefined],
+  [["starting", "no UPS at /dev/ttyS0"], "no UPS at /dev/ttyS0"],
+])("finds the last error of a program that may still run: %j", (lines, error) => {
+  expect(findLastError(log(...lines))).toBe(error);
+});
+
+test.each([
+  [["a", "a", "a"], 1],
+  [["a", "a"], 0],
+  [["a", "a", "b"], 0],
+])("a service whose runs ended with %j has %i failures", async (errors, count) => {
+  const answers = { ...crashing, services: {}, "logs kubelet": log(...errors.map(fatal)) };
+  expect(await readComponentFailures(talosWith(answers), address, "worker")).toHaveLength(count);
+});
+
+test("quotes each service and pod that does not work, also one without a log", async () => {
+  const talos = talosWith({
+    ...crashing,
+    dmesg: "",
+    service: [
+      { name: "cri", state: "Running" },
+      { name: "ext-once", state: "Finished" },
+      { name: "etcd", state: "Running", failing: true, lastEvent: "Health check failed: slow" },
+      { name: "kubelet", state: "Failed", lastEvent: "failed to pull image" },
+    ],
+    [podLogCommand]: log(fatal("connection refused")),
+  });
+  expect(await readComponentErrors(talos, address, "controlplane")).toEqual([
+    { component: "etcd", error: "Running: Health check failed: slow" },
+    { component: "kubelet", error: "Failed: failed to pull image" },
+    { component: "kube-apiserver", error: "connection refused (Error, exit code 1)" },
+  ]);
 });
 
 const containers = (...states: string[]) => ({

@@ -111,7 +111,7 @@ describe("services", () => {
     ["service-no-quorum", c1, [...common, "etcd", "trustd"]],
   ])("%s has only healthy services", async (name, address, names) => {
     replay(recorded(name));
-    expect(await talos.services(address)).toEqual(
+    expect(await talos.services(address)).toMatchObject(
       names.toSorted().map((name) => ({ name, ...healthy })),
     );
   });
@@ -120,7 +120,7 @@ describe("services", () => {
     // Such a line also ends the alignment of the columns.
     const rest = `\nsecond line\n${w1}   udevd   Running   OK   2m42s ago   Started\n`;
     replay(edited(recorded("service-worker"), /\n.* udevd .*\n/, rest));
-    expect(await talos.services(w1)).toEqual(common.map((name) => ({ name, ...healthy })));
+    expect(await talos.services(w1)).toMatchObject(common.map((name) => ({ name, ...healthy })));
   });
 
   test.each([
@@ -128,7 +128,9 @@ describe("services", () => {
     ["service-etcd-preparing", c2, { state: "Preparing", healthy: false, failing: false }],
   ])("%s has an etcd that is not healthy", async (name, address, etcd) => {
     replay(recorded(name));
-    expect(await talos.services(address)).toContainEqual({ name: "etcd", ...etcd });
+    expect(await talos.services(address)).toContainEqual(
+      expect.objectContaining({ name: "etcd", ...etcd }),
+    );
   });
 });
 

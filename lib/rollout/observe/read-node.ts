@@ -1,0 +1,89 @@
+/** Reads all of one node's conditions at once, for comparisons and for `phoebe status`. */
+
+import type { KubernetesNode } from "../../clients/kubernetes/types.ts";
+import type { MachineStatus, Service, StaticPod } from "../../clients/talos/api.ts";
+import { RetryableError } from "../../util/errors.ts";
+import type { ReadContext } from "../model/context.ts";
+import { isControlPlane, type NodeRef } from "../model/declared.ts";
+import { attempt } from "../model/wait.ts";
+import { controllerCondition, keepFailing } from "./controllers.ts";
+import { type Condition, condition, nodeSubject, requestFailed } from "./health.ts";
+import { machineConditions, readyCondition, serviceConditions } from "./node-conditions.ts";
+
+/**
+ * Reads a node's conditions with at most four parallel Talos calls. Unlike `checkNode`, it does not
+ * stop at the first that is not True. No message quotes a component, so all are safe to store.
+ *
+ * Talos's checks, single pods and controllers are only listed while they fail. A call without an
+ * answer adds `Reachable` as Unknown, so a missing condition proves nothing while that is listed.
+ *
+ * @param kubeNode - Its Node. Without one, `NodeReady` is Unknown.
+ */
+export async function readNodeConditions(
+  { talos, clock }: ReadContext,
+  node: NodeRef,
+  kubeNode: KubernetesNode | undefined,
+): Promise<Condition[]> {
+  const { address } = node;
+  const reads: Promise<Condition[]>[] = [
+    talos
+      .machineStatuses([address])
+      .then((machines) => machines.flatMap((machine) => talosConditions(node, machine))),
+    talos.services(address).then((services) => allServiceConditions(node, services)),
+    talos
+      .controllerFailures(address)
+      .then((all) => keepFailing(all, clock.now()).map((one) => controllerCondition(node, one))),
+  ];
+  if (isControlPlane(node))
+    reads.push(talos.staticPods(address).then((pods) => [podsListedCondition(node, pods)]));
+
+  const answers = await Promise.all(reads.map(attempt));
+  const error = answers.find((answer) => answer instanceof RetryableError);
+  return [
+    condition(nodeSubject(node), "Reachable", error && requestFailed(error.message)),
+    ...answers.flatMap((answer) => (answer instanceof RetryableError ? [] : answer)),
+    readyCondition(node, kubeNode),
+  ];
+}
+
+/**
+ * Talos sums up all services in one check, and all static pods in another. Each gets a condition of
+ * its own here, so that an old fault of one does not hide a new fault of another.
+ */
+function talosConditions(node: NodeRef, { stage, unmetConditions }: MachineStatus): Condition[] {
+  const others = unmetConditions.filter(({ name }) => name !== "services" && name !== "staticPods");
+  const pods = unmetConditions
+    .filter(({ name }) => name === "staticPods")
+    .flatMap(({ reason }) => reason.split(", "));
+  return [
+    ...machineConditions(node, { stage, unmetConditions: others }),
+    ...pods.map((problem) =>
+      condition(nodeSubject(node, problem.split(" ")[0]), "StaticPodReady", {
+        reason: "NotReady",
+        message: `its pod ${problem.replace(" ", " is ")}`,
+      }),
+    ),
+  ];
+}
+
+/** Only the kubelet and etcd must exist. Another service may finish, or have no health check. */
+function allServiceConditions(node: NodeRef, services: readonly Service[]): Condition[] {
+  const required = isControlPlane(node) ? ["kubelet", "etcd"] : ["kubelet"];
+  const others = services
+    .filter(
+      ({ name, state }) => !required.includes(name) && !["Finished", "Skipped"].includes(state),
+    )
+    .map((service) => ({ ...service, healthy: service.state === "Running" && !service.failing }));
+  return [
+    ...required.flatMap((name) => serviceConditions(node, name, services)),
+    ...others.flatMap(({ name }) => serviceConditions(node, name, others)),
+  ];
+}
+
+/** Talos's own check passes if it could not render any pod. */
+const podsListedCondition = (node: NodeRef, pods: readonly StaticPod[]) =>
+  condition(
+    nodeSubject(node),
+    "StaticPodReady",
+    pods.length === 0 && { reason: "NotListed", message: "it has no control plane pods" },
+  );

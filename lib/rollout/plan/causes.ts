@@ -1,0 +1,54 @@
+/** Quotes the components of a node that do not work, so that a failure names its cause. */
+
+import pMap from "p-map";
+import { truncate } from "../../util/redact.ts";
+import type { ReadContext } from "../model/context.ts";
+import type { NodeRef } from "../model/declared.ts";
+import { orUnknown } from "../model/wait.ts";
+import { keepFailing } from "../observe/controllers.ts";
+import { hideQuotedValues } from "./show-changes.ts";
+
+const maxErrorLength = 500;
+
+/**
+ * Returns one line, such as `kubelet: unknown flag: --x`, for each service, control plane pod and
+ * controller that is failing, without secrets. A node that does not answer has none. It takes
+ * several calls, and its text is for people only.
+ *
+ * @param otherConfigs - Configs besides the active one whose secrets an error may quote.
+ */
+export async function explainNode(
+  { talos, clock }: ReadContext,
+  { address, role }: NodeRef,
+  otherConfigs: readonly string[] = [],
+): Promise<string[]> {
+  const [components = [], controllers = []] = await Promise.all([
+    orUnknown(talos.componentErrors(address, role)),
+    orUnknown(talos.controllerFailures(address)),
+  ]);
+  const errors = [
+    ...components,
+    ...keepFailing(controllers, clock.now()).map(({ controller: component, error }) => ({
+      component,
+      error,
+    })),
+  ];
+  // Without the node's config, its secrets could not be hidden.
+  const configs = errors.length > 0 ? await orUnknown(talos.configs(address)) : undefined;
+  if (!configs) return [];
+
+  return errors.map(({ component, error }) => {
+    const text = hideQuotedValues(error, [configs.active, configs.persisted, ...otherConfigs]);
+    return `${component}: ${truncate(text.replace(/\s+/g, " ").trim(), maxErrorLength)}`;
+  });
+}
+
+/** Like `explainNode`, for several nodes. Each line names its node. */
+export async function explainNodes(
+  context: ReadContext,
+  nodes: readonly NodeRef[],
+): Promise<string[]> {
+  const explain = async (node: NodeRef) =>
+    (await explainNode(context, node)).map((line) => `on ${node.hostname}, ${line}`);
+  return (await pMap(nodes, explain, { concurrency: 4 })).flat();
+}
