@@ -53,6 +53,23 @@ export class PhoebeCommand extends Command {
     return this.option("-y, --yes", "do not ask for confirmation; required without a terminal");
   }
 
+  /** Adds `--dry-run`, for commands that erase data. */
+  dryRunOption(): this {
+    return this.option(
+      "--dry-run",
+      "only list what would be erased, and the data that would be lost",
+    );
+  }
+
+  /** Adds `--erase-data`, which can be repeated. */
+  eraseDataOption(): this {
+    return this.option(
+      "--erase-data <node:name>",
+      "agree to lose data that has no other copy, by its name in the list; repeatable",
+      (name, previous: string[] = []) => [...previous, name],
+    );
+  }
+
   /** Sets the implementation. Importing it lazily keeps `--help` and usage errors fast. */
   runs(load: () => Promise<Implementation>): this {
     return this.action(() =>

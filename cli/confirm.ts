@@ -40,10 +40,14 @@ export async function confirmWipe(wipe: Wipe, options: { readonly yes?: boolean 
     throw new UserError("That is not the cluster's name. Nothing was changed.");
 }
 
-function formatWipe({ clusterName, consequence, nodes }: Wipe): string {
+const formatWipe = ({ clusterName, consequence, nodes }: Wipe) =>
+  [...formatNodes(clusterName, nodes), consequence, ""].join("\n");
+
+/** Returns the lines that name the cluster, its nodes and their disks. */
+export function formatNodes(clusterName: string, nodes: Wipe["nodes"]): string[] {
   const lines = nodes.flatMap(({ hostname, address, disks }) => [
     address ? `  ${hostname} (${address})` : `  ${hostname}`,
     ...disks.map((disk) => `    ${disk}`),
   ]);
-  return [`Cluster ${clusterName}:`, ...lines, consequence, ""].join("\n");
+  return [`Cluster ${clusterName}:`, ...lines];
 }

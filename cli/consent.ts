@@ -1,6 +1,15 @@
 import type { AskConsent, WipePlan } from "../lib/operations/wipe.ts";
+import { consentNameOf, detailsOf } from "../lib/rollout/observe/data/loss.ts";
 import { UserError } from "../lib/util/errors.ts";
-import { confirmWipe } from "./confirm.ts";
+import { confirmWipe, formatNodes } from "./confirm.ts";
+
+/** The options of the commands that erase data. */
+export interface WipeOptions {
+  readonly stack?: string;
+  readonly yes?: boolean;
+  readonly dryRun?: boolean;
+  readonly eraseData?: readonly string[];
+}
 
 /**
  * Returns the callback with which an operation asks the user before it erases data. If the
@@ -11,16 +20,35 @@ export function promptForConsent(
   consequences: readonly string[],
   options: { readonly yes?: boolean },
 ): AskConsent {
-  return async ({ nodes, warnings, identityWarnings = [] }) => {
+  return async (plan) => {
+    const { warnings, identityWarnings = [] } = plan;
     if (options.yes && identityWarnings.length > 0) {
       const advice = "Nothing was changed. To confirm this, use a terminal and omit --yes.";
       throw new UserError([...identityWarnings, advice].join("\n"));
     }
     const warningLines = [...warnings, ...identityWarnings].map((text) => `Warning: ${text}`);
-    const consequence = [...consequences, ...warningLines].join("\n");
-    const described = nodes.map((node) => ({ ...node, disks: describeDisks(node) }));
-    return confirmWipe({ clusterName, consequence, nodes: described }, options);
+    const consequence = [...describeLosses(plan), ...consequences, ...warningLines].join("\n");
+    return confirmWipe({ clusterName, consequence, nodes: describeNodes(plan) }, options);
   };
+}
+
+/** Prints what `--dry-run` shows: the disks and the data that the prompt would list. */
+export function printWipePlan(clusterName: string, plan: WipePlan): undefined {
+  console.log(
+    [...formatNodes(clusterName, describeNodes(plan)), ...describeLosses(plan)].join("\n"),
+  );
+}
+
+const describeNodes = ({ nodes }: WipePlan) =>
+  nodes.map((node) => ({ ...node, disks: describeDisks(node) }));
+
+function describeLosses({ nodes, losses }: WipePlan): string[] {
+  if (losses.length > 0) {
+    const lines = losses.map((loss) => `  ${consentNameOf(loss)}${detailsOf(loss)}`);
+    return ["This data has no healthy copy elsewhere, and is lost:", ...lines];
+  }
+  const erases = nodes.some(({ partitions, installDisk }) => partitions.length > 0 || installDisk);
+  return erases ? ["Everything that is erased is disposable, or has a copy elsewhere."] : [];
 }
 
 function describeDisks({ partitions, installDisk }: WipePlan["nodes"][number]): string[] {

@@ -254,6 +254,8 @@ function defineRestore(program: PhoebeCommand): void {
     )
     .argument("<snapshot>", "the snapshot file")
     .stackOption()
+    .dryRunOption()
+    .eraseDataOption()
     .yesOption()
     .example("phoebe restore backups/home-3f9a61c2-20260301T080000Z-first.db")
     .runs(async () => (await import("./restore.ts")).restore);
@@ -284,6 +286,7 @@ function defineReset(program: PhoebeCommand): void {
         "interrupted, run it again.",
     )
     .stackOption()
+    .dryRunOption()
     .yesOption()
     .example("phoebe reset --stack staging")
     .runs(async () => (await import("./reset.ts")).reset);
@@ -299,7 +302,10 @@ function defineRemoveNode(program: PhoebeCommand): void {
     .option("--reset", "drain the node, then wipe its configuration and data")
     .option("--lost", "clean up after a machine that is permanently gone")
     .option("--address <ip>", "the node's address, if neither etcd nor Kubernetes knows it")
+    .dryRunOption()
+    .eraseDataOption()
     .yesOption()
     .example("phoebe remove-node worker-3 --reset")
+    .example("phoebe remove-node worker-3 --reset --erase-data worker-3:/var/openebs")
     .runs(async () => (await import("./remove-node.ts")).removeNodeCommand);
 }

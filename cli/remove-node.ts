@@ -2,24 +2,22 @@
 
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { connectStack } from "../lib/operations/plan-stack.ts";
-import { removeNode } from "../lib/operations/remove-node.ts";
+import { planRemoval, removeNode } from "../lib/operations/remove-node.ts";
 import { trackNode } from "../lib/rollout/model/events.ts";
 import { withProgress } from "../lib/rollout/progress/run.ts";
 import { UserError } from "../lib/util/errors.ts";
-import { promptForConsent } from "./consent.ts";
+import { printWipePlan, promptForConsent, type WipeOptions } from "./consent.ts";
 import { openSelectedStack } from "./stack.ts";
 
-interface Options {
+interface Options extends WipeOptions {
   readonly reset?: boolean;
   readonly lost?: boolean;
   readonly address?: string;
-  readonly stack?: string;
-  readonly yes?: boolean;
 }
 
-/** Shown in the confirmation prompt, which also lists the partitions to erase. */
+/** Shown in the confirmation prompt, which also lists the partitions and the data to erase. */
 const consequences = {
-  reset: "The node leaves the cluster, and loses its config and the volumes on these partitions.",
+  reset: "The node leaves the cluster, and loses its config.",
   lost: "The node is removed from etcd and Kubernetes. Never start it from its old disk again.",
 };
 
@@ -48,8 +46,12 @@ export async function removeNodeCommand(hostname: string, options: Options): Pro
     how,
     address: options.address,
     peers: stack.nodes.filter(({ paused }) => !paused),
+    eraseData: options.eraseData ?? [],
     askConsent: promptForConsent(stack.clusterName, [consequences[how]], options),
   } as const;
+  if (options.dryRun)
+    return printWipePlan(stack.clusterName, (await planRemoval(connectStack(stack), removal)).plan);
+
   const addressOption = options.address ? ` --address ${options.address}` : "";
   await withProgress(
     connectStack(stack, { signal: abortOnSignals() }),

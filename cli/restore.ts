@@ -6,7 +6,11 @@ import { z } from "zod";
 import { abortOnSignals } from "../lib/clients/system.ts";
 import { prepareBackupDir } from "../lib/config/backup-dir.ts";
 import { connectStack } from "../lib/operations/plan-stack.ts";
-import { type RestoreRequest, restoreCluster } from "../lib/operations/restore/restore.ts";
+import {
+  planRestore,
+  type RestoreRequest,
+  restoreCluster,
+} from "../lib/operations/restore/restore.ts";
 import { verifySnapshot } from "../lib/operations/restore/snapshot-file.ts";
 import { declare } from "../lib/rollout/declare.ts";
 import { withProgress } from "../lib/rollout/progress/run.ts";
@@ -14,7 +18,7 @@ import { parseWith } from "../lib/util/config-error.ts";
 import { readArgument } from "../lib/util/files.ts";
 import { projectRoot } from "../lib/util/paths.ts";
 import { parseYaml } from "../lib/util/yaml.ts";
-import { promptForConsent } from "./consent.ts";
+import { printWipePlan, promptForConsent, type WipeOptions } from "./consent.ts";
 import { openSelectedStack } from "./stack.ts";
 
 /**
@@ -22,25 +26,22 @@ import { openSelectedStack } from "./stack.ts";
  *
  * @param file - An etcd snapshot, or a copy of a member's database.
  */
-export async function restore(
-  file: string,
-  options: { stack?: string; yes?: boolean },
-): Promise<undefined> {
+export async function restore(file: string, options: WipeOptions): Promise<undefined> {
   const snapshot = await verifySnapshot(resolve(file));
   const stack = await openSelectedStack(options.stack);
   const { nodes } = declare(stack);
-  const consequences = [
-    `Kubernetes goes back to ${basename(file)}, and the workers reboot.`,
-    "EPHEMERAL is /var: anything that pods have written to a hostPath there is erased.",
-  ];
+  const consequences = [`Kubernetes goes back to ${basename(file)}, and the workers reboot.`];
   const request = {
     nodes,
     snapshot,
+    eraseData: options.eraseData ?? [],
     askConsent: promptForConsent(stack.clusterName, consequences, options),
     recordStore: recordStoreAt(
       resolve(projectRoot, stack.backupDir, `${stack.clusterName}.db.restoring`),
     ),
   };
+  if (options.dryRun)
+    return printWipePlan(stack.clusterName, await planRestore(connectStack(stack), request));
 
   const hostnames = nodes.filter(({ paused }) => !paused).map(({ hostname }) => hostname);
   await withProgress(

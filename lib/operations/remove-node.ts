@@ -11,6 +11,7 @@ import { isControlPlane, type NodeRef, nameOf } from "../rollout/model/declared.
 import { uncordon } from "../rollout/model/node-state.ts";
 import { repairScopeOf } from "../rollout/model/skips.ts";
 import { attempt, orUnknown, RolloutError, runbook, waitFor } from "../rollout/model/wait.ts";
+import { findDataLosses } from "../rollout/observe/data/inventory.ts";
 import { checkMembers, memberName, readMembership } from "../rollout/observe/etcd.ts";
 import { messagesOf, unmet } from "../rollout/observe/health.ts";
 import {
@@ -25,7 +26,15 @@ import { providesEndpoint } from "../rollout/plan/removals.ts";
 import { normalizeAddress } from "../util/address.ts";
 import { failedAs, RetryableError } from "../util/errors.ts";
 import { docLink } from "../util/paths.ts";
-import { type AskConsent, readIdentifiedMachine, systemPartitionsOf } from "./wipe.ts";
+import {
+  type AskConsent,
+  assertLossesNamed,
+  type IdentifiedMachine,
+  listLosses,
+  readIdentifiedMachine,
+  systemPartitionsOf,
+  type WipePlan,
+} from "./wipe.ts";
 
 /** The arguments of `phoebe remove-node`. */
 export interface Removal {
@@ -36,6 +45,8 @@ export interface Removal {
   readonly address?: string;
   /** The declared nodes that are not paused. */
   readonly peers: readonly NodeRef[];
+  /** The data that the user agrees to lose, as `--erase-data` names it. */
+  readonly eraseData: readonly string[];
   readonly askConsent: AskConsent;
 }
 
@@ -43,21 +54,21 @@ export interface Removal {
  * Asks for consent, wipes the machine unless it is lost, and deletes its etcd member and its Node.
  * If it is interrupted at any point, it can be run again.
  *
- * @throws {RolloutError} If etcd would lose quorum, a volume would lose its last replica, the
+ * @throws {RolloutError} If etcd would lose quorum, data would be lost without being named, the
  *   cluster would lose its endpoint, or a supposedly lost machine still responds.
  */
 export async function removeNode(context: Context, removal: Removal): Promise<void> {
-  const node = await resolveNode(context, removal);
-  await assertQuorumRemains(context, node);
+  const { node, machine, plan } = await planRemoval(context, removal);
+  assertLossesNamed(plan.losses, removal.eraseData);
+  await removal.askConsent(plan);
 
-  if (removal.how === "lost") {
-    const warnings = (await isEndpoint(context, node, "", removal.peers))
-      ? [`The cluster's endpoint is the address of ${node.hostname}. See ${endpointGuide}.`]
-      : [];
-    await removal.askConsent({ nodes: [{ ...node, partitions: [] }], warnings });
-    await assertLost(context, node);
-  } else {
-    await resetMachine(context, node, removal);
+  if (removal.how === "lost") await assertLost(context, node);
+  else if (machine) await resetMachine(context, node, machine, removal);
+  else {
+    // A machine in maintenance mode has no identity, so the node may be running elsewhere.
+    await waitFor(context, `${node.hostname} to stop`, () => assertUnreachable(context, node), {
+      hint: `The machine in maintenance mode at ${node.address} may be another one.`,
+    });
   }
 
   await removeMember(context, node);
@@ -72,6 +83,48 @@ export async function removeNode(context: Context, removal: Removal): Promise<vo
   context.report({ type: "changed", change: { type: "remove" } });
   context.log(`${nameOf(node)} was removed${removal.how === "reset" ? " and reset" : ""}.`);
 }
+
+/**
+ * Finds the node and what its removal would erase. It changes nothing. `machine` is undefined if
+ * the node is lost, or in maintenance mode.
+ *
+ * @throws {RolloutError} If etcd would lose quorum, or the cluster its endpoint.
+ */
+export async function planRemoval(
+  context: Context,
+  removal: Removal,
+): Promise<{ node: NodeRef; machine?: IdentifiedMachine; plan: WipePlan }> {
+  const { peers } = removal;
+  const node = await resolveNode(context, removal);
+  await assertQuorumRemains(context, node);
+  const nothing = { nodes: [{ ...node, partitions: [] }], losses: [], warnings: [] };
+  if (removal.how === "lost") {
+    const warnings = (await isEndpoint(context, node, "", peers))
+      ? [`The cluster's endpoint is the address of ${node.hostname}. See ${endpointGuide}.`]
+      : [];
+    return { node, plan: { ...nothing, warnings } };
+  }
+
+  const machine = await waitFor(context, nameOf(node), () => readIdentifiedMachine(context, node), {
+    hint: `If its machine is permanently gone: phoebe remove-node ${node.hostname} --lost.`,
+  });
+  if (!machine) return { node, plan: nothing };
+  if (await isEndpoint(context, node, machine.config, peers)) {
+    throw new RolloutError(
+      `${nameOf(node)} was not reset: no other node has the address of the cluster's endpoint. ` +
+        `Declare it again, and move the endpoint first. See ${endpointGuide}.`,
+    );
+  }
+  const nodes = [{ ...node, partitions: systemPartitionsOf(machine) }];
+  const losses = await listLosses(context, wipeOf(node, machine, peers));
+  return { node, machine, plan: { nodes, losses, warnings: [] } };
+}
+
+const wipeOf = (node: NodeRef, machine: IdentifiedMachine, peers: readonly NodeRef[]) => ({
+  // `assertQuorumRemains` has checked that the other members keep etcd's data.
+  wipes: [{ node, machine, erased: systemPartitionsOf(machine), etcdHasCopy: true }],
+  remainingNodes: peers,
+});
 
 const endpointGuide = docLink("guides/edit-the-machine-config.md#change-the-endpoint");
 
@@ -152,46 +205,29 @@ async function assertQuorumRemains(context: Context, node: NodeRef): Promise<voi
 async function resetMachine(
   context: Context,
   target: NodeRef,
-  { peers, askConsent }: Removal,
+  machine: IdentifiedMachine,
+  { peers, eraseData }: Removal,
 ): Promise<void> {
-  const hint = `If its machine is permanently gone: phoebe remove-node ${target.hostname} --lost.`;
-  const machine = await waitFor(
-    context,
-    nameOf(target),
-    () => readIdentifiedMachine(context, target),
-    {
-      hint,
-    },
-  );
-  if (machine && (await isEndpoint(context, target, machine.config, peers))) {
-    throw new RolloutError(
-      `${nameOf(target)} was not reset: no other node has the address of the cluster's endpoint. ` +
-        `Declare it again, and move the endpoint first. See ${endpointGuide}.`,
-    );
-  }
-  const partitions = machine ? systemPartitionsOf(machine) : [];
-  await askConsent({ nodes: [{ ...target, partitions }], warnings: [] });
-  if (!machine) {
-    // A machine in maintenance mode has no identity, so the node may be running elsewhere.
-    return waitFor(
-      context,
-      `${target.hostname} to stop`,
-      () => assertUnreachable(context, target),
-      {
-        hint: `The machine in maintenance mode at ${target.address} may be another one.`,
-      },
-    );
-  }
-
+  const partitions = systemPartitionsOf(machine);
   // A node whose role was changed by hand runs as a worker, and still has a member in etcd.
   const node = { ...target, role: roleIn(machine.config) };
   const hasStaticAddress = staticAddressesIn(machine.config).includes(node.address);
   const assertUnchanged = async () => void (await readIdentifiedMachine(context, node));
+  const assertNoDataLost = async () =>
+    assertLossesNamed(await findDataLosses(context, wipeOf(node, machine, peers)), eraseData);
   const cleanUp = () => tryTransition(context, node, uncordon);
   // The gates also drain the node.
   await withGates(
     context,
-    { disruption: "reset", node, skipScope: repairScopeOf(node), peers, assertUnchanged, cleanUp },
+    {
+      disruption: "reset",
+      node,
+      skipScope: repairScopeOf(node),
+      peers,
+      assertUnchanged,
+      assertNoDataLost,
+      cleanUp,
+    },
     async (recheckSafety) => {
       await recheckSafety();
       context.report({ type: "phase", phase: "resetting" });

@@ -5,8 +5,8 @@ import { withLeaseIfAvailable } from "../rollout/gates/lease.ts";
 import type { Context } from "../rollout/model/context.ts";
 import { isControlPlane, type NodeSpec, nameOf, refOf } from "../rollout/model/declared.ts";
 import { trackNode } from "../rollout/model/events.ts";
-import { repairScopeOf, skippedGates } from "../rollout/model/skips.ts";
 import { orUnknown, waitFor } from "../rollout/model/wait.ts";
+import type { PartitionWipe } from "../rollout/observe/data/inventory.ts";
 import { assertMembersDeclared, readMembership } from "../rollout/observe/etcd.ts";
 import { etcdSatisfies, etcdServiceIn } from "../rollout/observe/etcd-rules.ts";
 import { anyApiServer, findNode, listNodes } from "../rollout/observe/kubernetes.ts";
@@ -16,13 +16,15 @@ import { assertNoUndeclaredMembers } from "./restore/lost-quorum.ts";
 import {
   type AskConsent,
   assertNonePaused,
-  type IdentifiedMachine,
+  listLosses,
   maintenanceAddressOf,
   readFromAllNodes,
   readIdentifiedMachine,
   saveEtcdData,
+  savesEtcdData,
   sendWipe,
   systemPartitionsOf,
+  type WipePlan,
   warnIfOnlyAtMaintenanceAddress,
 } from "./wipe.ts";
 
@@ -35,7 +37,7 @@ export interface ResetRequest {
   readonly forgetCluster: () => Promise<void>;
 }
 
-type Target = IdentifiedMachine & { readonly node: NodeSpec };
+type Target = PartitionWipe & { readonly node: NodeSpec };
 
 /**
  * Wipes every node into maintenance mode. Can be run again after a kill at any point.
@@ -46,27 +48,9 @@ type Target = IdentifiedMachine & { readonly node: NodeSpec };
  */
 export async function resetCluster(context: Context, request: ResetRequest): Promise<void> {
   const { nodes } = request;
-  assertNonePaused(nodes);
-  const targets = await findTargets(context, nodes);
-  const controlPlane = targets.filter(({ node }) => isControlPlane(node));
-  await assertControlPlaneDeclared(context, controlPlane);
-  const warnings = await describeUndeclaredNodes(context, nodes);
-  // A machine that answers only at a `maintenanceAddress` may not be the declared node. The user
-  // must confirm these warnings interactively, even with --yes.
-  const identityWarnings: string[] = [];
-  for (const node of nodes.filter(({ maintenanceAddress }) => maintenanceAddress))
-    identityWarnings.push(
-      ...warnIfOnlyAtMaintenanceAddress(node, await maintenanceAddressOf(context, node)),
-    );
-  await request.askConsent({
-    nodes: nodes.map((node) => ({
-      ...refOf(node),
-      partitions:
-        targets.find((target) => target.node.hostname === node.hostname)?.partitions ?? [],
-    })),
-    warnings,
-    identityWarnings,
-  });
+  const { targets, plan } = await planReset(context, nodes);
+  // Destroying the data is this command's purpose, so confirming the list is consent.
+  await request.askConsent(plan);
 
   // Never queue for the lease. A rollout releases it between nodes, so a waiting reset would wipe
   // the cluster in the middle of someone else's run.
@@ -80,6 +64,33 @@ export async function resetCluster(context: Context, request: ResetRequest): Pro
   await request.forgetCluster();
   const folder = context.snapshots.archive();
   if (folder) context.log(`moved the cluster's etcd snapshots to ${folder}`);
+}
+
+/** Finds the configured nodes, and what a reset would erase. It changes nothing. */
+export async function planReset(
+  context: Context,
+  nodes: readonly NodeSpec[],
+): Promise<{ targets: readonly Target[]; plan: WipePlan }> {
+  assertNonePaused(nodes);
+  const targets = await findTargets(context, nodes);
+  const controlPlane = targets.filter(({ node }) => isControlPlane(node));
+  await assertControlPlaneDeclared(context, controlPlane);
+  const warnings = await describeUndeclaredNodes(context, nodes);
+  // A machine that answers only at a `maintenanceAddress` may not be the declared node. The user
+  // must confirm these warnings interactively, even with --yes.
+  const identityWarnings: string[] = [];
+  for (const node of nodes.filter(({ maintenanceAddress }) => maintenanceAddress))
+    identityWarnings.push(
+      ...warnIfOnlyAtMaintenanceAddress(node, await maintenanceAddressOf(context, node)),
+    );
+  const losses = await listLosses(context, {
+    wipes: targets,
+  });
+  const described = nodes.map((node) => ({
+    ...refOf(node),
+    partitions: targets.find((target) => target.node.hostname === node.hostname)?.erased ?? [],
+  }));
+  return { targets, plan: { nodes: described, losses, warnings, identityWarnings } };
 }
 
 async function saveAndWipe(
@@ -107,7 +118,14 @@ async function findTargets(context: Context, nodes: readonly NodeSpec[]): Promis
     const machine = await readIdentifiedMachine(context, declared);
     if (!machine) return [];
     const node = { ...declared, role: roleIn(machine.config) };
-    return [{ ...machine, node, partitions: systemPartitionsOf(machine) }];
+    return [
+      {
+        node,
+        machine,
+        erased: systemPartitionsOf(machine),
+        etcdHasCopy: savesEtcdData(context, node),
+      },
+    ];
   });
   return targets.flat();
 }
@@ -134,10 +152,11 @@ async function describeUndeclaredNodes(context: Context, nodes: readonly NodeSpe
  * Whether a node has etcd data to back up before it is wiped. Early in a boot this throws a
  * `RetryableError`, because the data directory looks empty until its partition is mounted.
  */
-async function hasDataToSave({ talos, overrides }: Context, node: NodeSpec) {
+async function hasDataToSave(context: Context, node: NodeSpec) {
+  const { talos } = context;
   const { address, hostname } = node;
   // Return true, so that `saveEtcdData` logs that it is skipped.
-  if (skippedGates(overrides.skipGates, repairScopeOf(node)).includes("snapshot")) return true;
+  if (!savesEtcdData(context, node)) return true;
   const etcd = etcdServiceIn(await talos.services(address));
   if (await talos.hasEtcdData(address)) return true;
   if (etcdSatisfies(etcd, "empty means nothing to save")) return false;
@@ -148,7 +167,7 @@ async function hasDataToSave({ talos, overrides }: Context, node: NodeSpec) {
 }
 
 async function wipe(context: Context, targets: readonly Target[]): Promise<void> {
-  for (const { node, partitions } of targets) await sendWipe(context, node, { partitions });
+  for (const { node, erased } of targets) await sendWipe(context, node, { partitions: erased });
   for (const { node } of targets) {
     await waitForMaintenance(context, node);
     context.report({ type: "changed", hostname: node.hostname, change: { type: "reset" } });

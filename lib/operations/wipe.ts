@@ -1,4 +1,4 @@
-/** What `restore`, `reset` and `remove-node` have in common: identifying machines to be wiped. */
+/** What `restore`, `reset` and `remove-node` have in common: identifying machines, and consent. */
 
 import pMap from "p-map";
 import type { Partition } from "../clients/talos/api.ts";
@@ -6,12 +6,19 @@ import type { Context } from "../rollout/model/context.ts";
 import { type NodeRef, type NodeSpec, nameOf } from "../rollout/model/declared.ts";
 import { repairScopeOf, skipAdvice, skippedGates } from "../rollout/model/skips.ts";
 import { attempt, RolloutError, retryIfAny, waitFor } from "../rollout/model/wait.ts";
+import {
+  findDataLosses,
+  measureLosses,
+  type WipeCommand,
+} from "../rollout/observe/data/inventory.ts";
+import { consentNameOf, type DataLoss, detailsOf } from "../rollout/observe/data/loss.ts";
 import { isUp } from "../rollout/observe/etcd.ts";
 import { findMachine } from "../rollout/observe/observe.ts";
 import { assertPinnedMachine, type PinnedNode } from "../rollout/observe/pin.ts";
 import { describeAmbiguity } from "../rollout/plan/addresses.ts";
 import { otherClusterMessage } from "../rollout/plan/identity.ts";
 import { RetryableError } from "../util/errors.ts";
+import { docLink } from "../util/paths.ts";
 
 /** What the user is asked to agree to. */
 export interface WipePlan {
@@ -20,6 +27,8 @@ export interface WipePlan {
     /** The disk that an installation erases. */
     readonly installDisk?: string;
   })[];
+  /** The data that has no other copy. */
+  readonly losses: readonly DataLoss[];
   /** Warnings to show before asking, as complete sentences. */
   readonly warnings: readonly string[];
   /** Warnings about a machine's identity. They need interactive confirmation: --yes is refused. */
@@ -28,6 +37,34 @@ export interface WipePlan {
 
 /** Rejects unless the user agrees. It can block indefinitely, so repeat all checks afterwards. */
 export type AskConsent = (plan: WipePlan) => Promise<void>;
+
+/** Lists, with sizes, the data that a command would destroy. */
+export async function listLosses(context: Context, command: WipeCommand): Promise<DataLoss[]> {
+  return measureLosses(context, command, await findDataLosses(context, command));
+}
+
+/**
+ * Stops a command that would destroy data which the user has not named.
+ *
+ * @param eraseData - The values of `--erase-data`. Those that name nothing are ignored, so that an
+ *   interrupted command can be repeated.
+ * @throws {RolloutError} Lists the data, and the options that consent to losing it.
+ */
+export function assertLossesNamed(losses: readonly DataLoss[], eraseData: readonly string[]): void {
+  const unnamed = losses.filter((loss) => !eraseData.includes(consentNameOf(loss)));
+  if (unnamed.length === 0) return;
+  const quoted = (word: string) =>
+    /^[\w./:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+  throw new RolloutError(
+    [
+      "Nothing was erased, because this data has no healthy copy elsewhere:",
+      ...unnamed.map((loss) => `- ${consentNameOf(loss)}${detailsOf(loss)}`),
+      "Move, replicate or copy it (talosctl -n <ip> copy <path> <folder>). To lose it, add:",
+      unnamed.map((loss) => `  --erase-data ${quoted(consentNameOf(loss))}`).join(" \\\n"),
+      `See ${docLink("guides/add-or-replace-a-node.md#what-a-wipe-destroys")}.`,
+    ].join("\n"),
+  );
+}
 
 /** A machine whose CA and hostname prove that it is the expected node. It is not shutting down. */
 export interface IdentifiedMachine {
@@ -168,6 +205,10 @@ export function sendWipe(
   });
 }
 
+/** Whether `saveEtcdData` makes a copy for a node. */
+export const savesEtcdData = ({ overrides }: Context, node: NodeRef) =>
+  !skippedGates(overrides.skipGates, repairScopeOf(node)).includes("snapshot");
+
 /**
  * Saves one member's etcd data, even if etcd does not run. Call it for each member: without quorum,
  * their data may differ.
@@ -177,7 +218,7 @@ export function sendWipe(
 export async function saveEtcdData(context: Context, node: NodeRef, label: string) {
   const { talos, snapshots, overrides } = context;
   const scope = repairScopeOf(node);
-  if (skippedGates(overrides.skipGates, scope).includes("snapshot")) {
+  if (!savesEtcdData(context, node)) {
     context.log(`skipping the snapshot gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
     return undefined;
   }

@@ -3,7 +3,7 @@
  * machines have been in other clusters: the lab fault `used@<version>` puts that version of Talos
  * on a machine's disk, without a config.
  */
-import { cpSync } from "node:fs";
+import { cpSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { exitCodes } from "../../cli/exit-codes.ts";
@@ -105,7 +105,15 @@ test("used machines become nodes, which are removed and replaced", async () => {
   await step("remove-node --reset wipes it, but not a declared node", async () => {
     expect((await removeNode(lab, "node-c2", "--reset")).all).toContain("node-c2 is declared");
     expect((await removeNode(lab, "node-w1", "--lost")).all).toContain("is not lost");
-    const { exitCode, all } = await removeNode(lab, "node-w1", "--reset");
+    const photos = join(lab.folder, "machines/node-w1/ephemeral/mnt/my photos");
+    mkdirSync(photos);
+    writeFileSync(join(photos, "1.jpg"), Buffer.alloc(5e6));
+    const name = "node-w1:/var/mnt/my photos";
+    const dryRun = await removeNode(lab, "node-w1", "--reset", "--dry-run");
+    expect(dryRun.all).toMatch(/^Cluster.*\(EPHEMERAL\)\n.*lost:\n {2}\S+ photos \(5 MB\)$/s);
+    expect((await removeNode(lab, "node-w1", "--reset")).all).toContain(`--erase-data '${name}'`);
+
+    const { exitCode, all } = await removeNode(lab, "node-w1", "--reset", "--erase-data", name);
     expect(exitCode, all).toBe(0);
     expect(await lab.nodeStatuses()).toEqual(ready("node-c1", "node-c2", "node-c3"));
     expect(await lab.machine("node-w1")).toMatchObject({ stage: "maintenance" });

@@ -40,8 +40,8 @@ export function postgresCrd({ fails }: { fails: boolean }): ReturnType<typeof cr
   return crd("postgresql.cnpg.io", "v1", "Cluster", { versions, conversion });
 }
 
-/** The Longhorn CRDs that phoebe's storage health check reads. */
-export const longhornCrds = ["Volume", "Engine", "Replica", "Setting"].map((kind) =>
+/** The Longhorn CRDs that phoebe reads. */
+export const longhornCrds = ["Volume", "Engine", "Replica", "Setting", "Node"].map((kind) =>
   crd("longhorn.io", "v1beta2", kind),
 );
 

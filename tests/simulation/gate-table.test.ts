@@ -17,8 +17,9 @@ const hazards: Partial<Record<Gate, (sim: Simulation) => void>> = {
   halt: (sim) => sim.inject("unreachable", "w1"),
   etcd: (sim) => sim.inject("etcdDown", "c5"),
   storage: (sim) => sim.inject("replicaFailed", "w1"),
-  "last-replica": (sim) => {
-    sim.cluster.storage.lastReplicaOn = sim.machine("c1");
+  data: (sim) => {
+    // After the prompt, which has a check of its own.
+    sim.after("drained c1", () => sim.cluster.storage.addDetached("single", [sim.machine("c1")]));
   },
 };
 

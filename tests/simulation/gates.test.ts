@@ -290,7 +290,7 @@ describe("storage", () => {
 
   test("a drain that storage would block forever is not started", async () => {
     const sim = await pendingReboot("longhorn");
-    sim.cluster.storage.lastReplicaOn = sim.machine("w1");
+    sim.cluster.storage.addDetached("single", [sim.machine("w1")]);
     rewriteApi(/settings/, () => ({ items: [] }));
     expect(await previewText(sim)).toContain("w1 cannot be drained");
     expectStopped(await sim.up(), "allow-if-replica-is-stopped");
@@ -354,11 +354,11 @@ describe("a halted rollout", () => {
 });
 
 describe("skipping gates", () => {
-  test("never skips the last-replica check", async () => {
+  test("never skips the data check", async () => {
     const sim = await smallCluster({ storage: "longhorn" });
-    sim.cluster.storage.lastReplicaOn = sim.machine("w1");
+    sim.cluster.storage.addDetached("single", [sim.machine("w1")]);
     const skipGates = gates.map((gate) => `${gate}:w1` as const);
-    expectStopped(await sim.removeNode("w1", "reset", { skipGates }), "last replica");
+    expectStopped(await sim.removeNode("w1", "reset", { skipGates }), "Longhorn volume single");
   });
 });
 

@@ -5,7 +5,6 @@ import {
   converge,
   expectStopped,
   previewText,
-  rewriteApi,
   rewriteTalos,
   smallCluster,
   throwing,
@@ -42,31 +41,6 @@ test("after a failed key sync, STATE's keys are rolled back before the node rebo
     "applyConfig w1 staged",
     "reboot w1",
   ]);
-});
-
-describe("a reset is refused", () => {
-  test.each(["w2", "deleted"])(
-    "if the other Longhorn replica is on the lost node %s",
-    async (other) => {
-      const sim = await smallCluster({ workers: 2, storage: "longhorn" });
-      sim.stack.node("w2").paused = true;
-      sim.inject("kubeletDown", "w2");
-      sim.wait(120);
-      const items = ["w1", other].map((nodeID) => ({
-        spec: { volumeName: "shared", nodeID, healthyAt: "2001" },
-      }));
-      rewriteApi(/\/replicas/, () => ({ items }));
-      expectStopped(await sim.removeNode("w1", "reset"), "last replica of shared");
-    },
-  );
-
-  test("while a CloudNativePG cluster is hibernated", async () => {
-    const sim = await smallCluster();
-    const metadata = { name: "db", namespace: "app", annotations: { "cnpg.io/hibernation": "on" } };
-    vi.spyOn(sim.cluster.storage, "apiGroups", "get").mockReturnValue(["postgresql.cnpg.io"]);
-    vi.spyOn(sim.cluster.storage, "list").mockReturnValue([{ metadata, spec: { instances: 1 } }]);
-    expectStopped(await sim.removeNode("w1", "reset"), /app\/db is hibernated.*hibernation=off/);
-  });
 });
 
 describe("a new schematic whose extension service waits for its config", () => {

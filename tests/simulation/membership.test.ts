@@ -230,12 +230,12 @@ describe("remove-node", () => {
     "does not wipe the last replica on a %s node",
     async (state) => {
       const sim = await smallCluster({ storage: "longhorn" });
-      sim.cluster.storage.lastReplicaOn = sim.machine("w1");
+      sim.cluster.storage.addDetached("single", [sim.machine("w1")]);
       if (state !== "Ready") sim.inject("kubeletDown", "w1");
       sim.wait(120);
       if (state === "unregistered") sim.after("hostname w1", () => sim.cluster.nodes.delete("w1"));
       // "single" is the name of the simulated volume that has only one replica.
-      expectStopped(await sim.removeNode("w1", "reset"), "last replica of single");
+      expectStopped(await sim.removeNode("w1", "reset"), "Longhorn volume single");
     },
   );
 

@@ -95,8 +95,8 @@ describe("--reset", () => {
     ["another node takes its address", () => rewriteTalos("hostname", () => "c9"), "the node c9"],
     [
       "it gets a volume's last replica",
-      (sim) => Object.assign(sim.cluster.storage, { lastReplicaOn: sim.machine("c3") }),
-      "last replica",
+      (sim) => sim.cluster.storage.addDetached("single", [sim.machine("c3")]),
+      "Longhorn volume single",
     ],
   ])("uncordons and keeps the node if %s during the drain", async (_, change, reason) => {
     const sim = await Simulation.running({ storage: "longhorn" });

@@ -182,7 +182,14 @@ test.each(["reset", "lost"] as const)(
     sim.addNode("w2");
     const { address } = sim.stack.node("w2");
     sim.stack.remove("w1");
-    const removal = { hostname: "w1", how, address, peers: [], askConsent: async () => {} };
+    const removal = {
+      hostname: "w1",
+      how,
+      address,
+      peers: [],
+      eraseData: [],
+      askConsent: async () => {},
+    };
     const result = await sim.command((context) => removeNode(context, removal));
     expectStopped(result, "it answers at");
   },

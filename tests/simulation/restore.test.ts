@@ -209,8 +209,8 @@ describe("restore changes nothing", () => {
     ["a machine has an older Talos", (sim) => sim.preinstallTalos("c2", "v1.13.0"), "on its disk"],
     [
       "the volumes are unknown",
-      () => rewriteTalos("listDirectory", throwing(noAnswer)),
-      "the volumes of c3",
+      () => rewriteTalos("listFiles", throwing(noAnswer)),
+      "c3:/var (its files cannot be listed",
     ],
   ])("if quorum is lost, but %s", async (_, arrange, reason) => {
     const sim = await clusterWithoutQuorum();
@@ -223,18 +223,15 @@ describe("restore changes nothing", () => {
     expectStopped(await sim.restore({ findKeyProblem: () => "another key" }), "another key");
   });
 
-  test.each(["/var/lib/longhorn/replicas", "/var/mnt/local", "/var/from-snapshot"])(
-    "while EPHEMERAL holds %s, until the user wipes it",
-    async (path) => {
-      const sim = await clusterWithoutQuorum();
-      sim.machine("c3").volumePaths = [path];
-      expectStopped(await sim.restore({ volumePaths: ["/var/from-snapshot/"] }), path);
-      expect(sim.cluster.snapshots.at(-1)?.label).toBe("rescued-c3");
+  test("while EPHEMERAL holds data, until the user wipes it", async () => {
+    const sim = await clusterWithoutQuorum();
+    sim.machine("c3").volumePaths = ["/var/mnt/local"];
+    expectStopped(await sim.restore(), "c3:/var/mnt/local");
+    expect(sim.cluster.snapshots.at(-1)?.label).toBe("rescued-c3");
 
-      sim.machine("c3").reset(["EPHEMERAL"]);
-      await expectRestored(sim);
-    },
-  );
+    sim.machine("c3").reset(["EPHEMERAL"]);
+    await expectRestored(sim);
+  });
 
   test("if quorum returns while the prompt is open", async () => {
     const sim = await Simulation.running();

@@ -137,7 +137,6 @@ export class Simulation {
       hash: path,
       hasChecksum: true,
       members: machines.filter(({ hostname }) => hostname.startsWith("c")),
-      volumePaths: [],
       findKeyProblem: () => undefined,
       ...snapshot,
     };

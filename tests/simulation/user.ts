@@ -11,6 +11,7 @@ import type { Context, Overrides } from "../../lib/rollout/model/context.ts";
 import { type ClusterSettings, type Declared, refOf } from "../../lib/rollout/model/declared.ts";
 import type { Plan } from "../../lib/rollout/model/plan.ts";
 import type { Approval } from "../../lib/rollout/model/step.ts";
+import { consentNameOf } from "../../lib/rollout/observe/data/loss.ts";
 import { formatPlan, formatRefusals } from "../../lib/rollout/plan/format.ts";
 import { planWithRecord, type RecordedStep } from "../../lib/rollout/plan/recorded.ts";
 import { planRun } from "../../lib/rollout/plan/run.ts";
@@ -52,6 +53,8 @@ export class SimulatedUser {
   state = new Map<string, StoredStep>();
   /** The user's answer to a confirmation prompt. */
   askConsent: AskConsent = async () => {};
+  /** The values of `--erase-data`. */
+  eraseData: readonly string[] = [];
   #restoreRecord: RestoreRecord | undefined;
   readonly #name: string;
   readonly #cluster: Cluster;
@@ -119,6 +122,7 @@ export class SimulatedUser {
           hostname,
           how,
           peers,
+          eraseData: this.eraseData,
           askConsent: this.#consentPrompt(run, { confirmedRemoval: hostname }),
         }),
       ),
@@ -136,7 +140,13 @@ export class SimulatedUser {
       run.isRestore = true;
       const askConsent = this.#consentPrompt(run, { confirmedWipe: "restore" });
       return this.#spawn(run, "restore", (context) =>
-        restoreCluster(context, { nodes: declared.nodes, snapshot, askConsent, recordStore }),
+        restoreCluster(context, {
+          nodes: declared.nodes,
+          snapshot,
+          eraseData: this.eraseData,
+          askConsent,
+          recordStore,
+        }),
       );
     });
   }
@@ -164,7 +174,10 @@ export class SimulatedUser {
     return async (plan) => {
       this.#oracle.onOutput(JSON.stringify(redactValues(plan)));
       await this.askConsent(plan);
-      Object.assign(run, consent);
+      // Only in `reset` is confirming the list consent to lose what it names.
+      const isReset = consent.confirmedWipe === "reset";
+      const namedData = isReset ? plan.losses.map(consentNameOf) : this.eraseData;
+      Object.assign(run, consent, { namedData, confirmedAt: this.#cluster.scheduler.now });
     };
   }
 

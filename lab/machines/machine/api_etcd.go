@@ -25,7 +25,7 @@ var errNotControlPlane = status.Error(codes.Unimplemented, "only available on co
 
 // recoverySnapshotPath is where an uploaded snapshot is stored until the bootstrap.
 func (t *runningTalos) recoverySnapshotPath() string {
-	return filepath.Join(t.disk.ephemeral(), "etcd.snapshot")
+	return filepath.Join(t.disk.ephemeral(), "lib", "etcd.snapshot")
 }
 
 // EtcdRecover stores an uploaded snapshot for a later Bootstrap call.

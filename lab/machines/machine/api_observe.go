@@ -206,7 +206,9 @@ func (s *server) List(in *machine.ListRequest, stream machine.MachineService_Lis
 		return err
 	}
 
-	root := &machine.FileInfo{Name: in.GetRoot(), RelativeName: ".", IsDir: true}
+	root := &machine.FileInfo{
+		Name: in.GetRoot(), RelativeName: ".", IsDir: true, Mode: uint32(fs.ModeDir | 0o755),
+	}
 	if err := stream.Send(root); err != nil {
 		return err
 	}
@@ -220,6 +222,38 @@ func (s *server) List(in *machine.ListRequest, stream machine.MachineService_Lis
 			Modified:     entry.ModTime().Unix(),
 			IsDir:        entry.IsDir(),
 		}); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// DiskUsage sends the total size of each path under /var, but not of what is below it.
+func (s *server) DiskUsage(
+	in *machine.DiskUsageRequest, stream machine.MachineService_DiskUsageServer,
+) error {
+	for _, name := range in.GetPaths() {
+		usage := &machine.DiskUsageInfo{Name: name, RelativeName: "."}
+		add := func(_ string, entry fs.DirEntry, err error) error {
+			if err != nil {
+				return err
+			}
+
+			info, err := entry.Info()
+			if err == nil {
+				usage.Size += info.Size()
+			}
+
+			return err
+		}
+
+		relative := strings.TrimPrefix(path.Clean(name), "/var/")
+		if err := fs.WalkDir(os.DirFS(s.disk.ephemeral()), relative, add); err != nil {
+			usage.Error = err.Error()
+		}
+
+		if err := stream.Send(usage); err != nil {
 			return err
 		}
 	}

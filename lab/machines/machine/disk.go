@@ -40,6 +40,18 @@ type disk struct{ dir string }
 // ephemeral returns the folder of the EPHEMERAL partition, which is the node's /var.
 func (d disk) ephemeral() string { return filepath.Join(d.dir, "ephemeral") }
 
+// createStandardDirectories gives EPHEMERAL the directories that Talos creates at each boot.
+func (d disk) createStandardDirectories() (err error) {
+	for _, name := range []string{
+		"lib/cni", "lib/containerd", "lib/etcd", "lib/kubelet/seccomp/profiles", "log/audit/kube",
+		"log/containers", "log/pods", "mnt", "system/overlays",
+	} {
+		err = errors.Join(err, os.MkdirAll(filepath.Join(d.ephemeral(), name), 0o700))
+	}
+
+	return err
+}
+
 // state returns the folder of the STATE partition, which holds the machine config.
 func (d disk) state() string            { return filepath.Join(d.dir, "state") }
 func (d disk) installationFile() string { return filepath.Join(d.dir, "machine.json") }

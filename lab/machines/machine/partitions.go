@@ -126,6 +126,10 @@ func (t *runningTalos) systemVolumeStatuses() (all []resource.Resource) {
 			volume := readyVolume(p.label)
 			volume.TypedSpec().Location = "/dev/" + p.name
 			volume.TypedSpec().ParentLocation = t.systemDiskPath
+			if p.label == constants.EphemeralPartitionLabel {
+				volume.TypedSpec().MountSpec.TargetPath = constants.EphemeralMountPoint
+			}
+
 			all = append(all, volume)
 		}
 	}

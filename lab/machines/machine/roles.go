@@ -13,7 +13,7 @@ import (
 var (
 	etcdStatusCalls = []string{"EtcdAlarmList", "EtcdMemberList", "EtcdStatus"}
 	readerCalls     = slices.Concat(etcdStatusCalls, []string{
-		"Containers", "Disks", "Dmesg", "Events", "Get", "HealthCheck", "List", "Logs",
+		"Containers", "Disks", "DiskUsage", "Dmesg", "Events", "Get", "HealthCheck", "List", "Logs",
 		"ServiceList", "Version", "Watch",
 	})
 )

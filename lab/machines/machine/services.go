@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -24,7 +23,7 @@ func (t *runningTalos) startServices(cfg config.Provider) error {
 
 	if err := errors.Join(
 		t.disk.setConfig(cfg), t.publishPersistentConfig(cfg),
-		os.MkdirAll(t.disk.ephemeral(), 0o700),
+		t.disk.createStandardDirectories(),
 	); err != nil {
 		return err
 	}

@@ -45,6 +45,7 @@ export interface Pod {
   };
   readonly spec: {
     readonly nodeName?: string;
+    readonly nodeSelector?: Record<string, string>;
     readonly containers: { readonly name: string; readonly image: string }[];
   };
   readonly status: {

@@ -54,7 +54,16 @@ export interface Partition {
   readonly label: string;
   /** For example `/dev/sda4`. */
   readonly device: string;
+  /** Absent while the volume is not ready: files at its path are then on the parent volume. */
   readonly mountPath?: string;
+}
+
+/** An entry of a directory on a node. */
+export interface FileEntry {
+  readonly name: string;
+  /** `other` is a link, a socket or a device. */
+  readonly type: "file" | "directory" | "other";
+  readonly bytes: number;
 }
 
 /** What a reset wipes, and how. */
@@ -173,8 +182,10 @@ export interface TalosQueries {
   disks(address: string): Promise<Record<string, string>>;
   /** Lists the node's partitions. Rejects if Talos has not reported the STATE partition yet. */
   partitions(address: string): Promise<Partition[]>;
-  /** The names in a directory on the node. Empty if it does not exist. */
-  listDirectory(address: string, path: string): Promise<string[]>;
+  /** The entries of a directory on the node. Undefined if it does not exist. */
+  listFiles(address: string, path: string): Promise<FileEntry[] | undefined>;
+  /** The bytes in a file, or below a directory. Rejects if counting takes over ten seconds. */
+  diskUsage(address: string, path: string): Promise<number>;
   staticPods(address: string): Promise<StaticPod[]>;
   /** Whether the kubelet has a client certificate, which it gets by joining a cluster. */
   hasKubeletCertificate(address: string): Promise<boolean>;

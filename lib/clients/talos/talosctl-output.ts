@@ -8,6 +8,7 @@ import {
   type EtcdMember,
   type EtcdStatus,
   type ExistingInstallation,
+  type FileEntry,
   type HardwareIds,
   type MachineConfigs,
   type Partition,
@@ -85,6 +86,31 @@ export function readListing(output: string): string[] {
   return output.split("\n").filter((name) => name !== "");
 }
 
+/**
+ * Parses the output of `talosctl list --long` for one directory, without the directory itself.
+ *
+ * @throws {ClientError} If a row has an unknown format.
+ */
+export function readLongListing(output: string): FileEntry[] {
+  // NODE, MODE, UID, GID, SIZE(B), LASTMOD, a LABEL if SELinux has one, and NAME.
+  const row = /^\S* +(\S+) +\d+ +\d+ +(\d+) +\w+ +\d+ (?:\d+ )?[\d:]+ +(?:\S+:\S+ {3,})?(.+)$/;
+  const lines = output.split("\n").filter((line) => line !== "");
+  const entries = lines.slice(1).map((line): FileEntry => {
+    const [, mode = "", bytes, name] = row.exec(line) ?? [];
+    if (!name) throw new ClientError("unavailable", "talosctl lists files in an unknown format");
+    // Go writes the type, and the setuid, setgid and sticky bits, before the permissions.
+    const isFile = /^[-ugt]+$/.test(mode.slice(0, -9));
+    const type = mode.startsWith("d") ? "directory" : isFile ? "file" : "other";
+    return { name, type, bytes: Number(bytes) };
+  });
+  required(entries[0], "files");
+  return entries.filter(({ name }) => name !== ".");
+}
+
+/** Returns the bytes that `talosctl usage` reports for one path. Version 1.13 adds the node. */
+export const readUsage = (output: string) =>
+  Number(required(/(?:^| )(\d+) {3,}\S.*\n$/m.exec(output)?.[1], "disk usage"));
+
 /** The server versions in the output of `talosctl version`. */
 export function readVersions(output: string): { node: string; version: string }[] {
   const servers = output
@@ -134,6 +160,7 @@ export function readEtcdStatuses(output: string): { node: string; status: EtcdSt
 }
 
 interface VolumeStatus {
+  phase?: string;
   location?: string;
   mountSpec?: { targetPath?: string; parentId?: string };
 }
@@ -147,9 +174,10 @@ export function readPartitions(volumes: readonly Resource<VolumeStatus>[]): Part
     const parentPath = parentId ? (mountPathOf(parentId) ?? parentId) : "";
     return targetPath ? posix.resolve("/", parentPath, targetPath) : undefined;
   };
-  return volumes.flatMap(({ metadata: { id }, spec: { location } }) =>
-    location ? [{ label: id, device: location, mountPath: mountPathOf(id) }] : [],
-  );
+  return volumes.flatMap(({ metadata: { id }, spec: { location, phase } }) => {
+    const mountPath = phase === "ready" ? mountPathOf(id) : undefined;
+    return location ? [{ label: id, device: location, mountPath }] : [];
+  });
 }
 
 /** Returns the schematic ID among a node's extensions. Empty for a custom image without one. */

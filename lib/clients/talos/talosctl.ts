@@ -40,9 +40,11 @@ import {
   readHardwareIds,
   readInstallation,
   readListing,
+  readLongListing,
   readPartitions,
   readResources,
   readServices,
+  readUsage,
   readVersions,
   required,
   type SystemInformation,
@@ -237,12 +239,13 @@ export class Talosctl implements TalosClient {
     return partitions;
   }
 
-  async listDirectory(address: string, path: string) {
-    // While machined is down, "no such file" is about its socket. And an entry that vanishes during
-    // the listing is reported as "error reading file".
-    const isMissing = /^(?!.*error reading file).*\blstat .*: no such file/;
-    const output = await this.call(address, ["list", path]).catch(ifAbsent(isMissing, ""));
-    return readListing(output).filter((name) => name !== ".");
+  async listFiles(address: string, path: string) {
+    const output = await this.call(address, ["list", "--long", path]).catch(ifMissing(undefined));
+    return output === undefined ? undefined : readLongListing(output);
+  }
+
+  async diskUsage(address: string, path: string) {
+    return readUsage(await this.call(address, ["usage", "--all", path], { timeout: 10 }));
   }
 
   async staticPods(address: string) {
@@ -257,8 +260,8 @@ export class Talosctl implements TalosClient {
   }
 
   async hasKubeletCertificate(address: string) {
-    const files = await this.listDirectory(address, "/var/lib/kubelet/pki");
-    return files.includes("kubelet-client-current.pem");
+    const output = await this.call(address, ["list", "/var/lib/kubelet/pki"]).catch(ifMissing(""));
+    return readListing(output).includes("kubelet-client-current.pem");
   }
 
   async discoveredControlPlane(address: string) {
@@ -442,3 +445,10 @@ function ifAbsent<T>(pattern: RegExp, empty: T) {
     throw error;
   };
 }
+
+/**
+ * Like `ifAbsent`, for a path that does not exist. While machined is down, "no such file" is about
+ * its socket. And an entry that vanishes during a listing is reported as "error reading file".
+ */
+const ifMissing = <T>(empty: T) =>
+  ifAbsent(/^(?!.*error reading file).*\blstat .*: no such file/, empty);

@@ -127,7 +127,7 @@ export class EtcdDatabase {
  *
  * @see https://protobuf.dev/programming-guides/encoding/
  */
-export function protobufField(message: Buffer, ...[wanted, ...rest]: number[]): Buffer | undefined {
+function protobufField(message: Buffer, ...[wanted, ...rest]: number[]): Buffer | undefined {
   if (wanted === undefined) return message;
   let offset = 0;
   const readVarint = (): number => {

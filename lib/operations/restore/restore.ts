@@ -20,17 +20,21 @@ import {
   nameOf,
   sortByHostname,
 } from "../../rollout/model/declared.ts";
-import { RolloutError, runbook, waitFor } from "../../rollout/model/wait.ts";
+import { RolloutError, waitFor } from "../../rollout/model/wait.ts";
+import { findDataLosses, type WipeCommand } from "../../rollout/observe/data/inventory.ts";
 import {
   type AskConsent,
+  assertLossesNamed,
   assertNonePaused,
+  listLosses,
   maintenanceAddressOf,
   readFromAllNodes,
   saveEtcdData,
+  savesEtcdData,
   sendWipe,
+  type WipePlan,
   warnIfOnlyAtMaintenanceAddress,
 } from "../wipe.ts";
-import { findLocalVolumes } from "./local-volumes.ts";
 import {
   assertNoUndeclaredMembers,
   confirmQuorumLost,
@@ -56,6 +60,8 @@ export interface RestoreRequest {
   /** All declared nodes. */
   readonly nodes: readonly NodeSpec[];
   readonly snapshot: VerifiedSnapshot;
+  /** The data that the user agrees to lose, as `--erase-data` names it. */
+  readonly eraseData: readonly string[];
   readonly askConsent: AskConsent;
   /**
    * Stores the `RestoreRecord` between runs. Without that record, a half-finished restore looks
@@ -87,14 +93,10 @@ interface PlannedMember extends Member {
  * again after a kill at any point.
  *
  * @throws {RolloutError} Before anything is erased, if etcd has or may have quorum, if the snapshot
- *   is not this cluster's, or if volumes would be lost.
+ *   is not this cluster's, or if data would be lost without being named.
  */
 export async function restoreCluster(context: Context, request: RestoreRequest): Promise<void> {
-  const controlPlane = sortByHostname(request.nodes.filter(isControlPlane));
-  const restore = { ...request, controlPlane: controlPlane as [NodeSpec, ...NodeSpec[]] };
-  assertNonePaused(controlPlane);
-  for (const node of controlPlane) assertKeysMatch(restore, node, node.machineConfig, "declared");
-
+  const restore = checkRequest(request);
   try {
     const members = await checkAndAskConsent(context, restore);
     await emptyControlPlane(context, restore, members);
@@ -107,6 +109,20 @@ export async function restoreCluster(context: Context, request: RestoreRequest):
   }
   await resynchronizeNodes(context, request.nodes, request.recordStore.read()?.bootIds ?? {});
   request.recordStore.write(undefined);
+}
+
+/** Returns what `restoreCluster` would erase. It changes nothing, and saves nothing. */
+export async function planRestore(context: Context, request: RestoreRequest): Promise<WipePlan> {
+  const restore = checkRequest(request);
+  return describeWipes(context, restore, await planMembers(context, restore));
+}
+
+function checkRequest(request: RestoreRequest): Restore {
+  const controlPlane = sortByHostname(request.nodes.filter(isControlPlane));
+  const restore = { ...request, controlPlane: controlPlane as [NodeSpec, ...NodeSpec[]] };
+  assertNonePaused(controlPlane);
+  for (const node of controlPlane) assertKeysMatch(restore, node, node.machineConfig, "declared");
+  return restore;
 }
 
 async function wasRecovered(context: Context, { recordStore, snapshot, controlPlane }: Restore) {
@@ -129,6 +145,17 @@ function assertKeysMatch({ snapshot }: Restore, node: NodeSpec, config: string, 
 
 /** Runs every check, saves the remaining data and asks the user. It changes no node. */
 async function checkAndAskConsent(context: Context, restore: Restore): Promise<PlannedMember[]> {
+  const members = await planMembers(context, restore);
+  for (const { node, etcd } of members) {
+    if (etcd === "failing-with-data") await saveEtcdData(context, node, "rescued");
+  }
+  const plan = await describeWipes(context, restore, members);
+  assertLossesNamed(plan.losses, restore.eraseData);
+  await restore.askConsent(plan);
+  return members;
+}
+
+async function planMembers(context: Context, restore: Restore): Promise<PlannedMember[]> {
   const members: PlannedMember[] = [];
   for (const member of await confirmQuorumLost(context, restore.controlPlane)) {
     const { node, machine } = member;
@@ -138,12 +165,24 @@ async function checkAndAskConsent(context: Context, restore: Restore): Promise<P
     else await assertEmptyAndInstallable(context, { ...node, address });
   }
   await assertAllDeclared(context, restore, members);
+  return members;
+}
 
-  for (const { node, etcd } of members) {
-    if (etcd === "failing-with-data") await saveEtcdData(context, node, "rescued");
-  }
-  await assertNoVolumesLost(context, restore, members);
-  await restore.askConsent({
+/** All wipes together, so that no member counts as the copy of another. */
+const wipesOf = (context: Context, members: readonly PlannedMember[]): WipeCommand => ({
+  wipes: members.flatMap(({ node, machine, partitions }) =>
+    machine
+      ? [{ node, machine, erased: partitions, etcdHasCopy: savesEtcdData(context, node) }]
+      : [],
+  ),
+});
+
+async function describeWipes(
+  context: Context,
+  restore: Restore,
+  members: readonly PlannedMember[],
+): Promise<WipePlan> {
+  return {
     nodes: members.map(({ node, machine, address, partitions }) => ({
       hostname: node.hostname,
       address,
@@ -151,12 +190,12 @@ async function checkAndAskConsent(context: Context, restore: Restore): Promise<P
       partitions,
       installDisk: machine ? undefined : node.installDisk,
     })),
+    losses: await listLosses(context, wipesOf(context, members)),
     warnings: findWarnings(restore, members),
     identityWarnings: members.flatMap(({ node, address }) =>
       warnIfOnlyAtMaintenanceAddress(node, address),
     ),
-  });
-  return members;
+  };
 }
 
 /**
@@ -187,36 +226,6 @@ function assertAllDeclared(context: Context, restore: Restore, members: readonly
   return assertNoUndeclaredMembers(context, configured, undeclaredMembersOf(restore));
 }
 
-/**
- * Refuses to erase any volume data: without Kubernetes, every replica may be the last one. There is
- * no override.
- */
-async function assertNoVolumesLost(
-  context: Context,
-  { snapshot }: Restore,
-  members: readonly PlannedMember[],
-): Promise<void> {
-  const atRisk: string[] = [];
-  for (const { node, machine, partitions } of members) {
-    if (!machine || partitions[0]?.label !== "EPHEMERAL") continue;
-    const paths = await waitFor(context, `the volumes of ${nameOf(node)}`, () =>
-      findLocalVolumes(context, node, machine.partitions, snapshot.volumePaths),
-    );
-    if (paths.length > 0) atRisk.push(`- ${nameOf(node)}: ${paths.join(", ")}`);
-  }
-  if (atRisk.length === 0) return;
-  throw new RolloutError(
-    [
-      "Nothing was erased: volume data shares the EPHEMERAL partition with etcd.",
-      ...atRisk,
-      "Copy what has no other replica, wipe these nodes yourself, and run this again:",
-      "  talosctl -n <ip> copy <directory> <local folder>",
-      "  talosctl -n <ip> reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL",
-      `See ${runbook.lostCluster}.`,
-    ].join("\n"),
-  );
-}
-
 function findWarnings(restore: Restore, members: readonly PlannedMember[]): string[] {
   const withData = members.filter(({ etcd }) => etcd === "failing-with-data").length;
   return [
@@ -243,6 +252,7 @@ async function emptyControlPlane(
   );
   if (changed) throw new RolloutError(`${nameOf(changed.node)} has rebooted. Run this again.`);
   await assertAllDeclared(context, restore, members);
+  assertLossesNamed(await findDataLosses(context, wipesOf(context, members)), restore.eraseData);
 
   for (const { node, machine, partitions } of members) {
     if (!machine || partitions.length === 0) continue;

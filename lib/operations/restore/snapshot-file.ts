@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import { accessSync, constants, createReadStream, statSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
-import { mappingAt, stringAt } from "../../config/apps/documents.ts";
+import { stringAt } from "../../config/apps/documents.ts";
 import { runbook } from "../../rollout/model/wait.ts";
 import { hostOf } from "../../util/address.ts";
 import { UserError } from "../../util/errors.ts";
@@ -14,7 +14,7 @@ import { explainFailure } from "../../util/files.ts";
 import { pluralize } from "../../util/strings.ts";
 import { stringsIn, valueAt } from "../../util/yaml.ts";
 import { canDecrypt, type EncryptedValue, parseEncryptedValue } from "./encryption.ts";
-import { DatabaseError, EtcdDatabase, protobufField } from "./etcd-database.ts";
+import { DatabaseError, EtcdDatabase } from "./etcd-database.ts";
 
 /** A snapshot whose integrity was verified. */
 export interface VerifiedSnapshot {
@@ -25,8 +25,6 @@ export interface VerifiedSnapshot {
   readonly hasChecksum: boolean;
   /** etcd's members when it was taken. */
   readonly members: readonly { readonly hostname: string; readonly address: string }[];
-  /** The directories on nodes that its local volumes, Longhorn and Rook use. */
-  readonly volumePaths: readonly string[];
   /** Why a control plane node with this config cannot use it; undefined if it can. */
   findKeyProblem(machineConfig: string): string | undefined;
 }
@@ -38,7 +36,7 @@ const secretPrefix = "/registry/secrets/";
 const caKey = "/registry/configmaps/kube-system/kube-root-ca.crt";
 
 /**
- * Checks a snapshot's integrity, and reads its members and volume paths.
+ * Checks a snapshot's integrity, and reads its members.
  *
  * @throws {UserError} If the file is missing, encrypted, compressed, truncated or damaged.
  */
@@ -82,7 +80,6 @@ function readContents(path: string) {
     const objects = readRelevantObjects(database);
     return {
       members: Array.from(database.bucket("members"), ([, value]) => parseMember(value)),
-      volumePaths: [...objects].flatMap(([key, value]) => pathReaderFor(key)?.(value) ?? []),
       findKeyProblem: (machineConfig: string) => findKeyProblem(objects, machineConfig),
     };
   } catch (error) {
@@ -97,15 +94,14 @@ function readContents(path: string) {
 }
 
 /**
- * Reads the Secrets, the cluster's CA and the objects that name volume paths, by etcd key. Keeps
- * only current values: older revisions may be encrypted with a key that was retired.
+ * Reads the Secrets and the cluster's CA, by etcd key. Keeps only current values: older revisions
+ * may be encrypted with a key that was retired.
  */
 function readRelevantObjects(database: EtcdDatabase): Map<string, Buffer> {
   const objects = new Map<string, Buffer>();
   for (const [key, value] of database.revisions()) {
     if (!value) objects.delete(key);
     else if (key.startsWith(secretPrefix) || key === caKey) objects.set(key, value);
-    else if (pathReaderFor(key) && value.indexOf("k8s:enc:") !== 0) objects.set(key, value);
   }
   return objects;
 }
@@ -115,26 +111,6 @@ function parseMember(value: Buffer) {
   const [peerUrl = ""] = stringsIn(valueAt(member, "peerURLs"));
   return { hostname: stringAt(member, "name")?.toLowerCase() ?? "", address: hostOf(peerUrl) };
 }
-
-const specOf = (value: Buffer) => valueAt(JSON.parse(value.toString()), "spec");
-
-/** By resource: the host directories that an object stores data in. */
-const pathReaders: Record<string, (value: Buffer) => string[]> = {
-  // The protobuf field numbers of Unknown.raw > spec > persistentVolumeSource > hostPath (3) or
-  // local (20) > path. The first four bytes are Kubernetes's "k8s\0" prefix.
-  persistentvolumes: (value) =>
-    [3, 20].flatMap(
-      (source) => protobufField(value.subarray(4), 2, 2, 2, source, 1)?.toString() ?? [],
-    ),
-  "longhorn.io/nodes": (value) =>
-    Object.values(mappingAt(specOf(value), "disks"))
-      .flatMap((disk) => stringAt(disk, "path") ?? [])
-      .map((path) => `${path}/replicas`),
-  "ceph.rook.io/cephclusters": (value) => stringsIn(valueAt(specOf(value), "dataDirHostPath")),
-};
-
-const pathReaderFor = (key: string) =>
-  Object.entries(pathReaders).find(([resource]) => key.startsWith(`/registry/${resource}/`))?.[1];
 
 function findKeyProblem(objects: ReadonlyMap<string, Buffer>, machineConfig: string) {
   const secrets = [...objects]

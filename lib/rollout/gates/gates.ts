@@ -31,7 +31,7 @@ import {
   withApi,
 } from "../observe/kubernetes.ts";
 import { areAllApiServersDown } from "../observe/observe.ts";
-import { findLastReplicas, findStorageSystems } from "../observe/storage/checks.ts";
+import { findStorageSystems } from "../observe/storage/checks.ts";
 import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
 import { assertNotHalted } from "./halt.ts";
 import { acquireLease, renewLease, whileHoldingLease } from "./lease.ts";
@@ -55,6 +55,8 @@ export interface GateRequest {
   readonly reboots?: boolean;
   /** Throws a `StalePlanError` if the node has changed since it was planned. */
   readonly assertUnchanged?: () => Promise<void>;
+  /** For a wipe: throws if it would destroy data that the user has not named. */
+  readonly assertNoDataLost?: () => Promise<void>;
   /** Runs after a failure, while the lease is still held. */
   readonly cleanUp?: () => Promise<void>;
 }
@@ -220,10 +222,10 @@ function checksFor(
       run: () => ensureRecentSnapshot(context, request.newVersion ?? `removing-${node.hostname}`),
     },
     { what: nameOf(node), run: () => assertFactsUnchanged(context, request, facts) },
-    required.has("last-replica") && {
-      what: "the volumes' replicas",
+    required.has("data") && {
+      what: "the data on the node",
       helpTopic: "storage",
-      run: () => assertNoLastReplica(context, node),
+      run: async () => request.assertNoDataLost?.(),
     },
     required.has("halt") && {
       gate: "halt",
@@ -336,12 +338,6 @@ async function assertNoPeerRebooted(
       `${nameOf(peer)} may have rebooted since storage was checked. Run this again.`,
     );
   }
-}
-
-async function assertNoLastReplica(context: Context, node: NodeRef): Promise<void> {
-  const atRisk = await findLastReplicas(await anyApiServer(context), node.hostname);
-  if (atRisk.length > 0)
-    throw new RolloutError(`${nameOf(node)} was not reset. ${atRisk.join(". ")}.`);
 }
 
 async function assertEtcdAllows(

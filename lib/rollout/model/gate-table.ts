@@ -11,24 +11,16 @@
  * - `halt`: no other node is down, or still unhealthy after its last change.
  * - `etcd`: all other etcd members are healthy.
  * - `storage`: replicated storage is healthy.
- * - `last-replica`: the node holds no volume's only replica.
+ * - `data`: a wipe destroys no data that the user has not named.
  * - `drain`: the node's pods have been evicted.
  * - `snapshot`: there is a recent etcd snapshot.
  */
-export const gates = [
-  "lease",
-  "halt",
-  "etcd",
-  "storage",
-  "last-replica",
-  "drain",
-  "snapshot",
-] as const;
+export const gates = ["lease", "halt", "etcd", "storage", "data", "drain", "snapshot"] as const;
 /** The name of a gate. */
 export type Gate = (typeof gates)[number];
 
 /** The gates that `PHOEBE_SKIP_GATES` accepts. */
-export const skippableGates: readonly Gate[] = gates.filter((gate) => gate !== "last-replica");
+export const skippableGates: readonly Gate[] = gates.filter((gate) => gate !== "data");
 
 /**
  * When a gate applies.
@@ -50,7 +42,7 @@ const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =>
  */
 // biome-ignore format: a table
 export const gateTable = {
-  //              lease     halt      etcd      storage  last-rep. drain     snapshot
+  //              lease     halt      etcd      storage  data      drain     snapshot
   live:       row("-",      "-",      "-",      "-",     "-",      "-",      "-"),
   restart:    row("cp",     "always", "cp",     "-",     "-",      "-",      "version"),
   reboot:     row("shared", "always", "cp",     "ready", "-",      "ready",  "version"),

@@ -37,7 +37,7 @@ export async function restoreAfterQuorumLoss(lab: Lab): Promise<void> {
     for (const name of ["first-c1", "first-c2"]) await lab.power(name, "wipe");
     const photo = join(lab.folder, "machines/first-c3/ephemeral/photos/1.jpg");
     mkdirSync(dirname(photo));
-    writeFileSync(photo, "");
+    writeFileSync(photo, "a photo");
     expect((await restore()).all).toMatch(/Nothing was erased.*first-c3.*\/var\/photos/s);
     rmSync(photo);
   });

@@ -201,7 +201,7 @@ function remove(sim: Simulation, { remove: nodeIndex, how, hasLastReplica }: Rem
 
   const { storage } = sim.cluster;
   if (hasLastReplica && storage.kind === "longhorn")
-    storage.lastReplicaOn = sim.machine(node.hostname);
+    storage.addDetached("single", [sim.machine(node.hostname)]);
   if (how === "lost") {
     sim.inject("powerOff", node.hostname);
     sim.wipe(node.hostname);

@@ -68,7 +68,8 @@ function hasUndetectableRepair({ cluster, stack }: Simulation): boolean {
  * Removes the single-replica volume, and manual cordons that would keep storage from rebuilding.
  */
 function undoManualChanges({ cluster, oracle }: Simulation): void {
-  cluster.storage.lastReplicaOn = undefined;
+  cluster.storage.detached = [];
+  for (const machine of cluster.machines) machine.volumePaths = [];
   if (cluster.storage.kind === "none") return;
   for (const { hostname } of oracle.manualCordons) {
     if (cluster.nodes.has(hostname)) cluster.patchNode(hostname, { spec: { unschedulable: null } });

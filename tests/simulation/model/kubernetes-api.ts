@@ -105,6 +105,8 @@ export class FakeKubernetes implements KubernetesClient {
         return "ok";
       case "/api/v1/nodes":
         return { items: [...nodes.keys()].map((name) => this.#node(name)) };
+      case "/api/v1/persistentvolumes":
+        return { items: storage.persistentVolumes };
       case "/apis":
         return { groups: storage.apiGroups.map((name) => ({ name })) };
       case "/apis/policy/v1/poddisruptionbudgets":

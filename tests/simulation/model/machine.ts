@@ -3,7 +3,7 @@ import type { Image as ContainerImage } from "../../../lib/clients/talos/api.ts"
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
 import { Controllers } from "./controllers.ts";
-import type { MachineConfig } from "./machine-config.ts";
+import type { Json, MachineConfig } from "./machine-config.ts";
 import { Lagging, type Timer } from "./scheduler.ts";
 
 /** A machine's boot stage. The Talos API answers in every stage but `down`. */
@@ -91,8 +91,14 @@ export class Machine {
   hasKubeletCertificate = false;
   hasDataDisk = true;
   hasEtcdPartition = false;
-  /** The directories on EPHEMERAL that hold volume data. */
+  /** The directories that hold data. Those in /var/mnt/media are on the second disk. */
   volumePaths: string[] = [];
+  /** The `volumePaths` that an accepted reset is about to destroy. */
+  doomedPaths: string[] = [];
+  /** Counts how often EPHEMERAL was erased. */
+  erasures = 0;
+  /** When its system disk last failed. */
+  diskLostAt = 0;
   /** Whether the node was drained and has not been uncordoned since. */
   isDrained = false;
   /** Counts how often its Node was uncordoned. */
@@ -284,16 +290,37 @@ export class Machine {
   }
 
   reset(labels: readonly string[]): void {
+    this.doomedPaths = this.pathsDestroyedBy(labels);
     this.#enter("resetting", 3, () => {
-      if (labels.includes("EPHEMERAL")) this.volumePaths = [];
+      this.#destroy(labels);
       if (labels.includes("STATE")) return this.wipe({ keepTalos: true });
       if (labels.includes(this.hasEtcdPartition ? "ETCD" : "EPHEMERAL")) this.etcdData = undefined;
       this.powerCycle();
     });
   }
 
+  /** The `volumePaths` that cannot be read again once these partitions are erased. */
+  pathsDestroyedBy(labels: readonly string[]): string[] {
+    const media = this.active?.ofKind("UserVolumeConfig").find(({ name }) => name === "media");
+    const isLocked = media?.encryption?.keys.every(({ lockToState }: Json) => lockToState);
+    const losesMedia = labels.includes("u-media") || (isLocked && labels.includes("STATE"));
+    return this.volumePaths.filter((path) =>
+      path.startsWith("/var/mnt/media/") ? losesMedia : labels.includes("EPHEMERAL"),
+    );
+  }
+
+  #destroy(labels: readonly string[]): void {
+    const destroyed = this.pathsDestroyedBy(labels);
+    this.volumePaths = this.volumePaths.filter((path) => !destroyed.includes(path));
+    if (labels.includes("EPHEMERAL")) this.erasures++;
+  }
+
   wipe({ keepTalos }: { keepTalos: boolean }): void {
-    if (!keepTalos) this.installed = undefined;
+    if (!keepTalos) {
+      this.#destroy(["STATE", "EPHEMERAL"]);
+      this.diskLostAt = this.#cluster.scheduler.now;
+      this.installed = undefined;
+    }
     this.persisted = undefined;
     this.etcdData = undefined;
     this.#images.clear();
@@ -306,6 +333,7 @@ export class Machine {
   powerCycle(): void {
     this.#cancelTry();
     this.isBootstrapping = false;
+    this.doomedPaths = [];
     this.#enter("down", this.#cluster.rebootSeconds, () => {
       if (!this.faults.has("powerOff") && !this.faults.has("hangsOnReboot")) this.boot();
     });

@@ -10,7 +10,7 @@ import { Disruptions } from "./disruptions.ts";
 import type { Image, Machine } from "./machine.ts";
 import { type Json, type MachineConfig, parseConfig, secretMarker } from "./machine-config.ts";
 import type { Process, Run } from "./process.ts";
-import { findWipeViolations } from "./wipes.ts";
+import { findUnnamedLosses, findWipeViolations } from "./wipes.ts";
 
 /** Whether version `a` precedes `b`. Both have the form `v1.x.y`. */
 export const isOlder = (a: string, b: string) => a !== b && rankOf(a) < rankOf(b);
@@ -156,11 +156,14 @@ export class Oracle {
     this.#disruptions.checkDrain(process, machine);
   }
 
+  /** Called for everything that erases partitions. */
+  onErase({ run }: Process, machine: Machine, labels: readonly string[]): void {
+    for (const path of findUnnamedLosses(this.#cluster, run, machine, labels))
+      this.report(`data: the last copy of ${path} on ${machine.hostname} is erased unnamed`);
+  }
+
   onReset(process: Process, machine: Machine): void {
     this.#checkRemovalRequested(process, machine);
-    if (this.#cluster.storage.lastReplicaOn === machine) {
-      this.report(`last-replica: ${machine.hostname} is wiped with a volume's only replica`);
-    }
     if (!this.#hasJoined(machine)) return;
     this.#disruptions.check(process, machine, "reset");
     if (machine.isControlPlane) this.#disruptions.checkSnapshot(process, machine);
@@ -169,7 +172,7 @@ export class Oracle {
   onWipe(process: Process, machine: Machine, labels: readonly string[]): void {
     if (labels.includes("STATE")) this.#checkManaged(process, machine);
     else this.#checkNextBoot(process, machine);
-    for (const violation of findWipeViolations(this.#cluster, process.run, machine, labels))
+    for (const violation of findWipeViolations(this.#cluster, process.run, machine))
       this.report(violation);
   }
 

@@ -18,6 +18,10 @@ export interface Run {
   confirmedRemoval?: string;
   /** The command whose wipes the user has confirmed. */
   confirmedWipe?: "restore" | "reset";
+  /** The data that the user has agreed to lose, as `<hostname>:<path or partition>`. */
+  namedData?: readonly string[];
+  /** When the user confirmed the prompt. */
+  confirmedAt?: number;
   /** The run is `phoebe restore`, which reboots workers without a drain. */
   isRestore?: boolean;
   /** The names of the steps that Pulumi's state had when the run began. */

@@ -1,4 +1,7 @@
-/** Simulated Longhorn or Ceph storage: one volume with a replica on every node. */
+/**
+ * Simulated Longhorn or Ceph storage: one volume with a replica on every node's second disk, and
+ * the volumes that a test adds.
+ */
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Json } from "./machine-config.ts";
@@ -12,8 +15,9 @@ export const timestamp = (seconds: number) => new Date(seconds * 1000).toISOStri
 /** Simulates replica health, and the custom resources that report it. */
 export class Storage {
   readonly kind: StorageKind;
-  /** Holds the only replica of a second Longhorn volume. */
-  lastReplicaOn: Machine | undefined;
+  /** The replicas of detached Longhorn volumes. Their objects outlive a wipe of their disks. */
+  detached: { volume: string; machine: Machine; path: string; diskId: string }[] = [];
+  readonly persistentVolumes: Json[] = [];
   /** The longest time that a replica takes to catch up. */
   rebuildSeconds = 90;
   /** When the fault `storageError` was injected. */
@@ -45,6 +49,32 @@ export class Storage {
   /** The machines with a replica. A new node gets its replica without degrading the volume. */
   #holders: Machine[] = [];
 
+  /** Adds a detached Longhorn volume, with a replica on each machine's EPHEMERAL partition. */
+  addDetached(volume: string, machines: readonly Machine[]): void {
+    for (const machine of machines) {
+      const path = `/var/lib/longhorn/replicas/${volume}-${machine.hostname}`;
+      machine.volumePaths.push(path);
+      this.detached.push({ volume, machine, path, diskId: systemDiskOf(machine) });
+    }
+  }
+
+  /** Adds a local PersistentVolume, which the claim `app/<name>` has bound. */
+  addLocal(name: string, machine: Machine, path = `/var/openebs/local/${name}`): void {
+    machine.volumePaths.push(path);
+    const matchExpressions = [
+      { key: "kubernetes.io/hostname", operator: "In", values: [machine.hostname] },
+    ];
+    const nodeAffinity = { required: { nodeSelectorTerms: [{ matchExpressions }] } };
+    const spec = { local: { path }, claimRef: { namespace: "app", name }, nodeAffinity };
+    this.persistentVolumes.push({ metadata: { name: `pvc-${name}` }, spec });
+  }
+
+  /** The directory of a machine's replica of the volume that all nodes share, if it has one. */
+  sharedPathsOn(machine: Machine): string[] {
+    const hasOne = this.kind === "longhorn" && this.#holders.includes(machine);
+    return hasOne && machine.hasDataDisk ? [sharedPathOf(machine)] : [];
+  }
+
   reconcile(): void {
     if (this.kind === "none") return;
     const { machines, nodes, faults } = this.#cluster;
@@ -70,14 +100,14 @@ export class Storage {
   /** The custom resources of a kind. */
   list(plural: string): Json[] {
     const { isDegraded, hasError } = this.#state;
-    const single = this.lastReplicaOn ? [this.lastReplicaOn] : [];
+    const detached = [...new Set(this.detached.map(({ volume }) => volume))];
     switch (plural) {
       case "cephclusters":
         return [this.#cephCluster()];
       case "volumes":
         return [
           volume("shared", isDegraded || hasError ? "degraded" : "healthy"),
-          ...single.map(() => volume("single", "healthy")),
+          ...detached.map((name) => volume(name, "unknown")),
         ];
       case "engines": {
         const rebuilds = this.degraded.some((m) => m.isHealthy && !m.isDrained && !m.faults.size);
@@ -87,9 +117,18 @@ export class Storage {
       }
       case "replicas":
         return [
-          ...this.#holders.map((holder) => replica("shared", holder, holder.replicaSynced.value)),
-          ...single.map((holder) => replica("single", holder, true)),
+          ...this.#holders.map((machine) =>
+            replica(
+              { volume: "shared", machine, path: sharedPathOf(machine), diskId: machine.hostname },
+              machine.replicaSynced.value,
+            ),
+          ),
+          ...this.detached.map((each) => replica(each, true)),
         ];
+      case "nodes":
+        return this.#cluster.machines
+          .filter(({ hostname }) => this.#cluster.nodes.has(hostname))
+          .map(longhornNode);
       case "settings":
         return [resource("node-drain-policy", { value: "allow-if-replica-is-stopped" })];
       default:
@@ -115,11 +154,30 @@ function resource(name: string, content: object): Json {
 }
 
 function volume(name: string, robustness: string): Json {
-  return resource(name, { spec: {}, status: { state: "attached", robustness } });
+  return resource(name, { spec: {}, status: { robustness } });
 }
 
-function replica(volumeName: string, { hostname }: Machine, isHealthy: boolean): Json {
+const sharedPathOf = ({ hostname }: Machine) => `/var/mnt/media/replicas/shared-${hostname}`;
+
+/** Longhorn gives a disk a new UUID when it finds it empty. */
+const systemDiskOf = ({ hostname, erasures }: Machine) => `${hostname}-system-${erasures}`;
+
+function longhornNode(machine: Machine): Json {
+  const conditions = [{ type: "Ready", status: machine.reportedReady.value ? "True" : "False" }];
+  const diskStatus = {
+    system: { diskUUID: systemDiskOf(machine), conditions },
+    media: { diskUUID: machine.hostname, conditions },
+  };
+  return resource(machine.hostname, { spec: {}, status: { diskStatus } });
+}
+
+function replica(
+  { volume, machine, path, diskId }: Storage["detached"][number],
+  isHealthy: boolean,
+): Json {
   const time = "2001-01-01T00:00:00Z";
-  const spec = { volumeName, nodeID: hostname, healthyAt: time, failedAt: isHealthy ? "" : time };
-  return resource(`${volumeName}-${hostname}`, { spec });
+  const [diskPath, dataDirectoryName] = path.split("/replicas/");
+  const place = { nodeID: machine.hostname, diskID: diskId, diskPath, dataDirectoryName };
+  const spec = { volumeName: volume, ...place, healthyAt: time, failedAt: isHealthy ? "" : time };
+  return resource(`${volume}-${machine.hostname}`, { spec });
 }

@@ -11,6 +11,7 @@ import type {
 } from "../../../lib/clients/talos/api.ts";
 import { ClientError } from "../../../lib/util/errors.ts";
 import type { Cluster } from "./cluster.ts";
+import { diskUsage, listFiles } from "./files.ts";
 import { type Machine, parseInstaller } from "./machine.ts";
 import {
   controlPlaneImages,
@@ -155,8 +156,12 @@ class FakeTalosQueries implements TalosQueries {
     return this.query("partitions", address, status.partitionsOf);
   }
 
-  listDirectory(address: string, path: string) {
-    return this.query("listDirectory", address, (machine) => status.listDirectory(machine, path));
+  listFiles(address: string, path: string) {
+    return this.query("listFiles", address, (machine) => listFiles(this.cluster, machine, path));
+  }
+
+  diskUsage(address: string, path: string) {
+    return this.query("diskUsage", address, (machine) => diskUsage(this.cluster, machine, path));
   }
 
   copyEtcdDatabase(address: string) {
@@ -345,6 +350,7 @@ export class FakeTalos extends FakeTalosQueries implements TalosClient {
   reset(address: string, { partitions, graceful }: ResetOptions) {
     const labels = partitions.map(({ label }) => label);
     return this.#changeAt("reset", address, (machine) => {
+      this.#oracle.onErase(this.process, machine, labels);
       if (graceful) this.#oracle.onReset(this.process, machine);
       else this.#oracle.onWipe(this.process, machine, labels);
       if (graceful && machine.etcd.value && this.cluster.hasQuorum)

@@ -148,15 +148,9 @@ export function partitionsOf({ hasEtcdPartition }: Machine): Partition[] {
   return [
     { label: "STATE", device: "/dev/sda3" },
     { label: "EPHEMERAL", device: "/dev/sda4", mountPath: "/var" },
-    ...(hasEtcdPartition ? [{ label: "ETCD", device: "/dev/sda5" }] : []),
+    ...(hasEtcdPartition
+      ? [{ label: "ETCD", device: "/dev/sda5", mountPath: "/var/lib/etcd" }]
+      : []),
     { label: "u-media", device: "/dev/sdb1", mountPath: "/var/mnt/media" },
   ];
-}
-
-/** The names in a directory. Only volume data is simulated. */
-export function listDirectory({ volumePaths }: Machine, path: string): string[] {
-  return [...volumePaths, "/var/mnt/media"]
-    .map((directory) => `${directory}/data`)
-    .filter((file) => file.startsWith(`${path}/`))
-    .map((file) => file.slice(path.length).split("/")[1] as string);
 }

@@ -1,26 +1,51 @@
-/** The simulation's safety checks for `phoebe restore` and `phoebe reset`. */
+/** The simulation's safety checks for the commands that erase partitions. */
 import type { Cluster } from "./cluster.ts";
 import type { Machine } from "./machine.ts";
 import type { Run } from "./process.ts";
 
-/** Lists the rules broken by wiping the partitions in `labels` without first leaving etcd. */
+/** Lists the rules broken by wiping a machine without first leaving etcd. */
 export function findWipeViolations(
   cluster: Cluster,
   { confirmedWipe, overrides }: Run,
   machine: Machine,
-  labels: readonly string[],
 ): string[] {
   const { hostname } = machine;
   // etcd's data must be in a snapshot from this node, unless the user has skipped that check.
   const isSaved =
     overrides.skipGates.includes(`snapshot:${hostname}`) ||
     cluster.snapshots.some(({ label, at }) => label.endsWith(hostname) && at > machine.joinedSince);
-  const losesVolumes = labels.includes("EPHEMERAL") && machine.volumePaths.length > 0;
   const isRestore = confirmedWipe === "restore";
   return [
     !confirmedWipe && `consent: ${hostname} is wiped unasked`,
     !!machine.etcdData && !isSaved && `snapshot: the etcd data of ${hostname} was not saved`,
     isRestore && cluster.hasQuorum && `etcd: ${hostname} is wiped although etcd has quorum`,
-    isRestore && losesVolumes && `last-replica: ${hostname} is wiped with its volumes`,
   ].filter((violation) => violation !== false);
+}
+
+/**
+ * Lists the directories of which erasing these partitions leaves no copy on any disk, and which the
+ * user has not named, either themselves or by a directory that contains them.
+ */
+export function findUnnamedLosses(
+  { storage, scheduler }: Cluster,
+  { namedData = [], confirmedWipe, confirmedAt = 0 }: Run,
+  machine: Machine,
+  labels: readonly string[],
+): string[] {
+  // A disk can fail after phoebe's last look at it. `reset` and `restore` take theirs before the
+  // first of their wipes.
+  const lastLook = (confirmedWipe ? confirmedAt : scheduler.now) - 30;
+  const hasCopy = (path: string) => {
+    const own = storage.detached.find((each) => each.machine === machine && each.path === path);
+    return storage.detached.some(
+      ({ volume, machine: other, path: copy }) =>
+        volume === own?.volume &&
+        other !== machine &&
+        !other.doomedPaths.includes(copy) &&
+        (other.volumePaths.includes(copy) || other.diskLostAt > lastLook),
+    );
+  };
+  const isNamed = (path: string) =>
+    namedData.some((name) => `${machine.hostname}:${path}/`.startsWith(`${name}/`));
+  return machine.pathsDestroyedBy(labels).filter((path) => !hasCopy(path) && !isNamed(path));
 }

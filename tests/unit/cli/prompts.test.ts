@@ -34,7 +34,7 @@ describe("confirming a wipe", () => {
 
   test("refuses --yes if a machine's identity is in doubt", async () => {
     const askConsent = promptForConsent("home", [], { yes: true });
-    const plan = { nodes: [], warnings: [], identityWarnings: ["c1 does not answer."] };
+    const plan = { nodes: [], losses: [], warnings: [], identityWarnings: ["c1 does not answer."] };
     await expect(askConsent(plan)).rejects.toThrow(/c1 does not answer.*omit --yes/s);
   });
 
@@ -51,10 +51,12 @@ describe("confirming a wipe", () => {
         { ...node, hostname: "c1", partitions: [{ label: "ETCD", device: "/dev/sda5" }] },
         { ...node, hostname: "c2", installDisk: "/dev/sdb" },
       ],
+      losses: [{ hostname: "c1", name: "/var/db", description: "the volume a/b", bytes: 1234567 }],
       warnings: ["No checksum."],
       identityWarnings: ["c2 does not answer."],
     });
     const shown = write.mock.calls.join();
+    expect(shown).toContain("is lost:\n  c1:/var/db (1.23 MB, the volume a/b)");
     expect(shown).toMatch(/c1.*erases \/dev\/sda5 \(ETCD\).*c2.*erasing \/dev\/sdb/s);
     expect(shown).toMatch(/Pods stop.*No checksum.*c2 does not answer/s);
   });
@@ -62,7 +64,7 @@ describe("confirming a wipe", () => {
   test("fails the operation that asked, unless the user agrees", async () => {
     fakeStreams({ isTTY: true });
     text.mockResolvedValueOnce("no");
-    const consent = promptForConsent("home", [], {})({ nodes: [], warnings: [] });
+    const consent = promptForConsent("home", [], {})({ nodes: [], losses: [], warnings: [] });
     await expect(consent).rejects.toThrow("not the cluster's name");
   });
 

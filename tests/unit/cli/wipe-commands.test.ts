@@ -53,7 +53,7 @@ test.each([
   ["reset", requestOfReset],
   ["restore", requestOfRestore],
 ])("without a terminal, only --yes consents to a %s", async (_, requestOf) => {
-  const plan = { nodes: [], warnings: [] };
+  const plan = { nodes: [], losses: [], warnings: [] };
   await expect((await requestOf()).askConsent(plan)).rejects.toThrow("add --yes");
   await expect((await requestOf({ yes: true })).askConsent(plan)).resolves.toBeUndefined();
 });

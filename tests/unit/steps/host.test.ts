@@ -59,7 +59,7 @@ describe("the environment", () => {
   });
 
   test.each([
-    ["PHOEBE_SKIP_GATES", "last-replica:w1"],
+    ["PHOEBE_SKIP_GATES", "data:w1"],
     ["PHOEBE_SKIP_GATES", "storage"],
     ["PHOEBE_SKIP_GATES", "storage:w1@always"],
     ["PHOEBE_SKIP_GATES", "all"],

@@ -1,4 +1,3 @@
-import { hostnameOf } from "../kubernetes.ts";
 import {
   type ListResources,
   qualifiedName,
@@ -34,7 +33,6 @@ const waitPolicies: Readonly<Record<string, StorageProblem["waitPolicy"]>> = {
   // A crashed module of the manager, such as devicehealth, is an error that affects no data.
   MGR_MODULE_ERROR: "no-wait",
 };
-const unavailableDataChecks = ["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY", "error"];
 
 /** The checks for Ceph clusters that Rook manages. External clusters are ignored. */
 export const ceph: StorageSystem = {
@@ -55,24 +53,6 @@ export const ceph: StorageSystem = {
         ]),
       ),
     };
-  },
-
-  /** Kubernetes does not show which OSD holds which data, so any OSD may have the last replica. */
-  async findLastReplicas(list, hostname, listPods) {
-    const atRisk = (await listLocalClusters(list)).filter(
-      ({ status }) =>
-        !status?.ceph || unavailableDataChecks.some((check) => status.ceph?.details?.[check]),
-    );
-    if (atRisk.length === 0) return [];
-
-    // The OSD of a NotReady or drained node is pending, and assigned to no node.
-    const osds = await listPods("app=rook-ceph-osd");
-    if (!osds.some(({ spec }) => hostnameOf(spec.nodeName ?? hostname) === hostname)) return [];
-    return atRisk.map(
-      (cluster) =>
-        `${qualifiedName(cluster)} has unavailable or unreplicated data, which may be on this ` +
-        "node. See ceph health detail",
-    );
   },
 };
 

@@ -1,5 +1,5 @@
 /**
- * Runs the health, drain and last-replica checks of all installed storage systems.
+ * Runs the health and drain checks of all installed storage systems.
  *
  * Each system has its own check, because there is no generic signal. The disruption budgets of
  * Longhorn and CloudNativePG can be closed on a healthy cluster, and Ceph's Deployments are ready
@@ -13,7 +13,7 @@ import { RetryableError } from "../../../util/errors.ts";
 import type { ReadContext } from "../../model/context.ts";
 import { attempt } from "../../model/wait.ts";
 import { type Condition, condition, messagesOf, unmet } from "../health.ts";
-import { listItems, listNodes, listPodsOn } from "../kubernetes.ts";
+import { listItems, listPodsOn } from "../kubernetes.ts";
 import { ceph } from "./ceph.ts";
 import { cloudNativePg } from "./cloudnative-pg.ts";
 import { longhorn } from "./longhorn.ts";
@@ -30,7 +30,7 @@ export const storageSystems: readonly StorageSystem[] = [longhorn, ceph, cloudNa
 
 /**
  * A label that exempts a storage object from the health check. It never exempts the object from the
- * check that a wipe destroys no last replica.
+ * list of the data that a wipe destroys.
  */
 export const ignoreLabel = "phoebe.dev/ignore";
 
@@ -137,27 +137,15 @@ export async function describeIgnoredStorage(api: KubernetesClient): Promise<str
   return (await Promise.all((await findStorageSystems(api)).map(describe))).flat();
 }
 
-async function collectFromAllSystems(
+/** Lists the reasons why storage would block a node's drain indefinitely. */
+export async function findDrainBlockers(
   api: KubernetesClient,
-  ask: (system: StorageSystem, list: ListResources) => Promise<string[]> | undefined,
-) {
+  hostname: string,
+  pods: readonly Pod[],
+): Promise<string[]> {
   const answers = (await findStorageSystems(api)).map(async (system) => {
-    const messages = (await ask(system, listerFor(api, system))) ?? [];
-    return messages.map((message) => `${system.name}: ${message}`);
+    const messages = await system.findDrainBlockers?.(listerFor(api, system), hostname, pods);
+    return (messages ?? []).map((message) => `${system.name}: ${message}`);
   });
   return (await Promise.all(answers)).flat();
-}
-
-/** Lists the reasons why storage would block a node's drain indefinitely. */
-export const findDrainBlockers = (api: KubernetesClient, hostname: string, pods: readonly Pod[]) =>
-  collectFromAllSystems(api, (system, list) => system.findDrainBlockers?.(list, hostname, pods));
-
-/** Describes the data that wiping a node could destroy. Empty if there is none. */
-export function findLastReplicas(api: KubernetesClient, hostname: string): Promise<string[]> {
-  const listPods = (selector: string) =>
-    listItems<Pod>(api, `/api/v1/pods?labelSelector=${encodeURIComponent(selector)}`);
-  const nodes = () => listNodes(api);
-  return collectFromAllSystems(api, (system, list) =>
-    system.findLastReplicas(list, hostname, listPods, nodes),
-  );
 }

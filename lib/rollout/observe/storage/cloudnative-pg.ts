@@ -1,5 +1,4 @@
 import type { Pod } from "../../../clients/kubernetes/types.ts";
-import { hostnameOf, isPodReady } from "../kubernetes.ts";
 import {
   qualifiedName,
   type StorageObject,
@@ -43,28 +42,10 @@ export const cloudNativePg: StorageSystem = {
           "enablePDB: false to let it stop",
       );
   },
-
-  async findLastReplicas(list, hostname, listPods) {
-    const instances = await listPods("cnpg.io/podRole=instance");
-    // An instance with a local volume on a NotReady or drained node is assigned to no node.
-    const mayBeLocal = ({ spec }: Pod) => hostnameOf(spec.nodeName ?? hostname) === hostname;
-    return (await list<Cluster>("clusters")).flatMap((cluster) => {
-      if (isHibernated(cluster)) return [describeHibernated(cluster)];
-      const members = podsOf(cluster, instances);
-      return members.some(mayBeLocal) && members.every((pod) => mayBeLocal(pod) || !isPodReady(pod))
-        ? [`${qualifiedName(cluster)} has no ready instance on another node. Add or move one`]
-        : [];
-    });
-  },
 };
 
 const isHibernated = ({ metadata }: Cluster) =>
   metadata.annotations?.["cnpg.io/hibernation"] === "on";
-
-const describeHibernated = ({ metadata: { namespace, name } }: Cluster) =>
-  `${namespace}/${name} is hibernated, so it is unknown which nodes hold its data. Resume it ` +
-  `(kubectl -n ${namespace} annotate --overwrite clusters.postgresql.cnpg.io ${name} ` +
-  "cnpg.io/hibernation=off) and wait until its instances are ready";
 
 const podsOf = (cluster: Cluster, pods: readonly Pod[]) =>
   pods.filter(

@@ -1,4 +1,4 @@
-import { hostnameOf, isNodeReady } from "../kubernetes.ts";
+import { hostnameOf } from "../kubernetes.ts";
 import {
   abbreviate,
   type ListResources,
@@ -70,21 +70,11 @@ export const longhorn: StorageSystem = {
     const volumes = (await findVolumesOnlyOn(list, hostname)).filter(
       ({ status }) => status?.robustness !== "faulted",
     );
-    return describeLastReplicas(
-      volumes,
-      "Longhorn permits a reboot if its node-drain-policy is allow-if-replica-is-stopped",
-    );
-  },
-
-  async findLastReplicas(list, hostname, _, listNodes) {
-    // The replicas of a detached volume are not marked as failed when their node is lost.
-    const ready = (await listNodes()).filter(isNodeReady);
-    const isOnReadyNode = ({ spec }: Replica) =>
-      ready.some(({ metadata }) => metadata.name === spec.nodeID);
-    return describeLastReplicas(
-      await findVolumesOnlyOn(list, hostname, isOnReadyNode),
-      "Add a replica on another node, or delete the volume",
-    );
+    if (volumes.length === 0) return [];
+    return [
+      `it holds the last replica of ${abbreviate(volumes.map(volumeName))}. Longhorn permits a ` +
+        "reboot if its node-drain-policy is allow-if-replica-is-stopped",
+    ];
   },
 };
 
@@ -162,11 +152,7 @@ function bytesLeft({ metadata, status }: Volume, engines: readonly Engine[]): nu
  * The volumes that have data on this node and no healthy replica elsewhere. A failed replica counts
  * as data: Longhorn marks those of a NotReady node as failed, and can salvage them.
  */
-async function findVolumesOnlyOn(
-  list: ListResources,
-  hostname: string,
-  isAvailable: (replica: Replica) => boolean = () => true,
-): Promise<Volume[]> {
+async function findVolumesOnlyOn(list: ListResources, hostname: string): Promise<Volume[]> {
   const [volumes, replicas] = await Promise.all([
     list<Volume>("volumes"),
     list<Replica>("replicas"),
@@ -178,17 +164,10 @@ async function findVolumesOnlyOn(
     );
     return (
       withData.some(isLocal) &&
-      withData.every(
-        (replica) => isLocal(replica) || replica.spec.failedAt || !isAvailable(replica),
-      )
+      withData.every((replica) => isLocal(replica) || replica.spec.failedAt)
     );
   });
 }
-
-const describeLastReplicas = (volumes: readonly Volume[], advice: string) =>
-  volumes.length > 0
-    ? [`it holds the last replica of ${abbreviate(volumes.map(volumeName))}. ${advice}`]
-    : [];
 
 /** Names a volume by its PersistentVolumeClaim, if it has one. */
 function volumeName({ metadata, status }: Volume): string {

@@ -1,5 +1,5 @@
 /** The interface to storage systems that replicate data across nodes. */
-import type { KubernetesNode, Pod } from "../../../clients/kubernetes/types.ts";
+import type { Pod } from "../../../clients/kubernetes/types.ts";
 import type { ConditionType, Fault } from "../health.ts";
 
 /** A custom resource of a storage system. */
@@ -59,13 +59,6 @@ export interface StorageSystem {
     list: ListResources,
     hostname: string,
     pods: readonly Pod[],
-  ): Promise<string[]>;
-  /** The data that wiping the node would destroy, and how to save it. */
-  findLastReplicas(
-    list: ListResources,
-    hostname: string,
-    listPods: (selector: string) => Promise<Pod[]>,
-    listNodes: () => Promise<KubernetesNode[]>,
   ): Promise<string[]>;
 }
 

@@ -68,5 +68,5 @@ test("a reset without partitions is not sent, because it would wipe the whole di
 
 test("a directory that cannot be listed does not count as empty", async () => {
   vi.mocked(runProgram).mockRejectedValue(new Error("permission denied"));
-  await expect(talos.listDirectory(node, "/var/lib/rook")).rejects.toThrow("permission denied");
+  await expect(talos.listFiles(node, "/var/lib/rook")).rejects.toThrow("permission denied");
 });

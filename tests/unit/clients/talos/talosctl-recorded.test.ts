@@ -209,17 +209,38 @@ describe("a configured node", () => {
     expect(await talos.hasEtcdData(c3)).toBe(false);
   });
 
-  test.each([
-    ["1.14", ".\nmy data\nNAME\n"],
-    ["1.13", `NODE        NAME\n${c3}   .\n${c3}   my data\n${c3}   NAME\n`],
-  ])("names in a directory are read whole from talosctl %s", async (_, stdout) => {
-    replay({ command: to(c3, "list /var/mnt"), stdout });
-    expect(await talos.listDirectory(c3, "/var/mnt")).toEqual(["my data", "NAME"]);
+  test("a long listing gives whole names, types and sizes", async () => {
+    const stdout = [
+      "NODE   MODE   UID   GID   SIZE(B)   LASTMOD   LABEL   NAME",
+      `${c3}   drwxr-xr-x    0   0   42   Dec 26 07:46:02     system_u:object_r:ephemeral_t:s0   .`,
+      `${c3}   dtrwxrwxrwx   0   0   6    Jan  2 2001 15:04                                  my data`,
+      `${c3}   urwxr-xr-x    0   0   70   Jan  2 15:04:05                                    a:b`,
+      `${c3}   Lrwxrwxrwx    0   0   4    Dec 26 07:46:02     system_u:object_r:run_t:s0   run -> /run`,
+    ].join("\n");
+    replay({ command: to(c3, "list --long /var"), stdout });
+    expect(await talos.listFiles(c3, "/var")).toEqual([
+      { name: "my data", type: "directory", bytes: 6 },
+      { name: "a:b", type: "file", bytes: 70 },
+      { name: "run -> /run", type: "other", bytes: 4 },
+    ]);
   });
 
-  test("a directory that does not exist is empty", async () => {
-    replay(recorded("list-missing"));
-    expect(await talos.listDirectory(c3, "/var/lib/longhorn")).toEqual([]);
+  test.each(["", "NAME\n.\n"])("the listing %j is not an empty directory", async (stdout) => {
+    replay({ command: to(c3, "list --long /var"), stdout });
+    await expect(talos.listFiles(c3, "/var")).rejects.toMatchObject({ kind: "unavailable" });
+  });
+
+  test("a directory that does not exist has no listing", async () => {
+    replay(recorded("list-missing", to(c3, "list --long /var/lib/longhorn")));
+    expect(await talos.listFiles(c3, "/var/lib/longhorn")).toBeUndefined();
+  });
+
+  test.each([
+    ["1.14", "SIZE   NAME\n4096   .\n"],
+    ["1.13", `NODE        SIZE   NAME\n${c3}   4096   .\n`],
+  ])("a directory's size is read from talosctl %s", async (_, stdout) => {
+    replay({ command: to(c3, "usage --all /var/data"), stdout });
+    expect(await talos.diskUsage(c3, "/var/data")).toBe(4096);
   });
 
   test("loop devices are not among its disks", async () => {
@@ -338,8 +359,8 @@ describe("failures", () => {
   });
 
   test("a directory is not empty because Talos's own socket is missing", async () => {
-    replay(recorded("read-machined-gone", to(c3, "list /var/lib/rook")));
-    await expect(talos.listDirectory(c3, "/var/lib/rook")).rejects.toMatchObject({
+    replay(recorded("read-machined-gone", to(c3, "list --long /var/lib/rook")));
+    await expect(talos.listFiles(c3, "/var/lib/rook")).rejects.toMatchObject({
       kind: "unavailable",
     });
   });

@@ -157,21 +157,3 @@ test("without encrypted Secrets, the CA identifies the cluster", async () => {
   expect(findKeyProblem(`crt: ${btoa(pem("own"))}`)).toBeUndefined();
   expect(findKeyProblem(`crt: ${btoa(pem("other"))}`)).toContain("Kubernetes CA");
 });
-
-test("a record of another shape names no directory", async () => {
-  const snapshot = database(
-    ["/registry/longhorn.io/nodes/a/c1", '{"spec":{"disks":{"a":null}}}'],
-    ["/registry/ceph.rook.io/cephclusters/a/b", "null"],
-  );
-  expect((await verify(snapshot)).volumePaths).toEqual([]);
-});
-
-test("the directories of Longhorn and Rook are read", async () => {
-  const { volumePaths } = await verify(
-    database(
-      ["/registry/longhorn.io/nodes/a/c1", '{"spec":{"disks":{"a":{"path":"/var/disk"}}}}'],
-      ["/registry/ceph.rook.io/cephclusters/a/b", '{"spec":{"dataDirHostPath":"/var/mons"}}'],
-    ),
-  );
-  expect(volumePaths).toEqual(["/var/disk/replicas", "/var/mons"]);
-});

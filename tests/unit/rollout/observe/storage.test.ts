@@ -5,7 +5,6 @@ import type { ReadContext } from "../../../../lib/rollout/model/context.ts";
 import {
   describeStorageProblems,
   findDrainBlockers,
-  findLastReplicas,
   storageSystems,
 } from "../../../../lib/rollout/observe/storage/checks.ts";
 
@@ -33,9 +32,6 @@ const named = (name: string, content: object, metadata = {}) => ({
 });
 const volume = (name: string, robustness: string, status = {}) =>
   named(name, { status: { robustness, ...status } });
-const replica = (nodeID: string, spec = {}) => ({
-  spec: { volumeName: "a", nodeID, healthyAt: now, ...spec },
-});
 const ceph = (status: object) => ({
   cephclusters: [named("ceph", { spec: {}, status: { ceph: { lastChecked: now, ...status } } })],
 });
@@ -119,74 +115,8 @@ test("a database with one instance blocks a drain, unless its PDB is disabled", 
   expect(await blockers(postgres(2, 2))).toEqual([]);
 });
 
-describe("the check whether w1 may hold the last replica of some data", () => {
-  const longhorn = (...replicas: object[]) => ({ volumes: [volume("a", "unknown")], replicas });
-
-  test.each<[string, boolean, Objects]>([
-    ["a failed replica that can be salvaged", true, longhorn(replica("w1", { failedAt: now }))],
-    [
-      "a replica whose peer has failed",
-      true,
-      longhorn(replica("w1"), replica("w2", { failedAt: now })),
-    ],
-    [
-      "a replica whose peer is being built",
-      true,
-      longhorn(replica("w1"), replica("w2", { healthyAt: "" })),
-    ],
-    ["a replica with a healthy peer", false, longhorn(replica("w1"), replica("w2"))],
-    [
-      "a pending OSD while data is unavailable",
-      true,
-      { ...cephCheck("PG_AVAILABILITY"), pods: [pod()] },
-    ],
-    [
-      "an OSD while objects are unfound",
-      true,
-      { ...cephCheck("OBJECT_UNFOUND"), pods: [pod("w1")] },
-    ],
-    [
-      "an OSD of an unreplicated pool",
-      true,
-      { ...cephCheck("POOL_NO_REDUNDANCY"), pods: [pod("w1")] },
-    ],
-    ["an OSD while Rook cannot query Ceph", true, { ...cephCheck("error"), pods: [pod("w1")] }],
-    [
-      "an OSD of a Ceph without a status",
-      true,
-      { cephclusters: [named("a", { spec: {} })], pods: [pod("w1")] },
-    ],
-    [
-      "a healthy peer of another volume only",
-      true,
-      longhorn(replica("w1"), replica("w2", { volumeName: "b" })),
-    ],
-    ["a volume that is only on another node", false, longhorn(replica("w2", { failedAt: now }))],
-    ["another node's OSD", false, { ...cephCheck("PG_AVAILABILITY"), pods: [pod("w2")] }],
-    ["an OSD of a healthy Ceph", false, { ...ceph({}), pods: [pod("w1")] }],
-    [
-      "a database without a ready peer",
-      true,
-      { ...postgres(2, 0), pods: [pod(), pod("w2", "False")] },
-    ],
-    [
-      "a database whose namesake in another namespace is ready",
-      true,
-      {
-        ...postgres(1, 1),
-        pods: [pod("w1"), { ...pod("w2"), metadata: { ...pod().metadata, namespace: "other" } }],
-      },
-    ],
-    ["a database with a ready peer", false, { ...postgres(2, 2), pods: [pod("w1"), pod("w2")] }],
-  ])("with %s: %s", async (_, expected, objects) => {
-    expect((await findLastReplicas(apiWith(objects), "w1")).length > 0).toBe(expected);
-  });
-
-  test("includes volumes labelled phoebe.dev/ignore, unlike the health check", async () => {
-    const paths: string[] = [];
-    await findLastReplicas(apiWith(longhorn(), paths), "w1");
-    expect(paths.join()).not.toContain("ignore");
-    await describeStorageProblems(context, apiWith(longhorn(), paths), []);
-    expect(paths.at(-1)).toContain("!phoebe.dev/ignore");
-  });
+test("the health check leaves out volumes labelled phoebe.dev/ignore", async () => {
+  const paths: string[] = [];
+  await describeStorageProblems(context, apiWith({ volumes: [] }, paths), []);
+  expect(paths.at(-1)).toContain("!phoebe.dev/ignore");
 });

@@ -1,0 +1,83 @@
+/**
+ * The paths that a wipe may erase without asking, because a node gets them back by itself. Anything
+ * else is data. A `*` stands for any characters within one name.
+ */
+import { posix } from "node:path";
+import { documentsIn } from "../../../machine-config/parse.ts";
+import { readAll } from "../../../machine-config/read.ts";
+import { valueAt } from "../../../util/yaml.ts";
+
+const disposable = [
+  // Talos, images and logs. /var/system has the writable layer of /opt, which is listed there.
+  // See system_volumes.go in Talos's internal/app/machined/pkg/controllers/block.
+  "/var/cache",
+  "/var/lib/containerd",
+  "/var/lib/etcd.snapshot",
+  "/var/lib/kubelet",
+  "/var/log",
+  "/var/run",
+  "/var/system",
+  "/opt/containerd",
+  "/opt/nri",
+  // CNIs.
+  "/opt/cni",
+  "/var/lib/calico",
+  "/var/lib/cilium",
+  "/var/lib/cni",
+  "/var/lib/kube-router",
+  // The mounts of the services in https://github.com/siderolabs/extensions.
+  "/var/lib/iscsi",
+  "/var/lib/netbird",
+  "/var/lib/nfs",
+  "/var/lib/rpcbind",
+  "/var/lib/tailscale",
+  "/var/lib/zerotier-one",
+  // What storage drivers keep beside their volumes: programs, logs and generated settings.
+  "/var/lib/cephcsi",
+  "/var/lib/drbd",
+  "/var/lib/linstor.d",
+  "/var/lib/longhorn/engine-binaries",
+  "/var/lib/longhorn/logs",
+  "/var/lib/longhorn/longhorn-disk.cfg",
+  "/var/lib/rook/*.csi.ceph.com",
+  "/var/lib/rook/exporter",
+  // The positions and buffers of log shippers, and the peers of an image mirror.
+  "/var/fluent-bit",
+  "/var/lib/*beat-*data",
+  "/var/lib/alloy",
+  "/var/lib/fluent-bit",
+  "/var/lib/otelcol",
+  "/var/lib/promtail",
+  "/var/lib/spegel",
+  "/var/lib/vector",
+  "/var/lib/vl-collector",
+];
+
+/** Returns the disposable paths of a node, which include the files that its config writes. */
+export function disposablePathsOf(config: string): string[] {
+  const files = readAll(documentsIn(config), "files").map((file) =>
+    posix.resolve("/", String(valueAt(file, "path"))),
+  );
+  // Talos writes a file that is outside /var below /var, and mounts it from there.
+  return [...disposable, ...files.map((path) => (path.startsWith("/var/") ? path : `/var${path}`))];
+}
+
+/** How an absolute path lies to a pattern, or to another path. */
+export function relate(path: string, pattern: string): "same" | "inside" | "above" | "apart" {
+  const names = path.split("/");
+  const wanted = pattern.split("/");
+  if (!wanted.slice(0, names.length).every((glob, index) => matches(names[index] as string, glob)))
+    return "apart";
+  if (names.length === wanted.length) return "same";
+  return names.length > wanted.length ? "inside" : "above";
+}
+
+/** Whether a path is the same as a pattern, or inside it. */
+export const isWithin = (path: string, pattern: string) =>
+  ["same", "inside"].includes(relate(path, pattern));
+
+function matches(name: string, glob: string): boolean {
+  if (!glob.includes("*")) return name === glob;
+  const literals = glob.split("*").map((text) => text.replace(/\W/g, "\\$&"));
+  return new RegExp(`^${literals.join(".*")}$`).test(name);
+}

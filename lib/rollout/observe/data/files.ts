@@ -1,0 +1,94 @@
+/** Finds the files that a node has on its EPHEMERAL partition, through the Talos API. */
+import pMap from "p-map";
+import type { FileEntry, TalosQueries } from "../../../clients/talos/api.ts";
+import { RetryableError } from "../../../util/errors.ts";
+import { isWithin, relate } from "./disposable.ts";
+
+/** What is known about a node's directories, as absolute paths or patterns. */
+export interface Layout {
+  /** Neither entered nor reported, except for the `volumes` in them. */
+  readonly ignored: readonly string[];
+  /** Reported one by one, rather than as a part of the directory that contains them. */
+  readonly volumes: readonly string[];
+}
+
+/** The directories that can be searched for a first file, before they are assumed to have one. */
+const maxListings = 20;
+
+/**
+ * Lists the files and directories that have content and are not ignored. A directory is entered
+ * only to reach a path of the layout, so an unknown one is reported as a whole. Empty directories,
+ * which pods leave behind, do not count, nor do empty files, links and sockets.
+ *
+ * @throws {RetryableError} If a request fails, or /var is not mounted.
+ */
+export async function findContent(
+  talos: TalosQueries,
+  address: string,
+  layout: Layout,
+): Promise<string[]> {
+  const inspect = async (path: string, entry: FileEntry): Promise<string[]> => {
+    const action = selectAction(path, entry, layout);
+    if (action === "enter") return enter(path);
+    const isData =
+      action === "report" ||
+      (action === "search" && (await hasContent(talos, address, path, true)));
+    return isData ? [path] : [];
+  };
+  const enter = async (directory: string): Promise<string[]> => {
+    const entries = (await talos.listFiles(address, directory)) ?? [];
+    // Until EPHEMERAL is mounted, /var is an empty directory.
+    if (directory === "/var" && !entries.some(({ name }) => name === "lib"))
+      throw new RetryableError("its EPHEMERAL partition is not mounted");
+    const found = pMap(entries, (entry) => inspect(`${directory}/${entry.name}`, entry), {
+      concurrency: 4,
+    });
+    return (await found).flat();
+  };
+
+  // /opt is an overlay whose writable layer is on EPHEMERAL.
+  return [...(await enter("/var")), ...(await enter("/opt"))];
+}
+
+function selectAction(
+  path: string,
+  { type, bytes }: FileEntry,
+  { ignored, volumes }: Layout,
+): "enter" | "search" | "report" | "skip" {
+  const leadsTo = (patterns: readonly string[]) =>
+    type === "directory" && patterns.some((pattern) => relate(path, pattern) === "above");
+  const ignores = (pattern: string) =>
+    isWithin(path, pattern) &&
+    !volumes.some((volume) => isWithin(path, volume) && relate(volume, pattern) === "inside");
+
+  if (leadsTo(volumes)) return "enter";
+  if (ignored.some(ignores)) return "skip";
+  if (leadsTo(ignored)) return "enter";
+  if (type === "directory") return "search";
+  return type === "file" && bytes > 0 ? "report" : "skip";
+}
+
+/**
+ * Whether a directory has, or may have, a file that is not empty.
+ *
+ * @param wasListed - Whether it is known to exist. Not finding it then proves nothing, because
+ *   talosctl changes the names that it cannot print.
+ */
+export async function hasContent(
+  talos: TalosQueries,
+  address: string,
+  root: string,
+  wasListed = false,
+): Promise<boolean> {
+  const queue = [root];
+  for (const [index, directory] of queue.entries()) {
+    if (index === maxListings) return true;
+    const entries = await talos.listFiles(address, directory);
+    if (!entries) return wasListed || index > 0;
+    for (const { name, type, bytes } of entries) {
+      if (type === "file" && bytes > 0) return true;
+      if (type === "directory") queue.push(`${directory}/${name}`);
+    }
+  }
+  return false;
+}

@@ -1,0 +1,231 @@
+/**
+ * Lists the data that a command would destroy. Every command that erases a disk uses this.
+ *
+ * Everything on a disk is data, unless it is known to be disposable (disposable.ts) or is known to
+ * have a healthy copy on a disk that the command leaves alone (volumes.ts). The Kubernetes API only
+ * adds to that knowledge, so the list is longer without it.
+ */
+import pMap from "p-map";
+import type { KubernetesNode } from "../../../clients/kubernetes/types.ts";
+import type { Partition } from "../../../clients/talos/api.ts";
+import { documentsIn } from "../../../machine-config/parse.ts";
+import { volumeIdOf, volumeKeysIn } from "../../../machine-config/volumes.ts";
+import { RetryableError } from "../../../util/errors.ts";
+import { valueAt } from "../../../util/yaml.ts";
+import type { ReadContext } from "../../model/context.ts";
+import { type NodeRef, nameOf } from "../../model/declared.ts";
+import { mayProbe } from "../../model/probe-subnet.ts";
+import { attempt, orUnknown, waitFor } from "../../model/wait.ts";
+import {
+  anyApiServer,
+  hostnameOf,
+  internalAddressesOf,
+  isNodeReady,
+  listNodes,
+} from "../kubernetes.ts";
+import { disposablePathsOf, isWithin, relate } from "./disposable.ts";
+import { findContent, hasContent } from "./files.ts";
+import type { DataLoss } from "./loss.ts";
+import { type Copy, type KnownData, readKnownData, type Volume } from "./volumes.ts";
+
+/** A reset of some of a running node's partitions. */
+export interface PartitionWipe {
+  readonly node: NodeRef;
+  /** The active config, and all partitions. */
+  readonly machine: { readonly config: string; readonly partitions: readonly Partition[] };
+  readonly erased: readonly Partition[];
+  /** Whether the command saves etcd's data first, or other members keep their quorum. */
+  readonly etcdHasCopy: boolean;
+}
+
+/** Everything that one command erases. */
+export interface WipeCommand {
+  readonly wipes: readonly PartitionWipe[];
+  /**
+   * Set if the nodes leave a cluster that goes on, with these declared nodes. A last replica is
+   * then lost to the cluster even on a disk that is not erased, so the Kubernetes API has to answer.
+   */
+  readonly remainingNodes?: readonly NodeRef[];
+}
+
+interface Inventory extends WipeCommand, KnownData {
+  readonly context: ReadContext;
+  readonly kubeNodes: readonly KubernetesNode[];
+}
+
+const etcdDirectory = "/var/lib/etcd";
+
+/**
+ * Lists what a command would destroy. A node whose files cannot be read loses "/var".
+ *
+ * @throws {TimeoutError} If `remainingNodes` is set, and they or the Kubernetes API do not answer.
+ */
+export async function findDataLosses(
+  context: ReadContext,
+  command: WipeCommand,
+): Promise<DataLoss[]> {
+  const wipes = command.wipes.filter(({ erased }) => erased.length > 0);
+  const patience = context.cluster.nodeTimeoutSeconds / 10;
+  const giveUpAt = context.clock.now() + patience;
+
+  const read = async () => {
+    const known = await readCluster(context, command);
+    const inventory = { ...command, ...known, context };
+    const lossesOn = async (wipe: PartitionWipe) => {
+      const paths = await attempt(findErasedContent(inventory, wipe));
+      if (!(paths instanceof RetryableError)) return judge(inventory, wipe, paths);
+      if (context.clock.now() < giveUpAt)
+        throw new RetryableError(`${nameOf(wipe.node)}: ${paths.message}`);
+      const description = `its files cannot be listed: ${paths.message}`;
+      const unread = { hostname: wipe.node.hostname, name: "/var", description };
+      return [unread, ...(await judge(inventory, wipe, []))];
+    };
+    return (await pMap(wipes, lossesOn, { concurrency: 4 })).flat();
+  };
+  return wipes.length > 0
+    ? waitFor(context, "a list of the data to erase", read, { helpTopic: "storage" })
+    : [];
+}
+
+/** Adds the sizes that Talos can measure in a few seconds. */
+export function measureLosses(
+  { talos }: ReadContext,
+  { wipes }: WipeCommand,
+  losses: readonly DataLoss[],
+): Promise<DataLoss[]> {
+  const measure = async (loss: DataLoss) => {
+    const node = wipes.find(({ node }) => node.hostname === loss.hostname)?.node;
+    // Measuring /var would enter the volumes that the kubelet has mounted.
+    if (!node || !/^\/(var|opt)\//.test(loss.name)) return loss;
+    return { ...loss, bytes: await orUnknown(talos.diskUsage(node.address, loss.name)) };
+  };
+  return pMap(losses, measure, { concurrency: 8 });
+}
+
+async function readCluster(context: ReadContext, { remainingNodes }: WipeCommand) {
+  const read = async () => {
+    const api = await anyApiServer(context);
+    const [known, kubeNodes] = await Promise.all([readKnownData(api), listNodes(api)]);
+    return { ...known, kubeNodes };
+  };
+  if (remainingNodes) return read();
+  return (await orUnknown(read())) ?? { volumes: [], disposable: [], kubeNodes: [] };
+}
+
+/**
+ * The partitions that are not erased, but cannot be opened again: each of their keys is derived from
+ * a salt on STATE. See `LockToSTATE` in Talos's internal/pkg/encryption/keys/keys.go.
+ */
+function lockedPartitionsOf({ machine, erased }: PartitionWipe): Partition[] {
+  const isErased = (label: string) => erased.some((partition) => partition.label === label);
+  if (!isErased("STATE")) return [];
+  const locked = [...volumeKeysIn(documentsIn(machine.config))]
+    .filter(([, keys]) => keys.length > 0 && keys.every((key) => valueAt(key, "lockToState")))
+    .map(([documentId]) => volumeIdOf(documentId));
+  return machine.partitions.filter(
+    // Swap volumes hold no data.
+    ({ label }) => locked.includes(label) && !isErased(label) && !label.startsWith("s-"),
+  );
+}
+
+/** Returns what a wipe does to a path, by the partition that it is on. */
+function fateOf(wipe: PartitionWipe, path: string): "erased" | "locked" | "kept" {
+  const [partition] = wipe.machine.partitions
+    .filter(({ mountPath }) => mountPath && isWithin(path, mountPath))
+    .sort((a, b) => (b.mountPath as string).length - (a.mountPath as string).length);
+  const isIt = ({ label }: Partition) => label === (partition?.label ?? "EPHEMERAL");
+  if (wipe.erased.some(isIt)) return "erased";
+  return lockedPartitionsOf(wipe).some(isIt) ? "locked" : "kept";
+}
+
+const volumesOn = ({ volumes }: Inventory, { node }: PartitionWipe) =>
+  volumes.filter(({ hostname = node.hostname }) => hostname === node.hostname);
+
+async function findErasedContent(inventory: Inventory, wipe: PartitionWipe): Promise<string[]> {
+  const { context } = inventory;
+  const { address } = wipe.node;
+  const isDestroyed = (path: string) => fateOf(wipe, path) !== "kept";
+  const losesEtcd = !wipe.etcdHasCopy && (await hasContent(context.talos, address, etcdDirectory));
+  const etcd = losesEtcd ? [etcdDirectory] : [];
+  // Only the ETCD partition is erased.
+  if (!isDestroyed("/var")) return etcd;
+
+  const mounts = wipe.machine.partitions.flatMap(({ mountPath }) => mountPath ?? []);
+  const volumes = volumesOn(inventory, wipe).flatMap(({ path }) => path ?? []);
+  const paths = await findContent(context.talos, address, {
+    ignored: [
+      ...disposablePathsOf(wipe.machine.config),
+      ...inventory.disposable,
+      ...mounts.filter((path) => !isDestroyed(path)),
+      etcdDirectory,
+    ],
+    volumes: [...volumes.filter(isDestroyed), "/var/mnt/*"],
+  });
+  return [...etcd, ...paths.filter(isDestroyed)];
+}
+
+/** Names the content at `paths`, and the node's other data, unless it has a copy. */
+async function judge(
+  inventory: Inventory,
+  wipe: PartitionWipe,
+  paths: readonly string[],
+): Promise<DataLoss[]> {
+  const { hostname, address } = wipe.node;
+  const volumes = volumesOn(inventory, wipe);
+  const lockedNote = "its only key is erased with STATE";
+
+  const judgePath = async (path: string): Promise<DataLoss[]> => {
+    const volume = volumes.find((each) => each.path && relate(path, each.path) === "same");
+    if (volume && (await hasCopy(inventory, volume))) return [];
+    const notes = [
+      path === etcdDirectory ? "etcd's data" : volume?.description,
+      volume?.replication && "too few healthy copies remain",
+      fateOf(wipe, path) === "locked" && lockedNote,
+    ];
+    return [{ hostname, name: path, description: notes.filter(Boolean).join("; ") }];
+  };
+  const judgeKept = async (volume: Volume): Promise<DataLoss[]> => {
+    const { path, name } = volume;
+    if (path && fateOf(wipe, path) !== "kept") return [];
+    if (await hasCopy(inventory, volume)) return [];
+    const isEmpty =
+      path && !path.includes("*") && !(await hasContent(inventory.context.talos, address, path));
+    const description = `${volume.description}; too few healthy copies stay in the cluster`;
+    return isEmpty ? [] : [{ hostname, name, description }];
+  };
+
+  const leaving = inventory.remainingNodes ? volumes.filter(({ replication }) => replication) : [];
+  const unmounted = lockedPartitionsOf(wipe).filter(({ mountPath }) => !mountPath);
+  return [
+    ...(await pMap(paths, judgePath, { concurrency: 4 })).flat(),
+    ...(await pMap(leaving, judgeKept, { concurrency: 4 })).flat(),
+    ...unmounted.map(({ label }) => ({ hostname, name: label, description: lockedNote })),
+  ];
+}
+
+async function hasCopy(inventory: Inventory, { replication }: Volume): Promise<boolean> {
+  if (!replication) return false;
+  let found = 0;
+  for (const copy of replication.copies) {
+    if ((await survives(inventory, copy)) && ++found === replication.needed) return true;
+  }
+  return false;
+}
+
+/** Whether a copy is on a Ready node, is still on its disk, and is left alone by the command. */
+async function survives(inventory: Inventory, { hostname, path }: Copy): Promise<boolean> {
+  const { context, wipes, kubeNodes, remainingNodes } = inventory;
+  const wipe = wipes.find(({ node }) => node.hostname === hostname);
+  // A copy whose directory is unknown may be anywhere in /var.
+  if (wipe && (remainingNodes || fateOf(wipe, path ?? "/var") !== "kept")) return false;
+  const kubeNode = kubeNodes.find(({ metadata }) => hostnameOf(metadata.name) === hostname);
+  if (!kubeNode || !isNodeReady(kubeNode)) return false;
+  if (!path) return true;
+
+  // A status can be older than a reinstall, so look at the disk.
+  const declared = remainingNodes?.find((node) => node.hostname === hostname);
+  if (declared) return hasContent(context.talos, declared.address, path);
+  const address = wipe?.node.address ?? internalAddressesOf(kubeNode)[0];
+  if (!address || !mayProbe(context, address)) return false;
+  return (await orUnknown(hasContent(context.talos, address, path))) ?? false;
+}

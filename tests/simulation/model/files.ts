@@ -1,0 +1,42 @@
+/** The files on a fake machine, as Talos lists them. */
+import type { FileEntry } from "../../../lib/clients/talos/api.ts";
+import type { Cluster } from "./cluster.ts";
+import type { Machine } from "./machine.ts";
+
+const fileBytes = 2_000_000;
+
+/** What every node has. A trailing slash makes an empty directory. */
+const systemFiles = [
+  "/opt/cni/bin/cilium-cni",
+  "/var/lib/containerd/meta.db",
+  "/var/lib/kubelet/pods/1/volumes/data",
+  "/var/log/pods/0.log",
+  "/var/mnt/media/",
+];
+
+function filesOf({ storage }: Cluster, machine: Machine): string[] {
+  const directories = [
+    ...machine.volumePaths,
+    ...storage.sharedPathsOn(machine),
+    ...(machine.etcdData ? ["/var/lib/etcd/member"] : []),
+  ];
+  return [...systemFiles, ...directories.map((directory) => `${directory}/data`)];
+}
+
+/** The entries of a directory. Undefined if it does not exist. */
+export function listFiles(cluster: Cluster, machine: Machine, path: string) {
+  const isMounted = machine.runsServices || !!machine.bootConfig?.breaks.boot;
+  if (!isMounted) return path === "/var" ? [] : undefined;
+  const below = filesOf(cluster, machine).filter((file) => file.startsWith(`${path}/`));
+  const entries = new Map<string, FileEntry>();
+  for (const file of below) {
+    const [name = "", ...rest] = file.slice(path.length + 1).split("/");
+    const type = rest.length > 0 ? "directory" : "file";
+    if (name) entries.set(name, { name, type, bytes: fileBytes });
+  }
+  return below.length > 0 ? [...entries.values()] : undefined;
+}
+
+/** The bytes in a file, or below a directory. */
+export const diskUsage = (cluster: Cluster, machine: Machine, path: string) =>
+  fileBytes * filesOf(cluster, machine).filter((file) => `${file}/`.startsWith(`${path}/`)).length;

@@ -1,0 +1,297 @@
+/** What a wipe of the node w1 would destroy, for given files and Kubernetes objects. */
+import { describe, expect, test } from "vitest";
+import type { Partition } from "../../../../lib/clients/talos/api.ts";
+import type { ReadContext } from "../../../../lib/rollout/model/context.ts";
+import {
+  findDataLosses,
+  type WipeCommand,
+} from "../../../../lib/rollout/observe/data/inventory.ts";
+
+interface Setup {
+  /** The files of every node. A trailing slash makes a directory, and "@" a link. */
+  readonly files?: readonly string[];
+  /** By resource name. Longhorn's `nodes` are `disks`. */
+  readonly objects?: Record<string, object[]>;
+  readonly config?: string;
+  readonly partitions?: readonly Partition[];
+  readonly command?: Partial<WipeCommand>;
+  /** Receives the directories that are listed. */
+  readonly listed?: string[];
+}
+
+const groups = {
+  replicas: "longhorn.io",
+  cephclusters: "ceph.rook.io",
+  persistentvolumeclaims: "postgresql.cnpg.io",
+};
+const ready = (status = "True") => ({ conditions: [{ type: "Ready", status }] });
+const named = (name: string, content: object, labels = {}) => ({
+  metadata: { name, namespace: "ns", labels },
+  ...content,
+});
+const ref = (hostname: string) => ({ hostname, address: hostname, role: "worker" }) as const;
+const system = [
+  { label: "STATE", device: "/dev/sda3" },
+  { label: "EPHEMERAL", device: "/dev/sda4", mountPath: "/var" },
+];
+const wipeOf = (hostname: string, { config = "", partitions = [] }: Setup = {}) => ({
+  node: ref(hostname),
+  machine: { config, partitions: [...system, ...partitions] },
+  erased: system,
+  etcdHasCopy: true,
+});
+
+/** The names of the losses if w1 is removed. w2 and w3 are Ready, and w4 is not. */
+async function lossesOf(setup: Setup): Promise<string[]> {
+  const { files = [], objects = {}, listed = [] } = setup;
+  const nodes = ["w1", "w2", "w3", "w4"].map((name) =>
+    named(name, { status: ready(name === "w4" ? "Unknown" : "True") }),
+  );
+  const get = async (path: string) => {
+    const installed = Object.entries(groups).filter(([resource]) => resource in objects);
+    if (path === "/apis") return { groups: installed.map(([, name]) => ({ name })) };
+    if (path === "/api/v1/nodes") return { items: nodes };
+    const resource = /(\w+)(\?.*)?$/.exec(path.replace(/\?.*/, ""))?.[1] ?? "";
+    return { items: objects[resource === "nodes" ? "disks" : resource] ?? [] };
+  };
+  const listFiles = async (_: string, path: string) => {
+    listed.push(path);
+    const below = ["/var/lib/", ...files].filter((file) => file.startsWith(`${path}/`));
+    const entries = below.map((file) => {
+      const [name = "", ...rest] = file.slice(path.length + 1).split("/");
+      const type = rest.length > 0 ? "directory" : name.endsWith("@") ? "other" : "file";
+      return [name, { name, type, bytes: name.endsWith(".lock") ? 0 : 1 }] as const;
+    });
+    return below.length > 0 ? [...new Map(entries).values()].filter(({ name }) => name) : undefined;
+  };
+  const context = {
+    cluster: { controlPlane: [ref("c1")], nodeTimeoutSeconds: 0 },
+    overrides: {},
+    clock: { now: () => 0 },
+    signal: new AbortController().signal,
+    kubernetes: () => ({ get }),
+    talos: { listFiles },
+  } as unknown as ReadContext;
+  const losses = await findDataLosses(context, {
+    wipes: [wipeOf("w1", setup)],
+    remainingNodes: ["w2", "w3", "w4"].map(ref),
+    ...setup.command,
+  });
+  return losses.map(({ name }) => name);
+}
+
+const persistentVolume = (name: string, source: object, node = "w1") => {
+  const matchExpressions = [{ key: "kubernetes.io/hostname", operator: "In", values: [node] }];
+  const nodeAffinity = { required: { nodeSelectorTerms: [{ matchExpressions }] } };
+  return named(name, { spec: { ...source, nodeAffinity } });
+};
+
+describe("files", () => {
+  test("a node with a CNI, storage drivers, extensions and a log shipper has no data", async () => {
+    const listed: string[] = [];
+    const files = [
+      "/opt/cni/bin/cilium-cni",
+      "/opt/containerd/bin/",
+      "/var/etc/nfsmount.conf",
+      "/var/lib/calico/nodename",
+      "/var/lib/cni/results/a",
+      "/var/lib/containerd/io.containerd.metadata.v1.bolt/meta.db",
+      "/var/lib/docker/containers/",
+      "/var/lib/etcd/member/snap/db",
+      "/var/lib/filebeat-logging-data/meta.json",
+      "/var/lib/iscsi/nodes/a/default",
+      "/var/lib/kubelet/pods/1/volumes/a",
+      "/var/lib/longhorn/engine-binaries/a/longhorn",
+      "/var/lib/longhorn/longhorn-disk.cfg",
+      "/var/lib/longhorn/replicas/",
+      "/var/lib/longhorn/unix-domain-socket/a@",
+      "/var/lib/tailscale/tailscaled.state",
+      "/var/lib/unknown/agent.lock",
+      "/var/lib/vector/logs/checkpoints.json",
+      "/var/log/pods/a/0.log",
+      "/var/mnt/",
+      "/var/openebs/local/",
+      "/var/run@",
+      "/var/system/overlays/opt-diff/cni/bin/cilium-cni",
+      "/var/written.conf",
+    ];
+    const config = "machine: {files: [{path: /etc/nfsmount.conf}, {path: /var/written.conf}]}";
+    expect(await lossesOf({ files, config, listed })).toEqual([]);
+    expect(listed.filter((path) => /kubelet|containerd/.test(path))).toEqual([]);
+  });
+
+  test.each([
+    ["/var/lib/piraeus-datastore/pool1/a", "/var/lib/piraeus-datastore"],
+    ["/var/lib/logs/a", "/var/lib/logs"],
+    ["/var/logs/a", "/var/logs"],
+    ["/var/notes.txt", "/var/notes.txt"],
+    ["/var/mnt/local/a/b", "/var/mnt/local"],
+    ["/opt/local-path-provisioner/a/b", "/opt/local-path-provisioner"],
+    ["/var/lib/longhorn/replicas/orphan/a", "/var/lib/longhorn/replicas"],
+    [`/var/deep${"/a".repeat(30)}/`, "/var/deep"],
+  ])("%s is data", async (file, name) => {
+    expect(await lossesOf({ files: [file] })).toEqual([name]);
+  });
+
+  test("a partition that is not erased is not entered", async () => {
+    const partitions = [{ label: "u-a", device: "/dev/sdb1", mountPath: "/var/mnt/a" }];
+    const files = ["/var/mnt/a/file", "/var/mnt/ab/file"];
+    expect(await lossesOf({ files, partitions })).toEqual(["/var/mnt/ab"]);
+  });
+
+  test("a PersistentVolume is data even in a disposable directory", async () => {
+    const persistentvolumes = [persistentVolume("a", { hostPath: { path: "/var/log/loki/" } })];
+    const files = ["/var/log/loki/chunk", "/var/log/pods/0.log"];
+    expect(await lossesOf({ files, objects: { persistentvolumes } })).toEqual(["/var/log/loki"]);
+  });
+
+  test("a raw volume whose only key is locked to STATE is data, unlike swap", async () => {
+    const encryption = "encryption: {keys: [{lockToState: true}]}";
+    const config = ["Raw", "Swap"]
+      .map((kind) => `{kind: ${kind}VolumeConfig, name: a, ${encryption}}`)
+      .join("\n---\n");
+    const partitions = ["r-a", "s-a"].map((label) => ({ label, device: "/dev/sdb1" }));
+    expect(await lossesOf({ config, partitions })).toEqual(["r-a"]);
+  });
+});
+
+describe("a Longhorn replica", () => {
+  const replica = (nodeID: string, spec = {}) => ({
+    spec: {
+      volumeName: "a",
+      nodeID,
+      diskID: "disk",
+      diskPath: "/var/mnt/a/",
+      dataDirectoryName: "a-1",
+      healthyAt: "2001",
+      ...spec,
+    },
+  });
+  const setupOf = (...replicas: object[]): Setup => ({
+    files: ["/var/mnt/a/replicas/a-1/volume.img", "/var/mnt/a/longhorn-disk.cfg"],
+    objects: {
+      replicas,
+      volumes: [named("a", {})],
+      disks: [
+        {
+          spec: { disks: { a: { path: "/var/mnt/a" } } },
+          status: {
+            diskStatus: {
+              a: { diskUUID: "disk", ...ready() },
+              b: { diskUUID: "broken", ...ready("False") },
+            },
+          },
+        },
+      ],
+    },
+  });
+  const path = "/var/mnt/a/replicas/a-1";
+
+  test("with a healthy copy is no loss", async () => {
+    expect(await lossesOf(setupOf(replica("w1"), replica("w2")))).toEqual([]);
+  });
+
+  test.each([
+    ["has failed", replica("w2", { failedAt: "2002" })],
+    ["is being built", replica("w2", { healthyAt: "" })],
+    ["is of another volume", replica("w2", { volumeName: "b" })],
+    ["is on a disk that is gone", replica("w2", { diskID: "old" })],
+    ["is on a disk that is not ready", replica("w2", { diskID: "broken" })],
+    ["has no files", replica("w2", { dataDirectoryName: "a-2" })],
+    ["is on a NotReady node", replica("w4")],
+    ["is on a deleted node", replica("w9")],
+    ["is on the same node", replica("w1")],
+  ])("is lost if its copy %s", async (_, copy) => {
+    expect(await lossesOf(setupOf(replica("w1", { failedAt: "2002" }), copy))).toEqual([path]);
+  });
+
+  test("is lost if the command wipes its copy too", async () => {
+    const command = { wipes: [wipeOf("w1"), wipeOf("w2")], remainingNodes: undefined };
+    const setup = { ...setupOf(replica("w1"), replica("w2")), command };
+    expect(await lossesOf(setup)).toEqual([path, path]);
+  });
+
+  test("on a disk that is not erased is lost only if it leaves a cluster that goes on", async () => {
+    const partitions = [{ label: "u-a", device: "/dev/sdb1", mountPath: "/var/mnt/a" }];
+    const setup = { ...setupOf(replica("w1")), partitions };
+    expect(await lossesOf(setup)).toEqual(["a"]);
+    expect(await lossesOf({ ...setup, command: { remainingNodes: undefined } })).toEqual([]);
+  });
+});
+
+const pod = (labels: object, nodeName: string, status = "True") =>
+  named("pod", { spec: { nodeName }, status: ready(status) }, labels);
+
+describe("Ceph", () => {
+  const cluster = (count: number, ...checks: string[]) => [
+    named("ceph", {
+      spec: { mon: { count } },
+      status: { ceph: { details: Object.fromEntries(checks.map((check) => [check, {}])) } },
+    }),
+  ];
+  const monitors = (...nodes: string[]) => nodes.map((node) => pod({ app: "rook-ceph-mon" }, node));
+  const osd = { app: "rook-ceph-osd", "ceph-osd-id": "3" };
+  const files = ["/var/lib/rook/mon-a/data/store.db/1.sst", "/var/lib/rook/ns/log/a.log"];
+
+  test.each([
+    ["one of three", [], cluster(3), monitors("w1", "w2", "w3")],
+    ["one of three that is drained", [], cluster(3, "MON_DOWN"), monitors("w2", "w3")],
+    ["the only one", ["mon-a"], cluster(1), monitors("w1")],
+    ["needed for a majority", ["mon-a"], cluster(3), monitors("w1", "w2", "w4")],
+    ["without a quorum", ["mon-a"], cluster(3, "error"), monitors("w1", "w2", "w3")],
+  ])("a monitor that is %s loses %j", async (_, lost, cephclusters, pods) => {
+    expect(await lossesOf({ files, objects: { cephclusters, pods } })).toEqual(
+      lost.map((name) => `/var/lib/rook/${name}`),
+    );
+  });
+
+  test.each(["PG_AVAILABILITY", "OBJECT_UNFOUND", "POOL_NO_REDUNDANCY", "error"])(
+    "an OSD has no copy under %s",
+    async (check) => {
+      const objects = { cephclusters: cluster(3, check), pods: [pod(osd, "w1"), pod(osd, "w2")] };
+      expect(await lossesOf({ objects })).toEqual(["osd.3"]);
+    },
+  );
+
+  test("an OSD of a healthy cluster has a copy", async () => {
+    const objects = { cephclusters: cluster(3), pods: [pod(osd, "w1"), pod(osd, "w2")] };
+    expect(await lossesOf({ objects })).toEqual([]);
+  });
+
+  test.each([
+    ["w1", ["osd.3"]],
+    ["w2", []],
+  ])("a pending OSD that selects %s loses %j", async (node, lost) => {
+    const spec = { nodeSelector: { "kubernetes.io/hostname": node } };
+    const pods = [named("pod", { spec, status: {} }, osd)];
+    expect(await lossesOf({ objects: { cephclusters: cluster(3), pods } })).toEqual(lost);
+  });
+});
+
+describe("a CloudNativePG instance", () => {
+  const labels = { "cnpg.io/cluster": "db" };
+  const setupOf = (pods: object[], source: object = { local: { path: "/var/db/1" } }): Setup => ({
+    files: "local" in source ? ["/var/db/1/pgdata/PG_VERSION"] : [],
+    objects: {
+      pods,
+      persistentvolumes: [persistentVolume("pvc-1", source)],
+      persistentvolumeclaims: [named("db-1", { spec: { volumeName: "pvc-1" } }, labels)],
+    },
+  });
+
+  test("with a ready peer is no loss", async () => {
+    expect(await lossesOf(setupOf([pod(labels, "w1"), pod(labels, "w2")]))).toEqual([]);
+  });
+
+  test.each([
+    ["its peer is not ready", [pod(labels, "w1"), pod(labels, "w2", "False")]],
+    ["only another cluster is ready", [pod({ "cnpg.io/cluster": "other" }, "w2")]],
+    ["the cluster hibernates", []],
+  ])("is lost if %s", async (_, pods) => {
+    expect(await lossesOf(setupOf(pods))).toEqual(["/var/db/1"]);
+  });
+
+  test("is lost with a volume that a driver keeps on another disk of the node", async () => {
+    expect(await lossesOf(setupOf([], { csi: {} }))).toEqual(["pvc-1"]);
+  });
+});
