@@ -88,6 +88,8 @@ function labSettings(folder: string, { stack, factory }: Lab): Settings {
     verifyChartDigests: false,
     // A simulated node that is going to fail does so at once.
     minReadySeconds: 1,
+    // The operators that would make them pass do not run in a lab.
+    healthChecks: [],
     cacheDir: inLab("."),
     secrets: inLab(`talsecret.${stack}.yaml`),
     secretValuesFile: inLab("values.json"),

@@ -12,6 +12,7 @@ import { importStack } from "../../lib/setup/import/stack.ts";
 import { inspectTarget } from "../../lib/setup/import/target.ts";
 import { writeStack } from "../../lib/setup/import/write.ts";
 import { fluxApps } from "../../lib/setup/new-apps.ts";
+import { proposeHealthChecks } from "../../lib/setup/tuppr.ts";
 import { UserError } from "../../lib/util/errors.ts";
 import { explainFailure, readArgument } from "../../lib/util/files.ts";
 import { projectRoot } from "../../lib/util/paths.ts";
@@ -66,9 +67,21 @@ export async function importCluster(sources: string[], options: Options): Promis
   const needsCni = isNew && !imported.talosDeploysNetwork && !flux?.hasCni;
   const ciliumRelease = needsCni ? findings.ciliumRelease : undefined;
   const files = new Map([...imported.files, ...(flux?.files ?? [])]);
-  writeStack(projectRoot, name, { ...imported, files }, target, ciliumRelease);
+  const tuppr = isNew ? await proposeHealthChecks(projectRoot, name) : undefined;
+  const checks = tuppr?.healthChecks.length ? { healthChecks: tuppr.healthChecks } : {};
+  writeStack(
+    projectRoot,
+    name,
+    { ...imported, stack: { ...imported.stack, ...checks }, files },
+    target,
+    ciliumRelease,
+  );
 
-  const notes = [...findings.notes, ...(flux ? appsNotes(name, flux, ciliumRelease) : [])];
+  const notes = [
+    ...findings.notes,
+    ...(tuppr?.notes ?? []),
+    ...(flux ? appsNotes(name, flux, ciliumRelease) : []),
+  ];
   console.log(formatReport(name, imported, notes));
   return imported.differences.size > 0 ? exitCodes.different : exitCodes.success;
 }

@@ -16,6 +16,7 @@ import { readApps } from "./apps/read.ts";
 import type { Apps } from "./apps/types.ts";
 import { identityOf } from "./apps/types.ts";
 import { clusterWarnings, parseCluster } from "./cluster.ts";
+import { assertChecksCompile } from "./health-checks.ts";
 import { checkTalosApps } from "./machines/addon-checks.ts";
 import { type Patch, patchWarnings, readPatches } from "./machines/patches.ts";
 import {
@@ -142,7 +143,10 @@ async function readReferencedFiles(
   const references = patches && errors.collect(() => searchPatches(patches, referencesIn));
   const allReferences = [...(references ?? []), ...(apps?.references ?? [])];
   errors.collect(() => secretsWarnings.push(...checkValuesFiles(root, cluster, allReferences)));
+  // The CEL library, if it is needed, loads while talosctl renders the configs.
+  const compiling = errors.collectAsync(assertChecksCompile(cluster.healthChecks));
   const configs = references && (await errors.collectAsync(renderConfigs(cluster, patches)));
+  await compiling;
   if (configs)
     errors.collect(() => checkRemovedSettings(cluster.kubernetesVersion, configs, patches));
   if (configs && apps)

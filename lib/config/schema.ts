@@ -8,6 +8,7 @@ import { z } from "zod";
 import { normalizeAddress } from "../util/address.ts";
 import { parseWith } from "../util/config-error.ts";
 import { minorPattern, versionPattern } from "../util/versions.ts";
+import { healthCheckSchema } from "./health-checks.ts";
 import { pinSchema } from "./pin.ts";
 
 /** The Image Factory that Sidero Labs hosts. */
@@ -246,8 +247,8 @@ export const clusterSchema = z.strictObject({
   maxUnavailableWorkers: count()
     .default(1)
     .describe(
-      "How many workers are updated together, as one batch. In a cluster with replicated " +
-        "storage, workers still reboot one at a time.",
+      "How many workers are updated together, as one batch. With health checks, or storage " +
+        "that is or may be replicated, workers still reboot one at a time.",
     ),
   minReadySeconds: z
     .int({ error: "expected a number of seconds, or 0" })
@@ -257,6 +258,13 @@ export const clusterSchema = z.strictObject({
       "How many seconds after a node has become healthy it must still be so, without a restart " +
         "in between, before the rollout goes on. It applies to changes that reboot the node or " +
         "may restart a service.",
+    ),
+  healthChecks: z
+    .array(healthCheckSchema, { error: "expected a list of checks" })
+    .default([])
+    .describe(
+      "Conditions on Kubernetes objects that must hold before a node is drained for a reboot " +
+        "or its removal. They have the same keys as tuppr's.",
     ),
   patches: path()
     .optional()

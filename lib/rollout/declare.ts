@@ -27,6 +27,7 @@ export function settingsOf(stack: OpenedStack): ClusterSettings {
     minReadySeconds: stack.minReadySeconds,
     allowQuorumLoss: stack.allowQuorumLoss,
     backupDir: stack.backupDir,
+    healthChecks: stack.healthChecks,
   };
 }
 

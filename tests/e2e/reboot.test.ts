@@ -7,6 +7,7 @@ import { expect, test } from "vitest";
 import { overlappingDowntimes } from "./assertions.ts";
 import { workload } from "./fixtures.ts";
 import { Lab, nodes, step } from "./lab.ts";
+import { waitForOutput } from "./processes.ts";
 
 /** Long enough for a healthy node to return on a busy computer. */
 const nodeTimeoutSeconds = 45;
@@ -31,6 +32,22 @@ test("a cluster is rebooted, upgraded in stages despite faults, reset and recrea
     expect(machines.map(({ outages }) => outages.length)).toEqual([1, 1, 1, 1, 1]);
     expect(overlappingDowntimes(machines)).toEqual([]);
     await expectReady();
+  });
+
+  await step("a health check holds a reboot back until it passes", async () => {
+    const check = { apiVersion: "v1", kind: "ConfigMap", namespace: "default", name: "backup" };
+    await lab.configure({ healthChecks: [{ ...check, expr: "object.data.state == 'done'" }] });
+    const metadata = { namespace: "default", name: "backup" };
+    const setState = (state: string) =>
+      lab.apply({ apiVersion: "v1", kind: "ConfigMap", metadata, data: { state } });
+    await setState("running");
+    const reboot = lab.spawn("phoebe", ["reboot", "boot-w4"]);
+    await waitForOutput(reboot, /healthChecks\[0\] \(ConfigMap\): false for default\/backup/);
+    expect((await lab.nodeStatuses())["boot-w4"]).toBe("Ready");
+    await setState("done");
+    const { exitCode, all } = await reboot;
+    expect(exitCode, all).toBe(0);
+    await lab.configure({ healthChecks: [] });
   });
 
   await step("a canary worker is upgraded alone, after a snapshot", async () => {

@@ -9,6 +9,7 @@ import {
   gates,
   gateTable,
 } from "../../lib/rollout/model/gate-table.ts";
+import { backupCheck } from "./model/addons.ts";
 import { Simulation } from "./simulation.ts";
 
 /** Unsafe situations that a gate must block. The lease, drain and snapshot gates need none. */
@@ -16,6 +17,7 @@ const hazards: Partial<Record<Gate, (sim: Simulation) => void>> = {
   // The rollout must halt while another node is down.
   halt: (sim) => sim.inject("unreachable", "w1"),
   etcd: (sim) => sim.inject("etcdDown", "c5"),
+  checks: (sim) => sim.inject("backupRunning"),
   storage: (sim) => sim.inject("replicaFailed", "w1"),
   data: (sim) => {
     // After the prompt, which has a check of its own.
@@ -105,6 +107,7 @@ const cells = Object.entries(triggers).flatMap(([row, trigger]) => {
 test.each(cells)("$row needs the $gate gate", async ({ gate, rules, trigger }) => {
   const run = async () => {
     const sim = await Simulation.running({ controlPlane: 5, workers: 2, storage: "longhorn" });
+    if (gate === "checks") sim.stack.healthChecks = [backupCheck];
     await trigger(sim, () => hazards[gate]?.(sim));
   };
   await run();

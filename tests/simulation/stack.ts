@@ -1,4 +1,5 @@
 /** A simulated stack file with its patches. */
+import type { HealthCheck } from "../../lib/config/health-checks.ts";
 import type { Pin } from "../../lib/config/pin.ts";
 import type { Role } from "../../lib/machine-config/parse.ts";
 import {
@@ -38,6 +39,7 @@ export class Stack {
   maxUnavailableWorkers = 1;
   nodeTimeoutSeconds = 120;
   minReadySeconds = 30;
+  healthChecks: HealthCheck[] = [];
   nodes: StackNode[] = [];
   localApiClients: Declared["localApiClients"] = [];
   /** Former entries, by hostname. */
@@ -79,6 +81,7 @@ export class Stack {
       minReadySeconds: this.minReadySeconds,
       allowQuorumLoss,
       backupDir: "backups",
+      healthChecks: this.healthChecks,
     };
     const apps = { expectsCni: true, apps: [], localApiClients: this.localApiClients };
     return { cluster, kubernetesVersion, nodes, maxUnavailableWorkers, ...apps };

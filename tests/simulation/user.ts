@@ -51,6 +51,8 @@ type ActiveRun = Run & RunResult;
 export class SimulatedUser {
   /** Pulumi's state, by step name. */
   state = new Map<string, StoredStep>();
+  /** The variables that the user has exported, and that so apply to every command. */
+  exported: Partial<Overrides> = {};
   /** The user's answer to a confirmation prompt. */
   askConsent: AskConsent = async () => {};
   /** The values of `--erase-data`. */
@@ -195,7 +197,13 @@ export class SimulatedUser {
     const run: ActiveRun = {
       operator: this.#name,
       declared,
-      overrides: { skipGates: [], overwriteDrift: [], storageTimeoutSeconds: 3600, ...overrides },
+      overrides: {
+        skipGates: [],
+        overwriteDrift: [],
+        storageTimeoutSeconds: 3600,
+        ...this.exported,
+        ...overrides,
+      },
       recordedSteps: new Set(this.state.keys()),
       isBringUp: !this.#cluster.exists,
       onCall: this.#onCall,

@@ -34,9 +34,10 @@ import { areAllApiServersDown } from "../observe/observe.ts";
 import { findStorageSystems } from "../observe/storage/checks.ts";
 import { type Drain, drainNode, isStillDrained, removeStaleCordons } from "./drain.ts";
 import { assertNotHalted } from "./halt.ts";
+import { waitForHealthChecks } from "./health-checks.ts";
 import { acquireLease, renewLease, whileHoldingLease } from "./lease.ts";
 import { ensureRecentSnapshot } from "./snapshot.ts";
-import { waitForHealthyStorage } from "./storage.ts";
+import { isStorageHealthy, waitForHealthyStorage } from "./storage.ts";
 
 /** Describes the disruption that is about to happen. */
 export interface GateRequest {
@@ -82,7 +83,7 @@ interface GateFacts {
 }
 
 /**
- * Takes the lease, waits for healthy storage and drains the node, as far as the disruption
+ * Takes the lease, waits for storage and health checks, and drains the node, as far as the disruption
  * requires, and then runs `act`. `act` must call `recheckSafety` immediately before each disruptive
  * request.
  *
@@ -106,12 +107,14 @@ export async function withGates<T>(
 
   const prepareAndAct = async () => {
     const waitsForStorage = required.has("storage") && facts.hasReplicatedStorage;
-    if (waitsForStorage || required.has("drain")) await recheckSafety();
-    if (waitsForStorage) {
-      if (required.has("lease")) await removeStaleCordons(context, node);
-      facts = { ...facts, peerBootIds: await readPeerBootIds(context, request) };
-      await waitForHealthyStorage(context, node).catch(advise("storage"));
-    }
+    const waitsForHealth = waitsForStorage || required.has("checks");
+    if (waitsForHealth || required.has("drain")) await recheckSafety();
+    if (waitsForHealth && required.has("lease")) await removeStaleCordons(context, node);
+    if (waitsForStorage) facts = { ...facts, peerBootIds: await readPeerBootIds(context, request) };
+    await waitForHealth(context, request, {
+      storage: waitsForStorage,
+      checks: required.has("checks"),
+    });
     if (required.has("drain")) {
       const drain = await drainNode(context, node, {
         before: disruption === "reset" ? "reset" : "reboot",
@@ -130,6 +133,23 @@ export async function withGates<T>(
   if (!required.has("lease")) return run();
   await acquireLease(context, node.hostname).catch(advise("lease"));
   return whileHoldingLease(context, run);
+}
+
+/** Waits until storage is healthy and the user's checks pass, both at the same time. */
+async function waitForHealth(
+  context: Context,
+  request: GateRequest,
+  required: Record<"storage" | "checks", boolean>,
+): Promise<void> {
+  const { node } = request;
+  const advise = (gate: Gate) => adviseSkipping(context, request, [gate]);
+  for (;;) {
+    if (required.storage) await waitForHealthyStorage(context, node).catch(advise("storage"));
+    if (!required.checks) return;
+    const { hasWaited } = await waitForHealthChecks(context, node).catch(advise("checks"));
+    // One reading is enough. Repeating the whole wait could collide with each next backup.
+    if (!hasWaited || !required.storage || (await isStorageHealthy(context))) return;
+  }
 }
 
 /** The gates of a disruption that cannot pass without the Kubernetes API. */
@@ -180,15 +200,20 @@ const isSkipped = ({ overrides }: Context, { skipScope }: GateRequest, gate: Gat
 
 function selectGates(context: Context, request: GateRequest, facts: GateFacts): Set<Gate> {
   const { disruption, node, newVersion } = request;
+  const hasChecks = Boolean(context.cluster.healthChecks?.length);
+  // A new cluster has no peers, and none of the objects that the checks are about.
+  const isIdle = (gate: Gate) => gate === "checks" && (!hasChecks || request.peers.length === 0);
   const ruleApplies: Record<Rule, boolean> = {
     "-": false,
     always: true,
     cp: isControlPlane(node),
-    shared: isControlPlane(node) || facts.hasReplicatedStorage,
+    shared: isControlPlane(node) || facts.hasReplicatedStorage || hasChecks,
     ready: !facts.isReportedNotReady,
     version: newVersion !== undefined,
   };
-  const applicable = gates.filter((gate) => ruleApplies[gateTable[disruption][gate]]);
+  const applicable = gates.filter(
+    (gate) => ruleApplies[gateTable[disruption][gate]] && !isIdle(gate),
+  );
   for (const gate of applicable.filter((gate) => isSkipped(context, request, gate))) {
     context.log(`skipping the ${gate} gate for ${node.hostname}, as PHOEBE_SKIP_GATES says`);
   }

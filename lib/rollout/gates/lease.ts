@@ -4,6 +4,7 @@
  */
 
 import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import { timeoutSecondsOf } from "../../config/health-checks.ts";
 import { RetryableError } from "../../util/errors.ts";
 import type { Context } from "../model/context.ts";
 import type { NodeRef } from "../model/declared.ts";
@@ -105,6 +106,7 @@ export async function acquireLease(context: Context, workingOn: string): Promise
   const timeoutSeconds =
     durationSeconds +
     overrides.storageTimeoutSeconds +
+    timeoutSecondsOf(cluster.healthChecks ?? []) +
     cluster.drainTimeoutSeconds +
     4 * cluster.nodeTimeoutSeconds;
   const check = async () => {

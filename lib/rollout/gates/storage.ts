@@ -66,6 +66,12 @@ export async function waitForHealthyStorage(context: ReadContext, node: NodeRef)
   }
 }
 
+/** Whether a single reading shows healthy storage. An error does not. */
+export async function isStorageHealthy(context: ReadContext): Promise<boolean> {
+  const report = await orUnknown(anyApiServer(context).then((api) => readStorage(context, api)));
+  return report !== undefined && awaitedIn(report).length === 0;
+}
+
 function findStale(earlier: StorageReport, later: StorageReport): Problems {
   return Object.entries(later.refreshedAt)
     .filter(([name, time]) => earlier.refreshedAt[name] === time)

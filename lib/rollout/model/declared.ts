@@ -1,4 +1,5 @@
 /** The desired state from the user's files, as plain data that can be passed to a subprocess. */
+import type { HealthCheck } from "../../config/health-checks.ts";
 import type { Pin } from "../../config/pin.ts";
 import type { Role } from "../../machine-config/parse.ts";
 
@@ -47,6 +48,7 @@ export interface ClusterSettings {
   readonly minReadySeconds: number;
   readonly allowQuorumLoss: boolean;
   readonly backupDir: string;
+  readonly healthChecks?: readonly HealthCheck[];
 }
 
 /** The desired state of the cluster. */

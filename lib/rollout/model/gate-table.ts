@@ -11,11 +11,12 @@
  * - `halt`: no other node is down, or still unhealthy after its last change.
  * - `etcd`: all other etcd members are healthy.
  * - `storage`: replicated storage is healthy.
+ * - `checks`: the user's health checks pass. A new cluster has none.
  * - `data`: a wipe destroys no data that the user has not named.
  * - `drain`: the node's pods have been evicted.
  * - `snapshot`: there is a recent etcd snapshot.
  */
-export const gates = ["lease", "halt", "etcd", "storage", "data", "drain", "snapshot"] as const;
+export const gates = ["lease", "halt", "etcd", "storage", "checks", "data", "drain", "snapshot"] as const;
 /** The name of a gate. */
 export type Gate = (typeof gates)[number];
 
@@ -26,13 +27,14 @@ export const skippableGates: readonly Gate[] = gates.filter((gate) => gate !== "
  * When a gate applies.
  *
  * - `cp`: to control plane nodes.
- * - `shared`: to control plane nodes, and to workers if the cluster has replicated storage.
+ * - `shared`: to control plane nodes, and to workers if the cluster has replicated storage or
+ *   health checks. Otherwise two workers could both find them healthy, and go down together.
  * - `ready`: unless Kubernetes reports the node as NotReady. An unreachable API does not count.
  * - `version`: if the kubelet's version changes.
  */
 export type Rule = "-" | "always" | "cp" | "shared" | "ready" | "version";
 
-const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =>
+const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =>
   Object.fromEntries(gates.map((gate, index) => [gate, rules[index]])) as Record<Gate, Rule>;
 
 /**
@@ -42,24 +44,24 @@ const row = (...rules: [Rule, Rule, Rule, Rule, Rule, Rule, Rule]) =>
  */
 // biome-ignore format: a table
 export const gateTable = {
-  //              lease     halt      etcd      storage  data      drain     snapshot
-  live:       row("-",      "-",      "-",      "-",     "-",      "-",      "-"),
-  restart:    row("cp",     "always", "cp",     "-",     "-",      "-",      "version"),
-  reboot:     row("shared", "always", "cp",     "ready", "-",      "ready",  "version"),
-  upgrade:    row("shared", "always", "cp",     "ready", "-",      "ready",  "always"),
-  kubernetes: row("always", "always", "always", "-",     "-",      "-",      "always"),
-  reset:      row("shared", "always", "cp",     "ready", "always", "always", "cp"),
+  //              lease     halt      etcd      storage  checks   data      drain     snapshot
+  live:       row("-",      "-",      "-",      "-",     "-",     "-",      "-",      "-"),
+  restart:    row("cp",     "always", "cp",     "-",     "-",     "-",      "-",      "version"),
+  reboot:     row("shared", "always", "cp",     "ready", "ready", "-",      "ready",  "version"),
+  upgrade:    row("shared", "always", "cp",     "ready", "ready", "-",      "ready",  "always"),
+  kubernetes: row("always", "always", "always", "-",     "-",     "-",      "-",      "always"),
+  reset:      row("shared", "always", "cp",     "ready", "ready", "always", "always", "cp"),
   // A worker's reboot after a restore. No drain: its kubelet ignores evictions until the reboot.
-  resync:     row("shared", "always", "-",      "ready", "-",      "-",      "-"),
+  resync:     row("shared", "always", "-",      "ready", "-",     "-",      "-",      "-"),
   // Removing the etcd member of a lost machine. remove-node.ts does its own quorum check.
-  forget:     row("cp",     "-",      "-",      "-",     "-",      "-",      "cp"),
+  forget:     row("cp",     "-",      "-",      "-",     "-",     "-",      "-",      "cp"),
   // Rebooting into the previous config. The failed change already took the lease and drained.
-  rollback:   row("-",      "-",      "cp",     "-",     "-",      "-",      "-"),
+  rollback:   row("-",      "-",      "cp",     "-",     "-",     "-",      "-",      "-"),
   // A control plane config change or downgrade while Talos reports every API server as down.
-  outage:     row("-",      "-",      "cp",     "-",     "-",      "-",      "version"),
+  outage:     row("-",      "-",      "cp",     "-",     "-",     "-",      "-",      "version"),
   // Finishing the health checks of an interrupted change. That uncordons the node, which must not
   // happen while another run is draining it.
-  verify:     row("shared", "-",      "-",      "-",     "-",      "-",      "-"),
+  verify:     row("shared", "-",      "-",      "-",     "-",     "-",      "-",      "-"),
 };
 
 /** A kind of change to a running cluster: one row of the table. */

@@ -134,6 +134,8 @@ export interface Plan {
   readonly unmanaged: readonly string[];
   /** What the planned reboots would have to wait for now. */
   readonly storageProblems: readonly string[];
+  /** The health checks that they would have to wait for now. */
+  readonly failingChecks?: readonly string[];
   /** The storage that no gate checks before a reboot. */
   readonly uncheckedStorage: readonly string[];
   /** Unsafe or invalid changes. Any of them stops the run before it changes anything. */

@@ -20,6 +20,7 @@ export const runbook = {
   lease: docLink("guides/troubleshoot.md#another-run-holds-the-lease"),
   halted: docLink("guides/troubleshoot.md#the-rollout-is-halted"),
   storage: docLink("guides/troubleshoot.md#storage-is-degraded"),
+  checks: docLink("guides/health-checks.md"),
   drain: docLink("guides/troubleshoot.md#a-node-cannot-be-drained"),
   pull: docLink("guides/troubleshoot.md#an-image-cannot-be-pulled"),
   drift: docLink("guides/drift.md"),

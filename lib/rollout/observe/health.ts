@@ -62,6 +62,9 @@
  * The storage gate (gates/storage.ts) requires them before a drain, and the preview warns of them.
  * It takes a change in Ceph's summary text as progress, because Rook publishes no other counts.
  *
+ * Each of `phoebe:healthChecks` is a condition `CheckPassed` (health-checks.ts). Only the checks
+ * gate and the preview read them.
+ *
  * `phoebe status` (operations/status.ts) reports each node's False conditions (read-node.ts) and the
  * control plane's, and quotes the failing components (plan/causes.ts).
  * It adds `Installed`, `NodeRegistered`, `Schedulable`, `EtcdMemberListed` and
@@ -76,7 +79,7 @@ import { attempt, retryIfAny } from "../model/wait.ts";
 
 /** What a condition is about. */
 export interface Subject {
-  readonly kind: "node" | "etcd member" | "control plane" | "storage";
+  readonly kind: "node" | "etcd member" | "control plane" | "storage" | "health check";
   /** A hostname, a control plane component or pod, or a storage system. */
   readonly name: string;
   /** One of its services, pods, settings or volumes. */
@@ -115,7 +118,8 @@ export type ConditionType =
   | "VolumesAvailable"
   | "CephCheckPassed"
   | "StatusCurrent"
-  | "InstancesReady";
+  | "InstancesReady"
+  | "CheckPassed";
 
 /**
  * One fact about health, as plain data. Its subject and type identify it.

@@ -50,6 +50,7 @@ export function noticesOf(plan: Plan): Notice[] {
   ];
   const stops = [
     ...plan.storageProblems.map((problem) => `Reboots wait for healthy storage. ${problem}`),
+    ...(plan.failingChecks ?? []).map((failure) => `Reboots wait for ${failure}.`),
     ...(blocked.length > 0 ? [blocked.join("\n")] : []),
   ];
   return [

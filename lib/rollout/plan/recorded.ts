@@ -75,7 +75,9 @@ export function planWithRecord(
         : []),
     ],
     storageProblems: run.plan.storageProblems,
+    failingChecks: run.plan.failingChecks,
     uncheckedStorage: run.plan.uncheckedStorage,
+    workerBatchSize: run.plan.workerBatchSize,
     adopted: declared.nodes.map(({ hostname }) => hostname).filter(isAdopted),
     unmanaged: findUnmanaged(declared, steps),
   };

@@ -6,6 +6,8 @@ import { isUnverified } from "../model/node-state.ts";
 import { type Plan, reboots } from "../model/plan.ts";
 import { orUnknown, retryIfAny, waitUpTo } from "../model/wait.ts";
 import { readEvictionObstacles } from "../observe/evictions.ts";
+import { messagesOf } from "../observe/health.ts";
+import { readHealthChecks } from "../observe/health-checks.ts";
 import { isOffline, nodeObjectOf, type Observed, observe } from "../observe/observe.ts";
 import { describeStorageProblems } from "../observe/storage/checks.ts";
 import { plan } from "./plan.ts";
@@ -30,7 +32,16 @@ export async function planRun(
   declared: Declared,
   mode: "up" | "preview",
 ): Promise<PlannedRun> {
-  return addUncheckedStorage(context, await observeAndPlan(context, declared, mode));
+  const run = await addUncheckedStorage(context, await observeAndPlan(context, declared, mode));
+  return mode === "preview" ? addFailingChecks(context, run) : run;
+}
+
+async function addFailingChecks(context: ReadContext, run: PlannedRun): Promise<PlannedRun> {
+  const { api } = run.observed;
+  if (api.state !== "ready" || !run.plan.actions.some(reboots)) return run;
+  const { healthChecks = [] } = context.cluster;
+  const conditions = await readHealthChecks(context.kubernetes(api.address), healthChecks);
+  return { ...run, plan: { ...run.plan, failingChecks: messagesOf(conditions) } };
 }
 
 async function observeAndPlan(

@@ -2,6 +2,8 @@
  * Plays a generated scenario against the simulated cluster, and checks each command's outcome. A
  * scenario has rounds: stack edits and incidents (faults or manual changes), then one command.
  */
+import type { Skip } from "../../../lib/rollout/model/skips.ts";
+import { backupCheck } from "../model/addons.ts";
 import { parseConfig } from "../model/machine-config.ts";
 import { minorOf } from "../model/oracle.ts";
 import { Simulation } from "../simulation.ts";
@@ -19,11 +21,25 @@ export type Tally = (what: string) => void;
  */
 export async function play(scenario: Scenario, tally: Tally = () => {}): Promise<void> {
   const sim = await start(scenario);
-  for (const [index, round] of scenario.rounds.entries())
-    await playRound(sim, round, index + 1, tally);
+  if (scenario.hasHealthCheck) sim.stack.healthChecks = [backupCheck];
+  if (scenario.hasUnknownDriver) sim.cluster.addons.driver = "new.example.com";
+  for (const [index, round] of scenario.rounds.entries()) {
+    const { error } = await playRound(sim, round, index + 1, tally);
+    if (scenario.followsAdvice) await followAdvice(sim, error, tally);
+  }
   if (scenario.revertsAtEnd) applyEdit(sim, { type: "revert" });
   tally(`recovery: ${await recover(sim)}`);
   if (sim.history().includes("(downgrade)")) tally("feature: downgrade");
+}
+
+/** Exports the skips that an error advises, for all later commands, and runs `up` with them. */
+async function followAdvice(sim: Simulation, error: string, tally: Tally): Promise<void> {
+  const [, value = ""] = /PHOEBE_SKIP_GATES=(\S+)/.exec(error) ?? [];
+  if (!value || /(lease|halt|etcd):/.test(value)) return;
+  sim.user.exported = { skipGates: value.split(",") as Skip[] };
+  const { log, outcome } = await upAndCheck(sim, []);
+  resetDriftTracking(sim, outcome === "succeeded");
+  if (log.some((line) => line.includes("skipping the"))) tally("feature: a gate is skipped");
 }
 
 async function start(scenario: Scenario): Promise<Simulation> {
@@ -63,6 +79,7 @@ async function playRound(sim: Simulation, round: Round, number: number, tally: T
   for (const change of result.changes) tally(`call: ${change.replace(/ \w+/, "")}`);
   const hasConverged = round.command === "up" && result.outcome === "succeeded" && !injected.length;
   resetDriftTracking(sim, hasConverged);
+  return result;
 }
 
 /** Records the machines on which the next run must tell a manual change from a stack edit. */

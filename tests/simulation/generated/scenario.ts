@@ -105,6 +105,15 @@ export interface Scenario {
   readonly start: "running" | "unmanaged" | "new" | "used";
   readonly allowQuorumLoss: boolean;
   readonly maxUnavailableWorkers: number;
+  /** Whether the stack has a check that fails during the fault `backupRunning`. */
+  readonly hasHealthCheck?: boolean;
+  /** Whether a storage driver that phoebe does not know holds a volume. */
+  readonly hasUnknownDriver?: boolean;
+  /**
+   * Whether the user exports the skips that an error advises, and forgets to unset them. Those of
+   * the lease, halt and etcd gates are left out, because they permit damage that lasts.
+   */
+  readonly followsAdvice?: boolean;
   readonly rounds: readonly Round[];
   /** Whether the user finally declares the initial versions again. */
   readonly revertsAtEnd: boolean;
@@ -153,6 +162,7 @@ const fault = weighted<Incident>(
   [6, record({ type: pick("fault"), fault: pick(...machineFaults), node, seconds })],
   [1, record({ type: pick("fault"), fault: pick("etcdDown"), node, seconds })],
   [3, record({ type: pick("clusterFault"), fault: pick(...clusterFaults), seconds })],
+  [1, record({ type: pick("clusterFault"), fault: pick("backupRunning"), seconds })],
   [1, record({ type: pick("powerCut", "wipe"), node })],
 );
 
@@ -226,6 +236,9 @@ export const scenarios = record<Scenario>({
   start: weighted<Scenario["start"]>([4, pick("running")], [1, pick("new", "used", "unmanaged")]),
   allowQuorumLoss: fc.boolean(),
   maxUnavailableWorkers: pick(1, 2),
+  hasHealthCheck: pick(false, false, true),
+  hasUnknownDriver: pick(false, false, true),
+  followsAdvice: fc.boolean(),
   rounds: fc.array(round, { minLength: 1, maxLength: 3 }),
   revertsAtEnd: fc.boolean(),
   seed: fc.noShrink(fc.nat(9999)),

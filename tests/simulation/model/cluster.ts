@@ -1,4 +1,5 @@
 /** The fake cluster's state: machines, etcd's members and Kubernetes's objects. */
+import { Addons } from "./addons.ts";
 import type { Machine, MachineFault } from "./machine.ts";
 import { type Json, merge } from "./machine-config.ts";
 import type { Process } from "./process.ts";
@@ -15,6 +16,8 @@ export const clusterFaults = [
   "snapshotFails",
   /** Ceph is in `HEALTH_ERR`, or a Longhorn volume cannot be rebuilt. */
   "storageError",
+  /** The user's health check fails, if the stack has it. */
+  "backupRunning",
 ] as const;
 /** The name of a cluster-wide fault. */
 export type ClusterFault = (typeof clusterFaults)[number];
@@ -33,6 +36,7 @@ export interface Member {
 export class Cluster {
   readonly scheduler: Scheduler;
   readonly storage: Storage;
+  readonly addons = new Addons(this);
   readonly machines: Machine[] = [];
   readonly faults = new Set<ClusterFault>();
   /** Whether etcd was ever bootstrapped. */
@@ -126,6 +130,7 @@ export class Cluster {
   setFault(fault: ClusterFault, isActive: boolean): void {
     if (isActive) this.faults.add(fault);
     else this.faults.delete(fault);
+    if (fault === "backupRunning") this.addons.backupSince = this.scheduler.now;
     if (fault === "storageError") this.storage.faultedAt = this.scheduler.now;
     this.reconcile();
   }

@@ -153,10 +153,12 @@ export class Disruptions {
     if (!this.#isRecent(machine.fullyHealthySince)) this.#checkNotHalted(process, machine);
     if (stopsPods) this.#checkStorage(process, machine, "reboot");
     if (stopsPods && !process.run.isRestore) this.#checkDrained(process, machine, kind);
+    if (stopsPods) this.#checkAddons(process, machine);
   }
 
   checkDrain(process: Process, machine: Machine): void {
     this.#checkStorage(process, machine, "drain");
+    this.#checkAddons(process, machine);
     this.#drainers.set(machine, process);
   }
 
@@ -320,6 +322,27 @@ export class Disruptions {
         "storage",
         `${machine.hostname} goes down while ${cause} is unhealthy`,
       );
+    }
+  }
+
+  /**
+   * Reports a drain or reboot during a backup that the user's check could have seen, and one while
+   * the same run has taken down another replica of storage that phoebe does not know.
+   */
+  #checkAddons(process: Process, machine: Machine): void {
+    const { addons, faults, scheduler } = this.#cluster;
+    const { run } = process;
+    if (run.isBringUp || run.isRestore || this.#isRecent(machine.readySince)) return;
+
+    const knownUntil = (addons.backupReadAt.get(process) ?? scheduler.now) - 1;
+    const isBackingUp = faults.has("backupRunning") && addons.backupSince < knownUntil;
+    if (isBackingUp && run.declared.cluster.healthChecks?.length)
+      this.#fail(process, machine, "checks", `${machine.hostname} goes down during a backup`);
+
+    if (!addons.driver) return;
+    for (const [other, drainer] of this.#drainers) {
+      if (other.isDrained && drainer !== process && drainer.run === run && !drainer.exitedAt)
+        this.#fail(process, machine, "lease", `two replicas of ${addons.driver} go down together`);
     }
   }
 

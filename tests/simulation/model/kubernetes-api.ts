@@ -109,6 +109,8 @@ export class FakeKubernetes implements KubernetesClient {
         return { items: storage.persistentVolumes };
       case "/apis":
         return { groups: storage.apiGroups.map((name) => ({ name })) };
+      case "/api/v1/persistentvolumes":
+        return { items: this.#cluster.addons.volumes };
       case "/apis/policy/v1/poddisruptionbudgets":
         return { items: [] };
       case "/apis/apps/v1/daemonsets":
@@ -130,6 +132,14 @@ export class FakeKubernetes implements KubernetesClient {
       const renewed = { spec: { renewTime: timestamp(scheduler.now) } };
       return path.startsWith(leases) ? renewed : { items: [renewed] };
     }
+    return this.#readCustom(path);
+  }
+
+  /** Reads the custom resources of storage and other software. */
+  #readCustom(path: string): Json {
+    const { storage, scheduler } = this.#cluster;
+    const addon = this.#cluster.addons.read(this.#process, path);
+    if (addon) return addon;
     const [, , group = "", , plural = ""] = path.split(/[/?]/);
     // phoebe's storage health check is recognized by its label selector, `!phoebe.dev/ignore`.
     const selector = new URL(path, "https://api").searchParams.get("labelSelector") ?? "";

@@ -1,0 +1,102 @@
+/** Evaluates `phoebe:healthChecks`. They are gates before a drain, and never regressions. */
+
+import type { KubernetesClient } from "../../clients/kubernetes/client.ts";
+import { compileCheck, type HealthCheck } from "../../config/health-checks.ts";
+import { CelError, type Predicate } from "../../util/cel.ts";
+import { RetryableError } from "../../util/errors.ts";
+import { attempt } from "../model/wait.ts";
+import { type Condition, condition, type Fault, requestFailed } from "./health.ts";
+import { listItems } from "./kubernetes.ts";
+import { abbreviate } from "./storage/system.ts";
+
+interface CheckedObject {
+  readonly metadata: { readonly name: string; readonly namespace?: string };
+  readonly status?: unknown;
+}
+
+interface Discovery {
+  readonly resources: readonly { name: string; kind: string; namespaced: boolean }[];
+}
+
+/** Returns one condition for each check. A missing kind or object, or any error, is Unknown. */
+export function readHealthChecks(
+  api: KubernetesClient,
+  checks: readonly HealthCheck[],
+): Promise<Condition[]> {
+  const read = async (check: HealthCheck, index: number) => {
+    const objects = await attempt(readObjects(api, check));
+    const fault =
+      objects instanceof RetryableError
+        ? requestFailed(objects.message)
+        : judge(check, await compileCheck(check), objects);
+    const name = `healthChecks[${index}]`;
+    const title = `${name} (${check.description?.trim() || check.kind})`;
+    return condition(
+      { kind: "health check", name },
+      "CheckPassed",
+      fault && { ...fault, message: `${title}: ${fault.message}` },
+    );
+  };
+  return Promise.all(checks.map(read));
+}
+
+/** @throws {RetryableError} If the kind or the named object does not exist, or a request fails. */
+async function readObjects(api: KubernetesClient, check: HealthCheck): Promise<CheckedObject[]> {
+  const { apiVersion, kind, name, namespace, labelSelector } = check;
+  const prefix = `${apiVersion.includes("/") ? "/apis" : "/api"}/${apiVersion}`;
+  const resource = (await api.find<Discovery>(prefix))?.resources.find(
+    // A name with a slash is a subresource, such as `deployments/status`.
+    (each) => each.kind === kind && !each.name.includes("/"),
+  );
+  if (!resource) throw new RetryableError(`the cluster has no ${kind} in ${apiVersion}`);
+
+  const scope = resource.namespaced && namespace ? `/namespaces/${namespace}` : "";
+  const path = `${prefix}${scope}/${resource.name}`;
+  if (!name) {
+    const query = labelSelector ? `?labelSelector=${encodeSelector(labelSelector)}` : "";
+    // The items of a built-in kind's list lack these two fields.
+    const items = await listItems<CheckedObject>(api, path + query);
+    return items.map((item) => ({ apiVersion, kind, ...item }));
+  }
+  if (resource.namespaced && !namespace) throw new RetryableError(`${name} needs a namespace`);
+  const object = await api.find<CheckedObject>(`${path}/${encodeURIComponent(name)}`);
+  if (!object) throw new RetryableError(`${name} does not exist`);
+  return [object];
+}
+
+/** @see https://kubernetes.io/docs/concepts/overview/working-with-objects/labels/#label-selectors */
+function encodeSelector(selector: NonNullable<HealthCheck["labelSelector"]>): string {
+  const { matchLabels = {}, matchExpressions = [] } = selector;
+  const requirements = matchExpressions.map(({ key, operator, values = [] }) => {
+    if (values.length > 0) return `${key} ${operator.toLowerCase()} (${values.join()})`;
+    return operator === "Exists" ? key : `!${key}`;
+  });
+  const labels = Object.entries(matchLabels).map(([key, value]) => `${key}=${value}`);
+  return encodeURIComponent([...labels, ...requirements].join());
+}
+
+function judge(
+  { labelSelector }: HealthCheck,
+  isHealthy: Predicate,
+  objects: readonly CheckedObject[],
+): Fault | undefined {
+  if (labelSelector && objects.length === 0)
+    return { reason: "NoMatch", message: "no object matches its labelSelector" };
+
+  const unhealthy: string[] = [];
+  const errors: string[] = [];
+  for (const object of objects) {
+    const name = [object.metadata.namespace, object.metadata.name].filter(Boolean).join("/");
+    try {
+      if (!isHealthy({ object, status: object.status ?? {} })) unhealthy.push(name);
+    } catch (error) {
+      if (!(error instanceof CelError)) throw error;
+      errors.push(`${name} (${error.message})`);
+    }
+  }
+  if (unhealthy.length > 0)
+    return { reason: "ExpressionFalse", message: `false for ${abbreviate(unhealthy)}` };
+  if (errors.length === 0) return undefined;
+  const message = `cannot be evaluated for ${abbreviate(errors)}`;
+  return { status: "Unknown", reason: "ExpressionFailed", message };
+}

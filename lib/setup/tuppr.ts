@@ -1,0 +1,61 @@
+/** Proposes `phoebe:healthChecks` from the tuppr objects in the project's repository. */
+
+import { relative } from "node:path";
+import { kindOf } from "../config/apps/documents.ts";
+import { openRepository } from "../config/apps/flux/variables.ts";
+import { compileCheck, type HealthCheck, healthCheckSchema } from "../config/health-checks.ts";
+import { type Problem, parseWith } from "../util/config-error.ts";
+import { UserError } from "../util/errors.ts";
+import { docLink } from "../util/paths.ts";
+import { pluralize } from "../util/strings.ts";
+import { valueAt } from "../util/yaml.ts";
+
+/**
+ * Reads the checks of all `TalosUpgrade` and `KubernetesUpgrade` objects, without duplicates. Those
+ * that phoebe cannot run are left out, with a note.
+ *
+ * @param clusterName - If some of the files are in a folder of this name, only they are read.
+ */
+export async function proposeHealthChecks(
+  root: string,
+  clusterName: string,
+): Promise<{ healthChecks: HealthCheck[]; notes: Problem[] }> {
+  const repository = openRepository(root);
+  const all = repository
+    .search("tuppr.home-operations.com/", "healthChecks")
+    .filter((document) => /^(Talos|Kubernetes)Upgrade$/.test(kindOf(document) ?? ""));
+  const own = all.filter(({ path }) =>
+    relative(repository.gitRoot, path).split("/").includes(clusterName),
+  );
+
+  const checks = new Map<string, HealthCheck>();
+  const files = new Set<string>();
+  const notes: Problem[] = [];
+  for (const { path, content } of own.length > 0 ? own : all) {
+    const file = relative(root, path);
+    for (const entry of [valueAt(content, "spec", "healthChecks") ?? []].flat()) {
+      try {
+        const check = await parseCheck(entry);
+        checks.set(JSON.stringify(check), check);
+        files.add(file);
+      } catch (error) {
+        if (!(error instanceof UserError)) throw error;
+        const reason = error.message.replace(/\s+/g, " ");
+        notes.push({ path: file, detail: `a health check was left out: ${reason}` });
+      }
+    }
+  }
+
+  const detail =
+    `has ${pluralize(checks.size, "check")} from tuppr's ${[...files].join(", ")}. ` +
+    `Review them: ${docLink("guides/health-checks.md")}`;
+  if (checks.size > 0) notes.unshift({ path: "phoebe:healthChecks", detail });
+  return { healthChecks: [...checks.values()], notes };
+}
+
+async function parseCheck(entry: unknown): Promise<HealthCheck> {
+  if (JSON.stringify(entry).includes("${")) throw new UserError("it uses a variable of Flux");
+  const check = parseWith(healthCheckSchema, entry, "health check");
+  await compileCheck(check);
+  return check;
+}

@@ -1,0 +1,63 @@
+/**
+ * Compiles and evaluates expressions in the Common Expression Language. The library is imported on
+ * demand, because most runs evaluate nothing.
+ *
+ * @see https://cel.dev
+ */
+import { UserError } from "./errors.ts";
+
+/** An expression is invalid, or has no boolean result for its input. The message is one line. */
+export class CelError extends UserError {}
+
+/**
+ * Evaluates an expression for JSON values of its variables.
+ *
+ * @throws {CelError} For example if it selects a field that is absent.
+ */
+export type Predicate = (values: Readonly<Record<string, unknown>>) => boolean;
+
+/**
+ * Compiles a boolean expression over variables of any type.
+ *
+ * @throws {CelError} If it has a syntax error, an unknown name, or another type.
+ */
+export async function compilePredicate(
+  expression: string,
+  variables: readonly string[],
+): Promise<Predicate> {
+  const { Environment } = await import("@marcbachmann/cel-js");
+  // Like cel-go, allow lists that mix types.
+  const environment = new Environment({ homogeneousAggregateLiterals: false });
+  for (const name of variables) environment.registerVariable(name, "dyn");
+
+  const { error, type } = environment.check(expression);
+  if (error) throw celErrorOf(error);
+  if (type !== "bool" && type !== "dyn") throw new CelError(`its result is ${type}, not bool`);
+  const program = environment.parse(expression);
+
+  return (values) => {
+    const entries = Object.entries(values).map(([name, value]) => [name, toCel(value)]);
+    let result: unknown;
+    try {
+      result = program(Object.fromEntries(entries));
+    } catch (failure) {
+      throw celErrorOf(failure as Error);
+    }
+    if (typeof result !== "boolean") throw new CelError("its result is not a bool");
+    return result;
+  };
+}
+
+/** The library's messages go on with an excerpt of the expression. */
+const celErrorOf = ({ message }: Error) => new CelError(message.split("\n")[0]);
+
+/**
+ * Converts JSON as Kubernetes does: a whole number is an `int`, which the library represents as a
+ * bigint. A Map can have any key, whereas the library rejects an object with a key `constructor`.
+ */
+function toCel(value: unknown): unknown {
+  if (Number.isInteger(value)) return BigInt(value as number);
+  if (Array.isArray(value)) return value.map(toCel);
+  if (typeof value !== "object" || value === null) return value;
+  return new Map(Object.entries(value).map(([key, item]) => [key, toCel(item)]));
+}

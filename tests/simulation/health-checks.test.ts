@@ -1,0 +1,136 @@
+/** The user's health checks, and storage drivers that nothing checks. */
+import { describe, expect, test } from "vitest";
+import { ApiError } from "../../lib/util/errors.ts";
+import {
+  advisedSkips,
+  converge,
+  disruptionsOf,
+  expectStopped,
+  previewText,
+  rewriteApi,
+  smallCluster,
+  throwing,
+} from "./helpers.ts";
+import { backupCheck } from "./model/addons.ts";
+import { type Setup, Simulation } from "./simulation.ts";
+
+const withCheck = (setup?: Setup) =>
+  smallCluster({ ...setup, stack: { healthChecks: [backupCheck], ...setup?.stack } });
+
+const oneAtATime = ["drain w1", "reboot w1", "drain w2", "reboot w2"];
+
+describe("a health check", () => {
+  test("delays a drain until it passes", async () => {
+    const sim = await withCheck();
+    sim.injectFor(400, "backupRunning");
+    sim.stack.patch("needsReboot", "w1");
+    expect(await previewText(sim)).toContain(
+      "Reboots wait for healthChecks[0] (Backup): false for media/photos.",
+    );
+    expect((await converge(sim)).seconds).toBeGreaterThan(400);
+  });
+
+  test("stops the run after its timeout, and the advised skip goes on", async () => {
+    const sim = await withCheck({ stack: { healthChecks: [{ ...backupCheck, timeout: "1h" }] } });
+    sim.inject("backupRunning");
+    sim.stack.patch("needsReboot", "w1");
+    const run = await sim.up();
+    expectStopped(run, /false for media\/photos.*SKIP_GATES=checks:w1@/s);
+    expect(run.seconds).toBeGreaterThan(3600);
+    await converge(sim, { skipGates: advisedSkips(run) });
+  });
+
+  test("holds back phoebe reboot", async () => {
+    const sim = await withCheck();
+    sim.inject("backupRunning");
+    expectStopped(await sim.reboot(), "your health checks");
+  });
+
+  test("does not apply to a change without a reboot, or to a NotReady node", async () => {
+    const sim = await withCheck();
+    sim.inject("backupRunning");
+    sim.stack.patch("kubelet");
+    await converge(sim);
+    sim.injectUntil("reboot w1", "kubeletDown", "w1");
+    sim.wait(120);
+    expect((await sim.reboot("w1")).error).toBe("");
+  });
+
+  test("does not apply in bring-up", async () => {
+    const sim = new Simulation({ workers: 2, stack: { healthChecks: [backupCheck] } });
+    for (const { hostname } of sim.stack.nodes) sim.preinstallTalos(hostname);
+    sim.inject("backupRunning");
+    expect(disruptionsOf(await converge(sim))).toContain("upgrade w2");
+  });
+
+  test("is no regression if it fails after the last drain", async () => {
+    const sim = await withCheck();
+    sim.stack.patch("needsReboot", "w1");
+    sim.after("drained w1", () => sim.inject("backupRunning"));
+    await converge(sim);
+  });
+
+  test("is not kept failing by the cordon of a killed run", async () => {
+    const sim = await withCheck();
+    sim.stack.patch("needsReboot", "w1");
+    sim.after("drained w1", () => sim.kill());
+    await sim.up();
+    await converge(sim);
+  });
+
+  test("does not hide that storage degraded during its wait", async () => {
+    const sim = await withCheck({ workers: 2, storage: "longhorn" });
+    sim.injectFor(300, "backupRunning");
+    sim.later(200, () => sim.inject("replicaFailed", "w2"));
+    sim.stack.patch("needsReboot", "w1");
+    expectStopped(await sim.up(), "storage is degraded");
+  });
+
+  test("is passed by one worker at a time", async () => {
+    const sim = await withCheck({ workers: 2, stack: { maxUnavailableWorkers: 2 } });
+    sim.stack.patch("needsReboot", "w1", "w2");
+    const verbs = disruptionsOf(await converge(sim)).map((change) => change.split(" ")[0]);
+    expect(verbs).toEqual(["drain", "reboot", "drain", "reboot"]);
+  });
+});
+
+describe("a storage driver", () => {
+  const withDriver = async (driver: string) => {
+    const sim = await smallCluster({ workers: 2, stack: { maxUnavailableWorkers: 2 } });
+    sim.cluster.addons.driver = driver;
+    sim.stack.patch("needsReboot", "w1", "w2");
+    return sim;
+  };
+
+  test.each(["linstor.csi.linbit.com", "io.openebs.csi-mayastor", "new.example.com"])(
+    "%s is named in the plan, and its workers go one at a time",
+    async (driver) => {
+      const sim = await withDriver(driver);
+      expect(await previewText(sim)).toContain(`the storage driver ${driver} (1 volume)`);
+      expect(disruptionsOf(await converge(sim))).toEqual(oneAtATime);
+    },
+  );
+
+  test("is not named if a check mentions it", async () => {
+    const sim = await withDriver("new.example.com");
+    sim.stack.healthChecks = [{ ...backupCheck, description: "new.example.com is in sync" }];
+    expect(await previewText(sim)).not.toContain("storage driver");
+  });
+
+  test("for a file server lets workers go together", async () => {
+    const sim = await withDriver("nfs.csi.k8s.io");
+    expect(await sim.preview()).toMatchObject({ workerBatchSize: 2, uncheckedStorage: [] });
+  });
+
+  test("is assumed if the volumes cannot be read", async () => {
+    const sim = await withDriver("nfs.csi.k8s.io");
+    rewriteApi(/persistentvolumes/, throwing(new ApiError(500, "too slow")));
+    expect(disruptionsOf(await converge(sim))).toEqual(oneAtATime);
+  });
+
+  test("is not looked for in a preview without work", async () => {
+    const sim = await withCheck();
+    rewriteApi(/persistentvolumes|backup/, throwing(new Error("it was read")));
+    expect(await previewText(sim)).toBe("");
+  });
+});

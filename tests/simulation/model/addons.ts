@@ -1,0 +1,48 @@
+/** Software that phoebe does not know: a backup operator, and a storage driver. */
+import type { HealthCheck } from "../../../lib/config/health-checks.ts";
+import type { Cluster } from "./cluster.ts";
+import type { Json } from "./machine-config.ts";
+import type { Process } from "./process.ts";
+
+const apiVersion = "backup.example.com/v1";
+
+/** Fails during the fault `backupRunning`, and while a node is drained, as Ceph's health does. */
+export const backupCheck: HealthCheck = {
+  apiVersion,
+  kind: "Backup",
+  expr: "!status.running && status.drainedNodes == 0",
+};
+
+/** The objects of that software. */
+export class Addons {
+  /** The CSI driver that holds a volume with replicas on the workers, if any. */
+  driver: string | undefined;
+  /** When the fault `backupRunning` was injected. */
+  backupSince = 0;
+  /** When each process last read the backup's state. */
+  readonly backupReadAt = new Map<Process, number>();
+  readonly #cluster: Cluster;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  /** The driver's PersistentVolumes. */
+  get volumes(): Json[] {
+    const { driver } = this;
+    return driver ? [{ metadata: { name: "addon" }, spec: { csi: { driver } }, status: {} }] : [];
+  }
+
+  /** Answers a request for the backup operator's API. Undefined for any other path. */
+  read(process: Process, path: string): Json {
+    const { faults, machines, nodes, scheduler } = this.#cluster;
+    if (path === `/apis/${apiVersion}`)
+      return { resources: [{ name: "backups", kind: "Backup", namespaced: true }] };
+    if (path !== `/apis/${apiVersion}/backups`) return undefined;
+
+    this.backupReadAt.set(process, scheduler.now);
+    const drained = machines.filter(({ isDrained, hostname }) => isDrained && nodes.has(hostname));
+    const status = { running: faults.has("backupRunning"), drainedNodes: drained.length };
+    return { items: [{ metadata: { namespace: "media", name: "photos" }, status }] };
+  }
+}
