@@ -16,6 +16,8 @@ export class CelError extends UserError {}
  */
 export type Predicate = (values: Readonly<Record<string, unknown>>) => boolean;
 
+let library: Promise<typeof import("@marcbachmann/cel-js")> | undefined;
+
 /**
  * Compiles a boolean expression over variables of any type.
  *
@@ -25,7 +27,8 @@ export async function compilePredicate(
   expression: string,
   variables: readonly string[],
 ): Promise<Predicate> {
-  const { Environment } = await import("@marcbachmann/cel-js");
+  library ??= import("@marcbachmann/cel-js");
+  const { Environment } = await library;
   // Like cel-go, allow lists that mix types.
   const environment = new Environment({ homogeneousAggregateLiterals: false });
   for (const name of variables) environment.registerVariable(name, "dyn");

@@ -16,7 +16,16 @@
  * - `drain`: the node's pods have been evicted.
  * - `snapshot`: there is a recent etcd snapshot.
  */
-export const gates = ["lease", "halt", "etcd", "storage", "checks", "data", "drain", "snapshot"] as const;
+export const gates = [
+  "lease",
+  "halt",
+  "etcd",
+  "storage",
+  "checks",
+  "data",
+  "drain",
+  "snapshot",
+] as const;
 /** The name of a gate. */
 export type Gate = (typeof gates)[number];
 

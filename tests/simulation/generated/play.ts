@@ -37,7 +37,7 @@ async function followAdvice(sim: Simulation, error: string, tally: Tally): Promi
   const [, value = ""] = /PHOEBE_SKIP_GATES=(\S+)/.exec(error) ?? [];
   if (!value || /(lease|halt|etcd):/.test(value)) return;
   sim.user.exported = { skipGates: value.split(",") as Skip[] };
-  const { log, outcome } = await upAndCheck(sim, []);
+  const { log, outcome } = await upAndCheck(sim, [], false);
   resetDriftTracking(sim, outcome === "succeeded");
   if (log.some((line) => line.includes("skipping the"))) tally("feature: a gate is skipped");
 }

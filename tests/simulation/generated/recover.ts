@@ -67,10 +67,10 @@ function hasUndetectableRepair({ cluster, stack }: Simulation): boolean {
 /**
  * Removes the single-replica volume, and manual cordons that would keep storage from rebuilding.
  */
-function undoManualChanges({ cluster, oracle }: Simulation): void {
+function undoManualChanges({ cluster, oracle, stack }: Simulation): void {
   cluster.storage.detached = [];
   for (const machine of cluster.machines) machine.volumePaths = [];
-  if (cluster.storage.kind === "none") return;
+  if (cluster.storage.kind === "none" && stack.healthChecks.length === 0) return;
   for (const { hostname } of oracle.manualCordons) {
     if (cluster.nodes.has(hostname)) cluster.patchNode(hostname, { spec: { unschedulable: null } });
   }

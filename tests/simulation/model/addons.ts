@@ -1,5 +1,5 @@
 /** Software that phoebe does not know: a backup operator, and a storage driver. */
-import type { HealthCheck } from "../../../lib/config/health-checks.ts";
+import { compileCheck, type HealthCheck } from "../../../lib/config/health-checks.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Json } from "./machine-config.ts";
 import type { Process } from "./process.ts";
@@ -12,6 +12,9 @@ export const backupCheck: HealthCheck = {
   kind: "Backup",
   expr: "!status.running && status.drainedNodes == 0",
 };
+
+// Load the CEL library now. Virtual time does not wait for an import during a run.
+await compileCheck(backupCheck);
 
 /** The objects of that software. */
 export class Addons {

@@ -106,11 +106,9 @@ export class FakeKubernetes implements KubernetesClient {
       case "/api/v1/nodes":
         return { items: [...nodes.keys()].map((name) => this.#node(name)) };
       case "/api/v1/persistentvolumes":
-        return { items: storage.persistentVolumes };
+        return { items: [...storage.persistentVolumes, ...this.#cluster.addons.volumes] };
       case "/apis":
         return { groups: storage.apiGroups.map((name) => ({ name })) };
-      case "/api/v1/persistentvolumes":
-        return { items: this.#cluster.addons.volumes };
       case "/apis/policy/v1/poddisruptionbudgets":
         return { items: [] };
       case "/apis/apps/v1/daemonsets":
